@@ -6,11 +6,11 @@
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use rejoin::dynamo::replica::storage::{Batch, Storage};
-use rejoin::storage::durability;
-use rejoin::storage::opening::Options;
-use rejoin::storage::redb_engine::RedbStorage;
-use rejoin::storage::sled_engine::SledStorage;
+use rejoin_core::replica::storage::{Batch, Storage};
+use rejoin_storage::durability;
+use rejoin_storage::opening::Options;
+use rejoin_storage::redb_engine::RedbStorage;
+use rejoin_storage::sled_engine::SledStorage;
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;

@@ -8,9 +8,9 @@
 //! ```
 
 use anyhow::Context as _;
-use rejoin::client::{Client, Error, Event, Found};
-use rejoin::wire::proto::v1::CreateBucketRequest;
-use rejoin::wire::proto::v1::buckets_client::BucketsClient;
+use rejoin_client::{Client, Error, Event, Found};
+use rejoin_wire::proto::v1::CreateBucketRequest;
+use rejoin_wire::proto::v1::buckets_client::BucketsClient;
 use std::time::Duration;
 use tonic::Code;
 

@@ -15,10 +15,10 @@ use clap::{Parser, ValueEnum};
 use hdrhistogram::Histogram;
 use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
-use rejoin::cli::connection::Connection;
-use rejoin::client;
-use rejoin::dynamo::bucket;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_cli::connection::Connection;
+
+use rejoin_core::bucket;
+use rejoin_wire::proto::v1 as proto;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -89,7 +89,7 @@ enum Driven {
 /// How requests reach the nodes.
 enum Way {
     ToOne(Connection),
-    ToTheRightOne(client::Bucket),
+    ToTheRightOne(rejoin_client::Bucket),
 }
 
 /// What was measured.
@@ -222,7 +222,7 @@ impl Way {
         Ok(match driven {
             Driven::ByServer => Self::ToOne(Connection::to(url, REQUEST_TIMEOUT).await?),
             Driven::ByClient => {
-                Self::ToTheRightOne(client::Client::connect([url]).await?.bucket(bucket))
+                Self::ToTheRightOne(rejoin_client::Client::connect([url]).await?.bucket(bucket))
             }
         })
     }
@@ -253,7 +253,9 @@ impl Way {
                 Ok(stored.into_inner().context)
             }
             Self::ToTheRightOne(bucket) => {
-                let mut put = bucket.put(key, value).context(client::Context(context));
+                let mut put = bucket
+                    .put(key, value)
+                    .context(rejoin_client::Context(context));
                 put = match arguments.ack {
                     None => put,
                     Some(Ack::Buffered) => put.ack(bucket::Ack::Buffered),
@@ -286,7 +288,7 @@ fn code_of(status: Status) -> String {
 }
 
 /// The name of the variant.
-fn word_of(error: client::Error) -> String {
+fn word_of(error: rejoin_client::Error) -> String {
     let told = format!("{error:?}");
     let end = told
         .find(|c: char| !c.is_alphanumeric())

@@ -10,9 +10,9 @@
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use rejoin::wire::proto::v1::buckets_client::BucketsClient;
-use rejoin::wire::proto::v1::kv_client::KvClient;
-use rejoin::wire::proto::v1::{
+use rejoin_wire::proto::v1::buckets_client::BucketsClient;
+use rejoin_wire::proto::v1::kv_client::KvClient;
+use rejoin_wire::proto::v1::{
     CreateBucketRequest, DeleteRequest, GetRequest, GetResponse, PutRequest, PutResponse,
 };
 use tonic::Code;

@@ -26,7 +26,7 @@ mod town;
 
 use layouts::partitions;
 use page::Findings;
-use rejoin::dynamo::ring::partition::Partitions;
+use rejoin_core::ring::partition::Partitions;
 use rings::{Measured, STRATEGIES, measure, positions};
 use spreading::{rounds, state, whole};
 

@@ -3,6 +3,11 @@
 //! With `REJOIN_FUZZ_SEEDS=FOLDER` it writes the seeds of all targets, one folder each, and ends.
 #![no_main]
 
+// The targets name the real crates, against which `tests/fuzz_corpus.rs` compiles them.
+extern crate decoders as rejoin_cli;
+extern crate decoders as rejoin_sandbox;
+extern crate decoders as rejoin_storage;
+
 mod targets;
 
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The `rejoin` binary: everything is in the library's `cli`.
+//! The `rejoin` binary: everything is in `rejoin_cli`.
 
 use std::process::ExitCode;
 use tikv_jemallocator::Jemalloc;
@@ -8,5 +8,5 @@ use tikv_jemallocator::Jemalloc;
 static ALLOCATOR: Jemalloc = Jemalloc;
 
 fn main() -> ExitCode {
-    rejoin::cli::main()
+    rejoin_cli::main()
 }

@@ -18,7 +18,7 @@ mod tracer;
 
 use anyhow::{Context, Result, ensure};
 use nix::errno::Errno;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use stage::{Node, getting, putting, rejoin_binary, texts, until};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

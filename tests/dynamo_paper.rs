@@ -3,12 +3,12 @@
 //!
 //! | Section | Where, if not here |
 //! |---|---|
-//! | 4.7 replica synchronisation (D22) | `tests/repair.rs` |
-//! | 4.8.1, 4.8.2 membership, gossip, seeds (D23 to D25) | `tests/membership.rs` |
-//! | 4.9 adding and removing nodes (D27) | `tests/repair/moving.rs`, on processes `tests/cluster/members.rs` |
+//! | 4.7 replica synchronisation (D22) | `src/core/tests/protocol/repair/mod.rs` |
+//! | 4.8.1, 4.8.2 membership, gossip, seeds (D23 to D25) | `src/core/tests/protocol/membership.rs` |
+//! | 4.9 adding and removing nodes (D27) | `src/core/tests/protocol/repair/moving.rs`, on processes `tests/cluster/members.rs` |
 //! | 6.2 load and the three strategies (D36 to D39), 6.6 scale (D46) | `tests/scale.rs` |
-//! | 6.4 client-driven coordination (D42) | `tests/client.rs` |
-//! | 6.5 background against foreground (D44) | `tests/repair/moving.rs` |
+//! | 6.4 client-driven coordination (D42) | `tests/cluster/client.rs` |
+//! | 6.5 background against foreground (D44) | `src/core/tests/protocol/repair/moving.rs` |
 //!
 //! `docs/scoreboard.md` has the whole list, and a test that every name in it exists.
 //!
@@ -17,19 +17,19 @@
 mod stage;
 
 use bytes::Bytes;
-use rejoin::dynamo::causality::dot::{Actor, Incarnation};
-use rejoin::dynamo::causality::object::Object;
-use rejoin::dynamo::causality::version::Version;
-use rejoin::dynamo::names::{BucketName, Key, NodeId};
-use rejoin::dynamo::replica::storage::{Batch, Change, Item, Storage, StorageError};
-use rejoin::dynamo::ring::member::Member;
-use rejoin::dynamo::ring::partition::{Partitions, Token};
-use rejoin::dynamo::ring::placement::Placement;
-use rejoin::dynamo::ring::preference::Ring;
-use rejoin::storage::memory::MemoryStorage;
-use rejoin::storage::opening::{Durability, Options};
-use rejoin::storage::redb_engine::RedbStorage;
-use rejoin::storage::sled_engine::SledStorage;
+use rejoin_core::causality::dot::{Actor, Incarnation};
+use rejoin_core::causality::object::Object;
+use rejoin_core::causality::version::Version;
+use rejoin_core::names::{BucketName, Key, NodeId};
+use rejoin_core::replica::storage::{Batch, Change, Item, Storage, StorageError};
+use rejoin_core::ring::member::Member;
+use rejoin_core::ring::partition::{Partitions, Token};
+use rejoin_core::ring::placement::Placement;
+use rejoin_core::ring::preference::Ring;
+use rejoin_storage::memory::MemoryStorage;
+use rejoin_storage::opening::{Durability, Options};
+use rejoin_storage::redb_engine::RedbStorage;
+use rejoin_storage::sled_engine::SledStorage;
 use stage::{play, play_on};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

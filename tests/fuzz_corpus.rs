@@ -104,7 +104,7 @@ fn mutate(bytes: &mut Vec<u8>, others: &[Vec<u8>], dice: &mut StdRng) {
 
 #[test]
 fn native_code_of_wasmtime_is_told_apart() {
-    use rejoin::wasm::inspection::{StructureLimits, inspect};
+    use rejoin_sandbox::inspection::{StructureLimits, inspect};
     // The header alone of an ELF file with Wasmtime's own kind of system, and a module.
     let mut header = b"\x7fELF\x02\x01\x01\xc8\0".to_vec();
     header.resize(64, 0);

@@ -14,8 +14,8 @@ mod rings;
 #[path = "../examples/scale/town.rs"]
 mod town;
 
-use rejoin::dynamo::membership::plan::Wish;
-use rejoin::dynamo::ring::partition::Partitions;
+use rejoin_core::membership::plan::Wish;
+use rejoin_core::ring::partition::Partitions;
 use rings::{STRATEGIES, Strategy, measure, positions};
 use std::path::Path;
 use town::{Telling, Town};

@@ -4,16 +4,16 @@
 //! `BTreeMap`. Values reach beyond one chunk, so that runs are written, replaced and removed.
 //!
 //! Does not test durability or corruption: `tests/storage_sled.rs`, `tests/storage_redb.rs` and
-//! `tests/power_loss.rs` do.
+//! `tests/power_loss/main.rs` do.
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use rejoin::dynamo::replica::storage::{Batch, Item, Storage};
-use rejoin::storage::changes::KEY_BYTES_MAX;
-use rejoin::storage::memory::MemoryStorage;
-use rejoin::storage::opening::{Durability, Options};
-use rejoin::storage::redb_engine::RedbStorage;
-use rejoin::storage::sled_engine::SledStorage;
+use rejoin_core::replica::storage::{Batch, Item, Storage};
+use rejoin_storage::changes::KEY_BYTES_MAX;
+use rejoin_storage::memory::MemoryStorage;
+use rejoin_storage::opening::{Durability, Options};
+use rejoin_storage::redb_engine::RedbStorage;
+use rejoin_storage::sled_engine::SledStorage;
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -1,20 +1,20 @@
 //! The redb engine where it differs from a map, and what both engines share: one folder, one engine.
 //!
-//! Power loss is `tests/power_loss.rs`, flipped bytes `tests/corruption.rs`.
+//! Power loss is `tests/power_loss/main.rs`, flipped bytes `tests/corruption.rs`.
 
 use bytes::Bytes;
-use rejoin::dynamo::replica::storage::{Batch, Storage, StorageError};
-use rejoin::limits::{STORAGE_BUFFER_BYTES, STORAGE_BUFFER_BYTES_MAX};
-use rejoin::storage::opening::{Durability, History, OnLoss, OpenError, Options};
-use rejoin::storage::redb_engine::RedbStorage;
-use rejoin::storage::sled_engine::SledStorage;
+use rejoin_core::limits::{STORAGE_BUFFER_BYTES, STORAGE_BUFFER_BYTES_MAX};
+use rejoin_core::replica::storage::{Batch, Storage, StorageError};
+use rejoin_storage::opening::{Durability, History, OnLoss, OpenError, Options};
+use rejoin_storage::redb_engine::RedbStorage;
+use rejoin_storage::sled_engine::SledStorage;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use tempfile::TempDir;
 
-type Opened = rejoin::storage::opening::Opened<RedbStorage>;
+type Opened = rejoin_storage::opening::Opened<RedbStorage>;
 
 fn folder() -> TempDir {
     tempfile::tempdir().expect("a temporary folder")

@@ -5,15 +5,15 @@
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
-use rejoin::dynamo::replica::storage::{Batch, Storage, StorageError};
-use rejoin::storage::durability::{self, NotDurable};
-use rejoin::storage::opening::{Durability, History, OnLoss, OpenError, Options};
-use rejoin::storage::sled_engine::SledStorage;
+use rejoin_core::replica::storage::{Batch, Storage, StorageError};
+use rejoin_storage::durability::{self, NotDurable};
+use rejoin_storage::opening::{Durability, History, OnLoss, OpenError, Options};
+use rejoin_storage::sled_engine::SledStorage;
 use std::fs;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
-type Opened = rejoin::storage::opening::Opened<SledStorage>;
+type Opened = rejoin_storage::opening::Opened<SledStorage>;
 
 fn buffered() -> Options {
     Options {
@@ -269,7 +269,7 @@ fn random_value(dice: &mut StdRng) -> Bytes {
 
 /// Keys of up to the longest, that share long prefixes, so that index pages hold long keys too.
 fn random_key(dice: &mut StdRng) -> Bytes {
-    let length = dice.random_range(0..rejoin::storage::changes::KEY_BYTES_MAX - 8);
+    let length = dice.random_range(0..rejoin_storage::changes::KEY_BYTES_MAX - 8);
     let mut key = vec![b'k'; length];
     key.extend_from_slice(&dice.random_range(0..400u64).to_be_bytes());
     key.into()

@@ -322,9 +322,8 @@ fn declared_licences(target: &str) -> Vec<(String, Option<String>)> {
 }
 
 fn is_ours(name: &str) -> bool {
-    const OURS: [&str; 12] = [
+    const OURS: [&str; 11] = [
         "rejoin",
-        "rejoin-fuzz",
         "automerge-document",
         "cart-validator",
         "contract",
@@ -336,7 +335,7 @@ fn is_ours(name: &str) -> bool {
         "shopping-cart",
         "wrap",
     ];
-    OURS.contains(&name)
+    OURS.contains(&name) || name.starts_with("rejoin-")
 }
 
 fn read(path: &str) -> String {

@@ -7,8 +7,8 @@ use crate::town::{
 };
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
-use rejoin::cli::plugin::push;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_cli::plugin::push;
+use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, Instant};
 
 const SIBLINGS: [usize; 3] = [2, 5, 20];

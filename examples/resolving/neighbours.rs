@@ -6,9 +6,9 @@ use crate::town::{Town, cart_plugin, carts, get, histogram, merged, note, resolv
 use anyhow::ensure;
 use bytes::Bytes;
 use hdrhistogram::Histogram;
-use rejoin::cli::connection::Connection;
-use rejoin::limits::GUEST_FUEL_PER_SECOND_MAX;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_cli::connection::Connection;
+use rejoin_core::limits::GUEST_FUEL_PER_SECOND_MAX;
+use rejoin_wire::proto::v1 as proto;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};

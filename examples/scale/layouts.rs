@@ -7,10 +7,10 @@
 
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use rejoin::dynamo::names::NodeId;
-use rejoin::dynamo::ring::assignment::assign;
-use rejoin::dynamo::ring::member::Member;
-use rejoin::dynamo::ring::partition::Partitions;
+use rejoin_core::names::NodeId;
+use rejoin_core::ring::assignment::assign;
+use rejoin_core::ring::member::Member;
+use rejoin_core::ring::partition::Partitions;
 
 /// Copies of a key.
 pub const N: usize = 3;
@@ -49,7 +49,7 @@ pub fn members(seed: u64, numbers: &[u16]) -> Vec<Member> {
 
 /// Thirty partitions for each node, as far as the ring takes so many.
 pub fn partitions(nodes: usize) -> Partitions {
-    let most = usize::from(rejoin::limits::PARTITIONS_MAX);
+    let most = usize::from(rejoin_core::limits::PARTITIONS_MAX);
     Partitions::new((nodes * T).min(most) as u16).expect("in bounds")
 }
 

@@ -6,8 +6,8 @@
 
 use super::layouts::{Balance, Layout, partitions};
 use bytes::Bytes;
-use rejoin::dynamo::names::{BucketName, Key};
-use rejoin::dynamo::ring::partition::Token;
+use rejoin_core::names::{BucketName, Key};
+use rejoin_core::ring::partition::Token;
 
 /// Of the three of section 6.2.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

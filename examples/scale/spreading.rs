@@ -7,12 +7,12 @@
 use super::layouts::{members, partitions};
 use super::town::{Sent, Telling, Town, catalog, movers};
 use anyhow::{Context, ensure};
-use rejoin::dynamo::codec::Writer;
-use rejoin::dynamo::membership::plan::{Asked, Wish, plan};
-use rejoin::dynamo::metadata::row::{Fact, Subject};
-use rejoin::dynamo::ring::assignment::assign;
-use rejoin::dynamo::ring::partition::Partitions;
-use rejoin::dynamo::ring::placement::Placement;
+use rejoin_core::codec::Writer;
+use rejoin_core::membership::plan::{Asked, Wish, plan};
+use rejoin_core::metadata::row::{Fact, Subject};
+use rejoin_core::ring::assignment::assign;
+use rejoin_core::ring::partition::Partitions;
+use rejoin_core::ring::placement::Placement;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A change that has not reached everybody by then never will.

@@ -8,17 +8,17 @@
 use super::layouts::members;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use rejoin::dynamo::membership::gossip::Gossip;
-use rejoin::dynamo::membership::plan::Wish;
-use rejoin::dynamo::membership::snapshot::{Effect, Identity, Stage};
-use rejoin::dynamo::membership::steward::Steward;
-use rejoin::dynamo::metadata::catalog::Catalog;
-use rejoin::dynamo::metadata::facts::{MembershipPolicy, NodeFacts};
-use rejoin::dynamo::metadata::row::{Fact, Subject};
-use rejoin::dynamo::names::{Millis, NodeId, Now};
-use rejoin::dynamo::ring::change::Change;
-use rejoin::dynamo::ring::partition::Partitions;
-use rejoin::dynamo::ring::placement::Placement;
+use rejoin_core::membership::gossip::Gossip;
+use rejoin_core::membership::plan::Wish;
+use rejoin_core::membership::snapshot::{Effect, Identity, Stage};
+use rejoin_core::membership::steward::Steward;
+use rejoin_core::metadata::catalog::Catalog;
+use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts};
+use rejoin_core::metadata::row::{Fact, Subject};
+use rejoin_core::names::{Millis, NodeId, Now};
+use rejoin_core::ring::change::Change;
+use rejoin_core::ring::partition::Partitions;
+use rejoin_core::ring::placement::Placement;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A cluster of stewards, the last of which is not a member yet.

@@ -2,10 +2,10 @@
 
 use super::bytes_of;
 use bytes::Bytes;
-use rejoin::cli::backup::block::{Block, Header};
-use rejoin::cli::backup::file::{FileReader, FileWriter};
-use rejoin::dynamo::names::Digest;
-use rejoin::dynamo::replica::saved::Saved;
+use rejoin_cli::backup::block::{Block, Header};
+use rejoin_cli::backup::file::{FileReader, FileWriter};
+use rejoin_core::names::Digest;
+use rejoin_core::replica::saved::Saved;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MAGIC: &[u8] = b"REJOINBK\x01";

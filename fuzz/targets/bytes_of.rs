@@ -2,28 +2,28 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use rejoin::dynamo::bucket::{Ack, Binding, Policy, Properties};
-use rejoin::dynamo::causality::context::Context;
-use rejoin::dynamo::causality::dot::{Actor, Dot, Incarnation};
-use rejoin::dynamo::causality::object::Object;
-use rejoin::dynamo::causality::version::Version;
-use rejoin::dynamo::coordinator::request::{PutError, PutReply, PutRequest, Resolved, Ttl};
-use rejoin::dynamo::coordinator::seat::Standing;
-use rejoin::dynamo::coordinator::warning::Warning;
-use rejoin::dynamo::machine::message::{Message, ReplicaFailure};
-use rejoin::dynamo::metadata::catalog::Catalog;
-use rejoin::dynamo::metadata::facts::{MembershipPolicy, NodeFacts, Speaks};
-use rejoin::dynamo::metadata::row::{Fact, PluginFacts, RemovedPlugin, Subject};
-use rejoin::dynamo::names::{BucketName, Digest, Key, NodeId, Ticket};
-use rejoin::dynamo::repair::hash_tree::Tree;
-use rejoin::dynamo::repair::inquiry::{Answer, Ask, Refusal};
-use rejoin::dynamo::replica::record::{Provenance, Replaced, fingerprint};
-use rejoin::dynamo::replica::stretch::{Listed, ListedKey, Stretch, Wanted};
-use rejoin::dynamo::ring::change::{Change, Progress};
-use rejoin::dynamo::ring::member::Member;
-use rejoin::dynamo::ring::partition::{PartitionId, Partitions};
-use rejoin::limits::FUEL_DEFAULT;
-use rejoin::wire::peer::encode;
+use rejoin_core::bucket::{Ack, Binding, Policy, Properties};
+use rejoin_core::causality::context::Context;
+use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
+use rejoin_core::causality::object::Object;
+use rejoin_core::causality::version::Version;
+use rejoin_core::coordinator::request::{PutError, PutReply, PutRequest, Resolved, Ttl};
+use rejoin_core::coordinator::seat::Standing;
+use rejoin_core::coordinator::warning::Warning;
+use rejoin_core::limits::FUEL_DEFAULT;
+use rejoin_core::machine::message::{Message, ReplicaFailure};
+use rejoin_core::metadata::catalog::Catalog;
+use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts, Speaks};
+use rejoin_core::metadata::row::{Fact, PluginFacts, RemovedPlugin, Subject};
+use rejoin_core::names::{BucketName, Digest, Key, NodeId, Ticket};
+use rejoin_core::repair::hash_tree::Tree;
+use rejoin_core::repair::inquiry::{Answer, Ask, Refusal};
+use rejoin_core::replica::record::{Provenance, Replaced, fingerprint};
+use rejoin_core::replica::stretch::{Listed, ListedKey, Stretch, Wanted};
+use rejoin_core::ring::change::{Change, Progress};
+use rejoin_core::ring::member::Member;
+use rejoin_core::ring::partition::{PartitionId, Partitions};
+use rejoin_wire::peer::encode;
 
 const TICKET: Ticket = Ticket { life: 7, count: 9 };
 
@@ -317,7 +317,7 @@ fn asks() -> Vec<Ask> {
         Ask::Sync,
         Ask::Doubt,
         Ask::Vouch {
-            change: rejoin::dynamo::ring::change::ChangeId(4),
+            change: rejoin_core::ring::change::ChangeId(4),
             standing_ms: 30_000,
             expired_at_ms: 7,
             keys: keys.clone(),

@@ -2,8 +2,8 @@
 
 use super::bytes_of;
 use bytes::Bytes;
-use rejoin::dynamo::metadata::catalog::Catalog;
-use rejoin::dynamo::ring::placement::Placement;
+use rejoin_core::metadata::catalog::Catalog;
+use rejoin_core::ring::placement::Placement;
 
 pub fn run(bytes: &[u8]) {
     let Ok(catalog) = Catalog::decode(Bytes::copy_from_slice(bytes)) else {

@@ -2,12 +2,12 @@
 
 use super::bytes_of;
 use bytes::Bytes;
-use rejoin::dynamo::bucket::Properties;
-use rejoin::dynamo::bucket::reading::Reading;
-use rejoin::dynamo::causality::context::Context;
-use rejoin::limits::{ACTORS_MAX, CONTEXT_BYTES_MAX};
-use rejoin::wire::keys::Cursor;
-use rejoin::wire::watch::Position;
+use rejoin_core::bucket::Properties;
+use rejoin_core::bucket::reading::Reading;
+use rejoin_core::causality::context::Context;
+use rejoin_core::limits::{ACTORS_MAX, CONTEXT_BYTES_MAX};
+use rejoin_wire::keys::Cursor;
+use rejoin_wire::watch::Position;
 use xxhash_rust::xxh3::Xxh3;
 
 pub fn run(bytes: &[u8]) {
@@ -31,7 +31,7 @@ pub fn run(bytes: &[u8]) {
 pub fn seeds() -> Vec<Vec<u8>> {
     let context = bytes_of::context().encode(&bytes_of::key("k"));
     let cursor = Cursor {
-        partition: rejoin::dynamo::ring::partition::PartitionId(3),
+        partition: rejoin_core::ring::partition::PartitionId(3),
         after: Bytes::from("pa"),
     };
     let cursor = cursor.encode(&bytes_of::bucket(), b"p");

@@ -1,10 +1,10 @@
 //! Files of counterexamples, which travel by mail: read, written again, and replayed with a plugin that answers anything.
 
-use rejoin::dynamo::names::Digest;
-use rejoin::dynamo::reconcile::answer::{Answer, Judgement, Resolution};
-use rejoin::dynamo::reconcile::question::{Ask, Question};
-use rejoin::wasm::laws::evidence::Evidence;
-use rejoin::wasm::laws::examiner::Guests;
+use rejoin_core::names::Digest;
+use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
+use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_sandbox::laws::evidence::Evidence;
+use rejoin_sandbox::laws::examiner::Guests;
 
 pub fn run(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {

@@ -2,10 +2,10 @@
 
 use super::bytes_of::{self, facts, node, partitions};
 use bytes::Bytes;
-use rejoin::dynamo::membership::gossip::{Gossip, Reply};
-use rejoin::dynamo::membership::snapshot::{Effect, Identity};
-use rejoin::dynamo::membership::steward::Steward;
-use rejoin::dynamo::names::{Millis, Now};
+use rejoin_core::membership::gossip::{Gossip, Reply};
+use rejoin_core::membership::snapshot::{Effect, Identity};
+use rejoin_core::membership::steward::Steward;
+use rejoin_core::names::{Millis, Now};
 
 const TOKEN: &[u8] = b"a long enough secret";
 

@@ -2,8 +2,8 @@
 
 use super::bytes_of;
 use prost::Message as _;
-use rejoin::wire::peer::{decode, encode};
-use rejoin::wire::proto::peer::Envelope;
+use rejoin_wire::peer::{decode, encode};
+use rejoin_wire::proto::peer::Envelope;
 
 pub fn run(bytes: &[u8]) {
     let Ok(envelope) = Envelope::decode(bytes) else {

@@ -3,12 +3,12 @@
 use super::bytes_of;
 use bytes::Bytes;
 use prost::Message;
-use rejoin::dynamo::bucket::activation::Blame;
-use rejoin::dynamo::coordinator::unmerge::Effort;
-use rejoin::dynamo::names::Digest;
-use rejoin::limits::versions::{BINDINGS_REMEMBERED_MAX, UNMERGE_KEYS_MAX};
-use rejoin::wire::proto::peer as proto;
-use rejoin::wire::{inspection, unmerging};
+use rejoin_core::bucket::activation::Blame;
+use rejoin_core::coordinator::unmerge::Effort;
+use rejoin_core::limits::versions::{BINDINGS_REMEMBERED_MAX, UNMERGE_KEYS_MAX};
+use rejoin_core::names::Digest;
+use rejoin_wire::proto::peer as proto;
+use rejoin_wire::{inspection, unmerging};
 
 pub fn run(bytes: &[u8]) {
     let Some((kind, body)) = bytes.split_first() else {

@@ -3,11 +3,11 @@
 use super::bytes_of;
 use bytes::Bytes;
 use prost::Message;
-use rejoin::dynamo::bucket::Properties;
-use rejoin::dynamo::bucket::reading::Reading;
-use rejoin::limits::{KEY_BYTES_MAX, PAGE_KEYS_MAX, VALUE_BYTES_MAX};
-use rejoin::wire::proto::v1 as proto;
-use rejoin::wire::{bucket, key_value, keys, watch};
+use rejoin_core::bucket::Properties;
+use rejoin_core::bucket::reading::Reading;
+use rejoin_core::limits::{KEY_BYTES_MAX, PAGE_KEYS_MAX, VALUE_BYTES_MAX};
+use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::{bucket, key_value, keys, watch};
 
 /// A request's body: read as whatever the place says, and handed to what reads it further.
 const READERS: &[fn(&[u8])] = &[

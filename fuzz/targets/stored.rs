@@ -3,12 +3,12 @@
 
 use super::bytes_of;
 use bytes::Bytes;
-use rejoin::dynamo::causality::object::Object;
-use rejoin::dynamo::replica::layout::{decode_hint_key, hint_key};
-use rejoin::dynamo::replica::record::{Record, Replaced};
-use rejoin::dynamo::replica::saved::Saved;
-use rejoin::limits::{ACTORS_MAX, SIBLINGS_MAX};
-use rejoin::storage::envelope;
+use rejoin_core::causality::object::Object;
+use rejoin_core::limits::{ACTORS_MAX, SIBLINGS_MAX};
+use rejoin_core::replica::layout::{decode_hint_key, hint_key};
+use rejoin_core::replica::record::{Record, Replaced};
+use rejoin_core::replica::saved::Saved;
+use rejoin_storage::envelope;
 
 pub fn run(bytes: &[u8]) {
     let given = Bytes::copy_from_slice(bytes);
@@ -50,7 +50,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         object: bytes_of::object(),
         replaced: vec![bytes_of::replaced()],
     };
-    let partition = rejoin::dynamo::ring::partition::PartitionId(3);
+    let partition = rejoin_core::ring::partition::PartitionId(3);
     let hint = hint_key(&bytes_of::node("b"), partition, &bytes_of::key("k"));
     let mut seeds: Vec<Vec<u8>> = [
         record.encode(),

@@ -1,6 +1,6 @@
 //! Uploads, up to the point where they would be compiled: form, structure, imports, contract.
 
-use rejoin::wasm::inspection::{StructureLimits, inspect};
+use rejoin_sandbox::inspection::{StructureLimits, inspect};
 
 pub fn run(bytes: &[u8]) {
     let limits = StructureLimits::default();

@@ -4,7 +4,7 @@
 //!
 //! Invariant: a path that begins with `crate`, `super`, `self` or a module declared in the same file is found.
 
-use super::sources::{Source, code_of, numbered, without_tests, words};
+use super::sources::{Source, code_of, without_tests, words};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Per module, the modules that it refers to, each with a place where it does.
@@ -14,20 +14,6 @@ pub type Graph = BTreeMap<String, BTreeMap<String, String>>;
 pub struct Import {
     pub line: usize,
     pub target: Vec<String>,
-}
-
-/// The first name of every `use`, with its line.
-pub fn first_segments_of_uses(code: &str) -> Vec<(usize, String)> {
-    let mut found = Vec::new();
-    for (line, text) in numbered(code) {
-        let text = text.trim_start().trim_start_matches("pub ");
-        if let Some(path) = text.strip_prefix("use ")
-            && let Some(name) = words(path).next()
-        {
-            found.push((line, name.to_owned()));
-        }
-    }
-    found
 }
 
 /// What a file refers to outside its tests: paths from `crate`, `super` and `self`, and, in the file of a
@@ -41,7 +27,7 @@ pub fn imports(file: &Source) -> Vec<Import> {
         let rest = &code[start..];
         let head = words(rest).next().unwrap_or_default();
         let base = match head {
-            "crate" => Vec::new(),
+            "crate" => file.module.iter().take(1).cloned().collect(),
             "super" | "self" => file.module.clone(),
             child if children.contains(child) => file.module.clone(),
             _ => continue,

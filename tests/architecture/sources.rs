@@ -11,7 +11,7 @@ use std::path::Path;
 /// One file, and where it stands in the tree of modules.
 pub struct Source {
     pub path: String,
-    /// Empty for the roof, and for files outside `src`.
+    /// The crate, then its modules. Empty for files that are in no library.
     pub module: Vec<String>,
     pub text: String,
 }
@@ -21,6 +21,7 @@ pub fn sources(places: &[&str]) -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut paths = BTreeSet::new();
     for place in places {
+        assert!(root.join(place).exists(), "there is no {place}");
         collect(root, &root.join(place), &mut paths);
     }
     let read = |path: String| Source {
@@ -42,24 +43,31 @@ fn collect(root: &Path, place: &Path, paths: &mut BTreeSet<String>) {
     }
 }
 
-fn module_of(path: &str) -> Vec<String> {
-    let Some(inside) = path.strip_prefix("src/") else {
-        return Vec::new();
-    };
-    let inside = inside.trim_end_matches(".rs");
-    let parts = inside.split('/').filter(|part| *part != "mod");
-    match inside {
-        "lib" | "main" => Vec::new(),
-        _ => parts.map(str::to_owned).collect(),
-    }
+/// The files that are compiled into the binary: all under `src` but the crates' own tests and build scripts.
+pub fn production() -> Vec<Source> {
+    let mut files = sources(&["src"]);
+    files.retain(|file| !file.module.is_empty() || file.path == "src/main.rs");
+    files
 }
 
-pub fn files_with(places: &[&str], holds: impl Fn(&str) -> bool) -> BTreeSet<String> {
+fn module_of(path: &str) -> Vec<String> {
+    let parts: Vec<&str> = path.trim_end_matches(".rs").split('/').collect();
+    let ["src", name, "src", inside @ ..] = parts.as_slice() else {
+        return Vec::new();
+    };
+    let inside = inside.iter().filter(|part| !["mod", "lib"].contains(part));
+    std::iter::once(name)
+        .chain(inside)
+        .map(|part| (*part).to_owned())
+        .collect()
+}
+
+pub fn files_with(files: Vec<Source>, holds: impl Fn(&str) -> bool) -> BTreeSet<String> {
     let matching = |file: &Source| {
         // This file names what it forbids.
-        file.path != "tests/architecture.rs" && holds(&code_of(&file.text))
+        file.path != "tests/architecture/main.rs" && holds(&code_of(&file.text))
     };
-    sources(places)
+    files
         .into_iter()
         .filter(matching)
         .map(|file| file.path)

@@ -2,9 +2,7 @@
 //!
 //! The callers' tokens are drawn anew for each test.
 
-#[path = "access/callers.rs"]
 mod callers;
-#[path = "access/raw.rs"]
 pub mod raw;
 
 use super::stage::{bound, error_info, getting, plugin_bytes, putting, rejoin_binary, until};
@@ -12,12 +10,12 @@ use bytes::Bytes;
 use callers::{Gate, Kind};
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
-use rejoin::cli::plugin::push;
-use rejoin::client::{Client, Options, Token};
-use rejoin::security::policy::{Need, POLICY};
-use rejoin::security::roles::Role;
-use rejoin::wire::proto::DESCRIPTORS;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_cli::plugin::push;
+use rejoin_client::{Client, Options, Token};
+use rejoin_security::policy::{Need, POLICY};
+use rejoin_security::roles::Role;
+use rejoin_wire::proto::DESCRIPTORS;
+use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 use tokio::process::Command;

@@ -4,8 +4,8 @@ use super::stage::{
     Node, Stage, bound, converged, error_info, getting, putting, rejoin_binary, texts, until,
 };
 use bytes::Bytes;
-use rejoin::config::StorageEngine;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::v1 as proto;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -3,9 +3,9 @@
 use super::stage::{Node, Stage, error_info, getting, putting, texts};
 use proto::batch_get_response::Outcome as Got;
 use proto::batch_put_response::Outcome as Stored;
-use rejoin::config::StorageEngine;
-use rejoin::limits::{BATCH_ITEMS_MAX, BATCHES_MAX};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_core::limits::{BATCH_ITEMS_MAX, BATCHES_MAX};
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -24,7 +24,7 @@ async fn notes() -> (Stage, Vec<Node>) {
 }
 
 /// The outcomes of a batch of puts by their index.
-async fn put_batch(node: &Node, puts: Vec<proto::PutRequest>) -> BTreeMap<u64, Stored> {
+pub async fn put_batch(node: &Node, puts: Vec<proto::PutRequest>) -> BTreeMap<u64, Stored> {
     let asked = Request::new(tokio_stream::iter(puts));
     let replies = node.connection.kv().batch_put(asked).await;
     let mut replies = replies.expect("a stream").into_inner();

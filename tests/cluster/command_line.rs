@@ -1,7 +1,7 @@
 //! The command line against real clusters: JSON for programs, exit statuses, `dev` and its demonstration.
 
 use super::stage::{Node, PATIENCE, Stage, getting, rejoin_binary, texts};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use super::stage::{Node, Stage, error_info, putting, texts};
 use bytes::Bytes;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use tonic::{Code, Status};
 
 async fn notes() -> (Stage, Vec<Node>) {

@@ -3,7 +3,7 @@
 //! `REJOIN_BUCKETS` says how many.
 
 use super::stage::{Stage, until};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use std::time::Instant;
 
 /// Enough for a catalog that is no longer written as a whole.

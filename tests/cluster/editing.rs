@@ -2,7 +2,7 @@
 
 use super::stage::{Node, Stage, bound, error_info};
 use super::written_plugins::chooser;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use tonic::{Code, Status};
 
 const ROUNDS: usize = 50;

@@ -1,7 +1,7 @@
 //! Values that live for a while (times to live), on real clocks and real disks.
 
 use super::stage::{Node, Stage, converged, getting, putting, texts, until};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;

@@ -1,7 +1,7 @@
 //! `explain`: why a key reads as it does.
 
 use super::stage::{Node, Stage, bound, converged, getting, putting, rejoin_binary, until};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use tokio::process::Command;
 use tonic::metadata::MetadataMap;
 

@@ -3,7 +3,7 @@
 use super::stage::{
     Node, Stage, bound, converged, error_info, getting, putting, resolved, texts, until,
 };
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use tonic::Code;
 
 const BREAD: &str = r#"{"items":{"bread":2}}"#;

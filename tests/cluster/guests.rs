@@ -3,10 +3,10 @@
 use super::stage::{Node, Stage, bound, getting, plugin_bytes, putting, resolved, texts, until};
 use super::written_plugins::{KEEP, LOOP, TRAP, resolver, resolver_with};
 use bytes::Bytes;
-use rejoin::cli::connection::Connection;
-use rejoin::config::StorageEngine;
-use rejoin::limits::FUEL_DEFAULT;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_cli::connection::Connection;
+use rejoin_core::limits::FUEL_DEFAULT;
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

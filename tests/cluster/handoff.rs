@@ -1,7 +1,7 @@
 //! Killed primaries in a cluster with nodes to spare: others stand in, and hand over what they kept (Dynamo 4.6).
 
 use super::stage::{Node, Stage, error_info, getting, putting, texts, until};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use tonic::Code;
 
 const KEYS: usize = 12;

@@ -9,8 +9,8 @@
 use super::stage::{Node, Stage, bound, getting, putting, resolved, texts};
 use super::written_plugins::sleeper;
 use bytes::Bytes;
-use rejoin::cli::connection::Connection;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_cli::connection::Connection;
+use rejoin_wire::proto::v1 as proto;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -216,7 +216,7 @@ async fn bombs_are_refused_while_others_are_served_and_leave_no_process_behind()
 }
 
 async fn try_push(connection: &Connection, bytes: Bytes) -> anyhow::Result<(), tonic::Status> {
-    let pushed = rejoin::cli::plugin::push(bytes, connection).await;
+    let pushed = rejoin_cli::plugin::push(bytes, connection).await;
     match pushed {
         Ok(_) => Ok(()),
         Err(error) => Err(error.downcast::<tonic::Status>().expect("a status")),

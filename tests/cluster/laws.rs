@@ -1,8 +1,8 @@
 //! The law check at a real node: what an upload is told, what a bucket may do, and that the command line agrees.
 
 use super::stage::{Node, Stage, bound, error_info, plugin_bytes, putting, rejoin_binary, until};
-use rejoin::cli::plugin::push;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_cli::plugin::push;
+use rejoin_wire::proto::v1 as proto;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use tokio::process::Command;

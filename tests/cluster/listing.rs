@@ -3,7 +3,7 @@
 use super::stage::{Node, PATIENCE, Stage, error_info, putting, until};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tonic::{Code, Request, Status};

@@ -8,8 +8,8 @@ use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FileDescriptorSet};
-use rejoin::config::StorageEngine;
-use rejoin::wire::proto::DESCRIPTORS;
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::DESCRIPTORS;
 use tonic::Code;
 
 /// Requests that name a bucket and need none.

@@ -2,9 +2,9 @@
 
 use super::command_line::Shell;
 use super::stage::{Node, PATIENCE, Stage, error_info, getting, plugin_bytes, putting, until};
-use rejoin::cli::plugin::push;
-use rejoin::config::StorageEngine;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_cli::plugin::push;
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::v1 as proto;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;

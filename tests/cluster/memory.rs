@@ -6,13 +6,15 @@
 //!
 //! Invariant: what is asserted is the anonymous memory of a process, as the kernel counts it.
 
+use super::batches::put_batch;
 use super::metrics::sample;
-use super::stage::{Node, Stage, error_info, getting, until};
+use super::stage::{Node, Stage, error_info, getting, putting, until};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
-use rejoin::config::StorageEngine;
-use rejoin::wire::proto::v1 as proto;
+use proto::batch_put_response::Outcome;
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::v1 as proto;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
@@ -142,6 +144,61 @@ async fn many_small_values_cost_a_node_little_beside_its_cache_on_sled() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_small_values_cost_a_node_little_beside_its_cache_on_redb() {
     small_values_cost_little(StorageEngine::Redb).await;
+}
+
+/// Stores one small value under each of these keys, in batches. Puts that a busy node refuses are sent again.
+async fn load(node: &Node, mut numbers: Vec<usize>) {
+    let value = "v".repeat(100);
+    until("all keys are stored", async || {
+        let put = |number: &usize| putting("notes", &format!("key-{number:08}"), &value);
+        let outcomes = put_batch(node, numbers.iter().map(put).collect()).await;
+        assert_eq!(outcomes.len(), numbers.len());
+        let mut outcomes = outcomes.into_values();
+        numbers.retain(|_| !matches!(outcomes.next(), Some(Outcome::Response(_))));
+        numbers.is_empty()
+    })
+    .await;
+}
+
+/// Law 14. Below half a million keys the bound of every node is the larger one, and applies.
+async fn keys_cost_little(storage: StorageEngine) {
+    const BATCH_KEYS: usize = 10_000;
+    const BYTES_PER_KEY_MAX: u64 = 200;
+    let stage = Stage::stored_in(storage, 1).await;
+    let node = stage.node(0).await;
+    let properties = proto::Properties {
+        n: Some(1),
+        r: Some(1),
+        w: Some(1),
+        ack: proto::Ack::Buffered.into(),
+        ..proto::Properties::default()
+    };
+    node.create("notes", properties).await;
+    let keys = scale(KEYS, 50_000);
+    let held_kib = || anonymous_kib(stage.process(0));
+    for first in (0..keys).step_by(BATCH_KEYS) {
+        let end = keys.min(first + BATCH_KEYS);
+        load(&node, (first..end).collect()).await;
+        if end == keys || end.is_multiple_of(1_000_000) {
+            println!("{end} keys, {storage:?}: {} KiB", held_kib());
+        }
+    }
+    let kib_max = KIB_MAX.max(keys as u64 * BYTES_PER_KEY_MAX / 1024);
+    until("the node is within its bound", async || {
+        held_kib() <= kib_max
+    })
+    .await;
+    stage.end().await;
+}
+
+#[tokio::test]
+async fn a_key_costs_at_most_200_bytes_of_memory_on_sled() {
+    keys_cost_little(StorageEngine::Sled).await;
+}
+
+#[tokio::test]
+async fn a_key_costs_at_most_200_bytes_of_memory_on_redb() {
+    keys_cost_little(StorageEngine::Redb).await;
 }
 
 /// Looks at a process until it is told to stop; the highest that it saw.

@@ -2,13 +2,12 @@
 //!
 //! `docs/metrics.md` is made from the definitions; `REJOIN_BLESS=1` writes it anew.
 
-#[path = "metrics/rules.rs"]
 mod rules;
 
 use super::stage::{PATIENCE, Stage, error_info, getting, putting, until};
-use rejoin::config::StorageEngine;
-use rejoin::node::metrics::definitions::{Metric, SECTIONS};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_server::config::StorageEngine;
+use rejoin_server::node::metrics::definitions::{Metric, SECTIONS};
+use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -1,7 +1,7 @@
 //! Two processes with one name: the one that is there keeps it, the other one is told, and an operator decides otherwise.
 
 use super::stage::{PATIENCE, Stage, putting, rejoin_binary, until};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

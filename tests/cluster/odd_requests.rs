@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use h2::client::SendRequest;
 use http::{HeaderMap, Method, Request};
 use prost::Message as _;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::{Code, Status};

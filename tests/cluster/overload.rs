@@ -8,8 +8,8 @@
 use super::stage::{Node, Stage, getting, putting, texts, until};
 use bytes::Bytes;
 use http::{Method, Version};
-use rejoin::cli::connection::Connection;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_cli::connection::Connection;
+use rejoin_wire::proto::v1 as proto;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

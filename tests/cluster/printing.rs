@@ -5,7 +5,7 @@
 
 use super::metrics::ask;
 use super::stage::{Node, PATIENCE, Stage, getting, putting, rejoin_binary, texts, until};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::fs::OpenOptions;

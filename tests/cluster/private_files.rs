@@ -3,8 +3,8 @@
 //! Looks at all that was made, whatever its name.
 
 use super::stage::{Stage, rejoin_binary};
-use rejoin::config::StorageEngine;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::v1 as proto;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use tokio::process::Command;

@@ -1,7 +1,7 @@
 //! Processes from outside: signals, folders, configurations, health and reflection.
 
 use super::stage::{Node, PATIENCE, Stage, getting, putting, rejoin_binary, until};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use rustix::fs::{CWD, FileType, Mode, OFlags, mknodat, open};
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;

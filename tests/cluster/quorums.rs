@@ -1,7 +1,7 @@
 //! N, R and W: of the bucket, of the request, and what the replies say of them (Dynamo 4.5).
 
 use super::stage::{Node, Stage, getting, putting, texts, until};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 
 #[tokio::test]
 async fn a_put_is_read_back_from_every_node() {

@@ -2,8 +2,8 @@
 
 use super::stage::{Node, PATIENCE, Stage, rejoin_binary, until};
 use bytes::Bytes;
-use rejoin::limits::TOMBSTONE_HORIZON_MS_MIN;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;
+use rejoin_wire::proto::v1 as proto;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tokio::process::Command;

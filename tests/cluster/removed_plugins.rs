@@ -2,7 +2,7 @@
 
 use super::stage::{Node, Stage, bound, error_info, until};
 use super::written_plugins::chooser;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use std::path::PathBuf;
 use tonic::{Code, Status};
 

@@ -1,7 +1,7 @@
 //! Buckets that are removed from real clusters: with a node that is away, and created again under the same name.
 
 use super::stage::{Node, Stage, error_info, getting, putting, texts, until};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use tonic::{Code, Status};
 
 const KEYS: usize = 40;

@@ -1,7 +1,7 @@
 //! Anti-entropy between real processes: what a node lost comes back without a read, and then nothing is written.
 
 use super::stage::{Node, PATIENCE, Stage, error_info, getting, putting, rejoin_binary, until};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use std::process::Stdio;
 use tokio::process::Command;
 use tokio::time::timeout;

@@ -2,8 +2,8 @@
 
 use super::command_line::Shell;
 use super::stage::{Node, PATIENCE, Stage, getting, putting, rejoin_binary, until};
-use rejoin::config::StorageEngine;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::v1 as proto;
 use serde_json::Value;
 use std::process::Stdio;
 use std::time::{Duration, Instant};

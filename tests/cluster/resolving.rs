@@ -2,7 +2,7 @@
 
 use super::stage::{Node, Stage, bound, converged, getting, resolved, texts};
 use super::written_plugins::{KEEP, LOOP, PICK_TENTH, TRAP, resolver};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 
 const BREAD: &str = r#"{"items":{"bread":2,"milk":1}}"#;
 const EGGS: &str = r#"{"items":{"eggs":12,"milk":1}}"#;

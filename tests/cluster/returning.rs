@@ -2,9 +2,9 @@
 
 use super::stage::{Node, PATIENCE, Stage, rejoin_binary, until};
 use bytes::Bytes;
-use rejoin::config::StorageEngine;
-use rejoin::limits::TOMBSTONE_HORIZON_MS_MIN;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::v1 as proto;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::Command;

@@ -1,7 +1,7 @@
 //! A scrub of a real node: what has rotted unread is found, told, and filled again by the others.
 
 use super::stage::{Node, PATIENCE, Stage, converged, rejoin_binary};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use std::path::Path;
 use std::process::Stdio;
 use tokio::process::Command;

@@ -4,10 +4,10 @@
 
 use super::overload::client_address;
 use super::stage::{Node, PATIENCE, Stage, getting, putting, texts, until};
-use rejoin::cli::connection::Connection;
-use rejoin::config::StorageEngine;
-use rejoin::system::descriptors::raise_limit;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_cli::connection::Connection;
+use rejoin_server::config::StorageEngine;
+use rejoin_system::descriptors::raise_limit;
+use rejoin_wire::proto::v1 as proto;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use std::net::SocketAddr;
 use std::sync::Arc;

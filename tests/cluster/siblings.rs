@@ -2,7 +2,7 @@
 
 use super::stage::{Node, Stage, converged, error_info, putting, resolved, texts};
 use bytes::Bytes;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use tonic::Code;
 
 /// Three nodes with the bucket `notes`, which has no resolver.

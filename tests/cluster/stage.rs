@@ -5,11 +5,11 @@
 //! Invariant: no process of a stage outlives it, and `end` also demands that every node stops well.
 
 use bytes::Bytes;
-use rejoin::cli::connection::Connection;
-use rejoin::cli::local::{LocalCluster, Plan, Wiring};
-use rejoin::cli::plugin::push;
-use rejoin::config::StorageEngine;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_cli::connection::Connection;
+use rejoin_cli::plugin::push;
+use rejoin_server::config::StorageEngine;
+use rejoin_testkit::local::{LocalCluster, Plan, Wiring};
+use rejoin_wire::proto::v1 as proto;
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

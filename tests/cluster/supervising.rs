@@ -5,10 +5,10 @@
 //! Invariant: no test asserts how long anything takes; who ends by a limit says so in the log, and that is looked for.
 
 use super::stage::{Node, PATIENCE, Stage, error_info, getting, until};
-use rejoin::config::StorageEngine;
-use rejoin::supervisor::BREAK_VARIABLE;
-use rejoin::wire::proto::v1 as proto;
-use rejoin::wire::proto::v1::plugins_client::PluginsClient;
+use rejoin_server::config::StorageEngine;
+use rejoin_system::supervisor::BREAK_VARIABLE;
+use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::proto::v1::plugins_client::PluginsClient;
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;

@@ -2,20 +2,18 @@
 //!
 //! All of them come from `rejoin cert`, as users have them.
 
-#[path = "transport/membership.rs"]
 mod membership;
-#[path = "transport/revocation.rs"]
 mod revocation;
 
 use super::stage::{Node, PATIENCE, bound, plugin_bytes, putting, rejoin_binary, texts, until};
-use rejoin::cli::connection::Connection;
-use rejoin::cli::local::{LocalCluster, Plan, Wiring};
-use rejoin::client::{Client, Found, Tls};
-use rejoin::config::{StorageEngine, TlsConfig};
-use rejoin::security::names::PEER_HOST;
-use rejoin::wire::proto::peer as peer_proto;
-use rejoin::wire::proto::peer::peer_client::PeerClient;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_cli::connection::Connection;
+use rejoin_client::{Client, Found, Tls};
+use rejoin_security::names::PEER_HOST;
+use rejoin_server::config::{StorageEngine, TlsConfig};
+use rejoin_testkit::local::{LocalCluster, Plan, Wiring};
+use rejoin_wire::proto::peer as peer_proto;
+use rejoin_wire::proto::peer::peer_client::PeerClient;
+use rejoin_wire::proto::v1 as proto;
 use rustix::process::{Pid, Signal, kill_process};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -234,7 +232,7 @@ impl Secured {
     }
 
     async fn client(&self) -> Client {
-        let options = rejoin::client::Options {
+        let options = rejoin_client::Options {
             tls: Some(self.registry.tls()),
             ..Default::default()
         };

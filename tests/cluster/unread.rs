@@ -10,7 +10,7 @@ use super::overload::{Asked, Raw, client_address, resident_kib};
 use super::stage::{Node, Stage, error_info, getting, putting, until};
 use h2::{RecvStream, SendStream};
 use prost::Message;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tonic::{Code, Status};

@@ -1,9 +1,9 @@
 //! Nodes of two releases in one cluster: they serve, join and repair together, and the cluster works by what all speak.
 
 use super::stage::{Node, Stage, converged, error_info, texts, until};
-use rejoin::config::StorageEngine;
-use rejoin::dynamo::metadata::facts::{PROTOCOL_MAX, PROTOCOL_MIN};
-use rejoin::wire::proto::v1 as proto;
+use rejoin_core::metadata::facts::{PROTOCOL_MAX, PROTOCOL_MIN};
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::v1 as proto;
 use tonic::{Code, Status};
 
 /// Has the node at `place` speak no later version when it is started next.

@@ -7,10 +7,10 @@
 use super::stage::{Node, Stage, error_info, texts, until};
 use super::written_plugins::{KEEP, resolver, resolver_with};
 use bytes::Bytes;
-use rejoin::config::StorageEngine;
-use rejoin::limits::versions::UPLOADS_MAX;
-use rejoin::wasm::compiler::child::SUBCOMMAND;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_core::limits::versions::UPLOADS_MAX;
+use rejoin_sandbox::compiler::child::SUBCOMMAND;
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::v1 as proto;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use tonic::{Code, Status, Streaming};

@@ -5,7 +5,7 @@ use super::stage::{
 };
 use super::written_plugins::{TRAP, validator};
 use bytes::Bytes;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use tonic::{Code, Status};
 
 const GOOD: &str = r#"{"items":{"milk":1}}"#;

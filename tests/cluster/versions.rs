@@ -5,7 +5,7 @@ use super::command_line::Shell;
 use super::stage::{Node, Stage, bound, error_info, texts, until};
 use super::written_plugins::{chooser, resolver, versioned};
 use bytes::Bytes;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use serde_json::json;
 use std::collections::BTreeSet;
 use tonic::{Code, Status};
@@ -114,7 +114,7 @@ async fn a_taken_name_and_version_is_refused_and_nothing_of_it_is_kept() {
     let again = digest(&nodes[1].push(resolver("joining", CONCATENATE)).await);
     assert_eq!(again, first, "the same bytes are welcome");
     let other = resolver("joining", PICK_FIRST);
-    let refused = rejoin::cli::plugin::push(other, &nodes[1].connection).await;
+    let refused = rejoin_cli::plugin::push(other, &nodes[1].connection).await;
     let refused = refused.expect_err("other bytes under the same name and version");
     let refused = refused.downcast::<Status>().expect("a status");
     assert_eq!(refused.code(), Code::AlreadyExists);

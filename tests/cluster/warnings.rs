@@ -1,8 +1,8 @@
 //! What the reply to a put warns of: large values and many siblings. The write stands all the same.
 
 use super::stage::{Stage, putting, texts};
-use rejoin::limits::SIBLINGS_WARN;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_core::limits::SIBLINGS_WARN;
+use rejoin_wire::proto::v1 as proto;
 
 #[tokio::test]
 async fn a_large_value_is_stored_and_its_put_warned_whoever_was_asked() {

@@ -44,7 +44,7 @@ impl SmallDisk {
     }
 
     fn free_bytes(&self) -> u64 {
-        let space = rejoin::storage::space::Space::of(&self.folder);
+        let space = rejoin_storage::space::Space::of(&self.folder);
         space.map_or(0, |space| space.free)
     }
 

@@ -4,7 +4,7 @@
 
 use super::stage::Node;
 use rand::seq::IndexedRandom as _;
-use rejoin::cli::connection::Connection;
+use rejoin_cli::connection::Connection;
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 

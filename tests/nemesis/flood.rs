@@ -7,7 +7,7 @@
 use super::checker::FLOOD;
 use super::doors::REQUEST_TIMEOUT;
 use super::stage::{Node, getting, putting};
-use rejoin::cli::connection::Connection;
+use rejoin_cli::connection::Connection;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -239,7 +239,7 @@ fn fault(kind: Kind, free: &mut Vec<usize>, dice: &mut StdRng) -> Fault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rejoin::limits::TOMBSTONE_HORIZON_MS_MIN;
+    use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;
     use std::collections::BTreeSet;
 
     fn schedules() -> impl Iterator<Item = Vec<Window>> {

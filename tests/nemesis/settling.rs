@@ -4,7 +4,7 @@
 
 use super::doors::Doors;
 use super::stage::Node;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the nodes were seen to have done when a settling began.

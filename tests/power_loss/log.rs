@@ -3,7 +3,7 @@
 //! Invariant: a record is believed only as a whole, and nothing after the first that is not.
 
 use bytes::Bytes;
-use rejoin::dynamo::replica::storage::{Batch, Change, Item, Storage, StorageError};
+use rejoin_core::replica::storage::{Batch, Change, Item, Storage, StorageError};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;

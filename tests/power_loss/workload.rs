@@ -8,8 +8,8 @@
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
-use rejoin::dynamo::replica::storage::{Batch, Change, Storage, StorageError};
-use rejoin::limits::VALUE_BYTES_MAX;
+use rejoin_core::limits::VALUE_BYTES_MAX;
+use rejoin_core::replica::storage::{Batch, Change, Storage, StorageError};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;

@@ -3,11 +3,11 @@
 //! Invariant: each test has a folder and a library of its own, and looks into the folder.
 
 use super::plugins::{CONCATENATE, Shelf, Text, open, question, settings};
-use rejoin::dynamo::names::Digest;
-use rejoin::dynamo::reconcile::answer::{Answer, Resolution};
-use rejoin::limits::GUEST_HANDLES_MAX;
-use rejoin::wasm::library::digest_of;
-use rejoin::wasm::upload_error::UploadError;
+use rejoin_core::limits::GUEST_HANDLES_MAX;
+use rejoin_core::names::Digest;
+use rejoin_core::reconcile::answer::{Answer, Resolution};
+use rejoin_sandbox::library::digest_of;
+use rejoin_sandbox::upload_error::UploadError;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};

@@ -4,13 +4,13 @@
 
 use super::plugins::{CONCATENATE, PICK_FIRST, Shelf, Text, asking, question, settings};
 use bytes::Bytes;
-use rejoin::dynamo::causality::version::Version;
-use rejoin::dynamo::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
-use rejoin::dynamo::reconcile::question::Ask;
-use rejoin::limits::{FUEL_MAX, GUEST_LOG_LINE_BYTES_MAX, GUEST_LOG_LINES_MAX};
-use rejoin::supervisor::Supervisor;
-use rejoin::wasm::guest::{Level, ParamsError, Report};
-use rejoin::wasm::workers::Workers;
+use rejoin_core::causality::version::Version;
+use rejoin_core::limits::{FUEL_MAX, GUEST_LOG_LINE_BYTES_MAX, GUEST_LOG_LINES_MAX};
+use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
+use rejoin_core::reconcile::question::Ask;
+use rejoin_sandbox::guest::{Level, ParamsError, Report};
+use rejoin_sandbox::workers::Workers;
+use rejoin_system::supervisor::Supervisor;
 use std::time::Instant;
 
 fn resolution(report: &Report) -> &Resolution {
@@ -269,7 +269,7 @@ async fn a_validator_accepts_or_refuses_and_resolves_nothing() {
 #[tokio::test]
 async fn a_plugin_that_is_not_here_is_missing() {
     let shelf = Shelf::open();
-    let digest = rejoin::wasm::library::digest_of(b"something else");
+    let digest = rejoin_sandbox::library::digest_of(b"something else");
     let report = shelf.library.answer(&question(digest, &["apple", "pear"]));
     assert_eq!(failure(&report), &GuestFailure::Missing { digest });
 }

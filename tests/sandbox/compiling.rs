@@ -3,9 +3,9 @@
 //! Invariant: the budgets here are small, so that the tests are quick; the mechanism is the real one.
 
 use super::plugins::{PICK_FIRST, Shelf, Text, compiler, settings};
-use rejoin::wasm::compiler::{CompileBudget, Compiler};
-use rejoin::wasm::inspection::{StructureLimits, inspect};
-use rejoin::wasm::upload_error::UploadError;
+use rejoin_sandbox::compiler::{CompileBudget, Compiler};
+use rejoin_sandbox::inspection::{StructureLimits, inspect};
+use rejoin_sandbox::upload_error::UploadError;
 use std::path::PathBuf;
 
 /// A plugin within all limits that is expensive to compile: many loops over many live locals.

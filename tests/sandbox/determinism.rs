@@ -8,9 +8,9 @@ use bytes::Bytes;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use rejoin::dynamo::causality::version::Version;
-use rejoin::dynamo::names::Digest;
-use rejoin::dynamo::reconcile::question::{Ask, Question, canonical};
+use rejoin_core::causality::version::Version;
+use rejoin_core::names::Digest;
+use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 /// Enough to show a difference in a test of seconds; the figure in the documents is of 100,000.

@@ -8,10 +8,10 @@ use super::plugins::{PICK_FIRST, Shelf, Text, question, settings};
 use arbitrary::Unstructured;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use rejoin::dynamo::reconcile::answer::Answer;
-use rejoin::limits::{GUEST_MEMORY_BYTES_MAX, PLUGIN_BYTES_DEFAULT};
-use rejoin::wasm::inspection::{StructureLimits, inspect};
-use rejoin::wasm::library::Settings;
+use rejoin_core::limits::{GUEST_MEMORY_BYTES_MAX, PLUGIN_BYTES_DEFAULT};
+use rejoin_core::reconcile::answer::Answer;
+use rejoin_sandbox::inspection::{StructureLimits, inspect};
+use rejoin_sandbox::library::Settings;
 use wasm_smith::{Config, Module};
 
 /// Modules that go through the whole door, compiler and all.

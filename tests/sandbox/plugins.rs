@@ -4,13 +4,13 @@
 //! what is special about its plugin.
 
 use bytes::Bytes;
-use rejoin::dynamo::bucket::Binding;
-use rejoin::dynamo::causality::version::Version;
-use rejoin::dynamo::names::{BucketName, Digest, Key};
-use rejoin::dynamo::reconcile::question::{Ask, Question};
-use rejoin::limits::GUEST_WALL_MS_MAX;
-use rejoin::wasm::guest::Report;
-use rejoin::wasm::library::{Library, Settings};
+use rejoin_core::bucket::Binding;
+use rejoin_core::causality::version::Version;
+use rejoin_core::limits::GUEST_WALL_MS_MAX;
+use rejoin_core::names::{BucketName, Digest, Key};
+use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_sandbox::guest::Report;
+use rejoin_sandbox::library::{Library, Settings};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tempfile::TempDir;

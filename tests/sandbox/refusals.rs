@@ -4,9 +4,9 @@
 
 use super::plugins::{PICK_FIRST, Text};
 use proptest::prelude::*;
-use rejoin::limits::PLUGIN_BYTES_DEFAULT;
-use rejoin::wasm::inspection::{StructureLimits, inspect};
-use rejoin::wasm::upload_error::UploadError;
+use rejoin_core::limits::PLUGIN_BYTES_DEFAULT;
+use rejoin_sandbox::inspection::{StructureLimits, inspect};
+use rejoin_sandbox::upload_error::UploadError;
 
 fn refusal(bytes: &[u8]) -> UploadError {
     match inspect(bytes, &StructureLimits::default()) {

@@ -3,15 +3,15 @@
 use super::plugins::{CONCATENATE, Shelf, Text, question};
 use bytes::Bytes;
 use futures_util::future::join_all;
-use rejoin::dynamo::names::{BucketName, Digest, Key};
-use rejoin::dynamo::reconcile::answer::{Answer, GuestFailure};
-use rejoin::dynamo::reconcile::question::Question;
-use rejoin::limits::{
+use rejoin_core::limits::{
     BREAKER_FAILURES, FUEL_MAX, GUEST_FUEL_PER_SECOND_MAX, GUEST_MEMORY_BYTES_MIN,
 };
-use rejoin::supervisor::Supervisor;
-use rejoin::wasm::guest::{Report, Source};
-use rejoin::wasm::workers::Workers;
+use rejoin_core::names::{BucketName, Digest, Key};
+use rejoin_core::reconcile::answer::{Answer, GuestFailure};
+use rejoin_core::reconcile::question::Question;
+use rejoin_sandbox::guest::{Report, Source};
+use rejoin_sandbox::workers::Workers;
+use rejoin_system::supervisor::Supervisor;
 use std::time::{Duration, Instant};
 
 const FOREVER: &str = "(loop $l (br $l)) unreachable";

@@ -8,12 +8,13 @@
 //! Invariant: the same script gives the same transcript on every correct storage.
 
 mod cast;
+#[path = "../../src/core/tests/protocol/memory.rs"]
 mod memory;
 mod telling;
 
 use cast::Cast;
 use memory::Memory;
-use rejoin::dynamo::replica::storage::Storage;
+use rejoin_core::replica::storage::Storage;
 use std::collections::BTreeMap;
 
 /// One command line, taken apart: a verb, plain words, and `name=value` pairs.

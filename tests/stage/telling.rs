@@ -3,17 +3,17 @@
 //! Invariant: what differs in a way that a reader must see differs in its line.
 
 use super::cast::{RESOLVER, VALIDATOR};
-use rejoin::dynamo::causality::context::Context;
-use rejoin::dynamo::causality::dot::{Actor, Dot, Incarnation};
-use rejoin::dynamo::causality::object::Object;
-use rejoin::dynamo::causality::version::Version;
-use rejoin::dynamo::coordinator::listing::Keys;
-use rejoin::dynamo::coordinator::request::{GetError, GetReply, PutError, PutReply, Resolved};
-use rejoin::dynamo::machine::message::Message;
-use rejoin::dynamo::names::{Key, NodeId};
-use rejoin::dynamo::reconcile::question::{Ask, Question};
-use rejoin::dynamo::repair::inquiry::{Answer as Finding, Ask as Inquiry};
-use rejoin::dynamo::replica::stretch::ListedKey;
+use rejoin_core::causality::context::Context;
+use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
+use rejoin_core::causality::object::Object;
+use rejoin_core::causality::version::Version;
+use rejoin_core::coordinator::listing::Keys;
+use rejoin_core::coordinator::request::{GetError, GetReply, PutError, PutReply, Resolved};
+use rejoin_core::machine::message::Message;
+use rejoin_core::names::{Key, NodeId};
+use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::repair::inquiry::{Answer as Finding, Ask as Inquiry};
+use rejoin_core::replica::stretch::ListedKey;
 
 /// Nodes by the number of their incarnation, from 1; a node that was started again has several.
 pub struct Names {

@@ -1,11 +1,11 @@
 //! One node with an access file, and one caller of each kind.
 
 use super::super::stage::{Node, putting, rejoin_binary, until};
-use rejoin::cli::local::{LocalCluster, Plan, Wiring};
-use rejoin::client::Token as Shown;
-use rejoin::config::StorageEngine;
-use rejoin::security::tokens::Token;
-use rejoin::wire::proto::v1 as proto;
+use rejoin_client::Token as Shown;
+use rejoin_security::tokens::Token;
+use rejoin_server::config::StorageEngine;
+use rejoin_testkit::local::{LocalCluster, Plan, Wiring};
+use rejoin_wire::proto::v1 as proto;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -90,7 +90,7 @@ impl File {
 
     fn text(&self) -> String {
         let hash =
-            |token: &str| rejoin::security::tokens::TokenHash::of(token.as_bytes()).to_string();
+            |token: &str| rejoin_security::tokens::TokenHash::of(token.as_bytes()).to_string();
         let mut text = String::new();
         let mut add = |name: &str, tokens: &[String], expires: &str, rest: &str| {
             let tokens = tokens.iter();

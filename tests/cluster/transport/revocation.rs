@@ -3,8 +3,8 @@
 //! The lists come from `rejoin cert revoke`, and are copied as an operator would.
 
 use super::*;
-use rejoin::client::TlsFiles;
-use rejoin::security::revocation::RevocationList;
+use rejoin_client::TlsFiles;
+use rejoin_security::revocation::RevocationList;
 
 impl Registry {
     /// Takes something back; the list is in the authorities' folder.
@@ -120,7 +120,7 @@ async fn a_client_reads_its_files_again_and_outlives_the_certificate_that_it_beg
         authorities: file("client-ca.crt"),
         shown: Some((file("anna.crt"), file("anna.key"))),
     });
-    let options = rejoin::client::Options {
+    let options = rejoin_client::Options {
         tls: Some(tls.expect("her files")),
         refresh_interval: Duration::from_millis(200),
         ..Default::default()

@@ -1,0 +1,51 @@
+//! The decoders of the sandbox, storage and command-line crates, as one small crate.
+//!
+//! Nothing is copied: these are the files of those crates, without the modules that need Wasmtime, a storage engine or a
+//! socket.
+#![allow(dead_code, reason = "the targets use only the decoders")]
+
+// The inspection asks Wasmtime one question, below.
+extern crate self as wasmtime;
+
+#[path = "../src/cli/src/backup"]
+pub mod backup {
+    pub mod block;
+    pub mod file;
+}
+
+#[path = "../src/storage/src/envelope.rs"]
+pub mod envelope;
+
+#[path = "../src/sandbox/src"]
+mod sandbox {
+    pub mod features;
+    pub mod inspection;
+    pub mod upload_error;
+
+    pub mod laws {
+        pub mod base64;
+        pub mod bounds;
+        pub mod case;
+        mod convergence;
+        mod dice;
+        pub mod evidence;
+        pub mod examiner;
+        pub mod law;
+        pub mod outcome;
+        pub mod report;
+        mod trial;
+        pub mod written;
+    }
+}
+
+pub use sandbox::*;
+
+/// In place of Wasmtime's, which would have to be compiled for it: no native code is told from other native code. Both are
+/// refused; `tests/fuzz_corpus.rs` asks the real one.
+pub struct Engine;
+
+impl Engine {
+    pub fn detect_precompiled(_: &[u8]) -> Option<()> {
+        None
+    }
+}

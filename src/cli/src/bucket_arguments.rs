@@ -1,0 +1,149 @@
+//! What `rejoin bucket` takes.
+//!
+//! Invariant: `create` and `set` take the same properties.
+
+use clap::{Args, ValueEnum};
+use rejoin_core::limits::{DRY_RUN_KEYS_DEFAULT, DRY_RUN_KEYS_MAX};
+use std::path::PathBuf;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum AckChoice {
+    /// In memory: a crash may lose it.
+    Buffered,
+    /// Synced to disk.
+    Durable,
+}
+
+#[derive(Debug, Args)]
+pub struct CreateBucket {
+    /// 1 to 64 lower-case letters, digits, `-`, `_` and `.`.
+    pub bucket: String,
+    #[command(flatten)]
+    pub properties: BucketProperties,
+}
+
+/// For example: `rejoin bucket set carts --ttl-ms 60000`.
+#[derive(Debug, Args)]
+pub struct SetBucket {
+    pub bucket: String,
+    #[command(flatten)]
+    pub properties: BucketProperties,
+    /// Unbind the resolver; siblings are shown, unless --last-write-wins is given.
+    #[arg(long, conflicts_with = "resolver")]
+    pub unbind_resolver: bool,
+    /// Unbind the validator.
+    #[arg(long, conflicts_with = "validator")]
+    pub unbind_validator: bool,
+    /// Set a property back to its default, named as `Properties` of buckets.proto names it, e.g. dw or validator_mode; may be
+    /// given several times.
+    #[arg(long, value_name = "PROPERTY")]
+    pub reset: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct BucketProperties {
+    /// Replicas of each key [default: 3].
+    #[arg(long)]
+    pub n: Option<u32>,
+    /// Answers that a get waits for [default: 2].
+    #[arg(long)]
+    pub r: Option<u32>,
+    /// Acknowledgements that a put waits for [default: 2].
+    #[arg(long)]
+    pub w: Option<u32>,
+    /// Of a get's answers, how many must be among the key's N primaries [default: 0].
+    #[arg(long)]
+    pub pr: Option<u32>,
+    /// Of a put's acknowledgements, how many must be among the key's N primaries [default: 0].
+    #[arg(long)]
+    pub pw: Option<u32>,
+    /// When a replica says that it has a write [default: durable].
+    #[arg(long)]
+    pub ack: Option<AckChoice>,
+    /// Of a put's acknowledgements, how many must be from the disk [default: all or none, as --ack says].
+    #[arg(long)]
+    pub dw: Option<u32>,
+    /// Plugin that resolves siblings: its name, or the first digits of its digest.
+    #[arg(long, value_name = "PLUGIN", conflicts_with = "last_write_wins")]
+    pub resolver: Option<String>,
+    /// File that is handed to the resolver with every call.
+    #[arg(long, value_name = "FILE")]
+    pub resolver_params: Option<PathBuf>,
+    /// Fuel of one call of the resolver [default: 50 million].
+    #[arg(long, value_name = "UNITS")]
+    pub resolver_fuel: Option<u64>,
+    /// Let the latest write time win, and drop the rest.
+    #[arg(long)]
+    pub last_write_wins: bool,
+    /// Plugin that judges values before they are stored: its name, or the first digits of its digest.
+    #[arg(long, value_name = "PLUGIN")]
+    pub validator: Option<String>,
+    /// File that is handed to the validator with every call.
+    #[arg(long, value_name = "FILE")]
+    pub validator_params: Option<PathBuf>,
+    /// Fuel of one call of the validator [default: 50 million].
+    #[arg(long, value_name = "UNITS")]
+    pub validator_fuel: Option<u64>,
+    /// Bounds of a call of the resolver: memory_bytes, wall_ms, output_bytes, log_lines, fuel_per_second; may be given several times.
+    #[arg(long = "resolver-limit", value_name = "NAME=NUMBER", value_parser = name_and_value)]
+    pub resolver_limits: Vec<(String, String)>,
+    /// Bounds of a call of the validator; as those of the resolver.
+    #[arg(long = "validator-limit", value_name = "NAME=NUMBER", value_parser = name_and_value)]
+    pub validator_limits: Vec<(String, String)>,
+    /// Store what the validator refuses, and warn of it in the reply.
+    #[arg(long)]
+    pub validator_warns: bool,
+    /// Whether a put stores what the policy makes of its value and the siblings that it did not see.
+    #[arg(long, value_name = "BOOL")]
+    pub merge_on_put: Option<bool>,
+    /// Bytes of a value [default: 1048576, which is also the most].
+    #[arg(long, value_name = "BYTES")]
+    pub value_bytes_max: Option<u64>,
+    /// Bytes of a value above which its put warns [default: 0, never].
+    #[arg(long, value_name = "BYTES")]
+    pub value_bytes_warn: Option<u64>,
+    /// How long values live, in milliseconds, unless their put says otherwise [default: 0, for good].
+    #[arg(long, value_name = "MS")]
+    pub ttl_ms: Option<u64>,
+    /// Merges on put of each key whose inputs are kept, 1 to 64 [default: 4].
+    #[arg(long, value_name = "COUNT")]
+    pub retain_merges: Option<u32>,
+    /// For how long they are kept, in milliseconds [default: a day].
+    #[arg(long, value_name = "MS")]
+    pub retain_ms: Option<u64>,
+    /// How many bytes of them are kept for each key [default: 4194304].
+    #[arg(long, value_name = "BYTES")]
+    pub retain_bytes: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+pub struct Conflicts {
+    pub bucket: String,
+    /// The most keys to print [default: all].
+    #[arg(long, value_name = "COUNT")]
+    pub limit: Option<u64>,
+}
+
+#[derive(Debug, Args)]
+pub struct Validate {
+    pub bucket: String,
+    /// The validator: its name, or the first digits of its digest. It need not be bound.
+    #[arg(long)]
+    pub plugin: String,
+    /// File that is handed to it with every call.
+    #[arg(long, value_name = "FILE")]
+    pub params: Option<PathBuf>,
+    /// Fuel of one call [default: 50 million].
+    #[arg(long, value_name = "UNITS")]
+    pub fuel: Option<u64>,
+    /// Keys to judge; they come in the order of their hashes.
+    #[arg(long, value_name = "COUNT", default_value_t = DRY_RUN_KEYS_DEFAULT as u64, value_parser = clap::value_parser!(u64).range(1..=DRY_RUN_KEYS_MAX as u64))]
+    pub sample: u64,
+}
+
+pub(super) fn name_and_value(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
+        _ => Err("write it as NAME=VALUE".to_owned()),
+    }
+}

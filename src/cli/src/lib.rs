@@ -1,0 +1,170 @@
+//! The command line: one binary for servers, operators and anyone with a key.
+//!
+//! Parses, calls, prints. Flags win over the environment, the environment over files.
+//!
+//! Invariant: exit status 0 means that what was asked has happened, or that its reader wanted no more of it; errors go to
+//! standard error, with the fix.
+
+#[macro_use]
+pub mod streams;
+
+pub mod arguments;
+pub mod author_arguments;
+mod authority_files;
+pub mod backup;
+pub mod backup_arguments;
+pub mod bucket;
+pub mod bucket_arguments;
+pub mod certificate_arguments;
+pub mod certificates;
+mod change_progress;
+pub mod cluster;
+pub mod cluster_arguments;
+pub mod conflicts;
+pub mod connection;
+pub mod demo;
+mod departed;
+pub mod dev;
+pub mod dev_arguments;
+pub mod explain;
+mod inspection;
+pub mod key_value;
+pub mod keys;
+mod members;
+pub mod output;
+pub mod plugin;
+pub mod plugin_arguments;
+mod progress;
+pub mod reaping;
+pub mod repair;
+mod revocation;
+mod scrub;
+pub mod serve;
+pub mod serve_arguments;
+mod starting_over;
+pub mod token_arguments;
+pub mod tokens;
+pub mod watch;
+
+use arguments::{Arguments, Command};
+use clap::Parser as _;
+use rejoin_core::escape::one_line;
+use rejoin_sandbox::compiler::child;
+use rejoin_server::node::log;
+use rejoin_storage::durability;
+use rejoin_system::files;
+use std::process::ExitCode;
+use std::time::Duration;
+
+/// How long work that blocks is waited for when everything else has ended.
+const BLOCKED_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// What `main` does.
+pub fn main() -> ExitCode {
+    let mut words = std::env::args().skip(1);
+    if words.next().as_deref() == Some(child::SUBCOMMAND) {
+        return child::main(words);
+    }
+    let arguments = Arguments::parse();
+    let end = run(arguments).and_then(|()| streams::finish());
+    let code = match end {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            complain(&format!("rejoin: {}", explain(&error)));
+            ExitCode::FAILURE
+        }
+    };
+    log::flush();
+    code
+}
+
+/// A node says it behind what it has logged.
+fn complain(line: &str) {
+    if !log::line(line) {
+        errln!("{line}");
+    }
+}
+
+/// Whether a command makes files that say something of the cluster, and not what somebody asked it to write.
+fn keeps_secrets(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Serve(_)
+            | Command::Dev(_)
+            | Command::Backup(_)
+            | Command::Cert(_)
+            | Command::Token(_)
+    )
+}
+
+fn run(arguments: Arguments) -> anyhow::Result<()> {
+    if keeps_secrets(&arguments.command) {
+        files::keep_private();
+    }
+    if let Command::Serve(serve) = &arguments.command {
+        // Before there are threads: the filter is inherited, not imposed.
+        if let Err(error) = durability::install() {
+            tracing::warn!(%error, "durable writes will be refused");
+        }
+        serve.follow_parent()?;
+    }
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()?;
+    let ended = runtime.block_on(dispatch(arguments));
+    // Work that blocks may never end, on a disk that hangs for one; what has to be on the disk is there.
+    runtime.shutdown_timeout(BLOCKED_TIMEOUT);
+    ended
+}
+
+async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
+    let Arguments { command, server } = arguments;
+    match command {
+        Command::Serve(serve) => serve::run(serve, server.json).await,
+        Command::Dev(dev) => dev::run(dev, server.json).await,
+        Command::Get(get) => key_value::get(get, &server).await,
+        Command::Put(put) => key_value::put(put, &server).await,
+        Command::Delete(delete) => key_value::delete(delete, &server).await,
+        Command::Watch(watch) => watch::run(watch, &server).await,
+        Command::Keys(keys) => keys::run(keys, &server).await,
+        Command::Bucket(bucket) => bucket::run(bucket, &server).await,
+        Command::Plugin(plugin) => plugin::run(plugin, &server).await,
+        Command::Explain { bucket, key } => explain::run(bucket, key, &server).await,
+        Command::Backup(backup) => backup::run(backup, &server).await,
+        Command::Cluster(cluster) => cluster::run(cluster, &server).await,
+        Command::Cert(asked) => certificates::run(asked, server.json),
+        Command::Token(token) => tokens::run(token, server.json),
+    }
+}
+
+/// Of a refusal, how the node's log names the request: whoever is refused can ask its operator about it.
+fn named(status: &tonic::Status) -> String {
+    let is_refusal = matches!(
+        status.code(),
+        tonic::Code::Unauthenticated | tonic::Code::PermissionDenied
+    );
+    let id = status.metadata().get("x-request-id");
+    match id.and_then(|id| id.to_str().ok()) {
+        Some(id) if is_refusal => format!(", request {id}"),
+        _ => String::new(),
+    }
+}
+
+/// The error and its causes in one line; of a gRPC status only what its author wrote.
+fn explain(error: &anyhow::Error) -> String {
+    let causes = error
+        .chain()
+        .map(|cause| match cause.downcast_ref::<tonic::Status>() {
+            Some(status) => format!(
+                "{} ({:?}{})",
+                one_line(status.message()),
+                status.code(),
+                named(status)
+            ),
+            None => cause.to_string(),
+        });
+    let mut lines: Vec<String> = causes.collect();
+    // Many errors end with their cause already.
+    lines.dedup_by(|cause, error| error.ends_with(cause.as_str()));
+    lines.join(": ")
+}

@@ -1,0 +1,338 @@
+//! What a failed attempt means: whether another node may be asked, and what the user is told if not.
+//!
+//! Sends nothing and keeps no time.
+//!
+//! Invariant: a put may go on only if the node said `outcome: not-stored`, or HTTP/2 did that it was not processed, or the
+//! request never left this process because there was no connection to send it on.
+
+use crate::error::Error;
+use rejoin_core::limits::{CLIENT_BACKOFF_MS, CLIENT_BACKOFF_MS_MAX};
+use std::error::Error as _;
+use std::time::Duration;
+use tonic::{Code, ConnectError, Status};
+use tonic_types::StatusExt as _;
+
+/// What is to be done about a failed attempt.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Judged {
+    /// What the user is told if nothing else succeeds.
+    pub error: Error,
+    /// Another attempt may follow.
+    pub may_go_on: bool,
+    /// The node gave no answer of its own; it is avoided for a while.
+    pub is_node_unwell: bool,
+}
+
+/// Why a node did not do what it was asked, in its own words.
+struct Words {
+    reason: String,
+    is_not_stored: bool,
+}
+
+impl Words {
+    fn is_of_no_bucket(&self) -> bool {
+        self.reason == NO_SUCH_BUCKET
+    }
+}
+
+fn words(status: &Status) -> Option<Words> {
+    let details = status.get_error_details();
+    let info = details.error_info()?;
+    if info.domain != "rejoin" {
+        return None;
+    }
+    let outcome = info.metadata.get("outcome");
+    Some(Words {
+        reason: info.reason.clone(),
+        is_not_stored: outcome.is_some_and(|outcome| outcome == "not-stored"),
+    })
+}
+
+/// Why nobody looked at a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Unseen {
+    /// There was no connection and none could be made, so not a byte of it went out.
+    Unconnected,
+    /// The connection was about to end: the request was not put on it any more, or the node has told which was the last
+    /// stream that it took and this one is later (RFC 9113, 6.8 and 8.7), as a node does that stops.
+    TurnedBack,
+}
+
+fn unseen(status: &Status) -> Option<Unseen> {
+    let mut source = status.source();
+    while let Some(error) = source {
+        if error.is::<ConnectError>() {
+            return Some(Unseen::Unconnected);
+        }
+        let is_turned_back = error
+            .downcast_ref()
+            .is_some_and(|error: &h2::Error| is_turned_back(error));
+        let is_unsent = error
+            .downcast_ref()
+            .is_some_and(|error: &hyper::Error| error.is_canceled());
+        if is_turned_back || is_unsent {
+            return Some(Unseen::TurnedBack);
+        }
+        source = error.source();
+    }
+    None
+}
+
+/// A stream that the node took has another error, even if its connection ends right after the word that it will.
+fn is_turned_back(error: &h2::Error) -> bool {
+    let is_refused = error.is_reset() && error.reason() == Some(h2::Reason::REFUSED_STREAM);
+    error.is_remote() && (error.is_go_away() || is_refused)
+}
+
+/// The word of a node that does not know the bucket. Others may: it may just have started, or the bucket is new.
+pub const NO_SUCH_BUCKET: &str = "NO_SUCH_BUCKET";
+
+/// A get changes nothing, so it goes on unless the request is at fault.
+pub fn judge_get(status: &Status) -> Judged {
+    let words = words(status);
+    let is_unknown_there = words.as_ref().is_some_and(Words::is_of_no_bucket);
+    let is_refused = matches!(
+        status.code(),
+        Code::InvalidArgument
+            | Code::NotFound
+            | Code::FailedPrecondition
+            | Code::PermissionDenied
+            | Code::Unauthenticated
+            | Code::Unimplemented
+    );
+    let is_node_unwell = words.is_none() && !is_refused;
+    let message = status.message().to_owned();
+    let error = match is_refused {
+        true => Error::Refused {
+            reason: words.map_or_else(|| format!("{:?}", status.code()), |words| words.reason),
+            message,
+        },
+        false => Error::Unanswered { message },
+    };
+    Judged {
+        error,
+        may_go_on: !is_refused || is_unknown_there,
+        is_node_unwell,
+    }
+}
+
+/// A put at `node` goes on only with the proof that it stored nothing, and if another node may do better.
+pub fn judge_put(node: &str, status: &Status) -> Judged {
+    let message = status.message().to_owned();
+    if let Some(unseen) = unseen(status) {
+        let reason = match unseen {
+            Unseen::Unconnected => "UNREACHABLE".to_owned(),
+            Unseen::TurnedBack => "NOT_PROCESSED".to_owned(),
+        };
+        return Judged {
+            error: Error::NotStored { reason, message },
+            may_go_on: true,
+            is_node_unwell: unseen == Unseen::Unconnected,
+        };
+    }
+    let Some(words) = words(status).filter(|words| words.is_not_stored) else {
+        let error = Error::UnknownOutcome {
+            node: node.to_owned(),
+            message,
+        };
+        return Judged {
+            error,
+            may_go_on: false,
+            is_node_unwell: crate::retry::words(status).is_none(),
+        };
+    };
+    let is_unknown_there = words.is_of_no_bucket();
+    let reason = words.reason;
+    let may_go_on = status.code() == Code::Unavailable
+        || ["OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS"].contains(&reason.as_str());
+    let error = match may_go_on {
+        true => Error::NotStored { reason, message },
+        false => Error::Refused { reason, message },
+    };
+    Judged {
+        error,
+        may_go_on: may_go_on || is_unknown_there,
+        is_node_unwell: false,
+    }
+}
+
+/// The pause before attempt number `attempt`, counted from 1; `dice` is drawn from 0 to 1.
+pub fn backoff(attempt: u32, dice: f64) -> Duration {
+    let longest = CLIENT_BACKOFF_MS << attempt.saturating_sub(1).min(16);
+    let longest = longest.min(CLIENT_BACKOFF_MS_MAX) as f64;
+    Duration::from_secs_f64(longest * (0.5 + 0.5 * dice.clamp(0.0, 1.0)) / 1000.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tonic_types::ErrorDetails;
+
+    fn status(code: Code, reason: &str, outcome: Option<&str>) -> Status {
+        let outcome = outcome.map(|outcome| ("outcome".to_owned(), outcome.to_owned()));
+        let metadata: std::collections::HashMap<_, _> = outcome.into_iter().collect();
+        let details = ErrorDetails::with_error_info(reason, "rejoin", metadata);
+        Status::with_error_details(code, "why", details)
+    }
+
+    #[test]
+    fn a_put_goes_on_only_after_the_word_not_stored() {
+        for code in [
+            Code::Cancelled,
+            Code::DeadlineExceeded,
+            Code::Unavailable,
+            Code::Unknown,
+            Code::Internal,
+            Code::ResourceExhausted,
+            Code::InvalidArgument,
+        ] {
+            for status in [
+                Status::new(code, "why"),
+                status(code, "OUTCOME_UNKNOWN", Some("unknown")),
+                status(code, "NOT_STORED", None),
+            ] {
+                let judged = judge_put("n1", &status);
+                assert!(!judged.may_go_on, "{status:?}");
+                assert!(judged.error.may_be_stored(), "{status:?}");
+                assert!(!judged.error.is_retry_safe(), "{status:?}");
+            }
+        }
+        for (code, reason) in [
+            (Code::Unavailable, "NOT_STORED"),
+            (Code::ResourceExhausted, "OVERLOADED"),
+            (Code::ResourceExhausted, "DISK_FULL"),
+            (Code::ResourceExhausted, "UNREAD_ANSWERS"),
+        ] {
+            let judged = judge_put("n1", &status(code, reason, Some("not-stored")));
+            assert!(judged.may_go_on && judged.error.is_retry_safe(), "{reason}");
+        }
+    }
+
+    /// What a put is told by a node that does this with its stream, the first of the connection.
+    async fn told_after(frames: &'static [u8]) -> Status {
+        use rejoin_wire::proto::v1::PutRequest;
+        use rejoin_wire::proto::v1::kv_client::KvClient;
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await;
+        let listener = listener.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let serving = tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.expect("a client");
+            let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+            stream.write_all(&settings).await.expect("it reads");
+            stream.read_exact(&mut [0; 24]).await.expect("a preface");
+            loop {
+                let mut head = [0; 9];
+                stream.read_exact(&mut head).await.expect("a frame");
+                let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
+                let mut rest = vec![0; length as usize];
+                stream.read_exact(&mut rest).await.expect("a whole frame");
+                if head[3] == 1 {
+                    break; // The headers of the request.
+                }
+            }
+            stream.write_all(frames).await.expect("it reads");
+            stream.shutdown().await.expect("it reads");
+            // Reads on, so that what was said is not lost to a reset of the connection.
+            let mut rest = Vec::new();
+            drop(stream.read_to_end(&mut rest).await);
+        });
+        let mut client = KvClient::connect(format!("http://{address}")).await;
+        let client = client.as_mut().expect("it connects");
+        let told = client.put(PutRequest::default()).await;
+        let told = told.expect_err("nobody answers");
+        serving.abort();
+        told
+    }
+
+    #[tokio::test]
+    async fn a_put_goes_on_if_the_node_did_not_take_its_stream_and_not_if_it_may_have() {
+        const GOAWAY_BEFORE: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+        const GOAWAY_AFTER: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0];
+        const REFUSED: &[u8] = &[0, 0, 4, 3, 0, 0, 0, 0, 1, 0, 0, 0, 7];
+        const CANCELLED: &[u8] = &[0, 0, 4, 3, 0, 0, 0, 0, 1, 0, 0, 0, 8];
+        for frames in [GOAWAY_BEFORE, REFUSED] {
+            let judged = judge_put("n1", &told_after(frames).await);
+            assert!(
+                judged.may_go_on && judged.error.is_retry_safe(),
+                "{judged:?}"
+            );
+            assert!(!judged.is_node_unwell, "{judged:?}");
+        }
+        for frames in [GOAWAY_AFTER, CANCELLED, b""] {
+            let judged = judge_put("n1", &told_after(frames).await);
+            assert!(
+                !judged.may_go_on && judged.error.may_be_stored(),
+                "{judged:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_word_of_somebody_else_is_not_believed() {
+        let outcome = [("outcome".to_owned(), "not-stored".to_owned())];
+        let details = ErrorDetails::with_error_info("NOT_STORED", "a-proxy", outcome);
+        let status = Status::with_error_details(Code::Unavailable, "why", details);
+        assert!(judge_put("n1", &status).error.may_be_stored());
+    }
+
+    #[test]
+    fn a_request_that_is_at_fault_is_not_sent_again() {
+        for (code, reason) in [
+            (Code::InvalidArgument, "BAD_CONTEXT"),
+            (Code::NotFound, "NO_SUCH_PLUGIN"),
+            (Code::FailedPrecondition, "REFUSED_BY_VALIDATOR"),
+            (Code::ResourceExhausted, "OBJECT_TOO_LARGE"),
+        ] {
+            let judged = judge_put("n1", &status(code, reason, Some("not-stored")));
+            assert!(matches!(judged.error, Error::Refused { .. }), "{reason}");
+            assert!(!judged.may_go_on && !judged.is_node_unwell, "{reason}");
+        }
+        assert!(!judge_get(&status(Code::NotFound, "NO_SUCH_PLUGIN", None)).may_go_on);
+    }
+
+    #[test]
+    fn a_bucket_that_one_node_does_not_know_is_looked_for_at_the_next() {
+        let status = status(Code::NotFound, NO_SUCH_BUCKET, Some("not-stored"));
+        for judged in [judge_get(&status), judge_put("n1", &status)] {
+            assert!(judged.may_go_on && !judged.is_node_unwell);
+            assert!(
+                matches!(judged.error, Error::Refused { .. }),
+                "if no other knows it"
+            );
+        }
+    }
+
+    #[test]
+    fn a_get_goes_on_whatever_became_of_the_node() {
+        for status in [
+            Status::unavailable("gone"),
+            Status::deadline_exceeded("late"),
+            Status::unknown("broken"),
+            status(Code::Unavailable, "TOO_FEW_REPLICAS", None),
+            status(Code::ResourceExhausted, "OVERLOADED", None),
+        ] {
+            let judged = judge_get(&status);
+            assert!(
+                judged.may_go_on && judged.error.is_retry_safe(),
+                "{status:?}"
+            );
+            let spoke = status.get_error_details().error_info().is_some();
+            assert_eq!(judged.is_node_unwell, !spoke, "{status:?}");
+        }
+    }
+
+    #[test]
+    fn pauses_grow_to_a_bound_and_differ() {
+        assert_eq!(backoff(1, 1.0), Duration::from_millis(CLIENT_BACKOFF_MS));
+        assert_eq!(
+            backoff(1, 0.0),
+            Duration::from_millis(CLIENT_BACKOFF_MS / 2)
+        );
+        assert!(backoff(3, 0.5) > backoff(2, 0.5));
+        for attempt in [10, 64, u32::MAX] {
+            let longest = Duration::from_millis(CLIENT_BACKOFF_MS_MAX);
+            assert_eq!(backoff(attempt, 1.0), longest);
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! A put once its coordinator has stored it: who is sent it, who has it, and what the client is told (Dynamo 4.5, 4.6).
+//!
+//! Invariant: the client is told once; what comes later only says who still lacks the write.
+
+use super::{Phase, Put, Step};
+use crate::causality::context::Context;
+use crate::coordinator::quorum::Verdict;
+use crate::coordinator::request::{PutError, PutReply, Resolved, UnknownCause};
+use crate::coordinator::seat::Errand;
+use crate::coordinator::warning::Warning;
+use crate::names::{Millis, NodeId};
+use crate::replica::copy::Coordinated;
+use bytes::Bytes;
+
+impl Put {
+    /// The local copy has the write; the errands say who is sent it.
+    pub fn on_stored(&mut self, coordinated: Coordinated, late: (Millis, u64)) {
+        self.late = late;
+        self.errands = self.panel.errands();
+        self.phase = Phase::Replicating(Box::new(coordinated));
+    }
+
+    /// W acknowledgements are answered only when all replicas have spoken, or after so long.
+    pub fn hold(&mut self, now: Millis, hold_ms: u64) {
+        let left_ms = self.deadline.since(now);
+        self.held_until = Some(now.after(hold_ms.min(left_ms / 2)));
+    }
+
+    /// All replicas were waited for long enough.
+    pub(super) fn let_go(&mut self) -> Step {
+        self.held_until = None;
+        match self.panel.verdict() {
+            Verdict::Reached => self.answer(),
+            _ => Step::Wait,
+        }
+    }
+
+    /// What was stored, once it was.
+    pub fn stored(&self) -> Option<&Coordinated> {
+        match &self.phase {
+            Phase::Replicating(coordinated) => Some(coordinated),
+            _ => None,
+        }
+    }
+
+    /// Whom the router has to send the write, each once.
+    pub fn take_errands(&mut self) -> Vec<Errand> {
+        std::mem::take(&mut self.errands)
+    }
+
+    pub fn on_ack(&mut self, from: &NodeId) -> Step {
+        let verdict = self.panel.on_answer(from, true);
+        match verdict {
+            Verdict::Reached if self.is_open() && self.held_until.is_none() => self.answer(),
+            _ => self.end_if_short(),
+        }
+    }
+
+    pub fn on_failure(&mut self, from: &NodeId) -> Step {
+        let failed = self.panel.on_failure(from);
+        self.on_lost(failed)
+    }
+
+    /// Somebody has too much to do.
+    pub fn on_overloaded(&mut self, from: &NodeId) -> Step {
+        let failed = self.panel.on_overloaded(from);
+        self.on_lost(failed)
+    }
+
+    /// Somebody has no room for it.
+    pub fn on_full(&mut self, from: &NodeId) -> Step {
+        let failed = self.panel.on_failure(from);
+        self.on_short(failed, "the disks of others are full")
+    }
+
+    fn on_lost(&mut self, failed: (Verdict, Option<Errand>)) -> Step {
+        self.on_short(failed, "the others could not be reached")
+    }
+
+    fn on_short(
+        &mut self,
+        (verdict, errand): (Verdict, Option<Errand>),
+        reason: &'static str,
+    ) -> Step {
+        self.errands.extend(errand);
+        if verdict == Verdict::Impossible {
+            self.shortage.get_or_insert(reason);
+        }
+        self.end_if_short()
+    }
+
+    /// Ends a put that is short of acknowledgements, or was held, once everybody who was sent it has spoken.
+    fn end_if_short(&mut self) -> Step {
+        match self.is_open() && self.panel.is_complete() {
+            true if self.held_until.is_some() && self.panel.verdict() == Verdict::Reached => {
+                self.let_go()
+            }
+            true => self.end_short(),
+            false => Step::Wait,
+        }
+    }
+
+    pub(super) fn end_short(&self) -> Step {
+        match self.shortage {
+            Some(reason) => Step::Fail(self.unknown(UnknownCause::Shortage, reason.to_owned())),
+            None => Step::Wait,
+        }
+    }
+
+    /// Stored, and the client waits.
+    fn is_open(&self) -> bool {
+        self.stored().is_some() && self.closes_at.is_none()
+    }
+
+    /// The client has its answer; stragglers are waited for until then.
+    pub fn on_replied(&mut self, closes_at: Millis) {
+        self.closes_at = Some(closes_at);
+    }
+
+    /// The client has its answer, and everybody who was asked has spoken.
+    pub fn is_over(&self) -> bool {
+        self.closes_at.is_some() && self.panel.is_complete()
+    }
+
+    /// The primaries that have not got the write, nor anybody in their place.
+    pub fn missing(&self) -> Vec<NodeId> {
+        self.panel.missing()
+    }
+
+    /// Who has been waited for in vain.
+    pub fn silent(&self) -> Vec<NodeId> {
+        match self.phase {
+            Phase::Replicating(_) => self.panel.silent(),
+            _ => Vec::new(),
+        }
+    }
+
+    pub fn asks(&self, node: &NodeId) -> bool {
+        self.stored().is_some() && self.panel.asks(node)
+    }
+
+    fn answer(&mut self) -> Step {
+        let Phase::Replicating(coordinated) = &self.phase else {
+            return Step::Wait;
+        };
+        let object = &coordinated.object;
+        let siblings = object.live(self.request.version.written_at_ms).count();
+        let dot = coordinated.dot;
+        let merged = match &self.resolved {
+            Resolved::Merged { .. } => object.version(dot).cloned(),
+            Resolved::Single | Resolved::Siblings { .. } => None,
+        };
+        let stored = merged.as_ref().unwrap_or(&self.request.version);
+        let value_bytes = stored.bytes().map_or(0, Bytes::len);
+        let mut warnings = Warning::of(&self.properties, value_bytes, siblings);
+        warnings.extend(self.refused.take());
+        let mut context = self.seen(coordinated);
+        context.fastest = Some(self.me.clone());
+        Step::Answer(Box::new(PutReply {
+            dot,
+            context,
+            siblings,
+            merged,
+            resolved: std::mem::replace(&mut self.resolved, Resolved::Single),
+            replicas_answered: self.panel.answered(),
+            primaries_answered: self.panel.primaries_answered(),
+            durable_answered: self.panel.durable_answered(),
+            coordinator: self.me.clone(),
+            warnings,
+        }))
+    }
+
+    /// What the client has now seen: what it had seen before, and its own write where a clock can say so.
+    ///
+    /// Neither the siblings that remain nor what a merge took in: a client that builds its next value on its
+    /// last one, without looking at the reply, would drop them with the next put.
+    fn seen(&self, coordinated: &Coordinated) -> Context {
+        let Coordinated { dot, object, .. } = coordinated;
+        let mut context = self.request.context.clone();
+        if coordinated.replaced.is_some() {
+            return context;
+        }
+        if object.versions().count() == 1 {
+            return object.context();
+        }
+        if context.count_of(dot.actor).checked_add(1) == Some(dot.counter) {
+            context.join(&Context::from_clock([(dot.actor, dot.counter)].into_iter()));
+        }
+        context
+    }
+
+    pub(super) fn unknown(&self, cause: UnknownCause, mut reason: String) -> PutError {
+        let pw = self.panel.needed().primaries;
+        if pw > 0 {
+            let primaries = self.panel.primaries_answered();
+            reason = format!("{primaries} of {pw} needed primaries did, {reason}");
+        }
+        let durable = (self.panel.durable_answered(), self.panel.durable_needed());
+        if self.panel.answered() >= usize::from(self.w()) && durable.0 < durable.1 {
+            reason = format!(
+                "{} of {} needed durable ones did, {reason}",
+                durable.0, durable.1
+            );
+        }
+        PutError::Unknown {
+            acknowledged: self.panel.answered(),
+            needed: usize::from(self.w()),
+            cause,
+            reason,
+        }
+    }
+}

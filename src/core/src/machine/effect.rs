@@ -1,0 +1,61 @@
+//! What a shard wants done.
+
+use super::message::Message;
+use crate::coordinator::listing::Keys;
+use crate::coordinator::request::{GetError, GetReply, PutError, PutReply};
+use crate::coordinator::restore::RestoreError;
+use crate::coordinator::unmerge::{UnmergeError, Unmerged};
+use crate::names::{ClientId, NodeId, Ticket};
+use crate::reconcile::question::Question;
+use crate::repair::backfill::Reported;
+use crate::repair::schedule::Share;
+use crate::repair::transfer::Stage;
+use crate::replica::change::Change;
+use crate::ring::change::ChangeId;
+use crate::ring::partition::PartitionId;
+
+/// One thing that the shell does for a shard, in the order in which it is told.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Effect {
+    /// Send it. If it certainly cannot leave, hand `Message::undelivered` back as an event.
+    Send { to: NodeId, message: Message },
+    /// Send it after everything applied so far is synced. May be addressed to this very node.
+    SendOnceSynced { to: NodeId, message: Message },
+    /// Ask a guest, for this long at most; hand the answer back as `Event::Answered`.
+    Ask {
+        ticket: Ticket,
+        question: Question,
+        timeout_ms: u64,
+    },
+    ReplyGet {
+        client: ClientId,
+        outcome: Result<Box<GetReply>, GetError>,
+    },
+    ReplyPut {
+        client: ClientId,
+        outcome: Result<Box<PutReply>, PutError>,
+    },
+    ReplyList {
+        client: ClientId,
+        outcome: Result<Box<Keys>, GetError>,
+    },
+    /// A record of a backup is with its owners, or is not.
+    ReplyRestore {
+        client: ClientId,
+        outcome: Result<(), RestoreError>,
+    },
+    ReplyUnmerge {
+        client: ClientId,
+        outcome: Result<Unmerged, UnmergeError>,
+    },
+    /// This shard has come so far with a partition of a change of the owners; the others have to know.
+    Progress {
+        change: ChangeId,
+        partition: PartitionId,
+        stage: Stage,
+    },
+    /// This shard has come so far with a bucket whose N, R or W changed; the others have to know.
+    Reported { reported: Reported, share: Share },
+    /// Tell whoever watches; nothing waits for it.
+    Changed(Change),
+}

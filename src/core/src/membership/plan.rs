@@ -1,0 +1,403 @@
+//! From a wish to a change: what the members would be, and what would have to move (Dynamo 4.8.1, 4.9).
+//!
+//! A plan is a pure function of the catalog, so it can be looked at before it is committed, on any node.
+//! Commits nothing. A plan over partitions that move names the change that it interrupts: what its maker had not heard of
+//! that one counts nevertheless (decision 0020).
+//!
+//! Invariant: one change at a time. While partitions move, only a change that helps them to end is planned:
+//! to cancel, or to give up a node that will not come back.
+
+use crate::limits::{
+    CHANGE_TEXT_BYTES_MAX, CHANGES_INTERRUPTED_MAX, CHANGES_REMEMBERED_MAX, DEPARTURES_MAX,
+};
+use crate::metadata::catalog::Catalog;
+use crate::names::NodeId;
+use crate::ring::change::{Change, ChangeId, Entry, Interrupted};
+use crate::ring::member::{Member, MembersError, check_members};
+use crate::ring::placement::Placement;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What somebody wants done about the members.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Wish {
+    /// These nodes, which the cluster has heard of, become members.
+    Join(BTreeSet<NodeId>),
+    /// A member gives away all that it holds, and then is none any more.
+    Leave(NodeId),
+    /// A member is gone and will not come back: what it held is copied from the others.
+    Remove(NodeId),
+    /// The same, and another node takes its place: one that has shown the token, or is on its way in already.
+    Replace { gone: NodeId, new: NodeId },
+    /// A member takes another share, or stands in another zone; what is not named stays.
+    Resize {
+        node: NodeId,
+        weight: Option<u16>,
+        zone: Option<String>,
+    },
+    /// What has moved moves back, and the rest stays.
+    Cancel,
+}
+
+/// Why there is no such plan. Nothing was changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PlanError {
+    #[error(
+        "this node belongs to no cluster yet; give it `members` or `seeds` in its configuration"
+    )]
+    NoCluster,
+    #[error(
+        "{left} of {total} partitions still move; wait for them (`rejoin cluster members --wait`), or cancel that change first"
+    )]
+    UnderWay { left: usize, total: usize },
+    #[error(
+        "{CHANGES_INTERRUPTED_MAX} changes have been interrupted one by the next, and {undecided} partitions wait for all nodes to have heard of that; wait for `rejoin cluster transfers` to go on, or remove the nodes that are down"
+    )]
+    Interrupted { undecided: usize },
+    #[error(
+        "{0:?} took part in a change that lost against another one and still hand over what they hold; wait for `rejoin cluster members` to show none that does, or remove those that will not come back"
+    )]
+    Owing(Vec<NodeId>),
+    #[error("nothing is under way that could be cancelled")]
+    NothingToCancel,
+    #[error(
+        "{node} left the cluster by {how} and holds data of then; start it with an empty data folder first (`rejoin cluster departed` at that node lists what it holds)"
+    )]
+    Departed { node: NodeId, how: String },
+    #[error("{0} has left and still hands over what it holds; wait until it has")]
+    Draining(NodeId),
+    #[error(
+        "the cluster remembers the disks of {DEPARTURES_MAX} nodes that left already; that is the most it takes"
+    )]
+    Departures,
+    #[error(
+        "the cluster has not heard of {0}; start it with `seeds` and the cluster's `join_token` first"
+    )]
+    Unknown(NodeId),
+    #[error("{0} is a member already")]
+    AlreadyMember(NodeId),
+    #[error(
+        "{new} is a member already, and cannot take the place of another one; to give {gone} up, `rejoin cluster remove {gone}`: all members share what it held"
+    )]
+    NotNew { gone: NodeId, new: NodeId },
+    #[error("{0} is not a member; `rejoin cluster members` shows who is")]
+    NotAMember(NodeId),
+    #[error(
+        "{left} members would be left, and the bucket {bucket} keeps {n} copies; join another node first, or ask with `force`"
+    )]
+    TooFew { left: usize, bucket: String, n: u8 },
+    #[error(
+        "{0} is the only member that stays; cancel the change that is under way first (`rejoin cluster cancel`), or join another node"
+    )]
+    NobodyLeft(NodeId),
+    #[error(transparent)]
+    Members(#[from] MembersError),
+}
+
+/// A change that has not been committed, and what it would cost.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Plan {
+    pub change: Change,
+    /// Copies of partitions that each node would hold, before and after; by name.
+    pub shares: BTreeMap<NodeId, Share>,
+    /// Copies of partitions that have to be made.
+    pub copies_moved: usize,
+    /// All copies of partitions, after the change.
+    pub copies_total: usize,
+}
+
+/// Copies of partitions on one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Share {
+    pub before: usize,
+    pub after: usize,
+    /// Of those after, the ones that it does not hold yet.
+    pub gained: usize,
+}
+
+/// Who asks, and when.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Asked {
+    pub by: NodeId,
+    /// Wall clock, milliseconds since 1970; for the log of changes.
+    pub at_ms: u64,
+    /// Fewer members than some bucket has copies are accepted.
+    pub force: bool,
+    /// Whether a majority of those that `electorate` names has just been found to know nothing that the planner does not.
+    pub has_majority: bool,
+}
+
+/// Of whom a majority has to be asked before a wish is committed: the members before it, and those that were given up
+/// without one. A cancelled change goes back to the members before that.
+pub fn electorate(last: &Change, wish: &Wish) -> BTreeSet<NodeId> {
+    let members = match wish {
+        Wish::Cancel => &last.members_before,
+        _ => &last.members,
+    };
+    let members = members.iter().map(|member| member.id.clone());
+    members.chain(last.unproven.iter().cloned()).collect()
+}
+
+/// The plan that fulfils a wish, from where every partition is now.
+pub fn plan(
+    catalog: &Catalog,
+    placement: &Placement,
+    wish: &Wish,
+    asked: Asked,
+) -> Result<Plan, PlanError> {
+    let last = catalog.change().ok_or(PlanError::NoCluster)?;
+    check_time(placement, wish)?;
+    let members = members_after(catalog, last, wish, placement)?;
+    if let Wish::Leave(node) | Wish::Remove(node) = wish
+        && members.is_empty()
+    {
+        return Err(PlanError::NobodyLeft(node.clone()));
+    }
+    check_members(&members)?;
+    if members.len() < last.members.len() && !catalog.has_room_for_departures(1) {
+        return Err(PlanError::Departures);
+    }
+    if !asked.force && members.len() < last.members.len() {
+        check_copies(catalog, members.len())?;
+    }
+    let mut dead: BTreeSet<NodeId> = match placement.is_settled() {
+        true => BTreeSet::new(),
+        false => last.dead.clone(),
+    };
+    if let Wish::Remove(gone) | Wish::Replace { gone, .. } = wish {
+        dead.insert(gone.clone());
+    }
+    let mut unproven = last.unproven.clone();
+    if let Wish::Remove(gone) | Wish::Replace { gone, .. } = wish
+        && !unproven.remove(gone) // Said a second time, it is the operator's word that its disk is gone.
+        && !asked.has_majority
+    {
+        unproven.insert(gone.clone());
+    }
+    // Whoever is a member again is waited for again.
+    let is_out = |node: &NodeId| !members.iter().any(|member| member.id == *node);
+    dead.retain(is_out);
+    unproven.retain(is_out);
+    let mandates = last.mandates.saturating_add(u64::from(asked.has_majority));
+    let change = Change {
+        version: last.version.saturating_add(1),
+        before: placement.current(),
+        members,
+        members_before: last.members.clone(),
+        dead,
+        log: log_after(last, wish, asked),
+        ancestors: ancestors_after(last),
+        interrupted: interrupted(last, placement)?,
+        mandates,
+        unproven,
+    };
+    Ok(Plan::of(change, placement, copies(catalog)))
+}
+
+fn check_time(placement: &Placement, wish: &Wish) -> Result<(), PlanError> {
+    let left = placement.unsettled().count();
+    match wish {
+        Wish::Cancel if left == 0 => Err(PlanError::NothingToCancel),
+        Wish::Cancel | Wish::Remove(_) | Wish::Replace { .. } => Ok(()),
+        _ if left > 0 => {
+            let total = usize::from(placement.partitions().count());
+            Err(PlanError::UnderWay { left, total })
+        }
+        _ if !placement.owing().is_empty() => Err(PlanError::Owing(
+            placement.owing().iter().cloned().collect(),
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn members_after(
+    catalog: &Catalog,
+    last: &Change,
+    wish: &Wish,
+    placement: &Placement,
+) -> Result<Vec<Member>, PlanError> {
+    // It takes part although it may be a member no more.
+    let is_leaving = |node: &NodeId| !placement.is_settled() && placement.nodes().contains(node);
+    let mut members: BTreeMap<NodeId, Member> = BTreeMap::new();
+    let before = match wish {
+        Wish::Cancel => &last.members_before,
+        _ => &last.members,
+    };
+    for member in before {
+        members.insert(member.id.clone(), member.clone());
+    }
+    let has_left = |node: &NodeId| !last.members.iter().any(|member| member.id == *node);
+    let mut take = |node: &NodeId| match members.remove(node) {
+        Some(_) => Ok(()),
+        None => Err(PlanError::NotAMember(node.clone())),
+    };
+    let joining: Vec<&NodeId> = match wish {
+        Wish::Join(nodes) => nodes.iter().collect(),
+        // It died on its way out: its share is copied from the others.
+        Wish::Remove(node) if has_left(node) && is_leaving(node) => Vec::new(),
+        // It was given up without a majority, and the operator says so again.
+        Wish::Remove(node) if has_left(node) && last.unproven.contains(node) => Vec::new(),
+        Wish::Leave(node) | Wish::Remove(node) => {
+            take(node)?;
+            Vec::new()
+        }
+        Wish::Replace { gone, new } => {
+            take(gone)?;
+            match last.members.iter().any(|member| member.id == *new) {
+                true if new == gone => vec![new],
+                // It waits for the one that is gone, and takes over what that one would have given it from the others.
+                true if last.is_joining(new) && !placement.is_settled() => Vec::new(),
+                true => {
+                    let (gone, new) = (gone.clone(), new.clone());
+                    return Err(PlanError::NotNew { gone, new });
+                }
+                false => vec![new],
+            }
+        }
+        Wish::Resize { node, weight, zone } => {
+            let member = members.get_mut(node);
+            let member = member.ok_or_else(|| PlanError::NotAMember(node.clone()))?;
+            member.weight = weight.unwrap_or(member.weight);
+            member.zone = zone.clone().unwrap_or_else(|| member.zone.clone());
+            Vec::new()
+        }
+        Wish::Cancel => Vec::new(),
+    };
+    for node in joining {
+        let member = newcomer(catalog, node)?;
+        if members.insert(node.clone(), member).is_some() {
+            return Err(PlanError::AlreadyMember(node.clone()));
+        }
+    }
+    Ok(members.into_values().collect())
+}
+
+fn newcomer(catalog: &Catalog, node: &NodeId) -> Result<Member, PlanError> {
+    let facts = catalog.node(node);
+    let facts = facts.ok_or_else(|| PlanError::Unknown(node.clone()))?;
+    match catalog.departure(node, facts.disk) {
+        Some(departure) if departure.is_complete => {
+            let (node, how) = (node.clone(), departure.to_string());
+            return Err(PlanError::Departed { node, how });
+        }
+        Some(_) => return Err(PlanError::Draining(node.clone())),
+        None => {}
+    }
+    Ok(Member {
+        id: node.clone(),
+        weight: facts.weight.max(1),
+        zone: facts.zone.clone(),
+    })
+}
+
+fn check_copies(catalog: &Catalog, left: usize) -> Result<(), PlanError> {
+    let wanting = catalog
+        .buckets()
+        .find(|(_, properties)| usize::from(properties.n) > left);
+    match wanting {
+        Some((bucket, properties)) => Err(PlanError::TooFew {
+            left,
+            bucket: bucket.to_string(),
+            n: properties.n,
+        }),
+        None => Ok(()),
+    }
+}
+
+/// The most copies that any bucket keeps; what a plan counts in.
+fn copies(catalog: &Catalog) -> u8 {
+    let most = catalog.buckets().map(|(_, properties)| properties.n).max();
+    most.unwrap_or(3)
+}
+
+fn ancestors_after(last: &Change) -> Vec<ChangeId> {
+    let mut ancestors = last.ancestors.clone();
+    ancestors.push(last.id());
+    let surplus = ancestors.len().saturating_sub(CHANGES_REMEMBERED_MAX);
+    ancestors.split_off(surplus)
+}
+
+/// The change that this one is committed over, if anything of it still moves.
+fn interrupted(
+    last: &Change,
+    placement: &Placement,
+) -> Result<Option<Box<Interrupted>>, PlanError> {
+    let interrupted = placement.interrupted(last);
+    let undecided = placement.undecided();
+    match &interrupted {
+        Some(last) if last.change.chain().count() >= CHANGES_INTERRUPTED_MAX => {
+            Err(PlanError::Interrupted { undecided })
+        }
+        _ => Ok(interrupted),
+    }
+}
+
+fn log_after(last: &Change, wish: &Wish, asked: Asked) -> Vec<Entry> {
+    let mut what = wish.to_string();
+    while what.len() > CHANGE_TEXT_BYTES_MAX {
+        what.pop();
+    }
+    let mut log = last.log.clone();
+    log.push(Entry {
+        version: last.version.saturating_add(1),
+        issued_at_ms: asked.at_ms,
+        by: asked.by,
+        what,
+    });
+    let surplus = log.len().saturating_sub(CHANGES_REMEMBERED_MAX);
+    log.split_off(surplus)
+}
+
+impl std::fmt::Display for Wish {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Join(nodes) => {
+                let names: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
+                write!(f, "join {}", names.join(" "))
+            }
+            Self::Leave(node) => write!(f, "leave {node}"),
+            Self::Remove(node) => write!(f, "remove {node}"),
+            Self::Replace { gone, new } => write!(f, "replace {gone} by {new}"),
+            Self::Resize { node, weight, zone } => {
+                write!(f, "resize {node}")?;
+                if let Some(weight) = weight {
+                    write!(f, " to weight {weight}")?;
+                }
+                match zone.as_deref() {
+                    None => Ok(()),
+                    Some("") => f.write_str(" in no zone"),
+                    Some(zone) => write!(f, " in zone {zone}"),
+                }
+            }
+            Self::Cancel => f.write_str("cancel"),
+        }
+    }
+}
+
+impl Plan {
+    fn of(change: Change, now: &Placement, n: u8) -> Self {
+        let goal = Placement::new(&change, BTreeMap::new()).expect("the members were checked");
+        let mut shares: BTreeMap<NodeId, Share> = BTreeMap::new();
+        let (mut copies_moved, mut copies_total) = (0, 0);
+        for partition in now.partitions().all() {
+            let before = now.primaries(partition, n);
+            let after = goal.goal(partition, n);
+            for node in &before {
+                shares.entry(node.clone()).or_default().before += 1;
+            }
+            for node in &after {
+                let share = shares.entry(node.clone()).or_default();
+                let is_new = !before.contains(node);
+                share.after += 1;
+                share.gained += usize::from(is_new);
+                copies_moved += usize::from(is_new);
+            }
+            copies_total += after.len();
+        }
+        Self {
+            change,
+            shares,
+            copies_moved,
+            copies_total,
+        }
+    }
+}

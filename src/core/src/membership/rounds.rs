@@ -1,0 +1,343 @@
+//! What a steward does by itself: rounds of gossip, the policy, the news of what has moved (Dynamo 4.8.1, 4.8.2).
+//!
+//! Invariant: a tick sets every timer that has come to a later time.
+
+use super::gossip::{Gossip, Reply};
+use super::policy::{Outlook, decide};
+use super::snapshot::{Effect, Snapshot, Stage, placement_of};
+use super::steward::Steward;
+use crate::bucket::Properties;
+use crate::limits::{
+    GOSSIP_INTERVAL_MS, JOIN_DELAY_MS, OPINION_LIFE_MS, POLICY_INTERVAL_MS, PROGRESS_INTERVAL_MS,
+    STANDSTILL_MS,
+};
+use crate::metadata::catalog::Catalog;
+use crate::metadata::row::{Fact, Subject};
+use crate::names::{NodeId, Now};
+use crate::ring::change::{ChangeId, Progress};
+use crate::ring::partition_set::PartitionSet;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Steward {
+    /// Time has passed.
+    pub fn tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        self.now = now;
+        let at = now.monotonic;
+        let late_ms = at.since(self.timers.gossip);
+        if late_ms > STANDSTILL_MS {
+            self.on_standstill(late_ms);
+        }
+        if self.timers.progress.is_some_and(|due| due <= at) {
+            self.timers.progress = None;
+            self.forget_closed_reports();
+            // Nobody takes it over from a node that takes no part; what lets it in sets the timer again.
+            if self.check_heard().is_ok() {
+                self.tell_progress(effects);
+                self.tell_reports(effects);
+            }
+        }
+        if self.timers.gossip <= at {
+            self.timers.gossip = at.after(GOSSIP_INTERVAL_MS);
+            self.gossip(effects);
+            self.ask_electorates(None, effects);
+        }
+        if self.timers.policy <= at {
+            self.timers.policy = at.after(POLICY_INTERVAL_MS);
+            self.follow_policy(effects);
+        }
+        self.note_agreement(effects);
+        self.decide_proposals(effects);
+    }
+
+    /// This process stood still for so long, and perhaps the whole cluster: whoever it has not heard meanwhile was not silent.
+    fn on_standstill(&mut self, late_ms: u64) {
+        let now = self.now.monotonic;
+        self.opinions.on_standstill(late_ms, now);
+        self.since = self.since.after(late_ms).min(now);
+        for (_, heard_at) in self.heard.values_mut() {
+            *heard_at = heard_at.after(late_ms).min(now);
+        }
+    }
+
+    fn gossip(&mut self, effects: &mut Vec<Effect>) {
+        if !self.has_cluster() {
+            for seed in self.seeds.clone() {
+                self.knock_at(seed, effects);
+            }
+            return;
+        }
+        let introduced = self.introduce_again(effects);
+        if let Err(error) = introduced {
+            effects.push(Effect::Tell(format!(
+                "this node cannot make itself known: {error}"
+            )));
+        }
+        for node in std::mem::take(&mut self.forgetful) {
+            self.knock_at(node, effects);
+        }
+        let others = self.others();
+        if !self.suspects.is_empty() || self.is_draining() || !self.silent_leavers().is_empty() {
+            for to in others.iter().cloned() {
+                let gossip = self.digest(true);
+                effects.push(Effect::Send { to, gossip });
+            }
+        }
+        let places = others.len() as u64;
+        if places > 0 {
+            let place = self.roll() % places;
+            let to = others[place as usize].clone();
+            let gossip = self.digest(false);
+            effects.push(Effect::Send { to, gossip });
+        }
+    }
+
+    /// Everybody worth talking to: who takes part, and who wants to.
+    pub(super) fn others(&self) -> Vec<NodeId> {
+        let Snapshot {
+            catalog, placement, ..
+        } = &*self.snapshot;
+        let nodes = catalog.nodes();
+        let wanting = nodes.filter(|(_, facts)| facts.wants_to_join);
+        let wanting = wanting.map(|(node, _)| node.clone());
+        let all: BTreeSet<NodeId> = placement.nodes().iter().cloned().chain(wanting).collect();
+        all.into_iter()
+            .filter(|node| *node != self.identity.me)
+            .collect()
+    }
+
+    /// The next of a fixed sequence of numbers that look random (splitmix64).
+    pub(super) fn roll(&mut self) -> u64 {
+        self.dice = self.dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut mixed = self.dice;
+        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        mixed ^ (mixed >> 31)
+    }
+
+    pub(super) fn digest(&self, is_answer: bool) -> Gossip {
+        let now = self.suspects.iter();
+        let suspects = now.map(|(node, down_ms)| (node.clone(), *down_ms));
+        Gossip::Digest {
+            hash: self.snapshot.hash,
+            suspects: suspects.chain(self.silent_leavers()).collect(),
+            is_answer,
+        }
+    }
+
+    /// All rows, or those of some subjects.
+    pub(super) fn rows(&self, subjects: Option<&[Subject]>, reply: Reply) -> Gossip {
+        let catalog = &self.snapshot.catalog;
+        let rows = match subjects {
+            Some(subjects) => catalog.only(subjects).encode(),
+            None => catalog.encode(),
+        };
+        let hash = self.snapshot.hash;
+        Gossip::Rows { rows, hash, reply }
+    }
+
+    /// What has just been edited here goes to everybody at once; what gets lost comes with the next rounds.
+    pub(super) fn tell_everybody(&self, subjects: &[Subject], effects: &mut Vec<Effect>) {
+        let gossip = self.rows(Some(subjects), Reply::Difference); // Its bytes are shared by all copies.
+        for to in self.others() {
+            let gossip = gossip.clone();
+            effects.push(Effect::Send { to, gossip });
+        }
+    }
+
+    /// Works by another catalog from now on.
+    pub(super) fn adopt(&mut self, mut catalog: Catalog, effects: &mut Vec<Effect>) {
+        let last = Arc::clone(&self.snapshot);
+        let last = Some(&*last);
+        let mut placement = placement_of(&catalog, &self.identity, last);
+        if self.note_departures(&mut catalog, &placement) {
+            placement = placement_of(&catalog, &self.identity, last);
+        }
+        catalog.end_transitions(&placement);
+        let before = self.snapshot.departed(&self.identity.me).is_some();
+        let items = self.journal.write(&self.snapshot.catalog, &catalog);
+        effects.push(Effect::Store(items));
+        self.snapshot = Snapshot::of(catalog, Arc::new(placement), self.identity.facts.disk);
+        effects.push(Effect::Publish(Arc::clone(&self.snapshot)));
+        if self.has_gone_on_unsaid() {
+            let at = self.now.monotonic.after(PROGRESS_INTERVAL_MS);
+            self.timers.progress.get_or_insert(at);
+        }
+        self.note_agreement(effects);
+        if !before {
+            self.tell_departure(effects);
+        }
+    }
+
+    /// Whether this node works by a change that interrupts others, and has not said so yet. Until everybody has, it is
+    /// not certain where those have brought the partitions.
+    pub(super) fn has_gone_on_unsaid(&self) -> bool {
+        let Snapshot {
+            catalog, placement, ..
+        } = &*self.snapshot;
+        let me = &self.identity.me;
+        let Some(change) = catalog
+            .change()
+            .filter(|change| change.interrupted.is_some())
+        else {
+            return false;
+        };
+        let is_said = catalog.has_said(me, change.id());
+        placement.undecided() > 0 && placement.nodes().contains(me) && !is_said
+    }
+
+    /// Publishes it once everybody who takes part works by the placement of this node. Nobody goes back from there.
+    pub(super) fn note_agreement(&mut self, effects: &mut Vec<Effect>) {
+        let Snapshot {
+            placement, hash, ..
+        } = &*self.snapshot;
+        if placement.is_agreed() || !self.has_cluster() {
+            return;
+        }
+        let agrees = |node: &NodeId| {
+            let heard = self.heard.get(node);
+            *node == self.identity.me || heard.is_some_and(|(theirs, _)| theirs == hash)
+        };
+        if placement.nodes().iter().all(agrees) {
+            let placement = Arc::new(placement.agreed());
+            let snapshot = Snapshot::clone(&self.snapshot);
+            self.snapshot = Arc::new(Snapshot {
+                placement,
+                ..snapshot
+            });
+            effects.push(Effect::Publish(Arc::clone(&self.snapshot)));
+        }
+    }
+
+    pub(super) fn tell_progress(&mut self, effects: &mut Vec<Effect>) {
+        let Some(change) = self.snapshot.catalog.change() else {
+            return self.moved.clear();
+        };
+        let id = change.id();
+        let me = self.identity.me.clone();
+        let partitions = self.snapshot.placement.partitions();
+        let known = self.snapshot.catalog.progress().remove(&me);
+        let known = known.filter(|progress| progress.fits(partitions));
+        let mut is_news = self.has_gone_on_unsaid();
+        let mut progress = match known {
+            Some(progress) if progress.change == id => progress,
+            Some(progress) => {
+                let chain: Vec<ChangeId> = change.chain().map(|last| last.id).collect();
+                progress.next(id, partitions, &chain)
+            }
+            None => Progress::none(id, partitions),
+        };
+        let mut drained = PartitionSet::none(partitions);
+        let mut rows = Vec::new();
+        // What was moved for a change that has been overtaken is nothing to tell.
+        self.moved.retain(|(moved_for, ..)| *moved_for == id);
+        for (_, partition, stage) in self.moved.iter().copied() {
+            is_news |= match stage {
+                Stage::Copied => progress.copied.insert(partition),
+                Stage::Released => progress.released.insert(partition),
+                Stage::Drained => {
+                    drained.insert(partition);
+                    false // It is told of all partitions at once.
+                }
+            };
+        }
+        let is_drained = drained.len() == usize::from(partitions.count());
+        if is_drained && self.snapshot.placement.owing().contains(&me) {
+            let mut overruled = self.snapshot.catalog.overruled();
+            overruled.done(&me);
+            rows.push((Subject::Overruled, Fact::Overruled(overruled)));
+        }
+        if is_news {
+            rows.push((Subject::Progress(me), Fact::Progress(progress)));
+        }
+        if !rows.is_empty()
+            && let Err(error) = self.edit(self.now, rows, effects)
+        {
+            effects.push(Effect::Tell(format!(
+                "what has moved cannot be told: {error}"
+            )));
+        }
+    }
+
+    /// What was told of transitions that are over is of no use any more.
+    fn forget_closed_reports(&mut self) {
+        let catalog = &self.snapshot.catalog;
+        self.reports.retain(|(bucket, transition, _)| {
+            let open = catalog.bucket(bucket).and_then(Properties::open_transition);
+            open.is_some_and(|open| open.id == *transition)
+        });
+    }
+
+    /// Says how far this node is with buckets whose N, R or W changed. No edit: it takes the place of none. What is said
+    /// is kept until the transition is over: rows of a member may have taken the place of those that said it.
+    fn tell_reports(&mut self, effects: &mut Vec<Effect>) {
+        let mut catalog = Catalog::clone(&self.snapshot.catalog);
+        let me = &self.identity.me;
+        let reports = self.reports.iter();
+        let news = reports.filter(|(bucket, transition, report)| {
+            catalog.report(bucket, *transition, me, *report)
+        });
+        let subjects: BTreeSet<Subject> = news
+            .map(|(bucket, ..)| Subject::Bucket(bucket.of(0)))
+            .collect();
+        if !subjects.is_empty() {
+            let subjects: Vec<Subject> = subjects.into_iter().collect();
+            self.adopt(catalog, effects);
+            self.tell_everybody(&subjects, effects);
+        }
+    }
+
+    fn follow_policy(&mut self, effects: &mut Vec<Effect>) {
+        self.give_up_silent_leavers(effects);
+        let ready = self.ready();
+        let suspects: BTreeSet<NodeId> = self.suspects.keys().cloned().collect();
+        let Snapshot {
+            catalog, placement, ..
+        } = &*self.snapshot;
+        let wish = decide(&Outlook {
+            me: &self.identity.me,
+            catalog,
+            placement,
+            opinions: &self.opinions,
+            suspects: &suspects,
+            ready: &ready,
+            now: self.now.monotonic,
+        });
+        let Some(wish) = wish else { return };
+        if self.is_proposed(&wish) {
+            return;
+        }
+        if let Err(error) = self.propose(self.now, &wish, None, false, effects) {
+            effects.push(Effect::Tell(format!(
+                "the policy asks to {wish}, but {error}"
+            )));
+        }
+    }
+
+    /// Nodes that want to join, have been heard of for a while, and lately.
+    fn ready(&mut self) -> BTreeSet<NodeId> {
+        let now = self.now.monotonic;
+        let catalog = &self.snapshot.catalog;
+        let members = catalog.change().map_or(&[][..], |change| &change.members);
+        let wanting = catalog.nodes().filter(|(node, facts)| {
+            facts.wants_to_join
+                && catalog.departure(node, facts.disk).is_none()
+                && !members.iter().any(|member| member.id == **node)
+        });
+        let wanting: BTreeSet<NodeId> = wanting.map(|(node, _)| node.clone()).collect();
+        self.knocked.retain(|node, _| wanting.contains(node));
+        for node in &wanting {
+            self.knocked.entry(node.clone()).or_insert(now);
+        }
+        let heard_lately = |node: &NodeId| {
+            let heard = self.heard.get(node);
+            heard.is_some_and(|(_, at)| now.since(*at) <= OPINION_LIFE_MS)
+        };
+        let waited = self
+            .knocked
+            .iter()
+            .filter(|(_, since)| now.since(**since) >= JOIN_DELAY_MS);
+        let ready = waited.filter(|(node, _)| heard_lately(node));
+        ready.map(|(node, _)| node.clone()).collect()
+    }
+}

@@ -1,0 +1,248 @@
+//! What a steward works by, what it answers, and what it wants done.
+//!
+//! Invariant: a placement follows from its catalog alone.
+
+use super::gossip::Gossip;
+use super::plan::{Plan, PlanError};
+use crate::metadata::catalog::{Catalog, EditError};
+use crate::metadata::departure::{Departure, DiskId};
+use crate::metadata::facts::{NodeFacts, PROTOCOL_MIN, Speaks};
+use crate::metadata::journal::StoredItem;
+use crate::names::{JoinToken, NodeId};
+use crate::ring::partition::Partitions;
+use crate::ring::placement::{Leavers, Placement};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// What is to be done, in this order.
+#[derive(Debug, Clone)]
+pub enum Effect {
+    /// Store it, and sync, before what follows.
+    Store(Vec<StoredItem>),
+    /// Services and shards work by this from now on.
+    Publish(Arc<Snapshot>),
+    /// Store, and sync, that the data folder is called this from now on: it is empty and starts over.
+    Rename(DiskId),
+    Send {
+        to: NodeId,
+        gossip: Gossip,
+    },
+    /// Something happened that an operator wants to know.
+    Tell(String),
+    /// Another node, which may be nobody's member, said something that is not believed. It may say it as often as it likes,
+    /// so this is told at a bounded pace.
+    Stranger(String),
+    /// A proposed change was committed, or not.
+    Decided {
+        id: ProposalId,
+        outcome: Result<Box<Plan>, CommitError>,
+    },
+    /// The same, and somebody has to do something about it.
+    Warn(String),
+    /// An edit that was made here was overruled by one made at the same time elsewhere.
+    Overruled(String),
+    /// This node has left the cluster, has handed over all that it held, and a member knows: its process has nothing left to do.
+    Left,
+}
+
+/// Names a proposed change to who proposed it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ProposalId(pub u64);
+
+/// What a node knows of the cluster.
+#[derive(Debug, Clone)]
+pub struct Snapshot {
+    pub catalog: Arc<Catalog>,
+    pub placement: Arc<Placement>,
+    /// Of the catalog.
+    pub hash: u64,
+    /// The data folder of this node.
+    pub disk: DiskId,
+}
+
+impl Snapshot {
+    pub(super) fn of(catalog: Catalog, placement: Arc<Placement>, disk: DiskId) -> Arc<Self> {
+        let hash = catalog.hash();
+        Arc::new(Self {
+            catalog: Arc::new(catalog),
+            placement,
+            hash,
+            disk,
+        })
+    }
+}
+
+/// A feature that nodes of an earlier release would not understand.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{what} needs version {needed} of the protocol between nodes, and {lacking:?} speak an earlier one; upgrade them first"
+)]
+pub struct TooEarly {
+    pub what: &'static str,
+    pub needed: u32,
+    pub lacking: Vec<NodeId>,
+}
+
+impl Snapshot {
+    /// The version of the protocol between nodes that everybody speaks who takes part: by it the cluster works.
+    pub fn cluster_version(&self) -> u32 {
+        let nodes = self.placement.nodes().iter();
+        let versions = nodes.map(|node| self.speaks(node).max);
+        versions.min().unwrap_or(PROTOCOL_MIN)
+    }
+
+    /// The nodes that the change under way waits for, and how many partitions wait for each of them.
+    pub fn awaited(&self) -> BTreeMap<&NodeId, usize> {
+        let Self {
+            catalog, placement, ..
+        } = self;
+        let mut awaited = BTreeMap::new();
+        for partition in placement.unsettled() {
+            let nodes = match placement.is_decided(partition) {
+                true => placement.awaited(partition),
+                // Everybody has to say first how far the interrupted change had come with it.
+                false => {
+                    let has_said = |node: &NodeId| catalog.has_said(node, placement.change());
+                    let nodes = placement.nodes().iter();
+                    nodes.filter(|node| !has_said(node)).collect()
+                }
+            };
+            for node in nodes {
+                *awaited.entry(node).or_default() += 1;
+            }
+        }
+        awaited
+    }
+
+    /// How this node has left the cluster, if it has and still holds data of then.
+    pub fn departed(&self, me: &NodeId) -> Option<&Departure> {
+        self.catalog.departed(me, self.disk)
+    }
+
+    /// Whether a node is heard in all that it says: it takes part in the cluster, or the last change of the members gave it
+    /// up and has not come to its end, or it has left and hands over what it holds. Neither a certificate nor the token nor
+    /// a row about it makes a node one of these; every other node is heard for joining alone (law 13).
+    pub fn is_heard(&self, node: &NodeId) -> bool {
+        let placement = &self.placement;
+        if placement.nodes().binary_search(node).is_ok() || placement.is_draining(node) {
+            return true;
+        }
+        let Some(change) = self.catalog.change() else {
+            return false;
+        };
+        let held = change.before.nodes().iter();
+        let members = change.members_before.iter().map(|member| &member.id);
+        let mut named = held.chain(members).chain(&change.dead);
+        !placement.has_departed(node) && named.any(|named| named == node)
+    }
+
+    /// What a node has said that it speaks.
+    pub fn speaks(&self, node: &NodeId) -> Speaks {
+        let facts = self.catalog.node(node);
+        facts.map_or_else(Speaks::default, |facts| facts.speaks)
+    }
+
+    /// Whether everybody who takes part speaks a version; the error names who does not.
+    pub fn require(&self, what: &'static str, needed: u32) -> Result<(), TooEarly> {
+        let nodes = self.placement.nodes().iter();
+        let lacking = nodes.filter(|node| self.speaks(node).max < needed);
+        let lacking: Vec<NodeId> = lacking.cloned().collect();
+        match lacking.is_empty() {
+            true => Ok(()),
+            false => Err(TooEarly {
+                what,
+                needed,
+                lacking,
+            }),
+        }
+    }
+}
+
+/// Who this node is, and how it gets in.
+#[derive(Debug, Clone)]
+pub struct Identity {
+    pub me: NodeId,
+    pub facts: NodeFacts,
+    /// The secret that admits nodes; none: nobody joins by itself here.
+    pub token: Option<JoinToken>,
+    pub partitions: Partitions,
+}
+
+/// How far a shard is with one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    Copied,
+    Released,
+    /// Nothing is left of it that other nodes keep.
+    Drained,
+}
+
+/// Why a commit failed. Nothing was changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CommitError {
+    #[error(transparent)]
+    Plan(#[from] PlanError),
+    #[error(transparent)]
+    Edit(#[from] EditError),
+    #[error(
+        "the next plan has the number {found}, not {expected}: look at it without `--commit`, and commit it by its number"
+    )]
+    Overtaken { expected: u64, found: u64 },
+    /// Nobody waits until a node that takes no part knows what has moved: its change could name an owner that has given
+    /// its copies away.
+    #[error(
+        "{0} is not a member of the cluster, and may not know where everything is; ask a member"
+    )]
+    Outsider(NodeId),
+    /// The rest may be on the other side of a cut, and change the members there.
+    #[error(
+        "only {agreeing} of {of} nodes have confirmed that they know nothing newer, and {needed} are needed; bring the others back, or commit it with `force`: then deletes may come back, and no deleted key is reaped until the nodes that were given up are members again or are removed once more"
+    )]
+    Minority {
+        agreeing: usize,
+        needed: usize,
+        of: usize,
+    },
+    #[error("{0} changes of the members wait for a majority already; try again in a moment")]
+    Busy(usize),
+}
+
+/// Where everything is by a catalog; a newcomer without one holds everything, alone, and serves nothing.
+pub(super) fn placement_of(
+    catalog: &Catalog,
+    identity: &Identity,
+    last: Option<&Snapshot>,
+) -> Placement {
+    let progress = catalog.progress();
+    let Some(change) = catalog.change() else {
+        return Placement::alone(identity.partitions, identity.me.clone());
+    };
+    let same = last.filter(|last| last.catalog.change() == Some(change));
+    let placement = match same {
+        Some(last) if last.catalog.progress() == progress => Placement::clone(&last.placement),
+        Some(last) => last.placement.advanced(progress),
+        None => Placement::new(change, progress).expect("a decoded change has good members"),
+    };
+    let owing = catalog.overruled().owing();
+    let placement = match *placement.owing() == owing {
+        true => placement,
+        false => placement.owed_by(owing),
+    };
+    // Whoever a change waits for is heard until it is over: it may have left by an earlier one that was taken back.
+    let mut departed = leavers_of(catalog, identity);
+    if !placement.is_settled() {
+        departed.retain(|node| !placement.nodes().contains(node));
+    }
+    let draining = catalog.draining_nodes();
+    placement.with_leavers(Leavers { departed, draining })
+}
+
+/// Those whose messages are dropped by everybody; and this node, if its disk has departed.
+fn leavers_of(catalog: &Catalog, identity: &Identity) -> BTreeSet<NodeId> {
+    let mut departed = catalog.departed_nodes();
+    let (me, disk) = (&identity.me, identity.facts.disk);
+    if catalog.departed(me, disk).is_some() {
+        departed.insert(me.clone());
+    }
+    departed
+}

@@ -1,0 +1,241 @@
+//! How much a catalog takes: by an edit, and by merging with another one.
+//!
+//! Bounds hold for edits. Two sides that could not talk may each have filled theirs, and neither may be lost.
+//!
+//! Invariant: whatever an edit or a merge makes of a catalog can be read again.
+
+use super::rows::Rows;
+use super::{Catalog, EditError, ROWS_READ_MAX};
+use crate::limits::operations::UNKNOWN_ROWS_MAX;
+use crate::limits::{
+    BUCKETS_MAX, CATALOG_BYTES_MAX, CATALOG_MERGED_TIMES, NODES_KNOWN_MAX, PLUGINS_MAX,
+};
+use crate::metadata::row::{Fact, Row, Subject};
+use crate::ring::change::ChangeId;
+
+/// Why the rows of another node were not taken over. Nothing was changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "together with what is known here they would be {rows} rows of {bytes} bytes, more than this node could read again ({ROWS_READ_MAX} rows of {BYTES_READ_MAX} bytes); remove buckets with large params on one side"
+)]
+pub struct MergeError {
+    rows: usize,
+    bytes: usize,
+}
+
+const BYTES_READ_MAX: usize = CATALOG_MERGED_TIMES * CATALOG_BYTES_MAX;
+
+impl Catalog {
+    /// An edit that adds nothing is taken where two sides that were merged exceed the bounds: otherwise nobody could
+    /// remove anything, and no change of the members would ever end.
+    pub(super) fn check(&self, subject: &Subject, row: &Row) -> Result<(), EditError> {
+        let (limit, error) = match subject {
+            Subject::Bucket(_) => (BUCKETS_MAX, EditError::Buckets),
+            Subject::Plugin(_) => (PLUGINS_MAX, EditError::Plugins),
+            Subject::Node(_) => (NODES_KNOWN_MAX, EditError::Nodes),
+            _ => return Ok(()),
+        };
+        // A removed plugin takes no place, and one that comes back does.
+        let counts = |row: &Row| !matches!(row.fact, Fact::RemovedPlugin(_));
+        if counts(row) && !self.rows.get(subject).is_some_and(counts) {
+            let kind = std::mem::discriminant(subject);
+            let known = self
+                .rows
+                .iter()
+                .filter(|(subject, row)| std::mem::discriminant(*subject) == kind && counts(row));
+            if known.count() >= limit {
+                return Err(error);
+            }
+        }
+        if matches!(subject, Subject::Node(_)) {
+            return Ok(());
+        }
+        match self.rows.size_with(subject, row) {
+            found if found > CATALOG_BYTES_MAX && found > self.rows.size_bytes() => {
+                Err(EditError::Bytes { found })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes over the rows of another node that win, and of progress all that either says. Says whether anything
+    /// changed.
+    pub fn merge(&mut self, other: Catalog) -> Result<bool, MergeError> {
+        let merged = self.merged(&other)?;
+        let is_changed = merged.is_some();
+        if let Some(merged) = merged {
+            *self = merged;
+        }
+        Ok(is_changed)
+    }
+
+    /// This catalog with the rows of another node; none if they change nothing.
+    pub fn merged(&self, other: &Catalog) -> Result<Option<Catalog>, MergeError> {
+        let mut won = Rows::default();
+        if let Some(row) = self.overruled_with(other) {
+            won.insert(Subject::Overruled, row);
+        }
+        let mut unknown = self.unknown_rows();
+        for (subject, row) in other.rows.iter() {
+            let united = match won.get(subject).or(self.rows.get(subject)) {
+                None => None,
+                Some(mine) => match mine.united(row) {
+                    united if united == *mine => continue,
+                    united => Some(united),
+                },
+            };
+            // Of what a later release says only so much is kept.
+            if united.is_none() && matches!(row.fact, Fact::Unknown(_)) {
+                if unknown >= UNKNOWN_ROWS_MAX {
+                    continue;
+                }
+                unknown += 1;
+            }
+            match united {
+                Some(united) if united != *row => won.insert(subject.clone(), united),
+                _ => won.share(subject, &other.rows),
+            }
+        }
+        if won.len() == 0 {
+            return Ok(None);
+        }
+        let mut merged = self.clone();
+        for (subject, _) in won.iter() {
+            merged.rows.share(subject, &won);
+        }
+        merged.keep_needed_progress();
+        merged.keep_latest_removals();
+        if merged == *self {
+            return Ok(None);
+        }
+        let (rows, bytes) = (merged.rows.len(), merged.size_bytes());
+        if rows > ROWS_READ_MAX || bytes > BYTES_READ_MAX {
+            return Err(MergeError { rows, bytes });
+        }
+        Ok(Some(merged))
+    }
+
+    /// Of two changes that were made apart one is kept; the nodes of the other one have to hand over what they hold.
+    /// What is to be known of that; none if it is known.
+    fn overruled_with(&self, other: &Catalog) -> Option<Row> {
+        let mine = self.rows.get(&Subject::Change)?;
+        let theirs = other.rows.get(&Subject::Change)?;
+        let (kept, lost) = match theirs.wins_over(mine) {
+            true => (theirs, mine),
+            false => (mine, theirs),
+        };
+        let (Fact::Change(kept), Fact::Change(change)) = (&kept.fact, &lost.fact) else {
+            return None;
+        };
+        let mut overruled = self.overruled();
+        overruled.note(change, kept);
+        if overruled == self.overruled() {
+            return None;
+        }
+        let edit = self.rows.get(&Subject::Overruled);
+        let edit = edit.map_or_else(|| lost.edit.clone(), |row| row.edit.clone());
+        Some(Row::new(edit, Fact::Overruled(overruled)))
+    }
+
+    /// Forgets what was released under changes that the one under way does not go on from. What a node released under
+    /// the one under way is kept although it is ahead: its row may come before the change that it has heard of.
+    pub(super) fn keep_needed_progress(&mut self) {
+        let chain: Vec<ChangeId> = match self.change() {
+            Some(change) => std::iter::once(change.id())
+                .chain(change.chain().map(|last| last.id))
+                .collect(),
+            None => Vec::new(),
+        };
+        let mut kept = Vec::new();
+        for (subject, row) in self.rows.iter() {
+            let mut row = match &row.fact {
+                Fact::Progress(progress) if !progress.past.is_empty() => row.clone(),
+                _ => continue,
+            };
+            if let Fact::Progress(progress) = &mut row.fact {
+                progress.keep(&chain);
+            }
+            kept.push((subject.clone(), row));
+        }
+        for (subject, row) in kept {
+            if self.rows.get(&subject) != Some(&row) {
+                self.rows.insert(subject, row);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bucket::Properties;
+    use crate::metadata::row::Edit;
+    use crate::names::{BucketName, NodeId};
+
+    fn node(name: &str) -> NodeId {
+        NodeId::new(name).expect("a good name")
+    }
+
+    /// A side that has as many buckets as it may, all of its own.
+    fn full(of: &str) -> Catalog {
+        let mut catalog = Catalog::default();
+        for number in 0..BUCKETS_MAX {
+            let name = BucketName::new(&format!("{of}-{number}")).expect("a good name");
+            let (edit, fact) = (
+                Edit {
+                    count: 1,
+                    by: node(of),
+                },
+                Fact::Bucket(Properties::default()),
+            );
+            catalog
+                .rows
+                .insert(Subject::Bucket(name), Row::new(edit, fact));
+        }
+        catalog
+    }
+
+    fn named(name: &str) -> Subject {
+        Subject::Bucket(BucketName::new(name).expect("a good name"))
+    }
+
+    #[test]
+    fn two_full_sides_merge_to_what_is_read_again_and_can_still_be_edited() {
+        let (mut both, right) = (full("a"), full("b"));
+        let added = both.edit(
+            named("one-more"),
+            Fact::Bucket(Properties::default()),
+            node("a"),
+        );
+        assert_eq!(added, Err(EditError::Buckets));
+        assert_eq!(both.merge(right), Ok(true));
+        assert_eq!(Catalog::decode(both.encode()).as_ref(), Ok(&both));
+        let added = both.edit(
+            named("one-more"),
+            Fact::Bucket(Properties::default()),
+            node("a"),
+        );
+        assert_eq!(added, Err(EditError::Buckets));
+        let removed = Fact::Removed { generation: 0 };
+        assert_eq!(both.edit(named("b-7"), removed, node("a")), Ok(()));
+        assert_eq!(
+            both.edit(Subject::Policy, Fact::Policy(both.policy()), node("a")),
+            Ok(())
+        );
+    }
+
+    #[test]
+    fn what_could_not_be_read_again_is_not_merged() {
+        let mut most = full("a");
+        assert_eq!(most.merge(full("b")), Ok(true));
+        while most.rows.len() < ROWS_READ_MAX {
+            let name = format!("c-{}", most.rows.len());
+            let row = most.rows.get(&named("a-1")).expect("a row").clone();
+            most.rows.insert(named(&name), row);
+        }
+        assert!(Catalog::decode(most.encode()).is_ok());
+        let before = most.hash();
+        assert!(most.merge(full("d")).is_err());
+        assert_eq!(most.hash(), before);
+    }
+}

@@ -1,0 +1,329 @@
+//! The departures that a catalog knows: one row per node and disk (4.8.1, law 9).
+//!
+//! Rows of two sides merge by union, and none is ever removed. Says nothing of nodes that a change made strangers which
+//! lost against another: no row names them, and they hand over all that they have.
+//!
+//! Invariant: once a disk has departed, no merge makes it a disk of the cluster again.
+
+use super::Catalog;
+use crate::limits::DEPARTURES_MAX;
+use crate::metadata::departure::{Departure, DiskId};
+use crate::metadata::row::{Edit, Fact, Row, Subject};
+use crate::names::NodeId;
+use crate::ring::change::Change;
+use crate::ring::placement::Placement;
+use std::collections::BTreeSet;
+
+impl Catalog {
+    /// Every departure, by node and disk.
+    pub fn departures(&self) -> impl Iterator<Item = (&NodeId, DiskId, &Departure)> {
+        self.rows()
+            .filter_map(|(subject, row)| match (subject, &row.fact) {
+                (Subject::Departure(node, disk), Fact::Departure(departure)) => {
+                    Some((node, *disk, departure))
+                }
+                _ => None,
+            })
+    }
+
+    pub fn departure(&self, node: &NodeId, disk: DiskId) -> Option<&Departure> {
+        match &self.row(&Subject::Departure(node.clone(), disk))?.fact {
+            Fact::Departure(departure) => Some(departure),
+            _ => None,
+        }
+    }
+
+    /// The departures of one node, by disk.
+    pub fn departures_of<'a>(
+        &'a self,
+        node: &'a NodeId,
+    ) -> impl Iterator<Item = (DiskId, &'a Departure)> {
+        let all = self.departures();
+        let of_node = all.filter(move |(found, ..)| *found == node);
+        of_node.map(|(_, disk, departure)| (disk, departure))
+    }
+
+    /// The departure of a disk that brings nothing into the cluster any more; none while it may.
+    ///
+    /// Two sides that were forced apart may each have given the other up. Where that names most of the members, the members
+    /// are believed: otherwise nobody would be left to serve what was acknowledged.
+    pub fn departed(&self, node: &NodeId, disk: DiskId) -> Option<&Departure> {
+        let departure = self.departure(node, disk)?;
+        if !departure.is_complete {
+            return None;
+        }
+        let members = self.change().map_or(&[][..], |change| &change.members);
+        let is_departed = |node: &NodeId| {
+            let departure = self.departure(node, self.disk(node));
+            departure.is_some_and(|departure| departure.is_complete)
+        };
+        let is_seated = disk == self.disk(node) && members.iter().any(|member| member.id == *node);
+        if is_seated {
+            let gone = members.iter().filter(|member| is_departed(&member.id));
+            if 2 * gone.count() >= members.len() {
+                return None;
+            }
+        }
+        Some(departure)
+    }
+
+    /// What a node says of itself here, and of so many of its disks that have left.
+    pub fn said_by(&self, node: &NodeId, disks: usize) -> Self {
+        let left = self.departures_of(node);
+        let left = left.map(|(disk, _)| Subject::Departure(node.clone(), disk));
+        let own = [Subject::Node(node.clone())];
+        let said: Vec<Subject> = left.take(disks).chain(own).collect();
+        self.only(&said)
+    }
+
+    /// The disk that a node has said it has.
+    pub fn disk(&self, node: &NodeId) -> DiskId {
+        self.node(node).map(|facts| facts.disk).unwrap_or_default()
+    }
+
+    /// Nodes that are no members and have departed with every disk that is known: their messages are dropped.
+    pub fn departed_nodes(&self) -> BTreeSet<NodeId> {
+        let change = self.change();
+        let is_member = |node: &NodeId| {
+            change.is_some_and(|change| change.members.iter().any(|member| member.id == *node))
+        };
+        let mut departed = BTreeSet::new();
+        let mut draining = BTreeSet::new();
+        let left = self.departures();
+        let left = left.filter(|(node, _, departure)| departure.version > 0 && !is_member(node));
+        for (node, _, departure) in left {
+            match departure.is_complete {
+                true => departed.insert(node.clone()),
+                false => draining.insert(node.clone()),
+            };
+        }
+        departed.difference(&draining).cloned().collect()
+    }
+
+    /// Nodes that have left and still hand over what is not theirs.
+    pub fn draining_nodes(&self) -> BTreeSet<NodeId> {
+        let change = self.change();
+        let members = change.map_or(&[][..], |change| &change.members);
+        let draining = self.departures().filter(|(node, _, departure)| {
+            !departure.is_complete && !members.iter().any(|member| member.id == **node)
+        });
+        draining.map(|(node, ..)| node.clone()).collect()
+    }
+
+    /// Whether so many more nodes can leave.
+    pub fn has_room_for_departures(&self, more: usize) -> bool {
+        self.departures().count() + more <= DEPARTURES_MAX
+    }
+
+    /// Notes who has left by a change that has come to its end. All nodes write the same rows.
+    pub fn note_departures(&mut self, placement: &Placement) -> bool {
+        let Some(change) = self.change().filter(|_| placement.is_settled()) else {
+            return false;
+        };
+        let held = change.before.nodes().iter();
+        let members_before = change.members_before.iter().map(|member| &member.id);
+        let is_member = |node: &NodeId| change.members.iter().any(|member| member.id == *node);
+        let left: BTreeSet<&NodeId> = held
+            .chain(members_before)
+            .chain(&change.dead)
+            .filter(|node| !is_member(node))
+            .collect();
+        let is_noted = |node: &NodeId| {
+            let mut departures = self.departures_of(node);
+            departures
+                .any(|(disk, found)| found.version == change.version || disk == self.disk(node))
+        };
+        let left = left.into_iter().filter(|node| !is_noted(node));
+        let noted: Vec<(NodeId, DiskId, Departure)> = left
+            .map(|node| {
+                let departure = departure_by(change, change.dead.contains(node));
+                (node.clone(), self.disk(node), departure)
+            })
+            .collect();
+        let is_changed = !noted.is_empty();
+        for (node, disk, departure) in noted {
+            self.note_departure(node, disk, departure);
+        }
+        is_changed
+    }
+
+    /// What a node has to say of the disk that it was known by, when it has another one now: what was lost and is found
+    /// again, or put back, is of the past. Only the node itself knows which of two disks came later.
+    pub fn replaced_disk(&self, node: &NodeId, now: DiskId) -> Option<(Subject, Fact)> {
+        let known = self.disk(node);
+        let is_named = known != DiskId::default() && now != DiskId::default();
+        let is_news = is_named && known != now && self.departure(node, known).is_none();
+        // The rest is for those who leave.
+        if !is_news || !self.has_room_for_departures(1) {
+            return None;
+        }
+        let departure = Departure {
+            is_complete: true,
+            version: 0,
+            at_ms: 0,
+            what: "another data folder took its place".to_owned(),
+        };
+        let subject = Subject::Departure(node.clone(), known);
+        Some((subject, Fact::Departure(departure)))
+    }
+
+    /// Written the same by everybody who writes it, so that no two nodes overrule each other.
+    pub fn note_departure(&mut self, node: NodeId, disk: DiskId, departure: Departure) {
+        let (count, by) = (1, node.clone());
+        let row = Row::new(Edit { count, by }, Fact::Departure(departure));
+        self.insert(Subject::Departure(node, disk), row);
+    }
+}
+
+fn departure_by(change: &Change, is_complete: bool) -> Departure {
+    let entry = change.log.last();
+    Departure {
+        is_complete,
+        version: change.version,
+        at_ms: entry.map_or(0, |entry| entry.issued_at_ms),
+        what: entry.map(|entry| entry.what.clone()).unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::facts::NodeFacts;
+    use crate::ring::change::Entry;
+    use crate::ring::member::Member;
+    use crate::ring::partition::Partitions;
+    use std::collections::BTreeMap;
+
+    fn node(name: &str) -> NodeId {
+        NodeId::new(name).expect("a good name")
+    }
+
+    fn members(names: &[&str]) -> Vec<Member> {
+        names.iter().map(|name| Member::new(node(name))).collect()
+    }
+
+    /// A cluster of these nodes, each with a disk of its own number.
+    fn cluster(names: &[&str]) -> Catalog {
+        let partitions = Partitions::new(4).expect("in bounds");
+        let change = Change::first(partitions, members(names)).expect("good members");
+        let mut catalog = Catalog::default();
+        let fact = Fact::Change(Box::new(change));
+        catalog
+            .edit(Subject::Change, fact, node("a"))
+            .expect("in bounds");
+        for (place, name) in names.iter().enumerate() {
+            has_disk(&mut catalog, name, place as u64 + 1);
+        }
+        catalog
+    }
+
+    fn has_disk(catalog: &mut Catalog, name: &str, disk: u64) {
+        let facts = NodeFacts {
+            disk: DiskId(disk),
+            ..NodeFacts::default()
+        };
+        let subject = Subject::Node(node(name));
+        catalog
+            .edit(subject, Fact::Node(facts), node(name))
+            .expect("in bounds");
+    }
+
+    /// These are given up as dead, with nothing left to move.
+    fn without(catalog: &mut Catalog, gone: &[&str], by: &str) {
+        let last = catalog.change().expect("a cluster").clone();
+        let is_gone = |id: &NodeId| gone.iter().any(|name| *id == node(name));
+        let members: Vec<Member> = last
+            .members
+            .iter()
+            .filter(|member| !is_gone(&member.id))
+            .cloned()
+            .collect();
+        let change = Change {
+            version: last.version + 1,
+            before: Change::first(last.partitions().expect("a ring"), members.clone())
+                .expect("good members")
+                .before,
+            ancestors: vec![last.id()],
+            interrupted: None,
+            mandates: last.mandates + 1,
+            unproven: BTreeSet::new(),
+            members,
+            members_before: last.members,
+            dead: gone.iter().map(|name| node(name)).collect(),
+            log: vec![Entry {
+                version: last.version + 1,
+                issued_at_ms: 7,
+                by: node(by),
+                what: format!("remove {}", gone.join(" ")),
+            }],
+        };
+        let placement = Placement::new(&change, BTreeMap::new()).expect("good members");
+        let fact = Fact::Change(Box::new(change));
+        catalog
+            .edit(Subject::Change, fact, node(by))
+            .expect("in bounds");
+        assert!(catalog.note_departures(&placement));
+        assert!(!catalog.note_departures(&placement), "once");
+    }
+
+    #[test]
+    fn the_disk_of_a_removed_node_has_departed_and_another_disk_of_its_has_not() {
+        let mut catalog = cluster(&["a", "b", "c"]);
+        without(&mut catalog, &["c"], "a");
+        assert!(catalog.departed(&node("c"), DiskId(3)).is_some());
+        assert_eq!(catalog.departed(&node("c"), DiskId(9)), None);
+        assert_eq!(catalog.departed(&node("b"), DiskId(2)), None);
+        assert_eq!(catalog.departed_nodes(), BTreeSet::from([node("c")]));
+        assert_eq!(Catalog::decode(catalog.encode()), Ok(catalog));
+    }
+
+    #[test]
+    fn two_sides_that_note_a_departure_hold_one_row_and_what_one_side_noted_the_other_keeps() {
+        let mut left = cluster(&["a", "b", "c", "d", "e"]);
+        let mut right = left.clone();
+        without(&mut left, &["d"], "a");
+        without(&mut right, &["d"], "b");
+        let (l, r) = (left.clone(), right.clone());
+        assert!(left.merge(r).is_ok() && right.merge(l).is_ok());
+        assert_eq!(left.hash(), right.hash());
+        assert_eq!(left.departures().count(), 1);
+        // The other side's change wins, and names `d` again: its disk stays departed.
+        let mut winner = cluster(&["a", "b", "c", "d", "e"]);
+        without(&mut winner, &["c"], "e");
+        assert!(left.merge(winner).is_ok());
+        let change = left.change().expect("a cluster");
+        assert!(change.members.iter().any(|member| member.id == node("d")));
+        assert!(left.departed(&node("d"), DiskId(4)).is_some());
+        has_disk(&mut left, "d", 40); // It has come back with an empty one.
+        assert_eq!(left.departed(&node("d"), DiskId(40)), None);
+        assert!(left.departed(&node("d"), DiskId(4)).is_some());
+    }
+
+    #[test]
+    fn where_each_side_has_given_the_other_up_the_members_are_believed() {
+        let mut left = cluster(&["a", "b", "c", "d"]);
+        let mut right = left.clone();
+        without(&mut left, &["c", "d"], "a");
+        without(&mut right, &["a", "b"], "d");
+        assert!(left.merge(right).is_ok());
+        for (name, disk) in [("c", 3), ("d", 4)] {
+            assert_eq!(left.departed(&node(name), DiskId(disk)), None, "{name}");
+        }
+        for (name, disk) in [("a", 1), ("b", 2)] {
+            assert!(left.departed(&node(name), DiskId(disk)).is_some(), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_disk_that_another_has_taken_the_place_of_is_of_the_past_and_its_node_is_not() {
+        let mut catalog = cluster(&["a", "b", "c"]);
+        let said = catalog.replaced_disk(&node("c"), DiskId(30));
+        let (subject, fact) = said.expect("it has another disk");
+        catalog.edit(subject, fact, node("c")).expect("in bounds");
+        has_disk(&mut catalog, "c", 30);
+        assert!(catalog.departed(&node("c"), DiskId(3)).is_some());
+        assert_eq!(catalog.departed(&node("c"), DiskId(30)), None);
+        assert_eq!(catalog.departed_nodes(), BTreeSet::new());
+        assert_eq!(catalog.replaced_disk(&node("c"), DiskId(30)), None);
+    }
+}

@@ -1,0 +1,207 @@
+//! How a catalog lies on a disk: as a whole, and beside it the rows that were written since.
+//!
+//! A small one is written as a whole with each edit. Of a large one only the rows that have changed are written, until they
+//! take as much as the whole; so what an edit writes does not grow with the catalog. Writes nothing itself.
+//!
+//! Invariant: the whole, merged with the rows beside it, is the catalog that was stored last. A row that was left behind by an
+//! earlier whole changes nothing: it has lost against the one in there, or is the same.
+
+use super::catalog::Catalog;
+use crate::codec::DecodeError;
+use crate::limits::CATALOG_WHOLE_BYTES_MAX;
+use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// Where the whole is.
+pub const WHOLE_KEY: &[u8] = b"m/catalog";
+/// Before the subject of each row.
+const ROW_PREFIX: &[u8] = b"m/row/";
+/// After all of them: `0` comes after `/`.
+const ROWS_END: &[u8] = b"m/row0";
+
+/// What is to be done under a key: a value to put there, or none to delete it.
+pub type StoredItem = (Bytes, Option<Bytes>);
+
+/// What lies on the disk, as far as it was written since the process started.
+#[derive(Debug, Default)]
+pub struct CatalogJournal {
+    whole_bytes: usize,
+    /// Keys of the rows beside the whole.
+    rows: BTreeSet<Bytes>,
+    row_bytes: usize,
+}
+
+impl CatalogJournal {
+    /// Where rows may lie.
+    pub fn range() -> Range<Bytes> {
+        Bytes::from_static(ROW_PREFIX)..Bytes::from_static(ROWS_END)
+    }
+
+    /// The catalog that a disk holds: its whole, and the rows beside it.
+    pub fn read(
+        whole: Bytes,
+        rows: impl IntoIterator<Item = (Bytes, Bytes)>,
+    ) -> Result<(Self, Catalog), DecodeError> {
+        let mut journal = Self {
+            whole_bytes: whole.len(),
+            ..Self::default()
+        };
+        let mut catalog = Catalog::decode(whole)?;
+        let mut beside = Catalog::default();
+        for (key, row) in rows {
+            journal.note(key, row.len());
+            beside.add(&Catalog::decode(row)?);
+        }
+        // What is too much together was never stored.
+        let _ = catalog.merge(beside);
+        Ok((journal, catalog))
+    }
+
+    /// What has to be written where the catalog was `before`, and is `now`.
+    pub fn write(&mut self, before: &Catalog, now: &Catalog) -> Vec<StoredItem> {
+        let written = now.written_since(before);
+        let row_bytes = self.row_bytes + written.size_bytes();
+        let is_small = now.size_bytes() <= CATALOG_WHOLE_BYTES_MAX;
+        if is_small || row_bytes > self.whole_bytes {
+            return self.write_whole(now);
+        }
+        let rows = written.single_rows();
+        let items = rows.map(|(subject, row)| {
+            let key = [ROW_PREFIX, &subject.to_bytes()].concat();
+            (Bytes::from(key), row.encode())
+        });
+        let items: Vec<(Bytes, Bytes)> = items.collect();
+        for (key, row) in &items {
+            self.note(key.clone(), row.len());
+        }
+        let items = items.into_iter();
+        items.map(|(key, row)| (key, Some(row))).collect()
+    }
+
+    /// The next write is of the whole: rows have gone back, and those beside it would win over them.
+    pub fn start_over(&mut self) {
+        self.whole_bytes = 0;
+    }
+
+    /// The same without any rows beside the whole, as earlier releases read it.
+    pub fn write_whole(&mut self, now: &Catalog) -> Vec<StoredItem> {
+        let whole = now.encode();
+        self.whole_bytes = whole.len();
+        self.row_bytes = 0;
+        let rows = std::mem::take(&mut self.rows).into_iter();
+        let whole = (Bytes::from_static(WHOLE_KEY), Some(whole));
+        rows.map(|key| (key, None)).chain([whole]).collect()
+    }
+
+    /// Whether an earlier release would miss something.
+    pub fn has_rows(&self) -> bool {
+        !self.rows.is_empty()
+    }
+
+    fn note(&mut self, key: Bytes, bytes: usize) {
+        self.row_bytes += bytes;
+        self.rows.insert(key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bucket::Properties;
+    use crate::limits::BUCKETS_MAX;
+    use crate::metadata::row::{Fact, Subject};
+    use crate::names::{BucketName, NodeId};
+    use std::collections::BTreeMap;
+
+    #[derive(Default)]
+    struct Disk(BTreeMap<Bytes, Bytes>);
+
+    impl Disk {
+        /// How many bytes were written.
+        fn apply(&mut self, items: Vec<StoredItem>) -> usize {
+            let mut written = 0;
+            for (key, value) in items {
+                match value {
+                    Some(value) => {
+                        written += key.len() + value.len();
+                        self.0.insert(key, value);
+                    }
+                    None => drop(self.0.remove(&key)),
+                }
+            }
+            written
+        }
+
+        fn read(&self) -> (CatalogJournal, Catalog) {
+            let whole = self.0[WHOLE_KEY].clone();
+            let rows = self.0.range(CatalogJournal::range());
+            let rows = rows.map(|(key, row)| (key.clone(), row.clone()));
+            CatalogJournal::read(whole, rows).expect("what was written can be read")
+        }
+    }
+
+    fn edited(catalog: &Catalog, number: usize, fact: Fact) -> Catalog {
+        let mut edited = catalog.clone();
+        let name = BucketName::new(&format!("bucket-{number}")).expect("a good name");
+        let by = NodeId::new("a").expect("a good name");
+        edited
+            .edit(Subject::Bucket(name), fact, by)
+            .expect("in bounds");
+        edited
+    }
+
+    #[test]
+    fn what_a_creation_writes_does_not_grow_with_the_number_of_buckets() {
+        let (mut disk, mut journal) = (Disk::default(), CatalogJournal::default());
+        let mut catalog = Catalog::default();
+        let mut written = Vec::new();
+        for number in 0..BUCKETS_MAX {
+            let next = edited(&catalog, number, Fact::Bucket(Properties::default()));
+            assert_eq!(next.written_since(&catalog).buckets().count(), 1, "encoded");
+            written.push(disk.apply(journal.write(&catalog, &next)));
+            catalog = next;
+        }
+        assert_eq!(disk.read().1, catalog);
+        // Small ones are written as a whole: so many bytes at most, whatever comes after.
+        let large = written.split_off(catalog.buckets().count() / 2);
+        let bytes: usize = large.iter().sum();
+        let whole = catalog.size_bytes();
+        assert!(bytes < 4 * whole, "{bytes} bytes for a catalog of {whole}");
+        let rows = large.iter().filter(|bytes| **bytes < 256).count();
+        assert!(rows + 2 >= large.len(), "{rows} of {}", large.len());
+    }
+
+    #[test]
+    fn a_catalog_is_found_again_after_each_write_and_rows_of_an_earlier_whole_change_nothing() {
+        let (mut disk, mut journal) = (Disk::default(), CatalogJournal::default());
+        let mut catalog = Catalog::default();
+        for number in 0..3_000 {
+            let place = number * 7 % 1_000;
+            let fact = match number % 3 {
+                2 => Fact::Removed { generation: 0 },
+                _ => Fact::Bucket(Properties::default()),
+            };
+            let next = edited(&catalog, place, fact);
+            disk.apply(journal.write(&catalog, &next));
+            catalog = next;
+            if number % 250 == 0 {
+                let (read, found) = disk.read();
+                assert_eq!(found, catalog, "{number}");
+                assert_eq!(read.has_rows(), journal.has_rows());
+                journal = match number % 500 {
+                    0 => read,
+                    _ => CatalogJournal::default(), // It does not know which rows there are.
+                };
+            }
+        }
+        disk.apply(journal.write_whole(&catalog));
+        assert_eq!(disk.read().1, catalog);
+        let whole = disk.0[WHOLE_KEY].clone();
+        assert_eq!(
+            Catalog::decode(whole),
+            Ok(catalog),
+            "as earlier releases do"
+        );
+    }
+}

@@ -1,0 +1,576 @@
+//! One row of the metadata: what it is about, which edit it is, and what it says.
+//!
+//! A later release may have rows that this one does not know, and may say more in those that it knows: both are kept as
+//! they are and passed on, so that nodes of two releases hold the same catalog.
+//!
+//! Invariant: of two edits of one row every node keeps the same one; no clock is asked (law 3).
+
+use super::departure::{Departure, DiskId};
+use super::facts::{MembershipPolicy, NodeFacts};
+use super::grade::Graded;
+use super::overruled::Overruled;
+use crate::bucket::Properties;
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::limits::operations::UNKNOWN_ROW_BYTES_MAX;
+use crate::limits::{
+    BUCKET_BYTES_MAX, CATALOG_BYTES_MAX, FUEL_DEFAULT, FUEL_MAX, PLUGIN_BYTES_MAX,
+};
+use crate::names::{BucketName, Digest, NodeId};
+use crate::owned_bytes::OwnedBytes;
+use crate::ring::change::{Change, Progress};
+use bytes::Bytes;
+
+/// What a row is about.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    Bucket(BucketName),
+    Plugin(Digest),
+    Node(NodeId),
+    /// The change of members that is under way, or was the last.
+    Change,
+    /// How far a node is with its part of it.
+    Progress(NodeId),
+    Policy,
+    /// The changes of members that lost against others.
+    Overruled,
+    /// The stop button; a row of its own, so that no edit of the policy made at the same time takes it back.
+    Pause,
+    /// A disk whose node has left the cluster.
+    Departure(NodeId, DiskId),
+    /// Of a later release, in its bytes.
+    Unknown(OwnedBytes),
+}
+
+/// What a row says.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Fact {
+    Bucket(Properties),
+    /// The bucket is removed, and those of the generations before it.
+    Removed {
+        generation: u64,
+    },
+    Plugin(PluginFacts),
+    /// The plugin is removed, unless a bucket uses it all the same.
+    RemovedPlugin(RemovedPlugin),
+    Node(NodeFacts),
+    Change(Box<Change>),
+    Progress(Progress),
+    Policy(MembershipPolicy),
+    Overruled(Overruled),
+    Pause(bool),
+    Departure(Departure),
+    /// Of a later release, in its bytes.
+    Unknown(OwnedBytes),
+}
+
+/// What a cluster remembers of an uploaded plugin; its bytes are fetched from any node that has them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PluginFacts {
+    pub name: String,
+    pub version: String,
+    pub size_bytes: usize,
+    pub is_resolver: bool,
+    pub is_validator: bool,
+    /// Laws that the author claims.
+    pub laws: Vec<String>,
+    /// What the law check found; none for what only validates, and for what was uploaded before there was one.
+    pub graded: Option<Graded>,
+    /// Fuel of a call in a bucket that does not say how much it grants: by what calls took when it was uploaded.
+    pub fuel: u64,
+}
+
+/// A plugin that was removed. What was known of it stays for a while: merges that it made can still be undone under its
+/// name, and a bucket that another node bound it to at the same time still has it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RemovedPlugin {
+    /// Counts the removals of the cluster. The catalog does; nobody asks for it.
+    pub number: u64,
+    pub facts: PluginFacts,
+}
+
+/// Orders the edits of a row: later counts win, equal counts go to the greater node.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Edit {
+    pub count: u64,
+    pub by: NodeId,
+}
+
+/// One row.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Row {
+    pub edit: Edit,
+    pub fact: Fact,
+    /// What a later release says behind the fact.
+    pub more: OwnedBytes,
+}
+
+const TEXT_BYTES_MAX: usize = 256;
+const LAWS_MAX: usize = 16;
+
+/// Bits of the byte that held a plugin's roles alone; what a bit announces stands at the end.
+const TAG_RESOLVER: u8 = 1;
+const TAG_VALIDATOR: u8 = 2;
+const TAG_GRADED: u8 = 4;
+
+impl Row {
+    pub fn new(edit: Edit, fact: Fact) -> Self {
+        let more = OwnedBytes::default();
+        Self { edit, fact, more }
+    }
+
+    /// Whether every node prefers this row to `other`. What was removed stays removed, whoever edits it elsewhere
+    /// meanwhile; only the next generation of its name takes its place.
+    pub fn wins_over(&self, other: &Row) -> bool {
+        let rank = |row: &Row| {
+            let Edit { count, by } = row.edit.clone();
+            let holds = row.fact == Fact::Pause(true); // Of two edits at once the one that stops wins.
+            (row.fact.life(), count, holds, by, row.encode_fact())
+        };
+        rank(self) > rank(other)
+    }
+
+    /// What every node makes of two rows of one subject: the one that wins, and of what only grows also what only the
+    /// other one says.
+    pub(super) fn united(&self, other: &Row) -> Row {
+        let (mut winner, loser) = match other.wins_over(self) {
+            true => (other.clone(), self),
+            false => (self.clone(), other),
+        };
+        if let (Fact::Progress(kept), Fact::Progress(lost)) = (&mut winner.fact, &loser.fact) {
+            kept.unite(lost);
+        }
+        if let (Fact::Overruled(kept), Fact::Overruled(lost)) = (&mut winner.fact, &loser.fact) {
+            kept.unite(lost);
+        }
+        if let (Fact::Bucket(kept), Fact::Bucket(lost)) = (&mut winner.fact, &loser.fact)
+            && let (Some(kept), Some(lost)) = (&mut kept.transition, &lost.transition)
+        {
+            kept.unite(lost);
+        }
+        winner
+    }
+
+    pub(super) fn encode_fact(&self) -> Bytes {
+        let mut writer = Writer::default();
+        self.fact.encode(&mut writer);
+        writer.raw(&self.more);
+        writer.finish()
+    }
+
+    /// Each part behind its length, so that whoever does not know it can keep it.
+    pub fn encode(&self, writer: &mut Writer) {
+        writer.number(self.edit.count);
+        writer.node(&self.edit.by);
+        writer.bytes(&self.encode_fact());
+    }
+
+    pub fn decode(reader: &mut Reader, subject: &Subject) -> Result<Self, DecodeError> {
+        let edit = Edit::decode(reader)?;
+        let bytes = reader.bytes("a fact", CATALOG_BYTES_MAX)?;
+        let unknown = |bytes: Bytes| match bytes.len() {
+            found if found > UNKNOWN_ROW_BYTES_MAX => Err(DecodeError::TooLarge {
+                what: "an unknown fact",
+                found: found as u64,
+                limit: UNKNOWN_ROW_BYTES_MAX as u64,
+            }),
+            _ => Ok(Self::new(edit.clone(), Fact::Unknown(bytes.into()))),
+        };
+        if let Subject::Unknown(_) = subject {
+            return unknown(bytes);
+        }
+        let mut reader = Reader::new(bytes.clone());
+        let fact = match Fact::decode(&mut reader) {
+            Ok(fact) => fact.complete(&mut reader)?,
+            Err(DecodeError::Unknown(_)) => return unknown(bytes),
+            Err(error) => return Err(error),
+        };
+        let more = reader.bytes_left(UNKNOWN_ROW_BYTES_MAX)?.into();
+        Ok(Self { edit, fact, more })
+    }
+
+    /// As rows were stored before they had lengths.
+    pub fn decode_bare(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(Self::new(Edit::decode(reader)?, Fact::decode(reader)?))
+    }
+}
+
+impl Edit {
+    fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let count = reader.number()?;
+        let by = reader.node()?;
+        Ok(Self { count, by })
+    }
+}
+
+impl std::fmt::Display for Subject {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Bucket(name) => write!(f, "the bucket {name}"),
+            Self::Plugin(digest) => write!(f, "the plugin {digest}"),
+            Self::Node(node) => write!(f, "the node {node}"),
+            Self::Change => f.write_str("the members"),
+            Self::Progress(node) => write!(f, "the progress of {node}"),
+            Self::Policy => f.write_str("the policy of the members"),
+            Self::Overruled => f.write_str("the changes that lost"),
+            Self::Pause => f.write_str("the stop button"),
+            Self::Departure(node, disk) => write!(f, "the departure of {node} with disk {disk}"),
+            Self::Unknown(_) => f.write_str("something that a later release knows"),
+        }
+    }
+}
+
+impl Subject {
+    pub fn encode(&self, writer: &mut Writer) {
+        match self {
+            Self::Bucket(name) => {
+                writer.byte(b'b');
+                writer.bytes(name.as_str().as_bytes());
+            }
+            Self::Plugin(digest) => {
+                writer.byte(b'p');
+                writer.raw(&digest.0);
+            }
+            Self::Node(node) => {
+                writer.byte(b'n');
+                writer.node(node);
+            }
+            Self::Change => writer.byte(b'c'),
+            Self::Progress(node) => {
+                writer.byte(b'g');
+                writer.node(node);
+            }
+            Self::Policy => writer.byte(b'y'),
+            Self::Overruled => writer.byte(b'o'),
+            Self::Pause => writer.byte(b's'),
+            Self::Departure(node, disk) => {
+                writer.byte(b'd');
+                writer.node(node);
+                writer.fixed(disk.0);
+            }
+            Self::Unknown(bytes) => writer.raw(bytes),
+        }
+    }
+
+    pub fn to_bytes(&self) -> Bytes {
+        let mut writer = Writer::default();
+        self.encode(&mut writer);
+        writer.finish()
+    }
+
+    /// What the bytes of one subject mean, be it to a later release.
+    pub fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
+        let mut reader = Reader::new(bytes.clone());
+        let subject = match Self::decode(&mut reader) {
+            Err(DecodeError::Unknown(_)) => return Ok(Self::Unknown(bytes.into())),
+            other => other?,
+        };
+        reader.finish()?;
+        Ok(subject)
+    }
+
+    pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        match reader.byte()? {
+            b'b' => {
+                let name = reader.text("a bucket name", BUCKET_BYTES_MAX)?;
+                let name = BucketName::new(&name);
+                Ok(Self::Bucket(
+                    name.map_err(|_| DecodeError::Malformed("a bucket name"))?,
+                ))
+            }
+            b'p' => Ok(Self::Plugin(reader.digest()?)),
+            b'n' => Ok(Self::Node(reader.node()?)),
+            b'c' => Ok(Self::Change),
+            b'g' => Ok(Self::Progress(reader.node()?)),
+            b'y' => Ok(Self::Policy),
+            b'o' => Ok(Self::Overruled),
+            b's' => Ok(Self::Pause),
+            b'd' => Ok(Self::Departure(reader.node()?, DiskId(reader.fixed()?))),
+            _ => Err(DecodeError::Unknown("row")),
+        }
+    }
+}
+
+impl Fact {
+    /// Which generation it is about, and whether that is over. A change of the members counts those that a majority made:
+    /// what a minority made beside them is overruled, however often it was edited. A departure that is complete stays so.
+    fn life(&self) -> (u64, bool) {
+        match self {
+            Self::Change(change) => (change.mandates, false),
+            Self::Bucket(properties) => (properties.generation, false),
+            Self::Removed { generation } => (*generation, true),
+            Self::Departure(departure) => (0, departure.is_complete),
+            _ => (0, false),
+        }
+    }
+
+    /// Whether the fact is of the kind of its subject.
+    pub fn is_about(&self, subject: &Subject) -> bool {
+        matches!(
+            (self, subject),
+            (Self::Bucket(_) | Self::Removed { .. }, Subject::Bucket(_))
+                | (Self::Plugin(_) | Self::RemovedPlugin(_), Subject::Plugin(_))
+                | (Self::Node(_), Subject::Node(_))
+                | (Self::Change(_), Subject::Change)
+                | (Self::Progress(_), Subject::Progress(_))
+                | (Self::Policy(_), Subject::Policy)
+                | (Self::Overruled(_), Subject::Overruled)
+                | (Self::Pause(_), Subject::Pause)
+                | (Self::Departure(_), Subject::Departure(..))
+                | (Self::Unknown(_), _)
+        )
+    }
+
+    fn encode(&self, writer: &mut Writer) {
+        match self {
+            Self::Bucket(properties) => {
+                writer.byte(b'b');
+                properties.encode(writer);
+                properties.encode_more(writer);
+            }
+            Self::Removed { generation } => {
+                writer.byte(b'r');
+                writer.number(*generation);
+            }
+            Self::Plugin(facts) => {
+                writer.byte(b'p');
+                facts.encode(writer);
+                facts.encode_more(writer);
+            }
+            Self::RemovedPlugin(removed) => {
+                writer.byte(b'x'); // A release before keeps it as it is, and has no such plugin.
+                writer.number(removed.number);
+                removed.facts.encode(writer);
+                removed.facts.encode_more(writer);
+            }
+            Self::Node(facts) => {
+                writer.byte(b'n');
+                facts.encode(writer);
+            }
+            Self::Change(change) => {
+                writer.byte(b'c');
+                change.encode(writer);
+                change.encode_more(writer);
+            }
+            Self::Progress(progress) => {
+                writer.byte(b'g');
+                progress.encode(writer);
+                progress.encode_more(writer);
+            }
+            Self::Policy(policy) => {
+                writer.byte(b'y');
+                policy.encode(writer);
+            }
+            Self::Overruled(overruled) => {
+                writer.byte(b'o');
+                overruled.encode(writer);
+            }
+            Self::Pause(is_paused) => {
+                writer.byte(b's');
+                writer.byte(u8::from(*is_paused));
+            }
+            Self::Departure(departure) => {
+                writer.byte(b'd');
+                departure.encode(writer);
+            }
+            Self::Unknown(bytes) => writer.raw(bytes),
+        }
+    }
+
+    /// What was added behind a fact since there are lengths.
+    fn complete(self, reader: &mut Reader) -> Result<Self, DecodeError> {
+        match self {
+            Self::Bucket(mut properties) => {
+                properties.decode_more(reader)?;
+                Ok(Self::Bucket(properties))
+            }
+            Self::Node(mut facts) => {
+                facts.complete(reader)?;
+                Ok(Self::Node(facts))
+            }
+            Self::Plugin(mut facts) => {
+                facts.complete(reader)?;
+                Ok(Self::Plugin(facts))
+            }
+            Self::RemovedPlugin(mut removed) => {
+                removed.facts.complete(reader)?;
+                Ok(Self::RemovedPlugin(removed))
+            }
+            Self::Change(mut change) => {
+                change.decode_more(reader)?;
+                Ok(Self::Change(change))
+            }
+            Self::Progress(mut progress) => {
+                progress.decode_more(reader)?;
+                Ok(Self::Progress(progress))
+            }
+            other => Ok(other),
+        }
+    }
+
+    fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        match reader.byte()? {
+            b'b' => Ok(Self::Bucket(Properties::decode(reader)?)),
+            b'r' => Ok(Self::Removed {
+                generation: reader.number()?,
+            }),
+            b'p' => Ok(Self::Plugin(PluginFacts::decode(reader)?)),
+            b'x' => Ok(Self::RemovedPlugin(RemovedPlugin {
+                number: reader.number()?,
+                facts: PluginFacts::decode(reader)?,
+            })),
+            b'n' => Ok(Self::Node(NodeFacts::decode(reader)?)),
+            b'c' => Ok(Self::Change(Box::new(Change::decode(reader)?))),
+            b'g' => Ok(Self::Progress(Progress::decode(reader)?)),
+            b'y' => Ok(Self::Policy(MembershipPolicy::decode(reader)?)),
+            b'o' => Ok(Self::Overruled(Overruled::decode(reader)?)),
+            b's' => match reader.byte()? {
+                0 => Ok(Self::Pause(false)),
+                1 => Ok(Self::Pause(true)),
+                _ => Err(DecodeError::Malformed("a flag")),
+            },
+            b'd' => Ok(Self::Departure(Departure::decode(reader)?)),
+            _ => Err(DecodeError::Unknown("fact")),
+        }
+    }
+}
+
+impl PluginFacts {
+    fn encode(&self, writer: &mut Writer) {
+        writer.bytes(self.name.as_bytes());
+        writer.bytes(self.version.as_bytes());
+        writer.number(self.size_bytes as u64);
+        let bit = |is_set: bool, tag: u8| if is_set { tag } else { 0 };
+        writer.byte(
+            bit(self.is_resolver, TAG_RESOLVER)
+                | bit(self.is_validator, TAG_VALIDATOR)
+                | bit(self.graded.is_some(), TAG_GRADED),
+        );
+        writer.number(self.laws.len() as u64);
+        for law in &self.laws {
+            writer.bytes(law.as_bytes());
+        }
+        if let Some(graded) = &self.graded {
+            graded.encode(writer);
+        }
+    }
+
+    fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let name = reader.text("a plugin's name", TEXT_BYTES_MAX)?;
+        let version = reader.text("a plugin's version", TEXT_BYTES_MAX)?;
+        let size_bytes = reader.number_max("a plugin's size", PLUGIN_BYTES_MAX)?;
+        let tag = reader.byte()?;
+        if tag & !(TAG_RESOLVER | TAG_VALIDATOR | TAG_GRADED) != 0 {
+            return Err(DecodeError::Malformed("a plugin's roles"));
+        }
+        let mut laws = Vec::new();
+        for _ in 0..reader.number_max("laws", LAWS_MAX)? {
+            laws.push(reader.text("a law", TEXT_BYTES_MAX)?);
+        }
+        Ok(Self {
+            name,
+            version,
+            size_bytes,
+            is_resolver: tag & TAG_RESOLVER != 0,
+            is_validator: tag & TAG_VALIDATOR != 0,
+            laws,
+            graded: match tag & TAG_GRADED {
+                0 => None,
+                _ => Some(Graded::decode(reader)?),
+            },
+            fuel: FUEL_DEFAULT,
+        })
+    }
+
+    /// Of a plugin that does with the default the bytes are those of the releases before.
+    fn encode_more(&self, writer: &mut Writer) {
+        if self.fuel != FUEL_DEFAULT {
+            writer.number(self.fuel);
+        }
+    }
+
+    fn complete(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
+        if reader.remaining() > 0 {
+            self.fuel = reader.number()?;
+            if self.fuel == FUEL_DEFAULT || !(1..=FUEL_MAX).contains(&self.fuel) {
+                return Err(DecodeError::Malformed("the fuel of a plugin"));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::grade::Grade;
+    use bytes::Bytes;
+
+    fn facts(graded: Option<Graded>) -> PluginFacts {
+        PluginFacts {
+            name: "max".to_owned(),
+            version: "1.0.0".to_owned(),
+            size_bytes: 7,
+            is_resolver: true,
+            is_validator: false,
+            laws: Vec::new(),
+            graded,
+            fuel: FUEL_DEFAULT,
+        }
+    }
+
+    fn encoded(facts: &PluginFacts) -> Bytes {
+        let mut writer = Writer::default();
+        facts.encode(&mut writer);
+        writer.finish()
+    }
+
+    #[test]
+    fn a_plugin_that_was_stored_before_there_were_grades_is_unchecked() {
+        // A name, a version, a size, the roles, no laws: the bytes of the release before.
+        let old = Bytes::from_static(b"\x03max\x051.0.0\x07\x01\x00");
+        assert_eq!(encoded(&facts(None)), old);
+        let mut reader = Reader::new(old);
+        assert_eq!(PluginFacts::decode(&mut reader), Ok(facts(None)));
+    }
+
+    #[test]
+    fn the_fuel_that_a_plugin_needs_survives_the_trip_behind_what_releases_before_know() {
+        let dear = PluginFacts {
+            fuel: 7 * FUEL_DEFAULT,
+            ..facts(None)
+        };
+        let removed = RemovedPlugin {
+            number: 3,
+            facts: dear.clone(),
+        };
+        let (count, by) = (1, NodeId::new("a").expect("a good name"));
+        let subject = Subject::Plugin(Digest([1; 32]));
+        for fact in [Fact::Plugin(dear), Fact::RemovedPlugin(removed)] {
+            let row = Row::new(
+                Edit {
+                    count,
+                    by: by.clone(),
+                },
+                fact,
+            );
+            let mut writer = Writer::default();
+            row.encode(&mut writer);
+            let read = Row::decode(&mut Reader::new(writer.finish()), &subject);
+            assert_eq!(read, Ok(row));
+        }
+    }
+
+    #[test]
+    fn a_grade_survives_the_trip() {
+        let graded = facts(Some(Graded {
+            grade: Grade::Commutative,
+            cases: 90,
+            fuel_median: 1_000,
+            fuel_most: 20_000,
+            finding: "not associative".to_owned(),
+        }));
+        let mut reader = Reader::new(encoded(&graded));
+        assert_eq!(PluginFacts::decode(&mut reader), Ok(graded));
+        assert_eq!(reader.finish(), Ok(()));
+    }
+}

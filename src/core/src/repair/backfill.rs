@@ -1,0 +1,214 @@
+//! What this node copies because N, R or W of a bucket changed, and what it says of that (Dynamo 4.7; decision 0028).
+//!
+//! First it says that it works by the new settings, once nothing is under way that it coordinated by earlier ones. When
+//! everybody has said so, all that was acknowledged before is on disks that can be asked for it, and this node takes from
+//! each other replica what it lacks. Begins again where the owners change meanwhile.
+//!
+//! Invariant: "complete" is said only after a pass over all replicas that began when everybody had adopted the settings.
+
+use super::difference::Mode;
+use super::exchange::Job;
+use super::transfer::Outlook;
+use crate::bucket::BucketTable;
+use crate::bucket::transition::Report;
+use crate::limits::TRANSFER_RETRY_MS;
+use crate::names::{BucketName, Millis};
+use crate::ring::change::ChangeId;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// A transition that is not over.
+#[derive(Debug)]
+struct Open {
+    bucket: BucketName,
+    replicas: u8,
+    /// The tickets that had been drawn when it was first seen.
+    tickets: u64,
+    reported: Option<Report>,
+    is_adopted_by_all: bool,
+}
+
+/// One comparison with everybody.
+#[derive(Debug)]
+struct Pass {
+    change: ChangeId,
+    precedence: u64,
+    transitions: BTreeSet<u64>,
+    jobs: VecDeque<Job>,
+    running: usize,
+    retry_at: Millis,
+}
+
+/// The transitions of one shard.
+#[derive(Debug, Default)]
+pub struct Backfill {
+    open: BTreeMap<u64, Open>,
+    pass: Option<Pass>,
+    is_paused: bool,
+}
+
+/// What a shard says of a transition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reported {
+    pub bucket: BucketName,
+    pub transition: u64,
+    pub report: Report,
+}
+
+impl Backfill {
+    /// Takes up the transitions that are open now; so many tickets have been drawn. True: the owners are others, and what
+    /// runs serves no purpose any more.
+    pub fn look(&mut self, outlook: Outlook<'_>, buckets: &BucketTable, tickets: u64) -> bool {
+        let mut known = std::mem::take(&mut self.open);
+        let nodes = outlook.placement.nodes();
+        for (bucket, properties) in buckets {
+            let Some(open) = properties.open_transition() else {
+                continue;
+            };
+            let before = known.remove(&open.id);
+            let reported = before.as_ref().and_then(|before| before.reported);
+            // What it had copied in an earlier life may have gone with its disk.
+            let adopted = open.report_of(outlook.me).map(|_| Report::Adopted);
+            self.open.insert(
+                open.id,
+                Open {
+                    bucket: bucket.clone(),
+                    replicas: properties.n,
+                    tickets: before.map_or(tickets, |before| before.tickets),
+                    reported: reported.max(adopted),
+                    is_adopted_by_all: open.is_adopted_by(nodes),
+                },
+            );
+        }
+        let is_stale = |pass: &Pass| {
+            let placement = outlook.placement;
+            pass.change != placement.change() || !placement.is_settled()
+        };
+        let is_stale = self.pass.as_ref().is_some_and(is_stale);
+        if is_stale {
+            self.pass = None;
+        }
+        is_stale
+    }
+
+    pub fn pause(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+    }
+
+    /// Whether it waits for puts that were begun by earlier settings.
+    pub fn is_adopting(&self) -> bool {
+        self.open.values().any(|open| open.reported.is_none())
+    }
+
+    /// The transitions that this shard has adopted; `oldest` is the first ticket of a write that is under way. Each is told
+    /// once.
+    pub fn take_adopted(&mut self, oldest: Option<u64>) -> Vec<Reported> {
+        let mut adopted = Vec::new();
+        for (transition, open) in &mut self.open {
+            let is_over = oldest.is_none_or(|oldest| oldest > open.tickets);
+            if open.reported.is_none() && is_over {
+                open.reported = Some(Report::Adopted);
+                adopted.push(Reported {
+                    bucket: open.bucket.clone(),
+                    transition: *transition,
+                    report: Report::Adopted,
+                });
+            }
+        }
+        adopted
+    }
+
+    /// Begins a pass if there is something to copy and everybody stands still.
+    pub fn begin(&mut self, outlook: Outlook<'_>) {
+        if self.open.is_empty() || self.pass.is_some() || !outlook.placement.is_settled() {
+            return;
+        }
+        let precedence = outlook.placement.precedence();
+        let complete = Some(Report::Complete(precedence));
+        let ready = self.open.iter();
+        let ready = ready.filter(|(_, open)| open.is_adopted_by_all && open.reported < complete);
+        let ready: BTreeMap<u64, u8> = ready.map(|(id, open)| (*id, open.replicas)).collect();
+        if ready.is_empty() {
+            return;
+        }
+        let counts: BTreeSet<u8> = ready.values().copied().collect();
+        self.pass = Some(Pass {
+            change: outlook.placement.change(),
+            precedence,
+            transitions: ready.into_keys().collect(),
+            jobs: jobs(outlook, &counts),
+            running: 0,
+            retry_at: Millis(0),
+        });
+    }
+
+    /// The next exchange that may begin.
+    pub fn next(&mut self, now: Millis) -> Option<Job> {
+        let pass = self.pass.as_mut().filter(|_| !self.is_paused)?;
+        if pass.retry_at > now {
+            return None;
+        }
+        let job = pass.jobs.pop_front()?;
+        pass.running += 1;
+        Some(job)
+    }
+
+    /// An exchange of `next` ended, or was broken off.
+    pub fn on_end(&mut self, job: Job, now: Millis, is_well: bool) {
+        if let Some(pass) = &mut self.pass {
+            pass.running = pass.running.saturating_sub(1);
+            if !is_well {
+                pass.retry_at = now.after(TRANSFER_RETRY_MS);
+                pass.jobs.push_back(job);
+            }
+        }
+    }
+
+    /// What is complete with the end of a pass. Each is told once.
+    pub fn take_complete(&mut self) -> Vec<Reported> {
+        let is_over = |pass: &mut Pass| pass.jobs.is_empty() && pass.running == 0;
+        let Some(pass) = self.pass.take_if(is_over) else {
+            return Vec::new();
+        };
+        let report = Report::Complete(pass.precedence);
+        let mut complete = Vec::new();
+        for transition in pass.transitions {
+            if let Some(open) = self.open.get_mut(&transition) {
+                open.reported = Some(report);
+                complete.push(Reported {
+                    bucket: open.bucket.clone(),
+                    transition,
+                    report,
+                });
+            }
+        }
+        complete
+    }
+
+    /// When something that failed is tried again.
+    pub fn wakes_at(&self) -> Option<Millis> {
+        let pass = self.pass.as_ref().filter(|_| !self.is_paused)?;
+        (!pass.jobs.is_empty()).then_some(pass.retry_at)
+    }
+}
+
+/// This node takes all that the other replicas have.
+fn jobs(outlook: Outlook<'_>, counts: &BTreeSet<u8>) -> VecDeque<Job> {
+    let mut jobs = VecDeque::new();
+    let partitions = outlook.placement.partitions().all();
+    for partition in partitions.filter(|partition| outlook.share.holds(*partition)) {
+        for n in counts {
+            let primaries = outlook.placement.primaries(partition, *n);
+            if !primaries.contains(outlook.me) {
+                continue;
+            }
+            let peers = primaries.into_iter().filter(|peer| peer != outlook.me);
+            jobs.extend(peers.map(|peer| Job {
+                partition,
+                n: *n,
+                peer,
+                mode: Mode::Take,
+            }));
+        }
+    }
+    jobs
+}

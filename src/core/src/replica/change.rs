@@ -1,0 +1,62 @@
+//! What a watcher is told of a record that changed: which versions stand under the key now.
+//!
+//! Not in the paper. Carries no values and decides nothing; nobody's write waits for it.
+//!
+//! Invariant: a change names at most `CHANGE_DOTS_MAX` dots, however many siblings there are.
+
+use crate::causality::dot::Dot;
+use crate::causality::object::Object;
+use crate::limits::CHANGE_DOTS_MAX;
+use crate::names::Key;
+use crate::owned_bytes::ALLOCATION_BYTES;
+
+/// A record of this node's copy as it stands after a change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    pub key: Key,
+    /// The first of the versions that stand, tombstones included.
+    pub dots: Vec<Dot>,
+    /// How many versions stand in all.
+    pub standing: usize,
+    /// Until when one of them holds a value that is shown; 0: none does.
+    pub live_until_ms: u64,
+}
+
+impl Change {
+    /// What to tell of `object`, which now stands under `key`.
+    pub fn of(key: &Key, object: &Object) -> Self {
+        let expiries = object
+            .values()
+            .map(|version| version.expires_at_ms.unwrap_or(u64::MAX));
+        let standing = object.versions().count();
+        let mut dots = Vec::with_capacity(standing.min(CHANGE_DOTS_MAX)); // Many are held for long.
+        dots.extend(object.versions().take(CHANGE_DOTS_MAX).map(|(dot, _)| dot));
+        Self {
+            key: key.clone(),
+            dots,
+            standing,
+            live_until_ms: expiries.max().unwrap_or(0),
+        }
+    }
+
+    /// Whether a reader is shown a value, by this wall clock.
+    pub fn is_live(&self, wall_ms: u64) -> bool {
+        wall_ms < self.live_until_ms
+    }
+
+    /// From when on no value is shown any more although nothing changes; none: there is no such time.
+    pub fn expires_at_ms(&self) -> Option<u64> {
+        (1..u64::MAX)
+            .contains(&self.live_until_ms)
+            .then_some(self.live_until_ms)
+    }
+
+    /// Bytes of memory that it takes where it is kept.
+    pub fn held_bytes(&self) -> usize {
+        let dots = match self.dots.capacity() {
+            0 => 0,
+            dots => dots * size_of::<Dot>() + ALLOCATION_BYTES,
+        };
+        size_of::<Self>() + ALLOCATION_BYTES + self.key.held_bytes() + dots
+    }
+}

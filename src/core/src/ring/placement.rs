@@ -1,0 +1,633 @@
+//! Who keeps a partition right now, also while the owners change (Dynamo 4.3, 4.9).
+//!
+//! An immutable snapshot of one change and of how far every node is with it. A partition is with its old
+//! owners until everyone who has to move something of it has said that all of it has arrived; then, at once,
+//! with its new ones. Until then the new ones are pending: they are sent every write, count for nothing, and
+//! are not read. Knows nothing of which nodes can be reached.
+//!
+//! A change that interrupts another one begins, in each partition, with the owners that anybody has seen there. Until it
+//! is certain that nobody has seen later ones, the partition is undecided: it is served, and nothing of it moves
+//! (decision 0020).
+//!
+//! Invariant: the primaries of a partition are distinct nodes at every moment of a change, and each write that W of them
+//! acknowledged is on W of the primaries after it.
+
+use super::change::{Change, ChangeError, ChangeId, Holders, Interrupted, Progress};
+use super::member::Member;
+use super::partition::{PartitionId, Partitions};
+use super::partition_set::PartitionSet;
+use super::preference::Ring;
+use crate::codec::Writer;
+use crate::limits::N_MAX;
+use crate::names::{Key, NodeId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The nodes of one partition, for buckets that keep some number of copies.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Seats {
+    /// They keep the copies, best first.
+    pub primaries: Vec<NodeId>,
+    /// They will keep them: sent every write, never counted, and read only in the place of an owner that has given them
+    /// all that it had.
+    pub pending: Vec<NodeId>,
+    /// By owner that will leave, who will hold all that it holds.
+    pub heirs: BTreeMap<NodeId, Vec<NodeId>>,
+    /// The rest of the preference list, in the order in which they stand in.
+    pub others: Vec<NodeId>,
+}
+
+/// What one node has to move of one partition, for buckets that keep some number of copies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Duty {
+    /// Give all that it holds to each of these.
+    Give(Vec<NodeId>),
+    /// Take all that these hold; whoever should have given it is dead, or there is nobody.
+    Take(Vec<NodeId>),
+}
+
+/// Who has left, whatever the change.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Leavers {
+    /// They take no part any more: what they send is dropped, and they hand over nothing.
+    pub departed: BTreeSet<NodeId>,
+    /// They hand over what is left with them, and nothing is removed for good before they have.
+    pub draining: BTreeSet<NodeId>,
+}
+
+/// Where partitions are that a change found on their way.
+#[derive(Debug, Clone)]
+struct Origin {
+    /// The interrupted change, as far as anybody had come with it.
+    placement: Placement,
+    /// Partitions that whoever interrupted it knew to be with its new owners.
+    switched: PartitionSet,
+}
+
+/// What the nodes have said, and the changes after the one that is looked at.
+#[derive(Clone, Copy)]
+struct Said<'a> {
+    rows: &'a BTreeMap<NodeId, Progress>,
+    later: &'a [ChangeId],
+}
+
+impl Said<'_> {
+    /// Whether a node has left this change for a later one, so that what it has said of this one is all there is.
+    fn has_gone_on(&self, node: &NodeId) -> bool {
+        let row = self.rows.get(node);
+        row.is_some_and(|row| self.later.contains(&row.change))
+    }
+}
+
+/// Where every partition is.
+#[derive(Debug, Clone)]
+pub struct Placement {
+    version: u64,
+    mandates: u64,
+    change: ChangeId,
+    before: Holders,
+    origin: Option<Box<Origin>>,
+    /// By partition: nobody can have seen later owners than `before` names.
+    decided: Vec<bool>,
+    after: Arc<Ring>,
+    dead: BTreeSet<NodeId>,
+    released: BTreeMap<NodeId, PartitionSet>,
+    copied: BTreeMap<NodeId, PartitionSet>,
+    /// Everybody who takes part is known to work by this very placement.
+    is_agreed: bool,
+    /// Somebody was given up without a majority.
+    is_unproven: bool,
+    /// Nodes of a change that lost against this one. They may alone hold what was acknowledged on their side.
+    owing: BTreeSet<NodeId>,
+    /// By partition, everybody who has a duty in it.
+    movers: Arc<Vec<BTreeSet<NodeId>>>,
+    /// By partition: it is with its new owners.
+    switched: Vec<bool>,
+    /// Everybody who holds or will hold something, without the dead.
+    nodes: Vec<NodeId>,
+    hash: u64,
+    leavers: Arc<Leavers>,
+}
+
+impl Placement {
+    /// A change as far as it has come. Progress counts for it, and for the changes that it interrupts.
+    pub fn new(change: &Change, progress: BTreeMap<NodeId, Progress>) -> Result<Self, ChangeError> {
+        let placement = Self::begun(change, change.id())?;
+        Ok(placement.advanced(progress))
+    }
+
+    /// Nothing is done yet.
+    fn begun(change: &Change, id: ChangeId) -> Result<Self, ChangeError> {
+        let count = u16::try_from(change.before.partitions()).unwrap_or(u16::MAX);
+        let partitions = Partitions::new(count).expect("a change that exists has a ring");
+        let after = Arc::new(Ring::new(partitions, change.members.clone())?);
+        let origin = match &change.interrupted {
+            Some(last) => Some(Box::new(Origin {
+                placement: Self::begun(&last.change, last.id)?,
+                switched: last.switched.clone(),
+            })),
+            None => None,
+        };
+        let mut placement = Self {
+            version: change.version,
+            mandates: change.mandates,
+            change: id,
+            before: change.before.clone(),
+            decided: vec![origin.is_none(); usize::from(partitions.count())],
+            origin,
+            after,
+            dead: change.dead.clone(),
+            released: BTreeMap::new(),
+            copied: BTreeMap::new(),
+            is_agreed: false,
+            is_unproven: !change.unproven.is_empty(),
+            owing: BTreeSet::new(),
+            movers: Arc::default(),
+            switched: vec![false; usize::from(partitions.count())],
+            nodes: Vec::new(),
+            hash: 0,
+            leavers: Arc::default(),
+        };
+        placement.find_all_movers();
+        Ok(placement)
+    }
+
+    /// The same, with others who have left.
+    pub fn with_leavers(self, leavers: Leavers) -> Self {
+        Self {
+            leavers: Arc::new(leavers),
+            ..self
+        }
+    }
+
+    /// Whether a node has left for good, and neither brings nor takes anything any more.
+    pub fn has_departed(&self, node: &NodeId) -> bool {
+        self.leavers.departed.contains(node)
+    }
+
+    /// Whether a node has left and still hands over what it holds.
+    pub fn is_draining(&self, node: &NodeId) -> bool {
+        self.leavers.draining.contains(node)
+    }
+
+    /// Whether nobody holds anything beside those who take part, so that they can vouch for a removal.
+    pub fn is_complete(&self) -> bool {
+        self.is_settled() && self.leavers.draining.is_empty()
+    }
+
+    /// The same change, further on.
+    pub fn advanced(&self, progress: BTreeMap<NodeId, Progress>) -> Self {
+        let mut placement = self.clone();
+        placement.advance(Said {
+            rows: &progress,
+            later: &[],
+        });
+        placement.is_agreed = self.is_agreed && placement.hash == self.hash;
+        placement
+    }
+
+    /// The same moment, while these nodes hand over what they hold from a change that lost.
+    pub fn owed_by(&self, mut owing: BTreeSet<NodeId>) -> Self {
+        owing.retain(|node| !self.dead.contains(node));
+        let mut placement = self.clone();
+        placement.owing = owing;
+        placement.nodes = placement.taking_part();
+        placement.hash = placement.compute_hash();
+        placement.is_agreed = self.is_agreed && placement.hash == self.hash;
+        placement
+    }
+
+    /// Nodes that hand over what they hold from a change that lost. Nothing is settled before they have.
+    pub fn owing(&self) -> &BTreeSet<NodeId> {
+        &self.owing
+    }
+
+    /// Whether tombstones may go by it: nothing moves, and nobody was given up who may be a member for others, and come
+    /// back with what was deleted since.
+    pub fn may_reap(&self) -> bool {
+        self.is_settled() && !self.is_unproven
+    }
+
+    /// The same moment, when everybody who takes part is known to work by it.
+    pub fn agreed(&self) -> Self {
+        Self {
+            is_agreed: true,
+            ..self.clone()
+        }
+    }
+
+    /// Whether everybody who takes part is known to work by this very placement, so that whoever sees himself as no
+    /// owner is seen as none by all.
+    pub fn is_agreed(&self) -> bool {
+        self.is_agreed
+    }
+
+    fn advance(&mut self, said: Said<'_>) {
+        let released = |row: &Progress| Some(row.released_under(self.change)?.clone());
+        let copied = |row: &Progress| (row.change == self.change).then(|| row.copied.clone());
+        let rows = said.rows.iter();
+        self.released = rows
+            .clone()
+            .filter_map(|(node, row)| Some((node.clone(), released(row)?)))
+            .collect();
+        self.copied = rows
+            .filter_map(|(node, row)| Some((node.clone(), copied(row)?)))
+            .collect();
+        if let Some(mut origin) = self.origin.take() {
+            let later: Vec<ChangeId> = [self.change].iter().chain(said.later).copied().collect();
+            let said = Said {
+                later: &later,
+                ..said
+            };
+            origin.placement.advance(said);
+            let partitions = self.after.partitions();
+            let before = Holders::gather(partitions, |partition| origin.holders(partition));
+            let everybody = origin.placement.everybody();
+            let mut living = everybody.difference(&self.dead);
+            let have_all_gone_on = living.all(|node| said.has_gone_on(node));
+            let decided = partitions
+                .all()
+                .map(|partition| have_all_gone_on || origin.is_decided(partition, said));
+            let decided: Vec<bool> = decided.collect();
+            self.origin = Some(origin);
+            if before != self.before || decided != self.decided {
+                (self.before, self.decided) = (before, decided);
+                self.find_all_movers();
+            }
+        }
+        let all = self.partitions().all();
+        self.switched = all.map(|p| self.is_all_released(p)).collect();
+        self.nodes = self.taking_part();
+        self.hash = self.compute_hash();
+    }
+
+    fn find_all_movers(&mut self) {
+        let all = self.after.partitions().all();
+        self.movers = Arc::new(all.map(|p| self.find_movers(p)).collect());
+    }
+
+    /// Everybody who may have acted on this change or those that it interrupts: held something, or was to.
+    fn everybody(&self) -> BTreeSet<NodeId> {
+        let members = self.after.members().iter().map(|member| member.id.clone());
+        let before = self.before.nodes().iter().cloned();
+        let earlier = self.origin.iter();
+        let earlier = earlier.flat_map(|origin| origin.placement.everybody());
+        let all: BTreeSet<NodeId> = members.chain(before).chain(earlier).collect();
+        all.difference(&self.dead).cloned().collect()
+    }
+
+    /// Whether it is certain where a partition was when the change was committed.
+    pub fn is_decided(&self, partition: PartitionId) -> bool {
+        let decided = self.decided.get(usize::from(partition.0));
+        decided.copied().unwrap_or(true)
+    }
+
+    /// Partitions of which it is not certain where they were when the change was committed.
+    pub fn undecided(&self) -> usize {
+        self.decided.iter().filter(|decided| !**decided).count()
+    }
+
+    /// The partitions that are with their new owners.
+    pub fn switched(&self) -> PartitionSet {
+        let mut set = PartitionSet::none(self.partitions());
+        let all = self.partitions().all();
+        for partition in all.filter(|partition| self.is_switched(*partition)) {
+            set.insert(partition);
+        }
+        set
+    }
+
+    /// What the next change has to name of `last`, the change that this is a moment of; none if nothing of it moves.
+    /// Where it is certain what it found, what it had interrupted itself does not matter any more.
+    pub fn interrupted(&self, last: &Change) -> Option<Box<Interrupted>> {
+        if self.is_switched_everywhere() {
+            return None;
+        }
+        let is_certain = self.undecided() == 0;
+        let change = Change {
+            before: self.before.clone(),
+            log: Vec::new(),
+            ancestors: Vec::new(),
+            interrupted: last.interrupted.clone().filter(|_| !is_certain),
+            ..last.clone()
+        };
+        Some(Box::new(Interrupted {
+            id: last.id(),
+            change,
+            switched: self.switched(),
+        }))
+    }
+
+    /// Where everything was when the change began, as far as is known.
+    pub fn before(&self) -> &Holders {
+        &self.before
+    }
+
+    /// Who has left is no longer asked once nothing of it is needed.
+    fn taking_part(&self) -> Vec<NodeId> {
+        let members = self.after.members().iter().map(|member| member.id.clone());
+        let leaving = match self.is_settled() {
+            true => BTreeSet::new(),
+            false if self.is_switched_everywhere() => BTreeSet::new(),
+            false => self.everybody(),
+        };
+        let owing = self.owing.iter().cloned();
+        let nodes: BTreeSet<NodeId> = members.chain(leaving).chain(owing).collect();
+        nodes.difference(&self.dead).cloned().collect()
+    }
+
+    /// Of a node that belongs to no cluster yet: older than every change there is.
+    pub fn alone(partitions: Partitions, me: NodeId) -> Self {
+        let ring = Ring::new(partitions, vec![Member::new(me)]);
+        let placement = Self::still(ring.expect("one member is a ring"));
+        Self {
+            version: 0,
+            ..placement
+        }
+    }
+
+    /// A cluster in which nothing changes.
+    pub fn still(ring: Ring) -> Self {
+        let partitions = ring.partitions();
+        let change = Change::first(partitions, ring.members().to_vec());
+        let change = change.expect("the members of a ring are good");
+        Self::new(&change, BTreeMap::new()).expect("the members of a ring are good")
+    }
+
+    /// Counts the changes of the cluster.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Orders placements as the catalog orders their changes: of two, every node ends with the greater one, so who has the
+    /// smaller one has not heard of a change yet. The number of a change alone does not say so.
+    pub fn precedence(&self) -> u64 {
+        let version = self.version.min(u64::from(u32::MAX));
+        self.mandates.min(u64::from(u32::MAX)) << 32 | version
+    }
+
+    /// The change that this is a moment of.
+    pub fn change(&self) -> ChangeId {
+        self.change
+    }
+
+    pub fn partitions(&self) -> Partitions {
+        self.after.partitions()
+    }
+
+    pub fn partition_of(&self, key: &Key) -> PartitionId {
+        self.after.partition_of(key)
+    }
+
+    /// The members once the change is over, in ascending order of their names.
+    pub fn members(&self) -> &[Member] {
+        self.after.members()
+    }
+
+    /// Everybody who takes part, leaving nodes included, in ascending order.
+    pub fn nodes(&self) -> &[NodeId] {
+        &self.nodes
+    }
+
+    /// Whether every partition is with its new owners, and nobody else may hold what they lack.
+    pub fn is_settled(&self) -> bool {
+        self.is_switched_everywhere() && self.owing.is_empty()
+    }
+
+    /// Whether every partition is with its new owners.
+    pub fn is_switched_everywhere(&self) -> bool {
+        self.switched.iter().all(|switched| *switched)
+    }
+
+    /// A partition beyond the ring, as a peer or a disk might name it, has no owners, old or new.
+    pub fn is_switched(&self, partition: PartitionId) -> bool {
+        let switched = self.switched.get(usize::from(partition.0));
+        switched.copied().unwrap_or(true)
+    }
+
+    /// Partitions that are still with their old owners.
+    pub fn unsettled(&self) -> impl Iterator<Item = PartitionId> {
+        self.partitions().all().filter(|p| !self.is_switched(*p))
+    }
+
+    /// The holders of a partition as of now, best first.
+    pub fn holders(&self, partition: PartitionId) -> Vec<NodeId> {
+        match self.is_switched(partition) {
+            true => self.after.primaries(partition, N_MAX).cloned().collect(),
+            false => self.before.of_partition(partition).cloned().collect(),
+        }
+    }
+
+    /// Where everything is now: what the next change starts from.
+    pub fn current(&self) -> Holders {
+        Holders::gather(self.partitions(), |partition| self.holders(partition))
+    }
+
+    /// The nodes that keep the `n` copies of a partition, best first; fewer if the cluster is smaller.
+    pub fn primaries(&self, partition: PartitionId, n: u8) -> Vec<NodeId> {
+        let mut holders = self.holders(partition);
+        holders.truncate(usize::from(n));
+        holders
+    }
+
+    /// The nodes that will keep the `n` copies of a partition once the change is over, best first.
+    pub fn goal(&self, partition: PartitionId, n: u8) -> Vec<NodeId> {
+        self.after.primaries(partition, n).cloned().collect()
+    }
+
+    pub fn seats(&self, partition: PartitionId, n: u8) -> Seats {
+        let primaries = self.primaries(partition, n);
+        let (pending, heirs) = match self.is_switched(partition) {
+            true => (Vec::new(), BTreeMap::new()),
+            false => (self.arriving(partition, n), self.heirs(partition, n)),
+        };
+        let ranked = self.after.preference_list(partition).cloned();
+        let leaving = self.nodes.iter().cloned();
+        let candidates = self.holders(partition).into_iter().chain(ranked);
+        let mut others = Vec::new();
+        for node in candidates.chain(leaving) {
+            let is_known = primaries.contains(&node) || others.contains(&node);
+            let is_member = || self.after.members().iter().any(|member| member.id == node);
+            let is_stranger = self.owing.contains(&node) && !is_member();
+            if !is_known && !is_stranger && !self.dead.contains(&node) {
+                others.push(node);
+            }
+        }
+        Seats {
+            primaries,
+            pending,
+            heirs,
+            others,
+        }
+    }
+
+    /// Whether a node has to take writes of a partition for buckets of `n` copies: as primary or as pending.
+    pub fn keeps(&self, partition: PartitionId, n: u8, node: &NodeId) -> bool {
+        let is_leaver_done = self.has_released(node, partition)
+            && !self.after.is_primary(partition, n, node)
+            && !self.is_switched(partition);
+        if is_leaver_done {
+            return false; // It has given everything away, and must not take what would stay behind.
+        }
+        self.primaries(partition, n).contains(node)
+            || (!self.is_switched(partition) && self.after.is_primary(partition, n, node))
+    }
+
+    fn heirs(&self, partition: PartitionId, n: u8) -> BTreeMap<NodeId, Vec<NodeId>> {
+        let duties = self.duties(partition, n).into_iter();
+        let given = duties.filter_map(|(owner, duty)| match duty {
+            Duty::Give(heirs) => Some((owner, heirs)),
+            Duty::Take(_) => None,
+        });
+        given.collect()
+    }
+
+    fn arriving(&self, partition: PartitionId, n: u8) -> Vec<NodeId> {
+        let before: Vec<&NodeId> = self.first_before(partition, n).collect();
+        let after = self.after.primaries(partition, n);
+        after
+            .filter(|node| !before.contains(node))
+            .cloned()
+            .collect()
+    }
+
+    fn first_before(&self, partition: PartitionId, n: u8) -> impl Iterator<Item = &NodeId> {
+        self.before.of_partition(partition).take(usize::from(n))
+    }
+
+    /// What each node has to move of a partition. An old owner is paired with a new one, by rank, so that as
+    /// many copies are left as there were.
+    pub fn duties(&self, partition: PartitionId, n: u8) -> BTreeMap<NodeId, Duty> {
+        let arriving = self.arriving(partition, n);
+        let leaving: Vec<&NodeId> = self
+            .first_before(partition, n)
+            .filter(|node| !self.after.is_primary(partition, n, node))
+            .collect();
+        let alive = || {
+            let old = self.first_before(partition, n);
+            old.filter(|node| !self.dead.contains(node)).cloned()
+        };
+        let mut duties = BTreeMap::new();
+        for (place, old) in leaving.iter().enumerate() {
+            if self.dead.contains(old) {
+                continue;
+            }
+            let heirs = match arriving.get(place) {
+                Some(heir) => vec![heir.clone()],
+                None => self.after.primaries(partition, n).cloned().collect(),
+            };
+            duties.insert((*old).clone(), Duty::Give(heirs));
+        }
+        for (place, new) in arriving.iter().enumerate() {
+            if leaving
+                .get(place)
+                .is_none_or(|old| self.dead.contains(*old))
+            {
+                duties.insert(new.clone(), Duty::Take(alive().collect()));
+            }
+        }
+        duties
+    }
+
+    /// Everybody who has a duty in a partition, whatever the number of copies.
+    pub fn movers(&self, partition: PartitionId) -> &BTreeSet<NodeId> {
+        &self.movers[usize::from(partition.0)]
+    }
+
+    /// The nodes that a partition waits for while its owners change: those that have not copied what they have to, and once all
+    /// have, those that have not released it.
+    pub fn awaited(&self, partition: PartitionId) -> Vec<&NodeId> {
+        let movers = self.movers(partition).iter();
+        let is_copied = self.is_copied(partition);
+        let is_done = |node: &NodeId| match is_copied {
+            true => self.has_released(node, partition),
+            false => self.has_copied(node, partition),
+        };
+        movers.filter(|node| !is_done(node)).collect()
+    }
+
+    /// Nobody while it is undecided: who has to give would be another one with other owners before.
+    fn find_movers(&self, partition: PartitionId) -> BTreeSet<NodeId> {
+        if !self.is_decided(partition) {
+            return BTreeSet::new();
+        }
+        let before = self.before.of_partition(partition);
+        if before.eq(self.after.primaries(partition, N_MAX)) {
+            return BTreeSet::new();
+        }
+        let duties = (1..=N_MAX).flat_map(|n| self.duties(partition, n).into_keys());
+        duties.collect()
+    }
+
+    fn is_all_released(&self, partition: PartitionId) -> bool {
+        let mut movers = self.movers(partition).iter();
+        self.is_decided(partition) && movers.all(|node| self.has_released(node, partition))
+    }
+
+    /// Whether everybody with a duty in a partition has fulfilled it once, so that releasing it takes but a moment.
+    pub fn is_copied(&self, partition: PartitionId) -> bool {
+        let mut movers = self.movers(partition).iter();
+        self.is_decided(partition) && movers.all(|node| self.has_copied(node, partition))
+    }
+
+    pub fn has_copied(&self, node: &NodeId, partition: PartitionId) -> bool {
+        let copied = self.copied.get(node);
+        copied.is_some_and(|copied| copied.contains(partition))
+    }
+
+    pub fn has_released(&self, node: &NodeId, partition: PartitionId) -> bool {
+        let released = self.released.get(node);
+        released.is_some_and(|released| released.contains(partition))
+    }
+
+    /// Equal on nodes that agree on members, owners, and how far a change is.
+    pub fn hash(&self) -> u64 {
+        self.hash
+    }
+
+    fn compute_hash(&self) -> u64 {
+        let mut writer = Writer::default();
+        writer.number(self.version);
+        writer.fixed(self.change.0);
+        for member in self.members() {
+            member.encode(&mut writer);
+        }
+        for node in &self.owing {
+            writer.node(node);
+        }
+        for partition in self.partitions().all() {
+            writer.byte(u8::from(self.is_switched(partition)));
+            for node in self.holders(partition) {
+                writer.node(&node);
+            }
+        }
+        xxh3_64(&writer.finish())
+    }
+}
+
+impl Origin {
+    fn is_switched(&self, partition: PartitionId) -> bool {
+        self.switched.contains(partition) || self.placement.is_switched(partition)
+    }
+
+    /// The latest owners that anybody is known to have seen.
+    fn holders(&self, partition: PartitionId) -> Vec<NodeId> {
+        match self.is_switched(partition) {
+            true => self.placement.goal(partition, N_MAX),
+            false => self.placement.holders(partition),
+        }
+    }
+
+    /// Whether nobody can have seen later owners than are known, although not everybody has gone on to a later change:
+    /// it is enough that one has of those whose word the switch needed, and without having given it.
+    fn is_decided(&self, partition: PartitionId, said: Said<'_>) -> bool {
+        if self.is_switched(partition) {
+            return true;
+        }
+        let mut movers = self.placement.movers(partition).iter();
+        self.placement.is_decided(partition)
+            && movers
+                .any(|node| said.has_gone_on(node) && !self.placement.has_released(node, partition))
+    }
+}

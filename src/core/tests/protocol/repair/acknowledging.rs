@@ -1,0 +1,46 @@
+//! Whose acknowledgements a put counts (Dynamo 4.5, 4.6, 4.9).
+//!
+//! Invariant: a copy that does not count for W is there, and is not counted.
+
+use super::cluster::{Cluster, key, node};
+use rejoin_core::bucket::{Ack, BucketTable, Properties};
+use rejoin_core::names::BucketName;
+
+#[test]
+fn a_pending_owner_does_not_count_for_w_though_it_is_asked_to_stand_in_as_well() {
+    let mut cluster = Cluster::of(&["a", "b", "c"], 4); // Keeps no hints.
+    let properties = Properties {
+        n: 3,
+        r: 2,
+        w: 2,
+        ack: Ack::Buffered,
+        ..Properties::default()
+    };
+    let name = BucketName::new("notes").expect("a good name");
+    cluster.rule(BucketTable::from([(name, properties)]));
+    cluster.start("d");
+    cluster.is_mute = true; // Nothing switches.
+    cluster.change(&["a", "b", "c", "d"], &[]);
+    let placement = &cluster.placement;
+    let mut keys = (0..50).map(|at| key("notes", &format!("k{at}")));
+    let key = keys.find(|key| {
+        let goal = placement.goal(placement.partition_of(key), 3);
+        goal.contains(&node("d"))
+    });
+    let key = key.expect("d is to keep one of them");
+    let owners = cluster.primaries(&key);
+    // Two of three owners are gone: the coordinator and a pending owner are left.
+    for id in &owners[1..] {
+        cluster.machines.remove(id);
+    }
+    let is_acknowledged = cluster.put(owners[0].as_str(), &key, "milk");
+    cluster.run(6_000);
+    assert_eq!(cluster.stored("d"), 1, "its copy, and no hint");
+    assert!(cluster.has(&node("d"), &key));
+    assert!(
+        !is_acknowledged,
+        "W = 2, and no hint was taken: {:?}",
+        cluster.refused
+    );
+    assert_eq!(cluster.acknowledged, 0);
+}

@@ -1,0 +1,102 @@
+//! Clocks that are a day ahead, beside values that expire and beside what merges replaced.
+//!
+//! Invariant: every value lives for longer than a run, so whatever a clock says, nothing acknowledged may be gone.
+
+use super::history::Check;
+use super::node::WALL_MS;
+use super::plan::{Manners, Plan};
+use super::world::World;
+use bytes::Bytes;
+use rejoin_core::bucket::Policy;
+use rejoin_core::causality::dot::Dot;
+use rejoin_core::machine::message::Message;
+use rejoin_core::repair::inquiry::{Answer, Ask};
+use rejoin_core::replica::record::Record;
+use rejoin_core::replica::storage::{Batch, Change};
+
+const TTL_MS: u64 = 2 * 60 * 60 * 1_000;
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// A plan in which every value lives for two hours, and every other clock is a day ahead.
+pub fn lasting(seed: u64) -> Plan {
+    let mut plan = Plan::of(seed);
+    plan.manners = Manners::Any;
+    plan.reaping_ms = (5_000, 30_000);
+    for properties in plan.buckets.values_mut() {
+        (properties.pr, properties.pw) = (0, 0);
+        properties.policy = Policy::Siblings;
+        properties.merge_on_put = false;
+        properties.validator = None;
+        properties.ttl_ms = Some(TTL_MS);
+    }
+    put_ahead(&mut plan);
+    plan
+}
+
+/// Every other clock is a day ahead.
+pub fn put_ahead(plan: &mut Plan) {
+    for (place, clock) in plan.clocks.iter_mut().enumerate() {
+        clock.0 = if place.is_multiple_of(2) {
+            0
+        } else {
+            DAY_MS as i64
+        };
+    }
+}
+
+/// The batch, without what has expired by a clock that is a day ahead.
+pub fn without_expired(mut batch: Batch) -> Batch {
+    let wall_ms = WALL_MS as u64 + DAY_MS;
+    for change in &mut batch.changes {
+        if let Change::Put { value, .. } = change
+            && let Ok(mut record) = Record::decode(value.clone())
+        {
+            let expired = record.object.expired(wall_ms, |_| true);
+            record.object.discard(&expired);
+            let bytes: Bytes = record.encode();
+            *value = bytes;
+        }
+    }
+    batch
+}
+
+/// The message, without what merges replaced, unless it is a put itself.
+pub fn without_merges(mut message: Message) -> Message {
+    match &mut message {
+        Message::Repair { ask, .. } => {
+            if let Ask::Give { replaced, .. } = &mut **ask {
+                replaced.clear();
+            }
+        }
+        Message::Repaired { answer, .. } => {
+            if let Answer::Copy { replaced, .. } = &mut **answer {
+                replaced.clear();
+            }
+        }
+        _ => {}
+    }
+    message
+}
+
+impl World {
+    /// What merges replaced is kept alike by all replicas of a key.
+    pub fn check_merges(&mut self) {
+        for key in 0..self.stage.plan.keys.len() {
+            let name = self.stage.plan.keys[key].clone();
+            let mut kept: Vec<Vec<Dot>> = Vec::new();
+            for node in self.stage.replicas(key) {
+                let Some(machine) = self.nodes[node].machine.as_mut() else {
+                    continue;
+                };
+                let (_, replaced) = machine.inspect(&name).expect("all disks are good");
+                let mut dots: Vec<Dot> = replaced.iter().map(|merge| merge.dot).collect();
+                dots.sort();
+                kept.push(dots);
+            }
+            if kept.iter().any(|dots| *dots != kept[0]) {
+                let what = format!("key {key}: merges are kept apart: {kept:?}");
+                self.history.accuse(Check::Diverged, what);
+            }
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Operators who raise and lower N, R and W of buckets while clients write and members come and go.
+//!
+//! Any steward may be asked, also one that has not heard of the last edit, on either side of a cut. What is judged is what
+//! always is: nothing acknowledged is lost, strict reads miss nothing, and in the end exactly N replicas hold the same.
+//!
+//! Invariant: where reads are to be strict, they are by every setting.
+
+use super::mutant::Mutant;
+use super::world::{Happening, World};
+use rand::RngExt;
+use rand::seq::IteratorRandom;
+use rejoin_core::bucket::{BucketTable, Properties};
+use rejoin_core::membership::snapshot::Snapshot;
+use rejoin_core::metadata::row::{Fact, Subject};
+use rejoin_core::names::BucketName;
+use std::sync::Arc;
+
+/// Most replicas of a bucket here.
+const REPLICAS_MAX: usize = 5;
+
+impl World {
+    /// An operator gives a bucket another N, R and W.
+    pub fn requorum(&mut self) {
+        let names = self.stage.plan.buckets.keys();
+        let bucket = names.choose(&mut self.dice).expect("not empty").clone();
+        let most = self.stage.plan.founders.min(REPLICAS_MAX) as u8;
+        let n = self.dice.random_range(1..=most);
+        let r = self.dice.random_range(1..=n);
+        let w = match self.stage.plan.is_strict() {
+            true => n + 1 - r,
+            false => self.dice.random_range(1..=n),
+        };
+        if let Some(speaker) = self.speaker() {
+            self.set_quorums(speaker, &bucket, (n, r, w));
+        }
+        let pause_ms = self.dice.random_range(300..4_000);
+        self.queue.push(self.now_ms + pause_ms, Happening::Requorum);
+    }
+
+    fn set_quorums(&mut self, speaker: usize, bucket: &BucketName, (n, r, w): (u8, u8, u8)) {
+        let steward = self.nodes[speaker].office.steward.as_ref();
+        let steward = steward.filter(|steward| steward.check_heard().is_ok()); // Others are refused.
+        let catalog = steward.map(|steward| Arc::clone(&steward.snapshot().catalog));
+        let known = catalog.and_then(|catalog| catalog.bucket(bucket).cloned());
+        let Some(known) = known else {
+            return; // It has lost its disk, and heard of nothing yet.
+        };
+        let is_strict = self.stage.plan.is_strict();
+        let after = Properties {
+            n,
+            r,
+            w,
+            pr: if is_strict { r } else { 0 },
+            pw: if is_strict { w } else { 0 },
+            dw: None,
+            ..known
+        };
+        self.trace.note(self.now_ms, &[b'q', speaker as u8], || {
+            format!("n{speaker} sets {bucket} to n={n} r={r} w={w}")
+        });
+        // Whoever coordinates a put may know any of the settings that there were.
+        let plan = &mut self.stage.plan;
+        plan.buckets.insert(bucket.clone(), after.clone());
+        let least = plan
+            .least
+            .entry(bucket.clone())
+            .or_insert((known.w, known.pw));
+        *least = (least.0.min(w), least.1.min(after.pw));
+        for pending in self.clients.pending.values() {
+            if let Some(attempt) = pending.attempt {
+                let meant = &mut self.history.attempts[attempt].meant;
+                meant.w = meant.w.min(usize::from(w));
+                meant.pw = meant.pw.min(usize::from(after.pw));
+                meant.dw = meant.dw.min(usize::from(w));
+            }
+        }
+        let rows = vec![(Subject::Bucket(bucket.clone()), Fact::Bucket(after))];
+        self.with_steward(speaker, |steward, now, effects| {
+            steward.edit(now, rows, effects).expect("a small catalog");
+        });
+    }
+
+    /// What the machine is told of the buckets; what the catalog says, unless a mutant says otherwise.
+    pub fn shown_buckets(&self, snapshot: &Snapshot) -> Arc<BucketTable> {
+        if self.mutant != Mutant::TrustsAddedReplicas {
+            return Arc::new(snapshot.catalog.bucket_table());
+        }
+        let buckets = snapshot.catalog.buckets();
+        let settled = buckets.map(|(name, properties)| {
+            let settled = Properties {
+                transition: None,
+                ..properties.clone()
+            };
+            (name.clone(), settled)
+        });
+        Arc::new(settled.collect())
+    }
+
+    /// The buckets as everybody knows them in the end.
+    pub fn take_over_quorums(&mut self) {
+        let steward = self.stewards().next();
+        let table = steward.map(|steward| steward.snapshot().catalog.bucket_table());
+        self.stage.plan.buckets.extend(table.unwrap_or_default());
+    }
+}

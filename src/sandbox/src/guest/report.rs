@@ -1,0 +1,138 @@
+//! What comes back from guests, in the words of the rest of the node.
+//!
+//! Data and translations only.
+//!
+//! Invariant: everything that a guest wrote in here was bounded before it was copied out of the guest.
+
+use super::host::GuestLog;
+use super::words::{DescriptionTaken, LawsTaken, SampleTaken};
+use rejoin_core::causality::version::Version;
+use rejoin_core::limits::DESCRIPTION_SAMPLES_MAX;
+use rejoin_core::names::Digest;
+use rejoin_core::reconcile::answer::{Answer, GuestFailure};
+
+/// What one call came to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Report {
+    pub answer: Answer,
+    pub log: GuestLog,
+    /// Wall clock of the call on this node, for people.
+    pub wall_us: u64,
+    /// Fuel of the call, also of one that failed.
+    pub fuel: u64,
+    /// The most linear memory that it had.
+    pub memory_bytes: usize,
+    pub source: Source,
+}
+
+/// Where a report comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    /// A guest ran.
+    Call,
+    /// One ran before, with the same question.
+    Memory,
+    /// None was asked.
+    Nowhere,
+}
+
+impl Report {
+    /// A call that was not made.
+    pub fn failed(failure: GuestFailure) -> Self {
+        Self {
+            answer: Answer::Failed(failure),
+            log: GuestLog::default(),
+            wall_us: 0,
+            fuel: 0,
+            memory_bytes: 0,
+            source: Source::Nowhere,
+        }
+    }
+
+    /// What was answered to the same question before.
+    pub fn remembered(answer: Answer) -> Self {
+        Self {
+            answer,
+            source: Source::Memory,
+            ..Self::failed(GuestFailure::Busy)
+        }
+    }
+}
+
+/// What a plugin says of itself.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Description {
+    pub name: String,
+    pub version: String,
+    /// The laws that the author claims; nobody has checked them yet.
+    pub laws: Laws,
+    pub samples: Vec<Sample>,
+}
+
+/// Laws of a resolver.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Laws {
+    pub commutative: bool,
+    pub associative: bool,
+    pub idempotent: bool,
+}
+
+impl Laws {
+    /// Those that hold, or are claimed.
+    pub fn names(&self) -> Vec<String> {
+        let named = [
+            (self.commutative, "commutative"),
+            (self.associative, "associative"),
+            (self.idempotent, "idempotent"),
+        ];
+        let claimed = named.into_iter().filter(|(claimed, _)| *claimed);
+        claimed.map(|(_, name)| name.to_owned()).collect()
+    }
+}
+
+/// A call that the author considers typical.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Sample {
+    pub key: Vec<u8>,
+    pub siblings: Vec<Version>,
+    pub params: Vec<u8>,
+}
+
+/// Why params were not accepted.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ParamsError {
+    #[error(
+        "the plugin {digest} refuses the params: {message}; mend them, its author documents their form"
+    )]
+    Refused { digest: Digest, message: String },
+    #[error(transparent)]
+    Failed(#[from] GuestFailure),
+}
+
+impl From<DescriptionTaken> for Description {
+    fn from(taken: DescriptionTaken) -> Self {
+        Self {
+            name: taken.name,
+            version: taken.version,
+            laws: Laws {
+                commutative: taken.laws.contains(LawsTaken::COMMUTATIVE),
+                associative: taken.laws.contains(LawsTaken::ASSOCIATIVE),
+                idempotent: taken.laws.contains(LawsTaken::IDEMPOTENT),
+            },
+            samples: taken
+                .samples
+                .into_iter()
+                .take(DESCRIPTION_SAMPLES_MAX)
+                .map(sample)
+                .collect(),
+        }
+    }
+}
+
+fn sample(taken: SampleTaken) -> Sample {
+    Sample {
+        key: taken.key,
+        siblings: taken.siblings.into_iter().map(Version::from).collect(),
+        params: taken.params,
+    }
+}

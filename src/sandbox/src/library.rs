@@ -1,0 +1,479 @@
+//! The plugins of this node: admitted, kept, loaded and asked.
+//!
+//! Puts the rooms together: `inspection`, `compiler`, `shelf`, `artefact`, `plugin`, `guest`. Fetches
+//! nothing from peers and knows no buckets; the node does and does.
+//!
+//! What is `async` here waits for the disk away from the asynchronous workers; the rest is for threads that may block.
+//!
+//! Invariant: what is listed has passed every check, under the digest of the bytes as uploaded; what was
+//! refused has left nothing behind. A plugin that works goes on though its file has rotted.
+
+use crate::artefact;
+use crate::compiler::{CompileBudget, Compiler};
+use crate::engine::{EngineError, GuestEngine};
+use crate::guest::Plugin;
+use crate::guest::{Caller, ParamsError, Report};
+use crate::inspection::{StructureLimits, inspect};
+use crate::shelf::Shelf;
+use crate::upload_error::UploadError;
+use bytes::Bytes;
+use rejoin_core::limits::{DEADLINE_DEFAULT_MS, GUEST_WALL_MS_MAX, PLUGINS_STORED_MAX};
+use rejoin_core::names::Digest;
+use rejoin_core::reconcile::answer::GuestFailure;
+use rejoin_core::reconcile::question::Question;
+use rejoin_system::supervisor::{Supervisor, blocking};
+use sha2::{Digest as _, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Instant;
+use tokio::sync::{Mutex, watch};
+
+pub use crate::guest::{Admitted, Roles};
+
+/// What an operator may choose.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    pub structure: StructureLimits,
+    pub compile: CompileBudget,
+    /// The `rejoin` binary that compiles; as a rule the running one.
+    pub compiler: PathBuf,
+    /// Guests that may run at a time.
+    pub concurrency: usize,
+    /// Wall-clock backstop of one call, whatever its bucket grants.
+    pub guest_wall_ms: u64,
+    /// Of the thread that interrupts guests.
+    pub supervisor: Supervisor,
+}
+
+impl Settings {
+    /// For uploads of up to so many bytes; limits and compile budget follow the size of each.
+    pub fn new(compiler: PathBuf, concurrency: usize, plugin_bytes: usize) -> Self {
+        Self {
+            structure: StructureLimits {
+                plugin_bytes,
+                ..StructureLimits::default()
+            },
+            compile: CompileBudget::for_uploads_upto(plugin_bytes),
+            compiler,
+            concurrency,
+            guest_wall_ms: GUEST_WALL_MS_MAX,
+            supervisor: Supervisor::of_library(),
+        }
+    }
+}
+
+/// Why a library could not be opened. Nothing was changed on disk.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("the folder {folder} cannot hold plugins: {error}; check its owner and the disk")]
+    Folder {
+        folder: PathBuf,
+        error: std::io::Error,
+    },
+}
+
+/// The plugins of one node.
+pub struct Library {
+    // Dropped in this order: compiled code before the engine that it belongs to.
+    /// Loaded plugins. No other lock is taken and nothing is awaited while it is held.
+    loaded: RwLock<BTreeMap<Digest, Arc<Loaded>>>,
+    engine: GuestEngine,
+    shelf: Shelf,
+    compiler: Compiler,
+    settings: Settings,
+    /// One admission at a time, so that the count of plugins is believed. Held across compilation.
+    door: Mutex<()>,
+    /// Uploads that are no longer what they were on the disk, or not there. They are to be had again from who has them; until
+    /// then the native code is all that there is.
+    damaged: watch::Sender<BTreeSet<Digest>>,
+    /// The node is going down: long work ends at its next step.
+    stopping: AtomicBool,
+}
+
+struct Loaded {
+    plugin: Plugin,
+    admitted: Admitted,
+}
+
+/// The name of a plugin: the SHA-256 of its bytes as uploaded.
+pub fn digest_of(bytes: &[u8]) -> Digest {
+    Digest(Sha256::digest(bytes).into())
+}
+
+/// The same away from the asynchronous workers: a large plugin takes a good part of a second.
+pub async fn name_of(bytes: &Bytes) -> Result<Digest, UploadError> {
+    let bytes = bytes.clone();
+    apart(move || Ok(digest_of(&bytes))).await
+}
+
+impl Library {
+    /// Opens the plugins under a folder. They are loaded when they are first asked for, or by `prepare`.
+    pub fn open(folder: &Path, settings: Settings) -> Result<Self, OpenError> {
+        let shelf = Shelf::open(folder).map_err(|error| OpenError::Folder {
+            folder: folder.to_owned(),
+            error,
+        })?;
+        // Two more than the workers, for admissions and checks of params beside them.
+        let engine = GuestEngine::start(settings.concurrency + 2, &settings.supervisor)?;
+        let compiler = Compiler::new(settings.compiler.clone(), settings.compile.clone());
+        Ok(Self {
+            loaded: RwLock::default(),
+            engine,
+            shelf,
+            compiler,
+            settings,
+            door: Mutex::default(),
+            damaged: watch::Sender::default(),
+            stopping: AtomicBool::new(false),
+        })
+    }
+
+    /// Checks, compiles, loads and keeps a plugin. The same bytes again are welcome and change nothing.
+    pub async fn admit(self: &Arc<Self>, bytes: Bytes) -> Result<Admitted, UploadError> {
+        let digest = name_of(&bytes).await?;
+        let is_whole = !self.is_damaged(digest);
+        if let Some(loaded) = self.loaded(digest).filter(|_| is_whole) {
+            return Ok(loaded.admitted.clone());
+        }
+        let _door = self.door.lock().await;
+        let library = Arc::clone(self);
+        let (is_there, count) =
+            apart(move || Ok((library.contains(digest), library.list()?.len()))).await?;
+        if is_there {
+            return self.restore(digest).await;
+        }
+        if let Some(loaded) = self.loaded(digest) {
+            let library = Arc::clone(self);
+            apart(move || library.keep_upload(digest, &bytes)).await?;
+            return Ok(loaded.admitted.clone());
+        }
+        if count >= PLUGINS_STORED_MAX && !self.is_damaged(digest) {
+            let limit = PLUGINS_STORED_MAX;
+            return Err(UploadError::LibraryFull { limit });
+        }
+        let (loaded, native) = self.build(digest, bytes.clone()).await?;
+        let library = Arc::clone(self);
+        apart(move || library.keep(digest, &bytes, &native)).await?;
+        Ok(self.insert(loaded))
+    }
+
+    /// Makes a plugin that is on disk ready for `answer`, compiling it again if need be.
+    pub async fn prepare(self: &Arc<Self>, digest: Digest) -> Result<Admitted, UploadError> {
+        if let Some(loaded) = self.loaded(digest) {
+            return Ok(loaded.admitted.clone());
+        }
+        let _door = self.door.lock().await;
+        self.restore(digest).await
+    }
+
+    /// Answers a question on this thread; at most the wall limit, and the wait for a slot, from now.
+    pub fn answer(&self, question: &Question) -> Report {
+        self.answer_by(question, None)
+    }
+
+    /// The same, and not beyond a deadline: what is left of it bounds the call like the wall limit does.
+    pub fn answer_by(&self, question: &Question, deadline: Option<Instant>) -> Report {
+        let loaded = match self.ready(question.binding.digest) {
+            Ok(loaded) => loaded,
+            Err(failure) => return Report::failed(failure),
+        };
+        let mut caller = self.caller(&loaded.plugin);
+        if let Some(deadline) = deadline {
+            let left = deadline.saturating_duration_since(Instant::now());
+            caller.wall_ms = caller.wall_ms.min(left.as_millis() as u64);
+        }
+        caller.answer(question)
+    }
+
+    /// The same with a wall limit of its own, for checks that a busy node must not decide.
+    pub fn answer_within(&self, question: &Question, wall_ms: u64) -> Report {
+        match self.ready(question.binding.digest) {
+            Ok(loaded) => {
+                let mut caller = self.caller(&loaded.plugin);
+                caller.wall_ms = wall_ms;
+                caller.answer(question)
+            }
+            Err(failure) => Report::failed(failure),
+        }
+    }
+
+    /// Asks a plugin whether it accepts params, on this thread.
+    pub fn check_params(&self, digest: Digest, params: &[u8]) -> Result<(), ParamsError> {
+        let loaded = self.ready(digest)?;
+        self.caller(&loaded.plugin).check_params(params)
+    }
+
+    fn caller<'a>(&'a self, plugin: &'a Plugin) -> Caller<'a> {
+        Caller {
+            engine: &self.engine,
+            plugin,
+            wall_ms: self.settings.guest_wall_ms,
+        }
+    }
+
+    /// Has checks, rehearsals and replays end at their next step.
+    pub fn stop(&self) {
+        self.stopping.store(true, Ordering::Relaxed);
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Relaxed)
+    }
+
+    /// Whether it is ready in memory; asks no disk.
+    pub fn is_loaded(&self, digest: Digest) -> bool {
+        self.loaded(digest).is_some()
+    }
+
+    /// Whether its bytes are on the disk, as far as anybody has looked.
+    pub fn contains(&self, digest: Digest) -> bool {
+        self.shelf.contains(digest) && !self.is_damaged(digest)
+    }
+
+    /// The same away from the asynchronous workers.
+    pub async fn has(self: &Arc<Self>, digest: Digest) -> Result<bool, UploadError> {
+        let library = Arc::clone(self);
+        apart(move || Ok(library.contains(digest))).await
+    }
+
+    fn is_damaged(&self, digest: Digest) -> bool {
+        self.damaged.borrow().contains(&digest)
+    }
+
+    /// Plugins whose bytes are to be had again.
+    pub fn damaged(&self) -> watch::Receiver<BTreeSet<Digest>> {
+        self.damaged.subscribe()
+    }
+
+    fn note_damaged(&self, digest: Digest) {
+        if self
+            .damaged
+            .send_if_modified(|damaged| damaged.insert(digest))
+        {
+            tracing::warn!(%digest, "the file of a plugin is damaged or gone; another node may have it");
+        }
+    }
+
+    fn note_whole(&self, digest: Digest) {
+        self.damaged
+            .send_if_modified(|damaged| damaged.remove(&digest));
+    }
+
+    /// Digests of all plugins on disk.
+    pub fn list(&self) -> Result<Vec<Digest>, UploadError> {
+        self.shelf.list().map_err(disk)
+    }
+
+    /// A plugin's bytes as uploaded. Bytes that have rotted are given to nobody, and the plugin goes on without them.
+    pub fn bytes(&self, digest: Digest) -> Result<Bytes, UploadError> {
+        let found = match self.shelf.wasm(digest) {
+            Ok(bytes) => Some(bytes),
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            Err(error) => return Err(disk(error)),
+        };
+        let is_known = found.is_some() || self.is_loaded(digest);
+        match found.filter(|bytes| digest_of(bytes) == digest) {
+            Some(bytes) => Ok(bytes.into()),
+            None => {
+                if is_known {
+                    self.note_damaged(digest);
+                }
+                Err(UploadError::Missing { digest })
+            }
+        }
+    }
+
+    /// The same away from the asynchronous workers.
+    pub async fn upload(self: &Arc<Self>, digest: Digest) -> Result<Bytes, UploadError> {
+        let library = Arc::clone(self);
+        apart(move || library.bytes(digest)).await
+    }
+
+    /// What is known of a plugin; loads it if that needs no compilation.
+    pub fn admitted(&self, digest: Digest) -> Result<Admitted, GuestFailure> {
+        Ok(self.ready(digest)?.admitted.clone())
+    }
+
+    /// Forgets a plugin. Calls that run finish; the caller has made sure that no bucket uses it.
+    pub fn remove(&self, digest: Digest) -> Result<(), UploadError> {
+        self.shelf.remove(digest).map_err(disk)?;
+        self.note_whole(digest);
+        let mut loaded = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
+        loaded.remove(&digest);
+        Ok(())
+    }
+
+    /// Forgets a plugin if it is of no use, as the caller sees it while nothing is admitted.
+    pub async fn remove_if(
+        self: &Arc<Self>,
+        digest: Digest,
+        is_unused: impl FnOnce() -> bool,
+    ) -> Result<(), UploadError> {
+        let _door = self.door.lock().await;
+        if !is_unused() {
+            return Ok(());
+        }
+        let library = Arc::clone(self);
+        apart(move || library.remove(digest)).await
+    }
+
+    fn loaded(&self, digest: Digest) -> Option<Arc<Loaded>> {
+        let loaded = self.loaded.read().unwrap_or_else(PoisonError::into_inner);
+        loaded.get(&digest).cloned()
+    }
+
+    fn insert(&self, new: Loaded) -> Admitted {
+        let admitted = new.admitted.clone();
+        let mut loaded = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
+        loaded.insert(admitted.digest, Arc::new(new));
+        admitted
+    }
+
+    /// The loaded plugin; if it only lies on disk, from its native code.
+    fn ready(&self, digest: Digest) -> Result<Arc<Loaded>, GuestFailure> {
+        if let Some(loaded) = self.loaded(digest) {
+            return Ok(loaded);
+        }
+        if !self.shelf.contains(digest) {
+            return Err(GuestFailure::Missing { digest });
+        }
+        if let Some(loaded) = self.load_native(digest) {
+            self.insert(loaded);
+        }
+        self.loaded(digest).ok_or_else(|| GuestFailure::Host {
+            digest,
+            message: "it has to be compiled again, which is under way".to_owned(),
+        })
+    }
+
+    /// From disk: the native code if it is sound, else by compiling what was uploaded.
+    async fn restore(self: &Arc<Self>, digest: Digest) -> Result<Admitted, UploadError> {
+        let library = Arc::clone(self);
+        let loaded = apart(move || Ok(library.load_native(digest))).await?;
+        if let Some(loaded) = loaded {
+            return Ok(self.insert(loaded));
+        }
+        let bytes = self.upload(digest).await?;
+        let (loaded, native) = self.build(digest, bytes).await?;
+        let library = Arc::clone(self);
+        apart(move || library.keep_native(digest, &native).map_err(disk)).await?;
+        Ok(self.insert(loaded))
+    }
+
+    fn load_native(&self, digest: Digest) -> Option<Loaded> {
+        let sealed = self
+            .shelf
+            .native(digest, self.engine.compatibility())
+            .ok()?;
+        let native = artefact::unseal(&sealed, digest, &self.engine)?;
+        let size_bytes = self.shelf.wasm_bytes(digest).ok()?;
+        self.load(digest, native, size_bytes).ok()
+    }
+
+    /// Everything from bytes to a plugin that has introduced itself; touches no disk.
+    async fn build(
+        self: &Arc<Self>,
+        digest: Digest,
+        bytes: Bytes,
+    ) -> Result<(Loaded, Vec<u8>), UploadError> {
+        let size_bytes = bytes.len();
+        let limits = self.settings.structure.clone();
+        let inspected = move || Ok(inspect(&bytes, &limits)?.into_owned());
+        let component = apart(inspected).await?;
+        let native = self.compiler.compile(&component).await?;
+        let library = Arc::clone(self);
+        apart(move || Ok((library.load(digest, &native, size_bytes)?, native))).await
+    }
+
+    fn load(
+        &self,
+        digest: Digest,
+        native: &[u8],
+        size_bytes: usize,
+    ) -> Result<Loaded, UploadError> {
+        let component = artefact::load(native, &self.engine);
+        // Sound native code that does not load wants more instances or tables than the pool has.
+        let component = component.map_err(|message| UploadError::CompileRefused { message })?;
+        let plugin = Plugin::link(&self.engine, digest, &component)?;
+        // Admission is rare, and a first call has to fault everything in: it gets more time.
+        let caller = Caller {
+            wall_ms: DEADLINE_DEFAULT_MS,
+            ..self.caller(&plugin)
+        };
+        let description = caller.describe()?;
+        let admitted = Admitted {
+            digest,
+            description,
+            roles: plugin.roles(),
+            size_bytes,
+            native_bytes: native.len(),
+        };
+        Ok(Loaded { plugin, admitted })
+    }
+
+    /// The upload last: native code without it is never looked at.
+    fn keep(&self, digest: Digest, bytes: &[u8], native: &[u8]) -> Result<(), UploadError> {
+        let kept = self.keep_native(digest, native).map_err(disk);
+        let kept = kept.and_then(|()| self.keep_upload(digest, bytes));
+        kept.inspect_err(|_| {
+            // Already failing; what stays of the native code is harmless and replaced by a retry.
+            let _ = self.shelf.remove_native(digest);
+        })
+    }
+
+    fn keep_native(&self, digest: Digest, native: &[u8]) -> std::io::Result<()> {
+        let sealed = artefact::seal(native, digest, &self.engine);
+        let engine = self.engine.compatibility();
+        self.shelf.put_native(digest, engine, &sealed)
+    }
+
+    /// In the place of a file that has rotted, if there is one.
+    fn keep_upload(&self, digest: Digest, bytes: &[u8]) -> Result<(), UploadError> {
+        self.shelf.put_wasm(digest, bytes).map_err(disk)?;
+        self.note_whole(digest);
+        Ok(())
+    }
+}
+
+fn disk(error: std::io::Error) -> UploadError {
+    let message = error.to_string();
+    UploadError::Disk { message }
+}
+
+/// Runs blocking work off the async workers.
+async fn apart<R: Send + 'static>(
+    work: impl FnOnce() -> Result<R, UploadError> + Send + 'static,
+) -> Result<R, UploadError> {
+    match blocking("an inspection of a plugin", work).await {
+        Ok(result) => result,
+        Err(error) => Err(UploadError::CompilerBroken {
+            message: format!("an inspection ended early: {error}"),
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_plugin_that_came_into_use_meanwhile_is_not_removed() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let settings = Settings::new("/nowhere".into(), 1, 1024);
+        let library = Library::open(folder.path(), settings).expect("a library");
+        let library = Arc::new(library);
+        let digest = digest_of(b"plugin");
+        library.shelf.put_wasm(digest, b"plugin").expect("kept");
+        let removed = library.remove_if(digest, || false).await;
+        removed.expect("nothing is done");
+        assert!(library.contains(digest));
+        let removed = library.remove_if(digest, || true).await;
+        removed.expect("it is there");
+        assert!(!library.contains(digest));
+    }
+}

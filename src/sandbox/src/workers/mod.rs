@@ -1,0 +1,308 @@
+//! The threads on which guests run, so that no guest ever holds up the asynchronous workers.
+//!
+//! A bounded, fair queue in front of a fixed number of threads; before it the memory of earlier merges, breakers and
+//! budgets. Knows nothing of what an answer is for.
+//!
+//! Invariant: every question gets exactly one report, also when the queue is full, a worker panics, or
+//! the pool is shut down.
+
+mod breaker;
+mod budget;
+mod lanes;
+mod memo;
+mod queue;
+
+pub use breaker::Breaker;
+pub use lanes::Lane;
+
+use crate::guest::Report;
+use crate::library::Library;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use lanes::Lanes;
+use memo::{Memo, Name};
+use queue::{FairQueue, Pushed};
+use rejoin_core::names::Digest;
+use rejoin_core::reconcile::answer::GuestFailure;
+use rejoin_core::reconcile::question::Question;
+use rejoin_system::supervisor::{Supervisor, breakable};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Instant;
+use tokio::sync::{Notify, oneshot};
+
+/// Ample for the host's side of a call; the guest's stack is bounded within it.
+const STACK_BYTES: usize = 4 * 1024 * 1024;
+
+/// A pool of guest threads; dropping it finishes what runs and refuses what waits.
+pub struct Workers {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+/// Who answers the questions of a pool, one at a time on each of its threads.
+pub trait Answering: Send + Sync {
+    fn answer<'a>(
+        &'a self,
+        question: &'a Question,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Report>;
+}
+
+impl Answering for Library {
+    /// Runs the guest on the thread that asks.
+    fn answer<'a>(
+        &'a self,
+        question: &'a Question,
+        deadline: Option<Instant>,
+    ) -> BoxFuture<'a, Report> {
+        Box::pin(async move { self.answer_by(question, deadline) })
+    }
+}
+
+struct Shared {
+    answering: Arc<dyn Answering>,
+    started: Instant,
+    /// No guest runs while it is held, and no other lock is taken.
+    state: Mutex<State>,
+    changed: Notify,
+    /// Held to ask or tell it one thing; no guest runs and nothing is awaited meanwhile.
+    lanes: Mutex<Lanes>,
+    /// Likewise.
+    memo: Mutex<Memo>,
+}
+
+struct State {
+    queue: FairQueue<Job>,
+    open: bool,
+}
+
+struct Job {
+    question: Question,
+    /// Under which its lane knows it.
+    number: u64,
+    /// Under which its answer is remembered.
+    name: Option<Name>,
+    deadline: Option<Instant>,
+    reply: oneshot::Sender<Report>,
+}
+
+/// How much is asked and remembered right now.
+#[derive(Debug, Clone, Default)]
+pub struct WorkersStatus {
+    /// Questions that wait for a thread.
+    pub waiting: usize,
+    /// Merges that are remembered, and the bytes of their results.
+    pub remembered: (usize, usize),
+    pub breakers: Vec<(Lane, Breaker)>,
+}
+
+impl Workers {
+    /// Starts the threads; at most `waiting_max` questions wait for them.
+    ///
+    /// One plugin of one bucket runs on all threads but one, so that the others find one that is free soon.
+    pub fn start(
+        library: Arc<Library>,
+        threads: usize,
+        waiting_max: usize,
+        supervisor: &Supervisor,
+    ) -> std::io::Result<Self> {
+        let mut workers = Self::of(library, threads, waiting_max);
+        for number in 0..threads.max(1) {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_time()
+                .build()?;
+            let shared = Arc::clone(&workers.shared);
+            let name = format!("guest-{number}");
+            let work = breakable(name.clone(), async move { shared.work().await });
+            let thread =
+                supervisor.service_thread(name, STACK_BYTES, move || runtime.block_on(work))?;
+            workers.threads.push(thread);
+        }
+        Ok(workers)
+    }
+
+    /// The same in tasks: for tests whose guests block nothing.
+    pub fn in_tasks(
+        answering: Arc<dyn Answering>,
+        tasks: usize,
+        waiting_max: usize,
+        supervisor: &Supervisor,
+    ) -> Self {
+        let workers = Self::of(answering, tasks, waiting_max);
+        for number in 0..tasks.max(1) {
+            let shared = Arc::clone(&workers.shared);
+            let work = async move { shared.work().await };
+            drop(supervisor.service(format!("guest-{number}"), work));
+        }
+        workers
+    }
+
+    fn of(answering: Arc<dyn Answering>, threads: usize, waiting_max: usize) -> Self {
+        let shared = Arc::new(Shared {
+            answering,
+            started: Instant::now(),
+            state: Mutex::new(State {
+                queue: FairQueue::new(waiting_max, threads.max(1) - 1),
+                open: true,
+            }),
+            changed: Notify::new(),
+            lanes: Mutex::default(),
+            memo: Mutex::default(),
+        });
+        Self {
+            shared,
+            threads: Vec::new(),
+        }
+    }
+
+    /// Asks a plugin. Busy at once if too many wait, and busy later if the deadline passes in the queue.
+    pub async fn ask(&self, question: Question, deadline: Option<Instant>) -> Report {
+        let (digest, shared) = (question.binding.digest, &self.shared);
+        let name = Name::of(&question);
+        let remembered = name.and_then(|name| lock(&shared.memo).get(&name));
+        if let Some(answer) = remembered {
+            return Report::remembered(answer);
+        }
+        let admitted = lock(&shared.lanes).admit(shared.now_ms(), &question);
+        let number = match admitted {
+            Ok(number) => number,
+            Err(failure) => return Report::failed(failure),
+        };
+        let (reply, answered) = oneshot::channel();
+        shared.push(Job {
+            question,
+            number,
+            name,
+            deadline,
+            reply,
+        });
+        let report = answered.await;
+        report.unwrap_or_else(|_| Report::failed(lost(digest)))
+    }
+
+    pub fn status(&self) -> WorkersStatus {
+        let breakers = lock(&self.shared.lanes);
+        let breakers = breakers.breakers().map(|(lane, b)| (lane.clone(), b));
+        WorkersStatus {
+            breakers: breakers.collect(),
+            waiting: lock(&self.shared.state).queue.waiting(),
+            remembered: lock(&self.shared.memo).size(),
+        }
+    }
+}
+
+impl Drop for Workers {
+    fn drop(&mut self) {
+        for job in self.shared.close() {
+            // Whoever asked may be gone too.
+            let _ = job.reply.send(Report::failed(GuestFailure::Busy));
+        }
+        for thread in self.threads.drain(..) {
+            // A worker catches the panics of its jobs; there is nothing left to do about one that did not.
+            let _ = thread.join();
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Shared {
+    fn now_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+
+    fn push(&self, job: Job) {
+        let lane = Lane::of(&job.question);
+        let mut state = lock(&self.state);
+        let pushed = match state.open {
+            true => state.queue.push(&lane, job),
+            false => Pushed::Full(job),
+        };
+        drop(state);
+        match pushed {
+            Pushed::In => self.changed.notify_one(),
+            Pushed::Instead(job) | Pushed::Full(job) => {
+                self.finish(job, Report::failed(GuestFailure::Busy));
+            }
+        }
+    }
+
+    /// The next job, or none once the queue is closed.
+    async fn pop(&self) -> Option<(Lane, Job)> {
+        loop {
+            let mut changed = pin!(self.changed.notified());
+            // From here on a change is not slept through, though it comes before the wait.
+            changed.as_mut().enable();
+            {
+                let mut state = lock(&self.state);
+                if !state.open {
+                    return None;
+                }
+                if let Some(next) = state.queue.pop() {
+                    return Some(next);
+                }
+            }
+            changed.await;
+        }
+    }
+
+    fn close(&self) -> Vec<Job> {
+        let mut state = lock(&self.state);
+        state.open = false;
+        self.changed.notify_waiters();
+        state.queue.drain()
+    }
+
+    async fn work(&self) {
+        while let Some((lane, job)) = self.pop().await {
+            let report = self.run(&job).await;
+            self.finish(job, report);
+            lock(&self.state).queue.on_done(&lane);
+            // Another thread may have left this lane alone because of it.
+            self.changed.notify_one();
+        }
+    }
+
+    async fn run(&self, job: &Job) -> Report {
+        let is_late = job
+            .deadline
+            .is_some_and(|deadline| Instant::now() >= deadline);
+        match is_late || job.reply.is_closed() {
+            true => Report::failed(GuestFailure::Busy),
+            false => self.answer(&job.question, job.deadline).await,
+        }
+    }
+
+    /// A panic here is our bug; it costs this question its answer and nothing else.
+    async fn answer(&self, question: &Question, deadline: Option<Instant>) -> Report {
+        let answering = || self.answering.answer(question, deadline);
+        let answered = match catch_unwind(AssertUnwindSafe(answering)) {
+            Ok(answering) => AssertUnwindSafe(answering).catch_unwind().await,
+            Err(panic) => Err(panic),
+        };
+        answered.unwrap_or_else(|_| Report::failed(lost(question.binding.digest)))
+    }
+
+    fn finish(&self, job: Job, report: Report) {
+        let (lane, binding) = (Lane::of(&job.question), &job.question.binding);
+        let (now_ms, number) = (self.now_ms(), job.number);
+        lock(&self.lanes).on_report(now_ms, number, &lane, binding, &report);
+        if let Some(name) = job.name {
+            lock(&self.memo).put(name, &report.answer);
+        }
+        // Whoever asked may be gone.
+        let _ = job.reply.send(report);
+    }
+}
+
+fn lost(digest: Digest) -> GuestFailure {
+    GuestFailure::Host {
+        digest,
+        message: "its worker panicked, which is a bug of Rejoin".to_owned(),
+    }
+}

@@ -1,0 +1,162 @@
+//! A connection that is open: plain or TLS, with what is known of its other end.
+//!
+//! Its first words were read to open it and are handed on, so that whoever serves it sees all that was sent.
+//!
+//! Invariant: it holds one of the listener's slots until it is dropped, and ends when another connection is to have that, or when its
+//! other end takes nothing of what it was sent.
+
+use super::unread::patience::Patience;
+use crate::node::connection_slots::{ConnectionSlot, ConnectionUse};
+use crate::node::unread::Account;
+use rejoin_core::limits::transport::REQUESTS_PER_CONNECTION_MAX;
+use rejoin_security::connection::ConnectionInfo;
+use rejoin_security::tethers::Tether;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
+use tonic::transport::server::Connected;
+
+/// What every HTTP/2 connection begins with (RFC 9113, 3.4).
+pub const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// Bytes with which every client of HTTP/2 begins: the preface, and the head of the settings that have to follow.
+pub type FirstWords = [u8; PREFACE.len() + 9];
+
+/// Its bytes.
+pub type Stream = Either<TcpStream, TlsStream<TcpStream>>;
+
+/// A connection that could be served.
+pub struct Opened {
+    pub stream: Stream,
+    pub first_words: FirstWords,
+    pub info: ConnectionInfo,
+    /// Of a connection on which a certificate was shown.
+    pub tether: Option<Tether>,
+}
+
+impl Opened {
+    pub fn holding(self, slot: ConnectionSlot, account: Arc<Account>) -> Connection {
+        Connection {
+            stream: self.stream,
+            first_words: self.first_words,
+            replayed: 0,
+            patience: Patience::with(account, self.info.remote),
+            info: self.info,
+            tether: self.tether,
+            places: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX)),
+            slot,
+        }
+    }
+}
+
+/// A connection that is served, and holds one of the slots.
+pub struct Connection {
+    stream: Stream,
+    /// They were read already.
+    first_words: FirstWords,
+    /// How many of them were handed on.
+    replayed: usize,
+    patience: Patience,
+    info: ConnectionInfo,
+    tether: Option<Tether>,
+    /// One for each of its requests under way.
+    places: Arc<Semaphore>,
+    slot: ConnectionSlot,
+}
+
+impl Connection {
+    fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        if self.slot.poll_end(cx).is_ready() {
+            return Err(io::ErrorKind::ConnectionAborted.into()); // Another connection has its slot.
+        }
+        match self.patience.is_over(cx) {
+            true => Err(io::ErrorKind::TimedOut.into()),
+            false => Ok(()),
+        }
+    }
+}
+
+/// What every request of a connection carries until it is counted.
+#[derive(Clone)]
+pub struct Arrived {
+    pub info: ConnectionInfo,
+    pub account: Arc<Account>,
+    /// Held by its requests until their answers begin.
+    pub places: Arc<Semaphore>,
+    pub connection: Arc<ConnectionUse>,
+}
+
+impl Connected for Connection {
+    type ConnectInfo = Arrived;
+
+    fn connect_info(&self) -> Arrived {
+        Arrived {
+            info: self.info.clone(),
+            account: Arc::clone(self.patience.account()),
+            places: Arc::clone(&self.places),
+            connection: Arc::clone(self.slot.connection()),
+        }
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let tether = self.tether.as_mut();
+        if tether.is_some_and(|tether| tether.poll_cut(cx).is_ready()) {
+            // Its certificate is revoked. Whoever serves the connection ends it with all that is open on it.
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        self.check(cx)?;
+        if self.replayed == self.first_words.len() {
+            return Pin::new(&mut self.stream).poll_read(cx, buffer);
+        }
+        let rest = &self.first_words[self.replayed..];
+        let taken = rest.len().min(buffer.remaining());
+        buffer.put_slice(&rest[..taken]);
+        self.replayed += taken;
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.check(cx)?;
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.check(cx)?;
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.check(cx)?;
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+}

@@ -1,0 +1,78 @@
+//! What the shards, the engine and the registry of a node have counted, each under its metric.
+//!
+//! `Cluster.Status` and the page for Prometheus show the same numbers. Counts nothing itself.
+
+use crate::node::metrics::definitions::{self as metric, Metric};
+use crate::node::server::Node;
+use rejoin_core::machine::activity::Activity;
+
+type Count = fn(&Activity) -> u64;
+
+/// What every shard counts for itself; a node has done the sum of it.
+static SUMS: [(&Metric, Count); 29] = [
+    (&metric::GETS, |shard| shard.gets),
+    (&metric::PUTS, |shard| shard.puts),
+    (&metric::LISTS, |shard| shard.lists),
+    (&metric::FORWARDS, |shard| shard.forwards),
+    (&metric::STAND_INS, |shard| shard.stand_ins),
+    (&metric::PUT_WARNINGS, |shard| shard.put_warnings),
+    (&metric::CONFLICTS_OPEN, |shard| shard.conflicts_open),
+    (&metric::SIBLINGS_WARNINGS, |shard| {
+        shard.copies.siblings_warnings
+    }),
+    (&metric::BACKGROUND_MERGES, |shard| shard.background_merges),
+    (&metric::BACKGROUND_MERGES_FAILED, |shard| {
+        shard.background_merges_failed
+    }),
+    (&metric::MERGES_RETAINED, |shard| {
+        shard.copies.merges_retained
+    }),
+    (&metric::GUEST_CALLS, |shard| shard.guest_calls),
+    (&metric::GUEST_FAILURES, |shard| shard.guest_failures),
+    (&metric::READ_REPAIRS, |shard| shard.read_repairs),
+    (&metric::ANTI_ENTROPY_REPAIRS, |shard| {
+        shard.anti_entropy_repairs
+    }),
+    (&metric::BACKGROUND_RATE, |shard| shard.background_rate),
+    (&metric::HINTS_PENDING, |shard| shard.hints_pending),
+    (&metric::HINTS_SIZE, |shard| shard.hint_bytes),
+    (&metric::HINTS_DELIVERED, |shard| shard.hints_delivered),
+    (&metric::HINTS_DROPPED, |shard| shard.copies.hints_dropped),
+    (&metric::AMNESIA_DETECTED, |shard| {
+        shard.copies.amnesia_detected
+    }),
+    (&metric::TOMBSTONES_REAPED, |shard| {
+        shard.copies.tombstones_reaped
+    }),
+    (&metric::REAPS_REFUSED, |shard| shard.reaps_refused),
+    (&metric::ACTORS_RETIRED, |shard| shard.copies.actors_retired),
+    (&metric::RECORDS_CLEARED, |shard| {
+        shard.copies.records_cleared
+    }),
+    (&metric::KEYS_TRANSFERRED, |shard| shard.keys_transferred),
+    (&metric::STRAYS_HANDED_OVER, |shard| {
+        shard.strays_handed_over
+    }),
+    (&metric::STORAGE_WRITES, |shard| shard.copies.storage_writes),
+    (&metric::CHECKSUM_ERRORS, |shard| {
+        shard.copies.checksum_errors
+    }),
+];
+
+/// What this node has counted since it was started, and how much there is now of what also goes down.
+pub async fn counters(node: &Node) -> Vec<(&'static Metric, u64)> {
+    let shards = node.activity().await;
+    let sums = SUMS.iter().map(|(metric, of)| {
+        let sum: u64 = shards.iter().map(of).sum();
+        (*metric, sum)
+    });
+    let most = shards.iter().map(|shard| shard.copies.siblings_max).max();
+    let health = node.store.health();
+    let others = [
+        (&metric::SIBLINGS_MAX, most.unwrap_or(0)),
+        (&metric::STORAGE_SYNCS, health.syncs),
+        (&metric::STORAGE_CORRUPT_ITEMS, health.corrupt_items),
+        (&metric::EDITS_OVERRULED, node.registry.edits_overruled()),
+    ];
+    sums.chain(others).collect()
+}

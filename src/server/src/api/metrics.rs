@@ -1,0 +1,124 @@
+//! `GET /metrics` and `GET /healthz`, for Prometheus and for load balancers, on a listener of their own.
+//!
+//! Measures nothing itself: the node, its shards and its engine are asked for each page.
+//!
+//! Invariant: connections are few and end after a while, so that nobody keeps others from looking.
+
+use super::access::metrics::write_access;
+use super::counters::counters;
+use super::unread::metrics::write_unread;
+use crate::node::guests::meter;
+use crate::node::log;
+use crate::node::metrics::definitions as metric;
+use crate::node::metrics::page::Page;
+use crate::node::readiness::Readiness;
+use crate::node::server::Node;
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
+use axum::routing::get;
+use prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
+use rejoin_core::names::BucketId;
+use rejoin_storage::space::Space;
+use std::sync::Arc;
+
+/// Both pages of a node.
+pub fn router(node: Arc<Node>) -> Router {
+    Router::new()
+        .route("/metrics", get(metrics))
+        .route("/healthz", get(health))
+        .with_state(node)
+}
+
+/// 200 while the node serves, else 503 and why.
+async fn health(State(node): State<Arc<Node>>) -> (StatusCode, &'static str) {
+    match node.readiness() {
+        Readiness::Serving => (StatusCode::OK, "serving\n"),
+        Readiness::NoCluster => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "joining: this node has not found its cluster yet, or takes no part in it\n",
+        ),
+        Readiness::NoNews => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "starting: no other node has told this one yet which buckets there are\n",
+        ),
+        Readiness::Stopping => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "stopping: this node ends, or a part of it has failed; its log says why\n",
+        ),
+        Readiness::Dialling => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "starting: this node has not tried to reach every other node yet\n",
+        ),
+        Readiness::ReadOnly => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "read-only: the disk of this node is nearly full, and others store its clients' values\n",
+        ),
+    }
+}
+
+async fn metrics(State(node): State<Arc<Node>>) -> Result<impl IntoResponse, StatusCode> {
+    let mut page = Page::default();
+    let catalog = node.registry.catalog();
+    node.requests
+        .write(&mut page, |bucket| catalog.has_bucket(bucket));
+    meter::write(&mut page, &node.measured_guests(), &node.guests_status());
+    let mut conflicts = node.conflicts().await;
+    conflicts.retain(|bucket, _| catalog.has_bucket(&BucketId::new(bucket, bucket.generation())));
+    meter::write_conflicts(&mut page, &conflicts);
+    for (metric, value) in counters(&node).await {
+        page.single(metric, value);
+    }
+    write_repairs(&node, &mut page).await;
+    write_cluster(&node, &mut page);
+    write_access(&node.access, &mut page);
+    write_unread(&node.unread, &mut page);
+    write_disk(&node, &mut page);
+    page.single(&metric::LOG_LINES_DROPPED, log::dropped());
+    // Writing to a string does not fail.
+    let text = page.finish();
+    let text = text.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
+    Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text))
+}
+
+async fn write_repairs(node: &Node, page: &mut Page) {
+    let shards = node.repairs().await;
+    let rounds = crate::node::repairs::together(&shards);
+    page.single(&metric::ANTI_ENTROPY_ROUNDS, rounds.rounds_finished);
+    page.single(&metric::EXCHANGES, rounds.exchanges);
+    page.single(&metric::EXCHANGES_FAILED, rounds.exchanges_failed);
+    let transfers = || shards.iter().flat_map(|shard| &shard.transfers);
+    page.single(&metric::TRANSFERS_PENDING, transfers().count() as u64);
+    let failing = transfers().filter(|transfer| transfer.failures > 0);
+    page.single(&metric::TRANSFERS_FAILING, failing.count() as u64);
+}
+
+fn write_cluster(node: &Node, page: &mut Page) {
+    let snapshot = node.snapshot();
+    let placement = &snapshot.placement;
+    let peers = node.peers.all();
+    let connected = peers.iter().filter(|(_, link)| link.is_connected()).count();
+    let members = match node.has_cluster() {
+        true => placement.members().len(),
+        false => 0,
+    };
+    let is_serving = node.readiness() == Readiness::Serving;
+    page.single(&metric::SERVING, u64::from(is_serving));
+    page.single(&metric::UPTIME, node.clock.uptime_ms() / 1000);
+    page.single(&metric::PEERS_CONNECTED, connected as u64);
+    page.single(&metric::PEERS_KNOWN, peers.len() as u64);
+    page.single(&metric::MEMBERS, members as u64);
+    let suspected = node.registry.suspected();
+    page.single(&metric::MEMBERS_SUSPECTED, suspected.len() as u64);
+    let moving = placement.unsettled().count();
+    page.single(&metric::PARTITIONS_MOVING, moving as u64);
+}
+
+fn write_disk(node: &Node, page: &mut Page) {
+    let Ok(space) = Space::of(&node.config.data) else {
+        return; // What is unknown is left out.
+    };
+    page.single(&metric::DISK_FREE, space.free);
+    page.single(&metric::DISK_SIZE, space.total);
+}

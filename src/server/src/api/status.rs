@@ -1,0 +1,530 @@
+//! The one place where errors become gRPC statuses.
+//!
+//! Every status carries a `google.rpc.ErrorInfo` (domain `rejoin`) with a stable reason, and for writes the
+//! `outcome`: `not-stored` or `unknown` (law 8).
+//!
+//! Invariant: a status without `outcome: unknown` means that nothing was stored.
+
+use crate::node::plugins::PushError;
+use crate::node::registry::RegistryError;
+use crate::node::server::Node;
+use crate::node::unread::Unread;
+use rejoin_core::coordinator::request::{GetError, PutError, UnknownCause};
+use rejoin_core::coordinator::restore::RestoreError;
+use rejoin_core::escape::escape;
+use rejoin_core::limits::transport::{REQUESTS_PER_CONNECTION_MAX, STATUS_MESSAGE_BYTES_MAX};
+use rejoin_core::limits::{BATCH_IDLE_MS, BATCHES_MAX};
+use rejoin_core::membership::snapshot::{CommitError, TooEarly};
+use rejoin_core::names::{BucketName, NodeId};
+use rejoin_core::replica::storage::StorageError;
+use rejoin_sandbox::upload_error::UploadError;
+use rejoin_security::audit::AuditError;
+use rejoin_security::caller::Refusal;
+use rejoin_wire::bucket::PropertiesDecodeError;
+use rejoin_wire::key_value::RequestDecodeError;
+use rejoin_wire::keys::PageDecodeError;
+use rejoin_wire::proto::v1::ItemError;
+use std::collections::HashMap;
+use std::time::Duration;
+use tonic::{Code, Status};
+use tonic_types::{ErrorDetails, StatusExt as _};
+
+const DOMAIN: &str = "rejoin";
+
+fn status(code: Code, reason: &str, outcome: Option<&str>, error: impl ToString) -> Status {
+    let metadata: HashMap<String, String> = outcome
+        .map(|outcome| ("outcome".to_owned(), outcome.to_owned()))
+        .into_iter()
+        .collect();
+    let details = ErrorDetails::with_error_info(reason, DOMAIN, metadata);
+    Status::with_error_details(code, shortened(error.to_string()), details)
+}
+
+/// A message that fits in the headers that other libraries take; what is longer would end the request without any.
+fn shortened(mut message: String) -> String {
+    if message.len() > STATUS_MESSAGE_BYTES_MAX {
+        let end = message.floor_char_boundary(STATUS_MESSAGE_BYTES_MAX);
+        message.truncate(end);
+        message.push_str(" [...]");
+    }
+    message
+}
+
+/// A request that no retry will mend.
+pub fn invalid(reason: &str, error: impl ToString) -> Status {
+    status(Code::InvalidArgument, reason, Some("not-stored"), error)
+}
+
+/// Something that is not there.
+pub fn missing(reason: &str, error: impl ToString) -> Status {
+    status(Code::NotFound, reason, Some("not-stored"), error)
+}
+
+pub fn of_request(error: RequestDecodeError) -> Status {
+    let reason = match &error {
+        RequestDecodeError::Name(_) => "BAD_NAME",
+        RequestDecodeError::Version(_) => "BAD_VALUE",
+        RequestDecodeError::Context(_) => "BAD_CONTEXT",
+        RequestDecodeError::Number(PropertiesDecodeError::Choice { .. }) => "BAD_ACK",
+        RequestDecodeError::Number(_) => "BAD_QUORUM",
+        RequestDecodeError::Ttl(_) => "BAD_TTL",
+        RequestDecodeError::Condition { .. } => "BAD_CONDITION",
+    };
+    invalid(reason, error)
+}
+
+pub fn of_page(error: PageDecodeError) -> Status {
+    let reason = match &error {
+        PageDecodeError::Name(_) => "BAD_NAME",
+        PageDecodeError::Prefix { .. } => "BAD_PREFIX",
+        PageDecodeError::Size { .. } => "BAD_PAGE_SIZE",
+        PageDecodeError::Token(_) => "BAD_PAGE_TOKEN",
+    };
+    invalid(reason, error)
+}
+
+pub fn of_properties(error: PropertiesDecodeError) -> Status {
+    invalid("BAD_PROPERTIES", error)
+}
+
+pub fn of_get(error: GetError) -> Status {
+    of_read(error, None)
+}
+
+/// The get before a conditional put failed, so nothing was put.
+pub fn of_condition(error: GetError) -> Status {
+    of_read(error, Some("not-stored"))
+}
+
+fn of_read(error: GetError, outcome: Option<&str>) -> Status {
+    let (code, reason) = match &error {
+        GetError::NoSuchBucket(_) => (Code::NotFound, "NO_SUCH_BUCKET"),
+        GetError::Quorum(_) => (Code::InvalidArgument, "BAD_QUORUM"),
+        GetError::TooFewReplicas { .. } => (Code::Unavailable, "TOO_FEW_REPLICAS"),
+        GetError::TooFewPrimaries { .. } => (Code::Unavailable, "TOO_FEW_PRIMARIES"),
+        GetError::Deadline { .. } | GetError::NoAnswer => (Code::DeadlineExceeded, "DEADLINE"),
+        GetError::Overloaded { .. } => (Code::ResourceExhausted, "OVERLOADED"),
+        GetError::Stopping => (Code::Unavailable, "STOPPING"),
+    };
+    status(code, reason, outcome, error)
+}
+
+/// Some of the owners may have it.
+pub fn of_restore(error: RestoreError) -> Status {
+    let (code, reason, outcome) = match &error {
+        RestoreError::NoSuchBucket(_) => (Code::NotFound, "NO_SUCH_BUCKET", "not-stored"),
+        RestoreError::Overloaded => (Code::ResourceExhausted, "OVERLOADED", "not-stored"),
+        RestoreError::Unreachable { .. } => (Code::Unavailable, "NOT_RESTORED", "not-stored"),
+        RestoreError::Refused { .. } => (Code::Unavailable, "NOT_RESTORED", "unknown"),
+        RestoreError::Stopping { .. } => (Code::Unavailable, "STOPPING", "unknown"),
+        RestoreError::Silent { .. } => (Code::DeadlineExceeded, "NOT_RESTORED", "unknown"),
+    };
+    status(code, reason, Some(outcome), error)
+}
+
+pub fn of_put(error: PutError) -> Status {
+    let (code, reason, outcome) = match &error {
+        PutError::NoSuchBucket(_) => (Code::NotFound, "NO_SUCH_BUCKET", "not-stored"),
+        PutError::Quorum(_) => (Code::InvalidArgument, "BAD_QUORUM", "not-stored"),
+        PutError::Version(_) => (Code::InvalidArgument, "BAD_VALUE", "not-stored"),
+        PutError::Refused { .. } => (
+            Code::FailedPrecondition,
+            "REFUSED_BY_VALIDATOR",
+            "not-stored",
+        ),
+        PutError::Unvalidated(_) => (Code::FailedPrecondition, "VALIDATOR_FAILED", "not-stored"),
+        PutError::TooLarge(_) => (Code::ResourceExhausted, "OBJECT_TOO_LARGE", "not-stored"),
+        PutError::DiskFull(_) => (Code::ResourceExhausted, "DISK_FULL", "not-stored"),
+        PutError::NotStored(_) => (Code::Unavailable, "NOT_STORED", "not-stored"),
+        PutError::Overloaded { .. } => (Code::ResourceExhausted, "OVERLOADED", "not-stored"),
+        PutError::Unknown { cause, .. } | PutError::Unheard { cause, .. } => {
+            (of_cause(*cause), "OUTCOME_UNKNOWN", "unknown")
+        }
+    };
+    status(code, reason, Some(outcome), error)
+}
+
+/// DEADLINE_EXCEEDED only when a deadline passed: a shortage ends the same way however much time a client allows.
+fn of_cause(cause: UnknownCause) -> Code {
+    match cause {
+        UnknownCause::Deadline => Code::DeadlineExceeded,
+        UnknownCause::Shortage => Code::Unavailable,
+    }
+}
+
+pub fn of_registry(error: RegistryError) -> Status {
+    let (code, reason, outcome) = match &error {
+        RegistryError::Exists(_) => (Code::AlreadyExists, "BUCKET_EXISTS", "not-stored"),
+        RegistryError::NoSuchBucket(_) => (Code::NotFound, "NO_SUCH_BUCKET", "not-stored"),
+        RegistryError::NoSuchPlugin(_) => (Code::NotFound, "NO_SUCH_PLUGIN", "not-stored"),
+        RegistryError::PluginInUse { .. } => {
+            (Code::FailedPrecondition, "PLUGIN_IN_USE", "not-stored")
+        }
+        RegistryError::Edit(_) | RegistryError::Commit(CommitError::Edit(_)) => {
+            (Code::ResourceExhausted, "METADATA_FULL", "not-stored")
+        }
+        RegistryError::Storage(_) => (Code::Internal, "STORAGE", "unknown"),
+        RegistryError::Plan(_) | RegistryError::Commit(CommitError::Plan(_)) => {
+            (Code::FailedPrecondition, "NO_SUCH_CHANGE", "not-stored")
+        }
+        RegistryError::Commit(CommitError::Outsider(_)) => {
+            (Code::FailedPrecondition, "NOT_A_MEMBER", "not-stored")
+        }
+        RegistryError::Commit(CommitError::Minority { .. }) => {
+            (Code::FailedPrecondition, "MINORITY", "not-stored")
+        }
+        RegistryError::Commit(CommitError::Busy(_)) => {
+            (Code::ResourceExhausted, "CHANGES", "not-stored")
+        }
+        RegistryError::Commit(CommitError::Overtaken { .. }) | RegistryError::Overtaken(_) => {
+            (Code::Aborted, "OVERTAKEN", "not-stored")
+        }
+        RegistryError::Policy(_) => (Code::InvalidArgument, "BAD_POLICY", "not-stored"),
+        RegistryError::Superseded(_) => (Code::Aborted, "OVERTAKEN", "unknown"),
+        RegistryError::Stopped => (Code::Unavailable, "STOPPING", "not-stored"),
+        RegistryError::Unanswered => (Code::Unavailable, "STOPPING", "unknown"),
+    };
+    status(code, reason, Some(outcome), error)
+}
+
+pub fn of_push(error: PushError) -> Status {
+    match error {
+        PushError::Upload(error) => of_upload(error),
+        PushError::Registry(error) => of_registry(error),
+        PushError::TooMany => too_many("UPLOADS", error),
+        PushError::Taken { .. } => status(Code::AlreadyExists, "P063", Some("not-stored"), error),
+    }
+}
+
+pub fn of_upload(error: UploadError) -> Status {
+    let code = match &error {
+        UploadError::CompileBudget { .. } | UploadError::LibraryFull { .. } => {
+            Code::ResourceExhausted
+        }
+        error if error.is_hosts_fault() => Code::Internal,
+        _ => Code::InvalidArgument,
+    };
+    status(code, error.code(), Some("not-stored"), &error)
+}
+
+/// A resolver that may not decide what is stored.
+pub fn unlawful(finding: &str) -> Status {
+    let error = format!(
+        "this resolver may not merge on put. Law check: {finding}. Bind it with merge-on-put off: reads then show what it merges, and every sibling stays stored"
+    );
+    status(
+        Code::FailedPrecondition,
+        "UNLAWFUL_RESOLVER",
+        Some("not-stored"),
+        error,
+    )
+}
+
+pub fn of_storage(error: StorageError) -> Status {
+    status(Code::Internal, "STORAGE", None, error)
+}
+
+/// Something of which there are as many as there may be.
+pub fn too_many(reason: &str, error: impl ToString) -> Status {
+    status(Code::ResourceExhausted, reason, Some("not-stored"), error)
+}
+
+/// Whoever asks has too much to read.
+pub fn of_unread(why: Unread) -> Status {
+    too_many("UNREAD_ANSWERS", why)
+}
+
+/// A connection, or all of them, is sending more than there is room for. Of such a request nothing was done.
+pub fn of_arrival(why: Unread) -> Status {
+    let error = match why {
+        Unread::Here { unread, max } => format!(
+            "this connection has requests of {unread} bytes under way, and {max} are the most; wait for some of their answers, and try again"
+        ),
+        Unread::Everywhere { unread, max } => format!(
+            "the connections of this node have requests of {unread} bytes under way, and {max} are the most, of which this one has its share; retry after a pause, or at another node"
+        ),
+    };
+    too_many("OVERLOADED", error)
+}
+
+/// What a put asked for is not so; `found` is said to programs beside the outcome.
+pub fn condition_failed<const FACTS: usize>(
+    error: impl ToString,
+    found: [(&str, String); FACTS],
+) -> Status {
+    let facts = found.map(|(name, value)| (name.to_owned(), value));
+    let mut metadata = HashMap::from(facts);
+    metadata.insert("outcome".to_owned(), "not-stored".to_owned());
+    let details = ErrorDetails::with_error_info("CONDITION_FAILED", DOMAIN, metadata);
+    Status::with_error_details(Code::FailedPrecondition, error.to_string(), details)
+}
+
+/// A bucket is not removed with its keys unless that is asked for.
+pub fn not_empty(bucket: &BucketName, key: &[u8]) -> Status {
+    let key = escape(key);
+    let error = format!(
+        "bucket {bucket} still holds keys, e.g. `{key}`; delete them, or pass `force` to remove it with all of them"
+    );
+    let (code, reason) = (Code::FailedPrecondition, "BUCKET_NOT_EMPTY");
+    status(code, reason, Some("not-stored"), error)
+}
+
+/// A batch whose deadline passed; so many of its requests were still under way.
+pub fn batch_timeout(unanswered: usize) -> Status {
+    let error = format!("the batch's deadline passed; {}", not_answered(unanswered));
+    let outcome = Some(outcome_of_rest(unanswered));
+    status(Code::DeadlineExceeded, "DEADLINE", outcome, error)
+}
+
+/// A batch whose client sends nothing; so many of its requests were still under way.
+pub fn batch_idle(unanswered: usize) -> Status {
+    let error = format!(
+        "no request of the batch came for {BATCH_IDLE_MS} ms; open another one when there is more; {}",
+        not_answered(unanswered)
+    );
+    let outcome = Some(outcome_of_rest(unanswered));
+    status(Code::Cancelled, "BATCH_IDLE", outcome, error)
+}
+
+fn not_answered(count: usize) -> String {
+    format!("{count} requests were taken up and not answered, and what they put may be stored")
+}
+
+fn outcome_of_rest(unanswered: usize) -> &'static str {
+    match unanswered {
+        0 => "not-stored",
+        _ => "unknown",
+    }
+}
+
+/// This node answers as many batches as it can.
+pub fn too_many_batches() -> Status {
+    let error = format!(
+        "this node answers {BATCHES_MAX} batches already; retry after a pause, or at another node"
+    );
+    status(
+        Code::ResourceExhausted,
+        "OVERLOADED",
+        Some("not-stored"),
+        error,
+    )
+}
+
+/// A connection has as many requests under way as it may.
+pub fn too_many_requests() -> Status {
+    let error = format!(
+        "this connection has {REQUESTS_PER_CONNECTION_MAX} requests under way, as the settings of HTTP/2 told it; wait for one of them, or open another connection"
+    );
+    too_many("OVERLOADED", error)
+}
+
+/// The listener waits no longer for a request. Whoever writes is not told that nothing came of it.
+pub fn too_slow(patience: Duration, only_reads: bool) -> Status {
+    let error = format!(
+        "no answer was made within {} s; what was asked for may still be done",
+        patience.as_secs()
+    );
+    expired(error, (!only_reads).then_some("unknown"))
+}
+
+/// A deadline that has passed.
+pub fn expired(error: impl ToString, outcome: Option<&str>) -> Status {
+    status(Code::DeadlineExceeded, "DEADLINE", outcome, error)
+}
+
+/// What gRPC's own code says of a message that it could not read, with a reason; none if it is something else. Nothing of
+/// such a message was looked at. Bytes that are no message are the sender's fault, and no retry will mend them.
+pub fn of_bare(bare: &Status) -> Option<Status> {
+    let (code, reason) = match bare.code() {
+        Code::OutOfRange => (Code::OutOfRange, "MESSAGE_TOO_LARGE"),
+        Code::Internal => (Code::InvalidArgument, "BAD_MESSAGE"),
+        // No service had the path, and no library says more of it than the code.
+        Code::Unimplemented if bare.message().is_empty() => return Some(no_such_method()),
+        Code::Unimplemented => (Code::Unimplemented, "NOT_SUPPORTED"),
+        _ => return None,
+    };
+    let outcome = Some("not-stored");
+    let mut reasoned = status(code, reason, outcome, bare.message());
+    for (name, value) in bare.metadata().as_ref() {
+        reasoned.metadata_mut().as_mut().append(name, value.clone());
+    }
+    Some(reasoned)
+}
+
+/// A restore that ended in the middle by what gRPC's own code says; the records before may be stored.
+pub fn of_restored_part(bare: &Status) -> Status {
+    match bare.code() {
+        Code::Internal => status(
+            Code::InvalidArgument,
+            "BAD_MESSAGE",
+            Some("unknown"),
+            bare.message(),
+        ),
+        code => status(code, "NOT_RESTORED", Some("unknown"), bare.message()),
+    }
+}
+
+/// The status of one request of a batch, which does not end the batch.
+pub fn of_item(status: &Status) -> ItemError {
+    let details = status.get_error_details();
+    let (reason, outcome) = match details.error_info() {
+        Some(info) => (info.reason.clone(), info.metadata.get("outcome").cloned()),
+        None => (String::new(), None), // Not one of ours.
+    };
+    ItemError {
+        code: status.code().into(),
+        message: status.message().to_owned(),
+        reason,
+        outcome: outcome.unwrap_or_default(),
+    }
+}
+
+/// Some nodes are of an earlier release.
+pub fn of_too_early(error: TooEarly) -> Status {
+    status(
+        Code::FailedPrecondition,
+        "CLUSTER_VERSION",
+        Some("not-stored"),
+        error,
+    )
+}
+
+/// A stream of requests that its node ends: what it took of it has its answers.
+pub fn stopping(outcome: &str) -> Status {
+    let error = "this node is stopping and takes nothing more; go on at another node";
+    status(Code::Unavailable, "STOPPING", Some(outcome), error)
+}
+
+/// A node that knows no cluster knows no buckets.
+pub fn no_cluster() -> Status {
+    let error = "this node has not found its cluster yet; look at its seeds and its join token, or ask a member";
+    status(Code::Unavailable, "NO_CLUSTER", Some("not-stored"), error)
+}
+
+/// A node that has left the cluster reaches nobody's keys; what it holds itself may have been deleted since.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+pub fn check_takes_part(node: &Node) -> Result<(), Status> {
+    if node.takes_part() || !node.has_cluster() {
+        return Ok(());
+    }
+    let snapshot = node.snapshot();
+    if !snapshot.placement.has_departed(node.id()) {
+        return Err(no_member(node.id()));
+    }
+    let me = node.id();
+    let error = match snapshot.departed(me) {
+        Some(departure) => format!(
+            "{me} left the cluster by {departure} and serves no keys; ask a member (`rejoin cluster departed` here lists what it holds)"
+        ),
+        None => format!(
+            "{me} left the cluster and serves no keys before it has joined again (`rejoin cluster join {me}`); ask a member"
+        ),
+    };
+    let (code, reason) = (Code::FailedPrecondition, "DEPARTED");
+    Err(status(code, reason, Some("not-stored"), error))
+}
+
+/// A node that waits to join: the others answer nothing of what it asks of keys.
+fn no_member(me: &NodeId) -> Status {
+    let error = format!(
+        "{me} is no member of its cluster yet and serves no keys; ask a member, or let it join with `rejoin cluster join {me}`"
+    );
+    status(Code::Unavailable, "NO_CLUSTER", Some("not-stored"), error)
+}
+
+/// A bucket that the cluster does not have.
+pub fn no_such_bucket(name: &BucketName) -> Status {
+    let error = format!("there is no bucket {name}; create it with `rejoin bucket create {name}`");
+    missing("NO_SUCH_BUCKET", error)
+}
+
+/// Before a node says that there is no such bucket: it has to have heard from the others what there is. A shard may have
+/// answered a moment before it was told.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+pub fn check_heard(node: &Node, bucket: &BucketName) -> Result<(), Status> {
+    check_takes_part(node)?;
+    let is_known = node.registry.catalog().bucket(bucket).is_some();
+    match node.registry.has_heard() && !is_known {
+        true => Ok(()),
+        false => Err(no_news()),
+    }
+}
+
+/// A node that has just started may lack what the others know.
+fn no_news() -> Status {
+    let error = "this node does not know the bucket, and has not heard from another member since it started; try again, or ask another node";
+    status(Code::Unavailable, "NO_NEWS", Some("not-stored"), error)
+}
+
+/// What is edited on a node without a cluster would be known to nobody, and lost when it finds one.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+pub fn check_editable(node: &Node) -> Result<(), Status> {
+    check_takes_part(node)?;
+    if node.has_cluster() {
+        return Ok(());
+    }
+    let error = "this node belongs to no cluster yet, so it creates no buckets and takes no plugins; wait until it has joined (look at its seeds and its join token), or ask a member";
+    let (code, reason) = (Code::FailedPrecondition, "NO_CLUSTER");
+    Err(status(code, reason, Some("not-stored"), error))
+}
+
+/// A failure of this node that has no type of its own, before it did anything.
+pub fn internal(error: String) -> Status {
+    status(Code::Internal, "NODE", Some("not-stored"), error)
+}
+
+/// The same in the middle of something: it may have been done.
+pub fn broken(error: impl ToString) -> Status {
+    status(Code::Internal, "NODE", Some("unknown"), error)
+}
+
+/// A request of HTTP that is none of gRPC.
+pub fn not_grpc() -> Status {
+    let error = "this port speaks gRPC: POST with the content type application/grpc; metrics and health for HTTP are on the port of `metrics`";
+    invalid("NOT_GRPC", error)
+}
+
+/// A path that no service of this listener has.
+pub fn no_such_method() -> Status {
+    let error = "this node has no such method on this port; its services are listed by reflection, e.g. `grpcurl -plaintext HOST:PORT list`";
+    let outcome = Some("not-stored");
+    status(Code::Unimplemented, "NO_SUCH_METHOD", outcome, error)
+}
+
+/// A method without a rule that says who may send it.
+pub fn no_rule() -> Status {
+    let error = "this request has no rule that says who may send it, so nobody may";
+    let outcome = Some("not-stored");
+    status(Code::PermissionDenied, "NO_RULE", outcome, error)
+}
+
+/// Something that cannot be done as the cluster is now.
+pub fn not_now(reason: &str, error: impl ToString) -> Status {
+    status(Code::FailedPrecondition, reason, Some("not-stored"), error)
+}
+
+/// A caller who is not known, or known and without the role; `role` and `bucket` are said to programs.
+pub fn of_refusal(refusal: &Refusal) -> Status {
+    let code = match refusal.is_of_identity() {
+        true => Code::Unauthenticated,
+        false => Code::PermissionDenied,
+    };
+    let facts = [
+        ("outcome", Some("not-stored")),
+        ("role", refusal.role()),
+        ("bucket", refusal.bucket()),
+    ];
+    let facts = facts.into_iter();
+    let facts = facts.filter_map(|(name, fact)| Some((name.to_owned(), fact?.to_owned())));
+    let details =
+        ErrorDetails::with_error_info(refusal.reason(), DOMAIN, facts.collect::<HashMap<_, _>>());
+    Status::with_error_details(code, refusal.to_string(), details)
+}
+
+/// What an administrator does has to be written down first.
+pub fn of_audit(error: AuditError) -> Status {
+    let error = format!(
+        "nothing was done, because the audit log of this node cannot be written: {error}; make room where it lies, or ask another node"
+    );
+    status(Code::Unavailable, "AUDIT", Some("not-stored"), error)
+}

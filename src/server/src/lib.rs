@@ -1,0 +1,9 @@
+//! One node: its configuration, the asynchronous shell around the core, and the gRPC services.
+//!
+//! Carries events to the pure core and effects away from it. Decides nothing about keys.
+//!
+//! Invariant: a shard never waits for the disk, a peer or a guest; each result comes back to it as an event.
+
+pub mod api;
+pub mod config;
+pub mod node;

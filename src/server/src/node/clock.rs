@@ -1,0 +1,82 @@
+//! The clocks that the shell tells the core of, and the waiting for a moment of them.
+//!
+//! Invariant: what works by this clock alone follows a test's time as it follows the system's.
+
+use futures_util::future::BoxFuture;
+use rejoin_core::names::{Millis, Now};
+use std::fmt::Debug;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// Time that passes when a test says so.
+pub trait VirtualTime: Debug + Send + Sync {
+    fn uptime_ms(&self) -> u64;
+    fn sleep_until(&self, uptime_ms: u64) -> BoxFuture<'static, ()>;
+}
+
+/// Counts milliseconds from when it was made.
+#[derive(Debug, Clone, Copy)]
+pub struct Clock {
+    source: Source,
+    /// Added to the wall clock.
+    offset_ms: i64,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Source {
+    /// Since when.
+    System(Instant),
+    Virtual(&'static dyn VirtualTime),
+}
+
+impl Clock {
+    /// `offset_ms` makes the wall clock wrong; the monotonic half is not touched.
+    pub fn start(offset_ms: i64) -> Self {
+        Self {
+            source: Source::System(Instant::now()),
+            offset_ms,
+        }
+    }
+
+    /// A clock of a test; its wall clock counts from 1970.
+    pub fn on(time: &'static dyn VirtualTime) -> Self {
+        Self {
+            source: Source::Virtual(time),
+            offset_ms: 0,
+        }
+    }
+
+    pub fn now(&self) -> Now {
+        let wall_ms = match self.source {
+            Source::System(_) => system_ms(),
+            Source::Virtual(time) => time.uptime_ms(),
+        };
+        Now {
+            monotonic: Millis(self.uptime_ms()),
+            wall_ms: wall_ms.saturating_add_signed(self.offset_ms),
+        }
+    }
+
+    pub fn uptime_ms(&self) -> u64 {
+        match self.source {
+            Source::System(start) => start.elapsed().as_millis() as u64,
+            Source::Virtual(time) => time.uptime_ms(),
+        }
+    }
+
+    /// Resolves when `now` tells `at` or later.
+    pub async fn sleep_until(&self, at: Millis) {
+        match self.source {
+            Source::System(start) => {
+                let at = start + Duration::from_millis(at.0);
+                tokio::time::sleep_until(at.into()).await;
+            }
+            Source::Virtual(time) => time.sleep_until(at.0).await,
+        }
+    }
+}
+
+/// Milliseconds since 1970, 0 before.
+fn system_ms() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.map_or(0, |duration| duration.as_millis() as u64)
+}

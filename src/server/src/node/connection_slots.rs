@@ -1,0 +1,377 @@
+//! The slots of a listener's connections, and which connection loses its slot to the next.
+//!
+//! A connection is new until its other end has shown who it is: a client by a certificate or by a request that was let in, a
+//! node by the hello of a member. New connections have few slots, and of those the one that was used longest ago goes when
+//! another comes. So whoever only connects takes nothing from those who are known, nor from the disk: both have file
+//! descriptors of their own.
+//!
+//! Opens and closes nothing: whoever holds a connection asks whether it has to end.
+//!
+//! Invariant: no more connections than there are slots are open, and a known one ends for a new one only while it is idle.
+
+use futures_util::task::AtomicWaker;
+use rejoin_core::limits::transport::{
+    CLIENT_CONNECTIONS_MAX, DESCRIPTORS_MIN, DESCRIPTORS_RESERVED, NEW_CONNECTIONS_MAX,
+    PEER_CONNECTIONS_MAX,
+};
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+use tokio::sync::Notify;
+
+/// How long a connection that has to end is waited for; it ends as soon as its task runs.
+const ENDING: Duration = Duration::from_secs(1);
+
+/// How many connections a listener has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SlotBounds {
+    /// Of those that are known.
+    pub known: usize,
+    /// Of those that are new. The known ones leave them that many, unless all are busy.
+    pub new: usize,
+}
+
+impl SlotBounds {
+    fn all(self) -> usize {
+        self.known + self.new
+    }
+
+    fn scaled(self, part: usize, whole: usize) -> Self {
+        Self {
+            known: self.known * part / whole,
+            new: self.new * part / whole,
+        }
+    }
+}
+
+/// The slots of the listeners of a node.
+#[derive(Debug)]
+pub struct ListenerSlots {
+    pub clients: Arc<ConnectionSlots>,
+    pub peers: Arc<ConnectionSlots>,
+}
+
+/// This process may open too few files to run a node.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "this process may have {found} files open, connections among them, and a node needs {DESCRIPTORS_MIN}; raise the limit (`ulimit -n`, `LimitNOFILE=`, `--ulimit nofile=`)"
+)]
+pub struct TooFewDescriptors {
+    pub found: usize,
+}
+
+impl ListenerSlots {
+    /// Shares out what is left of so many file descriptors when the node has its own.
+    pub fn within(descriptors: usize) -> Result<Self, TooFewDescriptors> {
+        if descriptors < DESCRIPTORS_MIN {
+            return Err(TooFewDescriptors { found: descriptors });
+        }
+        let clients = SlotBounds {
+            known: CLIENT_CONNECTIONS_MAX,
+            new: NEW_CONNECTIONS_MAX,
+        };
+        let peers = SlotBounds {
+            known: PEER_CONNECTIONS_MAX,
+            new: NEW_CONNECTIONS_MAX,
+        };
+        let whole = clients.all() + peers.all();
+        let part = whole.min(descriptors - DESCRIPTORS_RESERVED);
+        if part < whole {
+            tracing::warn!(
+                descriptors,
+                connections = part,
+                "few files may be open at a time, so the node takes fewer connections"
+            );
+        }
+        Ok(Self {
+            clients: ConnectionSlots::new(clients.scaled(part, whole)),
+            peers: ConnectionSlots::new(peers.scaled(part, whole)),
+        })
+    }
+}
+
+/// The slots of one listener.
+#[derive(Debug)]
+pub struct ConnectionSlots {
+    bounds: SlotBounds,
+    started: Instant,
+    /// Held to look or to change; never over an await.
+    open: Mutex<Open>,
+    /// Tells the accept loop that a connection has ended.
+    freed: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Open {
+    next: u64,
+    connections: BTreeMap<u64, Arc<ConnectionUse>>,
+    /// It was told to end, and has not yet.
+    ending: Option<u64>,
+}
+
+impl ConnectionSlots {
+    pub fn new(bounds: SlotBounds) -> Arc<Self> {
+        Arc::new(Self {
+            bounds,
+            started: Instant::now(),
+            open: Mutex::default(),
+            freed: Notify::new(),
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Open> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A slot for a connection that has just come, as soon as there is one; another connection may have to end for it. For
+    /// one accept loop.
+    pub async fn take(self: &Arc<Self>) -> ConnectionSlot {
+        loop {
+            if let Some(slot) = self.try_take() {
+                return slot;
+            }
+            if tokio::time::timeout(ENDING, self.freed.notified())
+                .await
+                .is_err()
+            {
+                self.lock().ending = None; // Another one may end sooner.
+            }
+        }
+    }
+
+    fn try_take(self: &Arc<Self>) -> Option<ConnectionSlot> {
+        let mut open = self.lock();
+        let new = open.connections.values().filter(|c| !c.is_known()).count();
+        if new < self.bounds.new && open.connections.len() < self.bounds.all() {
+            let connection = Arc::new(ConnectionUse::begun(self.started));
+            let number = open.next;
+            open.next += 1;
+            open.connections.insert(number, Arc::clone(&connection));
+            return Some(ConnectionSlot {
+                number,
+                connection,
+                slots: Arc::clone(self),
+            });
+        }
+        if open.ending.is_none() {
+            let victim = match new < self.bounds.new {
+                true => open.longest_idle(|connection| connection.is_known()),
+                false => None,
+            };
+            open.ending = victim.or_else(|| open.longest_idle(|connection| !connection.is_known()));
+        }
+        None
+    }
+}
+
+impl Open {
+    /// Ends that of some connections which was used longest ago, unless it is known and busy.
+    fn longest_idle(&self, is_one: impl Fn(&ConnectionUse) -> bool) -> Option<u64> {
+        let connections = self.connections.iter();
+        let idle = connections.filter(|(_, connection)| {
+            let is_busy = connection.is_known() && connection.requests.load(SeqCst) > 0;
+            is_one(connection) && !is_busy && !connection.has_to_end.load(SeqCst)
+        });
+        let (number, connection) = idle.min_by_key(|(_, c)| c.used_ms.load(SeqCst))?;
+        connection.has_to_end.store(true, SeqCst);
+        connection.waker.wake();
+        Some(*number)
+    }
+}
+
+/// The slot of one connection, until it is dropped.
+#[derive(Debug)]
+pub struct ConnectionSlot {
+    number: u64,
+    connection: Arc<ConnectionUse>,
+    slots: Arc<ConnectionSlots>,
+}
+
+impl ConnectionSlot {
+    /// What is done on the connection.
+    pub fn connection(&self) -> &Arc<ConnectionUse> {
+        &self.connection
+    }
+
+    /// Ready when the connection has to end. For one task at a time.
+    pub fn poll_end(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let connection = &self.connection;
+        if !connection.has_to_end.load(SeqCst) {
+            connection.waker.register(cx.waker());
+            // Asked again: what came before the waker stood there woke nobody.
+            if !connection.has_to_end.load(SeqCst) {
+                return Poll::Pending;
+            }
+        }
+        Poll::Ready(())
+    }
+
+    /// Resolves when the connection has to end.
+    pub async fn end(&self) {
+        poll_fn(|cx| self.poll_end(cx)).await;
+    }
+}
+
+impl Drop for ConnectionSlot {
+    fn drop(&mut self) {
+        let mut open = self.slots.lock();
+        open.connections.remove(&self.number);
+        open.ending = open.ending.filter(|ending| *ending != self.number);
+        drop(open);
+        self.slots.freed.notify_one();
+    }
+}
+
+/// What is done on one connection.
+#[derive(Debug)]
+pub struct ConnectionUse {
+    started: Instant,
+    is_known: AtomicBool,
+    /// Requests whose answers are not whole.
+    requests: AtomicUsize,
+    /// When it was opened, or a request last began or ended.
+    used_ms: AtomicU64,
+    has_to_end: AtomicBool,
+    waker: AtomicWaker,
+}
+
+impl ConnectionUse {
+    /// A connection that was opened now; the listener has been there since `started`.
+    pub fn begun(started: Instant) -> Self {
+        let connection = Self {
+            started,
+            is_known: AtomicBool::new(false),
+            requests: AtomicUsize::new(0),
+            used_ms: AtomicU64::new(0),
+            has_to_end: AtomicBool::new(false),
+            waker: AtomicWaker::new(),
+        };
+        connection.note_use();
+        connection
+    }
+
+    fn note_use(&self) {
+        let ms = self.started.elapsed().as_millis() as u64;
+        self.used_ms.store(ms, SeqCst);
+    }
+
+    fn is_known(&self) -> bool {
+        self.is_known.load(SeqCst)
+    }
+
+    /// Its other end has shown who it is.
+    pub fn note_known(&self) {
+        if !self.is_known() {
+            self.is_known.store(true, SeqCst);
+        }
+    }
+
+    /// A request begins; it goes on until the answer is dropped.
+    pub fn begin(self: &Arc<Self>) -> OpenRequest {
+        self.requests.fetch_add(1, SeqCst);
+        self.note_use();
+        OpenRequest(Arc::clone(self))
+    }
+}
+
+/// A request whose answer is not whole.
+#[derive(Debug)]
+pub struct OpenRequest(Arc<ConnectionUse>);
+
+impl Drop for OpenRequest {
+    fn drop(&mut self) {
+        self.0.note_use();
+        self.0.requests.fetch_sub(1, SeqCst);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn slots(known: usize, new: usize) -> Arc<ConnectionSlots> {
+        ConnectionSlots::new(SlotBounds { known, new })
+    }
+
+    fn has_to_end(slot: &ConnectionSlot) -> bool {
+        slot.connection.has_to_end.load(SeqCst)
+    }
+
+    /// Opens one, when the connection that has to end for it is gone from `open`.
+    fn open(slots: &Arc<ConnectionSlots>, open: &mut Vec<ConnectionSlot>) {
+        let slot = slots.try_take().or_else(|| {
+            let before = open.len();
+            open.retain(|slot| !has_to_end(slot));
+            assert_eq!(open.len() + 1, before, "one ends for another");
+            slots.try_take()
+        });
+        let slot = slot.expect("there is room now");
+        // Those that were opened earlier were used earlier, however fast this goes.
+        let number = slot.number;
+        slot.connection.used_ms.store(number, SeqCst);
+        open.push(slot);
+    }
+
+    #[test]
+    fn new_connections_end_for_each_other_and_never_for_want_of_room_a_known_one() {
+        let slots = slots(8, 3);
+        let mut known = Vec::new();
+        for _ in 0..8 {
+            open(&slots, &mut known);
+            known[known.len() - 1].connection.note_known();
+        }
+        let mut new = Vec::new();
+        for _ in 0..100 {
+            open(&slots, &mut new);
+        }
+        let numbers: Vec<u64> = new.iter().map(|slot| slot.number).collect();
+        assert_eq!(numbers, [105, 106, 107], "the latest are there");
+        assert!(!known.iter().any(has_to_end));
+    }
+
+    #[test]
+    fn where_all_are_known_the_one_that_was_idle_for_longest_makes_room_and_no_busy_one_does() {
+        let slots = slots(2, 1);
+        let mut known = Vec::new();
+        for _ in 0..3 {
+            open(&slots, &mut known);
+            known[known.len() - 1].connection.note_known();
+        }
+        let busy = known[0].connection.begin();
+        known[0].connection.used_ms.store(0, SeqCst);
+        open(&slots, &mut known);
+        let numbers: Vec<u64> = known.iter().map(|slot| slot.number).collect();
+        assert_eq!(numbers, [0, 2, 3]);
+        let all: Vec<OpenRequest> = known.iter().map(|slot| slot.connection.begin()).collect();
+        known[2].connection.note_known();
+        assert!(slots.try_take().is_none() && !known.iter().any(has_to_end));
+        drop((busy, all));
+    }
+
+    #[tokio::test]
+    async fn who_waits_for_a_slot_has_it_when_the_one_that_has_to_end_is_gone() {
+        let slots = slots(0, 1);
+        let first = slots.take().await;
+        let ends = async {
+            first.end().await;
+            drop(first);
+        };
+        let (second, ()) = tokio::join!(slots.take(), ends);
+        assert_eq!(second.number, 1);
+    }
+
+    #[test]
+    fn few_descriptors_make_few_slots_and_leave_the_node_its_own() {
+        let refused = ListenerSlots::within(DESCRIPTORS_MIN - 1).expect_err("too few");
+        assert!(refused.to_string().contains("ulimit -n"));
+        for descriptors in [DESCRIPTORS_MIN, 1_024, 4_096, usize::MAX] {
+            let slots = ListenerSlots::within(descriptors).expect("enough");
+            let (clients, peers) = (slots.clients.bounds, slots.peers.bounds);
+            assert!(clients.all() + peers.all() <= descriptors - DESCRIPTORS_RESERVED);
+            assert!(clients.new > 4 && clients.known >= clients.new && peers.known > 4);
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Looks at the disk of the node: whether it still syncs, whether its engine goes on, how much room it has.
+//!
+//! Repairs nothing, and decides nothing about requests: the shards are told how much room there is.
+//!
+//! Invariant: a disk that cannot be synced ends the node; a full one only stops what would write on it.
+
+use super::commit::Committing;
+use super::failure::Failure;
+use super::inbox::Input;
+use super::server::Node;
+use rejoin_core::limits::disk::{DISK_LOOK_MS, DISK_LOOK_NEAR_MS};
+use rejoin_core::replica::storage::StorageError;
+use rejoin_storage::space::Watermark;
+use rejoin_system::running_time::RunningTime;
+use rejoin_system::supervisor::blocking;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+/// How long a look at the disk is waited for, away from the asynchronous threads, before the rest is looked at again.
+const LOOK_TIMEOUT_MS: u64 = 1_000;
+/// The longest between two looks at a disk that answers as late as it may.
+const LOOKED_EVERY: Duration = Duration::from_millis(DISK_LOOK_MS + LOOK_TIMEOUT_MS);
+/// How long there has to be more room before it is believed.
+const ROOMIER_FOR: Duration = Duration::from_millis(DISK_LOOK_MS);
+
+/// Finds the sync that does not end: the engine's own thread has died, or the disk has. Time in which the process stood still is
+/// none that the disk took.
+#[derive(Debug, Default)]
+struct SyncWatch {
+    seen: Option<(u64, RunningTime)>,
+}
+
+impl SyncWatch {
+    /// How long the sync that is under way has been seen, when it is looked at so often.
+    fn look(&mut self, under_way: Option<u64>, now: Instant, look_every: Duration) -> Duration {
+        let known = self
+            .seen
+            .take()
+            .filter(|(sync, _)| under_way == Some(*sync));
+        let Some(sync) = under_way else {
+            return Duration::ZERO;
+        };
+        let (_, mut time) = known.unwrap_or((sync, RunningTime::since(now, look_every)));
+        let taken = time.look(now);
+        self.seen = Some((sync, time));
+        taken
+    }
+}
+
+impl Node {
+    /// Notices a sync that does not end, an engine that has failed, and a disk that is nearly full.
+    pub(super) async fn watch_disk(
+        self: Arc<Self>,
+        committing: Committing,
+        failing: watch::Sender<Option<Failure>>,
+        mut stop: watch::Receiver<bool>,
+    ) {
+        let sync_timeout = Duration::from_millis(self.config.sync_timeout_ms);
+        let mut syncs = SyncWatch::default();
+        let mut roomier_since = None;
+        let mut looking: Option<JoinHandle<_>> = None;
+        loop {
+            tokio::select! {
+                () = tokio::time::sleep(self.look_interval()) => {}
+                _ = stop.wait_for(|stop| *stop) => return,
+            }
+            let under_way = committing.sync_under_way();
+            if syncs.look(under_way, Instant::now(), LOOKED_EVERY) >= sync_timeout {
+                let ms = self.config.sync_timeout_ms;
+                Failure::Disk(format!("a sync of the disk has taken {ms} ms")).tell(&failing);
+            }
+            let (store, data) = (self.store.clone(), self.config.data.clone());
+            let looked = looking.get_or_insert_with(|| {
+                blocking("a look at the disk", move || {
+                    (store.check(), store.watermark(&data))
+                })
+            });
+            // A disk that hangs answers none of this; then a sync that does not end is noticed above.
+            let Ok(looked) =
+                tokio::time::timeout(Duration::from_millis(LOOK_TIMEOUT_MS), looked).await
+            else {
+                continue;
+            };
+            looking = None;
+            let (checked, found) = match looked {
+                Ok(looked) => looked,
+                Err(error) => (Err(StorageError::Failed(error.to_string())), None),
+            };
+            // Whoever only buffers asks for no sync that could fail.
+            if let Err(error) = checked {
+                Failure::of(error).tell(&failing);
+            }
+            if let Some(found) = found {
+                let noted = self.note_watermark(found, &committing, &mut roomier_since);
+                noted.await;
+            }
+        }
+    }
+
+    /// A disk that is nearly full is full soon.
+    fn look_interval(&self) -> Duration {
+        Duration::from_millis(match *self.watermark.borrow() {
+            Watermark::Ok => DISK_LOOK_MS,
+            Watermark::Warn | Watermark::Full | Watermark::Critical => DISK_LOOK_NEAR_MS,
+        })
+    }
+
+    /// Less room counts at once; more only when it has stayed, or a disk at a mark would cross it at every look.
+    async fn note_watermark(
+        &self,
+        found: Watermark,
+        committing: &Committing,
+        roomier_since: &mut Option<Instant>,
+    ) {
+        let before = *self.watermark.borrow();
+        if found >= Watermark::Full && before < Watermark::Critical {
+            committing.sync_soon(); // What an engine holds back has to be written while there is room for it.
+        }
+        if found >= before {
+            *roomier_since = None;
+        } else if roomier_since.get_or_insert_with(Instant::now).elapsed() < ROOMIER_FOR {
+            return;
+        }
+        if before == found {
+            return;
+        }
+        self.watermark.send_replace(found);
+        self.peers.tell_full(self.is_disk_full());
+        tracing::warn!(watermark = ?found, "the disk of the data folder");
+        if before.room() != found.room() {
+            for inbox in self.switchboard().all() {
+                // A shard that has stopped writes nothing.
+                drop(inbox.send(Input::Room(found.room())).await);
+            }
+        }
+    }
+
+    /// Whether clients' values are left to others; deletes and repairs are still taken, up to a point.
+    pub fn is_disk_full(&self) -> bool {
+        *self.watermark.borrow() >= Watermark::Full
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn a_pause_of_the_process_is_no_time_of_the_disk_and_a_sync_that_hangs_is_found() {
+        let mut watch = SyncWatch::default();
+        let mut now = Instant::now();
+        let mut look = |sync, passed| {
+            now += passed;
+            watch.look(sync, now, SECOND)
+        };
+        assert_eq!(
+            look(Some(1), SECOND),
+            Duration::ZERO,
+            "it may have begun just now"
+        );
+        assert!(
+            look(Some(1), 3_600 * SECOND) < 2 * SECOND,
+            "the process stood still"
+        );
+        assert_eq!(look(Some(2), SECOND), Duration::ZERO, "another one");
+        assert_eq!(look(None, SECOND), Duration::ZERO);
+        for _ in 0..=30 {
+            look(Some(3), SECOND);
+        }
+        assert_eq!(look(Some(3), SECOND), 31 * SECOND);
+    }
+}

@@ -1,0 +1,33 @@
+//! Asks a shard for a stretch of keys.
+//!
+//! Invariant: whoever asks is answered, or told that the time is over.
+
+use super::inbox::{INBOX_MAX, Input, ListOutcome};
+use super::server::{GRACE, Node};
+use rejoin_core::coordinator::request::GetError;
+use rejoin_core::replica::stretch::Stretch;
+use std::time::Duration;
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::oneshot;
+
+impl Node {
+    /// One step of a listing, coordinated by the shard of its partition.
+    pub async fn list(&self, stretch: Stretch, timeout_ms: u64) -> ListOutcome {
+        let (reply, outcome) = oneshot::channel();
+        let inbox = self.switchboard.of_partition(stretch.partition);
+        let input = Input::List {
+            stretch,
+            timeout_ms,
+            reply,
+        };
+        match inbox.try_send(input) {
+            Ok(()) => {}
+            Err(TrySendError::Full(_)) => return Err(GetError::Overloaded { limit: INBOX_MAX }),
+            Err(TrySendError::Closed(_)) => return Err(GetError::Stopping),
+        }
+        match tokio::time::timeout(Duration::from_millis(timeout_ms) + GRACE, outcome).await {
+            Ok(outcome) => outcome.unwrap_or(Err(GetError::Stopping)),
+            Err(_) => Err(GetError::NoAnswer),
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Bytes that wait to be sent to a peer, and to all of them.
+//!
+//! Counts. What is in the queues is `peers`'.
+//!
+//! Invariant: what was counted for a letter is given back once, when the letter has left the queue or is dropped with it.
+
+use rejoin_core::limits::{PEER_LETTER_SMALL_BYTES, PEER_QUEUE_BYTES_MAX, PEER_QUEUES_BYTES_MAX};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+/// What waits for one peer.
+#[derive(Debug, Clone, Default)]
+pub struct Load {
+    here: Arc<AtomicUsize>,
+    /// For all peers of the node.
+    all: Arc<AtomicUsize>,
+}
+
+impl Load {
+    /// Of another peer of the same node.
+    pub fn beside(all: &Arc<AtomicUsize>) -> Self {
+        Self {
+            here: Arc::default(),
+            all: Arc::clone(all),
+        }
+    }
+
+    /// Room for a letter. None: too much waits already; but a queue in which nothing waits takes a letter of any size, and
+    /// small ones, acknowledgements and refusals among them, are bounded by their number.
+    pub fn take(&self, bytes: usize) -> Option<Weight> {
+        let (here, all) = (
+            self.here.fetch_add(bytes, SeqCst),
+            self.all.fetch_add(bytes, SeqCst),
+        );
+        let weight = Weight {
+            load: self.clone(),
+            bytes,
+        };
+        let is_free = here == 0 || bytes <= PEER_LETTER_SMALL_BYTES;
+        let has_room = here + bytes <= PEER_QUEUE_BYTES_MAX && all + bytes <= PEER_QUEUES_BYTES_MAX;
+        (is_free || has_room).then_some(weight)
+    }
+}
+
+/// The bytes of one letter, as long as it waits.
+#[derive(Debug)]
+pub struct Weight {
+    load: Load,
+    bytes: usize,
+}
+
+impl Drop for Weight {
+    fn drop(&mut self) {
+        self.load.here.fetch_sub(self.bytes, SeqCst);
+        self.load.all.fetch_sub(self.bytes, SeqCst);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_queue_takes_what_there_is_room_for_and_gives_all_of_it_back() {
+        let all = Arc::default();
+        let (load, other) = (Load::beside(&all), Load::beside(&all));
+        let largest = load.take(2 * PEER_QUEUES_BYTES_MAX);
+        assert!(largest.is_some(), "nothing waits");
+        assert!(load.take(PEER_LETTER_SMALL_BYTES + 1).is_none());
+        assert!(load.take(PEER_LETTER_SMALL_BYTES).is_some());
+        let next = other.take(PEER_QUEUE_BYTES_MAX);
+        assert!(next.is_some(), "nothing waits for the other");
+        drop(largest);
+        assert!(load.take(PEER_QUEUE_BYTES_MAX).is_some());
+        drop(next);
+        assert_eq!(all.load(SeqCst), 0);
+    }
+}

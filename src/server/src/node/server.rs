@@ -1,0 +1,479 @@
+//! A whole node: opens what is on disk, starts the shards and the conversations with peers, and ends them.
+//!
+//! Everything is started in `Node::start` and ended in `Node::stop`, in the opposite order.
+//!
+//! Invariant: each thread and task is the supervisor's; after `stop` returns no service, shard or dialled stream is left,
+//! and all that was applied is synced.
+
+use super::access::keep_reading;
+use super::certificates::keep_fresh;
+use super::clock::Clock;
+use super::commit::Committer;
+use super::connection_slots::ListenerSlots;
+use super::dialing::Exchange;
+use super::failure::Failure;
+use super::feed::Feed;
+pub use super::foundation::Addresses;
+use super::foundation::Foundation;
+use super::guests::Guests;
+use super::hello::Identity;
+use super::inbox::{GetOutcome, INBOX_MAX, Input, Inspection, Progress, PutOutcome};
+use super::listening::PeerService;
+use super::meeting::meet_everybody;
+use super::metrics::requests::Requests;
+use super::office::Office;
+use super::peers::Peers;
+use super::plugins::Plugins;
+use super::registry::Registry;
+use super::scrubbing::Scrubber;
+use super::shadows::Shadows;
+use super::shard::{Outlets, Shard};
+use super::store::Store;
+use super::switchboard::{Line, Switchboard};
+use super::traces::Trace;
+use super::unread::Listeners;
+use crate::config::Config;
+use anyhow::Context as _;
+use rejoin_core::causality::dot::Incarnation;
+use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, PutRequest, UnknownCause};
+use rejoin_core::limits::transport::DESCRIPTORS_WANTED;
+use rejoin_core::limits::{BUCKETS_MAX, PARTITIONS_MAX};
+use rejoin_core::machine::event::Event;
+use rejoin_core::machine::router::Machine;
+use rejoin_core::membership::snapshot::Snapshot;
+use rejoin_core::metadata::facts::Speaks;
+use rejoin_core::names::{Key, NodeId};
+use rejoin_core::repair::schedule::Share;
+use rejoin_core::replica::storage::StorageError;
+use rejoin_core::ring::placement::Placement;
+use rejoin_sandbox::library::Library;
+use rejoin_security::access::Access;
+use rejoin_security::transport::Transport;
+use rejoin_storage::space::Watermark;
+use rejoin_system::descriptors::raise_limit;
+use rejoin_system::opaque::Opaque;
+use rejoin_system::supervisor::{Supervisor, blocking};
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::thread::JoinHandle;
+use std::time::Duration;
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{mpsc, oneshot, watch};
+
+/// How much longer than its deadline a request is waited for before it is given up as lost.
+pub(super) const GRACE: Duration = Duration::from_secs(1);
+/// What is told by a node whose shards have stopped.
+const STOPPING: &str = "the node is going down";
+/// Stages of transfers that wait to be told: all three of every partition.
+const PROGRESS_MAX: usize = 3 * PARTITIONS_MAX as usize + 4 * BUCKETS_MAX;
+
+/// What the services and the operator see of a node.
+pub struct Node(Opaque<NodeState>);
+
+impl Deref for Node {
+    type Target = NodeState;
+
+    fn deref(&self) -> &NodeState {
+        &self.0
+    }
+}
+
+/// The parts of a [`Node`].
+pub struct NodeState {
+    pub config: Config,
+    pub clock: Clock,
+    pub peers: Arc<Peers>,
+    pub registry: Arc<Registry>,
+    pub plugins: Arc<Plugins>,
+    pub store: Store,
+    pub feed: Arc<Feed>,
+    pub requests: Requests,
+    pub guests: Arc<Guests>,
+    pub shadows: Arc<Shadows>,
+    pub scrubber: Arc<Scrubber>,
+    pub transport: Arc<Transport>,
+    pub access: Arc<Access>,
+    pub unread: Listeners,
+    pub slots: ListenerSlots,
+    pub(super) switchboard: Switchboard,
+    failed: watch::Receiver<Option<Failure>>,
+    /// Of all threads and tasks of the node.
+    pub supervisor: Supervisor,
+    /// Whether the node takes nothing new any more.
+    closing: watch::Sender<bool>,
+    /// It has tried to reach every other node since it started.
+    pub(super) has_dialled: AtomicBool,
+    pub(super) has_news: AtomicBool,
+    /// How full the disk is.
+    pub(super) watermark: watch::Sender<Watermark>,
+    /// When an operator started this process in the place of any other of its name; 0: nobody did.
+    takes_over_ms: u64,
+}
+
+/// What has to be ended.
+pub struct Running {
+    stopping: watch::Sender<bool>,
+    supervisor: Supervisor,
+    peers: Arc<Peers>,
+    shards: Vec<JoinHandle<()>>,
+    switchboard: Switchboard,
+    committer: Committer,
+}
+
+impl Node {
+    /// Starts everything but the listeners, which are bound to `addresses` already.
+    pub async fn start(
+        config: Config,
+        addresses: Addresses,
+    ) -> anyhow::Result<(Arc<Self>, Running)> {
+        let slots = ListenerSlots::within(raise_limit(DESCRIPTORS_WANTED))?;
+        let clock = Clock::start(config.clock_offset_ms);
+        let (failing, failed) = watch::channel(None);
+        let telling = failing.clone();
+        let supervisor = Supervisor::on_runtime(move |why| Failure::Ended(why).tell(&telling));
+        let foundation = Foundation::lay(&config, &addresses, clock, &supervisor)?;
+        let peers = Arc::clone(&foundation.peers);
+        let committer = Committer::start(
+            foundation.store.clone(),
+            Arc::clone(&peers),
+            failing.clone(),
+            &supervisor,
+        )
+        .context("starting the committing thread")?;
+        let committing = committer.handle();
+        foundation.store.when_full(move || committing.sync_soon());
+        let (progress, progressed) = mpsc::channel(PROGRESS_MAX);
+        let shadows = Arc::new(Shadows::default());
+        let outlets = (progress, Arc::clone(&shadows));
+        let watermark = foundation
+            .store
+            .watermark(&config.data)
+            .unwrap_or(Watermark::Ok);
+        let (switchboard, shards) = start_shards(
+            &config,
+            clock,
+            &foundation,
+            &committer,
+            (&outlets, watermark),
+            &supervisor,
+        )?;
+        let (office, registry) = Office::open(
+            foundation.identity,
+            foundation.catalog,
+            clock,
+            foundation.store.clone(),
+            Arc::clone(&foundation.peers),
+            switchboard.clone(),
+            progressed,
+        );
+        let registry = Arc::new(registry);
+        let plugins = Arc::new(Plugins::new(
+            Arc::clone(&foundation.library),
+            Arc::clone(&foundation.peers),
+            Arc::clone(&registry),
+            &config.data,
+        ));
+        let scrubber = Scrubber::new(foundation.store.clone(), switchboard.clone());
+        let takes_over_ms = match config.take_over {
+            true => clock.now().wall_ms,
+            false => 0,
+        };
+        let node = Arc::new(Self(Opaque::new(NodeState {
+            takes_over_ms,
+            config,
+            clock,
+            peers: foundation.peers,
+            registry,
+            plugins,
+            store: foundation.store,
+            feed: foundation.feed,
+            requests: Requests::default(),
+            guests: foundation.guests,
+            shadows,
+            scrubber: Arc::new(scrubber),
+            transport: foundation.transport,
+            access: foundation.access,
+            unread: Listeners::default(),
+            slots,
+            switchboard: switchboard.clone(),
+            failed,
+            supervisor: supervisor.clone(),
+            closing: watch::Sender::new(false),
+            has_dialled: AtomicBool::new(false),
+            has_news: AtomicBool::new(false),
+            watermark: watch::Sender::new(watermark),
+        })));
+        node.peers.tell_full(node.is_disk_full());
+        let (stopping, stop) = watch::channel(false);
+        node.start_services(&stop);
+        // It returns by itself when its disk has failed, which it has told then.
+        drop(supervisor.task("steward", office.run(failing.clone(), stop.clone())));
+        let watch = Arc::clone(&node).watch_disk(committer.handle(), failing, stop.clone());
+        drop(supervisor.service("disk-watch", watch));
+        let scrubbing = Arc::clone(&node.scrubber).run(stop.clone());
+        drop(supervisor.service("scrubber", scrubbing));
+        let telling = Arc::clone(&node).tell_suspects(stop.clone());
+        drop(supervisor.service("suspicions", telling));
+        let stopping_work = stop_long_work(Arc::clone(node.plugins.library()), stop);
+        drop(supervisor.service("stop of long work", stopping_work));
+        let running = Running {
+            stopping,
+            supervisor,
+            peers,
+            shards,
+            switchboard,
+            committer,
+        };
+        Ok((node, running))
+    }
+
+    fn start_services(&self, stop: &watch::Receiver<bool>) {
+        let exchange = Exchange {
+            identity: self.identity(),
+            peers: Arc::clone(&self.peers),
+            switchboard: self.switchboard.clone(),
+            registry: Arc::clone(&self.registry),
+            transport: Arc::clone(&self.transport),
+            access: Arc::clone(&self.access),
+        };
+        let fresh = keep_fresh(Arc::clone(&self.transport), stop.clone());
+        let supervisor = self.supervisor.clone();
+        let meeting = meet_everybody(self.config.clone(), exchange, supervisor, stop.clone());
+        let ready = Arc::clone(&self.plugins).keep_as_listed(stop.clone());
+        let reading = keep_reading(Arc::clone(&self.access), stop.clone());
+        drop(self.supervisor.service("certificates", fresh));
+        drop(self.supervisor.service("dialler", meeting));
+        drop(self.supervisor.service("plugins", ready));
+        drop(self.supervisor.service("access-file", reading));
+    }
+
+    /// From now on the node takes nothing new, and streams of clients end.
+    pub fn close(&self) {
+        self.supervisor.stop();
+        self.closing.send_replace(true);
+    }
+
+    /// Whether the node has been closed, for who waits for it.
+    pub fn closing(&self) -> watch::Receiver<bool> {
+        self.closing.subscribe()
+    }
+
+    /// Whether the node must not go on, and will not be mended by waiting.
+    pub fn is_failing(&self) -> bool {
+        matches!(
+            *self.failed.borrow(),
+            Some(Failure::Disk(_) | Failure::Ended(_))
+        )
+    }
+
+    pub fn id(&self) -> &NodeId {
+        self.peers.me()
+    }
+
+    /// What this node knows of the cluster.
+    pub fn snapshot(&self) -> Arc<Snapshot> {
+        self.registry.snapshot()
+    }
+
+    pub(super) fn switchboard(&self) -> &Switchboard {
+        &self.switchboard
+    }
+
+    /// The nodes that take part, as this one knows them.
+    pub fn nodes_total(&self) -> usize {
+        self.snapshot().placement.nodes().len()
+    }
+
+    fn identity(&self) -> Identity {
+        Identity {
+            cluster: self.config.cluster.clone(),
+            node: self.id().clone(),
+            partitions: self.snapshot().placement.partitions(),
+            speaks: Speaks::upto(self.config.protocol_max),
+            process: self.peers.process(),
+            takes_over_ms: self.takes_over_ms,
+        }
+    }
+
+    /// The service for the peer listener.
+    pub fn peer_service(&self) -> PeerService {
+        PeerService {
+            identity: self.identity(),
+            peers: Arc::clone(&self.peers),
+            switchboard: self.switchboard.clone(),
+            registry: Arc::clone(&self.registry),
+            plugins: Arc::clone(&self.plugins),
+            shadows: Arc::clone(&self.shadows),
+            inspector: self.inspector(),
+            access: Arc::clone(&self.access),
+            replayer: self.replayer(),
+            clock: self.clock,
+            supervisor: self.supervisor.clone(),
+        }
+    }
+
+    /// Resolves when the node must not go on as it is, with the reason; after a disk that was full, also if it fails.
+    pub async fn failure(&self, known: Option<&Failure>) -> Failure {
+        let mut failed = self.failed.clone();
+        let is_news = |told: &Option<Failure>| told.is_some() && told.as_ref() != known;
+        match failed.wait_for(is_news).await.map(|told| told.clone()) {
+            Ok(Some(failure)) => failure,
+            _ => std::future::pending().await, // It stopped without failing.
+        }
+    }
+
+    /// Resolves when a failure is told that waiting does not help against.
+    pub(super) async fn fails(&self) {
+        let mut failed = self.failed.clone();
+        let is_final =
+            |told: &Option<Failure>| matches!(told, Some(Failure::Disk(_) | Failure::Ended(_)));
+        if failed.wait_for(is_final).await.is_err() {
+            std::future::pending::<()>().await; // It stopped without failing.
+        }
+    }
+
+    pub async fn get(&self, request: GetRequest, timeout_ms: u64) -> GetOutcome {
+        let (reply, outcome) = oneshot::channel();
+        let inbox = self.switchboard.of_key(&request.key);
+        let input = Input::Get {
+            request,
+            timeout_ms,
+            reply,
+            trace: Trace::current(),
+        };
+        match inbox.try_send(input) {
+            Ok(()) => {}
+            Err(TrySendError::Full(_)) => return Err(GetError::Overloaded { limit: INBOX_MAX }),
+            Err(TrySendError::Closed(_)) => return Err(GetError::Stopping),
+        }
+        match tokio::time::timeout(Duration::from_millis(timeout_ms) + GRACE, outcome).await {
+            Ok(outcome) => outcome.unwrap_or(Err(GetError::Stopping)),
+            Err(_) => Err(GetError::NoAnswer),
+        }
+    }
+
+    pub async fn put(&self, request: PutRequest, timeout_ms: u64) -> PutOutcome {
+        let (reply, outcome) = oneshot::channel();
+        let inbox = self.switchboard.of_key(&request.key);
+        let input = Input::Put {
+            request: Box::new(request),
+            timeout_ms,
+            reply,
+            trace: Trace::current(),
+        };
+        match inbox.try_send(input) {
+            Ok(()) => {}
+            Err(TrySendError::Full(_)) => return Err(PutError::Overloaded { limit: INBOX_MAX }),
+            Err(TrySendError::Closed(_)) => return Err(PutError::NotStored(STOPPING.to_owned())),
+        }
+        match tokio::time::timeout(Duration::from_millis(timeout_ms) + GRACE, outcome).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_)) => Err(PutError::Unheard {
+                cause: UnknownCause::Shortage,
+                reason: STOPPING.to_owned(),
+            }),
+            Err(_) => Err(PutError::Unheard {
+                cause: UnknownCause::Deadline,
+                reason: "the node did not answer before the deadline".to_owned(),
+            }),
+        }
+    }
+
+    /// This node's own record of a key.
+    pub async fn inspect(&self, key: Key) -> Inspection {
+        let (reply, inspection) = oneshot::channel();
+        let inbox = self.switchboard.of_key(&key);
+        let stopped = || StorageError::Failed("the node is going down".to_owned());
+        if inbox.send(Input::Inspect { key, reply }).await.is_err() {
+            return Err(stopped());
+        }
+        inspection.await.unwrap_or_else(|_| Err(stopped()))
+    }
+}
+
+/// Has law checks, rehearsals and replays end when the node does: whoever asked for them may have gone long ago.
+async fn stop_long_work(library: Arc<Library>, mut stop: watch::Receiver<bool>) {
+    // A sender that is gone means the same.
+    drop(stop.wait_for(|stop| *stop).await);
+    library.stop();
+}
+
+fn start_shards(
+    config: &Config,
+    clock: Clock,
+    foundation: &Foundation,
+    committer: &Committer,
+    ((progress, shadows), watermark): (&(mpsc::Sender<Progress>, Arc<Shadows>), Watermark),
+    supervisor: &Supervisor,
+) -> anyhow::Result<(Switchboard, Vec<JoinHandle<()>>)> {
+    let partitions = foundation.identity.partitions;
+    let alone = Placement::alone(partitions, foundation.identity.me.clone());
+    let alone = Arc::new(alone); // Until the steward says where everything is.
+    let mut lines = Vec::new();
+    let mut threads = Vec::new();
+    for number in 0..config.shards() {
+        let (inbox, queue) = mpsc::channel(INBOX_MAX);
+        let incarnation = Incarnation(rand::random());
+        let me = foundation.peers.me().clone();
+        let mut machine = Machine::new(
+            me,
+            incarnation,
+            foundation.store.clone(),
+            Arc::clone(&alone),
+        );
+        let share = Share {
+            shard: number as u16,
+            shards: config.shards() as u16,
+        };
+        // It counts the hints that it keeps before anybody can ask for one.
+        let room = watermark.room();
+        let settings = Event::Settings(config.settings(share));
+        for event in [settings, Event::Room(room), Event::Tick] {
+            machine.step(clock.now(), event, &mut Vec::new());
+        }
+        let outlets = Outlets {
+            inbox: inbox.clone(),
+            peers: Arc::clone(&foundation.peers),
+            committing: committer.handle(),
+            guests: Arc::clone(&foundation.guests),
+            progress: progress.clone(),
+            shadows: Arc::clone(shadows),
+            tail: foundation.feed.open(incarnation.0),
+            supervisor: supervisor.clone(),
+        };
+        let shard = Shard::new(machine, outlets, clock);
+        threads.push(shard.start(number, queue).context("starting a shard")?);
+        lines.push(Line {
+            inbox,
+            life: incarnation.0,
+        });
+    }
+    let switchboard = Switchboard::new(partitions, lines);
+    Ok((switchboard, threads))
+}
+
+impl Running {
+    /// Ends services, then shards, then syncs for the last time, then the streams of peers. Call it when the listeners
+    /// are closed.
+    pub async fn stop(mut self) {
+        self.supervisor.stop();
+        self.stopping.send_replace(true);
+        self.supervisor.all_ended().await;
+        for inbox in self.switchboard.all() {
+            // A shard that has stopped already needs not be told.
+            drop(inbox.send(Input::Stop).await);
+        }
+        let shards = std::mem::take(&mut self.shards);
+        let ended = blocking("the end of the shards", move || {
+            for shard in shards {
+                let _ = shard.join(); // The supervisor has told of a panic.
+            }
+            self.committer.stop();
+        });
+        if let Err(error) = ended.await {
+            tracing::error!(%error, "stopping");
+        }
+        self.peers.close("the node has stopped");
+    }
+}

@@ -1,0 +1,11 @@
+//! What the operating system gives this process: files, file descriptors, threads, and time on a processor.
+//!
+//! Knows nothing of nodes.
+//!
+//! Invariant: it depends on no other crate of the workspace.
+
+pub mod descriptors;
+pub mod files;
+pub mod opaque;
+pub mod running_time;
+pub mod supervisor;

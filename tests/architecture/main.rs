@@ -1,0 +1,550 @@
+//! What is architecture and cheap to check as text: the order of the rooms, no cycles, a pure core, and
+//! the rules that a reviewer would otherwise have to look for.
+//!
+//! Reads the sources and needs nothing but `std`, so `rustc --test` compiles it alone. Knows no macros: a
+//! path that a macro puts together is not seen.
+//!
+//! Invariant: an exception stands in a list in this file, with its reason; one that is no longer needed
+//! fails like a broken rule.
+
+mod imports;
+mod sources;
+
+use imports::{Graph, circle, imports, longest_known};
+use sources::{Source, code_of, files_with, numbered, production, sources, without_tests, words};
+use std::collections::BTreeSet;
+
+/// Crates whose dependencies are a promise, with all that they may depend on. The compiler holds each crate to its manifest.
+const DEPENDENCIES: &[(&str, &[&str])] = &[
+    // Nothing that knows time, the network, the disk or WebAssembly.
+    (
+        "core",
+        &["bytes", "hex", "md-5", "thiserror", "xxhash-rust"],
+    ),
+    // A user's program must not compile the server.
+    (
+        "wire",
+        &[
+            "bytes",
+            "prost",
+            "prost-types",
+            "rejoin-core",
+            "thiserror",
+            "tonic",
+            "tonic-prost",
+            "xxhash-rust",
+        ],
+    ),
+    (
+        "client",
+        &[
+            "bytes",
+            "h2",
+            "hyper",
+            "rand",
+            "rejoin-core",
+            "rejoin-wire",
+            "rustls",
+            "thiserror",
+            "tokio",
+            "tonic",
+            "tonic-types",
+            "tracing",
+            "zeroize",
+        ],
+    ),
+];
+
+/// The server from the ground up. A module imports from lower floors only, never from its own floor.
+const SERVER: &[&[&str]] = &[&["config"], &["node"], &["api"]];
+
+/// The core from the ground up. Membership changes catalogs, so it is above them; shards know nothing of it.
+const CORE: &[&[&str]] = &[
+    &["limits"],
+    &["escape"],
+    &["owned_bytes"],
+    &["names"],
+    &["codec"],
+    &["causality"],
+    &["ring"],
+    &["bucket"],
+    &["metadata", "reconcile"],
+    &["membership", "replica"],
+    &["repair"],
+    &["coordinator"],
+    &["machine"],
+];
+
+/// Parts of the language and of `std` that have no place in the core: time, dice, threads, locks, input and output, unordered
+/// collections.
+const CORE_BANS: &[&str] = &[
+    "Condvar",
+    "HashMap",
+    "HashSet",
+    "Instant",
+    "Mutex",
+    "OnceLock",
+    "RandomState",
+    "RwLock",
+    "SystemTime",
+    "async",
+    "await",
+    "env",
+    "fs",
+    "mpsc",
+    "net",
+    "process",
+    "thread",
+    "thread_local",
+    "unsafe",
+];
+
+/// Where errors are only told to people, or logged: the binary and the shell that starts a node.
+const ANYHOW: &[(&str, &str)] = &[
+    (
+        "src/server/src/api/listen.rs",
+        "a listener that ends, ends the process",
+    ),
+    ("src/cli/", "the only caller is a person"),
+    ("src/testkit/", "the only callers are people and tests"),
+    (
+        "src/server/src/node/dialing.rs",
+        "every error means: log it and dial again",
+    ),
+    (
+        "src/server/src/node/plugins.rs",
+        "every error of a fetch means: try the next peer",
+    ),
+    (
+        "src/server/src/node/foundation.rs",
+        "whoever starts a node is a person",
+    ),
+    (
+        "src/server/src/node/office.rs",
+        "a catalog that cannot be read ends the start of the node, before a person",
+    ),
+    (
+        "src/server/src/node/server.rs",
+        "a node that does not start says why to its operator",
+    ),
+];
+
+/// Where threads, tasks or processes are started beside the supervisor.
+const STARTS: &[(&str, &str)] = &[
+    ("src/system/src/supervisor.rs", "it starts all others"),
+    (
+        "src/server/src/api/batch.rs",
+        "the requests of one batch: their stream joins them, and tells its client of one that panics",
+    ),
+    (
+        "src/server/src/api/opening.rs",
+        "connections that are not ready yet: the accept loop joins them and ends with them",
+    ),
+    ("src/testkit/src/local.rs", "starts processes"),
+    (
+        "src/testkit/src/proxy.rs",
+        "of the command line; no node has it",
+    ),
+    ("src/client/", "runs in the programs of users"),
+    (
+        "src/server/src/node/log.rs",
+        "the log is of the process, tells how a node ended, and counts what it does not write",
+    ),
+    ("src/sandbox/src/compiler/mod.rs", "starts a process"),
+];
+
+const UNSAFE: &[(&str, &str)] = &[(
+    "src/sandbox/src/artefact.rs",
+    "native code can only be loaded so; the file seals and checks it",
+)];
+
+/// Who writes to, or asks about, the standard streams of the process.
+const STREAMS: &[(&str, &str)] = &[
+    (
+        "src/cli/src/plugin/tool.rs",
+        "hands a stream to a build tool; writes nothing",
+    ),
+    (
+        "src/cli/src/streams.rs",
+        "what commands print; escapes it, and knows readers that are gone",
+    ),
+    (
+        "src/server/src/node/log.rs",
+        "the log of the process; waits for no reader",
+    ),
+    (
+        "src/sandbox/src/compiler/child.rs",
+        "the compile child talks to its parent by them",
+    ),
+];
+
+const IGNORED: &[(&str, &str)] = &[];
+
+/// Names that say nothing of what is inside.
+const EMPTY_NAMES: &[&str] = &[
+    "common", "helper", "helpers", "manager", "managers", "misc", "util", "utils",
+];
+
+// ---- The rules ----
+
+#[test]
+fn modules_of_the_server_import_from_lower_floors_only() {
+    check_floors("server", SERVER);
+}
+
+#[test]
+fn modules_of_the_core_import_from_lower_floors_only() {
+    check_floors("core", CORE);
+}
+
+fn check_floors(name: &str, floors: &[&[&str]]) {
+    let mut broken = Vec::new();
+    for file in sources(&[&format!("src/{name}/src")]) {
+        let Some(own) = file.module.get(1) else {
+            continue;
+        };
+        let floor = floor_of(floors, own);
+        if floor.is_none() {
+            broken.push(format!("{}: the module `{own}` has no floor", file.path));
+        }
+        for path in imports(&file) {
+            let Some(other) = path.target.get(1).filter(|other| *other != own) else {
+                continue;
+            };
+            if floor_of(floors, other).is_none_or(|below| Some(below) >= floor) {
+                broken.push(format!(
+                    "{}:{}: `{own}` imports from `{other}`, which is not below it",
+                    file.path, path.line
+                ));
+            }
+        }
+    }
+    none(&broken, "floors, from the ground up", floors);
+}
+
+#[test]
+fn the_core_and_the_client_depend_on_listed_crates_only() {
+    for (name, allowed) in DEPENDENCIES {
+        let manifest =
+            std::fs::read_to_string(format!("src/{name}/Cargo.toml")).expect("a manifest");
+        let found: Vec<&str> = manifest
+            .lines()
+            .skip_while(|line| *line != "[dependencies]")
+            .skip(1)
+            .take_while(|line| !line.starts_with('['))
+            .filter(|line| line.starts_with(char::is_alphabetic))
+            .filter_map(|line| line.split(['.', ' ']).next())
+            .collect();
+        assert_eq!(found, *allowed, "the dependencies of src/{name}");
+    }
+}
+
+#[test]
+fn no_path_climbs_more_than_one_module() {
+    let found = files_with(production(), |code| code.contains("super::super"));
+    exactly(
+        &found,
+        &[],
+        "a path that leaves its folder starts at `crate`",
+    );
+}
+
+#[test]
+fn modules_do_not_import_each_other_in_a_circle() {
+    let files = production();
+    let modules: BTreeSet<&[String]> = files.iter().map(|file| file.module.as_slice()).collect();
+    let mut graph = Graph::new();
+    for file in files.iter().filter(|file| !file.module.is_empty()) {
+        let edges = graph.entry(file.module.join("::")).or_default();
+        for path in imports(file) {
+            let module = longest_known(&path.target, &modules);
+            if !module.is_empty() && module != file.module.as_slice() {
+                let place = format!("{}:{}", file.path, path.line);
+                edges.entry(module.join("::")).or_insert(place);
+            }
+        }
+    }
+    let mut told = String::new();
+    while let Some(circle) = circle(&graph) {
+        for pair in circle.windows(2) {
+            let place = &graph[&pair[0]][&pair[1]];
+            told += &format!("\n  {} -> {} at {place}", pair[0], pair[1]);
+        }
+        told += "\n";
+        cut(&mut graph, &circle);
+    }
+    assert!(
+        told.is_empty(),
+        "modules import each other in a circle; move what they share below both:{told}"
+    );
+}
+
+/// Takes a circle's last import out, so that the next circle is found.
+fn cut(graph: &mut Graph, circle: &[String]) {
+    if let [.., from, to] = circle {
+        graph.entry(from.clone()).or_default().remove(to);
+    }
+}
+
+#[test]
+fn the_core_is_pure() {
+    let mut broken = Vec::new();
+    for file in sources(&["src/core/src"]) {
+        let code = code_of(&file.text);
+        for (line, text) in numbered(&code) {
+            for word in words(text).filter(|word| CORE_BANS.contains(word)) {
+                broken.push(format!("{}:{line}: `{word}`", file.path));
+            }
+        }
+    }
+    assert!(
+        broken.is_empty(),
+        "one seed has to replay a whole cluster, so the core takes time and dice as arguments, keeps its \
+         collections in order and does no input or output; these have no place in it:\n  {}",
+        broken.join("\n  ")
+    );
+}
+
+#[test]
+fn every_file_opens_with_what_it_is() {
+    let files = sources(&["src", "tests", "examples", "benches"]);
+    let broken: Vec<&str> = files
+        .iter()
+        .filter(|file| !file.text.starts_with("//! "))
+        .map(|file| file.path.as_str())
+        .collect();
+    assert!(
+        broken.is_empty(),
+        "files start with `//! ` and a sentence on what they are:\n  {}",
+        broken.join("\n  ")
+    );
+}
+
+#[test]
+fn anyhow_is_used_at_the_edges_only() {
+    let found = files_with(production(), |code| {
+        words(code).any(|word| word == "anyhow")
+    });
+    exactly(
+        &found,
+        ANYHOW,
+        "rooms with callers that treat errors differently return an enum of their own, not `anyhow`",
+    );
+}
+
+#[test]
+fn unsafe_stands_in_one_listed_file() {
+    let places = ["src", "tests", "examples", "benches"];
+    let found = files_with(sources(&places), |code| {
+        words(code).any(|word| word == "unsafe")
+    });
+    exactly(&found, UNSAFE, "`unsafe` has no place here");
+}
+
+#[test]
+fn channels_are_bounded() {
+    let found = files_with(production(), |code| {
+        let squeezed: String = code.chars().filter(|c| !c.is_whitespace()).collect();
+        let unbounded = [
+            "unbounded",
+            "unbounded_channel",
+            "UnboundedSender",
+            "UnboundedReceiver",
+        ];
+        words(code).any(|word| unbounded.contains(&word))
+            || squeezed.contains("mpsc::channel()")
+            || squeezed.contains("std::sync::mpsc::{channel")
+            || squeezed.contains("std::sync::mpsc::channel")
+    });
+    exactly(
+        &found,
+        &[],
+        "a queue without a bound grows until the process dies; a full one is an error that a client sees",
+    );
+}
+
+#[test]
+fn work_is_started_by_the_supervisor() {
+    let starts = [
+        "tokio::spawn",
+        "task::spawn",
+        "spawn_blocking",
+        "thread::spawn",
+        "thread::Builder",
+        "thread::scope",
+        "JoinSet",
+        ".spawn(",
+    ];
+    let found = files_with(production(), |code| {
+        let code = without_tests(code);
+        starts.iter().any(|start| code.contains(start))
+    });
+    exactly(
+        &found,
+        STARTS,
+        "a thread or task that ends without being asked to must end its node: start it by `Supervisor`, `supervisor::blocking` or \
+         `supervisor::for_request`",
+    );
+}
+
+#[test]
+fn nothing_is_left_undone() {
+    let marks = ["todo!", "unimplemented!", "dbg!"];
+    let found = files_with(sources(&["src", "tests", "examples", "benches"]), |code| {
+        marks.iter().any(|mark| code.contains(mark))
+    });
+    exactly(
+        &found,
+        &[],
+        "`todo!`, `unimplemented!` and `dbg!` are not merged",
+    );
+}
+
+#[test]
+fn nothing_prints_by_a_macro_that_panics() {
+    let macros = ["print!", "println!", "eprint!", "eprintln!"];
+    let mut broken = Vec::new();
+    for file in production() {
+        for (line, text) in numbered(&without_tests(&code_of(&file.text))) {
+            let mut words = text.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '!');
+            if words.any(|word| macros.contains(&word)) {
+                broken.push(format!("{}:{line}", file.path));
+            }
+        }
+    }
+    assert!(
+        broken.is_empty(),
+        "the macros of the standard library panic when the reader is gone; commands print by `outln!` and \
+         `errln!`, nodes log:\n  {}",
+        broken.join("\n  ")
+    );
+    let found = files_with(production(), |code| {
+        let squeezed: String = code.chars().filter(|c| !c.is_whitespace()).collect();
+        squeezed.contains("stdout()") || squeezed.contains("stderr()")
+    });
+    exactly(
+        &found,
+        STREAMS,
+        "whoever writes to a standard stream has to know readers that are gone and controls of terminals",
+    );
+}
+
+#[test]
+fn tests_are_not_switched_off() {
+    let found = files_with(sources(&["src", "tests", "benches"]), |code| {
+        code.contains("#[ignore")
+    });
+    exactly(&found, IGNORED, "a test that does not run proves nothing");
+}
+
+#[test]
+fn nothing_is_unwrapped_outside_tests() {
+    let mut broken = Vec::new();
+    for file in production() {
+        for (line, text) in numbered(&without_tests(&code_of(&file.text))) {
+            if text.contains(".unwrap()") {
+                broken.push(format!("{}:{line}", file.path));
+            }
+        }
+    }
+    assert!(
+        broken.is_empty(),
+        "bytes from outside give errors; a broken invariant of ours is an `expect` that names it:\n  {}",
+        broken.join("\n  ")
+    );
+}
+
+#[test]
+fn modules_are_named_after_what_they_hold() {
+    let broken: Vec<String> = sources(&["src", "tests", "examples", "benches"])
+        .into_iter()
+        .map(|file| file.path)
+        .filter(|path| {
+            path.split(['/', '.'])
+                .any(|part| EMPTY_NAMES.contains(&part))
+        })
+        .collect();
+    assert!(
+        broken.is_empty(),
+        "a function lives with the type that it serves, not in:\n  {}",
+        broken.join("\n  ")
+    );
+}
+
+#[test]
+fn every_limit_stands_in_the_tables_of_limits() {
+    let told = std::fs::read_to_string("docs/reliability.md").expect("it is there");
+    let mut missing = Vec::new();
+    for file in sources(&["src/core/src/limits"]) {
+        for line in file.text.lines() {
+            let name = line.strip_prefix("pub const ");
+            let name = name.and_then(|rest| rest.split(':').next());
+            missing.extend(
+                name.filter(|name| !told.contains(&format!("`{name}`")))
+                    .map(str::to_owned),
+            );
+        }
+    }
+    assert!(
+        missing.is_empty(),
+        "`docs/reliability.md` says of every limit what it counts and who gives it back; it lacks {missing:?}"
+    );
+}
+
+#[test]
+fn the_reader_of_sources_reads_sources() {
+    let code =
+        code_of("use a; // unsafe\n/* x /* y */ \" */ let s = \"fs \\\" b\"; r#\"net\"#; '\"'; 'a");
+    assert_eq!(
+        words(&code).collect::<Vec<_>>(),
+        ["use", "a", "let", "s", "a"]
+    );
+    let tests = "fn a() {}\n#[cfg(test)]\nmod tests { fn b() { {} } }\nfn c() {}";
+    assert!(!without_tests(tests).contains("fn b"));
+    assert!(without_tests(tests).contains("fn c"));
+    let file = Source {
+        path: "src/a/src/b.rs".to_owned(),
+        module: vec!["a".to_owned(), "b".to_owned()],
+        text: "use crate::x::{self, y::{Z, W as V}, q::*};\nfn f() { super::c::d(); }".to_owned(),
+    };
+    let found: BTreeSet<String> = imports(&file).iter().map(|p| p.target.join("::")).collect();
+    let expected = ["a::c::d", "a::x", "a::x::q", "a::x::y::W", "a::x::y::Z"];
+    assert_eq!(found, expected.map(str::to_owned).into());
+}
+
+// ---- How failures are told ----
+
+fn none(broken: &[String], what: &str, floors: &[&[&str]]) {
+    let floors: Vec<String> = floors.iter().map(|floor| floor.join(" | ")).collect();
+    assert!(
+        broken.is_empty(),
+        "{what}: {}\n  {}",
+        floors.join(" < "),
+        broken.join("\n  ")
+    );
+}
+
+/// Every file found is excused, and every excuse is needed. An excuse that ends in `/` is for a folder.
+fn exactly(found: &BTreeSet<String>, excused: &[(&str, &str)], rule: &str) {
+    let covers = |excuse: &str, path: &str| match excuse.ends_with('/') {
+        true => path.starts_with(excuse),
+        false => path == excuse,
+    };
+    let broken: Vec<&str> = found
+        .iter()
+        .map(String::as_str)
+        .filter(|path| !excused.iter().any(|(excuse, _)| covers(excuse, path)))
+        .collect();
+    assert!(broken.is_empty(), "{rule}:\n  {}", broken.join("\n  "));
+    for (excuse, reason) in excused {
+        assert!(!reason.is_empty(), "{excuse} is excused without a reason");
+        assert!(
+            found.iter().any(|path| covers(excuse, path)),
+            "{excuse} is excused ({reason}) but no longer needs to be; take it off the list"
+        );
+    }
+}
+
+fn floor_of(floors: &[&[&str]], room: &str) -> Option<usize> {
+    floors.iter().position(|floor| floor.contains(&room))
+}

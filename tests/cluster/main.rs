@@ -1,0 +1,61 @@
+//! Whole clusters: real processes, real sockets, real disks, cuttable links; each test a claim to users.
+//!
+//! Uses only what users touch (gRPC, the command line, signals) and the links between the nodes. Fixed ports,
+//! sleeps and shared clusters are absent: every test starts and ends its own nodes.
+//!
+//! Invariant: a test waits for conditions, never for time; its deadlines are generous and only end a failure.
+
+mod access;
+mod authors;
+mod backups;
+mod bad_input;
+mod batches;
+mod client;
+mod command_line;
+mod conditions;
+mod connections;
+mod creating;
+mod disk_full;
+mod editing;
+mod expiry;
+mod explaining;
+mod failures;
+mod golden;
+mod guests;
+mod handoff;
+mod hostile;
+mod kill_loop;
+mod laws;
+mod listing;
+mod lookups;
+mod members;
+mod memory;
+mod metrics;
+mod mistakes;
+mod names;
+mod odd_requests;
+mod overload;
+mod printing;
+mod private_files;
+mod processes;
+mod quorums;
+mod reaping;
+mod removed_plugins;
+mod removing;
+mod repairing;
+mod replacing;
+mod resolving;
+mod returning;
+mod scrubbing;
+mod shortages;
+mod siblings;
+mod stage;
+mod supervising;
+mod transport;
+mod unread;
+mod upgrading;
+mod uploading;
+mod validating;
+mod versions;
+mod warnings;
+mod written_plugins;

@@ -1,0 +1,23 @@
+//! Faults on a schedule, on real processes under load: five nodes on sled, and a checker of what their clients were told.
+//!
+//! See `docs/nemesis.md`.
+
+mod checker;
+mod disk;
+mod doors;
+mod faults;
+mod flood;
+mod history;
+mod membership;
+mod operations;
+mod report;
+mod run;
+mod schedule;
+mod settling;
+#[allow(
+    dead_code,
+    reason = "this test needs only some of what the stage offers"
+)]
+#[path = "../cluster/stage.rs"]
+mod stage;
+mod workloads;

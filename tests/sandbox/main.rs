@@ -1,0 +1,19 @@
+//! The sandbox from outside: what is refused at the door, what calls come to, what compiling may cost.
+//!
+//! Uses only the public API, and real child processes of the `rejoin` binary.
+//!
+//! Invariant: no upload and no guest takes the process down or holds it up.
+
+mod admissions;
+mod authors;
+mod calls;
+mod compiling;
+mod determinism;
+mod generated;
+mod laws;
+mod plugin_contract;
+mod plugin_test;
+mod plugins;
+mod refusals;
+mod running;
+mod shipped;
