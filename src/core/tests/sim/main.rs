@@ -54,12 +54,12 @@ fn number(name: &str) -> Option<u64> {
     Some(text.parse().expect("a number"))
 }
 
-/// Panics with the command that replays the run, and with the end of its trace.
-fn check(seed: u64) {
+/// Returns the hash of the trace. Panics with the command that replays the run, and with the end of its trace.
+fn check(seed: u64) -> u64 {
     let ran = std::panic::catch_unwind(|| run::run(seed, Mutant::None, Trace::hashed()));
     let report = ran.unwrap_or_else(|_| panic!("seed {seed} made the simulator itself panic"));
     if report.violations.is_empty() {
-        return;
+        return report.trace.hash();
     }
     let replay = run::run(seed, Mutant::None, Trace::kept());
     let first = report.violations.iter().take(VIOLATIONS_SHOWN);
@@ -78,6 +78,7 @@ fn shown(violation: &Violation) -> String {
 /// Runs seeds on all cores; the first failure is the one reported.
 fn check_all(base: u64, count: u64) {
     let next = AtomicU64::new(0);
+    let traces = AtomicU64::new(0);
     let failure = Mutex::new(None);
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
@@ -89,8 +90,9 @@ fn check_all(base: u64, count: u64) {
                         return;
                     }
                     let seed = base.wrapping_add(place);
-                    if let Err(panic) = std::panic::catch_unwind(|| check(seed)) {
-                        *failure.lock().expect("no panics inside") = Some(panic);
+                    match std::panic::catch_unwind(|| check(seed)) {
+                        Ok(hash) => drop(traces.fetch_xor(hash, Ordering::Relaxed)),
+                        Err(panic) => *failure.lock().expect("no panics inside") = Some(panic),
                     }
                 }
             });
@@ -99,12 +101,15 @@ fn check_all(base: u64, count: u64) {
     if let Some(panic) = failure.into_inner().expect("no panics inside") {
         std::panic::resume_unwind(panic);
     }
+    // A refactoring leaves this hash as it was.
+    println!("hash of all traces: {:016x}", traces.into_inner());
 }
 
 #[test]
 fn no_law_breaks_in_fresh_seeds() {
     if let Some(seed) = number("REJOIN_SEED") {
-        return check(seed);
+        check(seed);
+        return;
     }
     let count = number("REJOIN_SEEDS").unwrap_or(SEEDS_DEFAULT);
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
