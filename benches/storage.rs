@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use rejoin_core::replica::storage::{Batch, Storage};
 use rejoin_storage::durability;
-use rejoin_storage::opening::Options;
+use rejoin_storage::open::EngineOptions;
 use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::sled_engine::SledStorage;
 use std::fs::File;
@@ -152,8 +152,8 @@ fn main() -> Result<()> {
     durability::install().context("a durable engine needs the filter")?;
     let folder = tempfile::tempdir_in(".").context("the working folder must be on a disk")?;
     let path = |name: &str| folder.path().join(name);
-    let sled = SledStorage::open(&path("sled"), Options::default())?.storage;
-    let redb = RedbStorage::open(&path("redb"), Options::default())?.storage;
+    let sled = SledStorage::open(&path("sled"), EngineOptions::default())?.storage;
+    let redb = RedbStorage::open(&path("redb"), EngineOptions::default())?.storage;
     for writers in [1, MANY] {
         println!("{writers} writers");
         for round in 0..ROUNDS {
@@ -177,13 +177,13 @@ fn main() -> Result<()> {
         }
     }
     let live = (CHURN_KEYS * (1024 + 32)) as f64;
-    let mut churned = SledStorage::open(&path("sled-churn"), Options::default())?.storage;
+    let mut churned = SledStorage::open(&path("sled-churn"), EngineOptions::default())?.storage;
     churn(&mut churned)?;
     println!(
         "sled takes {:.1} times the live bytes",
         taken(&path("sled-churn"))? as f64 / live
     );
-    let mut churned = RedbStorage::open(&path("redb-churn"), Options::default())?.storage;
+    let mut churned = RedbStorage::open(&path("redb-churn"), EngineOptions::default())?.storage;
     churn(&mut churned)?;
     println!(
         "redb takes {:.1} times the live bytes",

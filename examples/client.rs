@@ -8,7 +8,7 @@
 //! ```
 
 use anyhow::Context as _;
-use rejoin_client::{Client, Error, Event, Found};
+use rejoin_client::{Client, Error, Found, WatchEvent};
 use rejoin_wire::proto::v1::CreateBucketRequest;
 use rejoin_wire::proto::v1::buckets_client::BucketsClient;
 use std::time::Duration;
@@ -52,8 +52,8 @@ async fn main() -> anyhow::Result<()> {
     println!("\n* Whoever watches was told of each write once, by whichever copy had it first");
     loop {
         match watch.next().await? {
-            Event::Resync { told_by } => println!("changes at {told_by} were missed"),
-            Event::Changed {
+            WatchEvent::Resync { told_by } => println!("changes at {told_by} were missed"),
+            WatchEvent::Changed {
                 key, dots, is_live, ..
             } => {
                 let state = if is_live { "stored" } else { "deleted" };

@@ -255,7 +255,7 @@ impl Way {
             Self::ToTheRightOne(bucket) => {
                 let mut put = bucket
                     .put(key, value)
-                    .context(rejoin_client::Context(context));
+                    .context(rejoin_client::OpaqueContext(context));
                 put = match arguments.ack {
                     None => put,
                     Some(Ack::Buffered) => put.ack(bucket::Ack::Buffered),

@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt, SeedableRng};
 use rejoin_core::replica::storage::{Batch, Storage, StorageError};
-use rejoin_storage::opening::{Durability, History, OpenError, Options};
+use rejoin_storage::open::{Durability, EngineOptions, History, OpenError};
 use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::scrub::Scrubbed;
 use rejoin_storage::sled_engine::SledStorage;
@@ -59,10 +59,10 @@ impl Engine for RedbStorage {
     }
 }
 
-fn options() -> Options {
-    Options {
+fn options() -> EngineOptions {
+    EngineOptions {
         durability: Durability::Forgone,
-        ..Options::default()
+        ..EngineOptions::default()
     }
 }
 

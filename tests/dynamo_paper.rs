@@ -21,13 +21,13 @@ use rejoin_core::causality::dot::{Actor, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::names::{BucketName, Key, NodeId};
-use rejoin_core::replica::storage::{Batch, Change, Item, Storage, StorageError};
+use rejoin_core::replica::storage::{Batch, Item, Mutation, Storage, StorageError};
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::{Partitions, Token};
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::preference::Ring;
 use rejoin_storage::memory::MemoryStorage;
-use rejoin_storage::opening::{Durability, Options};
+use rejoin_storage::open::{Durability, EngineOptions};
 use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::sled_engine::SledStorage;
 use stage::{play, play_on};
@@ -310,7 +310,7 @@ fn s4_6_d21_copies_and_their_stand_ins_are_spread_over_data_centres() {
     let zones: BTreeMap<NodeId, String> = members.clone().map(|m| (m.id, m.zone)).collect();
     let placement = Placement::still(ring(members));
     for partition in placement.partitions().all() {
-        let seats = placement.seats(partition, 3);
+        let seats = placement.preference_list(partition, 3);
         let held: BTreeSet<_> = seats.primaries.iter().map(|node| &zones[node]).collect();
         assert_eq!(held.len(), 3, "a whole data centre may go");
         let others: BTreeSet<_> = seats.others.iter().map(|node| &zones[node]).collect();
@@ -335,18 +335,18 @@ fn s4_8_d26_failure_is_detected_by_traffic_and_each_node_has_its_own_opinion() {
 /// Another engine for the same trait: a log that is searched from its end.
 #[derive(Debug, Default)]
 struct Log {
-    changes: Vec<Change>,
+    changes: Vec<Mutation>,
 }
 
 impl Storage for Log {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         for change in self.changes.iter().rev() {
             match change {
-                Change::Put { key: found, value } if found == key => {
+                Mutation::Put { key: found, value } if found == key => {
                     return Ok(Some(value.clone()));
                 }
-                Change::Delete { key: found } if found == key => return Ok(None),
-                Change::Put { .. } | Change::Delete { .. } => {}
+                Mutation::Delete { key: found } if found == key => return Ok(None),
+                Mutation::Put { .. } | Mutation::Delete { .. } => {}
             }
         }
         Ok(None)
@@ -354,7 +354,7 @@ impl Storage for Log {
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
         let keys = self.changes.iter().map(|change| match change {
-            Change::Put { key, .. } | Change::Delete { key } => key,
+            Mutation::Put { key, .. } | Mutation::Delete { key } => key,
         });
         let keys: BTreeSet<&Bytes> = keys.filter(|key| range.contains(*key)).collect();
         let mut items = Vec::new();
@@ -404,10 +404,10 @@ fn s5_d28_every_engine_gives_the_same_transcript() {
 }
 
 /// A transcript has no power loss, so nothing has to be synced for it.
-fn volatile() -> Options {
-    Options {
+fn volatile() -> EngineOptions {
+    EngineOptions {
         durability: Durability::Forgone,
-        ..Options::default()
+        ..EngineOptions::default()
     }
 }
 

@@ -145,8 +145,8 @@ fn s6_6_d46_all_see_the_end_of_a_change() {
 fn the_page_and_its_plots_are_there() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
     let page = std::fs::read_to_string(docs.join("scale.md")).expect("docs/scale.md is there");
-    for plot in ["balance", "moves", "gossip", "state"] {
-        let name = format!("scale-{plot}.svg");
+    for bucket_range in ["balance", "moves", "gossip", "state"] {
+        let name = format!("scale-{bucket_range}.svg");
         assert!(page.contains(&name), "{name} is not shown");
         let text = std::fs::read_to_string(docs.join(&name)).expect("the plot is there");
         assert!(text.starts_with("<svg") && text.trim_end().ends_with("</svg>"));

@@ -11,16 +11,16 @@ use proptest::prelude::*;
 use rejoin_core::replica::storage::{Batch, Item, Storage};
 use rejoin_storage::changes::KEY_BYTES_MAX;
 use rejoin_storage::memory::MemoryStorage;
-use rejoin_storage::opening::{Durability, Options};
+use rejoin_storage::open::{Durability, EngineOptions};
 use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::sled_engine::SledStorage;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-fn buffered() -> Options {
-    Options {
+fn buffered() -> EngineOptions {
+    EngineOptions {
         durability: Durability::Forgone,
-        ..Options::default()
+        ..EngineOptions::default()
     }
 }
 

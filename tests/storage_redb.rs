@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use rejoin_core::limits::{STORAGE_BUFFER_BYTES, STORAGE_BUFFER_BYTES_MAX};
 use rejoin_core::replica::storage::{Batch, Storage, StorageError};
-use rejoin_storage::opening::{Durability, History, OnLoss, OpenError, Options};
+use rejoin_storage::open::{Durability, EngineOptions, History, OnLoss, OpenError};
 use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::sled_engine::SledStorage;
 use std::fs;
@@ -14,21 +14,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use tempfile::TempDir;
 
-type Opened = rejoin_storage::opening::Opened<RedbStorage>;
+type Opened = rejoin_storage::open::Opened<RedbStorage>;
 
 fn folder() -> TempDir {
     tempfile::tempdir().expect("a temporary folder")
 }
 
-fn buffered() -> Options {
-    Options {
+fn buffered() -> EngineOptions {
+    EngineOptions {
         durability: Durability::Forgone,
-        ..Options::default()
+        ..EngineOptions::default()
     }
 }
 
 fn open(folder: &Path) -> Opened {
-    RedbStorage::open(folder, Options::default()).expect("opens")
+    RedbStorage::open(folder, EngineOptions::default()).expect("opens")
 }
 
 fn put(storage: &mut RedbStorage, key: &str, value: impl Into<Bytes>) {
@@ -120,7 +120,7 @@ fn lost(break_it: impl FnOnce(&Path)) {
     opened.storage.sync().expect("syncs");
     drop(opened);
     break_it(folder.path());
-    let refusing = Options {
+    let refusing = EngineOptions {
         on_loss: OnLoss::Refuse,
         ..buffered()
     };

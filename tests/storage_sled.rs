@@ -7,18 +7,18 @@ use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
 use rejoin_core::replica::storage::{Batch, Storage, StorageError};
 use rejoin_storage::durability::{self, NotDurable};
-use rejoin_storage::opening::{Durability, History, OnLoss, OpenError, Options};
+use rejoin_storage::open::{Durability, EngineOptions, History, OnLoss, OpenError};
 use rejoin_storage::sled_engine::SledStorage;
 use std::fs;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
-type Opened = rejoin_storage::opening::Opened<SledStorage>;
+type Opened = rejoin_storage::open::Opened<SledStorage>;
 
-fn buffered() -> Options {
-    Options {
+fn buffered() -> EngineOptions {
+    EngineOptions {
         durability: Durability::Forgone,
-        ..Options::default()
+        ..EngineOptions::default()
     }
 }
 
@@ -60,7 +60,8 @@ fn durable_is_refused_until_the_filter_is_installed_and_granted_after() {
         durability::verify(folder.path()),
         Err(NotDurable::Unfiltered)
     );
-    let refused = SledStorage::open(folder.path(), Options::default()).expect_err("not durable");
+    let refused =
+        SledStorage::open(folder.path(), EngineOptions::default()).expect_err("not durable");
     assert!(
         refused.to_string().contains("durability::install"),
         "{refused}"
@@ -68,7 +69,7 @@ fn durable_is_refused_until_the_filter_is_installed_and_granted_after() {
     durability::install().expect("seccomp is allowed here");
     durability::install().expect("a second time changes nothing");
     assert_eq!(durability::verify(folder.path()), Ok(()));
-    let opened = SledStorage::open(folder.path(), Options::default()).expect("durable");
+    let opened = SledStorage::open(folder.path(), EngineOptions::default()).expect("durable");
     assert!(opened.storage.is_durable());
     assert_eq!(opened.history, History::Fresh);
 }
@@ -113,7 +114,7 @@ fn lost(break_it: impl FnOnce(&Path)) -> (TempDir, Opened, Option<PathBuf>) {
     opened.storage.sync().expect("syncs");
     drop(opened);
     break_it(folder.path());
-    let refusing = Options {
+    let refusing = EngineOptions {
         on_loss: OnLoss::Refuse,
         ..buffered()
     };

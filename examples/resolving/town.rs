@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 use rejoin_cli::connection::Connection;
 use rejoin_cli::plugin::push;
 use rejoin_server::config::StorageEngine;
-use rejoin_testkit::local::{LocalCluster, Plan, Wiring};
+use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring};
 use rejoin_wire::proto::v1 as proto;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl Town {
         let folder = tempfile::tempdir()?;
         // Conflicts that nobody reads are merged at once, and not in the middle of another measurement.
         let settings = vec![("REJOIN_CONVERGE_QUIET_MS", "1000".to_owned())];
-        let cluster = LocalCluster::start(Plan {
+        let cluster = LocalCluster::start(ClusterPlan {
             binary: binary.unwrap_or(beside),
             folder: folder.path().to_owned(),
             nodes: 3,

@@ -8,7 +8,7 @@ use super::layouts::{members, partitions};
 use super::town::{Sent, Telling, Town, catalog, movers};
 use anyhow::{Context, ensure};
 use rejoin_core::codec::Writer;
-use rejoin_core::membership::plan::{Asked, Wish, plan};
+use rejoin_core::membership::plan::{Requester, Wish, plan};
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::ring::assignment::assign;
 use rejoin_core::ring::partition::Partitions;
@@ -137,7 +137,7 @@ pub fn state(nodes: u16) -> anyhow::Result<State> {
         .context("a cluster without nodes")?
         .id
         .clone();
-    let asked = Asked {
+    let asked = Requester {
         by: members[0].id.clone(),
         at_ms: 0,
         force: false,

@@ -9,14 +9,14 @@ use super::layouts::members;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use rejoin_core::membership::gossip::Gossip;
+use rejoin_core::membership::node::MembershipNode;
 use rejoin_core::membership::plan::Wish;
-use rejoin_core::membership::snapshot::{Effect, Identity, Stage};
-use rejoin_core::membership::steward::Steward;
+use rejoin_core::membership::snapshot::{MembershipEffect, NodeIdentity, PartitionStage};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts};
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::{Millis, NodeId, Now};
-use rejoin_core::ring::change::Change;
+use rejoin_core::ring::change::RingChange;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_core::ring::placement::Placement;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A cluster of stewards, the last of which is not a member yet.
 pub struct Town {
     names: Vec<NodeId>,
-    stewards: Vec<Steward>,
+    stewards: Vec<MembershipNode>,
     /// What is on its way, by the time of its arrival: from whom, to whom, what.
     mail: BTreeMap<(u64, u64), (usize, usize, Gossip)>,
     /// When each steward wants to be told of the time.
@@ -85,7 +85,7 @@ pub fn catalog(nodes: u16, partitions: Partitions) -> Catalog {
     };
     edit(Subject::Policy, Fact::Policy(policy));
     let founders = members[..members.len() - 1].to_vec();
-    let change = Change::first(partitions, founders).expect("good members");
+    let change = RingChange::first(partitions, founders).expect("good members");
     edit(Subject::Change, Fact::Change(Box::new(change)));
     catalog
 }
@@ -123,14 +123,14 @@ impl Town {
             does_work: false,
         };
         for number in 0..usize::from(nodes) {
-            let identity = Identity {
+            let identity = NodeIdentity {
                 me: town.names[number].clone(),
                 facts: facts(number),
                 token: None,
                 partitions,
             };
             let dice = seed.wrapping_mul(1_000_003) + number as u64 * 7919;
-            let steward = Steward::new(identity, catalog.clone(), dice, town.now());
+            let steward = MembershipNode::new(identity, catalog.clone(), dice, town.now());
             town.due.insert((steward.next_deadline(), number));
             town.stewards.push(steward);
         }
@@ -158,7 +158,7 @@ impl Town {
         match telling {
             Telling::Push { loss } => self.loss = loss,
             Telling::RoundsAlone => {
-                effects.retain(|effect| !matches!(effect, Effect::Send { .. }));
+                effects.retain(|effect| !matches!(effect, MembershipEffect::Send { .. }));
             }
         }
         self.carry_out(0, effects);
@@ -191,7 +191,7 @@ impl Town {
 
     /// Runs until all see this change, or until time is up; says whether they do.
     pub fn run_until_all_know(&mut self, version: u64, limit_ms: u64) -> bool {
-        let knows = |steward: &Steward| steward.snapshot().placement.version() == version;
+        let knows = |steward: &MembershipNode| steward.snapshot().placement.version() == version;
         self.run_until(limit_ms, knows)
     }
 
@@ -203,7 +203,7 @@ impl Town {
     }
 
     /// Looks only at the stewards that have not got there.
-    fn run_until(&mut self, limit_ms: u64, is_there: impl Fn(&Steward) -> bool) -> bool {
+    fn run_until(&mut self, limit_ms: u64, is_there: impl Fn(&MembershipNode) -> bool) -> bool {
         let mut missing: Vec<usize> = (0..self.stewards.len()).collect();
         loop {
             while missing
@@ -220,7 +220,7 @@ impl Town {
 
     /// Whether all catalogs and placements are equal.
     pub fn all_agree(&self) -> bool {
-        let view = |steward: &Steward| {
+        let view = |steward: &MembershipNode| {
             let snapshot = steward.snapshot();
             (snapshot.hash, snapshot.placement.hash())
         };
@@ -277,12 +277,12 @@ impl Town {
         self.carry_out(to, effects);
     }
 
-    fn carry_out(&mut self, from: usize, effects: Vec<Effect>) {
+    fn carry_out(&mut self, from: usize, effects: Vec<MembershipEffect>) {
         let is_news = effects
             .iter()
-            .any(|effect| matches!(effect, Effect::Publish(_)));
+            .any(|effect| matches!(effect, MembershipEffect::Publish(_)));
         for effect in effects {
-            let Effect::Send { to, gossip } = effect else {
+            let MembershipEffect::Send { to, gossip } = effect else {
                 continue;
             };
             self.sent.messages += 1;
@@ -311,9 +311,9 @@ impl Town {
             }
             let stage = match placement.is_copied(partition) {
                 true if placement.has_released(&me, partition) => continue,
-                true => Stage::Released,
+                true => PartitionStage::Released,
                 false if placement.has_copied(&me, partition) => continue,
-                false => Stage::Copied,
+                false => PartitionStage::Copied,
             };
             steward.on_moved(now, placement.change(), partition, stage);
         }

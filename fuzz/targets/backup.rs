@@ -5,7 +5,7 @@ use bytes::Bytes;
 use rejoin_cli::backup::block::{Block, Header};
 use rejoin_cli::backup::file::{FileReader, FileWriter};
 use rejoin_core::names::Digest;
-use rejoin_core::replica::saved::Saved;
+use rejoin_core::replica::backup_record::BackupRecord;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MAGIC: &[u8] = b"REJOINBK\x01";
@@ -70,7 +70,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         buckets: Vec::new(),
         ring_hash: Some(9),
     };
-    let saved = Saved {
+    let saved = BackupRecord {
         key: bytes_of::key("k"),
         object: bytes_of::object(),
         replaced: vec![bytes_of::replaced()],

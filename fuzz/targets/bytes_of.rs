@@ -7,8 +7,8 @@ use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
+use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{PutError, PutReply, PutRequest, Resolved, Ttl};
-use rejoin_core::coordinator::seat::Standing;
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::machine::message::{Message, ReplicaFailure};
@@ -17,10 +17,10 @@ use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts, Speaks};
 use rejoin_core::metadata::row::{Fact, PluginFacts, RemovedPlugin, Subject};
 use rejoin_core::names::{BucketName, Digest, Key, NodeId, Ticket};
 use rejoin_core::repair::hash_tree::Tree;
-use rejoin_core::repair::inquiry::{Answer, Ask, Refusal};
-use rejoin_core::replica::record::{Provenance, Replaced, fingerprint};
-use rejoin_core::replica::stretch::{Listed, ListedKey, Stretch, Wanted};
-use rejoin_core::ring::change::{Change, Progress};
+use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use rejoin_core::replica::key_range::{KeyFilter, KeyRange, Listed, ListedKey};
+use rejoin_core::replica::record::{MergeLogEntry, Provenance, fingerprint};
+use rejoin_core::ring::change::{ChangeProgress, RingChange};
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::{PartitionId, Partitions};
 use rejoin_wire::peer::encode;
@@ -76,8 +76,8 @@ pub fn object() -> Object {
     object
 }
 
-pub fn replaced() -> Replaced {
-    Replaced {
+pub fn replaced() -> MergeLogEntry {
+    MergeLogEntry {
         dot: Dot {
             actor: actor(1),
             counter: 2,
@@ -103,8 +103,8 @@ pub fn replaced() -> Replaced {
 }
 
 /// As releases wrote it that did not note how a merge came about.
-pub fn plain_replaced() -> Replaced {
-    Replaced {
+pub fn plain_replaced() -> MergeLogEntry {
+    MergeLogEntry {
         merged_by: None,
         provenance: None,
         ..replaced()
@@ -132,8 +132,8 @@ pub fn facts() -> NodeFacts {
 /// A row of each kind.
 pub fn catalog() -> Catalog {
     let digest = Digest([5; 32]);
-    let change = Change::first(partitions(), members()).expect("distinct members");
-    let progress = Progress::none(change.id(), partitions());
+    let change = RingChange::first(partitions(), members()).expect("distinct members");
+    let progress = ChangeProgress::none(change.id(), partitions());
     let properties = Properties {
         policy: Policy::Resolver(Binding::new(digest)),
         validator: Some(Binding::new(digest)),
@@ -206,13 +206,13 @@ pub fn messages() -> Vec<Message> {
         coordinator: node("a"),
         warnings: vec![Warning::ManySiblings { found: 9 }],
     };
-    let stretch = Stretch {
+    let key_range = KeyRange {
         bucket: bucket(),
         partition: PartitionId(3),
         prefix: Bytes::from("p"),
         after: Bytes::from("pa"),
         items_max: 10,
-        wanted: Wanted::InConflict,
+        wanted: KeyFilter::InConflict,
     };
     let listed = Listed {
         keys: vec![ListedKey {
@@ -271,7 +271,7 @@ pub fn messages() -> Vec<Message> {
         },
         Message::List {
             ticket,
-            stretch,
+            key_range,
             hint_for,
             placement_version,
         },
@@ -296,52 +296,52 @@ pub fn messages() -> Vec<Message> {
     messages
 }
 
-fn asks() -> Vec<Ask> {
+fn asks() -> Vec<TreeQuery> {
     let mut tree = Tree::default();
     tree.replace(&key("a"), 0, 5);
     let keys = vec![(key("a"), 1), (key("b"), u128::MAX)];
     vec![
-        Ask::Root,
-        Ask::Leaves,
-        Ask::Keys {
+        TreeQuery::Root,
+        TreeQuery::Leaves,
+        TreeQuery::Keys {
             leaves: tree.differing(Tree::default().leaves()),
             after: Some(key("a")),
             upto: Some(key("z")),
         },
-        Ask::Copy { key: key("k") },
-        Ask::Give {
+        TreeQuery::Copy { key: key("k") },
+        TreeQuery::Give {
             key: key("k"),
             object: object(),
             replaced: vec![replaced()],
         },
-        Ask::Sync,
-        Ask::Doubt,
-        Ask::Vouch {
+        TreeQuery::Sync,
+        TreeQuery::Doubt,
+        TreeQuery::Vouch {
             change: rejoin_core::ring::change::ChangeId(4),
             standing_ms: 30_000,
             expired_at_ms: 7,
             keys: keys.clone(),
         },
-        Ask::Reap { keys },
+        TreeQuery::Reap { keys },
     ]
 }
 
-fn answers() -> Vec<Answer> {
+fn answers() -> Vec<TreeAnswer> {
     vec![
-        Answer::Root(u128::MAX - 5),
-        Answer::Building { records: 12 },
-        Answer::Leaves(Box::new(*Tree::default().leaves())),
-        Answer::Keys {
+        TreeAnswer::Root(u128::MAX - 5),
+        TreeAnswer::Building { records: 12 },
+        TreeAnswer::Leaves(Box::new(*Tree::default().leaves())),
+        TreeAnswer::Keys {
             keys: vec![(key("a"), 1)],
             covered: Some(key("b")),
         },
-        Answer::Copy {
+        TreeAnswer::Copy {
             object: object(),
             replaced: vec![replaced()],
         },
-        Answer::Done { is_changed: true },
-        Answer::Granted(vec![true, false]),
-        Answer::Refused(Refusal::Storage("it is full".to_owned())),
+        TreeAnswer::Done { is_changed: true },
+        TreeAnswer::Granted(vec![true, false]),
+        TreeAnswer::Refused(TreeRefusal::Storage("it is full".to_owned())),
     ]
 }
 

@@ -19,7 +19,7 @@ pub fn run(bytes: &[u8]) {
         && let Ok(placement) = Placement::new(change, catalog.progress())
     {
         for partition in placement.partitions().all() {
-            placement.seats(partition, 3);
+            placement.preference_list(partition, 3);
             placement.duties(partition, 3);
         }
     }

@@ -3,7 +3,7 @@
 use super::bytes_of;
 use bytes::Bytes;
 use rejoin_core::bucket::Properties;
-use rejoin_core::bucket::reading::Reading;
+use rejoin_core::bucket::read_policy::ReadPolicy;
 use rejoin_core::causality::context::Context;
 use rejoin_core::limits::{ACTORS_MAX, CONTEXT_BYTES_MAX};
 use rejoin_wire::keys::Cursor;
@@ -36,7 +36,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     };
     let cursor = cursor.encode(&bytes_of::bucket(), b"p");
     let position = Position {
-        reading: Some(Reading::of(&Properties::default())),
+        reading: Some(ReadPolicy::of(&Properties::default())),
         counts: vec![(7, 3), (u64::MAX, 300)],
     };
     let position = position.encode();

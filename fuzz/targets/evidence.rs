@@ -4,7 +4,7 @@ use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_sandbox::laws::evidence::Evidence;
-use rejoin_sandbox::laws::examiner::Guests;
+use rejoin_sandbox::laws::examiner::GuestRunner;
 
 pub fn run(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
@@ -26,7 +26,7 @@ pub fn run(bytes: &[u8]) {
 /// Picks the longest sibling, and accepts every value that is not empty.
 struct Longest;
 
-impl Guests for Longest {
+impl GuestRunner for Longest {
     fn ask(&self, question: &Question) -> Answer {
         match &question.ask {
             Ask::Resolve(siblings) => {

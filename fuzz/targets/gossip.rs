@@ -3,8 +3,8 @@
 use super::bytes_of::{self, facts, node, partitions};
 use bytes::Bytes;
 use rejoin_core::membership::gossip::{Gossip, Reply};
-use rejoin_core::membership::snapshot::{Effect, Identity};
-use rejoin_core::membership::steward::Steward;
+use rejoin_core::membership::node::MembershipNode;
+use rejoin_core::membership::snapshot::{MembershipEffect, NodeIdentity};
 use rejoin_core::names::{Millis, Now};
 
 const TOKEN: &[u8] = b"a long enough secret";
@@ -24,13 +24,13 @@ pub fn run(bytes: &[u8]) {
         // Behind the facts of who knocks a later release may say more.
         assert_eq!(gossip.encode(), given, "gossip has one encoding");
     }
-    let identity = Identity {
+    let identity = NodeIdentity {
         me: node("a"),
         facts: facts(),
         token: Some(Bytes::from_static(TOKEN).into()),
         partitions: partitions(),
     };
-    let mut steward = Steward::new(identity, bytes_of::catalog(), 1, at(0));
+    let mut steward = MembershipNode::new(identity, bytes_of::catalog(), 1, at(0));
     let mut effects = Vec::new();
     steward.introduce(at(1), &mut effects).ok();
     for (place, from) in ["b", "stranger"].into_iter().enumerate() {
@@ -40,7 +40,7 @@ pub fn run(bytes: &[u8]) {
     steward.suspected(at(20));
     steward.agreeing();
     for effect in effects {
-        if let Effect::Send { gossip, .. } = effect {
+        if let MembershipEffect::Send { gossip, .. } = effect {
             assert!(
                 Gossip::decode(gossip.encode()).is_ok(),
                 "what is sent can be read"

@@ -15,7 +15,7 @@ use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
 use rejoin_core::names::{ClientId, Millis, Now};
-use rejoin_core::replica::storage::{Batch, Change, Item, Storage, StorageError};
+use rejoin_core::replica::storage::{Batch, Item, Mutation, Storage, StorageError};
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::preference::Ring;
 use rejoin_wire::peer::{decode, encode};
@@ -164,8 +164,8 @@ impl Storage for Memory {
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
         for change in batch.changes {
             match change {
-                Change::Put { key, value } => self.0.insert(key, value),
-                Change::Delete { key } => self.0.remove(&key),
+                Mutation::Put { key, value } => self.0.insert(key, value),
+                Mutation::Delete { key } => self.0.remove(&key),
             };
         }
         Ok(())

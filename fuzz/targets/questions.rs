@@ -8,7 +8,7 @@ use rejoin_core::coordinator::unmerge::Effort;
 use rejoin_core::limits::versions::{BINDINGS_REMEMBERED_MAX, UNMERGE_KEYS_MAX};
 use rejoin_core::names::Digest;
 use rejoin_wire::proto::peer as proto;
-use rejoin_wire::{inspection, unmerging};
+use rejoin_wire::{inspection, unmerge};
 
 pub fn run(bytes: &[u8]) {
     let Some((kind, body)) = bytes.split_first() else {
@@ -19,7 +19,7 @@ pub fn run(bytes: &[u8]) {
             let Some(request) = read::<proto::UnmergeRequest>(body) else {
                 return;
             };
-            let Ok(requests) = unmerging::decode_request(request) else {
+            let Ok(requests) = unmerge::decode_request(request) else {
                 return;
             };
             assert!(requests.len() <= UNMERGE_KEYS_MAX);
@@ -32,9 +32,9 @@ pub fn run(bytes: &[u8]) {
                 return;
             };
             for outcome in response.outcomes {
-                let outcome = unmerging::decode_outcome(outcome);
-                let again = unmerging::encode_outcome(outcome.clone());
-                assert_eq!(unmerging::decode_outcome(again), outcome);
+                let outcome = unmerge::decode_outcome(outcome);
+                let again = unmerge::encode_outcome(outcome.clone());
+                assert_eq!(unmerge::decode_outcome(again), outcome);
             }
         }
         2 => {
@@ -79,13 +79,13 @@ pub fn seeds() -> Vec<Vec<u8>> {
         epochs: [3].into(),
     };
     let keys = [Bytes::from("k"), Bytes::from("l")];
-    let unmerge = unmerging::encode_request(&bytes_of::bucket(), &keys, &blame, Effort::Best);
+    let unmerge = unmerge::encode_request(&bytes_of::bucket(), &keys, &blame, Effort::Best);
     let outcomes = [
-        unmerging::Outcome::Rewritten { is_whole: false },
-        unmerging::Outcome::Failed("it is busy".to_owned()),
+        unmerge::KeyOutcome::Rewritten { is_whole: false },
+        unmerge::KeyOutcome::Failed("it is busy".to_owned()),
     ];
     let unmerged = proto::UnmergeResponse {
-        outcomes: outcomes.map(unmerging::encode_outcome).into(),
+        outcomes: outcomes.map(unmerge::encode_outcome).into(),
     };
     let inspect = inspection::encode_request(&bytes_of::key("k"));
     let hints = vec![(bytes_of::node("b"), bytes_of::object())];

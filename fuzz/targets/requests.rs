@@ -4,7 +4,7 @@ use super::bytes_of;
 use bytes::Bytes;
 use prost::Message;
 use rejoin_core::bucket::Properties;
-use rejoin_core::bucket::reading::Reading;
+use rejoin_core::bucket::read_policy::ReadPolicy;
 use rejoin_core::limits::{KEY_BYTES_MAX, PAGE_KEYS_MAX, VALUE_BYTES_MAX};
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::{bucket, key_value, keys, watch};
@@ -193,7 +193,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let watch = proto::WatchRequest {
         bucket: carts(),
         position: watch::Position {
-            reading: Some(Reading::of(&Properties::default())),
+            reading: Some(ReadPolicy::of(&Properties::default())),
             counts: vec![(7, 3)],
         }
         .encode(),

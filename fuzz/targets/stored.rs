@@ -5,9 +5,9 @@ use super::bytes_of;
 use bytes::Bytes;
 use rejoin_core::causality::object::Object;
 use rejoin_core::limits::{ACTORS_MAX, SIBLINGS_MAX};
+use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_core::replica::layout::{decode_hint_key, hint_key};
-use rejoin_core::replica::record::{Record, Replaced};
-use rejoin_core::replica::saved::Saved;
+use rejoin_core::replica::record::{MergeLogEntry, Record};
 use rejoin_storage::envelope;
 
 pub fn run(bytes: &[u8]) {
@@ -21,12 +21,12 @@ pub fn run(bytes: &[u8]) {
         assert_eq!(object.encode(), given, "an object has one encoding");
         check_object(object);
     }
-    if let Ok(replaced) = Replaced::decode(given.clone()) {
+    if let Ok(replaced) = MergeLogEntry::decode(given.clone()) {
         assert_eq!(replaced.encode(), given, "a merge has one encoding");
         assert!(replaced.inputs.len() <= SIBLINGS_MAX);
         assert_eq!(replaced.named_inputs().count(), replaced.inputs.len());
     }
-    if let Ok(saved) = Saved::decode(given.clone()) {
+    if let Ok(saved) = BackupRecord::decode(given.clone()) {
         assert_eq!(saved.encode(), given, "a saved record has one encoding");
         let mut twice = saved.clone();
         twice.unite(saved.clone());
@@ -45,7 +45,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         header: Some(bytes_of::actor(9)),
         object: bytes_of::object(),
     };
-    let saved = Saved {
+    let saved = BackupRecord {
         key: bytes_of::key("k"),
         object: bytes_of::object(),
         replaced: vec![bytes_of::replaced()],

@@ -56,7 +56,15 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 ];
 
 /// The server from the ground up. A module imports from lower floors only, never from its own floor.
-const SERVER: &[&[&str]] = &[&["config"], &["node"], &["api"]];
+const SERVER: &[&[&str]] = &[
+    &["config", "connections", "telemetry"],
+    &["runtime"],
+    &["cluster"],
+    &["ops", "plugins"],
+    &["shard"],
+    &["node"],
+    &["api"],
+];
 
 /// The core from the ground up. Membership changes catalogs, so it is above them; shards know nothing of it.
 const CORE: &[&[&str]] = &[
@@ -102,25 +110,25 @@ const CORE_BANS: &[&str] = &[
 /// Where errors are only told to people, or logged: the binary and the shell that starts a node.
 const ANYHOW: &[(&str, &str)] = &[
     (
-        "src/server/src/api/listen.rs",
+        "src/server/src/api/listeners.rs",
         "a listener that ends, ends the process",
     ),
     ("src/cli/", "the only caller is a person"),
     ("src/testkit/", "the only callers are people and tests"),
     (
-        "src/server/src/node/dialing.rs",
+        "src/server/src/cluster/peer_client.rs",
         "every error means: log it and dial again",
     ),
     (
-        "src/server/src/node/plugins.rs",
+        "src/server/src/plugins/distribution.rs",
         "every error of a fetch means: try the next peer",
     ),
     (
-        "src/server/src/node/foundation.rs",
+        "src/server/src/node/bootstrap.rs",
         "whoever starts a node is a person",
     ),
     (
-        "src/server/src/node/office.rs",
+        "src/server/src/cluster/membership_task.rs",
         "a catalog that cannot be read ends the start of the node, before a person",
     ),
     (
@@ -133,11 +141,11 @@ const ANYHOW: &[(&str, &str)] = &[
 const STARTS: &[(&str, &str)] = &[
     ("src/system/src/supervisor.rs", "it starts all others"),
     (
-        "src/server/src/api/batch.rs",
+        "src/server/src/api/kv/batch.rs",
         "the requests of one batch: their stream joins them, and tells its client of one that panics",
     ),
     (
-        "src/server/src/api/opening.rs",
+        "src/server/src/api/admission/acceptor.rs",
         "connections that are not ready yet: the accept loop joins them and ends with them",
     ),
     ("src/testkit/src/local.rs", "starts processes"),
@@ -147,7 +155,7 @@ const STARTS: &[(&str, &str)] = &[
     ),
     ("src/client/", "runs in the programs of users"),
     (
-        "src/server/src/node/log.rs",
+        "src/server/src/telemetry/log.rs",
         "the log is of the process, tells how a node ended, and counts what it does not write",
     ),
     ("src/sandbox/src/compiler/mod.rs", "starts a process"),
@@ -169,7 +177,7 @@ const STREAMS: &[(&str, &str)] = &[
         "what commands print; escapes it, and knows readers that are gone",
     ),
     (
-        "src/server/src/node/log.rs",
+        "src/server/src/telemetry/log.rs",
         "the log of the process; waits for no reader",
     ),
     (

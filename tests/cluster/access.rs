@@ -11,8 +11,8 @@ use callers::{Gate, Kind};
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use rejoin_cli::plugin::push;
-use rejoin_client::{Client, Options, Token};
-use rejoin_security::policy::{Need, POLICY};
+use rejoin_client::{BearerToken, Client, Options};
+use rejoin_security::policy::{POLICY, Requirement};
 use rejoin_security::roles::Role;
 use rejoin_wire::proto::DESCRIPTORS;
 use rejoin_wire::proto::v1 as proto;
@@ -39,7 +39,7 @@ fn told(code: Code) -> Told {
 }
 
 /// What the table promises to a caller, worked out apart from the code that reads it.
-fn promised(need: Need, kind: Kind) -> Told {
+fn promised(need: Requirement, kind: Kind) -> Told {
     let (is_known, roles, is_admin) = match kind {
         Kind::Anonymous | Kind::WrongToken | Kind::Expired => (false, &[][..], false),
         Kind::Nothing | Kind::Elsewhere => (true, &[][..], false),
@@ -49,12 +49,12 @@ fn promised(need: Need, kind: Kind) -> Told {
         Kind::Admin => (true, &Role::ALL[..], true),
     };
     let is_allowed = match need {
-        Need::Nothing => return Told::Admitted,
-        Need::Known => true,
-        Need::AnyRole => !roles.is_empty(),
-        Need::In(role) | Need::InEach(role) => roles.contains(&role),
-        Need::Somewhere(role) => roles.contains(&role) || kind == Kind::Elsewhere,
-        Need::Admin => is_admin,
+        Requirement::Nothing => return Told::Admitted,
+        Requirement::Known => true,
+        Requirement::AnyRole => !roles.is_empty(),
+        Requirement::In(role) | Requirement::InEach(role) => roles.contains(&role),
+        Requirement::Somewhere(role) => roles.contains(&role) || kind == Kind::Elsewhere,
+        Requirement::Admin => is_admin,
     };
     match (is_known, is_allowed) {
         (false, _) => Told::Unknown,
@@ -153,14 +153,18 @@ fn every_request_has_a_rule_and_every_rule_has_a_request() {
     assert_eq!(served, listed);
     for rule in POLICY {
         let has_bucket = requests[rule.path].is_some();
-        let needs_bucket = matches!(rule.need, Need::AnyRole | Need::In(_) | Need::InEach(_));
+        let needs_bucket = matches!(
+            rule.need,
+            Requirement::AnyRole | Requirement::In(_) | Requirement::InEach(_)
+        );
         assert!(
             has_bucket || !needs_bucket,
             "{} has no bucket to look at",
             rule.path
         );
         let shows_only_what_may_be_seen = rule.path == "/rejoin.v1.Plugins/Stats";
-        let is_looked_at = needs_bucket || rule.need == Need::Admin || shows_only_what_may_be_seen;
+        let is_looked_at =
+            needs_bucket || rule.need == Requirement::Admin || shows_only_what_may_be_seen;
         assert!(
             !has_bucket || is_looked_at,
             "the bucket of {} is not looked at",
@@ -362,7 +366,7 @@ async fn a_token_is_rotated_without_a_failed_request_and_a_revoked_one_ends_what
     gate.fill("mine").await;
     let (old, new) = (gate.token(Kind::Reader), callers::drawn());
     let options = Options {
-        token: Some(Token::new(&old).expect("a token")),
+        token: Some(BearerToken::new(&old).expect("a token")),
         ..Options::default()
     };
     let watching = Client::with_options([gate.url()], options).await;

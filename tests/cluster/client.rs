@@ -6,7 +6,7 @@
 
 use crate::stage::{Node, Stage, converged, error_info, rejoin_binary, until};
 use bytes::Bytes;
-use rejoin_client::{Client, Context, Error, Event, Found, Options, Watch};
+use rejoin_client::{Client, Error, Found, OpaqueContext, Options, Watch, WatchEvent};
 use rejoin_core::causality::context;
 use rejoin_core::names::{BucketName, Key};
 use rejoin_server::config::StorageEngine;
@@ -87,7 +87,7 @@ fn text(found: &Found) -> Option<String> {
 }
 
 /// The node that a context names as the fastest.
-fn fastest(key: &str, context: &Context) -> Option<String> {
+fn fastest(key: &str, context: &OpaqueContext) -> Option<String> {
     let bucket = BucketName::new("notes").expect("a name");
     let key = Key::new(bucket, key.to_owned().into()).expect("a key");
     let context = context::Context::decode(context.0.clone(), &key).expect("a context");
@@ -439,7 +439,7 @@ async fn a_request_at_fault_is_refused_at_once() {
 // ---- The change feed ----
 
 /// Events until one names `dot`.
-async fn until_told(watch: &mut Watch, dot: &str) -> Vec<Event> {
+async fn until_told(watch: &mut Watch, dot: &str) -> Vec<WatchEvent> {
     let mut events = Vec::new();
     loop {
         let next = tokio::time::timeout(crate::stage::PATIENCE, watch.next()).await;
@@ -447,7 +447,7 @@ async fn until_told(watch: &mut Watch, dot: &str) -> Vec<Event> {
             .expect("it is told in time")
             .expect("the watch goes on");
         let is_last =
-            matches!(&event, Event::Changed { dots, .. } if dots.contains(&dot.to_owned()));
+            matches!(&event, WatchEvent::Changed { dots, .. } if dots.contains(&dot.to_owned()));
         events.push(event);
         if is_last {
             return events;
@@ -484,7 +484,7 @@ async fn a_watch_of_all_nodes_tells_each_write_once() {
     let last = bucket.delete("key-0").w(3).await.expect("the delete").dot;
     let mut told: BTreeMap<String, usize> = BTreeMap::new();
     for event in until_told(&mut watch, &last).await {
-        let Event::Changed {
+        let WatchEvent::Changed {
             key,
             dots: named,
             is_live,

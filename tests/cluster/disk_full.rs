@@ -10,7 +10,7 @@
 use crate::stage::{Node, converged, error_info, getting, putting, rejoin_binary, texts, until};
 use rejoin_server::config::StorageEngine;
 use rejoin_storage::space::{CRITICAL_BYTES, FULL_BYTES, Space};
-use rejoin_testkit::local::{LocalCluster, Plan, Wiring};
+use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring};
 use rejoin_wire::proto::v1 as proto;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::process::{Pid, Signal, kill_process};
@@ -107,7 +107,7 @@ impl Scene {
             ("REJOIN_PROBE_MS", "250"),
             ("REJOIN_TOMBSTONE_HORIZON_MS", "30000"),
         ];
-        let plan = Plan {
+        let plan = ClusterPlan {
             binary: rejoin_binary(),
             folder: folder.path().to_owned(),
             nodes: 3,

@@ -6,7 +6,7 @@ mod rules;
 
 use super::stage::{PATIENCE, Stage, error_info, getting, putting, until};
 use rejoin_server::config::StorageEngine;
-use rejoin_server::node::metrics::definitions::{Metric, SECTIONS};
+use rejoin_server::telemetry::metrics::definitions::{Metric, SECTIONS};
 use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use rejoin_cli::connection::Connection;
 use rejoin_cli::plugin::push;
 use rejoin_server::config::StorageEngine;
-use rejoin_testkit::local::{LocalCluster, Plan, Wiring};
+use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring};
 use rejoin_wire::proto::v1 as proto;
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -75,7 +75,7 @@ impl Stage {
     ) -> Self {
         let folder = tempfile::Builder::new().prefix("rejoin-test-").tempdir();
         let folder = folder.expect("a temporary folder");
-        let plan = Plan {
+        let plan = ClusterPlan {
             binary,
             folder: folder.path().to_owned(),
             nodes,

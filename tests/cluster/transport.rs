@@ -10,7 +10,7 @@ use rejoin_cli::connection::Connection;
 use rejoin_client::{Client, Found, Tls};
 use rejoin_security::names::PEER_HOST;
 use rejoin_server::config::{StorageEngine, TlsConfig};
-use rejoin_testkit::local::{LocalCluster, Plan, Wiring};
+use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring};
 use rejoin_wire::proto::peer as peer_proto;
 use rejoin_wire::proto::peer::peer_client::PeerClient;
 use rejoin_wire::proto::v1 as proto;
@@ -179,7 +179,7 @@ impl Secured {
             ("REJOIN_FOREGROUND_P99_MS", "3000"),
             ("REJOIN_PROBE_MS", "250"),
         ];
-        let plan = Plan {
+        let plan = ClusterPlan {
             binary: rejoin_binary(),
             folder: registry.path("cluster"),
             nodes: count,

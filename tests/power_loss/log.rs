@@ -3,7 +3,7 @@
 //! Invariant: a record is believed only as a whole, and nothing after the first that is not.
 
 use bytes::Bytes;
-use rejoin_core::replica::storage::{Batch, Change, Item, Storage, StorageError};
+use rejoin_core::replica::storage::{Batch, Item, Mutation, Storage, StorageError};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
@@ -97,8 +97,8 @@ impl Storage for Log {
         let mut body = Vec::new();
         for change in &batch.changes {
             let (key, value) = match change {
-                Change::Put { key, value } => (key, Some(value)),
-                Change::Delete { key } => (key, None),
+                Mutation::Put { key, value } => (key, Some(value)),
+                Mutation::Delete { key } => (key, None),
             };
             let length = value.map_or(u64::MAX, |value| value.len() as u64);
             body.extend((key.len() as u32).to_be_bytes());

@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rejoin_core::replica::storage::Storage;
 use rejoin_storage::durability;
-use rejoin_storage::opening::{Durability, History, OpenError, Options};
+use rejoin_storage::open::{Durability, EngineOptions, History, OpenError};
 use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::sled_engine::SledStorage;
 use std::collections::BTreeMap;
@@ -148,10 +148,10 @@ where
     }
 }
 
-fn options(durability: Durability) -> Options {
-    Options {
+fn options(durability: Durability) -> EngineOptions {
+    EngineOptions {
         durability,
-        ..Options::default()
+        ..EngineOptions::default()
     }
 }
 

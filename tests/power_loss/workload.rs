@@ -9,7 +9,7 @@ use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
 use rejoin_core::limits::VALUE_BYTES_MAX;
-use rejoin_core::replica::storage::{Batch, Change, Storage, StorageError};
+use rejoin_core::replica::storage::{Batch, Mutation, Storage, StorageError};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
@@ -109,8 +109,8 @@ impl Workload {
             let mut state = states[number - 1].clone();
             for change in self.batch(seed, writer, number).changes {
                 match change {
-                    Change::Put { key, value } => state.insert(key, xxh3_64(&value)),
-                    Change::Delete { key } => state.remove(&key),
+                    Mutation::Put { key, value } => state.insert(key, xxh3_64(&value)),
+                    Mutation::Delete { key } => state.remove(&key),
                 };
             }
             states.push(state);

@@ -8,19 +8,19 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{FUEL_MAX, GUEST_LOG_LINE_BYTES_MAX, GUEST_LOG_LINES_MAX};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::Ask;
-use rejoin_sandbox::guest::{Level, ParamsError, Report};
+use rejoin_sandbox::guest::{CallReport, Level, ParamsError};
 use rejoin_sandbox::workers::Workers;
 use rejoin_system::supervisor::Supervisor;
 use std::time::Instant;
 
-fn resolution(report: &Report) -> &Resolution {
+fn resolution(report: &CallReport) -> &Resolution {
     match &report.answer {
         Answer::Resolved { resolution, .. } => resolution,
         other => panic!("no resolution but {other:?}"),
     }
 }
 
-fn failure(report: &Report) -> &GuestFailure {
+fn failure(report: &CallReport) -> &GuestFailure {
     match &report.answer {
         Answer::Failed(failure) => failure,
         other => panic!("no failure but {other:?}"),

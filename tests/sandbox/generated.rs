@@ -11,7 +11,7 @@ use rand_chacha::ChaCha8Rng;
 use rejoin_core::limits::{GUEST_MEMORY_BYTES_MAX, PLUGIN_BYTES_DEFAULT};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_sandbox::inspection::{StructureLimits, inspect};
-use rejoin_sandbox::library::Settings;
+use rejoin_sandbox::library::LibrarySettings;
 use wasm_smith::{Config, Module};
 
 /// Modules that go through the whole door, compiler and all.
@@ -89,7 +89,7 @@ fn generated_modules_are_let_in_or_refused_with_a_code() {
 async fn generated_modules_leave_the_library_as_it_was() {
     let given = std::env::var("REJOIN_GENERATED").ok();
     let count = given.map_or(ADMITTED_DEFAULT, |count| count.parse().expect("a number"));
-    let shelf = Shelf::with(Settings {
+    let shelf = Shelf::with(LibrarySettings {
         guest_wall_ms: 1_000,
         ..settings()
     });

@@ -10,11 +10,11 @@ use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::metadata::grade::Grade;
-use rejoin_sandbox::laws::evidence::{Evidence, Replayed};
+use rejoin_sandbox::laws::evidence::{Evidence, EvidenceReplay};
 use rejoin_sandbox::laws::gate::{Terms, examine_binding, examine_upload, refused};
 use rejoin_sandbox::laws::law::Law;
 use rejoin_sandbox::laws::report::LawReport;
-use rejoin_sandbox::library::{Admitted, Library, Settings, digest_of};
+use rejoin_sandbox::library::{Admitted, Library, LibrarySettings, digest_of};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -74,7 +74,7 @@ impl Node {
     fn open() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let compiler = PathBuf::from(env!("CARGO_BIN_EXE_rejoin"));
-        let settings = Settings::new(compiler, 2, 1024 * 1024);
+        let settings = LibrarySettings::new(compiler, 2, 1024 * 1024);
         let library = Library::open(folder.path(), settings).expect("an empty library opens");
         Self {
             library: Arc::new(library),
@@ -148,7 +148,7 @@ async fn every_bad_resolver_is_graded_down_with_a_case_that_replays() {
         let replayed = evidence
             .replay(&*node.library, report.digest)
             .expect("it reads");
-        assert_eq!(replayed, Ok(Replayed::Same), "{name}: {file}");
+        assert_eq!(replayed, Ok(EvidenceReplay::Same), "{name}: {file}");
     }
 }
 
@@ -227,7 +227,7 @@ async fn a_counterexample_does_not_fail_with_the_mended_plugin() {
     let mended = node.admit(&of_corpus("float-maximum")).await;
     let evidence = Evidence::of(report.decisive().expect("a failure"));
     let replayed = evidence.replay(&*node.library, mended.digest);
-    assert_eq!(replayed, Ok(Ok(Replayed::Holds)));
+    assert_eq!(replayed, Ok(Ok(EvidenceReplay::Holds)));
 }
 
 fn terms(resolver: Binding, validator: Option<Binding>) -> Terms {

@@ -9,8 +9,8 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::limits::GUEST_WALL_MS_MAX;
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::question::{Ask, Question};
-use rejoin_sandbox::guest::Report;
-use rejoin_sandbox::library::{Library, Settings};
+use rejoin_sandbox::guest::CallReport;
+use rejoin_sandbox::library::{Library, LibrarySettings};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -152,7 +152,7 @@ impl Shelf {
         Self::with(settings())
     }
 
-    pub fn with(settings: Settings) -> Self {
+    pub fn with(settings: LibrarySettings) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let library = open(folder.path(), settings);
         Self { folder, library }
@@ -172,19 +172,19 @@ impl Shelf {
     }
 
     /// Admits a resolver and asks it about two siblings.
-    pub async fn ask(&self, body: &str) -> Report {
+    pub async fn ask(&self, body: &str) -> CallReport {
         let digest = self.admit(Text::resolver(body).component()).await;
         self.library.answer(&question(digest, &["apple", "pear"]))
     }
 }
 
-pub fn open(folder: &Path, settings: Settings) -> Arc<Library> {
+pub fn open(folder: &Path, settings: LibrarySettings) -> Arc<Library> {
     Arc::new(Library::open(folder, settings).unwrap_or_else(|error| panic!("{error}")))
 }
 
 /// Enough wall clock for a machine that does other things too: fuel has to decide, not the clock.
-pub fn settings() -> Settings {
-    let mut settings = Settings::new(compiler(), 2, 1 << 20);
+pub fn settings() -> LibrarySettings {
+    let mut settings = LibrarySettings::new(compiler(), 2, 1 << 20);
     settings.guest_wall_ms = 20_000;
     settings
 }

@@ -9,7 +9,7 @@ use rejoin_core::limits::{
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::Question;
-use rejoin_sandbox::guest::{Report, Source};
+use rejoin_sandbox::guest::{CallReport, ReportSource};
 use rejoin_sandbox::workers::Workers;
 use rejoin_system::supervisor::Supervisor;
 use std::time::{Duration, Instant};
@@ -20,14 +20,14 @@ const BURN: &str = "(local $n i32) (local.set $n (i32.const 2000000))
     (loop $l (local.set $n (i32.sub (local.get $n) (i32.const 1))) (br_if $l (local.get $n)))
     (call $answer (i32.const 2) (i32.const 0) (i32.const 0))";
 
-fn failure(report: &Report) -> &GuestFailure {
+fn failure(report: &CallReport) -> &GuestFailure {
     match &report.answer {
         Answer::Failed(failure) => failure,
         other => panic!("{other:?}"),
     }
 }
 
-fn is_resolved(report: &Report) -> bool {
+fn is_resolved(report: &CallReport) -> bool {
     matches!(report.answer, Answer::Resolved { .. })
 }
 
@@ -102,7 +102,7 @@ async fn a_plugin_that_keeps_trapping_rests_in_its_bucket_alone() {
         matches!(failure(&rests), GuestFailure::Resting { .. }),
         "{rests:?}"
     );
-    assert_eq!(rests.source, Source::Nowhere);
+    assert_eq!(rests.source, ReportSource::Nowhere);
     let elsewhere = workers.ask(numbered(trapping, "other", 99), None).await;
     assert!(matches!(failure(&elsewhere), GuestFailure::Trap { .. }));
     let status = workers.status();
@@ -121,19 +121,19 @@ async fn the_same_question_is_answered_from_memory_and_another_is_not() {
     let first = workers
         .ask(question(digest, &["apple", "pear"]), None)
         .await;
-    assert_eq!(first.source, Source::Call);
+    assert_eq!(first.source, ReportSource::Call);
     assert!(first.fuel > 0 && first.memory_bytes > 0);
     for _ in 0..5 {
         let again = workers
             .ask(question(digest, &["apple", "pear"]), None)
             .await;
-        assert_eq!((again.source, again.fuel), (Source::Memory, 0));
+        assert_eq!((again.source, again.fuel), (ReportSource::Memory, 0));
         assert_eq!(again.answer, first.answer);
     }
     let mut with_params = question(digest, &["apple", "pear"]);
     with_params.binding.fuel += 1;
     for other in [question(digest, &["apple", "plum"]), with_params] {
-        assert_eq!(workers.ask(other, None).await.source, Source::Call);
+        assert_eq!(workers.ask(other, None).await.source, ReportSource::Call);
     }
     assert_eq!(workers.status().remembered.0, 3);
 }

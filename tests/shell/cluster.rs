@@ -19,27 +19,27 @@ use rejoin_core::machine::router::Machine;
 use rejoin_core::names::{BucketName, Digest, Key, NodeId, Ticket};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution};
 use rejoin_core::reconcile::question::Question;
-use rejoin_core::repair::schedule::Share;
-use rejoin_core::repair::settings::Settings;
+use rejoin_core::repair::schedule::ShardShare;
+use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::replica::storage::Storage as _;
-use rejoin_core::ring::change::Change;
+use rejoin_core::ring::change::RingChange;
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_core::ring::placement::Placement;
-use rejoin_sandbox::guest::{Report, Source};
+use rejoin_sandbox::guest::{CallReport, ReportSource};
 use rejoin_sandbox::workers::{Answering, Workers};
-use rejoin_server::node::age::Queued;
-use rejoin_server::node::clock::{Clock, VirtualTime};
-use rejoin_server::node::commit::Committing;
-use rejoin_server::node::dialing::{frames, letters};
-use rejoin_server::node::feed::Feed;
-use rejoin_server::node::guests::Guests;
-use rejoin_server::node::inbox::{GetOutcome, INBOX_MAX, Input, Progress, PutOutcome};
-use rejoin_server::node::peers::{Letter, Peers};
-use rejoin_server::node::shadows::Shadows;
-use rejoin_server::node::shard::{Outlets, Shard};
-use rejoin_server::node::store::Store;
-use rejoin_server::node::switchboard::{Line, Switchboard};
+use rejoin_server::cluster::message_age::Queued;
+use rejoin_server::cluster::peer_client::{frames, letters};
+use rejoin_server::cluster::peers::{OutgoingMessage, Peers};
+use rejoin_server::plugins::guests::Guests;
+use rejoin_server::plugins::shadows::Shadows;
+use rejoin_server::runtime::change_feed::ChangeFeed;
+use rejoin_server::runtime::clock::{Clock, VirtualTime};
+use rejoin_server::runtime::inbox::{GetOutcome, INBOX_MAX, Input, PutOutcome, ShardProgress};
+use rejoin_server::runtime::shard_router::{ShardHandle, ShardRouter};
+use rejoin_server::runtime::store::Store;
+use rejoin_server::shard::commit::Committing;
+use rejoin_server::shard::{Shard, ShardIo};
 use rejoin_storage::memory::MemoryStorage;
 use rejoin_system::supervisor::Supervisor;
 use std::collections::BTreeMap;
@@ -147,12 +147,12 @@ impl RequestTally {
 struct ShellNode {
     id: NodeId,
     peers: Arc<Peers>,
-    switchboard: Switchboard,
+    shard_router: ShardRouter,
     guests: Arc<Guests>,
     supervisor: Supervisor,
     reasons: Arc<Mutex<Vec<String>>>,
     killers: Vec<Option<oneshot::Sender<()>>>,
-    _progress: mpsc::Receiver<Progress>,
+    _progress: mpsc::Receiver<ShardProgress>,
 }
 
 /// All nodes, and the time that they live in.
@@ -195,7 +195,7 @@ impl ShellCluster {
         let executor = SeededExecutor::new(seed);
         let members = (0..nodes).map(|place| Member::new(name(place)));
         let partitions = Partitions::new(PARTITIONS).expect("in bounds");
-        let change = Change::first(partitions, members.collect()).expect("good members");
+        let change = RingChange::first(partitions, members.collect()).expect("good members");
         let placement = Placement::new(&change, BTreeMap::new()).expect("good members");
         let placement = Arc::new(placement);
         let guest_calls = Arc::new(AtomicU64::new(0));
@@ -217,7 +217,7 @@ impl ShellCluster {
             cluster.nodes.push(Arc::new(node));
         }
         for node in &cluster.nodes {
-            for inbox in node.switchboard.all() {
+            for inbox in node.shard_router.all() {
                 let table = Arc::new(buckets(nodes));
                 let told = inbox.try_send(Input::Buckets(table));
                 assert!(told.is_ok(), "there is room");
@@ -246,7 +246,7 @@ impl ShellCluster {
                 let link = near.peers.meet(&far.id).expect("few nodes");
                 let back = far.peers.meet(&near.id).expect("few nodes");
                 let connected = link
-                    .connect(&far.id, channel.clone(), &near.switchboard, &mut None)
+                    .connect(&far.id, channel.clone(), &near.shard_router, &mut None)
                     .await;
                 let requests = connected.expect("one stream at a time");
                 let (replies, answers) = back.accept();
@@ -254,7 +254,7 @@ impl ShellCluster {
                     let (near, far) = (Arc::clone(&near), Arc::clone(&far));
                     move |message| {
                         let (near, far) = (Arc::clone(&near), Arc::clone(&far));
-                        Box::pin(async move { far.switchboard.deliver(&near.id, message).await })
+                        Box::pin(async move { far.shard_router.deliver(&near.id, message).await })
                     }
                 });
                 let home = carry(&executor, fault, answers, {
@@ -262,12 +262,12 @@ impl ShellCluster {
                     move |message| {
                         link.on_answer(&message);
                         let (near, far) = (Arc::clone(&near), Arc::clone(&far));
-                        Box::pin(async move { near.switchboard.deliver(&far.id, message).await })
+                        Box::pin(async move { near.shard_router.deliver(&far.id, message).await })
                     }
                 });
                 let cut = Box::pin(cut(executor.clone(), Arc::clone(&is_cut)));
                 select(cut, select_all([there, home])).await;
-                link.disconnect(&far.id, &near.switchboard).await;
+                link.disconnect(&far.id, &near.shard_router).await;
                 back.abandon(&replies);
             }
         };
@@ -293,7 +293,7 @@ impl ShellCluster {
             let bytes = Bytes::from(format!("key-{place}"));
             Key::new(bucket(name), bytes).expect("a good key")
         };
-        let switchboard = &self.nodes[node].switchboard;
+        let shard_router = &self.nodes[node].shard_router;
         let counted = tally.clone();
         let (key, input, waits): (Key, Input, BoxFuture<'static, ()>) = match kind {
             RequestKind::Get | RequestKind::Resolve => {
@@ -354,7 +354,7 @@ impl ShellCluster {
                 (key, input, waits)
             }
         };
-        match switchboard.of_key(&key).try_send(input) {
+        match shard_router.of_key(&key).try_send(input) {
             Ok(()) => {
                 tally.counts(|counts| counts.asked += 1);
                 self.executor.spawn(waits);
@@ -407,7 +407,7 @@ impl ShellCluster {
     /// Whether the first node stores what the second one has written so long ago.
     pub fn is_served(&self, age: Duration) -> bool {
         let key = Key::new(bucket("notes"), "late".into()).expect("a good key");
-        let (near, from) = (&self.nodes[0].switchboard, self.nodes[1].id.clone());
+        let (near, from) = (&self.nodes[0].shard_router, self.nodes[1].id.clone());
         let mut object = Object::default();
         let actor = Actor {
             incarnation: Incarnation(99),
@@ -444,7 +444,7 @@ impl ShellCluster {
 
     pub fn stop_shards(&self, node: usize) {
         self.nodes[node].supervisor.stop();
-        for inbox in self.nodes[node].switchboard.all() {
+        for inbox in self.nodes[node].shard_router.all() {
             assert!(inbox.try_send(Input::Stop).is_ok(), "there is room");
         }
     }
@@ -515,7 +515,7 @@ fn start(
     let workers = Workers::in_tasks(Arc::new(guest), 2, 64, &supervisor);
     let guests = Arc::new(Guests::new(Arc::new(workers), clock));
     let (progress, progressed) = mpsc::channel(1_024);
-    let (feed, shadows) = (Feed::default(), Arc::new(Shadows::default()));
+    let (feed, shadows) = (ChangeFeed::default(), Arc::new(Shadows::default()));
     let (mut lines, mut killers) = (Vec::new(), Vec::new());
     for number in 0..shards {
         let (inbox, queue) = mpsc::channel(INBOX_MAX);
@@ -526,20 +526,20 @@ fn start(
             store.clone(),
             Arc::clone(placement),
         );
-        let settings = Settings {
-            share: Share {
+        let settings = RepairSettings {
+            share: ShardShare {
                 shard: number as u16,
                 shards: shards as u16,
             },
             anti_entropy_interval_ms: 0,
             reap_interval_ms: 0,
             converge_quiet_ms: 0,
-            ..Settings::default()
+            ..RepairSettings::default()
         };
         for event in [Event::Settings(settings), Event::Tick] {
             machine.step(clock.now(), event, &mut Vec::new());
         }
-        let outlets = Outlets {
+        let io = ShardIo {
             inbox: inbox.clone(),
             peers: Arc::clone(&peers),
             committing: committing.clone(),
@@ -549,7 +549,7 @@ fn start(
             shadows: Arc::clone(&shadows),
             supervisor: supervisor.clone(),
         };
-        let serving = Box::pin(Shard::new(machine, outlets, clock).serve(queue));
+        let serving = Box::pin(Shard::new(machine, io, clock).serve(queue));
         let (killer, killed) = oneshot::channel::<()>();
         let work = async move {
             let killed: BoxFuture<'static, ()> = Box::pin(async move {
@@ -562,10 +562,10 @@ fn start(
         };
         drop(supervisor.service(format!("shard-{number}"), work));
         killers.push(Some(killer));
-        lines.push(Line { inbox, life });
+        lines.push(ShardHandle { inbox, life });
     }
     ShellNode {
-        switchboard: Switchboard::new(placement.partitions(), lines),
+        shard_router: ShardRouter::new(placement.partitions(), lines),
         id,
         peers,
         guests,
@@ -582,7 +582,7 @@ type Deliver = BoxFuture<'static, ()>;
 fn carry(
     executor: &SeededExecutor,
     fault: ShellFault,
-    queue: mpsc::Receiver<Queued<Letter>>,
+    queue: mpsc::Receiver<Queued<OutgoingMessage>>,
     deliver: impl Fn(Message) -> Deliver + Send + 'static,
 ) -> BoxFuture<'static, ()> {
     let executor = executor.clone();
@@ -592,7 +592,7 @@ fn carry(
             executor.sleep(executor.draw(8)).await;
             for letter in letters(frame) {
                 let is_lost = fault == ShellFault::LostLetters && executor.draw(40) == 0;
-                if let Ok(Letter::Message(message)) = letter
+                if let Ok(OutgoingMessage::Message(message)) = letter
                     && !is_lost
                 {
                     deliver(message).await;
@@ -620,24 +620,28 @@ struct ShellGuest {
 }
 
 impl Answering for ShellGuest {
-    fn answer<'a>(&'a self, question: &'a Question, _: Option<Instant>) -> BoxFuture<'a, Report> {
+    fn answer<'a>(
+        &'a self,
+        question: &'a Question,
+        _: Option<Instant>,
+    ) -> BoxFuture<'a, CallReport> {
         Box::pin(async move {
             self.calls.fetch_add(1, SeqCst);
             self.executor.sleep(self.executor.draw(5)).await;
             let digest = question.binding.digest;
             match self.executor.draw(8) {
                 0 if self.is_bad => panic!("a bug of the host"),
-                1 if self.is_bad => Report::failed(GuestFailure::OutOfTime {
+                1 if self.is_bad => CallReport::failed(GuestFailure::OutOfTime {
                     digest,
                     limit_ms: 5,
                 }),
-                _ => Report {
-                    source: Source::Call,
+                _ => CallReport {
+                    source: ReportSource::Call,
                     answer: Answer::Resolved {
                         resolution: Resolution::Pick(0),
                         fuel: 1,
                     },
-                    ..Report::failed(GuestFailure::Busy)
+                    ..CallReport::failed(GuestFailure::Busy)
                 },
             }
         })

@@ -8,7 +8,7 @@
 use futures_util::future::BoxFuture;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use rejoin_server::node::clock::VirtualTime;
+use rejoin_server::runtime::clock::VirtualTime;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;

@@ -17,13 +17,13 @@ use rejoin_core::machine::router::Machine;
 use rejoin_core::names::{BucketName, ClientId, Digest, Key, Millis, NodeId, Now, Ticket};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
-use rejoin_core::repair::settings::Settings;
+use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::replica::disk_space::DiskSpace;
+use rejoin_core::replica::key_range::KeyRange;
 use rejoin_core::replica::layout::{decode_hint_key, hints_range, object_key};
 use rejoin_core::replica::record::Record;
-use rejoin_core::replica::room::Room;
 use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
-use rejoin_core::replica::stretch::Stretch;
-use rejoin_core::ring::change::{Change, Progress};
+use rejoin_core::ring::change::{ChangeProgress, RingChange};
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::{PartitionId, Partitions};
 use rejoin_core::ring::placement::Placement;
@@ -165,15 +165,15 @@ impl<S: Storage> Cast<S> {
             let incarnation = Incarnation(incarnation);
             let mut machine =
                 Machine::new(id.clone(), incarnation, storage, Arc::clone(&placement));
-            let only_on_command = Settings {
+            let only_on_command = RepairSettings {
                 anti_entropy_interval_ms: 0,
                 reap_interval_ms: 0,
                 tombstone_horizon_ms: 30_000,
                 converge_quiet_ms: 0,
-                ..Settings::default()
+                ..RepairSettings::default()
             };
             let settings = match command.get("full-of-hints") == Some(id.as_str()) {
-                true => Settings {
+                true => RepairSettings {
                     hints_max: 0,
                     ..only_on_command
                 },
@@ -285,7 +285,7 @@ impl<S: Storage> Cast<S> {
 
     fn list(&mut self, command: &Command<'_>) {
         let text = |name| Bytes::copy_from_slice(command.get(name).unwrap_or("").as_bytes());
-        let stretch = Stretch {
+        let key_range = KeyRange {
             bucket: bucket(),
             partition: PartitionId(0),
             prefix: text("prefix"),
@@ -296,7 +296,7 @@ impl<S: Storage> Cast<S> {
         let timeout_ms = command.number("timeout_ms").unwrap_or(TIMEOUT_MS);
         let event = Event::List {
             client: self.client(command),
-            stretch,
+            key_range,
             timeout_ms,
         };
         self.step(&node(command.text("via")), event);
@@ -351,9 +351,9 @@ impl<S: Storage> Cast<S> {
 
     fn set_room(&mut self, command: &Command<'_>) {
         let room = match command.words[1] {
-            "ample" => Room::Ample,
-            "scarce" => Room::Scarce,
-            "spent" => Room::Spent,
+            "ample" => DiskSpace::Ok,
+            "scarce" => DiskSpace::Low,
+            "spent" => DiskSpace::Exhausted,
             other => panic!("no room is {other}"),
         };
         self.step(&node(command.words[0]), Event::Room(room));
@@ -407,12 +407,12 @@ impl<S: Storage> Cast<S> {
         let names = command.text("nodes").split(',').map(node);
         let members: Vec<Member> = names.map(Member::new).collect();
         let partitions = self.placement.partitions();
-        let change = Change {
+        let change = RingChange {
             version: self.placement.version() + 1,
             before: self.placement.current(),
-            ..Change::first(partitions, members).expect("good members")
+            ..RingChange::first(partitions, members).expect("good members")
         };
-        let mut done = Progress::none(change.id(), self.placement.partitions());
+        let mut done = ChangeProgress::none(change.id(), self.placement.partitions());
         for partition in self.placement.partitions().all() {
             done.copied.insert(partition);
             done.released.insert(partition);

@@ -7,13 +7,13 @@ use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::listing::Keys;
+use rejoin_core::coordinator::listing::LiveKeys;
 use rejoin_core::coordinator::request::{GetError, GetReply, PutError, PutReply, Resolved};
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, NodeId};
 use rejoin_core::reconcile::question::{Ask, Question};
-use rejoin_core::repair::inquiry::{Answer as Finding, Ask as Inquiry};
-use rejoin_core::replica::stretch::ListedKey;
+use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery};
+use rejoin_core::replica::key_range::ListedKey;
 
 /// Nodes by the number of their incarnation, from 1; a node that was started again has several.
 pub struct Names {
@@ -74,18 +74,18 @@ impl Names {
         }
     }
 
-    fn inquiry(&self, ask: &Inquiry) -> String {
+    fn inquiry(&self, ask: &TreeQuery) -> String {
         match ask {
-            Inquiry::Root => "what is your root".to_owned(),
-            Inquiry::Leaves => "what are your leaves".to_owned(),
-            Inquiry::Keys { .. } => "what are your keys in the leaves that differ".to_owned(),
-            Inquiry::Copy { key } => format!("what have you of {}", name(key)),
-            Inquiry::Give { key, object, .. } => {
+            TreeQuery::Root => "what is your root".to_owned(),
+            TreeQuery::Leaves => "what are your leaves".to_owned(),
+            TreeQuery::Keys { .. } => "what are your keys in the leaves that differ".to_owned(),
+            TreeQuery::Copy { key } => format!("what have you of {}", name(key)),
+            TreeQuery::Give { key, object, .. } => {
                 format!("give {} {}", name(key), self.object(object))
             }
-            Inquiry::Sync => "is it on your disk".to_owned(),
-            Inquiry::Doubt => "is your tree right".to_owned(),
-            Inquiry::Vouch {
+            TreeQuery::Sync => "is it on your disk".to_owned(),
+            TreeQuery::Doubt => "is your tree right".to_owned(),
+            TreeQuery::Vouch {
                 standing_ms, keys, ..
             } => {
                 let names: Vec<String> = keys.iter().map(|(key, _)| name(key)).collect();
@@ -95,33 +95,33 @@ impl Names {
                 };
                 format!("do you vouch for {}{since}", names.join(","))
             }
-            Inquiry::Reap { keys } => {
+            TreeQuery::Reap { keys } => {
                 let names: Vec<String> = keys.iter().map(|(key, _)| name(key)).collect();
                 format!("let go of {}", names.join(","))
             }
         }
     }
 
-    fn finding(&self, answer: &Finding) -> String {
+    fn finding(&self, answer: &TreeAnswer) -> String {
         match answer {
-            Finding::Root(_) => "root".to_owned(),
-            Finding::Building { records } => format!("tree is built, at {records} records"),
-            Finding::Leaves(_) => "leaves".to_owned(),
-            Finding::Keys { keys, .. } => {
+            TreeAnswer::Root(_) => "root".to_owned(),
+            TreeAnswer::Building { records } => format!("tree is built, at {records} records"),
+            TreeAnswer::Leaves(_) => "leaves".to_owned(),
+            TreeAnswer::Keys { keys, .. } => {
                 let names: Vec<String> = keys.iter().map(|(key, _)| name(key)).collect();
                 format!("keys {}", names.join(","))
             }
-            Finding::Copy { object, .. } => format!("has {}", self.object(object)),
-            Finding::Done { is_changed: true } => "done, changed".to_owned(),
-            Finding::Done { is_changed: false } => "done, nothing new".to_owned(),
-            Finding::Granted(granted) => {
+            TreeAnswer::Copy { object, .. } => format!("has {}", self.object(object)),
+            TreeAnswer::Done { is_changed: true } => "done, changed".to_owned(),
+            TreeAnswer::Done { is_changed: false } => "done, nothing new".to_owned(),
+            TreeAnswer::Granted(granted) => {
                 let words = granted
                     .iter()
                     .map(|granted| if *granted { "yes" } else { "no" });
                 let words: Vec<&str> = words.collect();
                 words.join(",")
             }
-            Finding::Refused(refusal) => format!("refused: {refusal}"),
+            TreeAnswer::Refused(refusal) => format!("refused: {refusal}"),
         }
     }
 
@@ -167,15 +167,17 @@ impl Names {
                 )
             }
             Message::List {
-                stretch, hint_for, ..
+                key_range,
+                hint_for,
+                ..
             } => {
-                let after = match stretch.after.is_empty() {
+                let after = match key_range.after.is_empty() {
                     true => String::new(),
-                    false => format!(" after {}", stretch.after.escape_ascii()),
+                    false => format!(" after {}", key_range.after.escape_ascii()),
                 };
-                let prefix = stretch.prefix.escape_ascii();
+                let prefix = key_range.prefix.escape_ascii();
                 let hint = in_place_of(hint_for);
-                format!("list {prefix}*{after} items={}{hint}", stretch.items_max)
+                format!("list {prefix}*{after} items={}{hint}", key_range.items_max)
             }
             Message::ListReply { outcome, .. } => match outcome {
                 Ok(found) => {
@@ -248,7 +250,7 @@ fn listed_key(listed: &ListedKey) -> String {
 }
 
 /// The reply to a step of a listing.
-pub fn listed(outcome: &Result<Box<Keys>, GetError>) -> String {
+pub fn listed(outcome: &Result<Box<LiveKeys>, GetError>) -> String {
     match outcome {
         Ok(keys) => {
             let live: Vec<String> = keys

@@ -3,7 +3,7 @@
 use crate::arguments::Server;
 use anyhow::Context as _;
 use rejoin_client::tls::{Tls, endpoint};
-use rejoin_client::token::{Bearer, Known, Token};
+use rejoin_client::token::{Bearer, BearerToken, Known};
 use rejoin_core::limits::GET_BYTES_MAX;
 use rejoin_wire::proto::v1::backups_client::BackupsClient;
 use rejoin_wire::proto::v1::buckets_client::BucketsClient;
@@ -68,7 +68,7 @@ impl Connection {
     }
 
     /// The same connection, on which every request shows a token.
-    pub fn showing(&self, token: Token) -> Self {
+    pub fn showing(&self, token: BearerToken) -> Self {
         Self {
             bearer: Bearer::of(Some(token)),
             ..self.clone()

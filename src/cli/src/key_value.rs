@@ -1,6 +1,6 @@
 //! `rejoin get`, `put` and `delete`.
 
-use crate::arguments::{AckChoice, Delete, Get, Put, Server, Write};
+use crate::arguments::{AckChoice, DeleteArgs, GetArgs, PutArgs, Server, WriteArgs};
 use crate::connection::Connection;
 use crate::output::{print_json, resolved, resolved_line, sibling, sibling_line, value};
 use crate::streams;
@@ -12,7 +12,7 @@ use rejoin_wire::proto::v1 as proto;
 use serde_json::json;
 use std::io::Read as _;
 
-pub async fn get(get: Get, server: &Server) -> anyhow::Result<()> {
+pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
     let asked = proto::GetRequest {
         bucket: get.bucket.clone(),
@@ -47,7 +47,7 @@ pub async fn get(get: Get, server: &Server) -> anyhow::Result<()> {
 }
 
 /// One value as its bytes, or as text on a terminal. Several that stand beside each other as a line each, escaped.
-fn print_values(values: &[proto::Value], get: &Get) -> anyhow::Result<()> {
+fn print_values(values: &[proto::Value], get: &GetArgs) -> anyhow::Result<()> {
     let needs_one = get.raw || get.out.is_some();
     match (values, &get.out) {
         ([], _) => {}
@@ -84,7 +84,7 @@ fn print_get(reply: &proto::GetResponse) {
     }
 }
 
-pub async fn put(put: Put, server: &Server) -> anyhow::Result<()> {
+pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
     let value = read_value(&put.value)?;
     let connection = Connection::open(server).await?;
     let context = match (&put.context, put.replace) {
@@ -146,7 +146,7 @@ pub async fn put(put: Put, server: &Server) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub async fn delete(delete: Delete, server: &Server) -> anyhow::Result<()> {
+pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
     let context = match &delete.context {
         Some(context) => decode_context(context)?,
@@ -235,7 +235,7 @@ fn read_value(text: &str) -> anyhow::Result<Bytes> {
     Ok(value.into())
 }
 
-fn ack(write: &Write) -> proto::Ack {
+fn ack(write: &WriteArgs) -> proto::Ack {
     ack_choice(write.ack)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a key is printed when its page has come, so a listing that fails half-way has shown the rest.
 
-use crate::arguments::{Keys, Server};
+use crate::arguments::{KeysArgs, Server};
 use crate::connection::Connection;
 use crate::output::{key, print_json};
 use crate::streams;
@@ -11,7 +11,7 @@ use rejoin_core::escape::escape;
 use rejoin_core::limits::PAGE_KEYS_MAX;
 use rejoin_wire::proto::v1 as proto;
 
-pub async fn run(keys: Keys, server: &Server) -> anyhow::Result<()> {
+pub async fn run(keys: KeysArgs, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
     let mut left = keys.limit.unwrap_or(u64::MAX);
     let mut page_token = Bytes::new();

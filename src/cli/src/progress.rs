@@ -13,7 +13,7 @@ const LAST_PAUSE: Duration = Duration::from_millis(500);
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// One wait of a command.
-pub struct Progress {
+pub struct ProgressLine {
     is_silent: bool,
     is_terminal: bool,
     pause: Duration,
@@ -22,7 +22,7 @@ pub struct Progress {
     begun: Instant,
 }
 
-impl Progress {
+impl ProgressLine {
     pub fn new(json: bool) -> Self {
         Self {
             is_silent: json,
@@ -62,7 +62,7 @@ impl Progress {
 }
 
 /// What is written next begins on an empty line.
-impl Drop for Progress {
+impl Drop for ProgressLine {
     fn drop(&mut self) {
         if self.is_terminal && self.shown.is_some() {
             streams::rewrite("");

@@ -4,15 +4,15 @@
 //!
 //! Invariant: a token is shown once, or written once into a file that only its owner can read.
 
+use crate::arguments::token::{Credential, TokenCommand};
 use crate::output::print_json;
-use crate::token_arguments::{Credential, Token};
 use anyhow::Context as _;
-use rejoin_client::token::Token as Shown;
+use rejoin_client::token::BearerToken;
 use rejoin_core::limits::access::{ACCESS_FILE_BYTES_MAX, CREDENTIAL_BYTES_MAX};
-use rejoin_security::book::{Book, check_name};
-use rejoin_security::moment;
+use rejoin_security::access_list::{AccessList, check_name};
+use rejoin_security::rfc3339;
 use rejoin_security::secret::Secret;
-use rejoin_security::tokens::Token as Drawn;
+use rejoin_security::tokens::TokenText;
 use rejoin_system::files;
 use serde_json::json;
 use std::fs::File;
@@ -24,19 +24,19 @@ use zeroize::Zeroizing;
 
 const VARIABLE: &str = "REJOIN_TOKEN";
 
-pub fn run(token: Token, json: bool) -> anyhow::Result<()> {
+pub fn run(token: TokenCommand, json: bool) -> anyhow::Result<()> {
     match token {
-        Token::New { name, expires, out } => new(&name, expires, out.as_deref(), json),
-        Token::Check { file } => check(&file, json),
+        TokenCommand::New { name, expires, out } => new(&name, expires, out.as_deref(), json),
+        TokenCommand::Check { file } => check(&file, json),
     }
 }
 
 fn new(name: &str, life: Option<Duration>, out: Option<&Path>, json: bool) -> anyhow::Result<()> {
     check_name(name).map_err(anyhow::Error::msg)?;
-    let token = Drawn::draw().context("the operating system gave no random bytes")?;
+    let token = TokenText::draw().context("the operating system gave no random bytes")?;
     let expires = life.map(|life| {
-        let at_ms = moment::now_ms() + life.as_millis() as u64;
-        moment::written_to_the_second(at_ms)
+        let at_ms = rfc3339::now_ms() + life.as_millis() as u64;
+        rfc3339::written_to_the_second(at_ms)
     });
     if let Some(out) = out {
         write(out, &token)?;
@@ -59,7 +59,7 @@ fn new(name: &str, life: Option<Duration>, out: Option<&Path>, json: bool) -> an
     Ok(())
 }
 
-fn write(out: &Path, token: &Drawn) -> anyhow::Result<()> {
+fn write(out: &Path, token: &TokenText) -> anyhow::Result<()> {
     let file = files::options().write(true).create_new(true).open(out);
     let mut file = file.with_context(|| format!("cannot make {}", out.display()))?;
     writeln!(file, "{}", token.text())?;
@@ -69,7 +69,7 @@ fn write(out: &Path, token: &Drawn) -> anyhow::Result<()> {
 
 fn check(file: &Path, json: bool) -> anyhow::Result<()> {
     let bytes = read(file, ACCESS_FILE_BYTES_MAX)?;
-    let book = Book::parse(&bytes).with_context(|| file.display().to_string())?;
+    let book = AccessList::parse(&bytes).with_context(|| file.display().to_string())?;
     let callers = book.callers();
     match json {
         true => print_json(&json!({"callers": callers})),
@@ -86,13 +86,13 @@ fn read(path: &Path, limit: usize) -> anyhow::Result<Secret> {
 
 impl Credential {
     /// The token of the file, or of the environment; none if there is neither.
-    pub fn load(&self) -> anyhow::Result<Option<Shown>> {
+    pub fn load(&self) -> anyhow::Result<Option<BearerToken>> {
         if let Some(path) = &self.token_file {
             return from_file(path).map(Some);
         }
         match std::env::var(VARIABLE) {
             Ok(text) if text.trim().is_empty() => Ok(None),
-            Ok(text) => Shown::new(&Zeroizing::new(text))
+            Ok(text) => BearerToken::new(&Zeroizing::new(text))
                 .with_context(|| VARIABLE.to_owned())
                 .map(Some),
             Err(std::env::VarError::NotPresent) => Ok(None),
@@ -101,7 +101,7 @@ impl Credential {
     }
 }
 
-fn from_file(path: &Path) -> anyhow::Result<Shown> {
+fn from_file(path: &Path) -> anyhow::Result<BearerToken> {
     let name = || format!("the token file {}", path.display());
     let facts = std::fs::metadata(path).with_context(name)?;
     anyhow::ensure!(
@@ -112,5 +112,5 @@ fn from_file(path: &Path) -> anyhow::Result<Shown> {
     let secret = read(path, CREDENTIAL_BYTES_MAX)?;
     let text = std::str::from_utf8(&secret).ok();
     let text = text.with_context(|| format!("{}: it is no text", name()))?;
-    Shown::new(text).with_context(name)
+    BearerToken::new(text).with_context(name)
 }

@@ -1,15 +1,15 @@
 //! `rejoin watch`.
 
-use crate::arguments::{Server, Watch};
+use crate::arguments::{Server, WatchArgs};
 use crate::output::{key as key_json, print_json};
 use crate::streams;
 use rejoin_client::cluster::{Client, Options};
-use rejoin_client::watch::Event;
+use rejoin_client::watch::WatchEvent;
 use rejoin_core::escape::escape;
 use serde_json::json;
 
 /// Prints what changes until it is ended, or nobody reads it any more.
-pub async fn run(asked: Watch, server: &Server) -> anyhow::Result<()> {
+pub async fn run(asked: WatchArgs, server: &Server) -> anyhow::Result<()> {
     let options = Options {
         tls: server.trust.load()?,
         token: server.credential.load()?,
@@ -31,12 +31,12 @@ pub async fn run(asked: Watch, server: &Server) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn line_of(event: &Event) -> String {
+fn line_of(event: &WatchEvent) -> String {
     match event {
-        Event::Resync { told_by } => {
+        WatchEvent::Resync { told_by } => {
             format!("(changes at {told_by} were missed, or the resolver changed: list the keys)")
         }
-        Event::Changed {
+        WatchEvent::Changed {
             key,
             dots,
             standing,
@@ -53,10 +53,10 @@ fn line_of(event: &Event) -> String {
     }
 }
 
-fn json_of(event: &Event) -> serde_json::Value {
+fn json_of(event: &WatchEvent) -> serde_json::Value {
     match event {
-        Event::Resync { told_by } => json!({"event": "resync", "told_by": told_by}),
-        Event::Changed {
+        WatchEvent::Resync { told_by } => json!({"event": "resync", "told_by": told_by}),
+        WatchEvent::Changed {
             key,
             dots,
             standing,

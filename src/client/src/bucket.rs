@@ -7,8 +7,8 @@
 use crate::calls::{self, Write};
 use crate::error::Error;
 use crate::membership::Fresh;
-use crate::remembered::{Remembered, Seen, covers};
-use crate::value::{Context, Read, Written};
+use crate::session_contexts::{Seen, SessionContexts, covers};
+use crate::value::{OpaqueContext, Read, Written};
 use bytes::Bytes;
 use rejoin_core::bucket::Ack;
 use rejoin_core::limits::DEADLINE_MAX_MS;
@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// What becomes of a request.
-pub type Outcome<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
+pub type RequestFuture<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
 
 /// A bucket of the cluster, and whose eyes it is seen with.
 #[derive(Debug, Clone)]
@@ -29,7 +29,7 @@ pub struct Bucket {
     pub(super) fresh: Arc<Fresh>,
     pub(super) deadline: Duration,
     /// Of the session, if there is one. Guards the map; never held over an await.
-    pub(super) remembered: Option<Arc<Mutex<Remembered>>>,
+    pub(super) remembered: Option<Arc<Mutex<SessionContexts>>>,
 }
 
 /// A get on its way; await it.
@@ -47,7 +47,7 @@ pub struct Get {
 pub struct Put {
     bucket: Bucket,
     asked: proto::PutRequest,
-    context: Option<Context>,
+    context: Option<OpaqueContext>,
 }
 
 /// A delete on its way; await it.
@@ -56,7 +56,7 @@ pub struct Put {
 pub struct Delete {
     bucket: Bucket,
     asked: proto::DeleteRequest,
-    context: Option<Context>,
+    context: Option<OpaqueContext>,
 }
 
 impl Bucket {
@@ -110,7 +110,7 @@ impl Bucket {
         Instant::now() + self.deadline.min(Duration::from_millis(DEADLINE_MAX_MS))
     }
 
-    fn remembered(&self) -> Option<MutexGuard<'_, Remembered>> {
+    fn remembered(&self) -> Option<MutexGuard<'_, SessionContexts>> {
         let remembered = self.remembered.as_ref()?;
         Some(remembered.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -121,13 +121,13 @@ impl Bucket {
             .unwrap_or_default()
     }
 
-    fn remember(&self, key: &Key, context: &Context) {
+    fn remember(&self, key: &Key, context: &OpaqueContext) {
         if let Some(mut remembered) = self.remembered() {
             remembered.put(key, context.0.clone(), Instant::now());
         }
     }
 
-    fn passed(&self, key: &Key, context: Option<Context>) -> Bytes {
+    fn passed(&self, key: &Key, context: Option<OpaqueContext>) -> Bytes {
         context.map_or_else(|| self.seen(key).context, |context| context.0)
     }
 
@@ -154,9 +154,9 @@ impl Get {
 
 impl IntoFuture for Get {
     type Output = Result<Read, Error>;
-    type IntoFuture = Outcome<Read>;
+    type IntoFuture = RequestFuture<Read>;
 
-    fn into_future(self) -> Outcome<Read> {
+    fn into_future(self) -> RequestFuture<Read> {
         Box::pin(async move {
             let Self { bucket, key, r } = self;
             let key = bucket.key(&key)?;
@@ -167,7 +167,7 @@ impl IntoFuture for Get {
                 ..proto::GetRequest::default()
             };
             let seen = bucket.seen(&key);
-            let wanted = calls::Wanted {
+            let wanted = calls::ReadRequirement {
                 fits: |read: &Read| covers(&key, &read.context.0, &seen.context),
                 // Else a key whose delete all nodes have forgotten would be shown to this session never again.
                 may_be_behind: seen.may_be_forgotten,
@@ -182,7 +182,7 @@ impl IntoFuture for Get {
 
 impl Put {
     /// Of the get or put before.
-    pub fn context(mut self, context: Context) -> Self {
+    pub fn context(mut self, context: OpaqueContext) -> Self {
         self.context = Some(context);
         self
     }
@@ -219,9 +219,9 @@ impl Put {
 
 impl IntoFuture for Put {
     type Output = Result<Written, Error>;
-    type IntoFuture = Outcome<Written>;
+    type IntoFuture = RequestFuture<Written>;
 
-    fn into_future(self) -> Outcome<Written> {
+    fn into_future(self) -> RequestFuture<Written> {
         Box::pin(async move {
             let Self {
                 bucket,
@@ -237,7 +237,7 @@ impl IntoFuture for Put {
 
 impl Delete {
     /// Of the get or put before.
-    pub fn context(mut self, context: Context) -> Self {
+    pub fn context(mut self, context: OpaqueContext) -> Self {
         self.context = Some(context);
         self
     }
@@ -263,9 +263,9 @@ impl Delete {
 
 impl IntoFuture for Delete {
     type Output = Result<Written, Error>;
-    type IntoFuture = Outcome<Written>;
+    type IntoFuture = RequestFuture<Written>;
 
-    fn into_future(self) -> Outcome<Written> {
+    fn into_future(self) -> RequestFuture<Written> {
         Box::pin(async move {
             let Self {
                 bucket,

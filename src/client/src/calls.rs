@@ -6,7 +6,7 @@
 
 use crate::error::Error;
 use crate::membership::{Membership, within};
-use crate::nodes::Line;
+use crate::nodes::NodeChannel;
 use crate::placement::Target;
 use crate::retry::{Judged, backoff, judge_get, judge_put};
 use crate::value::{Read, Written};
@@ -40,7 +40,7 @@ struct Call<'a> {
 
 /// Leave to send one request to one node.
 struct Turn {
-    line: Arc<Line>,
+    line: Arc<NodeChannel>,
     /// How long the answer may take.
     left: Duration,
     _place: OwnedSemaphorePermit,
@@ -55,7 +55,7 @@ enum NoTurn {
 }
 
 /// Which answer of a get is taken.
-pub struct Wanted<F> {
+pub struct ReadRequirement<F> {
     /// The others are asked for again, elsewhere.
     pub fits: F,
     /// One that does not fit will do where no node has one that does.
@@ -68,7 +68,7 @@ pub async fn get(
     key: &Key,
     asked: proto::GetRequest,
     deadline: Instant,
-    wanted: Wanted<impl Fn(&Read) -> bool>,
+    wanted: ReadRequirement<impl Fn(&Read) -> bool>,
 ) -> Result<Read, Error> {
     let mut behind = None;
     match get_fitting(membership, key, asked, deadline, wanted.fits, &mut behind).await {
@@ -211,7 +211,7 @@ impl<'a> Call<'a> {
     }
 
     /// What the user is told if nothing better comes, or at once if nothing may follow.
-    fn judge(&self, line: &Line, judged: Judged) -> Result<Error, Error> {
+    fn judge(&self, line: &NodeChannel, judged: Judged) -> Result<Error, Error> {
         match judged.is_node_unwell {
             true => {
                 line.on_failure(rand::random());
@@ -247,7 +247,7 @@ fn fastest(key: &Key, bytes: &Bytes) -> Option<NodeId> {
 }
 
 async fn send_get(
-    line: &Line,
+    line: &NodeChannel,
     asked: &proto::GetRequest,
     target: &Target,
     timeout: Duration,
@@ -258,7 +258,7 @@ async fn send_get(
 }
 
 async fn send_put(
-    line: &Line,
+    line: &NodeChannel,
     write: &Write,
     target: &Target,
     timeout: Duration,

@@ -23,9 +23,9 @@ use crate::bucket::Bucket;
 use crate::error::Error;
 use crate::membership::Fresh;
 use crate::placement::url;
-use crate::remembered::Remembered;
+use crate::session_contexts::SessionContexts;
 use crate::tls::Tls;
-use crate::token::Token;
+use crate::token::BearerToken;
 use crate::watch::Watch;
 use rand::seq::SliceRandom as _;
 use rejoin_core::limits::{CLIENT_REFRESH_MS, DEADLINE_DEFAULT_MS};
@@ -46,7 +46,7 @@ pub struct Options {
     /// How connections are secured; none: in plain text.
     pub tls: Option<Tls>,
     /// Shown to every node with every request; for clusters that have to know who asks.
-    pub token: Option<Token>,
+    pub token: Option<BearerToken>,
 }
 
 impl Default for Options {
@@ -75,7 +75,7 @@ pub struct Client {
 #[derive(Debug, Clone)]
 pub struct Session {
     client: Client,
-    remembered: Arc<Mutex<Remembered>>,
+    remembered: Arc<Mutex<SessionContexts>>,
 }
 
 impl Client {

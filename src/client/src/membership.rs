@@ -6,11 +6,11 @@
 //! Invariant: a ring that was not believed changes nothing; two downloads are at least a gap apart.
 
 use crate::error::Error;
-use crate::nodes::{Line, Nodes};
-use crate::placement::Placement;
+use crate::nodes::{NodeChannel, Nodes};
+use crate::placement::RoutingTable;
 use crate::retry::judge_get;
 use crate::tls::Tls;
-use crate::token::Token;
+use crate::token::BearerToken;
 use bytes::Bytes;
 use rand::seq::SliceRandom as _;
 use rejoin_core::limits::{
@@ -32,7 +32,7 @@ pub struct Membership {
     seeds: Vec<Arc<str>>,
     /// By the names of nodes; they win over what the ring says.
     addresses: BTreeMap<String, String>,
-    placement: watch::Sender<Arc<Placement>>,
+    placement: watch::Sender<Arc<RoutingTable>>,
     /// Somebody has noticed that the ring is old.
     stale: Notify,
     /// N of the buckets that were used. Guards the map; never held over an await.
@@ -58,7 +58,7 @@ impl Fresh {
         seeds: Vec<Arc<str>>,
         addresses: BTreeMap<String, String>,
         interval: Duration,
-        (tls, token): (Option<Tls>, Option<Token>),
+        (tls, token): (Option<Tls>, Option<BearerToken>),
     ) -> Result<Self, Error> {
         let nodes = Nodes::secured(tls, token);
         let placement = download(&nodes, seeds.clone(), &addresses).await?;
@@ -79,12 +79,12 @@ impl Fresh {
 }
 
 impl Membership {
-    pub fn placement(&self) -> Arc<Placement> {
+    pub fn placement(&self) -> Arc<RoutingTable> {
         Arc::clone(&self.placement.borrow())
     }
 
     /// Told whenever the ring or an address changes.
-    pub fn watch(&self) -> watch::Receiver<Arc<Placement>> {
+    pub fn watch(&self) -> watch::Receiver<Arc<RoutingTable>> {
         self.placement.subscribe()
     }
 
@@ -136,7 +136,7 @@ impl Membership {
         self.refresh_replicas().await;
     }
 
-    fn take(&self, fresh: Placement) {
+    fn take(&self, fresh: RoutingTable) {
         let is_used = |url: &str| {
             let mut used = fresh.targets().map(|(_, target)| &*target.url);
             used.any(|used| used == url) || self.seeds.iter().any(|seed| **seed == *url)
@@ -229,7 +229,7 @@ impl Membership {
 }
 
 async fn preference(
-    line: &Line,
+    line: &NodeChannel,
     asked: proto::PreferenceListRequest,
     timeout: Duration,
 ) -> Result<proto::PreferenceListResponse, Status> {
@@ -244,7 +244,7 @@ async fn download(
     nodes: &Nodes,
     urls: Vec<Arc<str>>,
     addresses: &BTreeMap<String, String>,
-) -> Result<Placement, Error> {
+) -> Result<RoutingTable, Error> {
     let mut message = "no address was given".to_owned();
     for url in urls.into_iter().take(MEMBERS_MAX) {
         let line = match nodes.line(&url) {
@@ -255,7 +255,7 @@ async fn download(
             }
         };
         match ring(&line).await {
-            Ok(ring) => match Placement::of(ring, &url, addresses) {
+            Ok(ring) => match RoutingTable::of(ring, &url, addresses) {
                 Ok(placement) => {
                     line.on_answer();
                     return Ok(placement);
@@ -271,7 +271,7 @@ async fn download(
     Err(Error::NoRing { message })
 }
 
-async fn ring(line: &Line) -> Result<proto::RingResponse, Status> {
+async fn ring(line: &NodeChannel) -> Result<proto::RingResponse, Status> {
     let timeout = Duration::from_millis(CLIENT_RING_TIMEOUT_MS);
     let mut asked = Request::new(proto::RingRequest {});
     asked.set_timeout(timeout);
@@ -298,7 +298,7 @@ fn jittered(pause: Duration) -> Duration {
 #[cfg(test)]
 impl Fresh {
     /// Knows this ring, and asks nobody for another.
-    pub fn knowing(placement: Placement) -> Self {
+    pub fn knowing(placement: RoutingTable) -> Self {
         let membership = Arc::new(Membership {
             nodes: Nodes::default(),
             seeds: Vec::new(),
@@ -318,7 +318,7 @@ impl Fresh {
 #[cfg(test)]
 impl Membership {
     /// As if it had been downloaded.
-    pub fn knows(&self, placement: Placement) {
+    pub fn knows(&self, placement: RoutingTable) {
         self.take(placement);
     }
 }

@@ -6,7 +6,7 @@
 //! until its time is up, not never.
 
 use crate::tls::{AddressError, Tls, endpoint};
-use crate::token::{Bearer, Known, Token};
+use crate::token::{Bearer, BearerToken, Known};
 use rejoin_core::limits::{
     CLIENT_AVOID_MS, CLIENT_AVOID_MS_MAX, CLIENT_CONNECT_MS, CLIENT_REQUESTS_PER_NODE_MAX,
     CLIENT_RING_BYTES_MAX, GET_BYTES_MAX,
@@ -33,12 +33,12 @@ pub struct Nodes {
 #[derive(Debug, Default)]
 struct Lines {
     tls: Option<Tls>,
-    open: BTreeMap<Arc<str>, Arc<Line>>,
+    open: BTreeMap<Arc<str>, Arc<NodeChannel>>,
 }
 
 /// The connection to one address.
 #[derive(Debug)]
-pub struct Line {
+pub struct NodeChannel {
     channel: Known,
     /// A request holds one while it is under way.
     pub places: Arc<Semaphore>,
@@ -55,7 +55,7 @@ struct Health {
 
 impl Nodes {
     /// No connections yet; those to come are secured like this, and shown this token.
-    pub fn secured(tls: Option<Tls>, token: Option<Token>) -> Self {
+    pub fn secured(tls: Option<Tls>, token: Option<BearerToken>) -> Self {
         Self {
             bearer: Bearer::of(token),
             lines: Mutex::new(Lines {
@@ -91,12 +91,12 @@ impl Nodes {
     }
 
     /// The line to `url`; opened, but not yet connected, if there is none.
-    pub fn line(&self, url: &Arc<str>) -> Result<Arc<Line>, AddressError> {
+    pub fn line(&self, url: &Arc<str>) -> Result<Arc<NodeChannel>, AddressError> {
         let mut lines = self.lines();
         if let Some(line) = lines.open.get(url) {
             return Ok(Arc::clone(line));
         }
-        let line = Arc::new(Line::open(url, lines.tls.as_ref(), &self.bearer)?);
+        let line = Arc::new(NodeChannel::open(url, lines.tls.as_ref(), &self.bearer)?);
         lines.open.insert(Arc::clone(url), Arc::clone(&line));
         Ok(line)
     }
@@ -115,7 +115,7 @@ impl Nodes {
     }
 }
 
-impl Line {
+impl NodeChannel {
     fn open(url: &str, tls: Option<&Tls>, bearer: &Bearer) -> Result<Self, AddressError> {
         let endpoint = endpoint(url, tls)?
             .connect_timeout(Duration::from_millis(CLIENT_CONNECT_MS))

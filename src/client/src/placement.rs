@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// Members and owners at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Placement {
+pub struct RoutingTable {
     partitions: Partitions,
     /// By partition, best first.
     owners: Vec<Vec<NodeId>>,
@@ -46,7 +46,7 @@ pub enum PlacementError {
     Owners(u16),
 }
 
-impl Placement {
+impl RoutingTable {
     /// Believes a ring that the node at `answered` told. `addresses` win over those that it knows; it stands in
     /// itself for members without any.
     pub fn of(
@@ -219,8 +219,8 @@ mod tests {
         }
     }
 
-    fn placement(ring: &Ring) -> Placement {
-        Placement::of(told(ring), &ANSWERED.into(), &BTreeMap::new()).expect("a ring")
+    fn placement(ring: &Ring) -> RoutingTable {
+        RoutingTable::of(told(ring), &ANSWERED.into(), &BTreeMap::new()).expect("a ring")
     }
 
     fn keys() -> impl Iterator<Item = Key> {
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn the_other_nodes_are_dialled_as_the_one_that_answered_was() {
         let answered = "https://answered:1".into();
-        let placement = Placement::of(told(&ring(3)), &answered, &BTreeMap::new());
+        let placement = RoutingTable::of(told(&ring(3)), &answered, &BTreeMap::new());
         let placement = placement.expect("a ring");
         let mut urls: Vec<&str> = placement
             .targets()
@@ -323,7 +323,7 @@ mod tests {
             .members
             .iter_mut()
             .for_each(|member| member.address.clear());
-        let one = Placement::of(nameless, &ANSWERED.into(), &BTreeMap::new()).expect("a ring");
+        let one = RoutingTable::of(nameless, &ANSWERED.into(), &BTreeMap::new()).expect("a ring");
         for key in keys() {
             assert_eq!(
                 urls(&one.candidates(&key, 3, None, 1, |_| false)),
@@ -331,7 +331,7 @@ mod tests {
             );
         }
         let given = [("n1".to_owned(), "elsewhere:9".to_owned())].into();
-        let given = Placement::of(told(&ring), &ANSWERED.into(), &given).expect("a ring");
+        let given = RoutingTable::of(told(&ring), &ANSWERED.into(), &given).expect("a ring");
         let n1 = &given.targets[&NodeId::new("n1").expect("a name")];
         assert_eq!(&*n1.url, "http://elsewhere:9");
     }
@@ -342,7 +342,7 @@ mod tests {
         let refuse = |change: fn(&mut proto::RingResponse)| {
             let mut bad = good.clone();
             change(&mut bad);
-            Placement::of(bad, &ANSWERED.into(), &BTreeMap::new()).expect_err("it is refused")
+            RoutingTable::of(bad, &ANSWERED.into(), &BTreeMap::new()).expect_err("it is refused")
         };
         refuse(|ring| ring.partition_count = 63);
         refuse(|ring| ring.partitions[5].nodes.clear());

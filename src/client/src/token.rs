@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 /// A bearer token.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Token(AsciiMetadataValue);
+pub struct BearerToken(AsciiMetadataValue);
 
 /// A text that no token can be; it is not repeated here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -25,7 +25,7 @@ pub struct Token(AsciiMetadataValue);
 )]
 pub struct TokenError;
 
-impl Token {
+impl BearerToken {
     /// From its text; white space around it is passed over.
     pub fn new(text: &str) -> Result<Self, TokenError> {
         let text = text.trim();
@@ -42,7 +42,7 @@ impl Token {
     }
 }
 
-impl fmt::Debug for Token {
+impl fmt::Debug for BearerToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Token(hidden)")
     }
@@ -53,10 +53,10 @@ pub type Known = InterceptedService<Channel, Bearer>;
 
 /// Puts the token into requests.
 #[derive(Debug, Clone, Default)]
-pub struct Bearer(Option<Token>);
+pub struct Bearer(Option<BearerToken>);
 
 impl Bearer {
-    pub fn of(token: Option<Token>) -> Self {
+    pub fn of(token: Option<BearerToken>) -> Self {
         Self(token)
     }
 
@@ -67,7 +67,7 @@ impl Bearer {
 
 impl Interceptor for Bearer {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(Token(header)) = &self.0 {
+        if let Some(BearerToken(header)) = &self.0 {
             let metadata = request.metadata_mut();
             metadata.insert("authorization", header.clone());
         }
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_token_goes_into_the_request_and_into_no_debug_output() {
-        let token = Token::new(" rejoin-12ab\n").expect("a token");
+        let token = BearerToken::new(" rejoin-12ab\n").expect("a token");
         let shown = format!("{token:?} {:?}", Bearer::of(Some(token.clone())));
         assert!(!shown.contains("12ab"), "{shown}");
         let request = Bearer::of(Some(token)).call(Request::new(()));
@@ -90,7 +90,7 @@ mod tests {
         let header = request.metadata().get("authorization").expect("a header");
         assert_eq!(header.to_str().ok(), Some("Bearer rejoin-12ab"));
         for bad in ["", " ", "two words", "é", &"x".repeat(CREDENTIAL_BYTES_MAX)] {
-            assert_eq!(Token::new(bad).err(), Some(TokenError));
+            assert_eq!(BearerToken::new(bad).err(), Some(TokenError));
         }
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// What a client has seen of a key. Opaque; for the put or delete that follows, of the same key.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Context(pub Bytes);
+pub struct OpaqueContext(pub Bytes);
 
 /// One value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub enum Found {
 pub struct Read {
     pub found: Found,
     /// Of all that was found, deletes included.
-    pub context: Context,
+    pub context: OpaqueContext,
     pub replicas_answered: u32,
     /// The address that was asked.
     pub asked: String,
@@ -48,7 +48,7 @@ pub struct Read {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
     /// Of this write and what the client had seen, never of siblings that it has not seen.
-    pub context: Context,
+    pub context: OpaqueContext,
     /// Live versions that stand under the key now.
     pub siblings: u32,
     /// What is stored in place of the value, if a merge on put made it.
@@ -104,7 +104,7 @@ impl Read {
         };
         Self {
             found,
-            context: Context(reply.context),
+            context: OpaqueContext(reply.context),
             replicas_answered: reply.replicas_answered,
             asked: asked.to_owned(),
         }
@@ -114,7 +114,7 @@ impl Read {
 impl Written {
     pub(super) fn of_put(reply: proto::PutResponse, asked: &str) -> Self {
         Self {
-            context: Context(reply.context),
+            context: OpaqueContext(reply.context),
             siblings: reply.siblings,
             merged: reply.merged.map(Value::from),
             replicas_answered: reply.replicas_answered,
@@ -126,7 +126,7 @@ impl Written {
 
     pub(super) fn of_delete(reply: proto::DeleteResponse, asked: &str) -> Self {
         Self {
-            context: Context(reply.context),
+            context: OpaqueContext(reply.context),
             siblings: reply.siblings,
             merged: None,
             replicas_answered: reply.replicas_answered,

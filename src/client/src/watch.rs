@@ -7,7 +7,7 @@
 
 use crate::error::Error;
 use crate::membership::{Fresh, Membership, within};
-use crate::placement::Placement;
+use crate::placement::RoutingTable;
 use crate::retry::{NO_SUCH_BUCKET, backoff, judge_get};
 use bytes::Bytes;
 use proto::watch_response::Event as Told;
@@ -27,7 +27,7 @@ const START_TIMEOUT: Duration = Duration::from_millis(2 * CLIENT_RING_TIMEOUT_MS
 
 /// What a watcher is told.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Event {
+pub enum WatchEvent {
     /// A copy of this key changed. The others follow; a get may not show it yet.
     Changed {
         key: Bytes,
@@ -166,7 +166,7 @@ impl Watch {
 
     /// The next change. An error ends the watch: the bucket was removed (`BUCKET_REMOVED`) or no node serves it any more,
     /// the request is at fault, or the client is gone.
-    pub async fn next(&mut self) -> Result<Event, Error> {
+    pub async fn next(&mut self) -> Result<WatchEvent, Error> {
         loop {
             let heard = match self.early.pop_front() {
                 Some(heard) => Some(heard),
@@ -195,12 +195,12 @@ impl Watch {
         }
     }
 
-    fn event(&mut self, url: &str, told: Told) -> Option<Event> {
+    fn event(&mut self, url: &str, told: Told) -> Option<WatchEvent> {
         let told_by = url.to_owned();
         match told {
             Told::Reached(_) => None,
-            Told::Resync(_) => Some(Event::Resync { told_by }),
-            Told::Changed(changed) => self.told.is_news(&changed).then_some(Event::Changed {
+            Told::Resync(_) => Some(WatchEvent::Resync { told_by }),
+            Told::Changed(changed) => self.told.is_news(&changed).then_some(WatchEvent::Changed {
                 key: changed.key,
                 dots: changed.dots,
                 standing: changed.standing,
@@ -264,7 +264,7 @@ impl Remembered {
     }
 }
 
-fn urls(placement: &Placement) -> BTreeSet<Arc<str>> {
+fn urls(placement: &RoutingTable) -> BTreeSet<Arc<str>> {
     let urls = placement.targets().map(|(_, target)| &target.url);
     urls.cloned().collect()
 }
@@ -435,7 +435,7 @@ mod tests {
     }
 
     /// A ring of one node.
-    fn ring_of(address: &str) -> Placement {
+    fn ring_of(address: &str) -> RoutingTable {
         let ring = proto::RingResponse {
             members: vec![proto::Member {
                 node: "n1".to_owned(),
@@ -452,7 +452,7 @@ mod tests {
             ..proto::RingResponse::default()
         };
         let answered = "http://seed:1".into();
-        Placement::of(ring, &answered, &BTreeMap::new()).expect("a ring")
+        RoutingTable::of(ring, &answered, &BTreeMap::new()).expect("a ring")
     }
 
     #[tokio::test]

@@ -1,6 +1,6 @@
 //! Native code as it lies on disk, and the one place where it becomes runnable.
 //!
-//! Knows nothing of folders: `shelf` reads and writes the bytes.
+//! Knows nothing of folders: `plugin_store` reads and writes the bytes.
 //!
 //! Invariant: code is loaded only if this node sealed it for this plugin and this engine; anything else
 //! is not an error but a reason to compile again.

@@ -1,7 +1,7 @@
 //! The sandbox: uploaded WebAssembly, from the first byte at the door to the answer of one call.
 //!
 //! An upload is inspected as bytes (`inspection`), compiled in a process of its own (`compiler`), kept
-//! by its digest (`shelf`, `library`) and called with fuel and bounds (`guest`) on threads of its own
+//! by its digest (`plugin_store`, `library`) and called with fuel and bounds (`guest`) on threads of its own
 //! (`workers`). Whether it keeps the laws of merging is tried before it is believed (`laws`). Knows nothing of the
 //! network or of storage engines.
 //!
@@ -16,7 +16,7 @@ pub mod guest;
 pub mod inspection;
 pub mod laws;
 pub mod library;
-pub mod rehearsal;
-mod shelf;
+mod plugin_store;
+pub mod sample_run;
 pub mod upload_error;
 pub mod workers;

@@ -1,6 +1,6 @@
 //! The plugins of this node: admitted, kept, loaded and asked.
 //!
-//! Puts the rooms together: `inspection`, `compiler`, `shelf`, `artefact`, `plugin`, `guest`. Fetches
+//! Puts the rooms together: `inspection`, `compiler`, `plugin_store`, `artefact`, `plugin`, `guest`. Fetches
 //! nothing from peers and knows no buckets; the node does and does.
 //!
 //! What is `async` here waits for the disk away from the asynchronous workers; the rest is for threads that may block.
@@ -12,9 +12,9 @@ use crate::artefact;
 use crate::compiler::{CompileBudget, Compiler};
 use crate::engine::{EngineError, GuestEngine};
 use crate::guest::Plugin;
-use crate::guest::{Caller, ParamsError, Report};
+use crate::guest::{CallReport, Caller, ParamsError};
 use crate::inspection::{StructureLimits, inspect};
-use crate::shelf::Shelf;
+use crate::plugin_store::PluginStore;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
 use rejoin_core::limits::{DEADLINE_DEFAULT_MS, GUEST_WALL_MS_MAX, PLUGINS_STORED_MAX};
@@ -35,7 +35,7 @@ pub use crate::guest::{Admitted, Roles};
 
 /// What an operator may choose.
 #[derive(Debug, Clone)]
-pub struct Settings {
+pub struct LibrarySettings {
     pub structure: StructureLimits,
     pub compile: CompileBudget,
     /// The `rejoin` binary that compiles; as a rule the running one.
@@ -48,7 +48,7 @@ pub struct Settings {
     pub supervisor: Supervisor,
 }
 
-impl Settings {
+impl LibrarySettings {
     /// For uploads of up to so many bytes; limits and compile budget follow the size of each.
     pub fn new(compiler: PathBuf, concurrency: usize, plugin_bytes: usize) -> Self {
         Self {
@@ -67,7 +67,7 @@ impl Settings {
 
 /// Why a library could not be opened. Nothing was changed on disk.
 #[derive(Debug, thiserror::Error)]
-pub enum OpenError {
+pub enum LibraryError {
     #[error(transparent)]
     Engine(#[from] EngineError),
     #[error("the folder {folder} cannot hold plugins: {error}; check its owner and the disk")]
@@ -83,11 +83,11 @@ pub struct Library {
     /// Loaded plugins. No other lock is taken and nothing is awaited while it is held.
     loaded: RwLock<BTreeMap<Digest, Arc<Loaded>>>,
     engine: GuestEngine,
-    shelf: Shelf,
+    plugin_store: PluginStore,
     compiler: Compiler,
-    settings: Settings,
+    settings: LibrarySettings,
     /// One admission at a time, so that the count of plugins is believed. Held across compilation.
-    door: Mutex<()>,
+    admission_lock: Mutex<()>,
     /// Uploads that are no longer what they were on the disk, or not there. They are to be had again from who has them; until
     /// then the native code is all that there is.
     damaged: watch::Sender<BTreeSet<Digest>>,
@@ -113,8 +113,8 @@ pub async fn name_of(bytes: &Bytes) -> Result<Digest, UploadError> {
 
 impl Library {
     /// Opens the plugins under a folder. They are loaded when they are first asked for, or by `prepare`.
-    pub fn open(folder: &Path, settings: Settings) -> Result<Self, OpenError> {
-        let shelf = Shelf::open(folder).map_err(|error| OpenError::Folder {
+    pub fn open(folder: &Path, settings: LibrarySettings) -> Result<Self, LibraryError> {
+        let plugin_store = PluginStore::open(folder).map_err(|error| LibraryError::Folder {
             folder: folder.to_owned(),
             error,
         })?;
@@ -124,10 +124,10 @@ impl Library {
         Ok(Self {
             loaded: RwLock::default(),
             engine,
-            shelf,
+            plugin_store,
             compiler,
             settings,
-            door: Mutex::default(),
+            admission_lock: Mutex::default(),
             damaged: watch::Sender::default(),
             stopping: AtomicBool::new(false),
         })
@@ -140,7 +140,7 @@ impl Library {
         if let Some(loaded) = self.loaded(digest).filter(|_| is_whole) {
             return Ok(loaded.admitted.clone());
         }
-        let _door = self.door.lock().await;
+        let _admission_lock = self.admission_lock.lock().await;
         let library = Arc::clone(self);
         let (is_there, count) =
             apart(move || Ok((library.contains(digest), library.list()?.len()))).await?;
@@ -167,20 +167,20 @@ impl Library {
         if let Some(loaded) = self.loaded(digest) {
             return Ok(loaded.admitted.clone());
         }
-        let _door = self.door.lock().await;
+        let _admission_lock = self.admission_lock.lock().await;
         self.restore(digest).await
     }
 
     /// Answers a question on this thread; at most the wall limit, and the wait for a slot, from now.
-    pub fn answer(&self, question: &Question) -> Report {
+    pub fn answer(&self, question: &Question) -> CallReport {
         self.answer_by(question, None)
     }
 
     /// The same, and not beyond a deadline: what is left of it bounds the call like the wall limit does.
-    pub fn answer_by(&self, question: &Question, deadline: Option<Instant>) -> Report {
+    pub fn answer_by(&self, question: &Question, deadline: Option<Instant>) -> CallReport {
         let loaded = match self.ready(question.binding.digest) {
             Ok(loaded) => loaded,
-            Err(failure) => return Report::failed(failure),
+            Err(failure) => return CallReport::failed(failure),
         };
         let mut caller = self.caller(&loaded.plugin);
         if let Some(deadline) = deadline {
@@ -191,14 +191,14 @@ impl Library {
     }
 
     /// The same with a wall limit of its own, for checks that a busy node must not decide.
-    pub fn answer_within(&self, question: &Question, wall_ms: u64) -> Report {
+    pub fn answer_within(&self, question: &Question, wall_ms: u64) -> CallReport {
         match self.ready(question.binding.digest) {
             Ok(loaded) => {
                 let mut caller = self.caller(&loaded.plugin);
                 caller.wall_ms = wall_ms;
                 caller.answer(question)
             }
-            Err(failure) => Report::failed(failure),
+            Err(failure) => CallReport::failed(failure),
         }
     }
 
@@ -232,7 +232,7 @@ impl Library {
 
     /// Whether its bytes are on the disk, as far as anybody has looked.
     pub fn contains(&self, digest: Digest) -> bool {
-        self.shelf.contains(digest) && !self.is_damaged(digest)
+        self.plugin_store.contains(digest) && !self.is_damaged(digest)
     }
 
     /// The same away from the asynchronous workers.
@@ -266,12 +266,12 @@ impl Library {
 
     /// Digests of all plugins on disk.
     pub fn list(&self) -> Result<Vec<Digest>, UploadError> {
-        self.shelf.list().map_err(disk)
+        self.plugin_store.list().map_err(disk)
     }
 
     /// A plugin's bytes as uploaded. Bytes that have rotted are given to nobody, and the plugin goes on without them.
     pub fn bytes(&self, digest: Digest) -> Result<Bytes, UploadError> {
-        let found = match self.shelf.wasm(digest) {
+        let found = match self.plugin_store.wasm(digest) {
             Ok(bytes) => Some(bytes),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(disk(error)),
@@ -301,7 +301,7 @@ impl Library {
 
     /// Forgets a plugin. Calls that run finish; the caller has made sure that no bucket uses it.
     pub fn remove(&self, digest: Digest) -> Result<(), UploadError> {
-        self.shelf.remove(digest).map_err(disk)?;
+        self.plugin_store.remove(digest).map_err(disk)?;
         self.note_whole(digest);
         let mut loaded = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
         loaded.remove(&digest);
@@ -314,7 +314,7 @@ impl Library {
         digest: Digest,
         is_unused: impl FnOnce() -> bool,
     ) -> Result<(), UploadError> {
-        let _door = self.door.lock().await;
+        let _admission_lock = self.admission_lock.lock().await;
         if !is_unused() {
             return Ok(());
         }
@@ -339,7 +339,7 @@ impl Library {
         if let Some(loaded) = self.loaded(digest) {
             return Ok(loaded);
         }
-        if !self.shelf.contains(digest) {
+        if !self.plugin_store.contains(digest) {
             return Err(GuestFailure::Missing { digest });
         }
         if let Some(loaded) = self.load_native(digest) {
@@ -367,11 +367,11 @@ impl Library {
 
     fn load_native(&self, digest: Digest) -> Option<Loaded> {
         let sealed = self
-            .shelf
+            .plugin_store
             .native(digest, self.engine.compatibility())
             .ok()?;
         let native = artefact::unseal(&sealed, digest, &self.engine)?;
-        let size_bytes = self.shelf.wasm_bytes(digest).ok()?;
+        let size_bytes = self.plugin_store.wasm_bytes(digest).ok()?;
         self.load(digest, native, size_bytes).ok()
     }
 
@@ -422,19 +422,19 @@ impl Library {
         let kept = kept.and_then(|()| self.keep_upload(digest, bytes));
         kept.inspect_err(|_| {
             // Already failing; what stays of the native code is harmless and replaced by a retry.
-            let _ = self.shelf.remove_native(digest);
+            let _ = self.plugin_store.remove_native(digest);
         })
     }
 
     fn keep_native(&self, digest: Digest, native: &[u8]) -> std::io::Result<()> {
         let sealed = artefact::seal(native, digest, &self.engine);
         let engine = self.engine.compatibility();
-        self.shelf.put_native(digest, engine, &sealed)
+        self.plugin_store.put_native(digest, engine, &sealed)
     }
 
     /// In the place of a file that has rotted, if there is one.
     fn keep_upload(&self, digest: Digest, bytes: &[u8]) -> Result<(), UploadError> {
-        self.shelf.put_wasm(digest, bytes).map_err(disk)?;
+        self.plugin_store.put_wasm(digest, bytes).map_err(disk)?;
         self.note_whole(digest);
         Ok(())
     }
@@ -464,11 +464,14 @@ mod tests {
     #[tokio::test]
     async fn a_plugin_that_came_into_use_meanwhile_is_not_removed() {
         let folder = tempfile::tempdir().expect("a folder");
-        let settings = Settings::new("/nowhere".into(), 1, 1024);
+        let settings = LibrarySettings::new("/nowhere".into(), 1, 1024);
         let library = Library::open(folder.path(), settings).expect("a library");
         let library = Arc::new(library);
         let digest = digest_of(b"plugin");
-        library.shelf.put_wasm(digest, b"plugin").expect("kept");
+        library
+            .plugin_store
+            .put_wasm(digest, b"plugin")
+            .expect("kept");
         let removed = library.remove_if(digest, || false).await;
         removed.expect("nothing is done");
         assert!(library.contains(digest));

@@ -5,14 +5,14 @@
 //! Invariant: a file that is wrong changes nothing, and one that is right is in force for the next request, also on
 //! connections and streams that are open.
 
-use crate::audit::{Audit, AuditError, Event, Line, shown};
-use crate::book::{Book, BookError, Changes};
-use crate::caller::{Attempt, Caller, Proof, Refusal};
+use crate::access_list::{AccessChanges, AccessList, AccessListError};
+use crate::audit::{Audit, AuditError, AuditEvent, AuditLine, shown};
+use crate::caller::{AccessRefusal, Attempt, Caller, Proof};
 use crate::connection::ConnectionInfo;
-use crate::moment;
-use crate::policy::Need;
+use crate::policy::Requirement;
+use crate::rejected_connections::RejectedConnections;
+use crate::rfc3339;
 use crate::roles::{Rights, Role};
-use crate::strangers::Strangers;
 use crate::tokens::TokenHash;
 use rejoin_core::limits::access::{ACCESS_FILE_BYTES_MAX, AUDIT_NAMES_MAX, CREDENTIAL_BYTES_MAX};
 use rejoin_system::supervisor::Supervisor;
@@ -33,7 +33,10 @@ pub enum AccessError {
     #[error("the access file {file}: others than its owner may write it; use `chmod go-w`")]
     Writable { file: PathBuf },
     #[error("the access file {file}: {source}")]
-    Wrong { file: PathBuf, source: BookError },
+    Wrong {
+        file: PathBuf,
+        source: AccessListError,
+    },
     #[error("the audit log {file} cannot be written, so nobody may change anything: {why}")]
     Audit { file: PathBuf, why: String },
 }
@@ -51,9 +54,9 @@ pub enum Look {
 pub struct Access {
     watched: Option<Watched>,
     pub audit: Option<Audit>,
-    pub strangers: Strangers,
-    /// By the places of `Refusal::REASONS`.
-    denied: [AtomicU64; Refusal::REASONS.len()],
+    pub strangers: RejectedConnections,
+    /// By the places of `AccessRefusal::REASONS`.
+    denied: [AtomicU64; AccessRefusal::REASONS.len()],
     looks_failed: AtomicU64,
 }
 
@@ -61,7 +64,7 @@ pub struct Access {
 struct Watched {
     file: PathBuf,
     /// Guards one pointer; never held over an await or a read of the disk.
-    book: RwLock<Arc<Book>>,
+    access_list: RwLock<Arc<AccessList>>,
     is_broken: AtomicBool,
     /// Guards what was seen last; held while the file is read, by one thread that may wait.
     seen: Mutex<Seen>,
@@ -72,7 +75,7 @@ struct Seen {
     /// Of the bytes or, of a file that could not be read, of the error.
     sum: Vec<u8>,
     /// Told when the log can be written again.
-    untold: Vec<Line>,
+    untold: Vec<AuditLine>,
 }
 
 impl Access {
@@ -99,12 +102,12 @@ impl Access {
         let access = Self {
             watched,
             audit: log,
-            strangers: Strangers::default(),
+            strangers: RejectedConnections::default(),
             denied: Default::default(),
             looks_failed: AtomicU64::new(0),
         };
         if let (Some(watched), Some(log), Some(path)) = (&access.watched, &access.audit, audit) {
-            let line = watched.line(&watched.book().changes_since(&Book::default()));
+            let line = watched.line(&watched.access_list().changes_since(&AccessList::default()));
             let recorded = log.record_blocking(&line);
             recorded.map_err(|error| of_audit(path, &error))?;
         }
@@ -116,7 +119,7 @@ impl Access {
         Self {
             watched: None,
             audit: None,
-            strangers: Strangers::default(),
+            strangers: RejectedConnections::default(),
             denied: Default::default(),
             looks_failed: AtomicU64::new(0),
         }
@@ -134,7 +137,7 @@ impl Access {
         &self,
         connection: &ConnectionInfo,
         mut authorization: impl Iterator<Item = &'a [u8]>,
-    ) -> Result<Caller, Refusal> {
+    ) -> Result<Caller, AccessRefusal> {
         let of = |name: Arc<str>, proof| Caller {
             name,
             proof,
@@ -143,22 +146,22 @@ impl Access {
         let Some(watched) = &self.watched else {
             return Ok(of("".into(), Proof::Nothing));
         };
-        let book = watched.book();
+        let access_list = watched.access_list();
         let (header, another) = (authorization.next(), authorization.next());
         if another.is_some() {
-            return Err(Refusal::SeveralTokens);
+            return Err(AccessRefusal::SeveralTokens);
         }
         match (header, &connection.certificate) {
             (Some(header), _) => {
-                let hash = bearer(header).ok_or(Refusal::UnknownToken)?;
-                let name = book.holder(&hash, moment::now_ms())?;
+                let hash = bearer(header).ok_or(AccessRefusal::UnknownToken)?;
+                let name = access_list.holder(&hash, rfc3339::now_ms())?;
                 Ok(of(name, Proof::Token(hash)))
             }
-            (None, Some(name)) => match book.rights(name) {
+            (None, Some(name)) => match access_list.rights(name) {
                 Some(_) => Ok(of(name.as_str().into(), Proof::Certificate)),
-                None => Err(Refusal::UnknownCertificate),
+                None => Err(AccessRefusal::UnknownCertificate),
             },
-            (None, None) => Err(Refusal::NoCredential),
+            (None, None) => Err(AccessRefusal::NoCredential),
         }
     }
 
@@ -167,31 +170,32 @@ impl Access {
         &self,
         caller: &Caller,
         judge: impl FnOnce(&Rights) -> T,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, AccessRefusal> {
         let Some(watched) = &self.watched else {
             return Ok(judge(&Rights::of_admin()));
         };
-        let book = watched.book();
+        let access_list = watched.access_list();
         let unknown = match &caller.proof {
-            Proof::Nothing => return Err(Refusal::NoCredential),
-            Proof::Certificate => Refusal::UnknownCertificate,
-            Proof::Token(hash) => match book.holder(hash, moment::now_ms())? == caller.name {
-                true => Refusal::UnknownToken,
+            Proof::Nothing => return Err(AccessRefusal::NoCredential),
+            Proof::Certificate => AccessRefusal::UnknownCertificate,
+            Proof::Token(hash) => match access_list.holder(hash, rfc3339::now_ms())? == caller.name
+            {
+                true => AccessRefusal::UnknownToken,
                 // It was given to somebody else meanwhile.
-                false => return Err(Refusal::UnknownToken),
+                false => return Err(AccessRefusal::UnknownToken),
             },
         };
-        book.rights(&caller.name).map(judge).ok_or(unknown)
+        access_list.rights(&caller.name).map(judge).ok_or(unknown)
     }
 
     /// Counts and notes a request that is turned away.
-    pub fn on_refusal(&self, refusal: &Refusal, attempt: Attempt<'_>) {
-        let mut reasons = Refusal::REASONS.iter();
+    pub fn on_refusal(&self, refusal: &AccessRefusal, attempt: Attempt<'_>) {
+        let mut reasons = AccessRefusal::REASONS.iter();
         if let Some(place) = reasons.position(|reason| *reason == refusal.reason()) {
             self.denied[place].fetch_add(1, Ordering::Relaxed);
         }
         if let Some(audit) = &self.audit {
-            audit.refused(Line::refused(refusal, attempt));
+            audit.refused(AuditLine::refused(refusal, attempt));
         }
     }
 
@@ -201,7 +205,7 @@ impl Access {
             .denied
             .iter()
             .map(|count| count.load(Ordering::Relaxed));
-        Refusal::REASONS.into_iter().zip(counts)
+        AccessRefusal::REASONS.into_iter().zip(counts)
     }
 
     /// How many callers are known, whether the file that is there now is not in force, and how often one was not.
@@ -209,7 +213,7 @@ impl Access {
         let watched = self.watched.as_ref()?;
         let is_broken = watched.is_broken.load(Ordering::Relaxed);
         let failed = self.looks_failed.load(Ordering::Relaxed);
-        Some((watched.book().callers(), is_broken, failed))
+        Some((watched.access_list().callers(), is_broken, failed))
     }
 
     /// Reads the access file again. Waits for the disk. What the log could not be told is told at the next look: a
@@ -246,10 +250,10 @@ impl Watched {
     fn read(file: &Path) -> Result<Self, AccessError> {
         let read = read(file);
         let sum = sum_of(&read);
-        let book = book_of(file, read)?;
+        let access_list = access_list_of(file, read)?;
         Ok(Self {
             file: file.to_owned(),
-            book: RwLock::new(Arc::new(book)),
+            access_list: RwLock::new(Arc::new(access_list)),
             is_broken: AtomicBool::new(false),
             seen: Mutex::new(Seen {
                 sum,
@@ -258,32 +262,40 @@ impl Watched {
         })
     }
 
-    fn book(&self) -> Arc<Book> {
-        Arc::clone(&self.book.read().unwrap_or_else(PoisonError::into_inner))
+    fn access_list(&self) -> Arc<AccessList> {
+        Arc::clone(
+            &self
+                .access_list
+                .read()
+                .unwrap_or_else(PoisonError::into_inner),
+        )
     }
 
-    fn take(&self, read: io::Result<Vec<u8>>, failed: &AtomicU64) -> (Look, Line) {
-        match book_of(&self.file, read) {
-            Ok(book) => {
-                let line = self.line(&book.changes_since(&self.book()));
-                *self.book.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(book);
+    fn take(&self, read: io::Result<Vec<u8>>, failed: &AtomicU64) -> (Look, AuditLine) {
+        match access_list_of(&self.file, read) {
+            Ok(access_list) => {
+                let line = self.line(&access_list.changes_since(&self.access_list()));
+                *self
+                    .access_list
+                    .write()
+                    .unwrap_or_else(PoisonError::into_inner) = Arc::new(access_list);
                 self.is_broken.store(false, Ordering::Relaxed);
                 (Look::Taken, line)
             }
             Err(error) => {
                 self.is_broken.store(true, Ordering::Relaxed);
                 failed.fetch_add(1, Ordering::Relaxed);
-                let line = Line {
+                let line = AuditLine {
                     detail: shown(&error.to_string()),
                     outcome: "the callers stay as they were".to_owned(),
-                    ..Line::of(Event::AccessBroken)
+                    ..AuditLine::of(AuditEvent::AccessBroken)
                 };
                 (Look::Broken(error), line)
             }
         }
     }
 
-    fn line(&self, changes: &Changes) -> Line {
+    fn line(&self, changes: &AccessChanges) -> AuditLine {
         let list = |what: &str, names: &[String]| match names.len() {
             0 => String::new(),
             count => {
@@ -304,10 +316,10 @@ impl Watched {
             list("removed", &changes.removed),
             list("changed", &changes.changed),
         ];
-        Line {
+        AuditLine {
             detail: told.concat().trim_end_matches("; ").to_owned(),
             outcome: "OK".to_owned(),
-            ..Line::of(Event::Access)
+            ..AuditLine::of(AuditEvent::Access)
         }
     }
 }
@@ -315,7 +327,7 @@ impl Watched {
 fn begin_log(path: &Path, node: &str, supervisor: &Supervisor) -> Result<Audit, AccessError> {
     let audit = Audit::start(path.to_owned(), node, supervisor);
     let audit = audit.map_err(|error| of_audit(path, &error))?;
-    let recorded = audit.record_blocking(&Line::of(Event::Started));
+    let recorded = audit.record_blocking(&AuditLine::of(AuditEvent::Started));
     recorded.map_err(|error: AuditError| of_audit(path, &error))?;
     Ok(audit)
 }
@@ -346,10 +358,12 @@ fn sum_of(read: &io::Result<Vec<u8>>) -> Vec<u8> {
     }
 }
 
-fn book_of(file: &Path, read: io::Result<Vec<u8>>) -> Result<Book, AccessError> {
+fn access_list_of(file: &Path, read: io::Result<Vec<u8>>) -> Result<AccessList, AccessError> {
     let file = file.to_owned();
     match read {
-        Ok(bytes) => Book::parse(&bytes).map_err(|source| AccessError::Wrong { file, source }),
+        Ok(bytes) => {
+            AccessList::parse(&bytes).map_err(|source| AccessError::Wrong { file, source })
+        }
         // The kernel gives such an error a number; ours has none.
         Err(source)
             if source.kind() == io::ErrorKind::PermissionDenied
@@ -369,26 +383,30 @@ fn bearer(header: &[u8]) -> Option<TokenHash> {
 }
 
 /// Whether these rights are enough for a request to `bucket`, if it is to one.
-pub fn check(need: Need, rights: &Rights, bucket: Option<&str>) -> Result<(), Refusal> {
+pub fn check(
+    need: Requirement,
+    rights: &Rights,
+    bucket: Option<&str>,
+) -> Result<(), AccessRefusal> {
     let named = bucket.map(shown);
     let in_bucket = |role: Role| match bucket {
         Some(bucket) if rights.may(role, bucket) => Ok(()),
-        _ => Err(Refusal::NoRole {
+        _ => Err(AccessRefusal::NoRole {
             role,
             bucket: named.clone(),
         }),
     };
     match (need, bucket) {
         // The elements of the stream are of buckets, not the stream.
-        (Need::Nothing | Need::Known, _) | (Need::InEach(_), None) => Ok(()),
-        (Need::In(role) | Need::InEach(role), _) => in_bucket(role),
-        (Need::AnyRole, Some(bucket)) if rights.may_see(bucket) => Ok(()),
-        (Need::AnyRole, _) => Err(Refusal::NoBusiness {
+        (Requirement::Nothing | Requirement::Known, _) | (Requirement::InEach(_), None) => Ok(()),
+        (Requirement::In(role) | Requirement::InEach(role), _) => in_bucket(role),
+        (Requirement::AnyRole, Some(bucket)) if rights.may_see(bucket) => Ok(()),
+        (Requirement::AnyRole, _) => Err(AccessRefusal::NoBusiness {
             bucket: named.unwrap_or_default(),
         }),
-        (Need::Somewhere(role), _) if rights.may_somewhere(role) => Ok(()),
-        (Need::Somewhere(role), _) => Err(Refusal::NoRole { role, bucket: None }),
-        (Need::Admin, _) if rights.is_admin => Ok(()),
-        (Need::Admin, _) => Err(Refusal::NotAdmin),
+        (Requirement::Somewhere(role), _) if rights.may_somewhere(role) => Ok(()),
+        (Requirement::Somewhere(role), _) => Err(AccessRefusal::NoRole { role, bucket: None }),
+        (Requirement::Admin, _) if rights.is_admin => Ok(()),
+        (Requirement::Admin, _) => Err(AccessRefusal::NotAdmin),
     }
 }

@@ -49,7 +49,7 @@ pub struct Attempt<'a> {
 
 /// Why a request is turned away.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum AccessRefusal {
     #[error(
         "this node has to know who asks, and the request shows neither a token nor a client certificate; send `authorization: Bearer <token>` (with rejoin: --token-file FILE, or REJOIN_TOKEN). `rejoin token new` makes a token; whoever runs the cluster puts its hash into the access file"
     )]
@@ -89,7 +89,7 @@ fn of_bucket(bucket: &Option<String>) -> String {
     }
 }
 
-impl Refusal {
+impl AccessRefusal {
     /// As programs, metrics and the audit log have it.
     pub fn reason(&self) -> &'static str {
         match self {

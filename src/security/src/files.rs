@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 /// Why a file was not used.
 #[derive(Debug, thiserror::Error)]
-pub enum FileError {
+pub enum PemError {
     #[error("cannot read {}: {why}", .file.display())]
     Read { file: PathBuf, why: std::io::Error },
     #[error(
@@ -31,19 +31,19 @@ pub enum FileError {
 }
 
 /// The bytes of a file of certificates.
-pub fn read(file: &Path) -> Result<Vec<u8>, FileError> {
+pub fn read(file: &Path) -> Result<Vec<u8>, PemError> {
     watched(file).map(Secret::into_bytes)
 }
 
 /// The bytes of the file of a private key, which only its owner may read.
-pub fn read_secret(file: &Path) -> Result<Secret, FileError> {
-    let failed = |why| FileError::Read {
+pub fn read_secret(file: &Path) -> Result<Secret, PemError> {
+    let failed = |why| PemError::Read {
         file: file.to_owned(),
         why,
     };
     let facts = std::fs::metadata(file).map_err(failed)?;
     if facts.permissions().mode() & 0o077 != 0 {
-        return Err(FileError::Permissions {
+        return Err(PemError::Permissions {
             file: file.to_owned(),
         });
     }
@@ -51,15 +51,15 @@ pub fn read_secret(file: &Path) -> Result<Secret, FileError> {
 }
 
 /// The bytes of any of these files, as they are looked at for changes: it may be a private key.
-pub fn watched(file: &Path) -> Result<Secret, FileError> {
+pub fn watched(file: &Path) -> Result<Secret, PemError> {
     let open = std::fs::File::open(file);
     let read = open.and_then(|open| Secret::read(open, KEY_FILE_BYTES_MAX as usize));
-    let secret = read.map_err(|why| FileError::Read {
+    let secret = read.map_err(|why| PemError::Read {
         file: file.to_owned(),
         why,
     })?;
     match secret.len() as u64 > KEY_FILE_BYTES_MAX {
-        true => Err(FileError::TooLarge {
+        true => Err(PemError::TooLarge {
             file: file.to_owned(),
         }),
         false => Ok(secret),
@@ -67,8 +67,8 @@ pub fn watched(file: &Path) -> Result<Secret, FileError> {
 }
 
 /// All certificates of a file's bytes, at least one.
-pub fn certificates(file: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, FileError> {
-    let malformed = |why: String| FileError::Malformed {
+pub fn certificates(file: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
+    let malformed = |why: String| PemError::Malformed {
         file: file.to_owned(),
         what: "certificate",
         why,
@@ -82,8 +82,8 @@ pub fn certificates(file: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'sta
 }
 
 /// The private key of a file's bytes.
-pub fn key(file: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, FileError> {
-    PrivateKeyDer::from_pem_slice(bytes).map_err(|error| FileError::Malformed {
+pub fn key(file: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
+    PrivateKeyDer::from_pem_slice(bytes).map_err(|error| PemError::Malformed {
         file: file.to_owned(),
         what: "private key",
         why: error.to_string(),
@@ -120,6 +120,6 @@ mod tests {
     #[test]
     fn a_file_without_end_is_not_read_to_its_end() {
         let refused = read(Path::new("/dev/zero")).expect_err("too large");
-        assert!(matches!(refused, FileError::TooLarge { .. }));
+        assert!(matches!(refused, PemError::TooLarge { .. }));
     }
 }

@@ -5,24 +5,24 @@
 //! Invariant: a name that stands here was proven by a certificate or a token, never only claimed.
 
 pub mod access;
+mod access_file;
+pub mod access_list;
 pub mod audit;
 pub mod authority;
-pub mod book;
 pub mod caller;
 pub mod connection;
 pub mod cryptography;
 pub mod files;
-pub mod moment;
 pub mod names;
-pub mod pace;
 pub mod policy;
+pub mod rate_limit;
+pub mod rejected_connections;
 pub mod revocation;
+pub mod revocation_guard;
+pub mod rfc3339;
 pub mod roles;
 pub mod rotation;
 pub mod secret;
-pub mod strangers;
-mod tables;
-pub mod tethers;
 pub mod tls;
 pub mod tokens;
 pub mod transport;

@@ -5,12 +5,12 @@
 //! Invariant: the table is sorted by name and has every request of the client listener once.
 
 use crate::audit::shown;
-use crate::caller::Refusal;
+use crate::caller::AccessRefusal;
 use crate::roles::{Rights, Role};
 
 /// What a request needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Need {
+pub enum Requirement {
     /// Nothing: a load balancer has no token.
     Nothing,
     /// To be known; what the caller may not see is left out of the answer.
@@ -26,36 +26,38 @@ pub enum Need {
     Admin,
 }
 
-impl Need {
+impl Requirement {
     /// Whether these rights are enough for a request to `bucket`, if it is to one.
-    pub fn check(self, rights: &Rights, bucket: Option<&str>) -> Result<(), Refusal> {
+    pub fn check(self, rights: &Rights, bucket: Option<&str>) -> Result<(), AccessRefusal> {
         let named = || bucket.map(shown);
         let in_bucket = |role: Role| match bucket {
             Some(bucket) if rights.may(role, bucket) => Ok(()),
-            _ => Err(Refusal::NoRole {
+            _ => Err(AccessRefusal::NoRole {
                 role,
                 bucket: named(),
             }),
         };
         match (self, bucket) {
             // The elements of the stream are of buckets, not the stream.
-            (Need::Nothing | Need::Known, _) | (Need::InEach(_), None) => Ok(()),
-            (Need::In(role) | Need::InEach(role), _) => in_bucket(role),
-            (Need::AnyRole, Some(bucket)) if rights.may_see(bucket) => Ok(()),
-            (Need::AnyRole, _) => Err(Refusal::NoBusiness {
+            (Requirement::Nothing | Requirement::Known, _) | (Requirement::InEach(_), None) => {
+                Ok(())
+            }
+            (Requirement::In(role) | Requirement::InEach(role), _) => in_bucket(role),
+            (Requirement::AnyRole, Some(bucket)) if rights.may_see(bucket) => Ok(()),
+            (Requirement::AnyRole, _) => Err(AccessRefusal::NoBusiness {
                 bucket: named().unwrap_or_default(),
             }),
-            (Need::Somewhere(role), _) if rights.may_somewhere(role) => Ok(()),
-            (Need::Somewhere(role), _) => Err(Refusal::NoRole { role, bucket: None }),
-            (Need::Admin, _) if rights.is_admin => Ok(()),
-            (Need::Admin, _) => Err(Refusal::NotAdmin),
+            (Requirement::Somewhere(role), _) if rights.may_somewhere(role) => Ok(()),
+            (Requirement::Somewhere(role), _) => Err(AccessRefusal::NoRole { role, bucket: None }),
+            (Requirement::Admin, _) if rights.is_admin => Ok(()),
+            (Requirement::Admin, _) => Err(AccessRefusal::NotAdmin),
         }
     }
 }
 
 /// Whether the audit log hears of it before and after.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Noted {
+pub enum AuditLevel {
     Yes,
     No,
 }
@@ -65,16 +67,16 @@ pub enum Noted {
 pub struct Rule {
     /// As HTTP/2 has it: `/package.Service/Method`.
     pub path: &'static str,
-    pub need: Need,
-    pub noted: Noted,
+    pub need: Requirement,
+    pub noted: AuditLevel,
 }
 
-const fn of(path: &'static str, need: Need, noted: Noted) -> Rule {
+const fn of(path: &'static str, need: Requirement, noted: AuditLevel) -> Rule {
     Rule { path, need, noted }
 }
 
-use Need::{Admin, AnyRole, In, InEach, Known, Nothing, Somewhere};
-use Noted::{No, Yes};
+use AuditLevel::{No, Yes};
+use Requirement::{Admin, AnyRole, In, InEach, Known, Nothing, Somewhere};
 use Role::{Plugin, Read, Write};
 
 /// Every request that there is.

@@ -7,7 +7,7 @@
 //! this node and is signed by an authority that this node itself trusts.
 
 use crate::cryptography::provider;
-use crate::files::{self, FileError};
+use crate::files::{self, PemError};
 use crate::names::{NamingError, node_of};
 use crate::revocation::Shown;
 use crate::secret::Secret;
@@ -40,7 +40,7 @@ pub struct Pair {
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error(transparent)]
-    File(#[from] FileError),
+    File(#[from] PemError),
     #[error(transparent)]
     Trust(#[from] TrustError),
     #[error("the key {} does not fit the certificate {}: {why}", .pair.key.display(), .pair.certificate.display())]

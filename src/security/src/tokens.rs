@@ -16,9 +16,9 @@ use zeroize::Zeroizing;
 pub const MARK: &str = "rejoin-";
 
 /// The text of a token. Whoever has it is its caller.
-pub struct Token(Zeroizing<String>);
+pub struct TokenText(Zeroizing<String>);
 
-impl Token {
+impl TokenText {
     /// Draws from the random generator of the operating system.
     pub fn draw() -> Result<Self, rand::rngs::SysError> {
         let mut bytes = Zeroizing::new([0; TOKEN_RANDOM_BYTES]);
@@ -37,7 +37,7 @@ impl Token {
     }
 }
 
-impl fmt::Debug for Token {
+impl fmt::Debug for TokenText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Token(hidden)")
     }
@@ -108,7 +108,10 @@ mod tests {
 
     #[test]
     fn a_token_is_recognised_by_its_hash_and_shown_by_no_debug_output() {
-        let (one, other) = (Token::draw().expect("dice"), Token::draw().expect("dice"));
+        let (one, other) = (
+            TokenText::draw().expect("dice"),
+            TokenText::draw().expect("dice"),
+        );
         assert_eq!(one.text().len(), MARK.len() + 64);
         assert_ne!(one.text(), other.text());
         let written = one.hash().to_string();
@@ -120,7 +123,7 @@ mod tests {
 
     #[test]
     fn a_token_in_a_text_is_hidden() {
-        let token = Token::draw().expect("dice");
+        let token = TokenText::draw().expect("dice");
         let text = format!(
             "unknown field `{}`, é rejoin-- {}",
             token.text(),

@@ -7,8 +7,8 @@
 
 use crate::authority::Realm;
 use crate::revocation::Shown;
+use crate::revocation_guard::{RevocationGuard, RevocationGuards};
 use crate::rotation::Rotating;
-use crate::tethers::{Tether, Tethers};
 use crate::tls::{ClientKeys, Pair, PeerKeys, TlsError, for_clients, for_peers};
 use crate::trust::{Trust, TrustFiles};
 use rejoin_core::names::NodeId;
@@ -37,8 +37,8 @@ pub struct Transport {
 struct Secured {
     clients: Rotating<ClientKeys, TlsError>,
     peers: Rotating<PeerKeys, TlsError>,
-    open_clients: Arc<Tethers>,
-    open_peers: Arc<Tethers>,
+    open_clients: Arc<RevocationGuards>,
+    open_peers: Arc<RevocationGuards>,
 }
 
 impl Transport {
@@ -89,12 +89,12 @@ impl Transport {
     }
 
     /// Ties an open connection to what its other end has shown; none if it has shown nothing.
-    pub fn tie(&self, realm: Realm, chain: &[CertificateDer<'_>]) -> Option<Tether> {
+    pub fn tie(&self, realm: Realm, chain: &[CertificateDer<'_>]) -> Option<RevocationGuard> {
         let secured = self.secured.as_ref().filter(|_| !chain.is_empty())?;
-        let tether = secured.open(realm).tie(chain);
+        let revocation_guard = secured.open(realm).tie(chain);
         // A list may have been taken between the handshake and now.
         secured.cut(realm);
-        Some(tether)
+        Some(revocation_guard)
     }
 
     /// Takes what has changed in the files, logs it, and ends the connections whose certificates are now revoked. Reads
@@ -125,7 +125,7 @@ impl Transport {
 }
 
 impl Secured {
-    fn open(&self, realm: Realm) -> &Arc<Tethers> {
+    fn open(&self, realm: Realm) -> &Arc<RevocationGuards> {
         match realm {
             Realm::Clients => &self.open_clients,
             Realm::Peers => &self.open_peers,

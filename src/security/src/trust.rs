@@ -7,7 +7,7 @@
 //! Invariant: a list that stands here is signed by an authority that stands here, or by nobody that is believed.
 
 use crate::cryptography::provider;
-use crate::files::{self, FileError};
+use crate::files::{self, PemError};
 use crate::revocation::{RevocationList, Shown};
 use rustls::RootCertStore;
 use rustls::client::WebPkiServerVerifier;
@@ -36,7 +36,7 @@ impl TrustFiles {
 #[derive(Debug, thiserror::Error)]
 pub enum TrustError {
     #[error(transparent)]
-    File(#[from] FileError),
+    File(#[from] PemError),
     #[error("{} holds no usable authority: {why}", .file.display())]
     Authorities { file: PathBuf, why: String },
     #[error("{} is no usable list of revoked certificates: {why}; make one with `rejoin cert revoke`", .file.display())]

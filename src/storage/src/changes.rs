@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use rejoin_core::limits;
-use rejoin_core::replica::storage::{Batch, Change};
+use rejoin_core::replica::storage::{Batch, Mutation};
 use std::collections::BTreeMap;
 
 /// The longest key: a client's key, and room for what the layers above put around it.
@@ -18,8 +18,8 @@ pub type Changes = BTreeMap<Bytes, Option<Bytes>>;
 /// What the batch leaves under each key.
 pub fn last_changes(batch: Batch) -> Changes {
     let changes = batch.changes.into_iter().map(|change| match change {
-        Change::Put { key, value } => (key, Some(value)),
-        Change::Delete { key } => (key, None),
+        Mutation::Put { key, value } => (key, Some(value)),
+        Mutation::Delete { key } => (key, None),
     });
     let changes: Changes = changes.collect();
     let longest = changes.keys().map(Bytes::len).max().unwrap_or_default();

@@ -58,8 +58,8 @@ pub fn verify(folder: &Path) -> Result<(), NotDurable> {
         .tempdir_in(folder)
         .map_err(|error| NotDurable::Unknown(error.to_string()))?;
     match probe::flush_to_nowhere(folder.path()) {
-        Ok(probe::Answer::Synced) => Ok(()),
-        Ok(probe::Answer::RangeOnly) => Err(NotDurable::Unfiltered),
+        Ok(probe::SyncCall::Synced) => Ok(()),
+        Ok(probe::SyncCall::RangeOnly) => Err(NotDurable::Unfiltered),
         Err(why) => Err(NotDurable::Unknown(why)),
     }
 }

@@ -62,11 +62,11 @@ pub fn guarded<T, E: Into<Fault>>(call: impl FnOnce() -> Result<T, E>) -> Result
 
 /// The first fault of an engine, for good.
 #[derive(Debug, Default)]
-pub struct Halt {
+pub struct FirstFault {
     first: OnceLock<Fault>,
 }
 
-impl Halt {
+impl FirstFault {
     /// An error once anything went wrong. Whoever asks before a write has written nothing.
     pub fn check(&self) -> Result<(), StorageError> {
         match self.first.get().map(Fault::to_storage_error) {
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn the_first_fault_stays() {
-        let halt = Halt::default();
+        let halt = FirstFault::default();
         assert_eq!(halt.check(), Ok(()));
         assert!(halt.set(Fault::Full("first".to_owned())));
         assert!(!halt.set(Fault::System("second".to_owned())));

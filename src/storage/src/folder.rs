@@ -10,7 +10,7 @@
 //!
 //! Invariant: every name that matters is synced, with its folder, before the call that made it returns.
 
-use crate::marker::{EngineName, FORMAT, Marker, Reading};
+use crate::marker::{EngineName, FORMAT, Marker, ParsedMarker};
 use rejoin_system::{descriptors, files};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
@@ -68,7 +68,7 @@ impl FolderError {
 
 /// What stands where the marker belongs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Found {
+pub enum MarkerState {
     Absent,
     Damaged,
     Valid(Marker),
@@ -117,20 +117,20 @@ impl DataFolder {
     }
 
     /// Reads the marker; one of a newer release, or of another engine, is an error.
-    pub fn marker(&self) -> Result<Found, FolderError> {
+    pub fn marker(&self) -> Result<MarkerState, FolderError> {
         let path = self.path.join("marker");
         match fs::read(&path).map(|bytes| Marker::read(&bytes)) {
-            Ok(Reading::Newer(found)) => Err(FolderError::NewerFormat {
+            Ok(ParsedMarker::Newer(found)) => Err(FolderError::NewerFormat {
                 folder: self.path.clone(),
                 found,
                 known: FORMAT,
             }),
-            Ok(Reading::Valid(marker)) if marker.engine != self.engine => {
+            Ok(ParsedMarker::Valid(marker)) if marker.engine != self.engine => {
                 Err(self.other_engine(marker.engine))
             }
-            Ok(Reading::Valid(marker)) => Ok(Found::Valid(marker)),
-            Ok(Reading::Damaged) => Ok(Found::Damaged),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Found::Absent),
+            Ok(ParsedMarker::Valid(marker)) => Ok(MarkerState::Valid(marker)),
+            Ok(ParsedMarker::Damaged) => Ok(MarkerState::Damaged),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(MarkerState::Absent),
             Err(error) => Err(at("read", &path)(error)),
         }
     }

@@ -21,14 +21,14 @@ pub struct Health {
 
 /// The counters behind a [`Health`].
 #[derive(Debug, Default)]
-pub struct Counters {
+pub struct EngineCounters {
     corrupt_items: AtomicU64,
     syncs: AtomicU64,
     batches: AtomicU64,
     stray_blobs: AtomicU64,
 }
 
-impl Counters {
+impl EngineCounters {
     /// One more item whose checksum did not hold.
     pub fn corrupt_item(&self) {
         self.corrupt_items.fetch_add(1, Relaxed);

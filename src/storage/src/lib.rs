@@ -7,15 +7,15 @@
 //! Invariant: what comes back from a disk is believed only after its checksum.
 
 pub mod changes;
-mod custody;
 pub mod durability;
+mod engine_guard;
 pub mod envelope;
 mod fault;
 pub mod folder;
 pub mod health;
 pub mod marker;
 pub mod memory;
-pub mod opening;
+pub mod open;
 pub mod redb_engine;
 pub mod scrub;
 pub mod sled_engine;

@@ -59,7 +59,7 @@ pub struct Marker {
 
 /// What reading the marker's bytes gave.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Reading {
+pub enum ParsedMarker {
     Valid(Marker),
     /// Written by a newer release; its bytes are not judged further.
     Newer(u32),
@@ -68,14 +68,14 @@ pub enum Reading {
 
 impl Marker {
     /// Reads what `Display` wrote.
-    pub fn read(bytes: &[u8]) -> Reading {
+    pub fn read(bytes: &[u8]) -> ParsedMarker {
         let Ok(text) = std::str::from_utf8(bytes) else {
-            return Reading::Damaged;
+            return ParsedMarker::Damaged;
         };
         match format_of(text) {
-            Some(newer) if newer > FORMAT => Reading::Newer(newer),
-            Some(format) => parse(format, text).map_or(Reading::Damaged, Reading::Valid),
-            None => Reading::Damaged,
+            Some(newer) if newer > FORMAT => ParsedMarker::Newer(newer),
+            Some(format) => parse(format, text).map_or(ParsedMarker::Damaged, ParsedMarker::Valid),
+            None => ParsedMarker::Damaged,
         }
     }
 
@@ -142,7 +142,7 @@ mod tests {
         ) {
             let engine = EngineName::ALL[usize::from(redb)];
             let marker = Marker { engine, generation, session, condemned };
-            prop_assert_eq!(Marker::read(marker.to_string().as_bytes()), Reading::Valid(marker));
+            prop_assert_eq!(Marker::read(marker.to_string().as_bytes()), ParsedMarker::Valid(marker));
         }
 
         #[test]
@@ -152,7 +152,7 @@ mod tests {
             let mut bytes = marker.to_string().into_bytes();
             let at = at % bytes.len();
             bytes[at] ^= 1 << bit;
-            prop_assert!(!matches!(Marker::read(&bytes), Reading::Valid(_)));
+            prop_assert!(!matches!(Marker::read(&bytes), ParsedMarker::Valid(_)));
         }
 
         #[test]
@@ -172,10 +172,10 @@ mod tests {
         .to_string();
         assert_eq!(
             Marker::read(&text.as_bytes()[..text.len() - 1]),
-            Reading::Damaged
+            ParsedMarker::Damaged
         );
         let newer = text.replacen("format 1", "format 3", 1);
-        assert_eq!(Marker::read(newer.as_bytes()), Reading::Newer(3));
+        assert_eq!(Marker::read(newer.as_bytes()), ParsedMarker::Newer(3));
     }
 
     #[test]
@@ -188,6 +188,6 @@ mod tests {
             session: 3,
             condemned: None,
         };
-        assert_eq!(Marker::read(text.as_bytes()), Reading::Valid(marker));
+        assert_eq!(Marker::read(text.as_bytes()), ParsedMarker::Valid(marker));
     }
 }

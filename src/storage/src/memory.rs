@@ -5,10 +5,10 @@
 //!
 //! Invariant: it holds the items that there are, each in bytes of its own, and nothing of those that were.
 
-use crate::health::{Counters, Health};
+use crate::health::{EngineCounters, Health};
 use bytes::Bytes;
 use rejoin_core::owned_bytes::OwnedBytes;
-use rejoin_core::replica::storage::{Batch, Change, Item, Storage, StorageError};
+use rejoin_core::replica::storage::{Batch, Item, Mutation, Storage, StorageError};
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub struct MemoryStorage {
     // Guards the items; held for one call, never over an await.
     items: Arc<Mutex<Items>>,
-    counters: Arc<Counters>,
+    counters: Arc<EngineCounters>,
 }
 
 type Items = BTreeMap<OwnedBytes, OwnedBytes>;
@@ -64,8 +64,8 @@ impl Storage for MemoryStorage {
         let mut items = self.lock();
         for change in batch.changes {
             match change {
-                Change::Put { key, value } => drop(items.insert(key.into(), value.into())),
-                Change::Delete { key } => drop(items.remove(&key[..])),
+                Mutation::Put { key, value } => drop(items.insert(key.into(), value.into())),
+                Mutation::Delete { key } => drop(items.remove(&key[..])),
             }
         }
         self.counters.applied();

@@ -7,7 +7,7 @@
 //!
 //! Invariant: less free space never gives a milder verdict.
 
-use rejoin_core::replica::room::Room;
+use rejoin_core::replica::disk_space::DiskSpace;
 use std::io;
 use std::path::Path;
 
@@ -76,11 +76,11 @@ impl Space {
 
 impl Watermark {
     /// What the shards are told.
-    pub fn room(self) -> Room {
+    pub fn room(self) -> DiskSpace {
         match self {
-            Self::Ok | Self::Warn => Room::Ample,
-            Self::Full => Room::Scarce,
-            Self::Critical => Room::Spent,
+            Self::Ok | Self::Warn => DiskSpace::Ok,
+            Self::Full => DiskSpace::Low,
+            Self::Critical => DiskSpace::Exhausted,
         }
     }
 }
@@ -112,7 +112,7 @@ mod tests {
         assert_eq!(at(GIB - 1, 2 * GIB), Watermark::Warn);
         assert_eq!(at(FULL_BYTES - 1, GIB / 8), Watermark::Full);
         assert_eq!(at(CRITICAL_BYTES - 1, GIB / 8), Watermark::Critical);
-        assert_eq!(at(CRITICAL_BYTES, GIB / 8).room(), Room::Scarce);
+        assert_eq!(at(CRITICAL_BYTES, GIB / 8).room(), DiskSpace::Low);
     }
 
     #[test]

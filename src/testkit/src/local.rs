@@ -36,7 +36,7 @@ pub enum Wiring {
 
 /// What a cluster is started with.
 #[derive(Debug, Clone)]
-pub struct Plan {
+pub struct ClusterPlan {
     /// The `rejoin` binary.
     pub binary: PathBuf,
     /// Everything that the nodes keep.
@@ -55,7 +55,7 @@ pub struct Plan {
 /// A running cluster.
 #[derive(Debug)]
 pub struct LocalCluster {
-    plan: Plan,
+    plan: ClusterPlan,
     nodes: Vec<LocalNode>,
     links: Links,
     /// The first so many nodes have founded the cluster of this folder; the others join it.
@@ -97,7 +97,7 @@ struct Ready {
 
 impl LocalCluster {
     /// Starts all nodes and waits until they are ready, though not yet connected.
-    pub async fn start(plan: Plan) -> anyhow::Result<Self> {
+    pub async fn start(plan: ClusterPlan) -> anyhow::Result<Self> {
         files::make_folder(&plan.folder)
             .with_context(|| format!("making the folder {}", plan.folder.display()))?;
         // Before anything is written: another cluster may run in this folder, or on these ports.
@@ -376,7 +376,7 @@ fn claim(folder: &Path) -> anyhow::Result<File> {
     })
 }
 
-fn check_ports(plan: &Plan) -> anyhow::Result<()> {
+fn check_ports(plan: &ClusterPlan) -> anyhow::Result<()> {
     let Wiring::Ports(first) = plan.wiring else {
         return Ok(());
     };
@@ -410,7 +410,7 @@ fn listen_address(wiring: Wiring, place: usize) -> SocketAddr {
     }
 }
 
-fn spawn(plan: &Plan, config: &Path, log: &Path) -> anyhow::Result<Child> {
+fn spawn(plan: &ClusterPlan, config: &Path, log: &Path) -> anyhow::Result<Child> {
     let log = files::options().create(true).append(true).open(log)?;
     let child = Command::new(&plan.binary)
         .envs(plan.settings.iter().map(|(name, value)| (*name, value)))

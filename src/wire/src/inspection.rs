@@ -9,10 +9,10 @@ use crate::repair::{decode_copy, encode_copy};
 use rejoin_core::causality::object::Object;
 use rejoin_core::limits::{NODES_KNOWN_MAX, TEXT_BYTES_MAX};
 use rejoin_core::names::{Key, NodeId};
-use rejoin_core::replica::record::Replaced;
+use rejoin_core::replica::record::MergeLogEntry;
 
 /// The object, what merges replaced, the actor, and the hints.
-pub type Held = (Object, Vec<Replaced>, String, Vec<(NodeId, Object)>);
+pub type KeyState = (Object, Vec<MergeLogEntry>, String, Vec<(NodeId, Object)>);
 
 pub fn encode_request(key: &Key) -> proto::InspectRequest {
     proto::InspectRequest {
@@ -24,7 +24,7 @@ pub fn decode_request(request: proto::InspectRequest) -> Decoded<Key> {
     decode_key(request.key.ok_or(RepairDecodeError::Missing("key"))?)
 }
 
-pub fn encode((object, replaced, actor, hints): Held) -> proto::InspectResponse {
+pub fn encode((object, replaced, actor, hints): KeyState) -> proto::InspectResponse {
     let hint = |(home, object): &(NodeId, Object)| proto::HintKept {
         home: home.as_str().to_owned(),
         object: object.encode(),
@@ -36,7 +36,7 @@ pub fn encode((object, replaced, actor, hints): Held) -> proto::InspectResponse 
     }
 }
 
-pub fn decode(response: proto::InspectResponse) -> Decoded<Held> {
+pub fn decode(response: proto::InspectResponse) -> Decoded<KeyState> {
     let bounded = |what, found, limit| match found <= limit {
         true => Ok(()),
         false => Err(RepairDecodeError::Bound { what, found, limit }),

@@ -1,4 +1,4 @@
-//! Listings of keys: as clients ask for pages, and as nodes ask each other for stretches.
+//! Listings of keys: as clients ask for pages, and as nodes ask each other for key ranges.
 //!
 //! Invariant: a page token continues the listing that it was given for, or is refused.
 
@@ -11,7 +11,7 @@ use rejoin_core::limits::{
     PARTITIONS_MAX,
 };
 use rejoin_core::names::{BucketName, NameError};
-use rejoin_core::replica::stretch::{Listed, ListedKey, Stretch, Wanted};
+use rejoin_core::replica::key_range::{KeyFilter, KeyRange, Listed, ListedKey};
 use rejoin_core::ring::partition::{PartitionId, Partitions};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -50,7 +50,7 @@ pub struct PageRequest {
     pub prefix: Bytes,
     pub keys_max: usize,
     pub from: Cursor,
-    pub wanted: Wanted,
+    pub wanted: KeyFilter,
 }
 
 impl Cursor {
@@ -147,25 +147,25 @@ pub fn decode_page(
         bucket,
         prefix,
         keys_max,
-        wanted: Wanted::Live,
+        wanted: KeyFilter::Live,
     })
 }
 
-/// A stretch as a peer is asked for it.
-pub fn encode_stretch(stretch: &Stretch) -> peer::List {
+/// A key range as a peer is asked for it.
+pub fn encode_key_range(key_range: &KeyRange) -> peer::List {
     peer::List {
-        bucket: stretch.bucket.as_str().to_owned(),
-        partition: u32::from(stretch.partition.0),
-        prefix: stretch.prefix.clone(),
-        after: stretch.after.clone(),
-        items_max: stretch.items_max as u32,
-        in_conflict: stretch.wanted == Wanted::InConflict,
+        bucket: key_range.bucket.as_str().to_owned(),
+        partition: u32::from(key_range.partition.0),
+        prefix: key_range.prefix.clone(),
+        after: key_range.after.clone(),
+        items_max: key_range.items_max as u32,
+        in_conflict: key_range.wanted == KeyFilter::InConflict,
         ..peer::List::default()
     }
 }
 
-/// A stretch that a peer asks for.
-pub fn decode_stretch(list: peer::List) -> Result<Stretch, StretchDecodeError> {
+/// A key range that a peer asks for.
+pub fn decode_key_range(list: peer::List) -> Result<KeyRange, KeyRangeDecodeError> {
     let bounded = |what: &'static str, found: usize, limit: usize| match found <= limit {
         true => Ok(()),
         false => Err(DecodeError::TooLarge {
@@ -178,22 +178,22 @@ pub fn decode_stretch(list: peer::List) -> Result<Stretch, StretchDecodeError> {
     bounded("a partition", partition, usize::from(PARTITIONS_MAX) - 1)?;
     bounded("a prefix", list.prefix.len(), KEY_BYTES_MAX)?;
     bounded("a key", list.after.len(), KEY_BYTES_MAX)?;
-    Ok(Stretch {
+    Ok(KeyRange {
         bucket: BucketName::stored(&list.bucket)?,
         partition: PartitionId(partition as u16),
         prefix: list.prefix,
         after: list.after,
         items_max: (list.items_max as usize).min(LIST_ITEMS_MAX),
         wanted: match list.in_conflict {
-            true => Wanted::InConflict,
-            false => Wanted::Live,
+            true => KeyFilter::InConflict,
+            false => KeyFilter::Live,
         },
     })
 }
 
-/// Why a peer's stretch was not believed.
+/// Why a peer's key range was not believed.
 #[derive(Debug, thiserror::Error)]
-pub enum StretchDecodeError {
+pub enum KeyRangeDecodeError {
     #[error(transparent)]
     Name(#[from] NameError),
     #[error("a listing {0}")]

@@ -6,6 +6,7 @@
 //! Invariant: what was sent by this release decodes to what was meant; anything else decodes to an error.
 
 pub mod activation;
+mod attestation;
 pub mod bucket;
 pub mod bucket_update;
 pub mod fingerprints;
@@ -19,7 +20,6 @@ pub mod proto;
 pub mod put_error;
 pub mod repair;
 pub mod resolved;
-pub mod unmerging;
-mod vouching;
+pub mod unmerge;
 pub mod warning;
 pub mod watch;

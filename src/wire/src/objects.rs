@@ -9,15 +9,15 @@ use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::codec::{DecodeError, Reader};
 use rejoin_core::owned_bytes::OwnedBytes;
-use rejoin_core::replica::record::Replaced;
+use rejoin_core::replica::record::MergeLogEntry;
 
 pub fn decode_object(bytes: Bytes) -> Result<Object, DecodeError> {
     Object::decode(OwnedBytes::from(bytes).into())
 }
 
 /// What a merge on put replaced.
-pub fn decode_replaced(bytes: Bytes) -> Result<Replaced, DecodeError> {
-    Replaced::decode(OwnedBytes::from(bytes).into())
+pub fn decode_replaced(bytes: Bytes) -> Result<MergeLogEntry, DecodeError> {
+    MergeLogEntry::decode(OwnedBytes::from(bytes).into())
 }
 
 pub fn decode_version(bytes: Bytes) -> Result<Version, DecodeError> {

@@ -14,13 +14,13 @@ use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::codec::{DecodeError, Reader, Writer};
+use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{PutReply, PutRequest, Ttl, TtlError};
-use rejoin_core::coordinator::seat::Standing;
 use rejoin_core::limits::versions::RETAINED_MERGES_READ_MAX;
 use rejoin_core::machine::message::{Message, ReplicaFailure};
 use rejoin_core::names::{BucketName, Key, NameError, NodeId, Ticket};
-use rejoin_core::replica::record::Replaced;
-use rejoin_core::replica::stretch::Listed;
+use rejoin_core::replica::key_range::Listed;
+use rejoin_core::replica::record::MergeLogEntry;
 
 /// Why a peer's message was not believed. It is dropped; the conversation runs into its deadline.
 #[derive(Debug, thiserror::Error)]
@@ -36,7 +36,7 @@ pub enum PeerDecodeError {
     #[error("a put in a message was refused: {0}")]
     Ttl(#[from] TtlError),
     #[error("a listing in a message was refused: {0}")]
-    Stretch(#[from] keys::StretchDecodeError),
+    Stretch(#[from] keys::KeyRangeDecodeError),
     #[error("a comparison {0}")]
     Repair(#[from] RepairDecodeError),
     #[error("a context in a message was refused: {0}")]
@@ -90,7 +90,7 @@ pub fn decode(envelope: proto::Envelope) -> Decoded<Message> {
             ticket,
             hint_for: decode_home(&list.hint_for)?,
             placement_version: list.placement_version,
-            stretch: keys::decode_stretch(list)?,
+            key_range: keys::decode_key_range(list)?,
         }),
         Body::ListReply(reply) => decode_list_reply(ticket, reply),
         Body::Repair(repair) => Ok(repair::decode_ask(ticket, repair)?),
@@ -132,7 +132,7 @@ fn encode_body(message: &Message) -> Body {
         } => Body::Write(proto::Write {
             key: Some(encode_key(key)),
             object: object.encode(),
-            replaced: replaced.iter().map(Replaced::encode).collect(),
+            replaced: replaced.iter().map(MergeLogEntry::encode).collect(),
             durable: *ack == Ack::Durable,
             hint_for: encode_home(hint_for),
             placement_version: *placement_version,
@@ -151,14 +151,14 @@ fn encode_body(message: &Message) -> Body {
             ..encode_forward(request, *timeout_ms)
         }),
         Message::List {
-            stretch,
+            key_range,
             hint_for,
             placement_version,
             ..
         } => Body::List(proto::List {
             hint_for: encode_home(hint_for),
             placement_version: *placement_version,
-            ..keys::encode_stretch(stretch)
+            ..keys::encode_key_range(key_range)
         }),
         Message::ListReply {
             outcome, standing, ..
@@ -270,7 +270,7 @@ fn decode_write(ticket: Ticket, write: proto::Write) -> Decoded<Message> {
         return Err(PeerDecodeError::TooMany("merges"));
     }
     let replaced = write.replaced.into_iter().map(decode_replaced);
-    let replaced = replaced.collect::<Result<Vec<Replaced>, DecodeError>>()?;
+    let replaced = replaced.collect::<Result<Vec<MergeLogEntry>, DecodeError>>()?;
     Ok(Message::Write {
         ticket,
         key: decode_key(write.key)?,

@@ -4,12 +4,12 @@
 //!
 //! Invariant: a list of keys has a fingerprint for each key, and no more keys than a slice.
 
+use crate::attestation::{decode_granted, decode_meant, encode_meant};
 use crate::fingerprints::{
     Decoded, RepairDecodeError, decode_fingerprints, decode_key, encode_fingerprints, encode_key,
 };
 use crate::objects::{decode_object, decode_replaced};
 use crate::proto::peer as proto;
-use crate::vouching::{decode_granted, decode_meant, encode_meant};
 use bytes::Bytes;
 use rejoin_core::causality::object::Object;
 use rejoin_core::codec::DecodeError;
@@ -18,17 +18,17 @@ use rejoin_core::limits::{N_MAX, PARTITIONS_MAX, SLICE_CHUNK_ITEMS, SLICE_ITEMS_
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, Ticket};
 use rejoin_core::repair::hash_tree::{LeafSet, Leaves};
-use rejoin_core::repair::inquiry::{Answer, Ask, Refusal};
-use rejoin_core::replica::record::Replaced;
+use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::ring::change::ChangeId;
 use rejoin_core::ring::partition::PartitionId;
 
-pub fn encode_ask(partition: PartitionId, n: u8, ask: &Ask) -> proto::Repair {
+pub fn encode_ask(partition: PartitionId, n: u8, ask: &TreeQuery) -> proto::Repair {
     use proto::repair::Ask as Body;
     let body = match ask {
-        Ask::Root => Body::Root(proto::Nothing {}),
-        Ask::Leaves => Body::Leaves(proto::Nothing {}),
-        Ask::Keys {
+        TreeQuery::Root => Body::Root(proto::Nothing {}),
+        TreeQuery::Leaves => Body::Leaves(proto::Nothing {}),
+        TreeQuery::Keys {
             leaves,
             after,
             upto,
@@ -37,15 +37,15 @@ pub fn encode_ask(partition: PartitionId, n: u8, ask: &Ask) -> proto::Repair {
             after: after.as_ref().map(encode_key),
             upto: upto.as_ref().map(encode_key),
         }),
-        Ask::Copy { key } => Body::Copy(encode_key(key)),
-        Ask::Give {
+        TreeQuery::Copy { key } => Body::Copy(encode_key(key)),
+        TreeQuery::Give {
             key,
             object,
             replaced,
         } => Body::Give(encode_copy(Some(key), object, replaced)),
-        Ask::Sync => Body::Sync(proto::Nothing {}),
-        Ask::Doubt => Body::Doubt(proto::Nothing {}),
-        Ask::Vouch {
+        TreeQuery::Sync => Body::Sync(proto::Nothing {}),
+        TreeQuery::Doubt => Body::Doubt(proto::Nothing {}),
+        TreeQuery::Vouch {
             change,
             standing_ms,
             expired_at_ms,
@@ -56,7 +56,7 @@ pub fn encode_ask(partition: PartitionId, n: u8, ask: &Ask) -> proto::Repair {
             expired_at_ms: *expired_at_ms,
             meant: Some(encode_meant(keys)),
         }),
-        Ask::Reap { keys } => Body::Reap(encode_meant(keys)),
+        TreeQuery::Reap { keys } => Body::Reap(encode_meant(keys)),
     };
     proto::Repair {
         partition: u32::from(partition.0),
@@ -68,35 +68,35 @@ pub fn encode_ask(partition: PartitionId, n: u8, ask: &Ask) -> proto::Repair {
 pub fn decode_ask(ticket: Ticket, repair: proto::Repair) -> Decoded<Message> {
     use proto::repair::Ask as Body;
     let ask = match repair.ask.ok_or(RepairDecodeError::Missing("question"))? {
-        Body::Root(_) => Ask::Root,
-        Body::Leaves(_) => Ask::Leaves,
-        Body::Keys(keys) => Ask::Keys {
+        Body::Root(_) => TreeQuery::Root,
+        Body::Leaves(_) => TreeQuery::Leaves,
+        Body::Keys(keys) => TreeQuery::Keys {
             leaves: LeafSet::from_bytes(&keys.leaves)
                 .ok_or(RepairDecodeError::Missing("set of leaves"))?,
             after: keys.after.map(decode_key).transpose()?,
             upto: keys.upto.map(decode_key).transpose()?,
         },
-        Body::Copy(key) => Ask::Copy {
+        Body::Copy(key) => TreeQuery::Copy {
             key: decode_key(key)?,
         },
         Body::Give(mut copied) => {
             let key = copied.key.take();
             let (object, replaced) = decode_copy(copied)?;
-            Ask::Give {
+            TreeQuery::Give {
                 key: decode_key(key.ok_or(RepairDecodeError::Missing("key"))?)?,
                 object,
                 replaced,
             }
         }
-        Body::Sync(_) => Ask::Sync,
-        Body::Doubt(_) => Ask::Doubt,
-        Body::Vouch(vouch) => Ask::Vouch {
+        Body::Sync(_) => TreeQuery::Sync,
+        Body::Doubt(_) => TreeQuery::Doubt,
+        Body::Vouch(vouch) => TreeQuery::Vouch {
             change: ChangeId(vouch.change),
             standing_ms: vouch.standing_ms,
             expired_at_ms: vouch.expired_at_ms,
             keys: decode_meant(vouch.meant.unwrap_or_default())?,
         },
-        Body::Reap(meant) => Ask::Reap {
+        Body::Reap(meant) => TreeQuery::Reap {
             keys: decode_meant(meant)?,
         },
     };
@@ -109,25 +109,25 @@ pub fn decode_ask(ticket: Ticket, repair: proto::Repair) -> Decoded<Message> {
     })
 }
 
-pub fn encode_answer(answer: &Answer) -> proto::Repaired {
+pub fn encode_answer(answer: &TreeAnswer) -> proto::Repaired {
     use proto::repaired::Answer as Body;
     let body = match answer {
-        Answer::Root(root) => Body::Root(Bytes::copy_from_slice(&root.to_be_bytes())),
-        Answer::Building { records } => Body::Building(*records),
-        Answer::Leaves(leaves) => Body::Leaves(encode_fingerprints(leaves.iter())),
-        Answer::Keys { keys, covered } => Body::Keys(proto::KeysReply {
+        TreeAnswer::Root(root) => Body::Root(Bytes::copy_from_slice(&root.to_be_bytes())),
+        TreeAnswer::Building { records } => Body::Building(*records),
+        TreeAnswer::Leaves(leaves) => Body::Leaves(encode_fingerprints(leaves.iter())),
+        TreeAnswer::Keys { keys, covered } => Body::Keys(proto::KeysReply {
             keys: keys.iter().map(|(key, _)| encode_key(key)).collect(),
             fingerprints: encode_fingerprints(keys.iter().map(|(_, fingerprint)| fingerprint)),
             covered: covered.as_ref().map(encode_key),
         }),
-        Answer::Copy { object, replaced } => Body::Copy(encode_copy(None, object, replaced)),
-        Answer::Done { is_changed } => Body::Done(proto::Done {
+        TreeAnswer::Copy { object, replaced } => Body::Copy(encode_copy(None, object, replaced)),
+        TreeAnswer::Done { is_changed } => Body::Done(proto::Done {
             is_changed: *is_changed,
         }),
-        Answer::Granted(granted) => Body::Granted(proto::Granted {
+        TreeAnswer::Granted(granted) => Body::Granted(proto::Granted {
             granted: granted.clone(),
         }),
-        Answer::Refused(refusal) => Body::Refused(encode_refusal(refusal)),
+        TreeAnswer::Refused(refusal) => Body::Refused(encode_refusal(refusal)),
     };
     proto::Repaired { answer: Some(body) }
 }
@@ -139,17 +139,17 @@ pub fn decode_answer(ticket: Ticket, repaired: proto::Repaired) -> Decoded<Messa
         .ok_or(RepairDecodeError::Missing("answer"))?
     {
         Body::Root(root) => match decode_fingerprints(&root, 1)?.first() {
-            Some(root) => Answer::Root(*root),
+            Some(root) => TreeAnswer::Root(*root),
             None => return Err(RepairDecodeError::Missing("root")),
         },
-        Body::Building(records) => Answer::Building { records },
+        Body::Building(records) => TreeAnswer::Building { records },
         Body::Leaves(leaves) => {
             let leaves = decode_fingerprints(&leaves, TREE_LEAVES)?;
             let leaves: Leaves = match leaves.try_into() {
                 Ok(leaves) => leaves,
                 Err(_) => return Err(RepairDecodeError::Missing("leaves")),
             };
-            Answer::Leaves(Box::new(leaves))
+            TreeAnswer::Leaves(Box::new(leaves))
         }
         Body::Keys(reply) => {
             let limit = SLICE_ITEMS_MAX + SLICE_CHUNK_ITEMS;
@@ -161,20 +161,20 @@ pub fn decode_answer(ticket: Ticket, repaired: proto::Repaired) -> Decoded<Messa
                 return Err(RepairDecodeError::Bound { what, found, limit });
             }
             let keys: Decoded<Vec<Key>> = reply.keys.into_iter().map(decode_key).collect();
-            Answer::Keys {
+            TreeAnswer::Keys {
                 keys: keys?.into_iter().zip(fingerprints).collect(),
                 covered: reply.covered.map(decode_key).transpose()?,
             }
         }
         Body::Copy(copied) => {
             let (object, replaced) = decode_copy(copied)?;
-            Answer::Copy { object, replaced }
+            TreeAnswer::Copy { object, replaced }
         }
-        Body::Done(done) => Answer::Done {
+        Body::Done(done) => TreeAnswer::Done {
             is_changed: done.is_changed,
         },
-        Body::Granted(granted) => Answer::Granted(decode_granted(granted)?),
-        Body::Refused(refusal) => Answer::Refused(decode_refusal(refusal)?),
+        Body::Granted(granted) => TreeAnswer::Granted(decode_granted(granted)?),
+        Body::Refused(refusal) => TreeAnswer::Refused(decode_refusal(refusal)?),
     };
     let answer = Box::new(answer);
     Ok(Message::Repaired { ticket, answer })
@@ -191,16 +191,16 @@ fn bounded(what: &'static str, found: u32, limit: usize) -> Decoded<usize> {
 pub(super) fn encode_copy(
     key: Option<&Key>,
     object: &Object,
-    replaced: &[Replaced],
+    replaced: &[MergeLogEntry],
 ) -> proto::Copied {
     proto::Copied {
         key: key.map(encode_key),
         object: object.encode(),
-        replaced: replaced.iter().map(Replaced::encode).collect(),
+        replaced: replaced.iter().map(MergeLogEntry::encode).collect(),
     }
 }
 
-pub(super) fn decode_copy(copied: proto::Copied) -> Decoded<(Object, Vec<Replaced>)> {
+pub(super) fn decode_copy(copied: proto::Copied) -> Decoded<(Object, Vec<MergeLogEntry>)> {
     let (what, found, limit) = (
         "number of merges",
         copied.replaced.len(),
@@ -209,30 +209,30 @@ pub(super) fn decode_copy(copied: proto::Copied) -> Decoded<(Object, Vec<Replace
     if found > limit {
         return Err(RepairDecodeError::Bound { what, found, limit });
     }
-    let replaced: Result<Vec<Replaced>, DecodeError> =
+    let replaced: Result<Vec<MergeLogEntry>, DecodeError> =
         copied.replaced.into_iter().map(decode_replaced).collect();
     Ok((decode_object(copied.object)?, replaced?))
 }
 
-fn encode_refusal(refusal: &Refusal) -> proto::Refusal {
+fn encode_refusal(refusal: &TreeRefusal) -> proto::Refusal {
     use proto::refusal::Reason;
     let reason = match refusal {
-        Refusal::Unreachable => Reason::Unreachable(proto::Nothing {}),
-        Refusal::NotKept => Reason::NotKept(proto::Nothing {}),
-        Refusal::Storage(message) => Reason::Storage(message.clone()),
+        TreeRefusal::Unreachable => Reason::Unreachable(proto::Nothing {}),
+        TreeRefusal::NotKept => Reason::NotKept(proto::Nothing {}),
+        TreeRefusal::Storage(message) => Reason::Storage(message.clone()),
     };
     proto::Refusal {
         reason: Some(reason),
     }
 }
 
-fn decode_refusal(refusal: proto::Refusal) -> Decoded<Refusal> {
+fn decode_refusal(refusal: proto::Refusal) -> Decoded<TreeRefusal> {
     use proto::refusal::Reason;
     Ok(
         match refusal.reason.ok_or(RepairDecodeError::Missing("reason"))? {
-            Reason::Unreachable(_) => Refusal::Unreachable,
-            Reason::NotKept(_) => Refusal::NotKept,
-            Reason::Storage(message) => Refusal::Storage(message),
+            Reason::Unreachable(_) => TreeRefusal::Unreachable,
+            Reason::NotKept(_) => TreeRefusal::NotKept,
+            Reason::Storage(message) => TreeRefusal::Storage(message),
         },
     )
 }
@@ -253,7 +253,7 @@ mod tests {
         Key::new(bucket, Bytes::copy_from_slice(name.as_bytes())).expect("a good key")
     }
 
-    fn copy() -> (Object, Vec<Replaced>) {
+    fn copy() -> (Object, Vec<MergeLogEntry>) {
         let actor = Actor {
             incarnation: Incarnation(3),
             epoch: 1,
@@ -261,7 +261,7 @@ mod tests {
         let version = Version::value("milk", 5);
         let mut object = Object::default();
         let counter = object.event(actor, version.clone()).counter;
-        let replaced = Replaced {
+        let replaced = MergeLogEntry {
             dot: Dot { actor, counter },
             merged_by: None,
             merged_at_ms: 5,
@@ -278,28 +278,28 @@ mod tests {
         tree.replace(&key("a"), 0, 5);
         let leaves = tree.differing(Tree::default().leaves());
         let asks = [
-            Ask::Root,
-            Ask::Leaves,
-            Ask::Keys {
+            TreeQuery::Root,
+            TreeQuery::Leaves,
+            TreeQuery::Keys {
                 leaves,
                 after: None,
                 upto: Some(key("z")),
             },
-            Ask::Copy { key: key("a") },
-            Ask::Give {
+            TreeQuery::Copy { key: key("a") },
+            TreeQuery::Give {
                 key: key("a"),
                 object,
                 replaced,
             },
-            Ask::Sync,
-            Ask::Doubt,
-            Ask::Vouch {
+            TreeQuery::Sync,
+            TreeQuery::Doubt,
+            TreeQuery::Vouch {
                 change: ChangeId(4),
                 standing_ms: 30_000,
                 expired_at_ms: 1_700_000_000_000,
                 keys: vec![(key("a"), 1), (key("b"), u128::MAX)],
             },
-            Ask::Reap {
+            TreeQuery::Reap {
                 keys: vec![(key("a"), 1)],
             },
         ];
@@ -319,19 +319,19 @@ mod tests {
     fn what_is_answered_arrives_as_it_was_meant() {
         let (object, replaced) = copy();
         let answers = [
-            Answer::Root(u128::MAX - 5),
-            Answer::Building { records: 12 },
-            Answer::Leaves(Box::new([3; TREE_LEAVES])),
-            Answer::Keys {
+            TreeAnswer::Root(u128::MAX - 5),
+            TreeAnswer::Building { records: 12 },
+            TreeAnswer::Leaves(Box::new([3; TREE_LEAVES])),
+            TreeAnswer::Keys {
                 keys: vec![(key("a"), 1), (key("b"), u128::MAX)],
                 covered: Some(key("b")),
             },
-            Answer::Copy { object, replaced },
-            Answer::Done { is_changed: true },
-            Answer::Granted(vec![true, false]),
-            Answer::Refused(Refusal::Unreachable),
-            Answer::Refused(Refusal::NotKept),
-            Answer::Refused(Refusal::Storage("it is full".to_owned())),
+            TreeAnswer::Copy { object, replaced },
+            TreeAnswer::Done { is_changed: true },
+            TreeAnswer::Granted(vec![true, false]),
+            TreeAnswer::Refused(TreeRefusal::Unreachable),
+            TreeAnswer::Refused(TreeRefusal::NotKept),
+            TreeAnswer::Refused(TreeRefusal::Storage("it is full".to_owned())),
         ];
         for answer in answers {
             let sent = encode_answer(&answer);

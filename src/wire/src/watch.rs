@@ -8,10 +8,10 @@
 use crate::proto::v1 as proto;
 use bytes::Bytes;
 use proto::watch_response::Event;
-use rejoin_core::bucket::reading::Reading;
+use rejoin_core::bucket::read_policy::ReadPolicy;
 use rejoin_core::codec::{DecodeError, Reader, Writer};
 use rejoin_core::limits::WATCH_POSITION_BYTES_MAX;
-use rejoin_core::replica::change::Change;
+use rejoin_core::replica::change::KeyChange;
 
 const FORMAT: u8 = 2;
 /// Says nothing of the bucket. It was given out by the process before an upgrade, so a resync answers it anyway.
@@ -23,7 +23,7 @@ const SHARDS_MAX: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Position {
     /// The bucket as it was then; none in a position of an earlier release.
-    pub reading: Option<Reading>,
+    pub reading: Option<ReadPolicy>,
     /// Per life of a shard, how many changes the watcher was told.
     pub counts: Vec<(u64, u64)>,
 }
@@ -39,9 +39,9 @@ pub enum PositionError {
 
 /// What a watcher is told next.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Told {
+pub enum WatchItem {
     Reached,
-    Changed(Change),
+    Changed(KeyChange),
     Resync,
 }
 
@@ -49,7 +49,7 @@ impl Position {
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(20 + self.counts.len() * 18);
         match self.reading {
-            Some(Reading { generation, policy }) => {
+            Some(ReadPolicy { generation, policy }) => {
                 writer.byte(FORMAT);
                 writer.number(generation);
                 writer.fixed(policy);
@@ -74,7 +74,7 @@ impl Position {
         }
         let mut reader = Reader::new(bytes);
         let reading = match reader.byte()? {
-            FORMAT => Some(Reading {
+            FORMAT => Some(ReadPolicy {
                 generation: reader.number()?,
                 policy: reader.fixed()?,
             }),
@@ -95,13 +95,13 @@ impl Position {
 }
 
 /// One event as it travels at this time of the wall clock.
-pub fn encode(told: Told, position: &Position, wall_ms: u64) -> proto::WatchResponse {
+pub fn encode(told: WatchItem, position: &Position, wall_ms: u64) -> proto::WatchResponse {
     proto::WatchResponse {
         position: position.encode(),
         event: Some(match told {
-            Told::Reached => Event::Reached(proto::Reached {}),
-            Told::Resync => Event::Resync(proto::Resync {}),
-            Told::Changed(change) => Event::Changed(proto::Changed {
+            WatchItem::Reached => Event::Reached(proto::Reached {}),
+            WatchItem::Resync => Event::Resync(proto::Resync {}),
+            WatchItem::Changed(change) => Event::Changed(proto::Changed {
                 key: change.key.bytes().clone(),
                 dots: change.dots.iter().map(ToString::to_string).collect(),
                 standing: change.standing as u32,
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn the_longest_position_fits_its_bound() {
         let longest = Position {
-            reading: Some(Reading {
+            reading: Some(ReadPolicy {
                 generation: u64::MAX,
                 policy: u64::MAX,
             }),
@@ -138,7 +138,7 @@ mod tests {
             counts: Vec<(u64, u64)>,
         ) {
             let position = Position {
-                reading: reading.map(|(generation, policy)| Reading { generation, policy }),
+                reading: reading.map(|(generation, policy)| ReadPolicy { generation, policy }),
                 counts: counts.into_iter().take(SHARDS_MAX).collect(),
             };
             prop_assert_eq!(Position::decode(position.encode()), Ok(Some(position)));

@@ -1,10 +1,10 @@
 //! One node with an access file, and one caller of each kind.
 
 use super::super::stage::{Node, putting, rejoin_binary, until};
-use rejoin_client::Token as Shown;
-use rejoin_security::tokens::Token;
+use rejoin_client::BearerToken;
+use rejoin_security::tokens::TokenText;
 use rejoin_server::config::StorageEngine;
-use rejoin_testkit::local::{LocalCluster, Plan, Wiring};
+use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring};
 use rejoin_wire::proto::v1 as proto;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -65,7 +65,7 @@ pub struct Gate {
 
 /// The text of a new token.
 pub fn drawn() -> String {
-    Token::draw().expect("dice").text().to_owned()
+    TokenText::draw().expect("dice").text().to_owned()
 }
 
 /// Properties of a bucket with one copy of each key.
@@ -160,7 +160,7 @@ impl Gate {
             ("REJOIN_ACCESS_FILE", path.as_str()),
         ];
         let settings = always.into_iter().chain(settings.iter().copied());
-        let plan = Plan {
+        let plan = ClusterPlan {
             binary: rejoin_binary(),
             folder: folder.path().to_owned(),
             nodes: 1,
@@ -264,7 +264,7 @@ impl Gate {
 
     pub async fn node_with(&self, token: &str) -> Node {
         let node = Node::at(&self.url()).await;
-        let token = Shown::new(token).expect("a token");
+        let token = BearerToken::new(token).expect("a token");
         Node {
             connection: node.connection.showing(token),
         }

@@ -12,7 +12,7 @@ mod packing;
 use crate::stage::{Node, bound, putting, rejoin_binary, texts, until};
 use packing::{pack, unpack};
 use rejoin_server::config::StorageEngine;
-use rejoin_testkit::local::{LocalCluster, Plan, Wiring};
+use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring};
 use rejoin_wire::proto::v1 as proto;
 use std::path::{Path, PathBuf};
 
@@ -44,7 +44,7 @@ impl Reopened {
             // Old as they are, kept merges go with the next walk; no walk is to begin.
             ("REJOIN_REAP_INTERVAL_MS", "0".to_owned()),
         ];
-        let plan = Plan {
+        let plan = ClusterPlan {
             binary: rejoin_binary(),
             folder: folder.path().to_owned(),
             nodes: NODES,

@@ -17,8 +17,8 @@ use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::NodeFacts;
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::{BucketName, Key, NodeId, Ticket};
-use rejoin_core::repair::inquiry::{Answer, Ask, Refusal};
-use rejoin_core::replica::stretch::{Stretch, Wanted};
+use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use rejoin_core::replica::key_range::{KeyFilter, KeyRange};
 use rejoin_core::ring::partition::{PartitionId, Partitions, Token};
 use rejoin_wire::peer::{decode, encode};
 use tokio::sync::mpsc;
@@ -195,13 +195,13 @@ impl Speaker {
             },
             Message::List {
                 ticket: ticket(4),
-                stretch: Stretch {
+                key_range: KeyRange {
                     bucket: bucket("notes"),
                     partition,
                     prefix: Bytes::new(),
                     after: Bytes::new(),
                     items_max: 10,
-                    wanted: Wanted::default(),
+                    wanted: KeyFilter::default(),
                 },
                 hint_for: None,
                 placement_version: 0,
@@ -210,7 +210,7 @@ impl Speaker {
                 ticket: ticket(5),
                 partition,
                 n: 3,
-                ask: Box::new(Ask::Root),
+                ask: Box::new(TreeQuery::Root),
             },
         ]
     }
@@ -336,7 +336,7 @@ fn is_turned_away(answer: &Message) -> bool {
         Message::ListReply { outcome, .. } => outcome.as_ref().err() == Some(&unreachable),
         Message::ForwardReply { outcome, .. } => outcome.is_err(),
         Message::Repaired { answer, .. } => {
-            matches!(**answer, Answer::Refused(Refusal::Unreachable))
+            matches!(**answer, TreeAnswer::Refused(TreeRefusal::Unreachable))
         }
         other => panic!("no answer: {other:?}"),
     }

@@ -9,7 +9,7 @@ use rejoin_core::codec::{DecodeError, Reader, Writer};
 use rejoin_core::limits::operations::SAVED_BYTES_MAX;
 use rejoin_core::limits::{BUCKETS_MAX, NODES_KNOWN_MAX};
 use rejoin_core::names::Digest;
-use rejoin_core::replica::saved::Saved;
+use rejoin_core::replica::backup_record::BackupRecord;
 
 const NAME_BYTES_MAX: usize = 256;
 
@@ -50,7 +50,7 @@ pub enum Block {
     /// The rows of buckets and plugins.
     Catalog(Bytes),
     Plugin(Digest, Bytes),
-    Records(Vec<Saved>),
+    Records(Vec<BackupRecord>),
     /// All records of so many partitions stand before it, from the first on.
     Mark(u64),
     End(Totals, Bytes),
@@ -104,7 +104,9 @@ impl Block {
             b'R' => {
                 let mut records = Vec::new();
                 while reader.remaining() > 0 {
-                    records.push(Saved::decode(reader.bytes("a record", SAVED_BYTES_MAX)?)?);
+                    records.push(BackupRecord::decode(
+                        reader.bytes("a record", SAVED_BYTES_MAX)?,
+                    )?);
                 }
                 Self::Records(records)
             }
@@ -191,7 +193,7 @@ impl Totals {
         }
     }
 
-    fn count_record(&mut self, saved: &Saved) {
+    fn count_record(&mut self, saved: &BackupRecord) {
         let versions = saved.object.versions();
         let tombstones = versions.filter(|(_, version)| version.is_tombstone());
         self.records += 1;

@@ -6,12 +6,12 @@
 //! Invariant: what was acknowledged before the backup began is in it, if no node was done without and nothing moved.
 
 use super::block::{Block, Header};
-use super::file::{FileReader, FileWriter, Place};
-use super::sources::{Source, unite_partition};
+use super::file::{FileOffset, FileReader, FileWriter};
+use super::sources::{BackupSource, unite_partition};
 use super::verify::describe;
 use crate::arguments::Server;
-use crate::backup_arguments::Create;
-use crate::change_progress::settle;
+use crate::arguments::backup::Create;
+use crate::cluster::change_progress::settle;
 use crate::connection::Connection;
 use crate::output::print_json;
 use anyhow::Context as _;
@@ -20,7 +20,7 @@ use rejoin_client::placement::{scheme_of, url};
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest};
-use rejoin_core::replica::saved::Saved;
+use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_sandbox::library::digest_of;
 use rejoin_system::files;
 use rejoin_wire::proto::v1 as proto;
@@ -190,7 +190,7 @@ async fn open_sources(
     outline: &proto::OutlineResponse,
     create: &Create,
     server: &Server,
-) -> anyhow::Result<Vec<Source>> {
+) -> anyhow::Result<Vec<BackupSource>> {
     let mut sources = Vec::new();
     for node in &outline.nodes {
         if create.without.contains(&node.node) {
@@ -207,7 +207,7 @@ async fn open_sources(
         let connection = Connection::open_at(&url, server).await;
         let connection = connection.with_context(why)?;
         let buckets = create.buckets.clone();
-        sources.push(Source::new(node.node.clone(), connection, buckets));
+        sources.push(BackupSource::new(node.node.clone(), connection, buckets));
     }
     Ok(sources)
 }
@@ -239,7 +239,7 @@ impl Run {
         header: Header,
         catalog: Catalog,
         connection: &Connection,
-        sources: &[Source],
+        sources: &[BackupSource],
     ) -> anyhow::Result<Self> {
         out.set_len(0)?;
         out.seek(SeekFrom::Start(0))?;
@@ -267,7 +267,7 @@ impl Run {
         Ok(Self::new(output, left.catalog, left.done))
     }
 
-    fn take(&mut self, saved: Saved) -> anyhow::Result<()> {
+    fn take(&mut self, saved: BackupRecord) -> anyhow::Result<()> {
         // A bucket that was created since is not described, so its keys could not be restored.
         if self.buckets.contains(&saved.key.bucket().of(0)) {
             self.output.record(saved)?;
@@ -275,7 +275,7 @@ impl Run {
         Ok(())
     }
 
-    async fn hints(&mut self, sources: &[Source]) -> anyhow::Result<()> {
+    async fn hints(&mut self, sources: &[BackupSource]) -> anyhow::Result<()> {
         for source in sources {
             let read = source.hints(|saved| self.take(saved)).await;
             read.with_context(|| format!("reading what {} keeps for others", source.node))?;
@@ -283,7 +283,11 @@ impl Run {
         Ok(())
     }
 
-    async fn copies(&mut self, sources: &mut [Source], partitions: u32) -> anyhow::Result<()> {
+    async fn copies(
+        &mut self,
+        sources: &mut [BackupSource],
+        partitions: u32,
+    ) -> anyhow::Result<()> {
         while self.done < partitions {
             let partition = self.done;
             unite_partition(sources, partition, |saved| self.take(saved)).await?;
@@ -304,7 +308,7 @@ impl Run {
     }
 
     /// The file gets its name when all of it is on the disk.
-    fn end(self, part: &Path, file: &Path) -> anyhow::Result<Place> {
+    fn end(self, part: &Path, file: &Path) -> anyhow::Result<FileOffset> {
         let (mut out, place) = self.output.end()?;
         out.flush()?;
         out.get_ref().sync_all()?;
@@ -317,7 +321,7 @@ impl Run {
 struct Left {
     catalog: Catalog,
     done: u32,
-    place: Place,
+    place: FileOffset,
 }
 
 impl Left {
@@ -366,7 +370,7 @@ impl Left {
 async fn plugin(
     digest: Digest,
     connection: &Connection,
-    sources: &[Source],
+    sources: &[BackupSource],
 ) -> anyhow::Result<Bytes> {
     let mut last = None;
     let others = sources.iter().map(|source| source.connection());
@@ -395,7 +399,7 @@ async fn plugin_of(digest: Digest, connection: &Connection) -> anyhow::Result<By
     Ok(bytes.freeze())
 }
 
-fn print(file: &Path, catalog: &Catalog, place: &Place, json: bool) {
+fn print(file: &Path, catalog: &Catalog, place: &FileOffset, json: bool) {
     let totals = place.totals;
     match json {
         true => print_json(&json!({

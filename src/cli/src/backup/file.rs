@@ -9,7 +9,7 @@ use super::block::{Block, Header, Totals};
 use bytes::Bytes;
 use rejoin_core::codec::DecodeError;
 use rejoin_core::limits::operations::{BACKUP_BLOCK_BYTES, BACKUP_BLOCK_BYTES_MAX};
-use rejoin_core::replica::saved::Saved;
+use rejoin_core::replica::backup_record::BackupRecord;
 use sha2::{Digest as _, Sha256};
 use std::io::{self, Read, Write};
 use xxhash_rust::xxh3::xxh3_64;
@@ -20,7 +20,7 @@ const CHECKSUM_BYTES: usize = 8;
 
 /// Why a file is not believed.
 #[derive(Debug, thiserror::Error)]
-pub enum FileError {
+pub enum BackupFileError {
     #[error("the file cannot be read: {0}")]
     Io(#[from] io::Error),
     #[error("this is no backup of rejoin, or one of a later format")]
@@ -51,13 +51,13 @@ pub enum FileError {
 
 /// How far a backup has been written or read.
 #[derive(Debug, Clone, Default)]
-pub struct Place {
+pub struct FileOffset {
     pub bytes: u64,
     pub totals: Totals,
     digest: Sha256,
 }
 
-impl Place {
+impl FileOffset {
     fn pass(&mut self, bytes: &[u8]) {
         self.digest.update(bytes);
         self.bytes += bytes.len() as u64;
@@ -72,22 +72,22 @@ impl Place {
 #[derive(Debug)]
 pub struct FileWriter<W> {
     out: W,
-    place: Place,
-    waiting: Vec<Saved>,
+    place: FileOffset,
+    waiting: Vec<BackupRecord>,
     waiting_bytes: usize,
 }
 
 impl<W: Write> FileWriter<W> {
     /// Begins a new backup.
     pub fn begin(out: W, header: Header) -> io::Result<Self> {
-        let mut writer = Self::go_on(out, Place::default());
+        let mut writer = Self::go_on(out, FileOffset::default());
         writer.raw(MAGIC)?;
         writer.block(&Block::Header(header))?;
         Ok(writer)
     }
 
     /// Goes on behind what was read of an interrupted one; `out` stands there.
-    pub fn go_on(out: W, place: Place) -> Self {
+    pub fn go_on(out: W, place: FileOffset) -> Self {
         Self {
             out,
             place,
@@ -96,7 +96,7 @@ impl<W: Write> FileWriter<W> {
         }
     }
 
-    pub fn record(&mut self, saved: Saved) -> io::Result<()> {
+    pub fn record(&mut self, saved: BackupRecord) -> io::Result<()> {
         self.waiting_bytes += saved.object.size_bytes();
         self.waiting.push(saved);
         match self.waiting_bytes >= BACKUP_BLOCK_BYTES {
@@ -133,12 +133,12 @@ impl<W: Write> FileWriter<W> {
         self.out.write_all(bytes)
     }
 
-    pub fn place(&self) -> &Place {
+    pub fn place(&self) -> &FileOffset {
         &self.place
     }
 
     /// The last block. Hands back what has to be flushed and synced.
-    pub fn end(mut self) -> io::Result<(W, Place)> {
+    pub fn end(mut self) -> io::Result<(W, FileOffset)> {
         self.flush()?;
         let digest = self.place.digest();
         self.block(&Block::End(self.place.totals, digest))?;
@@ -150,31 +150,31 @@ impl<W: Write> FileWriter<W> {
 #[derive(Debug)]
 pub struct FileReader<R> {
     input: R,
-    place: Place,
+    place: FileOffset,
     is_over: bool,
 }
 
 impl<R: Read> FileReader<R> {
     /// Reads as far as the header.
-    pub fn open(input: R) -> Result<(Self, Header), FileError> {
+    pub fn open(input: R) -> Result<(Self, Header), BackupFileError> {
         let mut reader = Self {
             input,
-            place: Place::default(),
+            place: FileOffset::default(),
             is_over: false,
         };
         let magic = reader.exactly(MAGIC.len())?;
         if magic != MAGIC {
-            return Err(FileError::NotABackup);
+            return Err(BackupFileError::NotABackup);
         }
         reader.place.pass(&magic);
         match reader.block()? {
             Some(Block::Header(header)) => Ok((reader, header)),
-            _ => Err(FileError::Order { at: 0 }),
+            _ => Err(BackupFileError::Order { at: 0 }),
         }
     }
 
     /// The next block; none behind the last one, which was the right one then.
-    pub fn block(&mut self) -> Result<Option<Block>, FileError> {
+    pub fn block(&mut self) -> Result<Option<Block>, BackupFileError> {
         let at = self.place.bytes;
         if self.is_over {
             return Ok(None);
@@ -183,22 +183,22 @@ impl<R: Read> FileReader<R> {
         let length = u32::from_be_bytes([frame[1], frame[2], frame[3], frame[4]]) as usize;
         if length > BACKUP_BLOCK_BYTES_MAX {
             let found = length;
-            return Err(FileError::TooLong { at, found });
+            return Err(BackupFileError::TooLong { at, found });
         }
         frame.extend(self.exactly(length)?);
         let checksum = self.exactly(CHECKSUM_BYTES)?;
         if checksum != xxh3_64(&frame).to_be_bytes() {
-            return Err(FileError::Checksum { at });
+            return Err(BackupFileError::Checksum { at });
         }
         let kind = frame[0];
         let payload = Bytes::from(frame).slice(FRAME_BYTES..);
         let block = Block::decode(kind, payload.clone());
-        let block = block.map_err(|error| FileError::Malformed { at, error })?;
+        let block = block.map_err(|error| BackupFileError::Malformed { at, error })?;
         let Some(block) = block else {
-            return Err(FileError::Kind { at, kind });
+            return Err(BackupFileError::Kind { at, kind });
         };
         if matches!(block, Block::Header(_)) && at != MAGIC.len() as u64 {
-            return Err(FileError::Order { at });
+            return Err(BackupFileError::Order { at });
         }
         if let Block::End(totals, digest) = &block {
             self.check_end(totals, digest)?;
@@ -211,25 +211,25 @@ impl<R: Read> FileReader<R> {
         Ok(Some(block))
     }
 
-    fn check_end(&mut self, totals: &Totals, digest: &Bytes) -> Result<(), FileError> {
+    fn check_end(&mut self, totals: &Totals, digest: &Bytes) -> Result<(), BackupFileError> {
         if *totals != self.place.totals || *digest != self.place.digest() {
-            return Err(FileError::Totals);
+            return Err(BackupFileError::Totals);
         }
         self.is_over = true;
         let found = io::copy(&mut self.input, &mut io::sink())?;
         match found {
             0 => Ok(()),
-            found => Err(FileError::Trailing { found }),
+            found => Err(BackupFileError::Trailing { found }),
         }
     }
 
     /// How far it was read: behind the last block.
-    pub fn place(&self) -> &Place {
+    pub fn place(&self) -> &FileOffset {
         &self.place
     }
 
     /// Reads in steps, so that a length that lies costs no memory.
-    fn exactly(&mut self, length: usize) -> Result<Vec<u8>, FileError> {
+    fn exactly(&mut self, length: usize) -> Result<Vec<u8>, BackupFileError> {
         let mut bytes = Vec::new();
         self.input
             .by_ref()
@@ -237,7 +237,7 @@ impl<R: Read> FileReader<R> {
             .read_to_end(&mut bytes)?;
         match bytes.len() == length {
             true => Ok(bytes),
-            false => Err(FileError::Truncated {
+            false => Err(BackupFileError::Truncated {
                 at: self.place.bytes + bytes.len() as u64,
             }),
         }

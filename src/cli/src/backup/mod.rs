@@ -14,7 +14,7 @@ pub(super) mod sources;
 pub mod verify;
 
 use crate::arguments::Server;
-use crate::backup_arguments::Backup;
+use crate::arguments::backup::Backup;
 
 pub async fn run(command: Backup, server: &Server) -> anyhow::Result<()> {
     match command {

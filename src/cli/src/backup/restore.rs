@@ -18,7 +18,7 @@ use rejoin_core::bucket::Properties;
 use rejoin_core::limits::operations::{BACKUP_PIECE_BYTES, RESTORE_RECORDS_MAX};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest};
-use rejoin_core::replica::saved::Saved;
+use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_wire::bucket as wire;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::json;
@@ -174,7 +174,7 @@ impl Restore {
         Ok(true)
     }
 
-    async fn record(&mut self, saved: &Saved, total: u64) -> anyhow::Result<()> {
+    async fn record(&mut self, saved: &BackupRecord, total: u64) -> anyhow::Result<()> {
         let bytes = saved.encode();
         self.batch_bytes += bytes.len();
         self.batch.push(bytes);

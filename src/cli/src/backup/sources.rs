@@ -10,8 +10,8 @@ use anyhow::Context as _;
 use bytes::BytesMut;
 use rejoin_core::limits::operations::SAVED_BYTES_MAX;
 use rejoin_core::names::Key;
+use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_core::replica::layout::order;
-use rejoin_core::replica::saved::Saved;
 use rejoin_wire::proto::v1 as proto;
 use std::time::Duration;
 use tonic::{Request, Streaming};
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// One node that is read.
-pub struct Source {
+pub struct BackupSource {
     pub node: String,
     connection: Connection,
     buckets: Vec<String>,
@@ -32,16 +32,16 @@ pub struct Source {
     /// The last key of the partition that came.
     after: Option<Key>,
     /// Came, and was not taken yet.
-    head: Option<Saved>,
+    head: Option<BackupRecord>,
 }
 
 enum Told {
-    Record(Saved),
+    Record(BackupRecord),
     EndOfPartition(u32),
     End,
 }
 
-impl Source {
+impl BackupSource {
     pub fn new(node: String, connection: Connection, buckets: Vec<String>) -> Self {
         Self {
             node,
@@ -61,7 +61,7 @@ impl Source {
     /// What the node keeps in the place of others.
     pub async fn hints(
         &self,
-        mut take: impl FnMut(Saved) -> anyhow::Result<()>,
+        mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let asked = proto::ReadRequest {
             hints: true,
@@ -105,7 +105,7 @@ impl Source {
         Ok(())
     }
 
-    async fn try_advance(&mut self) -> anyhow::Result<Option<Saved>> {
+    async fn try_advance(&mut self) -> anyhow::Result<Option<BackupRecord>> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
             None => {
@@ -159,7 +159,7 @@ async fn next(stream: &mut Streaming<proto::RecordPiece>) -> anyhow::Result<Told
         anyhow::ensure!(length <= SAVED_BYTES_MAX, "a record of {length} bytes");
         bytes.extend_from_slice(&piece.bytes);
         if !piece.more {
-            let saved = Saved::decode(bytes.freeze()).context("a record")?;
+            let saved = BackupRecord::decode(bytes.freeze()).context("a record")?;
             return Ok(Told::Record(saved));
         }
     }
@@ -167,15 +167,15 @@ async fn next(stream: &mut Streaming<proto::RecordPiece>) -> anyhow::Result<Told
 
 /// The records of one partition, each united from all nodes that have it, handed to `take` in their order.
 pub async fn unite_partition(
-    sources: &mut [Source],
+    sources: &mut [BackupSource],
     partition: u32,
-    mut take: impl FnMut(Saved) -> anyhow::Result<()>,
+    mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     for source in sources.iter_mut() {
         source.enter(partition).await?;
     }
     while let Some(first) = first_key(sources) {
-        let mut united: Option<Saved> = None;
+        let mut united: Option<BackupRecord> = None;
         for source in sources.iter_mut() {
             let head = source.head.take_if(|saved| saved.key == first);
             let Some(saved) = head else { continue };
@@ -192,7 +192,7 @@ pub async fn unite_partition(
     Ok(())
 }
 
-fn first_key(sources: &[Source]) -> Option<Key> {
+fn first_key(sources: &[BackupSource]) -> Option<Key> {
     let heads = sources.iter().filter_map(|source| source.head.as_ref());
     let first = heads.map(|saved| &saved.key).min_by_key(|key| order(key));
     first.cloned()

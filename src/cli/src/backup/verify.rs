@@ -145,14 +145,14 @@ mod tests {
     use rejoin_core::causality::version::Version;
     use rejoin_core::metadata::row::{Fact, Subject};
     use rejoin_core::names::{BucketName, Key, NodeId};
-    use rejoin_core::replica::saved::Saved;
+    use rejoin_core::replica::backup_record::BackupRecord;
 
     fn carts() -> BucketName {
         BucketName::new("carts").expect("a good name")
     }
 
     /// Two siblings and a tombstone.
-    fn saved(key: &'static str) -> Saved {
+    fn saved(key: &'static str) -> BackupRecord {
         let mut object = Object::default();
         for (life, version) in [
             (1, Version::value("milk", 7)),
@@ -162,7 +162,7 @@ mod tests {
             let actor = ActorSource::new(Incarnation(life)).fresh();
             object.event(actor, version);
         }
-        Saved {
+        BackupRecord {
             key: Key::new(carts(), Bytes::from_static(key.as_bytes())).expect("a good key"),
             object,
             replaced: Vec::new(),

@@ -1,8 +1,8 @@
 //! `rejoin plugin activate`, `rollback`, `history`, `pause` and `resume`.
 
+use crate::arguments::plugin::{Activate, RoleChoice};
 use crate::connection::Connection;
 use crate::output::{print_json, short};
-use crate::plugin_arguments::{Activate, RoleChoice};
 use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_core::limits::versions::UPLOAD_STAGE_MS_MAX;

@@ -7,13 +7,13 @@
 
 use super::manifest::Manifest;
 use super::recipe;
-use crate::author_arguments::BuildPlugin;
+use crate::arguments::author::BuildPlugin;
 use crate::output::print_json;
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use rejoin_core::limits::{PLUGIN_BYTES_DEFAULT, PLUGIN_BYTES_MAX};
 use rejoin_sandbox::inspection::{Names, inspect};
-use rejoin_sandbox::library::{Admitted, Library, Settings};
+use rejoin_sandbox::library::{Admitted, Library, LibrarySettings};
 use rejoin_sandbox::upload_error::UploadError;
 use serde_json::json;
 use std::path::Path;
@@ -76,7 +76,7 @@ async fn judge(bytes: Vec<u8>) -> anyhow::Result<Judged> {
     let compiler = std::env::current_exe().context("finding this program")?;
     let mut limit = PLUGIN_BYTES_DEFAULT;
     loop {
-        let settings = Settings::new(compiler.clone(), 1, limit);
+        let settings = LibrarySettings::new(compiler.clone(), 1, limit);
         match try_with(&bytes, settings).await {
             Err(Refused::Upload(error)) if is_a_limit(&error) && limit < PLUGIN_BYTES_MAX => {
                 limit = (2 * limit).min(PLUGIN_BYTES_MAX);
@@ -108,7 +108,7 @@ impl From<UploadError> for Refused {
     }
 }
 
-async fn try_with(bytes: &[u8], settings: Settings) -> Result<Judged, Refused> {
+async fn try_with(bytes: &[u8], settings: LibrarySettings) -> Result<Judged, Refused> {
     let plugin_bytes_max = settings.structure.plugin_bytes;
     let component: Bytes = inspect(bytes, &settings.structure)?.into_owned().into();
     let names = Names::read(&component)?;

@@ -14,7 +14,7 @@ use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_sandbox::laws::bounds::CALL_WALL_MS;
 use rejoin_sandbox::laws::outcome::shown;
-use rejoin_sandbox::laws::written::{Written, WrittenSibling};
+use rejoin_sandbox::laws::written::{JsonBytes, WrittenSibling};
 use rejoin_sandbox::library::Library;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
@@ -23,8 +23,8 @@ use std::path::{Path, PathBuf};
 #[serde(deny_unknown_fields)]
 struct Fixture {
     name: Option<String>,
-    key: Option<Written>,
-    params: Option<Written>,
+    key: Option<JsonBytes>,
+    params: Option<JsonBytes>,
     siblings: Option<Vec<WrittenSibling>>,
     incoming: Option<WrittenSibling>,
     expect: Expect,
@@ -33,7 +33,7 @@ struct Fixture {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Expect {
-    Merged(Written),
+    Merged(JsonBytes),
     Deleted(bool),
     /// The place in the file's own list of siblings.
     Pick(usize),
@@ -43,7 +43,7 @@ enum Expect {
 }
 
 /// What became of one fixture.
-pub struct Tried {
+pub struct FixtureResult {
     pub name: String,
     /// Units of fuel; none if the call failed.
     pub fuel: Option<u64>,
@@ -72,7 +72,7 @@ pub fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 /// Asks what the file asks and compares.
-pub fn try_file(library: &Library, plugin: &Binding, file: &Path) -> anyhow::Result<Tried> {
+pub fn try_file(library: &Library, plugin: &Binding, file: &Path) -> anyhow::Result<FixtureResult> {
     let context = || format!("the fixture {}", file.display());
     let text = std::fs::read_to_string(file).with_context(context)?;
     let fixture: Fixture = serde_json::from_str(&text).with_context(context)?;
@@ -85,7 +85,7 @@ pub fn try_file(library: &Library, plugin: &Binding, file: &Path) -> anyhow::Res
         Answer::Failed(_) => None,
     };
     let failure = compare(&fixture.expect, &question, &listed, &answer).with_context(context)?;
-    Ok(Tried {
+    Ok(FixtureResult {
         name,
         fuel,
         failure,
@@ -94,7 +94,7 @@ pub fn try_file(library: &Library, plugin: &Binding, file: &Path) -> anyhow::Res
 
 /// What is asked, and the siblings as the file lists them.
 fn question(fixture: &Fixture, plugin: &Binding) -> anyhow::Result<(Question, Vec<Version>)> {
-    let bytes = |written: &Written| written.bytes().map_err(anyhow::Error::msg);
+    let bytes = |written: &JsonBytes| written.bytes().map_err(anyhow::Error::msg);
     let version = |written: &WrittenSibling| written.version().map_err(anyhow::Error::msg);
     let mut binding = plugin.clone();
     if let Some(params) = &fixture.params {
@@ -169,7 +169,7 @@ fn picked<'a>(question: &'a Question, resolution: &Resolution) -> Option<&'a Ver
 }
 
 fn wanted(expect: &Expect) -> String {
-    let text = |written: &Written| match written.bytes() {
+    let text = |written: &JsonBytes| match written.bytes() {
         Ok(bytes) => shown(&Version::value(bytes, 0)),
         Err(error) => error,
     };

@@ -4,8 +4,8 @@
 //!
 //! Invariant: nothing is uploaded.
 
-use super::listing::{as_json, as_line, find, listed};
-use super::offline::Bench;
+use super::list::{as_json, as_line, find, listed};
+use super::offline::OfflineLibrary;
 use crate::arguments::Server;
 use crate::connection::Connection;
 use crate::output::print_json;
@@ -33,7 +33,7 @@ pub async fn run(plugin: &str, server: &Server) -> anyhow::Result<()> {
 }
 
 async fn inspect_file(file: &Path, json: bool) -> anyhow::Result<()> {
-    let admitted = Bench::open(PLUGIN_BYTES_MAX)?.admit(file).await?;
+    let admitted = OfflineLibrary::open(PLUGIN_BYTES_MAX)?.admit(file).await?;
     let plugin = proto::Plugin {
         digest: admitted.digest.to_string(),
         name: admitted.description.name.clone(),

@@ -5,7 +5,7 @@
 //! Invariant: a manifest that is read has a good name and a known language.
 
 use super::new::check_name;
-use crate::author_arguments::Language;
+use crate::arguments::author::Language;
 use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
@@ -24,12 +24,12 @@ pub struct Manifest {
     #[serde(default = "resolver_plugin")]
     pub world: String,
     /// What runs in place of the language's own command.
-    pub build: Option<Command>,
+    pub build: Option<BuildCommand>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Command {
+pub struct BuildCommand {
     pub command: Vec<String>,
     /// The core module or component that the command leaves, from the folder on.
     pub output: PathBuf,

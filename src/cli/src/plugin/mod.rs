@@ -5,13 +5,14 @@
 //! Invariant: `new` and `build` need no server.
 
 mod build;
+pub mod list;
 mod manifest;
 mod new;
 mod recipe;
+mod stats;
 mod template;
 mod tool;
 
-mod running;
 mod upload;
 
 mod activation;
@@ -20,54 +21,53 @@ mod unmerge;
 
 mod fixtures;
 mod inspect;
-pub mod listing;
 mod offline;
 mod replay;
 mod test;
 
-use crate::arguments::{Plugin, Server};
+use crate::arguments::plugin::Versions;
+use crate::arguments::{PluginCommand, Server};
 use crate::connection::Connection;
 use crate::output::print_json;
-use crate::plugin_arguments::Versions;
-pub use listing::find;
-use listing::{as_json, as_line};
+pub use list::find;
+use list::{as_json, as_line};
 use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::json;
 pub use upload::push;
 
-pub async fn run(command: Plugin, server: &Server) -> anyhow::Result<()> {
+pub async fn run(command: PluginCommand, server: &Server) -> anyhow::Result<()> {
     match command {
-        Plugin::New(new) => new::run(&new, server.json),
-        Plugin::Build(build) => build::run(&build, server.json).await,
-        Plugin::Push { file } => {
+        PluginCommand::New(new) => new::run(&new, server.json),
+        PluginCommand::Build(build) => build::run(&build, server.json).await,
+        PluginCommand::Push { file } => {
             let connection = Connection::open(server).await?;
             let reply = upload::push_and_tell(offline::read(&file)?, &connection).await?;
             print_pushed(&reply, server.json);
             Ok(())
         }
-        Plugin::List => listing::list(&Connection::open(server).await?, server.json).await,
-        Plugin::Remove { plugin } => {
+        PluginCommand::List => list::list(&Connection::open(server).await?, server.json).await,
+        PluginCommand::Remove { plugin } => {
             let connection = Connection::open(server).await?;
-            listing::remove(plugin, &connection, server.json).await
+            list::remove(plugin, &connection, server.json).await
         }
-        Plugin::Test(test) => test::run(*test, server.json).await,
-        Plugin::Replay {
+        PluginCommand::Test(test) => test::run(*test, server.json).await,
+        PluginCommand::Replay {
             evidence,
             plugin,
             validator,
         } => replay::run(&evidence, plugin, validator, server.json).await,
-        Plugin::Inspect { plugin } => inspect::run(&plugin, server).await,
-        Plugin::Stats { bucket } => {
+        PluginCommand::Inspect { plugin } => inspect::run(&plugin, server).await,
+        PluginCommand::Stats { bucket } => {
             let connection = Connection::open(server).await?;
-            running::stats(bucket, &connection, server.json).await
+            stats::stats(bucket, &connection, server.json).await
         }
-        Plugin::Logs { plugin, lines } => {
+        PluginCommand::Logs { plugin, lines } => {
             let connection = Connection::open(server).await?;
             let plugin = find(&plugin, &connection).await?;
-            running::logs(plugin, lines, &connection, server.json).await
+            stats::logs(plugin, lines, &connection, server.json).await
         }
-        Plugin::Versions(command) => {
+        PluginCommand::Versions(command) => {
             let connection = Connection::open(server).await?;
             versions(command, &connection, server.json).await
         }

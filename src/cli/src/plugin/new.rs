@@ -5,7 +5,7 @@
 //! Invariant: nothing that is there is written to; a refused name or folder leaves nothing behind.
 
 use super::template::Template;
-use crate::author_arguments::NewPlugin;
+use crate::arguments::author::NewPlugin;
 use crate::output::print_json;
 use anyhow::{Context as _, bail, ensure};
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;

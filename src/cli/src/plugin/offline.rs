@@ -6,23 +6,23 @@
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use rejoin_sandbox::library::{Admitted, Library, Settings};
+use rejoin_sandbox::library::{Admitted, Library, LibrarySettings};
 use std::path::Path;
 use std::sync::Arc;
 
 /// Plugins that are tried on this machine.
-pub struct Bench {
+pub struct OfflineLibrary {
     pub library: Arc<Library>,
     // Dropped after the library that lies in it.
     _folder: tempfile::TempDir,
 }
 
-impl Bench {
+impl OfflineLibrary {
     /// Takes uploads of so many bytes, as a node does whose operator set that limit.
     pub fn open(plugin_bytes_max: usize) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir().context("making a temporary folder")?;
         let compiler = std::env::current_exe().context("finding the compiler of plugins")?;
-        let settings = Settings::new(compiler, 1, plugin_bytes_max);
+        let settings = LibrarySettings::new(compiler, 1, plugin_bytes_max);
         Ok(Self {
             library: Arc::new(Library::open(folder.path(), settings)?),
             _folder: folder,

@@ -6,8 +6,10 @@
 //! Invariant: what is written lies in the folder `build`, or in cargo's target folder.
 
 use super::manifest::Manifest;
-use super::tool::{ASC, COMPONENTIZE_PY, Found, GO, JCO, TSC, WASM_CARGO, WASM_MERGE, WAT, ZIG};
-use crate::author_arguments::Language;
+use super::tool::{
+    ASC, COMPONENTIZE_PY, GO, JCO, TSC, ToolCommand, WASM_CARGO, WASM_MERGE, WAT, ZIG,
+};
+use crate::arguments::author::Language;
 use anyhow::{Context as _, ensure};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -16,7 +18,7 @@ use std::process::{Command, Stdio};
 pub fn follow(folder: &Path, manifest: &Manifest) -> anyhow::Result<PathBuf> {
     std::fs::create_dir_all(folder.join("build")).context("making the folder build")?;
     if let Some(own) = &manifest.build {
-        Found::named(&own.command).run(folder, &[])?;
+        ToolCommand::named(&own.command).run(folder, &[])?;
         return Ok(folder.join(&own.output));
     }
     let core = format!("build/{}.core.wasm", manifest.name);

@@ -2,12 +2,12 @@
 //!
 //! Invariant: exit status 0 means that the law holds; a plugin that still breaks it ends with 1.
 
-use super::offline::{Bench, read};
+use super::offline::{OfflineLibrary, read};
 use crate::output::print_json;
 use anyhow::Context as _;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_core::names::Digest;
-use rejoin_sandbox::laws::evidence::{Evidence, Replayed};
+use rejoin_sandbox::laws::evidence::{Evidence, EvidenceReplay};
 use rejoin_sandbox::library::digest_of;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ pub async fn run(
         Some(plugin) => plugin,
         None => find(wanted, file)?,
     };
-    let bench = Bench::open(PLUGIN_BYTES_MAX)?;
+    let bench = OfflineLibrary::open(PLUGIN_BYTES_MAX)?;
     let admitted = bench.admit(&plugin).await?;
     if let Some(validator) = validator {
         bench.admit(&validator).await?;
@@ -40,14 +40,14 @@ pub async fn run(
             "law": law.name(),
             "plugin": admitted.digest.to_string(),
             "is_the_same_plugin": admitted.digest == wanted,
-            "holds": replayed == Replayed::Holds,
+            "holds": replayed == EvidenceReplay::Holds,
             "outcome": replayed.to_string(),
         }));
     } else {
         outln!("{} ({}): {replayed}", law.name(), plugin.display());
     }
     anyhow::ensure!(
-        replayed == Replayed::Holds,
+        replayed == EvidenceReplay::Holds,
         "the plugin is not {}: {}; {}",
         law.name(),
         law.broken(),

@@ -1,9 +1,9 @@
 //! `rejoin plugin shadow` and `shadow-report`.
 
 use super::activation::{params, warn_unreached};
+use crate::arguments::plugin::ShadowArgs;
 use crate::connection::Connection;
 use crate::output::{print_json, short};
-use crate::plugin_arguments::Shadow;
 use rejoin_core::escape::{escape, one_line};
 use rejoin_wire::proto::v1 as proto;
 use serde_json::json;
@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The nodes replay side by side, each for 20 s at most.
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(40);
 
-pub async fn shadow(shadow: Shadow, connection: &Connection, json: bool) -> anyhow::Result<()> {
+pub async fn shadow(shadow: ShadowArgs, connection: &Connection, json: bool) -> anyhow::Result<()> {
     let bucket = shadow.bucket.clone();
     let asked = connection.request(proto::ShadowRequest {
         bucket: shadow.bucket,

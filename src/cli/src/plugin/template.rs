@@ -5,13 +5,13 @@
 //!
 //! Invariant: all projects answer the same fixtures with the same bytes.
 
-use crate::author_arguments::Language;
+use crate::arguments::author::Language;
 
 /// The name in the templates, replaced by the author's.
 pub const NAME: &str = "line-union";
 
 /// One file of a project: its path in the folder, and its text.
-pub type File = (&'static str, &'static str);
+pub type TemplateFile = (&'static str, &'static str);
 
 /// A project in one language.
 pub struct Template {
@@ -21,7 +21,7 @@ pub struct Template {
     pub source: &'static str,
     /// What has to be installed, for the README and for messages.
     pub needs: &'static str,
-    files: &'static [File],
+    files: &'static [TemplateFile],
 }
 
 macro_rules! text {
@@ -30,7 +30,7 @@ macro_rules! text {
     };
 }
 
-const SHARED: &[File] = &[
+const SHARED: &[TemplateFile] = &[
     ("README.md", text!("plugins/templates/shared/README.md")),
     (".gitignore", text!("plugins/templates/shared/gitignore")),
     (

@@ -1,12 +1,12 @@
 //! `rejoin plugin test`: what an upload would say, without a server, and the author's own fixtures.
 //!
-//! Form, compilation, description, samples and laws are checked by the code of the node (`wasm::laws::gate`).
+//! Form, compilation, description, samples and laws are checked by the code of the node (`sandbox::laws::gate`).
 //!
 //! Invariant: exit status 0 means that a node takes the plugin, that it keeps the laws that it claims, and that every
 //! fixture gave what it expects.
 
-use super::fixtures::{self, Tried, binding};
-use super::offline::{Bench, read};
+use super::fixtures::{self, FixtureResult, binding};
+use super::offline::{OfflineLibrary, read};
 use crate::arguments::TestPlugin;
 use crate::output::{print_json, short};
 use anyhow::Context as _;
@@ -28,13 +28,13 @@ struct Findings {
     admitted: Admitted,
     compiled_in: Duration,
     laws: LawReport,
-    fixtures: Vec<Tried>,
+    fixtures: Vec<FixtureResult>,
     fuel: u64,
 }
 
 pub async fn run(test: TestPlugin, json: bool) -> anyhow::Result<()> {
     let (file, beside) = locate(&test.path)?;
-    let bench = Bench::open(test.plugin_bytes_max.unwrap_or(PLUGIN_BYTES_DEFAULT))?;
+    let bench = OfflineLibrary::open(test.plugin_bytes_max.unwrap_or(PLUGIN_BYTES_DEFAULT))?;
     let started = Instant::now();
     let admitted = bench.admit(&file).await?;
     let compiled_in = started.elapsed();
@@ -69,7 +69,7 @@ pub async fn run(test: TestPlugin, json: bool) -> anyhow::Result<()> {
 
 /// As for an upload; with params or fuel of its own, as for a bucket that grants them.
 fn examine(
-    bench: &Bench,
+    bench: &OfflineLibrary,
     admitted: &Admitted,
     test: &TestPlugin,
     params: &Bytes,

@@ -91,13 +91,13 @@ pub const WASM_CARGO: Tool = Tool {
 };
 
 /// A command, as far as its own words go.
-pub struct Found {
+pub struct ToolCommand {
     words: Vec<String>,
 }
 
 impl Tool {
     /// The command for a project, which is asked whether it is there.
-    pub fn find(&self, project: &Path) -> anyhow::Result<Found> {
+    pub fn find(&self, project: &Path) -> anyhow::Result<ToolCommand> {
         if let Some(own) = self.replaced() {
             ensure!(
                 !own.words.is_empty(),
@@ -111,7 +111,7 @@ impl Tool {
             if words[0].contains('/') {
                 words[0] = project.join(&words[0]).display().to_string();
             }
-            let found = Found { words };
+            let found = ToolCommand { words };
             if found.answers(self.probe) {
                 return Ok(found);
             }
@@ -130,14 +130,14 @@ impl Tool {
     }
 
     /// The author's own command.
-    pub fn replaced(&self) -> Option<Found> {
+    pub fn replaced(&self) -> Option<ToolCommand> {
         let text = std::env::var(self.variable).ok()?;
         let words = text.split_whitespace().map(str::to_owned).collect();
-        Some(Found { words })
+        Some(ToolCommand { words })
     }
 }
 
-impl Found {
+impl ToolCommand {
     /// A command that the manifest names.
     pub fn named(words: &[String]) -> Self {
         Self {

@@ -1,8 +1,8 @@
 //! `rejoin plugin unmerge`.
 
+use crate::arguments::plugin::Unmerge;
 use crate::connection::Connection;
 use crate::output::print_json;
-use crate::plugin_arguments::Unmerge;
 use anyhow::Context as _;
 use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;

@@ -5,28 +5,28 @@
 //!
 //! Invariant: properties that exist satisfy `1 <= R, W <= N <= N_MAX` and `PR, PW <= N`.
 
-use crate::bucket::guests::Granted;
-pub use crate::bucket::guests::{GuestLimitError, GuestLimits, ValidatorMode};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{FUEL_MAX, N_MAX, PARAMS_BYTES_MAX, TTL_MS_MAX, VALUE_BYTES_MAX};
 use crate::names::{BucketName, Digest};
+use guests::Granted;
+pub use guests::{GuestLimitError, GuestLimits, ValidatorMode};
 use std::collections::BTreeMap;
 
 pub mod activation;
 pub mod binding;
-mod granting;
+mod grants;
 mod guests;
 pub mod history;
 mod quorums;
-pub mod reading;
+pub mod read_policy;
 pub mod removed;
 pub mod transition;
 
-pub use crate::bucket::binding::{Binding, Policy};
+pub use binding::{Binding, Policy};
 
-use crate::bucket::activation::{Activation, Retention, RetentionError};
-use crate::bucket::binding::decode_flag;
-use crate::bucket::transition::Transition;
+use activation::{Activation, Retention, RetentionError};
+use binding::decode_flag;
+use transition::Transition;
 
 /// When a write counts as accepted by one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

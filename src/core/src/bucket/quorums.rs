@@ -75,7 +75,7 @@ impl Properties {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bucket::transition::Report;
+    use crate::bucket::transition::TransitionReport;
     use crate::codec::{Reader, Writer};
 
     fn set(n: u8, r: u8, w: u8) -> Properties {
@@ -147,7 +147,7 @@ mod tests {
     fn an_edit_of_something_else_leaves_a_transition_as_it_is() {
         let mut three = edited(&set(1, 1, 1), set(3, 2, 2), 1);
         let open = three.transition.as_mut().expect("under way");
-        assert!(open.note(&node("a"), Report::Adopted));
+        assert!(open.note(&node("a"), TransitionReport::Adopted));
         let other = Properties {
             ttl_ms: Some(1_000),
             ..three.clone()
@@ -159,15 +159,21 @@ mod tests {
     fn what_two_copies_say_is_united_in_any_order_and_its_bytes_grow() {
         let start = set(1, 1, 1).transition_to(&set(3, 2, 2), 7);
         let start = start.expect("one begins");
-        let said = |reports: &[(&str, Report)]| {
+        let said = |reports: &[(&str, TransitionReport)]| {
             let mut copy = Transition::clone(&start);
             for (name, report) in reports {
                 copy.note(&node(name), *report);
             }
             copy
         };
-        let left = said(&[("a", Report::Complete(5)), ("b", Report::Adopted)]);
-        let right = said(&[("b", Report::Complete(4)), ("c", Report::Adopted)]);
+        let left = said(&[
+            ("a", TransitionReport::Complete(5)),
+            ("b", TransitionReport::Adopted),
+        ]);
+        let right = said(&[
+            ("b", TransitionReport::Complete(4)),
+            ("c", TransitionReport::Adopted),
+        ]);
         let united = |one: &Transition, other: &Transition| {
             let mut both = one.clone();
             both.unite(other);

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 /// How far a node is with a transition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Report {
+pub enum TransitionReport {
     /// It works by the new settings, and nothing that it coordinated by earlier ones is under way any more.
     Adopted,
     /// It has copied all that the other replicas had when everybody had adopted the settings. The owners were those of
@@ -33,7 +33,7 @@ pub struct Transition {
     pub written: u8,
     /// The replicas that the bucket keeps in the end.
     pub kept: u8,
-    reports: BTreeMap<NodeId, Report>,
+    reports: BTreeMap<NodeId, TransitionReport>,
     is_over: bool,
 }
 
@@ -59,7 +59,7 @@ impl Transition {
         replicas + 1 - self.written.min(replicas).max(1)
     }
 
-    pub fn report_of(&self, node: &NodeId) -> Option<Report> {
+    pub fn report_of(&self, node: &NodeId) -> Option<TransitionReport> {
         self.reports.get(node).copied()
     }
 
@@ -71,14 +71,14 @@ impl Transition {
     /// How many of these have everything, by the owners of this change of the members or a later one.
     pub fn complete(&self, nodes: &[NodeId], precedence: u64) -> usize {
         let is_complete = |node: &&NodeId| match self.report_of(node) {
-            Some(Report::Complete(under)) => under >= precedence,
+            Some(TransitionReport::Complete(under)) => under >= precedence,
             _ => false,
         };
         nodes.iter().filter(is_complete).count()
     }
 
     /// A node says how far it is. Whether that is news.
-    pub fn note(&mut self, node: &NodeId, report: Report) -> bool {
+    pub fn note(&mut self, node: &NodeId, report: TransitionReport) -> bool {
         if self.is_over || self.report_of(node) >= Some(report) {
             return false;
         }
@@ -118,8 +118,8 @@ impl Transition {
         for (node, report) in &self.reports {
             writer.node(node);
             writer.fixed(match report {
-                Report::Adopted => 0,
-                Report::Complete(under) => *under,
+                TransitionReport::Adopted => 0,
+                TransitionReport::Complete(under) => *under,
             });
         }
     }
@@ -143,8 +143,8 @@ impl Transition {
         for _ in 0..count {
             let node = reader.node()?;
             let report = match reader.fixed()? {
-                0 => Report::Adopted,
-                under => Report::Complete(under),
+                0 => TransitionReport::Adopted,
+                under => TransitionReport::Complete(under),
             };
             reports.insert(node, report);
         }

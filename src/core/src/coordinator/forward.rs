@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 
 /// What the router has to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
+pub enum ForwardStep {
     Wait,
     /// Pass the put on to this node.
     Send(Pass),
@@ -33,7 +33,7 @@ pub struct Pass {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Resort {
     /// This node, in the place of one.
-    StandIn,
+    Fallback,
     /// This node cannot store it either: others in the place of one, in this order (4.6).
     Others(Vec<NodeId>),
 }
@@ -77,29 +77,29 @@ impl Forward {
         self
     }
 
-    pub fn next(&mut self, failure: String) -> Step {
+    pub fn next(&mut self, failure: String) -> ForwardStep {
         let primary = self.candidates.pop_front().map(|node| (node, false));
         let next = primary.or_else(|| match &mut self.resort {
             Resort::Others(others) if !others.is_empty() => Some((others.remove(0), true)),
-            Resort::StandIn | Resort::Others(_) => None,
+            Resort::Fallback | Resort::Others(_) => None,
         });
         match next {
             Some((to, stands_in)) => {
                 self.tried = Some(to.clone());
-                Step::Send(Pass { to, stands_in })
+                ForwardStep::Send(Pass { to, stands_in })
             }
-            None if self.resort == Resort::StandIn => Step::StandIn,
-            None if self.lacks_room => Step::Fail(PutError::DiskFull(failure)),
-            None => Step::Fail(PutError::NotStored(failure)),
+            None if self.resort == Resort::Fallback => ForwardStep::StandIn,
+            None if self.lacks_room => ForwardStep::Fail(PutError::DiskFull(failure)),
+            None => ForwardStep::Fail(PutError::NotStored(failure)),
         }
     }
 
-    pub fn on_reply(&mut self, from: &NodeId, outcome: Result<PutReply, PutError>) -> Step {
+    pub fn on_reply(&mut self, from: &NodeId, outcome: Result<PutReply, PutError>) -> ForwardStep {
         if self.tried.as_ref() != Some(from) {
-            return Step::Wait; // A second copy of an answer that was dealt with.
+            return ForwardStep::Wait; // A second copy of an answer that was dealt with.
         }
         match outcome {
-            Ok(reply) => Step::Answer(Box::new(reply)),
+            Ok(reply) => ForwardStep::Answer(Box::new(reply)),
             Err(PutError::NotStored(reason)) => self.next(format!("{from}: {reason}")),
             Err(PutError::DiskFull(reason)) => {
                 self.lacks_room = true;
@@ -108,7 +108,7 @@ impl Forward {
             Err(PutError::Overloaded { .. }) => self.next(format!("{from} is overloaded")),
             // Whoever passes a put on knows its bucket: the other has an empty disk, and has not heard of it yet.
             Err(PutError::NoSuchBucket(_)) => self.next(format!("{from} has no such bucket yet")),
-            Err(error) => Step::Fail(error),
+            Err(error) => ForwardStep::Fail(error),
         }
     }
 
@@ -117,8 +117,8 @@ impl Forward {
         self.tried.as_ref()
     }
 
-    pub fn on_deadline(&mut self) -> Step {
-        Step::Fail(PutError::Unheard {
+    pub fn on_deadline(&mut self) -> ForwardStep {
+        ForwardStep::Fail(PutError::Unheard {
             cause: UnknownCause::Deadline,
             reason: "the coordinator did not answer before the deadline".to_owned(),
         })
@@ -159,9 +159,9 @@ mod tests {
         Err(PutError::DiskFull("its disk is full".to_owned()))
     }
 
-    fn send(name: &str, stands_in: bool) -> Step {
+    fn send(name: &str, stands_in: bool) -> ForwardStep {
         let to = node(name);
-        Step::Send(Pass { to, stands_in })
+        ForwardStep::Send(Pass { to, stands_in })
     }
 
     #[test]
@@ -170,10 +170,17 @@ mod tests {
         let mut forward = forward(resort).for_want_of_room();
         assert_eq!(forward.next("mine".to_owned()), send("b", false));
         assert_eq!(forward.on_reply(&node("b"), full()), send("c", false));
-        assert_eq!(forward.on_reply(&node("b"), full()), Step::Wait, "twice");
+        assert_eq!(
+            forward.on_reply(&node("b"), full()),
+            ForwardStep::Wait,
+            "twice"
+        );
         assert_eq!(forward.on_reply(&node("c"), full()), send("d", true));
         let end = forward.on_reply(&node("d"), full());
-        assert!(matches!(end, Step::Fail(PutError::DiskFull(_))), "{end:?}");
+        assert!(
+            matches!(end, ForwardStep::Fail(PutError::DiskFull(_))),
+            "{end:?}"
+        );
     }
 
     #[test]
@@ -181,6 +188,6 @@ mod tests {
         let mut forward = forward(Resort::Others(vec![node("d")])).for_want_of_room();
         forward.next("mine".to_owned());
         let end = forward.on_deadline();
-        assert!(matches!(end, Step::Fail(PutError::Unheard { .. })));
+        assert!(matches!(end, ForwardStep::Fail(PutError::Unheard { .. })));
     }
 }

@@ -4,11 +4,11 @@
 //!
 //! Invariant: the resolved value goes to the client alone (law 6); a replica is sent stored versions only.
 
-use super::panel::Panel;
-use super::quorum::{Needed, Verdict};
+use super::guest_deadline::{out_of_time, resolve_by};
+use super::quorum::{Needed, QuorumState};
+use super::quorum_tracker::QuorumTracker;
+use super::replica_slot::{ReplicaRequest, Standing};
 use super::request::{GetError, GetReply, GetRequest, Resolved};
-use super::seat::{Errand, Standing};
-use super::slice::{out_of_time, resolve_by};
 use crate::bucket::{Policy, Properties};
 use crate::causality::object::Object;
 use crate::causality::version::Version;
@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 
 /// What the router has to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
+pub enum GetStep {
     Wait,
     /// Ask the resolver, then call `on_resolved`.
     Reconcile(Box<Question>),
@@ -44,15 +44,15 @@ enum Phase {
 
 /// A get on its way.
 #[derive(Debug)]
-pub struct Get {
+pub struct GetCoordinator {
     pub client: ClientId,
     pub key: Key,
     pub deadline: Millis,
     /// When it began: what had expired then is not shown, and last-write-wins believes no time that lies far ahead.
     wall_ms: u64,
     properties: Properties,
-    panel: Panel,
-    errands: Vec<Errand>,
+    tracker: QuorumTracker,
+    replica_requests: Vec<ReplicaRequest>,
     /// When those who are silent get somebody beside them, and how long a spell of waiting is.
     late: (Millis, u64),
     /// What each replica that answered holds.
@@ -65,13 +65,13 @@ pub struct Get {
     phase: Phase,
 }
 
-impl Get {
-    /// A get that asks a panel, and after each so many milliseconds of silence one more node.
+impl GetCoordinator {
+    /// A get that asks a quorum tracker, and after each so many milliseconds of silence one more node.
     pub fn start(
         client: ClientId,
         key: Key,
         properties: Properties,
-        panel: Panel,
+        tracker: QuorumTracker,
         late: (Millis, u64),
         (wall_ms, deadline): (u64, Millis),
     ) -> Self {
@@ -81,8 +81,8 @@ impl Get {
             deadline,
             wall_ms,
             properties,
-            errands: panel.errands(),
-            panel,
+            replica_requests: tracker.replica_requests(),
+            tracker,
             late,
             replies: BTreeMap::new(),
             merged: Object::default(),
@@ -93,18 +93,18 @@ impl Get {
     }
 
     /// Whom the router has to ask, each once.
-    pub fn take_errands(&mut self) -> Vec<Errand> {
-        std::mem::take(&mut self.errands)
+    pub fn take_replica_requests(&mut self) -> Vec<ReplicaRequest> {
+        std::mem::take(&mut self.replica_requests)
     }
 
     /// Bytes that it will hold when all have answered, as far as anybody has; 0: nobody has.
     pub fn expected_bytes(&self) -> usize {
-        self.largest * self.panel.seats().max(self.replies.len())
+        self.largest * self.tracker.slots().max(self.replies.len())
     }
 
     /// What was asked, to be asked again.
     pub fn request(&self) -> GetRequest {
-        let Needed { answers, primaries } = self.panel.needed();
+        let Needed { answers, primaries } = self.tracker.needed();
         GetRequest {
             key: self.key.clone(),
             r: Some(answers),
@@ -113,74 +113,79 @@ impl Get {
     }
 
     /// Fails at once where the cluster is too small for R.
-    pub fn check(&self) -> Step {
-        self.on_verdict(self.panel.verdict())
+    pub fn check(&self) -> GetStep {
+        self.on_verdict(self.tracker.verdict())
     }
 
-    pub fn on_reply(&mut self, from: NodeId, object: Object) -> Step {
-        if self.replies.contains_key(&from) || !self.panel.asks(&from) {
-            return Step::Wait; // The network delivered it twice.
+    pub fn on_reply(&mut self, from: NodeId, object: Object) -> GetStep {
+        if self.replies.contains_key(&from) || !self.tracker.asks(&from) {
+            return GetStep::Wait; // The network delivered it twice.
         }
         self.fastest.get_or_insert_with(|| from.clone());
         self.largest = self.largest.max(object.size_bytes());
         if self.phase == Phase::Gathering {
             self.merged.sync(object.clone());
         }
-        let verdict = self.panel.on_answer(&from, !object.is_empty());
+        let verdict = self.tracker.on_answer(&from, !object.is_empty());
         self.replies.insert(from, object);
         self.advance(verdict)
     }
 
     /// Somebody keeps the key no more. What it has of it still is taken in.
-    pub fn on_released(&mut self, from: &NodeId, standing: Standing, left: Option<Object>) -> Step {
+    pub fn on_released(
+        &mut self,
+        from: &NodeId,
+        standing: Standing,
+        left: Option<Object>,
+    ) -> GetStep {
         let knows = left.as_ref().is_some_and(|object| !object.is_empty());
-        if let Some(object) = left.filter(|_| self.panel.asks(from))
+        if let Some(object) = left.filter(|_| self.tracker.asks(from))
             && self.phase == Phase::Gathering
         {
             self.merged.sync(object);
         }
-        let (verdict, errand) = self.panel.on_released(from, standing, knows);
-        self.errands.extend(errand);
+        let (verdict, replica_request) = self.tracker.on_released(from, standing, knows);
+        self.replica_requests.extend(replica_request);
         self.advance(verdict)
     }
 
-    pub fn on_failure(&mut self, from: &NodeId) -> Step {
-        let (verdict, errand) = self.panel.on_failure(from);
-        self.errands.extend(errand);
+    pub fn on_failure(&mut self, from: &NodeId) -> GetStep {
+        let (verdict, replica_request) = self.tracker.on_failure(from);
+        self.replica_requests.extend(replica_request);
         self.advance(verdict)
     }
 
     /// Somebody has too much to do.
-    pub fn on_overloaded(&mut self, from: &NodeId) -> Step {
-        let (verdict, errand) = self.panel.on_overloaded(from);
-        self.errands.extend(errand);
+    pub fn on_overloaded(&mut self, from: &NodeId) -> GetStep {
+        let (verdict, replica_request) = self.tracker.on_overloaded(from);
+        self.replica_requests.extend(replica_request);
         self.advance(verdict)
     }
 
-    fn advance(&mut self, verdict: Verdict) -> Step {
+    fn advance(&mut self, verdict: QuorumState) -> GetStep {
         if self.phase != Phase::Gathering {
-            return Step::Wait; // Decided; the reply only counts for repair.
+            return GetStep::Wait; // Decided; the reply only counts for repair.
         }
         match verdict {
-            Verdict::Reached if self.merged.has_siblings(self.wall_ms) => self.reconcile(),
-            Verdict::Reached => {
+            QuorumState::Reached if self.merged.has_siblings(self.wall_ms) => self.reconcile(),
+            QuorumState::Reached => {
                 let versions = self.merged.live(self.wall_ms).cloned().collect();
                 self.answer(versions, Resolved::Single)
             }
             // Who is silent is waited for, for one spell: the client is told how many have answered.
-            Verdict::Impossible if !self.panel.is_complete() => Step::Wait,
+            QuorumState::Impossible if !self.tracker.is_complete() => GetStep::Wait,
             other => self.on_verdict(other),
         }
     }
 
-    fn on_verdict(&self, verdict: Verdict) -> Step {
-        match verdict == Verdict::Impossible {
-            true => Step::Fail(GetError::too_few(&self.panel)),
-            false => Step::Wait,
+    fn on_verdict(&self, verdict: QuorumState) -> GetStep {
+        match verdict == QuorumState::Impossible {
+            true => GetStep::Fail(GetError::too_few(&self.tracker)),
+            false => GetStep::Wait,
         }
     }
 
-    fn reconcile(&mut self) -> Step {
+    fn reconcile(&mut self) -> GetStep {
         let siblings = canonical_siblings(&self.merged, self.wall_ms);
         if let Some(reason) = self.properties.paused() {
             return self.answer(siblings, Resolved::Siblings { reason });
@@ -214,17 +219,17 @@ impl Get {
                     slice,
                     replicas,
                 };
-                Step::Reconcile(Box::new(question))
+                GetStep::Reconcile(Box::new(question))
             }
         }
     }
 
-    pub fn on_resolved(&mut self, answer: Answer) -> Step {
+    pub fn on_resolved(&mut self, answer: Answer) -> GetStep {
         let Phase::Reconciling { siblings, .. } = &self.phase else {
-            return Step::Wait; // It answered after its time.
+            return GetStep::Wait; // It answered after its time.
         };
         let Policy::Resolver(binding) = &self.properties.policy else {
-            return Step::Wait;
+            return GetStep::Wait;
         };
         let limit = self.properties.value_bytes_max;
         let digest = binding.digest;
@@ -259,13 +264,13 @@ impl Get {
     }
 
     fn counted(&self) -> (usize, usize) {
-        (self.panel.answered(), self.panel.primaries_answered())
+        (self.tracker.answered(), self.tracker.primaries_answered())
     }
 
     /// When `on_timer` is due, as long as the client has no answer.
     pub fn wakes_at(&self) -> Millis {
         match &self.phase {
-            Phase::Gathering if self.panel.is_worth_waking() || self.is_short() => {
+            Phase::Gathering if self.tracker.is_worth_waking() || self.is_short() => {
                 self.late.0.min(self.deadline)
             }
             Phase::Reconciling { slice, .. } => slice.1.min(self.deadline),
@@ -274,53 +279,53 @@ impl Get {
     }
 
     /// Time has passed: the client's, or only a spell of waiting.
-    pub fn on_timer(&mut self, now: Millis) -> Step {
+    pub fn on_timer(&mut self, now: Millis) -> GetStep {
         if self.phase == Phase::Gathering && self.is_short() {
-            return self.on_verdict(Verdict::Impossible);
+            return self.on_verdict(QuorumState::Impossible);
         }
         if now >= self.deadline || self.phase != Phase::Gathering {
             return self.on_deadline();
         }
         self.late.0 = now.after(self.late.1.max(1));
-        self.errands.extend(self.panel.on_late());
-        Step::Wait
+        self.replica_requests.extend(self.tracker.on_late());
+        GetStep::Wait
     }
 
     /// Whether too few can answer.
     fn is_short(&self) -> bool {
-        self.panel.verdict() == Verdict::Impossible
+        self.tracker.verdict() == QuorumState::Impossible
     }
 
     /// A peer that was awaited was met.
-    pub fn on_met(&mut self, peer: &NodeId) -> Step {
-        self.errands.extend(self.panel.on_met(peer));
-        Step::Wait
+    pub fn on_met(&mut self, peer: &NodeId) -> GetStep {
+        self.replica_requests.extend(self.tracker.on_met(peer));
+        GetStep::Wait
     }
 
     /// A peer that was awaited is awaited no longer.
-    pub fn on_given_up(&mut self, peer: &NodeId) -> Step {
-        let verdict = self.panel.on_given_up(peer);
+    pub fn on_given_up(&mut self, peer: &NodeId) -> GetStep {
+        let verdict = self.tracker.on_given_up(peer);
         self.advance(verdict)
     }
 
     /// Whether a node keeps a copy of what is asked for.
     pub fn is_about(&self, node: &NodeId) -> bool {
-        self.panel.is_primary(node)
+        self.tracker.is_primary(node)
     }
 
     /// Who has been waited for in vain.
     pub fn silent(&self) -> Vec<NodeId> {
-        self.panel.silent()
+        self.tracker.silent()
     }
 
     pub fn asks(&self, node: &NodeId) -> bool {
-        self.panel.asks(node)
+        self.tracker.asks(node)
     }
 
     /// The client's time is over, or the resolver's: siblings without its word are still an answer.
-    fn on_deadline(&mut self) -> Step {
+    fn on_deadline(&mut self) -> GetStep {
         match &self.phase {
-            Phase::Gathering => Step::Fail(GetError::deadline(&self.panel)),
+            Phase::Gathering => GetStep::Fail(GetError::deadline(&self.tracker)),
             Phase::Reconciling {
                 siblings, slice, ..
             } => {
@@ -333,11 +338,11 @@ impl Get {
                 let siblings = siblings.clone();
                 self.answer(siblings, Resolved::Siblings { reason })
             }
-            Phase::Answered => Step::Wait,
+            Phase::Answered => GetStep::Wait,
         }
     }
 
-    fn answer(&mut self, versions: Vec<Version>, resolved: Resolved) -> Step {
+    fn answer(&mut self, versions: Vec<Version>, resolved: Resolved) -> GetStep {
         let (replicas, primaries) = match std::mem::replace(&mut self.phase, Phase::Answered) {
             Phase::Reconciling { replicas, .. } => replicas,
             Phase::Gathering | Phase::Answered => self.counted(),
@@ -345,7 +350,7 @@ impl Get {
         let mut context = self.merged.context();
         context.fastest = self.fastest.clone();
         let siblings = self.merged.versions();
-        Step::Answer(Box::new(GetReply {
+        GetStep::Answer(Box::new(GetReply {
             versions,
             resolved,
             context,
@@ -363,7 +368,7 @@ impl Get {
 
     /// Everyone has spoken: nothing is gained by waiting longer.
     pub fn is_complete(&self) -> bool {
-        self.phase == Phase::Answered && self.panel.is_complete()
+        self.phase == Phase::Answered && self.tracker.is_complete()
     }
 
     /// The primaries that lack something of what was gathered, and the object that they lack it of.
@@ -379,7 +384,7 @@ impl Get {
         }
         // Who stands in keeps nothing for itself.
         let lacks =
-            |(node, held): &(&NodeId, &Object)| self.panel.is_primary(node) && **held != gathered;
+            |(node, held): &(&NodeId, &Object)| self.tracker.is_primary(node) && **held != gathered;
         let stale = self
             .replies
             .iter()

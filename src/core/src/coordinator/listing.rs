@@ -1,4 +1,4 @@
-//! One step of a listing: ask the first N healthy nodes of a partition for a stretch of keys, wait for R, unite.
+//! One step of a listing: ask the first N healthy nodes of a partition for a key range of keys, wait for R, unite.
 //!
 //! Not in the paper, but for who is asked (4.6). A key is listed if one of the R shows a value under it, so with R + W > N
 //! no acknowledged key is missing; a key that was deleted moments ago may still show, and a get tells. Who stands in
@@ -7,18 +7,18 @@
 //!
 //! Invariant: what a step names as its end was reached by each of the R replicas, so no key before it is left out.
 
-use super::panel::Panel;
-use super::quorum::Verdict;
+use super::quorum::QuorumState;
+use super::quorum_tracker::QuorumTracker;
+use super::replica_slot::{ReplicaRequest, Standing};
 use super::request::GetError;
-use super::seat::{Errand, Standing};
 use crate::names::{ClientId, Millis, NodeId};
-use crate::replica::stretch::{Listed, Stretch};
+use crate::replica::key_range::{KeyRange, Listed};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The live keys of a stretch.
+/// The live keys of a key range.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Keys {
+pub struct LiveKeys {
     /// In ascending order.
     pub live: Vec<Bytes>,
     /// Where the next step goes on; none: the partition has no more.
@@ -27,9 +27,9 @@ pub struct Keys {
 
 /// What the router has to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
+pub enum ListStep {
     Wait,
-    Answer(Box<Keys>),
+    Answer(Box<LiveKeys>),
     Fail(GetError),
 }
 
@@ -37,152 +37,157 @@ pub enum Step {
 #[derive(Debug)]
 pub struct Listing {
     pub client: ClientId,
-    pub stretch: Stretch,
+    pub key_range: KeyRange,
     deadline: Millis,
-    panel: Panel,
-    errands: Vec<Errand>,
+    tracker: QuorumTracker,
+    replica_requests: Vec<ReplicaRequest>,
     /// When those who are silent get somebody beside them, and how long a spell of waiting is.
     late: (Millis, u64),
     found: BTreeMap<NodeId, Listed>,
 }
 
 impl Listing {
-    /// A step that asks a panel, and after each so many milliseconds of silence one more node.
+    /// A step that asks a quorum tracker, and after each so many milliseconds of silence one more node.
     pub fn start(
         client: ClientId,
-        stretch: Stretch,
-        panel: Panel,
+        key_range: KeyRange,
+        tracker: QuorumTracker,
         late: (Millis, u64),
         deadline: Millis,
     ) -> Self {
         Self {
             client,
-            stretch,
+            key_range,
             deadline,
-            errands: panel.errands(),
-            panel,
+            replica_requests: tracker.replica_requests(),
+            tracker,
             late,
             found: BTreeMap::new(),
         }
     }
 
     /// Whom the router has to ask, each once.
-    pub fn take_errands(&mut self) -> Vec<Errand> {
-        std::mem::take(&mut self.errands)
+    pub fn take_replica_requests(&mut self) -> Vec<ReplicaRequest> {
+        std::mem::take(&mut self.replica_requests)
     }
 
     /// Fails at once where the cluster is too small for R.
-    pub fn check(&mut self) -> Step {
+    pub fn check(&mut self) -> ListStep {
         match self.is_short() {
             true => self.end_short(),
-            false => Step::Wait,
+            false => ListStep::Wait,
         }
     }
 
     /// Whether too few can answer.
     fn is_short(&self) -> bool {
-        self.panel.verdict() == Verdict::Impossible
+        self.tracker.verdict() == QuorumState::Impossible
     }
 
-    fn end_short(&self) -> Step {
-        Step::Fail(GetError::too_few(&self.panel))
+    fn end_short(&self) -> ListStep {
+        ListStep::Fail(GetError::too_few(&self.tracker))
     }
 
-    pub fn on_reply(&mut self, from: &NodeId, listed: Listed) -> Step {
+    pub fn on_reply(&mut self, from: &NodeId, listed: Listed) -> ListStep {
         if !self.is_sound(&listed) {
             return self.on_failure(from);
         }
-        if self.found.contains_key(from) || !self.panel.asks(from) {
-            return Step::Wait; // The network delivered it twice.
+        if self.found.contains_key(from) || !self.tracker.asks(from) {
+            return ListStep::Wait; // The network delivered it twice.
         }
         self.found.insert(from.clone(), listed);
         // Only a primary can know all keys.
-        let verdict = self.panel.on_answer(from, false);
+        let verdict = self.tracker.on_answer(from, false);
         self.advance(verdict)
     }
 
     /// Somebody keeps the partition no more. What it lists still is united with the rest.
-    pub fn on_released(&mut self, from: &NodeId, standing: Standing, left: Option<Listed>) -> Step {
+    pub fn on_released(
+        &mut self,
+        from: &NodeId,
+        standing: Standing,
+        left: Option<Listed>,
+    ) -> ListStep {
         if left.as_ref().is_some_and(|listed| !self.is_sound(listed)) {
             return self.on_failure(from);
         }
         let knows = left.is_some();
-        if let Some(listed) = left.filter(|_| self.panel.asks(from)) {
+        if let Some(listed) = left.filter(|_| self.tracker.asks(from)) {
             self.found.entry(from.clone()).or_insert(listed);
         }
-        let (verdict, errand) = self.panel.on_released(from, standing, knows);
-        self.errands.extend(errand);
+        let (verdict, replica_request) = self.tracker.on_released(from, standing, knows);
+        self.replica_requests.extend(replica_request);
         self.advance(verdict)
     }
 
-    pub fn on_failure(&mut self, from: &NodeId) -> Step {
-        let (verdict, errand) = self.panel.on_failure(from);
-        self.errands.extend(errand);
+    pub fn on_failure(&mut self, from: &NodeId) -> ListStep {
+        let (verdict, replica_request) = self.tracker.on_failure(from);
+        self.replica_requests.extend(replica_request);
         self.advance(verdict)
     }
 
     /// Somebody has too much to do.
-    pub fn on_overloaded(&mut self, from: &NodeId) -> Step {
-        let (verdict, errand) = self.panel.on_overloaded(from);
-        self.errands.extend(errand);
+    pub fn on_overloaded(&mut self, from: &NodeId) -> ListStep {
+        let (verdict, replica_request) = self.tracker.on_overloaded(from);
+        self.replica_requests.extend(replica_request);
         self.advance(verdict)
     }
 
-    fn advance(&mut self, verdict: Verdict) -> Step {
+    fn advance(&mut self, verdict: QuorumState) -> ListStep {
         match verdict {
-            Verdict::Reached => Step::Answer(Box::new(self.unite())),
-            Verdict::Pending => Step::Wait,
+            QuorumState::Reached => ListStep::Answer(Box::new(self.unite())),
+            QuorumState::Pending => ListStep::Wait,
             // Who is silent is waited for, for one spell: the client is told how many have answered.
-            Verdict::Impossible if !self.panel.is_complete() => Step::Wait,
-            Verdict::Impossible => self.end_short(),
+            QuorumState::Impossible if !self.tracker.is_complete() => ListStep::Wait,
+            QuorumState::Impossible => self.end_short(),
         }
     }
 
     /// When `on_timer` is due.
     pub fn wakes_at(&self) -> Millis {
-        match self.panel.is_worth_waking() || self.is_short() {
+        match self.tracker.is_worth_waking() || self.is_short() {
             true => self.late.0.min(self.deadline),
             false => self.deadline,
         }
     }
 
     /// Time has passed: the client's, or only a spell of waiting.
-    pub fn on_timer(&mut self, now: Millis) -> Step {
+    pub fn on_timer(&mut self, now: Millis) -> ListStep {
         if self.is_short() {
             return self.end_short();
         }
         if now >= self.deadline {
-            return Step::Fail(GetError::deadline(&self.panel));
+            return ListStep::Fail(GetError::deadline(&self.tracker));
         }
         self.late.0 = now.after(self.late.1.max(1));
-        self.errands.extend(self.panel.on_late());
-        Step::Wait
+        self.replica_requests.extend(self.tracker.on_late());
+        ListStep::Wait
     }
 
     /// A peer that was awaited was met.
-    pub fn on_met(&mut self, peer: &NodeId) -> Step {
-        self.errands.extend(self.panel.on_met(peer));
-        Step::Wait
+    pub fn on_met(&mut self, peer: &NodeId) -> ListStep {
+        self.replica_requests.extend(self.tracker.on_met(peer));
+        ListStep::Wait
     }
 
     /// A peer that was awaited is awaited no longer.
-    pub fn on_given_up(&mut self, peer: &NodeId) -> Step {
-        let verdict = self.panel.on_given_up(peer);
+    pub fn on_given_up(&mut self, peer: &NodeId) -> ListStep {
+        let verdict = self.tracker.on_given_up(peer);
         self.advance(verdict)
     }
 
     /// Whether a node keeps a copy of what is asked for.
     pub fn is_about(&self, node: &NodeId) -> bool {
-        self.panel.is_primary(node)
+        self.tracker.is_primary(node)
     }
 
     /// Who has been waited for in vain.
     pub fn silent(&self) -> Vec<NodeId> {
-        self.panel.silent()
+        self.tracker.silent()
     }
 
     pub fn asks(&self, node: &NodeId) -> bool {
-        self.panel.asks(node)
+        self.tracker.asks(node)
     }
 
     /// A reply that named no end, or keys out of order, would make a listing leave keys out or never end.
@@ -190,10 +195,10 @@ impl Listing {
         let keys = listed.keys.iter().map(|listed| &listed.key);
         let is_ascending = listed.keys.is_sorted_by(|a, b| a.key < b.key);
         let goes_on = !(listed.more && listed.keys.is_empty());
-        is_ascending && goes_on && keys.into_iter().all(|key| self.stretch.contains(key))
+        is_ascending && goes_on && keys.into_iter().all(|key| self.key_range.contains(key))
     }
 
-    fn unite(&mut self) -> Keys {
+    fn unite(&mut self) -> LiveKeys {
         let found = std::mem::take(&mut self.found);
         let ends = found.values().filter(|listed| listed.more);
         let ends = ends.filter_map(|listed| listed.keys.last());
@@ -204,7 +209,7 @@ impl Listing {
             .map(|listed| listed.key)
             .filter(|key| end.as_ref().is_none_or(|end| key <= end))
             .collect();
-        Keys {
+        LiveKeys {
             live: live.into_iter().collect(),
             next: end,
         }
@@ -216,9 +221,9 @@ mod tests {
     use super::*;
     use crate::coordinator::quorum::Needed;
     use crate::names::BucketName;
-    use crate::replica::stretch::ListedKey;
+    use crate::replica::key_range::ListedKey;
     use crate::ring::partition::PartitionId;
-    use crate::ring::placement::Seats;
+    use crate::ring::placement::PreferenceList;
 
     fn node(name: &str) -> NodeId {
         NodeId::new(name).expect("a good name")
@@ -240,7 +245,7 @@ mod tests {
     }
 
     fn listing(r: u8, down: &[&str]) -> Listing {
-        let stretch = Stretch {
+        let key_range = KeyRange {
             bucket: BucketName::new("b").expect("a good name"),
             partition: PartitionId(0),
             prefix: Bytes::new(),
@@ -248,7 +253,7 @@ mod tests {
             items_max: 10,
             wanted: Default::default(),
         };
-        let seats = Seats {
+        let preference_list = PreferenceList {
             primaries: ["x", "y", "z"].map(node).to_vec(),
             pending: Vec::new(),
             heirs: BTreeMap::new(),
@@ -258,15 +263,28 @@ mod tests {
             answers: r,
             primaries: 0,
         };
-        let panel = Panel::new(seats, |node| down.contains(&node.as_str()), needed);
-        Listing::start(ClientId(1), stretch, panel, (Millis(10), 10), Millis(99))
+        let tracker = QuorumTracker::new(
+            preference_list,
+            |node| down.contains(&node.as_str()),
+            needed,
+        );
+        Listing::start(
+            ClientId(1),
+            key_range,
+            tracker,
+            (Millis(10), 10),
+            Millis(99),
+        )
     }
 
     fn united(replies: [&'static str; 2]) -> (Vec<Bytes>, Option<Bytes>) {
         let mut listing = listing(2, &[]);
-        assert_eq!(listing.on_reply(&node("x"), listed(replies[0])), Step::Wait);
+        assert_eq!(
+            listing.on_reply(&node("x"), listed(replies[0])),
+            ListStep::Wait
+        );
         match listing.on_reply(&node("y"), listed(replies[1])) {
-            Step::Answer(keys) => (keys.live, keys.next),
+            ListStep::Answer(keys) => (keys.live, keys.next),
             other => panic!("{other:?}"),
         }
     }
@@ -293,9 +311,9 @@ mod tests {
     fn a_reply_that_would_leave_keys_out_is_a_failure() {
         for unsound in ["...", "c b", "b b", "a"] {
             let mut listing = listing(3, &["s", "t"]);
-            listing.take_errands();
+            listing.take_replica_requests();
             listing.on_reply(&node("x"), listed(unsound));
-            let asked = listing.take_errands();
+            let asked = listing.take_replica_requests();
             assert_eq!(asked[0].hint_for, Some(node("x")), "{unsound}: {asked:?}");
         }
     }
@@ -303,21 +321,21 @@ mod tests {
     #[test]
     fn a_reply_that_comes_twice_counts_once() {
         let mut listing = listing(2, &[]);
-        assert_eq!(listing.on_reply(&node("x"), listed("b")), Step::Wait);
-        assert_eq!(listing.on_reply(&node("x"), listed("b")), Step::Wait);
+        assert_eq!(listing.on_reply(&node("x"), listed("b")), ListStep::Wait);
+        assert_eq!(listing.on_reply(&node("x"), listed("b")), ListStep::Wait);
     }
 
     #[test]
     fn who_stands_in_counts_when_nobody_is_left_who_could_know_more() {
         let mut listing = listing(2, &["x"]);
-        let asked: Vec<String> = (listing.take_errands().iter())
-            .map(|errand| errand.to.to_string())
+        let asked: Vec<String> = (listing.take_replica_requests().iter())
+            .map(|replica_request| replica_request.to.to_string())
             .collect();
         assert_eq!(asked, ["s", "y", "z"]);
-        assert_eq!(listing.on_reply(&node("s"), listed("d")), Step::Wait);
-        assert_eq!(listing.on_reply(&node("y"), listed("b")), Step::Wait);
+        assert_eq!(listing.on_reply(&node("s"), listed("d")), ListStep::Wait);
+        assert_eq!(listing.on_reply(&node("y"), listed("b")), ListStep::Wait);
         match listing.on_reply(&node("z"), listed("c")) {
-            Step::Answer(found) => assert_eq!(found.live, keys("b c d")),
+            ListStep::Answer(found) => assert_eq!(found.live, keys("b c d")),
             other => panic!("{other:?}"),
         }
     }
@@ -325,15 +343,15 @@ mod tests {
     #[test]
     fn who_is_silent_gets_somebody_beside() {
         let mut listing = listing(2, &[]);
-        listing.take_errands();
-        assert_eq!(listing.on_reply(&node("y"), listed("b")), Step::Wait);
+        listing.take_replica_requests();
+        assert_eq!(listing.on_reply(&node("y"), listed("b")), ListStep::Wait);
         assert_eq!(listing.wakes_at(), Millis(10));
-        assert_eq!(listing.on_timer(Millis(10)), Step::Wait);
-        let beside: Vec<_> = listing.take_errands();
+        assert_eq!(listing.on_timer(Millis(10)), ListStep::Wait);
+        let beside: Vec<_> = listing.take_replica_requests();
         assert_eq!(beside.len(), 2, "{beside:?}");
         assert!(matches!(
             listing.on_timer(Millis(99)),
-            Step::Fail(GetError::Deadline { .. })
+            ListStep::Fail(GetError::Deadline { .. })
         ));
     }
 }

@@ -14,12 +14,12 @@ use crate::names::{Digest, Key, NodeId};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::{Ask, Question, distinct};
 use crate::reconcile::verdict::{Verdict, believe, last_write_wins};
-use crate::replica::copy::MergeInputs;
 use crate::replica::record::{Provenance, fingerprint};
+use crate::replica::store::MergeInputs;
 
 /// A version that is ready for its dot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Store {
+pub struct PendingWrite {
     /// Covers what the client has seen and what a merge took in.
     pub context: Context,
     pub version: Version,
@@ -97,7 +97,7 @@ impl Merge {
     }
 
     /// What the built-in policy stores at this time of the coordinator's clock.
-    pub fn by_write_time(self, wall_ms: u64) -> Option<Store> {
+    pub fn by_write_time(self, wall_ms: u64) -> Option<PendingWrite> {
         let latest = last_write_wins(&self.shown(), wall_ms)?;
         Some(self.into_store(latest, None, 0))
     }
@@ -108,7 +108,7 @@ impl Merge {
         answer: Answer,
         binding: &Binding,
         value_bytes_max: usize,
-    ) -> Result<(Store, u64), String> {
+    ) -> Result<(PendingWrite, u64), String> {
         match believe(answer, binding, &self.shown(), value_bytes_max) {
             Verdict::One { version, fuel } => {
                 Ok((self.into_store(version, Some(binding.digest), fuel), fuel))
@@ -118,14 +118,14 @@ impl Merge {
     }
 
     /// The one version that there is; none if there are several, which somebody has to resolve.
-    pub fn alone(&self) -> Option<Store> {
+    pub fn alone(&self) -> Option<PendingWrite> {
         match self.siblings.as_slice() {
             [(version, _)] => Some(self.clone().into_store(version.clone(), None, 0)),
             _ => None,
         }
     }
 
-    fn into_store(self, version: Version, merged_by: Option<Digest>, fuel: u64) -> Store {
+    fn into_store(self, version: Version, merged_by: Option<Digest>, fuel: u64) -> PendingWrite {
         let shown = self.siblings.len();
         let inputs = self.siblings.into_iter().chain(self.hidden);
         let (inputs, dots): (Vec<Version>, Vec<Option<Dot>>) = inputs.unzip();
@@ -143,7 +143,7 @@ impl Merge {
             inputs,
             provenance,
         };
-        Store {
+        PendingWrite {
             context: self.covered,
             version,
             merge: Some(merge),

@@ -1,10 +1,10 @@
-//! What a request needs of its replicas, and where it stands (Dynamo 4.5, 4.6). `panel` does the counting.
+//! What a request needs of its replicas, and where it stands (Dynamo 4.5, 4.6). `quorum_tracker` does the counting.
 
 use crate::bucket::Properties;
 
 /// Where a quorum stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum QuorumState {
     Pending,
     Reached,
     /// Too few answers can still come.

@@ -3,7 +3,7 @@
 //! Invariant: an error says whether the write may have been stored: `NotStored` means it was not, `Unknown`
 //! means that it may be, now or later (law 8).
 
-use super::panel::Panel;
+use super::quorum_tracker::QuorumTracker;
 use super::warning::Warning;
 use crate::bucket::{Ack, PropertiesError};
 use crate::causality::context::Context;
@@ -172,34 +172,34 @@ pub enum GetError {
 }
 
 impl GetError {
-    /// Too few of a panel answered, or too few of its primaries.
-    pub(super) fn too_few(panel: &Panel) -> Self {
-        if panel.was_turned_away() {
+    /// Too few of a quorum tracker answered, or too few of its primaries.
+    pub(super) fn too_few(tracker: &QuorumTracker) -> Self {
+        if tracker.was_turned_away() {
             let limit = SHARD_WAITING_MAX;
             return Self::Overloaded { limit };
         }
-        let needed = panel.needed();
-        let asked = panel.seats();
+        let needed = tracker.needed();
+        let asked = tracker.slots();
         let primaries = usize::from(needed.primaries);
-        if panel.primaries_answered() < primaries && asked >= usize::from(needed.answers) {
+        if tracker.primaries_answered() < primaries && asked >= usize::from(needed.answers) {
             return Self::TooFewPrimaries {
-                answered: panel.primaries_answered(),
+                answered: tracker.primaries_answered(),
                 asked,
                 needed: primaries,
             };
         }
         Self::TooFewReplicas {
-            answered: panel.answered(),
+            answered: tracker.answered(),
             asked,
             needed: usize::from(needed.answers),
         }
     }
 
-    /// The time was over before enough of a panel answered.
-    pub(super) fn deadline(panel: &Panel) -> Self {
+    /// The time was over before enough of a quorum tracker answered.
+    pub(super) fn deadline(tracker: &QuorumTracker) -> Self {
         Self::Deadline {
-            answered: panel.answered(),
-            needed: usize::from(panel.needed().answers),
+            answered: tracker.answered(),
+            needed: usize::from(tracker.needed().answers),
         }
     }
 }

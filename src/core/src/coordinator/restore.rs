@@ -8,7 +8,7 @@
 
 use crate::limits::CONVERSATIONS_MAX;
 use crate::names::{BucketName, ClientId, Key, NodeId};
-use crate::ring::placement::Seats;
+use crate::ring::placement::PreferenceList;
 use std::collections::BTreeSet;
 
 /// Why a record was not restored. Some of its owners may have it; restoring it again is safe.
@@ -41,7 +41,7 @@ pub enum RestoreError {
 
 /// What to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
+pub enum RestoreStep {
     Wait,
     Answer,
     Fail(RestoreError),
@@ -57,8 +57,15 @@ pub struct Restore {
 
 impl Restore {
     /// The conversation, and whom to send the record.
-    pub fn start(client: ClientId, key: Key, seats: Seats) -> (Self, Vec<NodeId>) {
-        let owners = seats.primaries.into_iter().chain(seats.pending);
+    pub fn start(
+        client: ClientId,
+        key: Key,
+        preference_list: PreferenceList,
+    ) -> (Self, Vec<NodeId>) {
+        let owners = preference_list
+            .primaries
+            .into_iter()
+            .chain(preference_list.pending);
         let missing: BTreeSet<NodeId> = owners.collect();
         let asked = missing.iter().cloned().collect();
         let restore = Self {
@@ -69,27 +76,27 @@ impl Restore {
         (restore, asked)
     }
 
-    pub fn on_ack(&mut self, from: &NodeId) -> Step {
+    pub fn on_ack(&mut self, from: &NodeId) -> RestoreStep {
         self.missing.remove(from);
         match self.missing.is_empty() {
-            true => Step::Answer,
-            false => Step::Wait,
+            true => RestoreStep::Answer,
+            false => RestoreStep::Wait,
         }
     }
 
-    pub fn on_failure(&self, from: &NodeId, why: String) -> Step {
+    pub fn on_failure(&self, from: &NodeId, why: String) -> RestoreStep {
         if !self.missing.contains(from) {
-            return Step::Wait; // It has confirmed already, or was not asked.
+            return RestoreStep::Wait; // It has confirmed already, or was not asked.
         }
-        Step::Fail(RestoreError::Refused {
+        RestoreStep::Fail(RestoreError::Refused {
             key: self.key.clone(),
             node: from.clone(),
             why,
         })
     }
 
-    pub fn on_deadline(&self) -> Step {
-        Step::Fail(RestoreError::Silent {
+    pub fn on_deadline(&self) -> RestoreStep {
+        RestoreStep::Fail(RestoreError::Silent {
             key: self.key.clone(),
             missing: self.missing.iter().cloned().collect(),
         })
@@ -113,35 +120,39 @@ mod tests {
     fn restore() -> (Restore, Vec<NodeId>) {
         let bucket = BucketName::new("carts").expect("a good name");
         let key = Key::new(bucket, Bytes::from_static(b"k")).expect("a good key");
-        let seats = Seats {
+        let slots = PreferenceList {
             primaries: vec![node("b"), node("a")],
             pending: vec![node("c")],
             heirs: Default::default(),
             others: vec![node("d")],
         };
-        Restore::start(ClientId(1), key, seats)
+        Restore::start(ClientId(1), key, slots)
     }
 
     #[test]
     fn a_record_is_restored_once_every_owner_present_and_coming_has_confirmed() {
         let (mut restore, asked) = restore();
         assert_eq!(asked, [node("a"), node("b"), node("c")]);
-        assert_eq!(restore.on_ack(&node("a")), Step::Wait);
-        assert_eq!(restore.on_ack(&node("a")), Step::Wait);
-        assert_eq!(restore.on_ack(&node("d")), Step::Wait, "it was not asked");
-        assert_eq!(restore.on_ack(&node("c")), Step::Wait);
-        assert_eq!(restore.on_ack(&node("b")), Step::Answer);
+        assert_eq!(restore.on_ack(&node("a")), RestoreStep::Wait);
+        assert_eq!(restore.on_ack(&node("a")), RestoreStep::Wait);
+        assert_eq!(
+            restore.on_ack(&node("d")),
+            RestoreStep::Wait,
+            "it was not asked"
+        );
+        assert_eq!(restore.on_ack(&node("c")), RestoreStep::Wait);
+        assert_eq!(restore.on_ack(&node("b")), RestoreStep::Answer);
     }
 
     #[test]
     fn one_owner_that_does_not_take_it_fails_the_record_by_name() {
         let (restore, _) = restore();
         let failed = restore.on_failure(&node("b"), "its disk is full".to_owned());
-        let Step::Fail(error) = failed else {
+        let RestoreStep::Fail(error) = failed else {
             panic!("{failed:?}");
         };
         assert!(error.to_string().contains("was not taken by b"), "{error}");
-        let Step::Fail(RestoreError::Silent { missing, .. }) = restore.on_deadline() else {
+        let RestoreStep::Fail(RestoreError::Silent { missing, .. }) = restore.on_deadline() else {
             panic!("a deadline fails it");
         };
         assert_eq!(missing, [node("a"), node("b"), node("c")]);

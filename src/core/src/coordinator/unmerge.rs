@@ -12,7 +12,7 @@ use crate::causality::dot::Dot;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::names::Key;
-use crate::replica::record::Replaced;
+use crate::replica::record::MergeLogEntry;
 use std::collections::BTreeSet;
 
 /// A key in which bad merges are to be undone.
@@ -58,7 +58,7 @@ pub type UnmergeError = PutError;
 
 /// What there is to put back.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Plan {
+pub enum UnmergePlan {
     Unchanged,
     Absent,
     NotRetained,
@@ -67,7 +67,7 @@ pub enum Plan {
 
 /// Walks from what stands back to what went in, through bad merges of bad merges.
 struct Walk<'a> {
-    retained: &'a [Replaced],
+    retained: &'a [MergeLogEntry],
     blame: &'a Blame,
     seen: BTreeSet<Dot>,
     inputs: Vec<(Version, Option<Dot>)>,
@@ -75,9 +75,9 @@ struct Walk<'a> {
     missing: usize,
 }
 
-impl Plan {
+impl UnmergePlan {
     /// For an object and what is retained beside it, at this wall-clock time.
-    pub fn of(object: &Object, retained: &[Replaced], blame: &Blame, wall_ms: u64) -> Self {
+    pub fn of(object: &Object, retained: &[MergeLogEntry], blame: &Blame, wall_ms: u64) -> Self {
         if object.is_empty() {
             return Self::Absent;
         }
@@ -158,9 +158,9 @@ mod tests {
         }
     }
 
-    fn merge(dot: Dot, epoch: u64, inputs: Vec<(Option<Dot>, Version)>) -> Replaced {
+    fn merge(dot: Dot, epoch: u64, inputs: Vec<(Option<Dot>, Version)>) -> MergeLogEntry {
         let (dots, inputs): (Vec<_>, Vec<_>) = inputs.into_iter().unzip();
-        Replaced {
+        MergeLogEntry {
             dot,
             merged_by: Some(BAD),
             merged_at_ms: 1,
@@ -176,8 +176,8 @@ mod tests {
         }
     }
 
-    fn inputs(plan: Plan) -> (Vec<String>, bool) {
-        let Plan::Rewrite { merge, is_whole } = plan else {
+    fn inputs(plan: UnmergePlan) -> (Vec<String>, bool) {
+        let UnmergePlan::Rewrite { merge, is_whole } = plan else {
             panic!("{plan:?}");
         };
         let binding = crate::bucket::Binding::new(BAD);
@@ -215,14 +215,17 @@ mod tests {
                 ],
             ),
         ];
-        let whole = inputs(Plan::of(&object, &retained, &blame(), 1));
+        let whole = inputs(UnmergePlan::of(&object, &retained, &blame(), 1));
         assert_eq!(
             whole,
             (vec!["eggs".into(), "jam".into(), "milk".into()], true)
         );
-        let part = inputs(Plan::of(&object, &retained[..1], &blame(), 1));
+        let part = inputs(UnmergePlan::of(&object, &retained[..1], &blame(), 1));
         assert_eq!(part, (vec!["bad".into(), "eggs".into()], false));
-        assert_eq!(Plan::of(&object, &[], &blame(), 1), Plan::NotRetained);
+        assert_eq!(
+            UnmergePlan::of(&object, &[], &blame(), 1),
+            UnmergePlan::NotRetained
+        );
     }
 
     #[test]
@@ -247,7 +250,7 @@ mod tests {
                 vec![(Some(shared), Version::value("shared", 1)), (None, one())],
             ),
         ];
-        let back = inputs(Plan::of(&object, &retained, &blame(), 1));
+        let back = inputs(UnmergePlan::of(&object, &retained, &blame(), 1));
         assert_eq!(back.0, ["one", "one", "shared"]);
     }
 
@@ -256,10 +259,19 @@ mod tests {
         let mut object = Object::default();
         let dot = object.event(actor(1), bad("by other params"));
         let retained = [merge(dot, 4, vec![(None, Version::value("milk", 1))])];
-        assert_eq!(Plan::of(&object, &retained, &blame(), 1), Plan::Unchanged);
+        assert_eq!(
+            UnmergePlan::of(&object, &retained, &blame(), 1),
+            UnmergePlan::Unchanged
+        );
         let mut written = Object::default();
         written.event(actor(1), Version::value("milk", 1));
-        assert_eq!(Plan::of(&written, &[], &blame(), 1), Plan::Unchanged);
-        assert_eq!(Plan::of(&Object::default(), &[], &blame(), 1), Plan::Absent);
+        assert_eq!(
+            UnmergePlan::of(&written, &[], &blame(), 1),
+            UnmergePlan::Unchanged
+        );
+        assert_eq!(
+            UnmergePlan::of(&Object::default(), &[], &blame(), 1),
+            UnmergePlan::Absent
+        );
     }
 }

@@ -288,7 +288,7 @@ pub const REAP_INTERVAL_MS_DEFAULT: u64 = 10 * 60 * 1_000;
 /// The longest that an operator may choose between two walks.
 pub const REAP_INTERVAL_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
 /// The longest that a request is on its way: one that has waited for longer, in the queue to its peer, behind what that
-/// peer was busy with and in the inbox of its shard, is refused (`node::age`). A connection that does not answer is cut
+/// peer was busy with and in the inbox of its shard, is refused (`cluster::message_age`). A connection that does not answer is cut
 /// after two seconds.
 pub const MESSAGE_LIFE_MS_MAX: u64 = 10_000;
 /// How long everybody has to know of nothing but the tombstone before it goes, unless the operator chooses otherwise.

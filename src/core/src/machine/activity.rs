@@ -2,12 +2,12 @@
 //!
 //! Invariant: a field only grows, but for those that say `now`.
 
-use crate::replica::counters::Counters;
+use crate::replica::counters::ReplicaCounters;
 
 /// What a shard has done since it started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Activity {
-    pub copies: Counters,
+    pub copies: ReplicaCounters,
     pub gets: u64,
     pub puts: u64,
     /// Stale replicas that were sent what they lacked after a get.

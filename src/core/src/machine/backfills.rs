@@ -3,8 +3,8 @@
 //! Invariant: what this shard says of a transition, it says of its own partitions alone.
 
 use super::background::Purpose;
-use super::desk::Conversation;
 use super::effect::Effect;
+use super::request_table::Conversation;
 use super::router::Machine;
 use crate::limits::TRANSFERS_MAX;
 use crate::repair::backfill::Reported;
@@ -15,7 +15,7 @@ impl<S: Storage> Machine<S> {
     pub(super) fn look_for_transitions(&mut self) {
         let background = &mut self.background;
         let outlook = background.cluster.outlook(&self.me, &self.view.placement);
-        let tickets = self.desk.tickets_used;
+        let tickets = self.requests.tickets_used;
         let buckets = &self.view.buckets;
         if background.backfill.look(outlook, buckets, tickets) {
             background.work.cancel(Purpose::Backfill);
@@ -24,7 +24,7 @@ impl<S: Storage> Machine<S> {
 
     /// Begins as many exchanges as may be.
     pub(super) fn begin_backfills(&mut self) {
-        let now = self.desk.now.monotonic;
+        let now = self.requests.now.monotonic;
         let background = &mut self.background;
         let outlook = background.cluster.outlook(&self.me, &self.view.placement);
         background.backfill.begin(outlook);
@@ -51,7 +51,7 @@ impl<S: Storage> Machine<S> {
 
     /// The first ticket of a write that this node coordinates.
     fn oldest_write(&self) -> Option<u64> {
-        let mut conversations = self.desk.conversations.iter();
+        let mut conversations = self.requests.conversations.iter();
         let oldest = conversations.find(|(_, (_, conversation))| {
             matches!(
                 conversation,

@@ -5,21 +5,21 @@
 //!
 //! Invariant: work on records is admitted first, a key or a slice at a time, so that it gives way to clients.
 
-use super::desk::View;
 use super::effect::Effect;
+use super::request_table::View;
 use crate::bucket::{BucketTable, Properties};
 use crate::names::{BucketName, ClientId, Millis, NodeId, Ticket};
 use crate::repair::admission::Admission;
 use crate::repair::backfill::Backfill;
 use crate::repair::convergence::Convergence;
-use crate::repair::difference::Need;
+use crate::repair::difference::KeyRepair;
 use crate::repair::exchange::{Exchange, Job};
-use crate::repair::forest::Forest;
-use crate::repair::reaping::Reaper;
-use crate::repair::schedule::{Rounds, Share};
-use crate::repair::settings::Settings;
-use crate::repair::strays::Strays;
-use crate::repair::transfer::{Outlook, Transfers};
+use crate::repair::hash_trees::HashTrees;
+use crate::repair::misplaced::MisplacedReplicas;
+use crate::repair::schedule::{Rounds, ShardShare};
+use crate::repair::settings::RepairSettings;
+use crate::repair::tombstone_gc::Reaper;
+use crate::repair::transfer::{TransferView, Transfers};
 use crate::ring::change::ChangeId;
 use crate::ring::placement::Placement;
 use bytes::Bytes;
@@ -54,12 +54,12 @@ pub(super) struct Running {
 
 /// What an answer is to.
 #[derive(Debug)]
-pub(super) enum Errand {
+pub(super) enum ExchangeTask {
     /// The question of a stage.
     Stage,
     /// The own disk.
     Sync,
-    Fetch(crate::names::Key, Need),
+    Fetch(crate::names::Key, KeyRepair),
     /// So many bytes were given, after the own copy had changed or not.
     Give {
         bytes: usize,
@@ -70,11 +70,11 @@ pub(super) enum Errand {
 /// The background of one shard.
 #[derive(Debug)]
 pub(super) struct Background {
-    pub(super) forest: Forest,
+    pub(super) hash_trees: HashTrees,
     pub(super) admission: Admission,
     pub(super) rounds: Rounds,
     pub(super) transfers: Transfers,
-    pub(super) strays: Strays,
+    pub(super) strays: MisplacedReplicas,
     pub(super) backfill: Backfill,
     /// The hash of the placement under which this shard has said that no strays are left.
     pub(super) drained: Option<u64>,
@@ -89,7 +89,7 @@ pub(super) struct Background {
 /// What of the cluster is this shard's to care for.
 #[derive(Debug)]
 pub(super) struct Cluster {
-    share: Share,
+    share: ShardShare,
     /// The numbers of copies that buckets keep.
     counts: BTreeSet<u8>,
     /// Whether anybody has said what buckets there are. Before that nothing can be known to have been moved.
@@ -104,7 +104,7 @@ pub(super) struct Cluster {
 #[derive(Debug, Default)]
 pub(super) struct Work {
     pub(super) running: BTreeMap<u64, Running>,
-    pub(super) errands: BTreeMap<Ticket, (u64, Errand)>,
+    pub(super) tasks: BTreeMap<Ticket, (u64, ExchangeTask)>,
     begun: u64,
     /// When the next turn is due.
     pub(super) wakes_at: Option<Millis>,
@@ -116,11 +116,11 @@ impl Background {
     /// `seed` sets shards apart in time.
     pub(super) fn new(seed: u64) -> Self {
         Self {
-            forest: Forest::default(),
+            hash_trees: HashTrees::default(),
             admission: Admission::default(),
             rounds: Rounds::new(seed),
             transfers: Transfers::default(),
-            strays: Strays::default(),
+            strays: MisplacedReplicas::default(),
             backfill: Backfill::default(),
             drained: None,
             reaper: Reaper::new(seed),
@@ -128,7 +128,7 @@ impl Background {
             convergence: Convergence::default(),
             work: Work::default(),
             cluster: Cluster {
-                share: Share::ALL,
+                share: ShardShare::ALL,
                 counts: BTreeSet::new(),
                 is_told: false,
                 is_recounted: false,
@@ -142,11 +142,11 @@ impl Background {
         self.cluster.is_told
     }
 
-    pub(super) fn share(&self) -> Share {
+    pub(super) fn share(&self) -> ShardShare {
         self.cluster.share
     }
 
-    pub(super) fn set(&mut self, now: Millis, settings: &Settings) {
+    pub(super) fn set(&mut self, now: Millis, settings: &RepairSettings) {
         self.cluster.share = settings.share;
         self.cluster.settled = None;
         self.admission.set_threshold_ms(settings.foreground_p99_ms);
@@ -169,7 +169,7 @@ impl Background {
 
     /// The buckets are others: trees that were counted differently go, and other copies may be strays.
     pub(super) fn on_buckets(&mut self, before: &BucketTable, after: &BucketTable) {
-        self.forest.on_buckets(before, after);
+        self.hash_trees.on_buckets(before, after);
         self.cluster.is_told = true;
         let counts: BTreeSet<u8> = after.values().map(|properties| properties.n).collect();
         let is_moved = |(bucket, properties): (&BucketName, &Properties)| {
@@ -249,8 +249,12 @@ impl Background {
 }
 
 impl Cluster {
-    pub(super) fn outlook<'a>(&'a self, me: &'a NodeId, placement: &'a Placement) -> Outlook<'a> {
-        Outlook {
+    pub(super) fn outlook<'a>(
+        &'a self,
+        me: &'a NodeId,
+        placement: &'a Placement,
+    ) -> TransferView<'a> {
+        TransferView {
             me,
             placement,
             counts: &self.counts,
@@ -277,7 +281,7 @@ impl Work {
 
     /// The exchange is over; answers to it find nobody.
     pub(super) fn remove(&mut self, id: u64) -> Option<Running> {
-        self.errands.retain(|_, (of, _)| *of != id);
+        self.tasks.retain(|_, (of, _)| *of != id);
         self.running.remove(&id)
     }
 

@@ -60,7 +60,7 @@ impl Budget {
         self.held < self.max
     }
 
-    /// A conversation holds so much from now on; `Desk::hold` sees to it that there is one.
+    /// A conversation holds so much from now on; `Request table::hold` sees to it that there is one.
     pub(super) fn set(&mut self, ticket: Ticket, bytes: usize) {
         let before = self.by_ticket.insert(ticket, bytes).unwrap_or(0);
         self.held = self.held + bytes - before;

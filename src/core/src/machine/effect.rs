@@ -1,16 +1,16 @@
 //! What a shard wants done.
 
 use super::message::Message;
-use crate::coordinator::listing::Keys;
+use crate::coordinator::listing::LiveKeys;
 use crate::coordinator::request::{GetError, GetReply, PutError, PutReply};
 use crate::coordinator::restore::RestoreError;
 use crate::coordinator::unmerge::{UnmergeError, Unmerged};
 use crate::names::{ClientId, NodeId, Ticket};
 use crate::reconcile::question::Question;
 use crate::repair::backfill::Reported;
-use crate::repair::schedule::Share;
-use crate::repair::transfer::Stage;
-use crate::replica::change::Change;
+use crate::repair::schedule::ShardShare;
+use crate::repair::transfer::TransferStage;
+use crate::replica::change::KeyChange;
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
 
@@ -37,7 +37,7 @@ pub enum Effect {
     },
     ReplyList {
         client: ClientId,
-        outcome: Result<Box<Keys>, GetError>,
+        outcome: Result<Box<LiveKeys>, GetError>,
     },
     /// A record of a backup is with its owners, or is not.
     ReplyRestore {
@@ -52,10 +52,13 @@ pub enum Effect {
     Progress {
         change: ChangeId,
         partition: PartitionId,
-        stage: Stage,
+        stage: TransferStage,
     },
     /// This shard has come so far with a bucket whose N, R or W changed; the others have to know.
-    Reported { reported: Reported, share: Share },
+    Reported {
+        reported: Reported,
+        share: ShardShare,
+    },
     /// Tell whoever watches; nothing waits for it.
-    Changed(Change),
+    Changed(KeyChange),
 }

@@ -7,10 +7,10 @@ use crate::coordinator::request::{GetRequest, PutRequest};
 use crate::coordinator::unmerge::UnmergeRequest;
 use crate::names::{ClientId, NodeId, Ticket};
 use crate::reconcile::answer::Answer;
-use crate::repair::settings::Settings;
-use crate::replica::room::Room;
-use crate::replica::saved::Saved;
-use crate::replica::stretch::Stretch;
+use crate::repair::settings::RepairSettings;
+use crate::replica::backup_record::BackupRecord;
+use crate::replica::disk_space::DiskSpace;
+use crate::replica::key_range::KeyRange;
 use crate::ring::placement::Placement;
 use std::sync::Arc;
 
@@ -29,13 +29,13 @@ pub enum Event {
     },
     List {
         client: ClientId,
-        stretch: Stretch,
+        key_range: KeyRange,
         timeout_ms: u64,
     },
     /// Bring a record of a backup back to its owners.
     Restore {
         client: ClientId,
-        saved: Box<Saved>,
+        saved: Box<BackupRecord>,
         timeout_ms: u64,
     },
     /// Undo the bad merges of a key that this node keeps.
@@ -71,9 +71,9 @@ pub enum Event {
         is_connected: bool,
     },
     /// The shard's share, times and bounds are these from now on; before anything else to be of use.
-    Settings(Settings),
+    Settings(RepairSettings),
     /// The disk has so much room from now on.
-    Room(Room),
+    Room(DiskSpace),
     /// So many inputs wait for this shard.
     Waiting(usize),
     /// Time has passed: `Machine::next_deadline` has come.

@@ -2,25 +2,25 @@
 //!
 //! Invariant: whatever comes in is merged with `sync`, whatever goes out is acknowledged from the disk (laws 5, 8).
 
-use super::background::{Errand, Purpose};
+use super::background::{ExchangeTask, Purpose};
 use super::effect::Effect;
 use super::message::Message;
 use super::router::Machine;
 use crate::causality::object::Object;
 use crate::names::{Key, NodeId, Ticket};
 use crate::repair::admission::WorkKind;
-use crate::repair::difference::Need;
-use crate::repair::exchange::{Failure, Job, Step};
-use crate::repair::inquiry::{Answer, Ask, Refusal};
-use crate::replica::merges::as_much_as_fits;
-use crate::replica::record::Replaced;
+use crate::repair::difference::KeyRepair;
+use crate::repair::exchange::{ExchangeError, ExchangeStep, Job};
+use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use crate::replica::merge_log::as_much_as_fits;
+use crate::replica::record::MergeLogEntry;
 use crate::replica::storage::{Storage, StorageError};
 use crate::ring::partition::PartitionId;
 
 impl<S: Storage> Machine<S> {
     /// Goes on with one exchange as far as it goes without an answer.
     pub(super) fn drive(&mut self, id: u64, effects: &mut Vec<Effect>) {
-        let now = self.desk.now.monotonic;
+        let now = self.requests.now.monotonic;
         loop {
             self.note_changes();
             let background = &mut self.background;
@@ -29,51 +29,58 @@ impl<S: Storage> Machine<S> {
             };
             running.is_held = false;
             let job = running.exchange.job.clone();
-            let tree = background.forest.tree(job.partition, job.n);
+            let tree = background.hash_trees.tree(job.partition, job.n);
             match running.exchange.turn(now, tree) {
-                Step::Wait => return,
-                Step::Grow => {
+                ExchangeStep::Wait => return,
+                ExchangeStep::Grow => {
                     self.want_tree(job.partition);
-                    if self.background.forest.slice_of(job.partition).is_some() {
+                    if self.background.hash_trees.slice_of(job.partition).is_some() {
                         return; // It is large, or other work comes first.
                     }
                 }
-                Step::Ask(ask) => self.inquire(id, Errand::Stage, &job, ask, effects),
-                Step::SyncSelf => {
-                    let ticket = self.errand(id, Errand::Sync);
-                    let answer = Box::new(Answer::Done { is_changed: false });
+                ExchangeStep::Ask(ask) => self.inquire(id, ExchangeTask::Stage, &job, ask, effects),
+                ExchangeStep::SyncSelf => {
+                    let ticket = self.task(id, ExchangeTask::Sync);
+                    let answer = Box::new(TreeAnswer::Done { is_changed: false });
                     let message = Message::Repaired { ticket, answer };
                     let to = self.me.clone();
                     effects.push(Effect::SendOnceSynced { to, message });
                 }
-                Step::List(after) => {
+                ExchangeStep::List(after) => {
                     if !background.admission.permit(now, WorkKind::Exchanges) {
                         running.is_held = true;
                         return running.exchange.on_held(now);
                     }
                     self.list(id, &job, after);
                 }
-                Step::Move(key, need) => {
+                ExchangeStep::Move(key, need) => {
                     if !background.admission.permit(now, WorkKind::Exchanges) {
                         running.is_held = true;
                         return running.exchange.put_back(now, key, need);
                     }
                     self.begin_move(id, &job, key, need, effects);
                 }
-                Step::End(outcome) => return self.end_exchange(id, outcome),
+                ExchangeStep::End(outcome) => return self.end_exchange(id, outcome),
             }
         }
     }
 
-    fn errand(&mut self, id: u64, errand: Errand) -> Ticket {
-        let ticket = self.desk.ticket();
-        self.background.work.errands.insert(ticket, (id, errand));
+    fn task(&mut self, id: u64, task: ExchangeTask) -> Ticket {
+        let ticket = self.requests.ticket();
+        self.background.work.tasks.insert(ticket, (id, task));
         ticket
     }
 
-    fn inquire(&mut self, id: u64, errand: Errand, job: &Job, ask: Ask, effects: &mut Vec<Effect>) {
+    fn inquire(
+        &mut self,
+        id: u64,
+        task: ExchangeTask,
+        job: &Job,
+        ask: TreeQuery,
+        effects: &mut Vec<Effect>,
+    ) {
         let message = Message::Repair {
-            ticket: self.errand(id, errand),
+            ticket: self.task(id, task),
             partition: job.partition,
             n: job.n,
             ask: Box::new(ask),
@@ -83,8 +90,8 @@ impl<S: Storage> Machine<S> {
     }
 
     fn list(&mut self, id: u64, job: &Job, after: Option<Key>) {
-        let now = self.desk.now.monotonic;
-        let slice = self.copies.slice(job.partition, after.as_ref(), None);
+        let now = self.requests.now.monotonic;
+        let slice = self.replicas.slice(job.partition, after.as_ref(), None);
         let Some(running) = self.background.work.running.get_mut(&id) else {
             return;
         };
@@ -99,16 +106,23 @@ impl<S: Storage> Machine<S> {
         }
     }
 
-    fn begin_move(&mut self, id: u64, job: &Job, key: Key, need: Need, effects: &mut Vec<Effect>) {
+    fn begin_move(
+        &mut self,
+        id: u64,
+        job: &Job,
+        key: Key,
+        need: KeyRepair,
+        effects: &mut Vec<Effect>,
+    ) {
         if self.view.placement.partition_of(&key) != job.partition {
             return; // The peer has no business with it.
         }
         match need {
-            Need::Give => self.give(id, job, key, false, effects),
-            Need::Take | Need::Both => {
+            KeyRepair::Give => self.give(id, job, key, false, effects),
+            KeyRepair::Take | KeyRepair::Both => {
                 self.with_exchange(id, |exchange, now| exchange.on_begun(now, 0));
-                let ask = Ask::Copy { key: key.clone() };
-                self.inquire(id, Errand::Fetch(key, need), job, ask, effects);
+                let ask = TreeQuery::Copy { key: key.clone() };
+                self.inquire(id, ExchangeTask::Fetch(key, need), job, ask, effects);
             }
         }
     }
@@ -118,15 +132,15 @@ impl<S: Storage> Machine<S> {
         match self.whole_copy(job.partition, &key) {
             Ok((object, _)) if object.is_empty() => {} // It is gone; the trees will say so.
             Ok((object, replaced)) => {
-                let ask = Ask::Give {
+                let ask = TreeQuery::Give {
                     key,
                     object,
                     replaced,
                 };
                 let bytes = ask.size_bytes();
                 self.with_exchange(id, |exchange, now| exchange.on_begun(now, bytes));
-                let errand = Errand::Give { bytes, is_changed };
-                self.inquire(id, errand, job, ask, effects);
+                let task = ExchangeTask::Give { bytes, is_changed };
+                self.inquire(id, task, job, ask, effects);
             }
             Err(error) => self.with_exchange(id, |exchange, _| {
                 exchange.on_storage_failure(error.to_string());
@@ -139,7 +153,7 @@ impl<S: Storage> Machine<S> {
         id: u64,
         turn: impl FnOnce(&mut crate::repair::exchange::Exchange, crate::names::Millis),
     ) {
-        let now = self.desk.now.monotonic;
+        let now = self.requests.now.monotonic;
         if let Some(running) = self.background.work.running.get_mut(&id) {
             turn(&mut running.exchange, now);
         }
@@ -150,38 +164,38 @@ impl<S: Storage> Machine<S> {
         &mut self,
         from: &NodeId,
         ticket: Ticket,
-        answer: Answer,
+        answer: TreeAnswer,
         effects: &mut Vec<Effect>,
     ) {
         if self.background.reaper.has_asked(ticket) {
             return self.on_granted(from, ticket, &answer, effects);
         }
-        let Some((id, errand)) = self.background.work.errands.remove(&ticket) else {
+        let Some((id, task)) = self.background.work.tasks.remove(&ticket) else {
             return; // A late answer to an exchange that has ended.
         };
         self.note_changes();
-        let now = self.desk.now.monotonic;
+        let now = self.requests.now.monotonic;
         let background = &mut self.background;
         let Some(running) = background.work.running.get_mut(&id) else {
             return;
         };
         let job = running.exchange.job.clone();
-        match (errand, answer) {
-            (Errand::Sync, _) if *from == self.me => running.exchange.on_synced(),
-            (Errand::Stage, answer) => {
-                let tree = background.forest.tree(job.partition, job.n);
+        match (task, answer) {
+            (ExchangeTask::Sync, _) if *from == self.me => running.exchange.on_synced(),
+            (ExchangeTask::Stage, answer) => {
+                let tree = background.hash_trees.tree(job.partition, job.n);
                 running.exchange.on_answer(now, answer, tree);
             }
-            (Errand::Fetch(key, need), Answer::Copy { object, replaced }) => {
+            (ExchangeTask::Fetch(key, need), TreeAnswer::Copy { object, replaced }) => {
                 self.on_fetched(id, &job, key, need, (object, replaced), effects);
             }
-            (Errand::Give { bytes, is_changed }, Answer::Done { is_changed: theirs }) => {
+            (ExchangeTask::Give { bytes, is_changed }, TreeAnswer::Done { is_changed: theirs }) => {
                 running.exchange.on_moved(now, bytes, is_changed || theirs);
             }
-            (Errand::Give { bytes, .. }, answer) => {
+            (ExchangeTask::Give { bytes, .. }, answer) => {
                 running.exchange.on_not_moved(bytes, refusal(answer));
             }
-            (Errand::Fetch(..) | Errand::Sync, answer) => {
+            (ExchangeTask::Fetch(..) | ExchangeTask::Sync, answer) => {
                 running.exchange.on_not_moved(0, refusal(answer));
             }
         }
@@ -194,14 +208,14 @@ impl<S: Storage> Machine<S> {
         id: u64,
         job: &Job,
         key: Key,
-        need: Need,
-        (object, replaced): (Object, Vec<Replaced>),
+        need: KeyRepair,
+        (object, replaced): (Object, Vec<MergeLogEntry>),
         effects: &mut Vec<Effect>,
     ) {
         // The owners may have changed while the answer was under way: what came now would stay astray.
         let merged = match self.view.placement.keeps(job.partition, job.n, &self.me) {
             true => self.merge_copy(job.partition, &key, object.clone(), &replaced),
-            false => Err(Refusal::NotKept),
+            false => Err(TreeRefusal::NotKept),
         };
         let is_changed = match merged {
             Ok(is_changed) => is_changed,
@@ -209,7 +223,7 @@ impl<S: Storage> Machine<S> {
                 return self.with_exchange(id, |exchange, _| exchange.on_not_moved(0, refusal));
             }
         };
-        let goes_back = need == Need::Both && self.has_more(job, &key, &object, &replaced);
+        let goes_back = need == KeyRepair::Both && self.has_more(job, &key, &object, &replaced);
         self.with_exchange(id, |exchange, now| {
             exchange.on_moved(now, 0, is_changed && !goes_back);
         });
@@ -219,16 +233,22 @@ impl<S: Storage> Machine<S> {
     }
 
     /// Whether this node holds anything of a key that a peer's copy lacks: of the object, or of what merges replaced.
-    fn has_more(&mut self, job: &Job, key: &Key, theirs: &Object, replaced: &[Replaced]) -> bool {
+    fn has_more(
+        &mut self,
+        job: &Job,
+        key: &Key,
+        theirs: &Object,
+        replaced: &[MergeLogEntry],
+    ) -> bool {
         let Ok((own, retained)) = self.whole_copy(job.partition, key) else {
             return false;
         };
-        let has = |merge: &Replaced| replaced.iter().any(|other| other.dot == merge.dot);
+        let has = |merge: &MergeLogEntry| replaced.iter().any(|other| other.dot == merge.dot);
         !theirs.descends(&own) || !retained.iter().all(has)
     }
 
-    fn end_exchange(&mut self, id: u64, outcome: Result<(), Failure>) {
-        let now = self.desk.now.monotonic;
+    fn end_exchange(&mut self, id: u64, outcome: Result<(), ExchangeError>) {
+        let now = self.requests.now.monotonic;
         let background = &mut self.background;
         let Some(running) = background.work.remove(id) else {
             return;
@@ -238,14 +258,14 @@ impl<S: Storage> Machine<S> {
             Purpose::Round => {
                 background.rounds.on_repaired(repaired);
                 background.rounds.on_end(outcome.is_ok());
-                if let Err(Failure::Unreachable | Failure::Stalled) = outcome {
+                if let Err(ExchangeError::Unreachable | ExchangeError::Stalled) = outcome {
                     background.rounds.skip(job.peer);
                 }
             }
             Purpose::Transfer => {
                 background.transfers.on_moved(job.partition, repaired);
                 let outcome = match outcome {
-                    Ok(()) if background.forest.has_strangers(job.partition) => {
+                    Ok(()) if background.hash_trees.has_strangers(job.partition) => {
                         Err("records of an unknown bucket would stay behind".to_owned())
                     }
                     outcome => outcome.map_err(|failure| failure.to_string()),
@@ -262,17 +282,17 @@ impl<S: Storage> Machine<S> {
         &mut self,
         partition: PartitionId,
         key: &Key,
-    ) -> Result<(Object, Vec<Replaced>), StorageError> {
-        let object = self.copies.record(partition, key)?.object;
-        let replaced = self.copies.retained(partition, key)?;
+    ) -> Result<(Object, Vec<MergeLogEntry>), StorageError> {
+        let object = self.replicas.record(partition, key)?.object;
+        let replaced = self.replicas.retained(partition, key)?;
         Ok((object, as_much_as_fits(replaced)))
     }
 }
 
 /// Why an answer is not the one that was asked for.
-fn refusal(answer: Answer) -> Refusal {
+fn refusal(answer: TreeAnswer) -> TreeRefusal {
     match answer {
-        Answer::Refused(refusal) => refusal,
-        _ => Refusal::Storage("its answer does not fit the question".to_owned()),
+        TreeAnswer::Refused(refusal) => refusal,
+        _ => TreeRefusal::Storage("its answer does not fit the question".to_owned()),
     }
 }

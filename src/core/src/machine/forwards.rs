@@ -3,25 +3,25 @@
 //!
 //! Invariant: a put is coordinated by one node; another is tried only after a certain refusal.
 
-use super::desk::Conversation;
 use super::effect::Effect;
 use super::message::Message;
 use super::puts::Admitted;
+use super::request_table::Conversation;
 use super::router::Machine;
 use crate::coordinator::forward::{self, Forward, Pass};
-use crate::coordinator::put::Origin;
+use crate::coordinator::put::PutOrigin;
 use crate::coordinator::request::{PutError, PutRequest};
 use crate::names::{Millis, NodeId, Ticket};
-use crate::replica::layout::Place;
+use crate::replica::layout::ReplicaRole;
 use crate::replica::storage::Storage;
-use crate::ring::placement::Seats;
+use crate::ring::placement::PreferenceList;
 
 impl<S: Storage> Machine<S> {
     /// Hands a put to another replica; `failure` is what the client is told if there is none.
     pub(super) fn pass_on(&mut self, forward: Forward, failure: String, effects: &mut Vec<Effect>) {
         let deadline = forward.deadline;
         let conversation = Conversation::Forward(Box::new(forward));
-        let ticket = self.desk.open(deadline, conversation);
+        let ticket = self.requests.open(deadline, conversation);
         self.activity.forwards += 1;
         self.with_forward(ticket, effects, |forward| forward.next(failure));
     }
@@ -33,15 +33,15 @@ impl<S: Storage> Machine<S> {
         (timeout_ms, stands_in): (u64, bool),
         effects: &mut Vec<Effect>,
     ) {
-        if !self.desk.passed.is_first(&from, ticket) {
+        if !self.requests.passed.is_first(&from, ticket) {
             return; // The first copy is answered, or will be.
         }
-        let deadline = self.desk.deadline(timeout_ms);
-        let origin = Origin::Forwarded { from, ticket };
+        let deadline = self.requests.deadline(timeout_ms);
+        let origin = PutOrigin::Forwarded { from, ticket };
         match self.admit(&request) {
             Err(error) => self.reply_put(origin, Err(error), effects),
             // Another primary may have room at once.
-            Ok(_) if !self.desk.budget.has_room() => {
+            Ok(_) if !self.requests.budget.has_room() => {
                 let limit = self.conversations();
                 self.reply_put(origin, Err(PutError::Overloaded { limit }), effects);
             }
@@ -49,11 +49,18 @@ impl<S: Storage> Machine<S> {
                 let error = PutError::DiskFull(self.no_room());
                 self.reply_put(origin, Err(error), effects);
             }
-            Ok(admitted) if admitted.seats.primaries.contains(&self.me) => {
-                self.coordinate(origin, request, admitted, Place::Home, deadline, effects);
+            Ok(admitted) if admitted.preference_list.primaries.contains(&self.me) => {
+                self.coordinate(
+                    origin,
+                    request,
+                    admitted,
+                    ReplicaRole::Home,
+                    deadline,
+                    effects,
+                );
             }
             Ok(admitted) if stands_in => {
-                let place = self.vacant(&admitted.seats, &request);
+                let place = self.vacant(&admitted.preference_list, &request);
                 self.coordinate_in(place, origin, request, admitted, deadline, effects);
             }
             Ok(_) => {
@@ -65,7 +72,7 @@ impl<S: Storage> Machine<S> {
 
     /// No primary takes a put: this node makes its dot in the place of the first that is down, or of the first.
     fn stand_in(&mut self, ticket: Ticket, effects: &mut Vec<Effect>) {
-        let Some(Conversation::Forward(forward)) = self.desk.close(ticket) else {
+        let Some(Conversation::Forward(forward)) = self.requests.close(ticket) else {
             return;
         };
         let Forward {
@@ -74,7 +81,7 @@ impl<S: Storage> Machine<S> {
             deadline,
             ..
         } = *forward;
-        let origin = Origin::Client(client);
+        let origin = PutOrigin::Client(client);
         match self.admit(&request) {
             Err(error) => self.reply_put(origin, Err(error), effects),
             Ok(_) if !self.has_room_for(&request) => {
@@ -82,11 +89,18 @@ impl<S: Storage> Machine<S> {
                 self.reply_put(origin, Err(error), effects);
             }
             // It became one while the others were asked, and keeps no hint for itself.
-            Ok(admitted) if admitted.seats.primaries.contains(&self.me) => {
-                self.coordinate(origin, request, admitted, Place::Home, deadline, effects);
+            Ok(admitted) if admitted.preference_list.primaries.contains(&self.me) => {
+                self.coordinate(
+                    origin,
+                    request,
+                    admitted,
+                    ReplicaRole::Home,
+                    deadline,
+                    effects,
+                );
             }
             Ok(admitted) => {
-                let place = self.vacant(&admitted.seats, &request);
+                let place = self.vacant(&admitted.preference_list, &request);
                 self.coordinate_in(place, origin, request, admitted, deadline, effects);
             }
         }
@@ -94,8 +108,8 @@ impl<S: Storage> Machine<S> {
 
     /// The primary whose place this node takes: one that takes nothing, else the first. The same one for all puts of a
     /// key, as far as can be: what is kept for two is two records.
-    fn vacant(&self, seats: &Seats, request: &PutRequest) -> Option<NodeId> {
-        let primaries = &seats.primaries;
+    fn vacant(&self, preference_list: &PreferenceList, request: &PutRequest) -> Option<NodeId> {
+        let primaries = &preference_list.primaries;
         let unlikely = primaries
             .iter()
             .find(|node| self.is_unlikely(node, request));
@@ -105,7 +119,7 @@ impl<S: Storage> Machine<S> {
     fn coordinate_in(
         &mut self,
         home: Option<NodeId>,
-        origin: Origin,
+        origin: PutOrigin,
         request: PutRequest,
         admitted: Admitted,
         deadline: Millis,
@@ -115,7 +129,7 @@ impl<S: Storage> Machine<S> {
             let error = PutError::NotStored("nobody keeps this key".to_owned());
             return self.reply_put(origin, Err(error), effects);
         };
-        let place = Place::Hint(home);
+        let place = ReplicaRole::Hint(home);
         self.coordinate(origin, request, admitted, place, deadline, effects);
     }
 
@@ -123,20 +137,20 @@ impl<S: Storage> Machine<S> {
         &mut self,
         ticket: Ticket,
         effects: &mut Vec<Effect>,
-        turn: impl FnOnce(&mut Forward) -> forward::Step,
+        turn: impl FnOnce(&mut Forward) -> forward::ForwardStep,
     ) {
-        let now = self.desk.now.monotonic;
-        let Some(forward) = self.desk.forward(ticket) else {
+        let now = self.requests.now.monotonic;
+        let Some(forward) = self.requests.forward(ticket) else {
             return; // A late reply to a conversation that has ended.
         };
         let before = forward.tried().cloned();
         let step = turn(forward);
-        if let (Some(node), false) = (before, step == forward::Step::Wait) {
+        if let (Some(node), false) = (before, step == forward::ForwardStep::Wait) {
             self.pressure.on_over(&node, ticket);
         }
         let outcome = match step {
-            forward::Step::Wait => return,
-            forward::Step::Send(Pass { to, stands_in }) => {
+            forward::ForwardStep::Wait => return,
+            forward::ForwardStep::Send(Pass { to, stands_in }) => {
                 self.pressure.on_passed(to.clone(), ticket, now);
                 let request = Box::new(forward.request.clone());
                 let timeout_ms = forward.deadline.since(now);
@@ -149,18 +163,18 @@ impl<S: Storage> Machine<S> {
                 effects.push(Effect::Send { to, message });
                 return;
             }
-            forward::Step::StandIn => return self.stand_in(ticket, effects),
-            forward::Step::Answer(reply) => Ok(reply),
-            forward::Step::Fail(error) => Err(error),
+            forward::ForwardStep::StandIn => return self.stand_in(ticket, effects),
+            forward::ForwardStep::Answer(reply) => Ok(reply),
+            forward::ForwardStep::Fail(error) => Err(error),
         };
         let client = forward.client;
-        self.desk.close(ticket);
+        self.requests.close(ticket);
         effects.push(Effect::ReplyPut { client, outcome });
     }
 
     pub(super) fn on_forward_timer(&mut self, ticket: Ticket, effects: &mut Vec<Effect>) {
         let tried = self
-            .desk
+            .requests
             .forward(ticket)
             .and_then(|forward| forward.tried());
         let silent: Vec<NodeId> = tried.into_iter().cloned().collect();

@@ -3,19 +3,19 @@
 //! Invariant: a get ends in one reply, and then in at most one repair of each stale replica.
 
 use super::budget::Waiting;
-use super::desk::Conversation;
 use super::effect::Effect;
 use super::message::Message;
+use super::request_table::Conversation;
 use super::router::Machine;
 use crate::bucket::Ack;
-use crate::coordinator::get::{Get, Step};
-use crate::coordinator::panel::Panel;
+use crate::coordinator::get::{GetCoordinator, GetStep};
 use crate::coordinator::quorum::Needed;
+use crate::coordinator::quorum_tracker::QuorumTracker;
+use crate::coordinator::replica_slot::ReplicaRequest;
 use crate::coordinator::request::{GetError, GetRequest};
-use crate::coordinator::seat::Errand;
 use crate::limits::READ_REPAIR_WINDOW_MS;
 use crate::names::{ClientId, Key, Millis, Ticket};
-use crate::replica::merges::as_much_as_fits;
+use crate::replica::merge_log::as_much_as_fits;
 use crate::replica::storage::Storage;
 
 impl<S: Storage> Machine<S> {
@@ -27,7 +27,7 @@ impl<S: Storage> Machine<S> {
         effects: &mut Vec<Effect>,
     ) {
         self.activity.gets += 1;
-        if self.desk.budget.has_room() {
+        if self.requests.budget.has_room() {
             return self.begin_get((client, 0), request, timeout_ms, effects);
         }
         let waiting = Waiting::Get {
@@ -49,7 +49,7 @@ impl<S: Storage> Machine<S> {
         match self.open_get(client, request, timeout_ms) {
             Ok(ticket) => {
                 if expected > 0 {
-                    self.desk.hold(ticket, expected);
+                    self.requests.hold(ticket, expected);
                 }
                 self.with_get(ticket, effects, |get| get.check());
             }
@@ -78,63 +78,66 @@ impl<S: Storage> Machine<S> {
         };
         properties.check_quorum("r", needed.answers)?;
         properties.check_primaries("pr", needed.primaries)?;
-        let seats = self.view.seats(&request.key, properties.n);
-        let needed = needed.widened(&properties, seats.primaries.len());
-        let panel = Panel::new(seats, |node| self.detector.is_down(node), needed);
-        let panel = panel.awaiting(|node| self.contacts.is_awaited(node));
-        let deadline = self.desk.deadline(timeout_ms);
-        let times = (self.desk.now.wall_ms, deadline);
+        let preference_list = self.view.preference_list(&request.key, properties.n);
+        let needed = needed.widened(&properties, preference_list.primaries.len());
+        let tracker =
+            QuorumTracker::new(preference_list, |node| self.detector.is_down(node), needed);
+        let tracker = tracker.awaiting(|node| self.contacts.is_awaited(node));
+        let deadline = self.requests.deadline(timeout_ms);
+        let times = (self.requests.now.wall_ms, deadline);
         let late = self.late();
-        let get = Get::start(client, request.key, properties, panel, late, times);
-        Ok(self.desk.open(deadline, Conversation::Get(Box::new(get))))
+        let get = GetCoordinator::start(client, request.key, properties, tracker, late, times);
+        Ok(self
+            .requests
+            .open(deadline, Conversation::Get(Box::new(get))))
     }
 
     /// When somebody is asked beside those who are silent, and how long each spell of waiting is.
     pub(super) fn late(&self) -> (Millis, u64) {
         let spell_ms = self.settings.stand_in_after_ms;
-        (self.desk.now.monotonic.after(spell_ms), spell_ms)
+        (self.requests.now.monotonic.after(spell_ms), spell_ms)
     }
 
     pub(super) fn with_get(
         &mut self,
         ticket: Ticket,
         effects: &mut Vec<Effect>,
-        turn: impl FnOnce(&mut Get) -> Step,
+        turn: impl FnOnce(&mut GetCoordinator) -> GetStep,
     ) {
-        let Some(get) = self.desk.get(ticket) else {
+        let Some(get) = self.requests.get(ticket) else {
             return; // A late reply to a conversation that has ended.
         };
         let step = turn(get);
         if self.weigh_get(ticket) {
             return;
         }
-        let Some(get) = self.desk.get(ticket) else {
+        let Some(get) = self.requests.get(ticket) else {
             return;
         };
         let client = get.client;
-        let (key, errands) = (get.key.clone(), get.take_errands());
-        self.read_at(ticket, &key, errands, effects);
+        let (key, replica_requests) = (get.key.clone(), get.take_replica_requests());
+        self.read_at(ticket, &key, replica_requests, effects);
         match step {
-            Step::Wait => {}
-            Step::Reconcile(question) => {
-                let now = self.desk.now.monotonic;
-                let until = self.desk.get(ticket).map(|get| get.on_asked(now));
+            GetStep::Wait => {}
+            GetStep::Reconcile(question) => {
+                let now = self.requests.now.monotonic;
+                let until = self.requests.get(ticket).map(|get| get.on_asked(now));
                 self.ask(ticket, *question, until.unwrap_or(now), effects);
             }
-            Step::Answer(reply) => {
+            GetStep::Answer(reply) => {
                 let outcome = Ok(reply);
                 effects.push(Effect::ReplyGet { client, outcome });
-                let window = self.desk.now.monotonic.after(READ_REPAIR_WINDOW_MS);
-                self.desk.set_timer(ticket, window);
-                self.desk.budget.on_answered(ticket);
+                let window = self.requests.now.monotonic.after(READ_REPAIR_WINDOW_MS);
+                self.requests.set_timer(ticket, window);
+                self.requests.budget.on_answered(ticket);
             }
-            Step::Fail(error) => {
+            GetStep::Fail(error) => {
                 let outcome = Err(error);
                 effects.push(Effect::ReplyGet { client, outcome });
-                self.desk.close(ticket);
+                self.requests.close(ticket);
             }
         }
-        let Some(get) = self.desk.get(ticket) else {
+        let Some(get) = self.requests.get(ticket) else {
             return;
         };
         if get.is_complete() {
@@ -142,7 +145,7 @@ impl<S: Storage> Machine<S> {
         }
         if !get.is_answered() {
             let wakes_at = get.wakes_at();
-            self.desk.set_timer(ticket, wakes_at);
+            self.requests.set_timer(ticket, wakes_at);
         }
     }
 
@@ -150,10 +153,10 @@ impl<S: Storage> Machine<S> {
         &mut self,
         ticket: Ticket,
         key: &Key,
-        errands: Vec<Errand>,
+        replica_requests: Vec<ReplicaRequest>,
         effects: &mut Vec<Effect>,
     ) {
-        for Errand { to, hint_for } in errands {
+        for ReplicaRequest { to, hint_for } in replica_requests {
             self.activity.stand_ins += u64::from(hint_for.is_some());
             let message = Message::Read {
                 ticket,
@@ -167,7 +170,7 @@ impl<S: Storage> Machine<S> {
 
     /// A spell of waiting is over, or the deadline of a get that has no answer yet, or the end of the wait for stragglers.
     pub(super) fn on_get_timer(&mut self, ticket: Ticket, effects: &mut Vec<Effect>) {
-        let Some(get) = self.desk.get(ticket) else {
+        let Some(get) = self.requests.get(ticket) else {
             return;
         };
         let (silent, is_answered) = (get.silent(), get.is_answered());
@@ -175,13 +178,13 @@ impl<S: Storage> Machine<S> {
         if is_answered {
             return self.repair(ticket, effects);
         }
-        let now = self.desk.now.monotonic;
+        let now = self.requests.now.monotonic;
         self.with_get(ticket, effects, |get| get.on_timer(now));
     }
 
     /// Sends what was gathered to the replicas that lack some of it, and ends the conversation.
     pub(super) fn repair(&mut self, ticket: Ticket, effects: &mut Vec<Effect>) {
-        let Some(Conversation::Get(get)) = self.desk.close(ticket) else {
+        let Some(Conversation::Get(get)) = self.requests.close(ticket) else {
             return;
         };
         let (stale, object) = get.stale();
@@ -190,7 +193,7 @@ impl<S: Storage> Machine<S> {
             true => Vec::new(),
             false => {
                 let partition = self.view.placement.partition_of(&get.key);
-                let retained = self.copies.retained(partition, &get.key);
+                let retained = self.replicas.retained(partition, &get.key);
                 as_much_as_fits(retained.unwrap_or_default())
             }
         };

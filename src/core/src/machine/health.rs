@@ -2,14 +2,14 @@
 //!
 //! Invariant: only an answer proves that a peer can be reached; a request from it proves one direction.
 
-use super::desk::Conversation;
 use super::effect::Effect;
 use super::message::{Message, ReplicaFailure};
+use super::request_table::Conversation;
 use super::router::Machine;
 use crate::coordinator::request::PutError;
 use crate::names::{NodeId, Ticket};
-use crate::repair::inquiry::{Answer, Refusal};
-use crate::repair::settings::Settings;
+use crate::repair::inquiry::{TreeAnswer, TreeRefusal};
+use crate::repair::settings::RepairSettings;
 use crate::replica::storage::Storage;
 use crate::ring::placement::Placement;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 impl<S: Storage> Machine<S> {
     /// The peers that are down in this shard's opinion, and for how many milliseconds nothing came back from them.
     pub fn opinions(&self) -> Vec<(NodeId, u64)> {
-        self.detector.opinions(self.desk.now.monotonic)
+        self.detector.opinions(self.requests.now.monotonic)
     }
 
     /// The peers that this shard suspects, or holds for down.
@@ -25,29 +25,29 @@ impl<S: Storage> Machine<S> {
         self.detector.doubted()
     }
 
-    pub(super) fn set(&mut self, settings: Settings) {
+    pub(super) fn set(&mut self, settings: RepairSettings) {
         self.detector.set(settings.suspect_ms, settings.probe_ms);
         let (count, bytes) = (settings.hints_max, settings.hint_bytes_max);
-        self.copies.set_hints_max(count, bytes);
-        self.background.set(self.desk.now.monotonic, &settings);
+        self.replicas.set_hints_max(count, bytes);
+        self.background.set(self.requests.now.monotonic, &settings);
         self.settings = settings;
-        self.desk.budget.share_with(settings.share.shards);
+        self.requests.budget.share_with(settings.share.shards);
         self.contacts.set(settings.first_contact_ms);
         let nodes = self.view.placement.nodes();
         self.contacts
-            .on_nodes(&self.me, nodes, self.desk.now.monotonic);
+            .on_nodes(&self.me, nodes, self.requests.now.monotonic);
     }
 
     pub(super) fn on_placement(&mut self, placement: Arc<Placement>) {
         let nodes = placement.nodes();
         self.detector.retain(|peer| nodes.contains(peer));
-        let now = self.desk.now.monotonic;
+        let now = self.requests.now.monotonic;
         self.contacts.on_nodes(&self.me, nodes, now);
         self.view.placement = placement;
     }
 
     pub(super) fn on_peer(&mut self, peer: &NodeId, is_connected: bool) {
-        let now = self.desk.now.monotonic;
+        let now = self.requests.now.monotonic;
         match is_connected {
             true => {
                 self.contacts.on_connected(peer);
@@ -72,10 +72,12 @@ impl<S: Storage> Machine<S> {
             return;
         }
         if is_turned_away(message) {
-            self.pressure.on_busy(from.clone(), self.desk.now.monotonic);
+            self.pressure
+                .on_busy(from.clone(), self.requests.now.monotonic);
         }
         if is_out_of_room(message) {
-            self.pressure.on_full(from.clone(), self.desk.now.monotonic);
+            self.pressure
+                .on_full(from.clone(), self.requests.now.monotonic);
         }
         let unreachable = Err(ReplicaFailure::Unreachable);
         let is_lost = match message {
@@ -87,7 +89,7 @@ impl<S: Storage> Machine<S> {
             }
             Message::WriteReply { outcome, .. } => *outcome == unreachable,
             Message::Repaired { answer, .. } => {
-                matches!(**answer, Answer::Refused(Refusal::Unreachable))
+                matches!(**answer, TreeAnswer::Refused(TreeRefusal::Unreachable))
             }
             Message::ForwardReply { outcome: Ok(_), .. } | Message::Pong { .. } => false,
             // A put that got nowhere is told in words.
@@ -100,7 +102,7 @@ impl<S: Storage> Machine<S> {
             | Message::List { .. }
             | Message::Repair { .. }
             | Message::Ping { .. } => {
-                return self.detector.on_sign(from, self.desk.now.monotonic);
+                return self.detector.on_sign(from, self.requests.now.monotonic);
             }
         };
         match is_lost {
@@ -112,7 +114,7 @@ impl<S: Storage> Machine<S> {
     fn on_answer(&mut self, peer: &NodeId) {
         self.contacts.on_met(peer);
         if self.detector.on_answer(peer) {
-            self.offers.on_up(peer, self.desk.now.monotonic);
+            self.offers.on_up(peer, self.requests.now.monotonic);
         }
     }
 
@@ -122,14 +124,14 @@ impl<S: Storage> Machine<S> {
         let nodes = self.view.placement.nodes();
         let others = peers.iter().filter(|peer| **peer != self.me);
         for peer in others.filter(|peer| nodes.contains(peer)) {
-            self.detector.on_silence(peer, self.desk.now.monotonic);
+            self.detector.on_silence(peer, self.requests.now.monotonic);
         }
     }
 
     pub(super) fn on_probe_timer(&mut self, effects: &mut Vec<Effect>) {
-        let turn = self.detector.on_time(self.desk.now.monotonic);
+        let turn = self.detector.on_time(self.requests.now.monotonic);
         for to in turn.probes {
-            let ticket = self.desk.ticket();
+            let ticket = self.requests.ticket();
             let message = Message::Ping { ticket };
             effects.push(Effect::Send { to, message });
         }
@@ -150,7 +152,7 @@ impl<S: Storage> Machine<S> {
 
     /// The peers that have not been met in time count as out of reach from now on.
     pub(super) fn give_up_awaiting(&mut self, effects: &mut Vec<Effect>) {
-        for peer in self.contacts.on_time(self.desk.now.monotonic) {
+        for peer in self.contacts.on_time(self.requests.now.monotonic) {
             for ticket in self.reads_of(&peer) {
                 self.with_get(ticket, effects, |get| get.on_given_up(&peer));
                 self.with_listing(ticket, effects, |listing| listing.on_given_up(&peer));
@@ -160,7 +162,7 @@ impl<S: Storage> Machine<S> {
 
     /// The gets and listings that ask for a copy of a peer.
     fn reads_of(&self, peer: &NodeId) -> Vec<Ticket> {
-        let conversations = self.desk.conversations.iter();
+        let conversations = self.requests.conversations.iter();
         let reads = conversations.filter(|(_, (_, conversation))| match conversation {
             Conversation::Get(get) => get.is_about(peer),
             Conversation::List(listing) => listing.is_about(peer),
@@ -171,7 +173,7 @@ impl<S: Storage> Machine<S> {
 
     /// A peer is down: nobody waits for its answer any longer.
     fn give_up_on(&mut self, peer: &NodeId, effects: &mut Vec<Effect>) {
-        let conversations = self.desk.conversations.iter();
+        let conversations = self.requests.conversations.iter();
         let waiting: Vec<Ticket> = conversations
             .filter(|(_, (_, conversation))| match conversation {
                 Conversation::Get(get) => get.asks(peer),
@@ -185,7 +187,7 @@ impl<S: Storage> Machine<S> {
             .map(|(ticket, _)| *ticket)
             .collect();
         for ticket in waiting {
-            match self.desk.conversation(ticket) {
+            match self.requests.conversation(ticket) {
                 Some(Conversation::Get(_)) => {
                     self.with_get(ticket, effects, |get| get.on_failure(peer));
                 }

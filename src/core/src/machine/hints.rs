@@ -4,29 +4,29 @@
 //!
 //! Invariant: a hint is deleted only after everybody who should have it has said that it is on disk.
 
-use super::desk::Conversation;
 use super::effect::Effect;
 use super::event::Event;
 use super::message::{Message, ReplicaFailure};
+use super::request_table::Conversation;
 use super::router::Machine;
 use crate::bucket::Ack;
 use crate::limits::HINT_DELIVERY_MS;
 use crate::names::Millis;
 use crate::names::{NodeId, Ticket};
 use crate::repair::admission::WorkKind;
-use crate::repair::hints::{Arming, Delivery, Waiting};
-use crate::replica::hinted::Hint;
-use crate::replica::layout::Place;
+use crate::repair::hints::{Arming, Delivery, HintBacklog};
+use crate::replica::hints::Hint;
+use crate::replica::layout::ReplicaRole;
 use crate::replica::storage::Storage;
 
 impl<S: Storage> Machine<S> {
     /// What is kept for whom, and for how long already.
-    pub fn hints(&self) -> Vec<Waiting> {
-        let now = self.desk.now.monotonic;
-        let ledger = self.copies.ledger();
-        let homes = ledger.homes().map(|home| {
-            let tally = ledger.of(home);
-            Waiting {
+    pub fn hints(&self) -> Vec<HintBacklog> {
+        let now = self.requests.now.monotonic;
+        let hint_index = self.replicas.hint_index();
+        let homes = hint_index.homes().map(|home| {
+            let tally = hint_index.of(home);
+            HintBacklog {
                 home: home.clone(),
                 count: tally.count,
                 bytes: tally.bytes,
@@ -50,16 +50,16 @@ impl<S: Storage> Machine<S> {
                 Arming::From(from) => Some(from.clone()),
             };
             match self
-                .copies
+                .replicas
                 .count_hints(from, |partition| share.holds(partition))
             {
                 Ok(Some(next)) => self.arming = Arming::From(next),
                 Ok(None) => {
                     self.arming = Arming::Done;
-                    let homes: Vec<NodeId> = self.copies.ledger().homes().cloned().collect();
+                    let homes: Vec<NodeId> = self.replicas.hint_index().homes().cloned().collect();
                     homes
                         .into_iter()
-                        .for_each(|home| self.note_hint(&Place::Hint(home)));
+                        .for_each(|home| self.note_hint(&ReplicaRole::Hint(home)));
                 }
                 Err(_) => return, // The next event tries again.
             }
@@ -67,9 +67,9 @@ impl<S: Storage> Machine<S> {
     }
 
     /// Something is kept for somebody.
-    pub(super) fn note_hint(&mut self, place: &Place) {
-        if let Place::Hint(home) = place {
-            let now = self.desk.now.monotonic;
+    pub(super) fn note_hint(&mut self, place: &ReplicaRole) {
+        if let ReplicaRole::Hint(home) = place {
+            let now = self.requests.now.monotonic;
             self.offers.note(home, now, self.settings.hint_retry_ms);
         }
     }
@@ -84,14 +84,17 @@ impl<S: Storage> Machine<S> {
         if self.is_at_rest() {
             return;
         }
-        let now = self.desk.now.monotonic;
+        let now = self.requests.now.monotonic;
         let detector = &self.detector;
         for home in self.offers.due(now, |home| detector.is_down(home)) {
             let (from, room) = self.offers.room(&home, self.settings.hint_window);
             let retry_ms = self.settings.hint_retry_ms;
             let hints = match room {
                 0 => Vec::new(),
-                room => self.copies.hints_for(&home, from, room).unwrap_or_default(),
+                room => self
+                    .replicas
+                    .hints_for(&home, from, room)
+                    .unwrap_or_default(),
             };
             if hints.is_empty() {
                 self.offers.on_end(&home, now, retry_ms);
@@ -107,21 +110,21 @@ impl<S: Storage> Machine<S> {
                 }
             }
         }
-        let ledger = self.copies.ledger();
-        self.offers.retain(|home| ledger.of(home).count > 0);
+        let hint_index = self.replicas.hint_index();
+        self.offers.retain(|home| hint_index.of(home).count > 0);
     }
 
     fn deliver(&mut self, hint: Hint, effects: &mut Vec<Effect>) {
-        let replaced = match self.copies.retained_with(&hint) {
+        let replaced = match self.replicas.retained_with(&hint) {
             Ok(replaced) => replaced,
             Err(_) => return self.fail_delivery(&hint),
         };
         let (key, object) = (hint.key.clone(), hint.object.clone());
         let to = self.heirs(&hint);
-        let deadline = self.desk.deadline(HINT_DELIVERY_MS);
+        let deadline = self.requests.deadline(HINT_DELIVERY_MS);
         let delivery = Delivery::new(hint, to.iter().cloned());
         let delivery = Conversation::Delivery(Box::new(delivery));
-        let ticket = self.desk.open(deadline, delivery);
+        let ticket = self.requests.open(deadline, delivery);
         for to in to {
             let message = Message::Write {
                 ticket,
@@ -159,7 +162,7 @@ impl<S: Storage> Machine<S> {
         ticket: Ticket,
         outcome: Result<(), ReplicaFailure>,
     ) {
-        let Some(delivery) = self.desk.delivery(ticket) else {
+        let Some(delivery) = self.requests.delivery(ticket) else {
             return;
         };
         let is_done = match outcome {
@@ -169,13 +172,13 @@ impl<S: Storage> Machine<S> {
         if !is_done {
             return;
         }
-        let Some(Conversation::Delivery(delivery)) = self.desk.close(ticket) else {
+        let Some(Conversation::Delivery(delivery)) = self.requests.close(ticket) else {
             return;
         };
-        match self.copies.forget_hint(&delivery.hint) {
+        match self.replicas.forget_hint(&delivery.hint) {
             Ok(is_gone) => {
                 self.activity.hints_delivered += u64::from(is_gone);
-                let now = self.desk.now.monotonic;
+                let now = self.requests.now.monotonic;
                 self.offers.on_delivered(&delivery.hint, now);
             }
             Err(_) => self.fail_delivery(&delivery.hint),
@@ -183,20 +186,20 @@ impl<S: Storage> Machine<S> {
     }
 
     pub(super) fn on_delivery_timer(&mut self, ticket: Ticket) {
-        let missing = self.desk.delivery(ticket).map(|d| d.missing().clone());
+        let missing = self.requests.delivery(ticket).map(|d| d.missing().clone());
         let silent: Vec<NodeId> = missing.into_iter().flatten().collect();
         self.on_silence(&silent);
         self.end_delivery(ticket);
     }
 
     fn end_delivery(&mut self, ticket: Ticket) {
-        if let Some(Conversation::Delivery(delivery)) = self.desk.close(ticket) {
+        if let Some(Conversation::Delivery(delivery)) = self.requests.close(ticket) {
             self.fail_delivery(&delivery.hint);
         }
     }
 
     fn fail_delivery(&mut self, hint: &Hint) {
-        let now = self.desk.now.monotonic;
+        let now = self.requests.now.monotonic;
         let retry_ms = self.settings.hint_retry_ms;
         self.offers.on_failed(hint, now, retry_ms);
     }

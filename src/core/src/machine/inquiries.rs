@@ -10,10 +10,10 @@ use super::router::Machine;
 use crate::causality::object::Object;
 use crate::limits::N_MAX;
 use crate::names::{Key, NodeId, Ticket};
-use crate::repair::inquiry::{Answer, Ask, Refusal};
-use crate::replica::record::Replaced;
-use crate::replica::removal::is_long_expired;
+use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use crate::replica::record::MergeLogEntry;
 use crate::replica::storage::Storage;
+use crate::replica::tombstone_gc::is_long_expired;
 use crate::ring::partition::PartitionId;
 
 impl<S: Storage> Machine<S> {
@@ -23,22 +23,22 @@ impl<S: Storage> Machine<S> {
         to: NodeId,
         ticket: Ticket,
         (partition, n): (PartitionId, u8),
-        ask: Ask,
+        ask: TreeQuery,
         effects: &mut Vec<Effect>,
     ) {
         self.note_changes();
         // What a vouch rests on must outlive a crash, or a lost tail of the disk could bring an older copy back.
         let waits = match ask {
-            Ask::Give { .. } | Ask::Sync => true,
-            Ask::Vouch { standing_ms, .. } => standing_ms > 0,
+            TreeQuery::Give { .. } | TreeQuery::Sync => true,
+            TreeQuery::Vouch { standing_ms, .. } => standing_ms > 0,
             _ => false,
         };
         let is_known = partition.0 < self.view.placement.partitions().count();
         let answer = match is_known && (1..=N_MAX).contains(&n) {
             true => self.answer(partition, n, ask),
-            false => Answer::Refused(Refusal::NotKept),
+            false => TreeAnswer::Refused(TreeRefusal::NotKept),
         };
-        let waits = waits && !matches!(answer, Answer::Refused(_));
+        let waits = waits && !matches!(answer, TreeAnswer::Refused(_));
         let answer = Box::new(answer);
         let message = Message::Repaired { ticket, answer };
         match waits {
@@ -48,26 +48,28 @@ impl<S: Storage> Machine<S> {
         self.background_turn(effects); // A tree may be wanted now.
     }
 
-    fn answer(&mut self, partition: PartitionId, n: u8, ask: Ask) -> Answer {
-        let now = self.desk.now.monotonic;
+    fn answer(&mut self, partition: PartitionId, n: u8, ask: TreeQuery) -> TreeAnswer {
+        let now = self.requests.now.monotonic;
         match ask {
-            Ask::Root | Ask::Leaves => {
+            TreeQuery::Root | TreeQuery::Leaves => {
                 self.want_tree(partition);
-                let forest = &self.background.forest;
-                match (forest.tree(partition, n), ask) {
-                    (None, _) => Answer::Building {
-                        records: forest.records(partition),
+                let hash_trees = &self.background.hash_trees;
+                match (hash_trees.tree(partition, n), ask) {
+                    (None, _) => TreeAnswer::Building {
+                        records: hash_trees.records(partition),
                     },
-                    (Some(tree), Ask::Root) => Answer::Root(tree.root()),
-                    (Some(tree), _) => Answer::Leaves(Box::new(*tree.leaves())),
+                    (Some(tree), TreeQuery::Root) => TreeAnswer::Root(tree.root()),
+                    (Some(tree), _) => TreeAnswer::Leaves(Box::new(*tree.leaves())),
                 }
             }
-            Ask::Keys {
+            TreeQuery::Keys {
                 leaves,
                 after,
                 upto,
             } => {
-                let slice = self.copies.slice(partition, after.as_ref(), upto.as_ref());
+                let slice = self
+                    .replicas
+                    .slice(partition, after.as_ref(), upto.as_ref());
                 let slice = match slice {
                     Ok(slice) => slice,
                     Err(error) => return storage_failed(&error),
@@ -78,39 +80,41 @@ impl<S: Storage> Machine<S> {
                     .items
                     .into_iter()
                     .filter(|(key, _)| leaves.holds(key) && self.view.copies_of(key) == Some(n));
-                Answer::Keys {
+                TreeAnswer::Keys {
                     keys: keys.collect(),
                     covered,
                 }
             }
-            Ask::Copy { key } if self.belongs(&key, partition) => {
+            TreeQuery::Copy { key } if self.belongs(&key, partition) => {
                 match self.whole_copy(partition, &key) {
-                    Ok((object, replaced)) => Answer::Copy { object, replaced },
+                    Ok((object, replaced)) => TreeAnswer::Copy { object, replaced },
                     Err(error) => storage_failed(&error),
                 }
             }
-            Ask::Give {
+            TreeQuery::Give {
                 key,
                 object,
                 replaced,
             } if self.belongs(&key, partition) => {
                 self.accept(partition, n, &key, object, &replaced)
             }
-            Ask::Copy { .. } | Ask::Give { .. } => Answer::Refused(Refusal::NotKept),
-            Ask::Sync => Answer::Done { is_changed: false },
-            Ask::Vouch {
+            TreeQuery::Copy { .. } | TreeQuery::Give { .. } => {
+                TreeAnswer::Refused(TreeRefusal::NotKept)
+            }
+            TreeQuery::Sync => TreeAnswer::Done { is_changed: false },
+            TreeQuery::Vouch {
                 change,
                 standing_ms,
                 expired_at_ms,
                 keys,
-            } if is_long_expired(expired_at_ms, self.desk.now.wall_ms) => {
+            } if is_long_expired(expired_at_ms, self.requests.now.wall_ms) => {
                 self.vouch(partition, change, standing_ms, &keys)
             }
-            Ask::Vouch { keys, .. } => Answer::Granted(vec![false; keys.len()]),
-            Ask::Reap { keys } => self.let_go(partition, &keys),
-            Ask::Doubt => {
-                self.background.forest.doubt(partition, now);
-                Answer::Done { is_changed: false }
+            TreeQuery::Vouch { keys, .. } => TreeAnswer::Granted(vec![false; keys.len()]),
+            TreeQuery::Reap { keys } => self.let_go(partition, &keys),
+            TreeQuery::Doubt => {
+                self.background.hash_trees.doubt(partition, now);
+                TreeAnswer::Done { is_changed: false }
             }
         }
     }
@@ -125,15 +129,15 @@ impl<S: Storage> Machine<S> {
         n: u8,
         key: &Key,
         object: Object,
-        replaced: &[Replaced],
-    ) -> Answer {
+        replaced: &[MergeLogEntry],
+    ) -> TreeAnswer {
         let copies = self.view.copies_of(key).unwrap_or(n);
         if !self.view.placement.keeps(partition, copies, &self.me) {
-            return Answer::Refused(Refusal::NotKept);
+            return TreeAnswer::Refused(TreeRefusal::NotKept);
         }
         match self.merge_copy(partition, key, object, replaced) {
-            Ok(is_changed) => Answer::Done { is_changed },
-            Err(refusal) => Answer::Refused(refusal),
+            Ok(is_changed) => TreeAnswer::Done { is_changed },
+            Err(refusal) => TreeAnswer::Refused(refusal),
         }
     }
 
@@ -143,13 +147,15 @@ impl<S: Storage> Machine<S> {
         partition: PartitionId,
         key: &Key,
         object: Object,
-        replaced: &[Replaced],
-    ) -> Result<bool, Refusal> {
-        let written = self.copies.write_compared(partition, key, object, replaced);
-        written.map_err(|error| Refusal::Storage(error.to_string()))
+        replaced: &[MergeLogEntry],
+    ) -> Result<bool, TreeRefusal> {
+        let written = self
+            .replicas
+            .write_compared(partition, key, object, replaced);
+        written.map_err(|error| TreeRefusal::Storage(error.to_string()))
     }
 }
 
-fn storage_failed(error: &dyn std::fmt::Display) -> Answer {
-    Answer::Refused(Refusal::Storage(error.to_string()))
+fn storage_failed(error: &dyn std::fmt::Display) -> TreeAnswer {
+    TreeAnswer::Refused(TreeRefusal::Storage(error.to_string()))
 }

@@ -2,29 +2,29 @@
 //!
 //! Invariant: a step ends in one reply, and changes nothing anywhere.
 
-use super::desk::Conversation;
 use super::effect::Effect;
 use super::message::{Message, ReplicaFailure};
+use super::request_table::Conversation;
 use super::router::Machine;
-use crate::coordinator::listing::{Listing, Step};
-use crate::coordinator::panel::Panel;
+use crate::coordinator::listing::{ListStep, Listing};
 use crate::coordinator::quorum::Needed;
+use crate::coordinator::quorum_tracker::QuorumTracker;
+use crate::coordinator::replica_slot::{ReplicaRequest, Standing};
 use crate::coordinator::request::GetError;
-use crate::coordinator::seat::{Errand, Standing};
 use crate::names::{ClientId, NodeId, Ticket};
-use crate::replica::layout::Place;
+use crate::replica::key_range::KeyRange;
+use crate::replica::layout::ReplicaRole;
 use crate::replica::storage::{Storage, StorageError};
-use crate::replica::stretch::Stretch;
 
 impl<S: Storage> Machine<S> {
     pub(super) fn on_list(
         &mut self,
         client: ClientId,
-        stretch: Stretch,
+        key_range: KeyRange,
         timeout_ms: u64,
         effects: &mut Vec<Effect>,
     ) {
-        match self.open_listing(client, stretch, timeout_ms) {
+        match self.open_listing(client, key_range, timeout_ms) {
             Ok(ticket) => self.with_listing(ticket, effects, |listing| listing.check()),
             Err(error) => {
                 let outcome = Err(error);
@@ -36,66 +36,71 @@ impl<S: Storage> Machine<S> {
     fn open_listing(
         &mut self,
         client: ClientId,
-        stretch: Stretch,
+        key_range: KeyRange,
         timeout_ms: u64,
     ) -> Result<Ticket, GetError> {
         self.activity.lists += 1;
         if let Some(limit) = self.overload() {
             return Err(GetError::Overloaded { limit });
         }
-        let Some(properties) = self.view.buckets.get(&stretch.bucket) else {
-            return Err(GetError::NoSuchBucket(stretch.bucket.clone()));
+        let Some(properties) = self.view.buckets.get(&key_range.bucket) else {
+            return Err(GetError::NoSuchBucket(key_range.bucket.clone()));
         };
         let needed = Needed {
             answers: properties.r,
             primaries: properties.pr,
         };
-        let seats = self.view.placement.seats(stretch.partition, properties.n);
-        let needed = needed.widened(properties, seats.primaries.len());
-        let panel = Panel::new(seats, |node| self.detector.is_down(node), needed);
-        let panel = panel.awaiting(|node| self.contacts.is_awaited(node));
-        let deadline = self.desk.deadline(timeout_ms);
-        let listing = Listing::start(client, stretch, panel, self.late(), deadline);
+        let preference_list = self
+            .view
+            .placement
+            .preference_list(key_range.partition, properties.n);
+        let needed = needed.widened(properties, preference_list.primaries.len());
+        let tracker =
+            QuorumTracker::new(preference_list, |node| self.detector.is_down(node), needed);
+        let tracker = tracker.awaiting(|node| self.contacts.is_awaited(node));
+        let deadline = self.requests.deadline(timeout_ms);
+        let listing = Listing::start(client, key_range, tracker, self.late(), deadline);
         let conversation = Conversation::List(Box::new(listing));
-        Ok(self.desk.open(deadline, conversation))
+        Ok(self.requests.open(deadline, conversation))
     }
 
     pub(super) fn with_listing(
         &mut self,
         ticket: Ticket,
         effects: &mut Vec<Effect>,
-        turn: impl FnOnce(&mut Listing) -> Step,
+        turn: impl FnOnce(&mut Listing) -> ListStep,
     ) {
-        let Some(listing) = self.desk.listing(ticket) else {
+        let Some(listing) = self.requests.listing(ticket) else {
             return; // A late reply to a step that has ended.
         };
         let step = turn(listing);
         let (client, wakes_at) = (listing.client, listing.wakes_at());
-        let (stretch, errands) = (listing.stretch.clone(), listing.take_errands());
+        let (key_range, replica_requests) =
+            (listing.key_range.clone(), listing.take_replica_requests());
         let outcome = match step {
-            Step::Wait => {
-                self.desk.set_timer(ticket, wakes_at);
-                return self.list_at(ticket, &stretch, errands, effects);
+            ListStep::Wait => {
+                self.requests.set_timer(ticket, wakes_at);
+                return self.list_at(ticket, &key_range, replica_requests, effects);
             }
-            Step::Answer(keys) => Ok(keys),
-            Step::Fail(error) => Err(error),
+            ListStep::Answer(keys) => Ok(keys),
+            ListStep::Fail(error) => Err(error),
         };
-        self.desk.close(ticket);
+        self.requests.close(ticket);
         effects.push(Effect::ReplyList { client, outcome });
     }
 
     fn list_at(
         &mut self,
         ticket: Ticket,
-        stretch: &Stretch,
-        errands: Vec<Errand>,
+        key_range: &KeyRange,
+        replica_requests: Vec<ReplicaRequest>,
         effects: &mut Vec<Effect>,
     ) {
-        for Errand { to, hint_for } in errands {
+        for ReplicaRequest { to, hint_for } in replica_requests {
             self.activity.stand_ins += u64::from(hint_for.is_some());
             let message = Message::List {
                 ticket,
-                stretch: stretch.clone(),
+                key_range: key_range.clone(),
                 hint_for,
                 placement_version: self.view.placement.precedence(),
             };
@@ -105,9 +110,12 @@ impl<S: Storage> Machine<S> {
 
     /// A spell of waiting is over, or the deadline.
     pub(super) fn on_listing_timer(&mut self, ticket: Ticket, effects: &mut Vec<Effect>) {
-        let silent = self.desk.listing(ticket).map(|listing| listing.silent());
+        let silent = self
+            .requests
+            .listing(ticket)
+            .map(|listing| listing.silent());
         self.on_silence(&silent.unwrap_or_default());
-        let now = self.desk.now.monotonic;
+        let now = self.requests.now.monotonic;
         self.with_listing(ticket, effects, |listing| listing.on_timer(now));
     }
 
@@ -116,13 +124,13 @@ impl<S: Storage> Machine<S> {
         &mut self,
         from: NodeId,
         ticket: Ticket,
-        (stretch, hint_for): (&Stretch, Option<NodeId>),
+        (key_range, hint_for): (&KeyRange, Option<NodeId>),
         placement_version: u64,
         effects: &mut Vec<Effect>,
     ) {
-        let wall_ms = self.desk.now.wall_ms;
+        let wall_ms = self.requests.now.wall_ms;
         let place = self.place(hint_for);
-        let (partition, bucket) = (stretch.partition, &stretch.bucket);
+        let (partition, bucket) = (key_range.partition, &key_range.bucket);
         let standing = self.standing(&place, partition, bucket, placement_version);
         // Until the partition has switched, who has released it drops nothing of it.
         let lists = standing == Standing::Asked
@@ -130,8 +138,8 @@ impl<S: Storage> Machine<S> {
         let listed = match place {
             _ if self.turns_away(&from) => Err(ReplicaFailure::Overloaded),
             _ if self.is_removed(bucket) || !lists => Err(ReplicaFailure::NotKept),
-            Place::Hint(_) => Ok(self.copies.list_known(stretch, wall_ms)),
-            Place::Home => Ok(self.copies.list(stretch, wall_ms)),
+            ReplicaRole::Hint(_) => Ok(self.replicas.list_known(key_range, wall_ms)),
+            ReplicaRole::Home => Ok(self.replicas.list(key_range, wall_ms)),
         };
         let outcome = listed.and_then(|listed| {
             let failed = |error: StorageError| ReplicaFailure::Storage(error.to_string());

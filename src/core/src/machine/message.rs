@@ -7,12 +7,12 @@
 
 use crate::bucket::Ack;
 use crate::causality::object::Object;
+use crate::coordinator::replica_slot::Standing;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
-use crate::coordinator::seat::Standing;
 use crate::names::{Key, NodeId, Ticket};
-use crate::repair::inquiry::{Answer, Ask, Refusal};
-use crate::replica::record::Replaced;
-use crate::replica::stretch::{Listed, Stretch};
+use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use crate::replica::key_range::{KeyRange, Listed};
+use crate::replica::record::MergeLogEntry;
 use crate::ring::partition::PartitionId;
 
 /// One message between two nodes.
@@ -37,7 +37,7 @@ pub enum Message {
         key: Key,
         object: Object,
         /// What merges on put replaced under the key, as far as the receiver may lack it.
-        replaced: Vec<Replaced>,
+        replaced: Vec<MergeLogEntry>,
         ack: Ack,
         /// The receiver keeps it for this node (4.6).
         hint_for: Option<NodeId>,
@@ -62,10 +62,10 @@ pub enum Message {
         ticket: Ticket,
         outcome: Result<Box<PutReply>, PutError>,
     },
-    /// Name the keys that you hold of this stretch.
+    /// Name the keys that you hold of this key range.
     List {
         ticket: Ticket,
-        stretch: Stretch,
+        key_range: KeyRange,
         /// The receiver stands in for this node: it names all keys that it knows.
         hint_for: Option<NodeId>,
         /// By which the sender knows who keeps the partition.
@@ -88,17 +88,17 @@ pub enum Message {
         ticket: Ticket,
         partition: PartitionId,
         n: u8,
-        ask: Box<Ask>,
+        ask: Box<TreeQuery>,
     },
     Repaired {
         ticket: Ticket,
-        answer: Box<Answer>,
+        answer: Box<TreeAnswer>,
     },
 }
 
 /// What decides which shard serves a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place<'a> {
+pub enum Route<'a> {
     Key(&'a Key),
     Partition(PartitionId),
 }
@@ -122,11 +122,11 @@ pub enum ReplicaFailure {
 
 impl Message {
     /// Where a request has to go; none for a reply.
-    pub fn place(&self) -> Option<Place<'_>> {
+    pub fn place(&self) -> Option<Route<'_>> {
         match self {
-            Self::Repair { partition, .. } => Some(Place::Partition(*partition)),
-            Self::List { stretch, .. } => Some(Place::Partition(stretch.partition)),
-            _ => self.key().map(Place::Key),
+            Self::Repair { partition, .. } => Some(Route::Partition(*partition)),
+            Self::List { key_range, .. } => Some(Route::Partition(key_range.partition)),
+            _ => self.key().map(Route::Key),
         }
     }
 
@@ -160,7 +160,7 @@ impl Message {
             Self::WriteReply { outcome, .. } => outcome.is_err(),
             Self::ListReply { outcome, .. } => outcome.is_err(),
             Self::ForwardReply { outcome, .. } => outcome.is_err(),
-            Self::Repaired { answer, .. } => matches!(**answer, Answer::Refused(_)),
+            Self::Repaired { answer, .. } => matches!(**answer, TreeAnswer::Refused(_)),
             _ => false,
         }
     }
@@ -189,7 +189,7 @@ impl Message {
             }),
             Self::Repair { .. } => Some(Self::Repaired {
                 ticket,
-                answer: Box::new(Answer::Refused(Refusal::Unreachable)),
+                answer: Box::new(TreeAnswer::Refused(TreeRefusal::Unreachable)),
             }),
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
             Self::Repaired { .. } => None,
@@ -215,7 +215,9 @@ impl Message {
             }),
             Self::Repaired { .. } => Some(Self::Repaired {
                 ticket,
-                answer: Box::new(Answer::Refused(Refusal::Storage(overloaded.to_string()))),
+                answer: Box::new(TreeAnswer::Refused(TreeRefusal::Storage(
+                    overloaded.to_string(),
+                ))),
             }),
             _ => None,
         }
@@ -235,7 +237,7 @@ impl Message {
                 object.size_bytes() + kept.map(|version| version.size_bytes()).sum::<usize>()
             }
             Self::Forward { request, .. } => request.version.size_bytes(),
-            Self::List { stretch, .. } => stretch.prefix.len() + stretch.after.len(),
+            Self::List { key_range, .. } => key_range.prefix.len() + key_range.after.len(),
             Self::ListReply {
                 outcome: Ok(listed),
                 ..

@@ -3,29 +3,29 @@
 //! Dynamo 4.5, 4.6. Invariant: the local copy has the write before any other replica is sent it.
 
 use super::budget::Waiting;
-use super::desk::Conversation;
 use super::effect::Effect;
 use super::message::Message;
+use super::request_table::Conversation;
 use super::router::Machine;
 use super::seating::needed;
 use crate::bucket::{Properties, check_durable};
 use crate::coordinator::forward::{Forward, Resort};
-use crate::coordinator::put::{self, Origin, Put};
+use crate::coordinator::put::{self, PutCoordinator, PutOrigin};
+use crate::coordinator::replica_slot::ReplicaRequest;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
-use crate::coordinator::seat::Errand;
 use crate::coordinator::unmerge::Unmerged;
 use crate::limits::{PUT_STRAGGLERS_MS, SHARD_WAITING_MAX};
 use crate::names::{ClientId, Millis, Ticket};
 use crate::reconcile::question::Question;
-use crate::replica::layout::Place;
-use crate::replica::record::Replaced;
+use crate::replica::layout::ReplicaRole;
+use crate::replica::record::MergeLogEntry;
 use crate::replica::storage::{Storage, StorageError};
-use crate::ring::placement::Seats;
+use crate::ring::placement::PreferenceList;
 
 /// A put that was let in: by which rules it goes, and to whom.
 pub(super) struct Admitted {
     pub(super) properties: Properties,
-    pub(super) seats: Seats,
+    pub(super) preference_list: PreferenceList,
 }
 
 impl<S: Storage> Machine<S> {
@@ -37,7 +37,7 @@ impl<S: Storage> Machine<S> {
         effects: &mut Vec<Effect>,
     ) {
         self.activity.puts += 1;
-        if self.desk.budget.has_room() {
+        if self.requests.budget.has_room() {
             return self.begin_put(client, request, timeout_ms, effects);
         }
         let request = Box::new(request);
@@ -51,19 +51,26 @@ impl<S: Storage> Machine<S> {
         timeout_ms: u64,
         effects: &mut Vec<Effect>,
     ) {
-        let deadline = self.desk.deadline(timeout_ms);
-        let origin = Origin::Client(client);
+        let deadline = self.requests.deadline(timeout_ms);
+        let origin = PutOrigin::Client(client);
         match self.admit(&request) {
             Err(error) => self.reply_put(origin, Err(error), effects),
             Ok(admitted) if !self.has_room_for(&request) => {
                 self.leave_for_want_of_room(client, request, admitted, deadline, effects);
             }
-            Ok(admitted) if admitted.seats.primaries.contains(&self.me) => {
-                self.coordinate(origin, request, admitted, Place::Home, deadline, effects);
+            Ok(admitted) if admitted.preference_list.primaries.contains(&self.me) => {
+                self.coordinate(
+                    origin,
+                    request,
+                    admitted,
+                    ReplicaRole::Home,
+                    deadline,
+                    effects,
+                );
             }
             Ok(admitted) => {
-                let primaries = self.in_order(&request, admitted.seats.primaries);
-                let resort = Resort::StandIn;
+                let primaries = self.in_order(&request, admitted.preference_list.primaries);
+                let resort = Resort::Fallback;
                 let forward = Forward::start(client, request, primaries, resort, deadline);
                 self.pass_on(forward, "no replica could be reached".to_owned(), effects);
             }
@@ -88,28 +95,33 @@ impl<S: Storage> Machine<S> {
             check_durable(dw, request.w.unwrap_or(properties.w))?;
         }
         request.version.check(properties.value_bytes_max)?;
-        let seats = self.view.seats(&request.key, properties.n);
-        Ok(Admitted { properties, seats })
+        let preference_list = self.view.preference_list(&request.key, properties.n);
+        Ok(Admitted {
+            properties,
+            preference_list,
+        })
     }
 
     pub(super) fn coordinate(
         &mut self,
-        origin: Origin,
+        origin: PutOrigin,
         request: PutRequest,
         admitted: Admitted,
-        place: Place,
+        place: ReplicaRole,
         deadline: Millis,
         effects: &mut Vec<Effect>,
     ) {
         let needed = needed(&request, &admitted.properties);
-        if self.are_too_many_busy(&admitted.seats, needed) {
+        if self.are_too_many_busy(&admitted.preference_list, needed) {
             let limit = SHARD_WAITING_MAX;
             return self.reply_put(origin, Err(PutError::Overloaded { limit }), effects);
         }
-        if let Some(error) = self.too_few_disks(&origin, &request, &admitted.seats, needed) {
+        if let Some(error) =
+            self.too_few_disks(&origin, &request, &admitted.preference_list, needed)
+        {
             return self.reply_put(origin, Err(error), effects);
         }
-        if let Some(error) = self.too_few_reachable(&admitted.seats, needed) {
+        if let Some(error) = self.too_few_reachable(&admitted.preference_list, needed) {
             return self.reply_put(origin, Err(error), effects);
         }
         let ticket = self.open_put(origin, request, admitted, place, deadline);
@@ -118,32 +130,36 @@ impl<S: Storage> Machine<S> {
 
     pub(super) fn open_put(
         &mut self,
-        origin: Origin,
+        origin: PutOrigin,
         mut request: PutRequest,
         admitted: Admitted,
-        place: Place,
+        place: ReplicaRole,
         deadline: Millis,
     ) -> Ticket {
-        let Admitted { properties, seats } = admitted;
-        let wall_ms = self.desk.now.wall_ms;
+        let Admitted {
+            properties,
+            preference_list,
+        } = admitted;
+        let wall_ms = self.requests.now.wall_ms;
         request.version.written_at_ms = wall_ms;
         request.version.expires_at_ms = match request.version.is_tombstone() {
             true => None,
             false => request.ttl.expires_at_ms(wall_ms, properties.ttl_ms),
         };
-        let panel = self.panel(&request, &properties, seats, &place);
-        let drawn = (panel, (self.view.placement.hash(), properties.n));
+        let tracker = self.tracker(&request, &properties, preference_list, &place);
+        let drawn = (tracker, (self.view.placement.hash(), properties.n));
         let me = self.me.clone();
-        let time = (self.desk.now.monotonic, deadline);
-        let put = Put::start(origin, request, properties, me, (drawn, place), time);
-        self.desk.open(deadline, Conversation::Put(Box::new(put)))
+        let time = (self.requests.now.monotonic, deadline);
+        let put = PutCoordinator::start(origin, request, properties, me, (drawn, place), time);
+        self.requests
+            .open(deadline, Conversation::Put(Box::new(put)))
     }
 
     pub(super) fn with_put(
         &mut self,
         ticket: Ticket,
         effects: &mut Vec<Effect>,
-        turn: impl FnOnce(&mut Put) -> put::Step,
+        turn: impl FnOnce(&mut PutCoordinator) -> put::PutStep,
     ) {
         self.turn_put(ticket, effects, turn);
         self.look_after_line(ticket, effects);
@@ -153,44 +169,44 @@ impl<S: Storage> Machine<S> {
         &mut self,
         ticket: Ticket,
         effects: &mut Vec<Effect>,
-        turn: impl FnOnce(&mut Put) -> put::Step,
+        turn: impl FnOnce(&mut PutCoordinator) -> put::PutStep,
     ) {
-        let Some(put) = self.desk.put(ticket) else {
+        let Some(put) = self.requests.put(ticket) else {
             return; // A late reply to a conversation that has ended.
         };
         let step = turn(put);
-        let errands = put.take_errands();
-        self.write_at(ticket, errands, effects);
+        let replica_requests = put.take_replica_requests();
+        self.write_at(ticket, replica_requests, effects);
         match step {
-            put::Step::Wait => {}
-            put::Step::Ask(question) => {
-                let now = self.desk.now.monotonic;
+            put::PutStep::Wait => {}
+            put::PutStep::Ask(question) => {
+                let now = self.requests.now.monotonic;
                 let until = self
-                    .desk
+                    .requests
                     .put(ticket)
                     .map(|put| put.on_asked(now, &question));
                 self.ask(ticket, *question, until.unwrap_or(now), effects);
             }
-            put::Step::ReadLocal => self.read_local(ticket, effects),
-            put::Step::Store(store) => self.store(ticket, *store, effects),
-            put::Step::Answer(reply) => self.answer_put(ticket, Ok(reply), effects),
-            put::Step::Fail(error) => self.answer_put(ticket, Err(error), effects),
-            put::Step::Close => return self.close_put(ticket),
+            put::PutStep::ReadLocal => self.read_local(ticket, effects),
+            put::PutStep::Store(store) => self.store(ticket, *store, effects),
+            put::PutStep::Answer(reply) => self.answer_put(ticket, Ok(reply), effects),
+            put::PutStep::Fail(error) => self.answer_put(ticket, Err(error), effects),
+            put::PutStep::Close => return self.close_put(ticket),
         }
-        let Some(put) = self.desk.put(ticket) else {
+        let Some(put) = self.requests.put(ticket) else {
             return;
         };
         if put.is_over() {
             return self.close_put(ticket);
         }
         let wakes_at = put.wakes_at();
-        self.desk.set_timer(ticket, wakes_at);
+        self.requests.set_timer(ticket, wakes_at);
     }
 
     pub(super) fn on_put_timer(&mut self, ticket: Ticket, effects: &mut Vec<Effect>) {
-        let silent = self.desk.put(ticket).map(|put| put.silent());
+        let silent = self.requests.put(ticket).map(|put| put.silent());
         self.on_silence(&silent.unwrap_or_default());
-        let now = self.desk.now.monotonic;
+        let now = self.requests.now.monotonic;
         self.with_put(ticket, effects, |put| put.on_timer(now));
     }
 
@@ -198,10 +214,10 @@ impl<S: Storage> Machine<S> {
     pub(super) fn write_at(
         &mut self,
         ticket: Ticket,
-        errands: Vec<Errand>,
+        replica_requests: Vec<ReplicaRequest>,
         effects: &mut Vec<Effect>,
     ) {
-        self.write_under(ticket, ticket, errands, effects);
+        self.write_under(ticket, ticket, replica_requests, effects);
     }
 
     /// Sends what a put has stored; the acknowledgements come under another ticket.
@@ -209,14 +225,16 @@ impl<S: Storage> Machine<S> {
         &mut self,
         put: Ticket,
         ticket: Ticket,
-        errands: Vec<Errand>,
+        replica_requests: Vec<ReplicaRequest>,
         effects: &mut Vec<Effect>,
     ) {
         let me = &self.me;
-        let errands = errands.into_iter().filter(|errand| errand.to != *me);
-        for Errand { to, hint_for } in errands {
+        let replica_requests = replica_requests
+            .into_iter()
+            .filter(|replica_request| replica_request.to != *me);
+        for ReplicaRequest { to, hint_for } in replica_requests {
             let Some((put, coordinated)) = self
-                .desk
+                .requests
                 .put(put)
                 .and_then(|put| Some((&*put, put.stored()?)))
             else {
@@ -244,12 +262,12 @@ impl<S: Storage> Machine<S> {
         outcome: Result<Box<PutReply>, PutError>,
         effects: &mut Vec<Effect>,
     ) {
-        let closes_at = self.desk.now.monotonic.after(PUT_STRAGGLERS_MS);
-        match self.desk.put(ticket) {
+        let closes_at = self.requests.now.monotonic.after(PUT_STRAGGLERS_MS);
+        match self.requests.put(ticket) {
             Some(put) if put.stored().is_some() => {
                 put.on_replied(closes_at);
-                self.desk.budget.on_answered(ticket);
-                let Some(put) = self.desk.put(ticket) else {
+                self.requests.budget.on_answered(ticket);
+                let Some(put) = self.requests.put(ticket) else {
                     return;
                 };
                 let origin = put.origin.clone();
@@ -263,7 +281,7 @@ impl<S: Storage> Machine<S> {
 
     /// Nobody is waited for any more: what a primary misses is kept for it here.
     fn close_put(&mut self, ticket: Ticket) {
-        let Some(Conversation::Put(put)) = self.desk.close(ticket) else {
+        let Some(Conversation::Put(put)) = self.requests.close(ticket) else {
             return;
         };
         let Some(coordinated) = put.stored() else {
@@ -272,9 +290,9 @@ impl<S: Storage> Machine<S> {
         let missing = put.missing().into_iter().filter(|node| *node != self.me);
         for home in missing.collect::<Vec<_>>() {
             let object = coordinated.object.clone();
-            let replaced: Vec<Replaced> = coordinated.replaced.clone().into_iter().collect();
+            let replaced: Vec<MergeLogEntry> = coordinated.replaced.clone().into_iter().collect();
             // Beyond the quota it is counted and left to the other ways of repair: it is no acknowledged copy.
-            let place = Place::Hint(home);
+            let place = ReplicaRole::Hint(home);
             let _ = self.write_copy(&place, &put.request.key, object, &replaced);
         }
     }
@@ -283,15 +301,18 @@ impl<S: Storage> Machine<S> {
         if !self.has_turn(ticket) {
             return;
         }
-        let Some(put) = self.desk.put(ticket) else {
+        let Some(put) = self.requests.put(ticket) else {
             return;
         };
         let key = put.request.key.clone();
-        let stands_in = *put.place() != Place::Home;
+        let stands_in = *put.place() != ReplicaRole::Home;
         let partition = self.view.placement.partition_of(&key);
         let found = match stands_in {
-            true => self.copies.known(partition, &key),
-            false => self.copies.record(partition, &key).map(|kept| kept.object),
+            true => self.replicas.known(partition, &key),
+            false => self
+                .replicas
+                .record(partition, &key)
+                .map(|kept| kept.object),
         };
         match found {
             Ok(object) => self.with_put(ticket, effects, |put| put.on_local(&object)),
@@ -306,10 +327,10 @@ impl<S: Storage> Machine<S> {
         error: StorageError,
         effects: &mut Vec<Effect>,
     ) {
-        let Some(Conversation::Put(put)) = self.desk.close(ticket) else {
+        let Some(Conversation::Put(put)) = self.requests.close(ticket) else {
             return;
         };
-        let Put {
+        let PutCoordinator {
             origin,
             request,
             deadline,
@@ -317,9 +338,14 @@ impl<S: Storage> Machine<S> {
         } = *put;
         let admitted = self.admit(&request);
         match (origin, admitted) {
-            (Origin::Client(client), Ok(Admitted { seats, .. })) => {
-                let primaries = self.in_order(&request, seats.primaries);
-                let resort = Resort::Others(self.in_order(&request, seats.others));
+            (
+                PutOrigin::Client(client),
+                Ok(Admitted {
+                    preference_list, ..
+                }),
+            ) => {
+                let primaries = self.in_order(&request, preference_list.primaries);
+                let resort = Resort::Others(self.in_order(&request, preference_list.others));
                 let forward = Forward::start(client, request, primaries, resort, deadline);
                 self.pass_on(forward, error.to_string(), effects);
             }
@@ -336,24 +362,24 @@ impl<S: Storage> Machine<S> {
         outcome: Result<Box<PutReply>, PutError>,
         effects: &mut Vec<Effect>,
     ) {
-        if let Some(Conversation::Put(put)) = self.desk.close(ticket) {
+        if let Some(Conversation::Put(put)) = self.requests.close(ticket) {
             self.reply_put(put.origin, outcome, effects);
         }
     }
 
     pub(super) fn reply_put(
         &mut self,
-        origin: Origin,
+        origin: PutOrigin,
         outcome: Result<Box<PutReply>, PutError>,
         effects: &mut Vec<Effect>,
     ) {
         match origin {
-            Origin::Client(client) => effects.push(Effect::ReplyPut { client, outcome }),
-            Origin::Forwarded { from, ticket } => {
+            PutOrigin::Client(client) => effects.push(Effect::ReplyPut { client, outcome }),
+            PutOrigin::Forwarded { from, ticket } => {
                 self.send(from, Message::ForwardReply { ticket, outcome }, effects);
             }
-            Origin::Background(key) => self.on_converged(&key, &outcome),
-            Origin::Unmerge { client, is_whole } => {
+            PutOrigin::Background(key) => self.on_converged(&key, &outcome),
+            PutOrigin::Unmerge { client, is_whole } => {
                 let outcome = outcome.map(|reply| Unmerged::Rewritten {
                     dot: reply.dot,
                     is_whole,
@@ -371,7 +397,7 @@ impl<S: Storage> Machine<S> {
         effects: &mut Vec<Effect>,
     ) {
         self.activity.guest_calls += 1;
-        let timeout_ms = deadline.since(self.desk.now.monotonic);
+        let timeout_ms = deadline.since(self.requests.now.monotonic);
         effects.push(Effect::Ask {
             ticket,
             question,

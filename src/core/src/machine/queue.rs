@@ -6,8 +6,8 @@
 //! Invariant: what waits was not begun: nothing was stored, and nobody was asked for good.
 
 use super::budget::Waiting;
-use super::desk::Conversation;
 use super::effect::Effect;
+use super::request_table::Conversation;
 use super::router::Machine;
 use crate::coordinator::put;
 use crate::coordinator::request::{GetError, PutError};
@@ -18,8 +18,8 @@ impl<S: Storage> Machine<S> {
     /// Counts what a get holds. One that turns out to be large where others leave no room is begun anew when they are
     /// done; says whether it is.
     pub(super) fn weigh_get(&mut self, ticket: Ticket) -> bool {
-        let is_surprised = self.desk.budget.is_surprised_by(ticket);
-        let Some(get) = self.desk.get(ticket) else {
+        let is_surprised = self.requests.budget.is_surprised_by(ticket);
+        let Some(get) = self.requests.get(ticket) else {
             return false;
         };
         let expected = get.expected_bytes();
@@ -27,19 +27,19 @@ impl<S: Storage> Machine<S> {
             return false;
         }
         if get.is_answered() || !is_surprised {
-            self.desk.hold(ticket, expected);
+            self.requests.hold(ticket, expected);
             return false;
         }
         let (client, request, deadline) = (get.client, get.request(), get.deadline);
-        self.desk.close(ticket);
+        self.requests.close(ticket);
         let waiting = Waiting::Get {
             client,
             request,
             expected,
         };
         let conversation = Conversation::Waiting(Box::new(waiting));
-        let ticket = self.desk.open(deadline, conversation);
-        self.desk.budget.line_up(ticket);
+        let ticket = self.requests.open(deadline, conversation);
+        self.requests.budget.line_up(ticket);
         true
     }
 
@@ -53,15 +53,15 @@ impl<S: Storage> Machine<S> {
         if self.overload().is_some() {
             return self.turn_away(waiting, effects);
         }
-        let deadline = self.desk.deadline(timeout_ms);
+        let deadline = self.requests.deadline(timeout_ms);
         let conversation = Conversation::Waiting(Box::new(waiting));
-        let ticket = self.desk.open(deadline, conversation);
-        self.desk.budget.line_up(ticket);
+        let ticket = self.requests.open(deadline, conversation);
+        self.requests.budget.line_up(ticket);
     }
 
     /// Its deadline came before its turn.
     pub(super) fn on_waiting_timer(&mut self, ticket: Ticket, effects: &mut Vec<Effect>) {
-        if let Some(Conversation::Waiting(waiting)) = self.desk.close(ticket) {
+        if let Some(Conversation::Waiting(waiting)) = self.requests.close(ticket) {
             self.turn_away(*waiting, effects);
         }
     }
@@ -82,22 +82,27 @@ impl<S: Storage> Machine<S> {
 
     /// Begins the next of those that wait, or ends one that has its answer. Says whether there may be more to do.
     pub(super) fn make_room(&mut self, effects: &mut Vec<Effect>) -> bool {
-        if !self.desk.budget.has_room() {
-            let Some(ticket) = self.desk.budget.next_answered() else {
+        if !self.requests.budget.has_room() {
+            let Some(ticket) = self.requests.budget.next_answered() else {
                 return false;
             };
-            match self.desk.conversation(ticket) {
+            match self.requests.conversation(ticket) {
                 Some(Conversation::Get(_)) => self.repair(ticket, effects),
-                Some(Conversation::Put(_)) => self.with_put(ticket, effects, |_| put::Step::Close),
+                Some(Conversation::Put(_)) => {
+                    self.with_put(ticket, effects, |_| put::PutStep::Close)
+                }
                 _ => {}
             }
             return true;
         }
-        let Some(ticket) = self.desk.budget.next_in_line() else {
+        let Some(ticket) = self.requests.budget.next_in_line() else {
             return false;
         };
-        let left_ms = self.desk.due_at(ticket).since(self.desk.now.monotonic);
-        let Some(Conversation::Waiting(waiting)) = self.desk.close(ticket) else {
+        let left_ms = self
+            .requests
+            .due_at(ticket)
+            .since(self.requests.now.monotonic);
+        let Some(Conversation::Waiting(waiting)) = self.requests.close(ticket) else {
             return true;
         };
         match *waiting {

@@ -3,27 +3,27 @@
 //! Invariant: what is restored is merged by its owners and acknowledged from their disks, this node's own included
 //! (laws 5, 8).
 
-use super::desk::Conversation;
 use super::effect::Effect;
 use super::message::{Message, ReplicaFailure};
+use super::request_table::Conversation;
 use super::router::Machine;
 use crate::bucket::Ack;
-use crate::coordinator::restore::{Restore, RestoreError, Step};
+use crate::coordinator::restore::{Restore, RestoreError, RestoreStep};
 use crate::names::{ClientId, NodeId, Ticket};
-use crate::replica::saved::Saved;
+use crate::replica::backup_record::BackupRecord;
 use crate::replica::storage::Storage;
 
 impl<S: Storage> Machine<S> {
     pub(super) fn on_restore(
         &mut self,
         client: ClientId,
-        saved: Saved,
+        saved: BackupRecord,
         timeout_ms: u64,
         effects: &mut Vec<Effect>,
     ) {
         let n = self.view.copies_of(&saved.key);
         let refused = match n {
-            _ if self.desk.is_full() => Some(RestoreError::Overloaded),
+            _ if self.requests.is_full() => Some(RestoreError::Overloaded),
             None => Some(RestoreError::NoSuchBucket(saved.key.bucket().clone())),
             Some(_) => None,
         };
@@ -31,17 +31,20 @@ impl<S: Storage> Machine<S> {
             let outcome = Err(error);
             return effects.push(Effect::ReplyRestore { client, outcome });
         }
-        let seats = self.view.seats(&saved.key, n.unwrap_or_default());
-        let mut owners = seats.primaries.iter().chain(&seats.pending);
+        let preference_list = self.view.preference_list(&saved.key, n.unwrap_or_default());
+        let mut owners = preference_list
+            .primaries
+            .iter()
+            .chain(&preference_list.pending);
         if let Some(node) = owners.find(|node| self.is_out_of_reach(node)) {
             let (key, node) = (saved.key.clone(), node.clone());
             let outcome = Err(RestoreError::Unreachable { key, node });
             return effects.push(Effect::ReplyRestore { client, outcome });
         }
-        let (restore, owners) = Restore::start(client, saved.key.clone(), seats);
-        let deadline = self.desk.deadline(timeout_ms);
+        let (restore, owners) = Restore::start(client, saved.key.clone(), preference_list);
+        let deadline = self.requests.deadline(timeout_ms);
         let conversation = Conversation::Restore(Box::new(restore));
-        let ticket = self.desk.open(deadline, conversation);
+        let ticket = self.requests.open(deadline, conversation);
         for to in owners {
             let message = Message::Write {
                 ticket,
@@ -71,7 +74,7 @@ impl<S: Storage> Machine<S> {
     }
 
     pub(super) fn on_restore_timer(&mut self, ticket: Ticket, effects: &mut Vec<Effect>) {
-        let silent: Vec<NodeId> = match self.desk.conversation(ticket) {
+        let silent: Vec<NodeId> = match self.requests.conversation(ticket) {
             Some(Conversation::Restore(restore)) => restore.missing().cloned().collect(),
             _ => return,
         };
@@ -83,18 +86,18 @@ impl<S: Storage> Machine<S> {
         &mut self,
         ticket: Ticket,
         effects: &mut Vec<Effect>,
-        turn: impl FnOnce(&mut Restore) -> Step,
+        turn: impl FnOnce(&mut Restore) -> RestoreStep,
     ) {
-        let Some(Conversation::Restore(restore)) = self.desk.conversation(ticket) else {
+        let Some(Conversation::Restore(restore)) = self.requests.conversation(ticket) else {
             return; // A late reply to a record that has failed.
         };
         let (client, step) = (restore.client, turn(restore));
         let outcome = match step {
-            Step::Wait => return,
-            Step::Answer => Ok(()),
-            Step::Fail(error) => Err(error),
+            RestoreStep::Wait => return,
+            RestoreStep::Answer => Ok(()),
+            RestoreStep::Fail(error) => Err(error),
         };
-        self.desk.close(ticket);
+        self.requests.close(ticket);
         effects.push(Effect::ReplyRestore { client, outcome });
     }
 }

@@ -7,24 +7,24 @@
 use super::activity::Activity;
 use super::background::Background;
 use super::budget::Budget;
-use super::desk::{Conversation, Desk, View};
 use super::effect::Effect;
 use super::event::Event;
-use super::lines::Lines;
+use super::forward_dedup::ForwardDedup;
+use super::merge_queue::MergeQueue;
 use super::message::{Message, ReplicaFailure};
-use super::passed::Passed;
+use super::request_table::{Conversation, RequestTable, View};
 use crate::causality::dot::Incarnation;
-use crate::coordinator::pressure::Pressure;
-use crate::coordinator::seat::Standing;
+use crate::coordinator::peer_load::PeerLoad;
+use crate::coordinator::replica_slot::Standing;
 use crate::names::{Key, Millis, NodeId, Now, Ticket};
 use crate::reconcile::answer::Answer;
 use crate::repair::contacts::Contacts;
 use crate::repair::detector::Detector;
 use crate::repair::hints::{Arming, Offers};
-use crate::repair::settings::Settings;
-use crate::replica::copy::Copies;
-use crate::replica::record::{Record, Replaced};
+use crate::repair::settings::RepairSettings;
+use crate::replica::record::{MergeLogEntry, Record};
 use crate::replica::storage::{Storage, StorageError};
+use crate::replica::store::ReplicaStore;
 use crate::ring::placement::Placement;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -33,18 +33,18 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Machine<S> {
     pub(super) me: NodeId,
-    pub(super) copies: Copies<S>,
+    pub(super) replicas: ReplicaStore<S>,
     pub(super) view: View,
-    pub(super) desk: Desk,
+    pub(super) requests: RequestTable,
     pub(super) activity: Activity,
     pub(super) background: Background,
-    pub(super) settings: Settings,
+    pub(super) settings: RepairSettings,
     pub(super) detector: Detector,
     pub(super) contacts: Contacts,
     pub(super) offers: Offers,
     pub(super) arming: Arming,
-    pub(super) lines: Lines,
-    pub(super) pressure: Pressure,
+    pub(super) lines: MergeQueue,
+    pub(super) pressure: PeerLoad,
 }
 
 impl<S: Storage> Machine<S> {
@@ -55,22 +55,22 @@ impl<S: Storage> Machine<S> {
         storage: S,
         placement: Arc<Placement>,
     ) -> Self {
-        let settings = Settings::default();
+        let settings = RepairSettings::default();
         Self {
             detector: Detector::new(settings.suspect_ms, settings.probe_ms),
             settings,
             contacts: Contacts::default(),
             offers: Offers::default(),
             arming: Arming::default(),
-            lines: Lines::default(),
-            pressure: Pressure::default(),
+            lines: MergeQueue::default(),
+            pressure: PeerLoad::default(),
             me,
-            copies: Copies::new(storage, incarnation),
+            replicas: ReplicaStore::new(storage, incarnation),
             view: View {
                 placement,
                 buckets: Arc::default(),
             },
-            desk: Desk {
+            requests: RequestTable {
                 now: Now {
                     monotonic: Millis(0),
                     wall_ms: 0,
@@ -80,7 +80,7 @@ impl<S: Storage> Machine<S> {
                 conversations: BTreeMap::new(),
                 timers: BTreeSet::new(),
                 to_self: VecDeque::new(),
-                passed: Passed::default(),
+                passed: ForwardDedup::default(),
                 budget: Budget::default(),
                 waiting: 0,
             },
@@ -91,8 +91,8 @@ impl<S: Storage> Machine<S> {
 
     /// Takes one event and appends what is to be done about it.
     pub fn step(&mut self, now: Now, event: Event, effects: &mut Vec<Effect>) {
-        self.desk.now = now;
-        self.copies.on_time(now);
+        self.requests.now = now;
+        self.replicas.on_time(now);
         self.background.rounds.arm(now.monotonic);
         self.arm(&event);
         if let Event::Get { client, .. } | Event::Put { client, .. } = &event {
@@ -110,12 +110,12 @@ impl<S: Storage> Machine<S> {
             self.background.on_effect(effect, now.monotonic);
         }
         self.note_changes();
-        let changes = self.copies.take_changes().into_iter();
+        let changes = self.replicas.take_changes().into_iter();
         effects.extend(changes.map(Effect::Changed));
     }
 
     fn tell_self(&mut self, effects: &mut Vec<Effect>) {
-        while let Some(message) = self.desk.to_self.pop_front() {
+        while let Some(message) = self.requests.to_self.pop_front() {
             let from = self.me.clone();
             self.on_message(from, message, effects);
         }
@@ -123,13 +123,13 @@ impl<S: Storage> Machine<S> {
 
     /// When `Event::Tick` is due, if nothing else happens before.
     pub fn next_deadline(&self) -> Option<Millis> {
-        let conversations = self.desk.timers.first().map(|(at, _)| *at);
+        let conversations = self.requests.timers.first().map(|(at, _)| *at);
         let others = [
             self.detector.next_at(),
             self.contacts.next_at(),
             self.next_offer(),
             self.background.wakes_at().filter(|_| !self.is_at_rest()),
-            self.copies.wakes_at(),
+            self.replicas.wakes_at(),
         ];
         let others = others.into_iter().flatten();
         conversations.into_iter().chain(others).min()
@@ -137,12 +137,12 @@ impl<S: Storage> Machine<S> {
 
     /// The incarnation that stands in this shard's tickets and dots.
     pub fn incarnation(&self) -> Incarnation {
-        self.copies.incarnation()
+        self.replicas.incarnation()
     }
 
     pub fn activity(&self) -> Activity {
         Activity {
-            copies: self.copies.counters(),
+            copies: self.replicas.counters(),
             anti_entropy_repairs: self.anti_entropy().keys_repaired,
             keys_transferred: self.background.transfers.keys_moved(),
             strays_handed_over: self.background.strays.handed_over(),
@@ -151,27 +151,27 @@ impl<S: Storage> Machine<S> {
             background_merges: self.converged().merged,
             background_merges_failed: self.converged().failed,
             reaps_refused: self.reaping().refused,
-            hints_pending: self.copies.ledger().total().count as u64,
-            hint_bytes: self.copies.ledger().total().bytes as u64,
+            hints_pending: self.replicas.hint_index().total().count as u64,
+            hint_bytes: self.replicas.hint_index().total().bytes as u64,
             ..self.activity
         }
     }
 
     /// Requests that are being coordinated, and hints on their way.
     pub fn conversations(&self) -> usize {
-        self.desk.conversations.len()
+        self.requests.conversations.len()
     }
 
     /// This node's own record of a key, for operators and tests, and what merges on put replaced.
-    pub fn inspect(&mut self, key: &Key) -> Result<(Record, Vec<Replaced>), StorageError> {
+    pub fn inspect(&mut self, key: &Key) -> Result<(Record, Vec<MergeLogEntry>), StorageError> {
         let key = &self.living(key.clone());
         let partition = self.view.placement.partition_of(key);
-        let record = self.copies.record(partition, key)?;
-        Ok((record, self.copies.retained(partition, key)?))
+        let record = self.replicas.record(partition, key)?;
+        Ok((record, self.replicas.retained(partition, key)?))
     }
 
     pub fn storage(&self) -> &S {
-        self.copies.storage()
+        self.replicas.storage()
     }
 
     fn take(&mut self, event: Event, effects: &mut Vec<Effect>) {
@@ -194,13 +194,13 @@ impl<S: Storage> Machine<S> {
             }
             Event::List {
                 client,
-                mut stretch,
+                mut key_range,
                 timeout_ms,
             } => {
-                if let Some(bucket) = self.view.living(&stretch.bucket) {
-                    stretch.bucket = bucket;
+                if let Some(bucket) = self.view.living(&key_range.bucket) {
+                    key_range.bucket = bucket;
                 }
-                self.on_list(client, stretch, timeout_ms, effects);
+                self.on_list(client, key_range, timeout_ms, effects);
             }
             Event::Restore {
                 client,
@@ -226,10 +226,10 @@ impl<S: Storage> Machine<S> {
                 if !self.background.is_told() {
                     self.walk_over_conflicts();
                 }
-                let now = self.desk.now.monotonic;
+                let now = self.requests.now.monotonic;
                 self.background.convergence.rearm(now);
                 self.background.on_buckets(&self.view.buckets, &buckets);
-                self.copies.keep_merges(&buckets);
+                self.replicas.keep_merges(&buckets);
                 self.view.buckets = buckets;
                 self.look_around(effects);
             }
@@ -248,12 +248,13 @@ impl<S: Storage> Machine<S> {
                 self.background_turn(effects);
             }
             Event::Pause(is_paused) => {
-                self.background.pause(self.desk.now.monotonic, is_paused);
+                self.background
+                    .pause(self.requests.now.monotonic, is_paused);
                 self.background_turn(effects);
             }
             Event::Peer { node, is_connected } => self.on_peer(&node, is_connected),
             Event::Room(room) => self.on_room(room, effects),
-            Event::Waiting(waiting) => self.desk.waiting = waiting,
+            Event::Waiting(waiting) => self.requests.waiting = waiting,
             Event::Settings(settings) => self.set(settings),
             Event::Tick => self.on_tick(effects),
         }
@@ -298,11 +299,11 @@ impl<S: Storage> Machine<S> {
             } => self.on_forwarded((from, ticket), *request, (timeout_ms, stands_in), effects),
             Message::List {
                 ticket,
-                stretch,
+                key_range,
                 hint_for,
                 placement_version,
             } => {
-                let asked = (&stretch, hint_for);
+                let asked = (&key_range, hint_for);
                 self.serve_list(from, ticket, asked, placement_version, effects);
             }
             Message::ListReply {
@@ -359,7 +360,7 @@ impl<S: Storage> Machine<S> {
         outcome: Result<(), ReplicaFailure>,
         effects: &mut Vec<Effect>,
     ) {
-        match self.desk.conversation(ticket) {
+        match self.requests.conversation(ticket) {
             Some(Conversation::Delivery(_)) => return self.on_hint_answered(from, ticket, outcome),
             Some(Conversation::Restore(_)) => {
                 return self.on_restore_answered(from, ticket, outcome, effects);
@@ -383,7 +384,7 @@ impl<S: Storage> Machine<S> {
         if let Answer::Failed(_) = answer {
             self.activity.guest_failures += 1;
         }
-        match self.desk.conversation(ticket) {
+        match self.requests.conversation(ticket) {
             Some(Conversation::Get(_)) => {
                 self.with_get(ticket, effects, |get| get.on_resolved(answer));
             }
@@ -411,11 +412,11 @@ impl<S: Storage> Machine<S> {
     }
 
     fn on_tick(&mut self, effects: &mut Vec<Effect>) {
-        if self.background.is_due(self.desk.now.monotonic) {
+        if self.background.is_due(self.requests.now.monotonic) {
             self.background_turn(effects);
         }
-        while let Some(ticket) = self.desk.due() {
-            match self.desk.conversation(ticket) {
+        while let Some(ticket) = self.requests.due() {
+            match self.requests.conversation(ticket) {
                 Some(Conversation::Get(_)) => self.on_get_timer(ticket, effects),
                 Some(Conversation::Put(_)) => self.on_put_timer(ticket, effects),
                 Some(Conversation::Forward(_)) => self.on_forward_timer(ticket, effects),

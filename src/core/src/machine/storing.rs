@@ -4,17 +4,17 @@
 
 use super::effect::Effect;
 use super::router::Machine;
-use crate::coordinator::merge::Store;
+use crate::coordinator::merge::PendingWrite;
+use crate::coordinator::replica_slot::ReplicaRequest;
 use crate::coordinator::request::PutError;
-use crate::coordinator::seat::Errand;
 use crate::limits::TRANSITION_HOLD_MS;
 use crate::names::{Key, Ticket};
-use crate::replica::copy::{CoordinateError, Coordinated};
 use crate::replica::storage::{Storage, StorageError};
+use crate::replica::store::{CoordinateError, Coordinated};
 
 impl<S: Storage> Machine<S> {
-    pub(super) fn store(&mut self, ticket: Ticket, store: Store, effects: &mut Vec<Effect>) {
-        let Some(put) = self.desk.put(ticket) else {
+    pub(super) fn store(&mut self, ticket: Ticket, store: PendingWrite, effects: &mut Vec<Effect>) {
+        let Some(put) = self.requests.put(ticket) else {
             return;
         };
         let (key, place) = (put.request.key.clone(), put.place().clone());
@@ -30,13 +30,13 @@ impl<S: Storage> Machine<S> {
         if let Some(error) = self.has_lost_its_quorum(ticket) {
             return self.end_put(ticket, Err(error), effects);
         }
-        let Store {
+        let PendingWrite {
             context,
             version,
             merge,
         } = store;
         match self
-            .copies
+            .replicas
             .coordinate(&place, partition, &key, &context, version, merge)
         {
             Ok(coordinated) => {
@@ -55,7 +55,7 @@ impl<S: Storage> Machine<S> {
         }
     }
 
-    /// Sends the stored object to the panel, and to the pending owners, which are not waited for; the local copy
+    /// Sends the stored object to the quorum tracker, and to the pending owners, which are not waited for; the local copy
     /// acknowledges like a remote one. A pending owner may stand in as well, so its own copy goes under a ticket of
     /// its own: the acknowledgement of that copy finds no put, and does not count for W.
     pub(super) fn replicate(
@@ -65,15 +65,15 @@ impl<S: Storage> Machine<S> {
         coordinated: Coordinated,
         effects: &mut Vec<Effect>,
     ) {
-        self.desk.hold(ticket, coordinated.object.size_bytes());
+        self.requests.hold(ticket, coordinated.object.size_bytes());
         let (late, me) = (self.late(), self.me.clone());
-        let now = self.desk.now.monotonic;
-        let Some(put) = self.desk.put(ticket) else {
+        let now = self.requests.now.monotonic;
+        let Some(put) = self.requests.put(ticket) else {
             return;
         };
         let ack = put.ack_of(&me);
         put.on_stored(coordinated, late);
-        let panel = put.take_errands();
+        let tracker = put.take_replica_requests();
         let properties = self.view.properties(key);
         let nodes = self.view.placement.nodes();
         if properties
@@ -83,10 +83,12 @@ impl<S: Storage> Machine<S> {
             put.hold(now, TRANSITION_HOLD_MS);
         }
         let n = properties.map_or(0, |properties| properties.n);
-        let pending = self.view.seats(key, n).pending.into_iter();
-        let pending: Vec<Errand> = pending.map(|to| Errand { to, hint_for: None }).collect();
-        self.write_at(ticket, panel, effects);
-        let uncounted = self.desk.ticket();
+        let pending = self.view.preference_list(key, n).pending.into_iter();
+        let pending: Vec<ReplicaRequest> = pending
+            .map(|to| ReplicaRequest { to, hint_for: None })
+            .collect();
+        self.write_at(ticket, tracker, effects);
+        let uncounted = self.requests.ticket();
         self.write_under(ticket, uncounted, pending, effects);
         self.acknowledge(me, ticket, Ok(()), ack, effects);
     }

@@ -1,6 +1,6 @@
 //! One turn of a shard's background: a slice of a tree, a piece of a sweep, and each exchange as far as it goes.
 //!
-//! Dynamo 4.7, 4.9. Decides what is begun and when the next turn is due; `exchanges` and `sweeping` do the rest.
+//! Dynamo 4.7, 4.9. Decides what is begun and when the next turn is due; `exchanges` and `misplaced` do the rest.
 //!
 //! Invariant: a turn that is due at once has done something, so turns without work come to an end.
 
@@ -11,8 +11,8 @@ use crate::limits::{PROGRESS_INTERVAL_MS, TRANSFER_RETRY_MS, TRANSFERS_MAX};
 use crate::names::{Key, Millis};
 use crate::repair::admission::WorkKind;
 use crate::repair::schedule::AntiEntropy;
-use crate::repair::transfer::{Stage, Transfer};
-use crate::replica::fingerprint::Noted;
+use crate::repair::transfer::{Transfer, TransferStage};
+use crate::replica::fingerprint::TreeUpdate;
 use crate::replica::storage::Storage;
 use crate::ring::partition::PartitionId;
 
@@ -37,9 +37,9 @@ impl<S: Storage> Machine<S> {
         if self.is_at_rest() {
             return;
         }
-        let now = self.desk.now.monotonic;
+        let now = self.requests.now.monotonic;
         self.note_changes();
-        self.grow(self.background.forest.next_slice());
+        self.grow(self.background.hash_trees.next_slice());
         let swept = self.sweep();
         let reaped = self.reap(effects);
         let cleared = self.clear();
@@ -67,7 +67,7 @@ impl<S: Storage> Machine<S> {
         let is_urgent = has_ended || has_told || done.contains(&Swept::Some);
         let background = &mut self.background;
         let needs_permit = background.work.is_held()
-            || background.forest.next_slice().is_some()
+            || background.hash_trees.next_slice().is_some()
             || done.contains(&Swept::Held);
         let permit = needs_permit.then(|| background.admission.next_permit_at(now));
         let has_room = background.work.count(Purpose::Transfer) < TRANSFERS_MAX;
@@ -94,32 +94,32 @@ impl<S: Storage> Machine<S> {
 
     /// Brings the trees up to what has been written. Before any tree is looked at.
     pub(super) fn note_changes(&mut self) {
-        let noted = self.copies.take_noted();
+        let noted = self.replicas.take_noted();
         if !noted.is_empty() {
-            let now = self.desk.now.monotonic;
+            let now = self.requests.now.monotonic;
             for noted in &noted {
-                if let Noted::Changed { key, values, .. } = noted {
+                if let TreeUpdate::Changed { key, values, .. } = noted {
                     self.background.convergence.note(now, key, *values);
                 }
             }
             let buckets = &self.view.buckets;
-            self.background.forest.note(noted, buckets, now);
+            self.background.hash_trees.note(noted, buckets, now);
         }
     }
 
     /// Begins the tree of a partition if it is not there, with its first slice or the next one, if background work may:
     /// whoever needs the tree of a small partition has it at once.
     pub(super) fn want_tree(&mut self, partition: PartitionId) {
-        let now = self.desk.now.monotonic;
-        self.background.forest.want(partition, now);
+        let now = self.requests.now.monotonic;
+        self.background.hash_trees.want(partition, now);
         if !self.is_at_rest() {
-            self.grow(self.background.forest.slice_of(partition));
+            self.grow(self.background.hash_trees.slice_of(partition));
         }
     }
 
     /// Builds a slice of a tree.
     fn grow(&mut self, next: Option<(PartitionId, Option<Key>)>) {
-        let now = self.desk.now.monotonic;
+        let now = self.requests.now.monotonic;
         let background = &mut self.background;
         let Some((partition, after)) = next else {
             return;
@@ -127,13 +127,15 @@ impl<S: Storage> Machine<S> {
         if !background.admission.permit(now, WorkKind::Trees) {
             return;
         }
-        match self.copies.slice(partition, after.as_ref(), None) {
+        match self.replicas.slice(partition, after.as_ref(), None) {
             Ok(slice) => {
                 let buckets = &self.view.buckets;
-                background.forest.on_slice(partition, &slice, buckets, now);
+                background
+                    .hash_trees
+                    .on_slice(partition, &slice, buckets, now);
             }
             Err(error) => {
-                background.forest.abandon(partition);
+                background.hash_trees.abandon(partition);
                 for running in background.work.running.values_mut() {
                     if running.exchange.job.partition == partition {
                         running.exchange.on_storage_failure(error.to_string());
@@ -146,7 +148,7 @@ impl<S: Storage> Machine<S> {
 
     /// One exchange for the round, and as many transfers as may be.
     fn begin_exchanges(&mut self) {
-        let now = self.desk.now;
+        let now = self.requests.now;
         if self.background.rounds.is_due(now.monotonic) {
             let background = &mut self.background;
             background.begin_round(&self.me, &self.view.placement, false);
@@ -169,7 +171,7 @@ impl<S: Storage> Machine<S> {
         let background = &self.background;
         let outlook = background.cluster.outlook(&self.me, &self.view.placement);
         let frozen = background.transfers.frozen(outlook, &self.view.buckets);
-        self.copies.freeze(frozen);
+        self.replicas.freeze(frozen);
     }
 
     /// Says once that nothing is left here that other nodes keep, hints included, if anybody waits for that. When to look
@@ -185,9 +187,9 @@ impl<S: Storage> Machine<S> {
         let is_over = background.is_told()
             && placement.is_switched_everywhere()
             && background.strays.is_over()
-            && self.copies.ledger().total().count == 0;
+            && self.replicas.hint_index().total().count == 0;
         if !is_over {
-            return Some(self.desk.now.monotonic.after(TRANSFER_RETRY_MS));
+            return Some(self.requests.now.monotonic.after(TRANSFER_RETRY_MS));
         }
         background.drained = Some(hash);
         let share = background.share();
@@ -195,12 +197,16 @@ impl<S: Storage> Machine<S> {
         effects.extend(mine.map(|partition| Effect::Progress {
             change,
             partition,
-            stage: Stage::Drained,
+            stage: TransferStage::Drained,
         }));
         None
     }
 
-    fn tell_progress(&mut self, reached: Vec<(PartitionId, Stage)>, effects: &mut Vec<Effect>) {
+    fn tell_progress(
+        &mut self,
+        reached: Vec<(PartitionId, TransferStage)>,
+        effects: &mut Vec<Effect>,
+    ) {
         let change = self.view.placement.change();
         effects.extend(
             reached

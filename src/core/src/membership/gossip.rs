@@ -1,7 +1,7 @@
 //! What nodes tell each other of the cluster (Dynamo 4.8.1): hashes first, rows only where those differ.
 //!
 //! Whole catalogs are reconciled by merging, so it does not matter what is lost, repeated or out of order.
-//! Decides nothing: `steward` does.
+//! Decides nothing: `node` does.
 //!
 //! Invariant: what is answered asks for less than what it answers, so two nodes that differ do not talk for ever.
 
@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 const FORMAT: u8 = 1;
 
-/// One message between two stewards.
+/// One message between two membership nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Gossip {
     /// My catalog has this hash, and these I do not reach.

@@ -5,11 +5,11 @@
 //!
 //! Invariant: whatever a node does about the members follows from its catalog; nobody is in charge.
 
-mod departing;
+mod departures;
 pub mod gossip;
+pub mod node;
 pub mod opinions;
 pub mod plan;
 pub mod policy;
 mod rounds;
 pub mod snapshot;
-pub mod steward;

@@ -12,7 +12,7 @@ use crate::limits::{
 };
 use crate::metadata::catalog::Catalog;
 use crate::names::NodeId;
-use crate::ring::change::{Change, ChangeId, Entry, Interrupted};
+use crate::ring::change::{ChangeId, ChangeLogEntry, Interrupted, RingChange};
 use crate::ring::member::{Member, MembersError, check_members};
 use crate::ring::placement::Placement;
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,10 +95,10 @@ pub enum PlanError {
 
 /// A change that has not been committed, and what it would cost.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Plan {
-    pub change: Change,
+pub struct ChangePlan {
+    pub change: RingChange,
     /// Copies of partitions that each node would hold, before and after; by name.
-    pub shares: BTreeMap<NodeId, Share>,
+    pub shares: BTreeMap<NodeId, NodeShare>,
     /// Copies of partitions that have to be made.
     pub copies_moved: usize,
     /// All copies of partitions, after the change.
@@ -107,7 +107,7 @@ pub struct Plan {
 
 /// Copies of partitions on one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Share {
+pub struct NodeShare {
     pub before: usize,
     pub after: usize,
     /// Of those after, the ones that it does not hold yet.
@@ -116,7 +116,7 @@ pub struct Share {
 
 /// Who asks, and when.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asked {
+pub struct Requester {
     pub by: NodeId,
     /// Wall clock, milliseconds since 1970; for the log of changes.
     pub at_ms: u64,
@@ -128,7 +128,7 @@ pub struct Asked {
 
 /// Of whom a majority has to be asked before a wish is committed: the members before it, and those that were given up
 /// without one. A cancelled change goes back to the members before that.
-pub fn electorate(last: &Change, wish: &Wish) -> BTreeSet<NodeId> {
+pub fn electorate(last: &RingChange, wish: &Wish) -> BTreeSet<NodeId> {
     let members = match wish {
         Wish::Cancel => &last.members_before,
         _ => &last.members,
@@ -142,8 +142,8 @@ pub fn plan(
     catalog: &Catalog,
     placement: &Placement,
     wish: &Wish,
-    asked: Asked,
-) -> Result<Plan, PlanError> {
+    asked: Requester,
+) -> Result<ChangePlan, PlanError> {
     let last = catalog.change().ok_or(PlanError::NoCluster)?;
     check_time(placement, wish)?;
     let members = members_after(catalog, last, wish, placement)?;
@@ -178,7 +178,7 @@ pub fn plan(
     dead.retain(is_out);
     unproven.retain(is_out);
     let mandates = last.mandates.saturating_add(u64::from(asked.has_majority));
-    let change = Change {
+    let change = RingChange {
         version: last.version.saturating_add(1),
         before: placement.current(),
         members,
@@ -190,7 +190,7 @@ pub fn plan(
         mandates,
         unproven,
     };
-    Ok(Plan::of(change, placement, copies(catalog)))
+    Ok(ChangePlan::of(change, placement, copies(catalog)))
 }
 
 fn check_time(placement: &Placement, wish: &Wish) -> Result<(), PlanError> {
@@ -211,7 +211,7 @@ fn check_time(placement: &Placement, wish: &Wish) -> Result<(), PlanError> {
 
 fn members_after(
     catalog: &Catalog,
-    last: &Change,
+    last: &RingChange,
     wish: &Wish,
     placement: &Placement,
 ) -> Result<Vec<Member>, PlanError> {
@@ -309,7 +309,7 @@ fn copies(catalog: &Catalog) -> u8 {
     most.unwrap_or(3)
 }
 
-fn ancestors_after(last: &Change) -> Vec<ChangeId> {
+fn ancestors_after(last: &RingChange) -> Vec<ChangeId> {
     let mut ancestors = last.ancestors.clone();
     ancestors.push(last.id());
     let surplus = ancestors.len().saturating_sub(CHANGES_REMEMBERED_MAX);
@@ -318,7 +318,7 @@ fn ancestors_after(last: &Change) -> Vec<ChangeId> {
 
 /// The change that this one is committed over, if anything of it still moves.
 fn interrupted(
-    last: &Change,
+    last: &RingChange,
     placement: &Placement,
 ) -> Result<Option<Box<Interrupted>>, PlanError> {
     let interrupted = placement.interrupted(last);
@@ -331,13 +331,13 @@ fn interrupted(
     }
 }
 
-fn log_after(last: &Change, wish: &Wish, asked: Asked) -> Vec<Entry> {
+fn log_after(last: &RingChange, wish: &Wish, asked: Requester) -> Vec<ChangeLogEntry> {
     let mut what = wish.to_string();
     while what.len() > CHANGE_TEXT_BYTES_MAX {
         what.pop();
     }
     let mut log = last.log.clone();
-    log.push(Entry {
+    log.push(ChangeLogEntry {
         version: last.version.saturating_add(1),
         issued_at_ms: asked.at_ms,
         by: asked.by,
@@ -373,10 +373,10 @@ impl std::fmt::Display for Wish {
     }
 }
 
-impl Plan {
-    fn of(change: Change, now: &Placement, n: u8) -> Self {
+impl ChangePlan {
+    fn of(change: RingChange, now: &Placement, n: u8) -> Self {
         let goal = Placement::new(&change, BTreeMap::new()).expect("the members were checked");
-        let mut shares: BTreeMap<NodeId, Share> = BTreeMap::new();
+        let mut shares: BTreeMap<NodeId, NodeShare> = BTreeMap::new();
         let (mut copies_moved, mut copies_total) = (0, 0);
         for partition in now.partitions().all() {
             let before = now.primaries(partition, n);

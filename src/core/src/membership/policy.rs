@@ -12,7 +12,7 @@ use crate::limits::REPLACE_AFTER_MS_MIN;
 use crate::metadata::catalog::Catalog;
 use crate::metadata::facts::MembershipPolicy;
 use crate::names::{Millis, NodeId};
-use crate::ring::change::Change;
+use crate::ring::change::RingChange;
 use crate::ring::placement::Placement;
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 const OBSERVERS_MIN: usize = 2;
 
 /// What a node knows when it looks whether something is to be done.
-pub struct Outlook<'a> {
+pub struct PolicyView<'a> {
     pub me: &'a NodeId,
     pub catalog: &'a Catalog,
     pub placement: &'a Placement,
@@ -33,7 +33,7 @@ pub struct Outlook<'a> {
 }
 
 /// What this node has to commit now, if anything.
-pub fn decide(outlook: &Outlook<'_>) -> Option<Wish> {
+pub fn decide(outlook: &PolicyView<'_>) -> Option<Wish> {
     let policy = outlook.catalog.policy();
     let change = outlook.catalog.change()?;
     if policy.paused || !outlook.is_first(change) {
@@ -46,14 +46,14 @@ pub fn decide(outlook: &Outlook<'_>) -> Option<Wish> {
     (may_join && !outlook.ready.is_empty()).then(|| Wish::Join(outlook.ready.clone()))
 }
 
-impl Outlook<'_> {
-    fn is_first(&self, change: &Change) -> bool {
+impl PolicyView<'_> {
+    fn is_first(&self, change: &RingChange) -> bool {
         let present = change.members.iter().map(|member| &member.id);
         let mut present = present.filter(|id| !self.suspects.contains(*id));
         present.next() == Some(self.me)
     }
 
-    fn given_up(&self, change: &Change, policy: &MembershipPolicy) -> Option<NodeId> {
+    fn given_up(&self, change: &RingChange, policy: &MembershipPolicy) -> Option<NodeId> {
         // A row may say less than an operator is allowed to.
         let window_ms = policy.replace_after_ms?.max(REPLACE_AFTER_MS_MIN);
         let members = &change.members;
@@ -71,7 +71,7 @@ impl Outlook<'_> {
     }
 
     /// A newcomer takes the place of a dead member; without one its copies go to the others, if enough are left.
-    fn without(&self, change: &Change, gone: NodeId) -> Option<Wish> {
+    fn without(&self, change: &RingChange, gone: NodeId) -> Option<Wish> {
         if let Some(new) = self.ready.first().cloned() {
             return Some(Wish::Replace { gone, new });
         }

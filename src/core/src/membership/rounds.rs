@@ -1,11 +1,11 @@
-//! What a steward does by itself: rounds of gossip, the policy, the news of what has moved (Dynamo 4.8.1, 4.8.2).
+//! What a membership node does by itself: rounds of gossip, the policy, the news of what has moved (Dynamo 4.8.1, 4.8.2).
 //!
 //! Invariant: a tick sets every timer that has come to a later time.
 
 use super::gossip::{Gossip, Reply};
-use super::policy::{Outlook, decide};
-use super::snapshot::{Effect, Snapshot, Stage, placement_of};
-use super::steward::Steward;
+use super::node::MembershipNode;
+use super::policy::{PolicyView, decide};
+use super::snapshot::{MembershipEffect, PartitionStage, Snapshot, placement_of};
 use crate::bucket::Properties;
 use crate::limits::{
     GOSSIP_INTERVAL_MS, JOIN_DELAY_MS, OPINION_LIFE_MS, POLICY_INTERVAL_MS, PROGRESS_INTERVAL_MS,
@@ -14,14 +14,14 @@ use crate::limits::{
 use crate::metadata::catalog::Catalog;
 use crate::metadata::row::{Fact, Subject};
 use crate::names::{NodeId, Now};
-use crate::ring::change::{ChangeId, Progress};
+use crate::ring::change::{ChangeId, ChangeProgress};
 use crate::ring::partition_set::PartitionSet;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-impl Steward {
+impl MembershipNode {
     /// Time has passed.
-    pub fn tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    pub fn tick(&mut self, now: Now, effects: &mut Vec<MembershipEffect>) {
         self.now = now;
         let at = now.monotonic;
         let late_ms = at.since(self.timers.gossip);
@@ -60,7 +60,7 @@ impl Steward {
         }
     }
 
-    fn gossip(&mut self, effects: &mut Vec<Effect>) {
+    fn gossip(&mut self, effects: &mut Vec<MembershipEffect>) {
         if !self.has_cluster() {
             for seed in self.seeds.clone() {
                 self.knock_at(seed, effects);
@@ -69,7 +69,7 @@ impl Steward {
         }
         let introduced = self.introduce_again(effects);
         if let Err(error) = introduced {
-            effects.push(Effect::Tell(format!(
+            effects.push(MembershipEffect::Tell(format!(
                 "this node cannot make itself known: {error}"
             )));
         }
@@ -80,7 +80,7 @@ impl Steward {
         if !self.suspects.is_empty() || self.is_draining() || !self.silent_leavers().is_empty() {
             for to in others.iter().cloned() {
                 let gossip = self.digest(true);
-                effects.push(Effect::Send { to, gossip });
+                effects.push(MembershipEffect::Send { to, gossip });
             }
         }
         let places = others.len() as u64;
@@ -88,7 +88,7 @@ impl Steward {
             let place = self.roll() % places;
             let to = others[place as usize].clone();
             let gossip = self.digest(false);
-            effects.push(Effect::Send { to, gossip });
+            effects.push(MembershipEffect::Send { to, gossip });
         }
     }
 
@@ -137,16 +137,16 @@ impl Steward {
     }
 
     /// What has just been edited here goes to everybody at once; what gets lost comes with the next rounds.
-    pub(super) fn tell_everybody(&self, subjects: &[Subject], effects: &mut Vec<Effect>) {
+    pub(super) fn tell_everybody(&self, subjects: &[Subject], effects: &mut Vec<MembershipEffect>) {
         let gossip = self.rows(Some(subjects), Reply::Difference); // Its bytes are shared by all copies.
         for to in self.others() {
             let gossip = gossip.clone();
-            effects.push(Effect::Send { to, gossip });
+            effects.push(MembershipEffect::Send { to, gossip });
         }
     }
 
     /// Works by another catalog from now on.
-    pub(super) fn adopt(&mut self, mut catalog: Catalog, effects: &mut Vec<Effect>) {
+    pub(super) fn adopt(&mut self, mut catalog: Catalog, effects: &mut Vec<MembershipEffect>) {
         let last = Arc::clone(&self.snapshot);
         let last = Some(&*last);
         let mut placement = placement_of(&catalog, &self.identity, last);
@@ -156,9 +156,9 @@ impl Steward {
         catalog.end_transitions(&placement);
         let before = self.snapshot.departed(&self.identity.me).is_some();
         let items = self.journal.write(&self.snapshot.catalog, &catalog);
-        effects.push(Effect::Store(items));
+        effects.push(MembershipEffect::Store(items));
         self.snapshot = Snapshot::of(catalog, Arc::new(placement), self.identity.facts.disk);
-        effects.push(Effect::Publish(Arc::clone(&self.snapshot)));
+        effects.push(MembershipEffect::Publish(Arc::clone(&self.snapshot)));
         if self.has_gone_on_unsaid() {
             let at = self.now.monotonic.after(PROGRESS_INTERVAL_MS);
             self.timers.progress.get_or_insert(at);
@@ -187,7 +187,7 @@ impl Steward {
     }
 
     /// Publishes it once everybody who takes part works by the placement of this node. Nobody goes back from there.
-    pub(super) fn note_agreement(&mut self, effects: &mut Vec<Effect>) {
+    pub(super) fn note_agreement(&mut self, effects: &mut Vec<MembershipEffect>) {
         let Snapshot {
             placement, hash, ..
         } = &*self.snapshot;
@@ -205,11 +205,11 @@ impl Steward {
                 placement,
                 ..snapshot
             });
-            effects.push(Effect::Publish(Arc::clone(&self.snapshot)));
+            effects.push(MembershipEffect::Publish(Arc::clone(&self.snapshot)));
         }
     }
 
-    pub(super) fn tell_progress(&mut self, effects: &mut Vec<Effect>) {
+    pub(super) fn tell_progress(&mut self, effects: &mut Vec<MembershipEffect>) {
         let Some(change) = self.snapshot.catalog.change() else {
             return self.moved.clear();
         };
@@ -225,7 +225,7 @@ impl Steward {
                 let chain: Vec<ChangeId> = change.chain().map(|last| last.id).collect();
                 progress.next(id, partitions, &chain)
             }
-            None => Progress::none(id, partitions),
+            None => ChangeProgress::none(id, partitions),
         };
         let mut drained = PartitionSet::none(partitions);
         let mut rows = Vec::new();
@@ -233,9 +233,9 @@ impl Steward {
         self.moved.retain(|(moved_for, ..)| *moved_for == id);
         for (_, partition, stage) in self.moved.iter().copied() {
             is_news |= match stage {
-                Stage::Copied => progress.copied.insert(partition),
-                Stage::Released => progress.released.insert(partition),
-                Stage::Drained => {
+                PartitionStage::Copied => progress.copied.insert(partition),
+                PartitionStage::Released => progress.released.insert(partition),
+                PartitionStage::Drained => {
                     drained.insert(partition);
                     false // It is told of all partitions at once.
                 }
@@ -253,7 +253,7 @@ impl Steward {
         if !rows.is_empty()
             && let Err(error) = self.edit(self.now, rows, effects)
         {
-            effects.push(Effect::Tell(format!(
+            effects.push(MembershipEffect::Tell(format!(
                 "what has moved cannot be told: {error}"
             )));
         }
@@ -270,7 +270,7 @@ impl Steward {
 
     /// Says how far this node is with buckets whose N, R or W changed. No edit: it takes the place of none. What is said
     /// is kept until the transition is over: rows of a member may have taken the place of those that said it.
-    fn tell_reports(&mut self, effects: &mut Vec<Effect>) {
+    fn tell_reports(&mut self, effects: &mut Vec<MembershipEffect>) {
         let mut catalog = Catalog::clone(&self.snapshot.catalog);
         let me = &self.identity.me;
         let reports = self.reports.iter();
@@ -287,14 +287,14 @@ impl Steward {
         }
     }
 
-    fn follow_policy(&mut self, effects: &mut Vec<Effect>) {
+    fn follow_policy(&mut self, effects: &mut Vec<MembershipEffect>) {
         self.give_up_silent_leavers(effects);
         let ready = self.ready();
         let suspects: BTreeSet<NodeId> = self.suspects.keys().cloned().collect();
         let Snapshot {
             catalog, placement, ..
         } = &*self.snapshot;
-        let wish = decide(&Outlook {
+        let wish = decide(&PolicyView {
             me: &self.identity.me,
             catalog,
             placement,
@@ -308,7 +308,7 @@ impl Steward {
             return;
         }
         if let Err(error) = self.propose(self.now, &wish, None, false, effects) {
-            effects.push(Effect::Tell(format!(
+            effects.push(MembershipEffect::Tell(format!(
                 "the policy asks to {wish}, but {error}"
             )));
         }

@@ -1,9 +1,9 @@
-//! What a steward works by, what it answers, and what it wants done.
+//! What a membership node works by, what it answers, and what it wants done.
 //!
 //! Invariant: a placement follows from its catalog alone.
 
 use super::gossip::Gossip;
-use super::plan::{Plan, PlanError};
+use super::plan::{ChangePlan, PlanError};
 use crate::metadata::catalog::{Catalog, EditError};
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::facts::{NodeFacts, PROTOCOL_MIN, Speaks};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// What is to be done, in this order.
 #[derive(Debug, Clone)]
-pub enum Effect {
+pub enum MembershipEffect {
     /// Store it, and sync, before what follows.
     Store(Vec<StoredItem>),
     /// Services and shards work by this from now on.
@@ -35,7 +35,7 @@ pub enum Effect {
     /// A proposed change was committed, or not.
     Decided {
         id: ProposalId,
-        outcome: Result<Box<Plan>, CommitError>,
+        outcome: Result<Box<ChangePlan>, CommitError>,
     },
     /// The same, and somebody has to do something about it.
     Warn(String),
@@ -160,7 +160,7 @@ impl Snapshot {
 
 /// Who this node is, and how it gets in.
 #[derive(Debug, Clone)]
-pub struct Identity {
+pub struct NodeIdentity {
     pub me: NodeId,
     pub facts: NodeFacts,
     /// The secret that admits nodes; none: nobody joins by itself here.
@@ -170,7 +170,7 @@ pub struct Identity {
 
 /// How far a shard is with one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
+pub enum PartitionStage {
     Copied,
     Released,
     /// Nothing is left of it that other nodes keep.
@@ -210,7 +210,7 @@ pub enum CommitError {
 /// Where everything is by a catalog; a newcomer without one holds everything, alone, and serves nothing.
 pub(super) fn placement_of(
     catalog: &Catalog,
-    identity: &Identity,
+    identity: &NodeIdentity,
     last: Option<&Snapshot>,
 ) -> Placement {
     let progress = catalog.progress();
@@ -238,7 +238,7 @@ pub(super) fn placement_of(
 }
 
 /// Those whose messages are dropped by everybody; and this node, if its disk has departed.
-fn leavers_of(catalog: &Catalog, identity: &Identity) -> BTreeSet<NodeId> {
+fn leavers_of(catalog: &Catalog, identity: &NodeIdentity) -> BTreeSet<NodeId> {
     let mut departed = catalog.departed_nodes();
     let (me, disk) = (&identity.me, identity.facts.disk);
     if catalog.departed(me, disk).is_some() {

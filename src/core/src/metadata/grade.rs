@@ -1,6 +1,6 @@
 //! How far a resolver was found to keep the laws of merging, and what that allows.
 //!
-//! The check itself runs guests and lives in `wasm::laws`; here is its outcome, as rows of the catalog carry it. A
+//! The check itself runs guests and lives in `sandbox::laws`; here is its outcome, as rows of the catalog carry it. A
 //! plugin that is not even deterministic has no grade: it is refused.
 //!
 //! Invariant: only a resolver of the highest grade may decide what is stored (law 6).

@@ -10,7 +10,7 @@
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{CHANGES_OVERRULED_MAX, CHANGES_REMEMBERED_MAX, MEMBERS_MAX};
 use crate::names::NodeId;
-use crate::ring::change::{Change, ChangeId};
+use crate::ring::change::{ChangeId, RingChange};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The latest changes that lost, by how many there were before them: whether each node has handed over all that it held.
@@ -25,7 +25,7 @@ const NODES_MAX: usize = 2 * MEMBERS_MAX;
 impl Overruled {
     /// Notes that one change lost against another. Nothing to do if the other one goes on from it, or knew better from
     /// the start: the founding change has moved nothing.
-    pub fn note(&mut self, lost: &Change, kept: &Change) {
+    pub fn note(&mut self, lost: &RingChange, kept: &RingChange) {
         let id = lost.id();
         if lost.version <= 1 || id == kept.id() || goes_on_from(kept, lost.version, id) {
             return;
@@ -122,7 +122,7 @@ impl Overruled {
 
 /// Whether a change was made by somebody who knew the other one. Of one that is too long ago nothing is known, and it is
 /// taken for one that was gone on from, as it is in a cluster that never was cut in two.
-fn goes_on_from(kept: &Change, version: u64, id: ChangeId) -> bool {
+fn goes_on_from(kept: &RingChange, version: u64, id: ChangeId) -> bool {
     if kept.ancestors.contains(&id) {
         return true;
     }
@@ -140,12 +140,12 @@ mod tests {
         NodeId::new(name).expect("a good name")
     }
 
-    fn change(version: u64, members: &[&str], ancestors: &[&Change]) -> Change {
+    fn change(version: u64, members: &[&str], ancestors: &[&RingChange]) -> RingChange {
         let partitions = Partitions::new(4).expect("in bounds");
         let members = members.iter().map(|name| Member::new(node(name)));
-        let first = Change::first(partitions, members.collect()).expect("good members");
+        let first = RingChange::first(partitions, members.collect()).expect("good members");
         let before = ancestors.last().map(|parent| parent.members.clone());
-        Change {
+        RingChange {
             version,
             members_before: before.unwrap_or_default(),
             ancestors: ancestors.iter().map(|parent| parent.id()).collect(),

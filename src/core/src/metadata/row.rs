@@ -17,7 +17,7 @@ use crate::limits::{
 };
 use crate::names::{BucketName, Digest, NodeId};
 use crate::owned_bytes::OwnedBytes;
-use crate::ring::change::{Change, Progress};
+use crate::ring::change::{ChangeProgress, RingChange};
 use bytes::Bytes;
 
 /// What a row is about.
@@ -53,8 +53,8 @@ pub enum Fact {
     /// The plugin is removed, unless a bucket uses it all the same.
     RemovedPlugin(RemovedPlugin),
     Node(NodeFacts),
-    Change(Box<Change>),
-    Progress(Progress),
+    Change(Box<RingChange>),
+    Progress(ChangeProgress),
     Policy(MembershipPolicy),
     Overruled(Overruled),
     Pause(bool),
@@ -419,8 +419,8 @@ impl Fact {
                 facts: PluginFacts::decode(reader)?,
             })),
             b'n' => Ok(Self::Node(NodeFacts::decode(reader)?)),
-            b'c' => Ok(Self::Change(Box::new(Change::decode(reader)?))),
-            b'g' => Ok(Self::Progress(Progress::decode(reader)?)),
+            b'c' => Ok(Self::Change(Box::new(RingChange::decode(reader)?))),
+            b'g' => Ok(Self::Progress(ChangeProgress::decode(reader)?)),
             b'y' => Ok(Self::Policy(MembershipPolicy::decode(reader)?)),
             b'o' => Ok(Self::Overruled(Overruled::decode(reader)?)),
             b's' => match reader.byte()? {

@@ -8,9 +8,9 @@
 
 use super::difference::Mode;
 use super::exchange::Job;
-use super::transfer::Outlook;
+use super::transfer::TransferView;
 use crate::bucket::BucketTable;
-use crate::bucket::transition::Report;
+use crate::bucket::transition::TransitionReport;
 use crate::limits::TRANSFER_RETRY_MS;
 use crate::names::{BucketName, Millis};
 use crate::ring::change::ChangeId;
@@ -23,7 +23,7 @@ struct Open {
     replicas: u8,
     /// The tickets that had been drawn when it was first seen.
     tickets: u64,
-    reported: Option<Report>,
+    reported: Option<TransitionReport>,
     is_adopted_by_all: bool,
 }
 
@@ -51,13 +51,13 @@ pub struct Backfill {
 pub struct Reported {
     pub bucket: BucketName,
     pub transition: u64,
-    pub report: Report,
+    pub report: TransitionReport,
 }
 
 impl Backfill {
     /// Takes up the transitions that are open now; so many tickets have been drawn. True: the owners are others, and what
     /// runs serves no purpose any more.
-    pub fn look(&mut self, outlook: Outlook<'_>, buckets: &BucketTable, tickets: u64) -> bool {
+    pub fn look(&mut self, outlook: TransferView<'_>, buckets: &BucketTable, tickets: u64) -> bool {
         let mut known = std::mem::take(&mut self.open);
         let nodes = outlook.placement.nodes();
         for (bucket, properties) in buckets {
@@ -67,7 +67,9 @@ impl Backfill {
             let before = known.remove(&open.id);
             let reported = before.as_ref().and_then(|before| before.reported);
             // What it had copied in an earlier life may have gone with its disk.
-            let adopted = open.report_of(outlook.me).map(|_| Report::Adopted);
+            let adopted = open
+                .report_of(outlook.me)
+                .map(|_| TransitionReport::Adopted);
             self.open.insert(
                 open.id,
                 Open {
@@ -106,11 +108,11 @@ impl Backfill {
         for (transition, open) in &mut self.open {
             let is_over = oldest.is_none_or(|oldest| oldest > open.tickets);
             if open.reported.is_none() && is_over {
-                open.reported = Some(Report::Adopted);
+                open.reported = Some(TransitionReport::Adopted);
                 adopted.push(Reported {
                     bucket: open.bucket.clone(),
                     transition: *transition,
-                    report: Report::Adopted,
+                    report: TransitionReport::Adopted,
                 });
             }
         }
@@ -118,12 +120,12 @@ impl Backfill {
     }
 
     /// Begins a pass if there is something to copy and everybody stands still.
-    pub fn begin(&mut self, outlook: Outlook<'_>) {
+    pub fn begin(&mut self, outlook: TransferView<'_>) {
         if self.open.is_empty() || self.pass.is_some() || !outlook.placement.is_settled() {
             return;
         }
         let precedence = outlook.placement.precedence();
-        let complete = Some(Report::Complete(precedence));
+        let complete = Some(TransitionReport::Complete(precedence));
         let ready = self.open.iter();
         let ready = ready.filter(|(_, open)| open.is_adopted_by_all && open.reported < complete);
         let ready: BTreeMap<u64, u8> = ready.map(|(id, open)| (*id, open.replicas)).collect();
@@ -169,7 +171,7 @@ impl Backfill {
         let Some(pass) = self.pass.take_if(is_over) else {
             return Vec::new();
         };
-        let report = Report::Complete(pass.precedence);
+        let report = TransitionReport::Complete(pass.precedence);
         let mut complete = Vec::new();
         for transition in pass.transitions {
             if let Some(open) = self.open.get_mut(&transition) {
@@ -192,7 +194,7 @@ impl Backfill {
 }
 
 /// This node takes all that the other replicas have.
-fn jobs(outlook: Outlook<'_>, counts: &BTreeSet<u8>) -> VecDeque<Job> {
+fn jobs(outlook: TransferView<'_>, counts: &BTreeSet<u8>) -> VecDeque<Job> {
     let mut jobs = VecDeque::new();
     let partitions = outlook.placement.partitions().all();
     for partition in partitions.filter(|partition| outlook.share.holds(*partition)) {

@@ -10,7 +10,7 @@ use crate::limits::{
     CONVERGE_WINDOW, KEYS_KNOWN_BYTES_MAX,
 };
 use crate::names::{BucketName, Key, Millis};
-use crate::replica::conflicts::Found;
+use crate::replica::conflicts::ConflictPage;
 use crate::replica::key_table::KeyTable;
 use crate::ring::partition::PartitionId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -223,7 +223,7 @@ impl Convergence {
     }
 
     /// What the walk has found where `place` said.
-    pub fn on_walked(&mut self, now: Millis, found: Found) {
+    pub fn on_walked(&mut self, now: Millis, found: ConflictPage) {
         for key in found.keys {
             if self.known.is_full() {
                 self.is_overfull = true;
@@ -326,7 +326,7 @@ mod tests {
         assert!(conflicts.wants_walk());
         conflicts.begin_walk([PartitionId(3)].into_iter());
         assert_eq!(conflicts.place(), Some((PartitionId(3), None)));
-        let found = Found {
+        let found = ConflictPage {
             keys: vec![numbered(CONFLICTS_KNOWN_MAX)],
             next: None,
         };

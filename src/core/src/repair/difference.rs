@@ -19,7 +19,7 @@ pub enum Mode {
 
 /// What has to happen to one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Need {
+pub enum KeyRepair {
     /// The peer is sent this node's copy.
     Give,
     /// This node asks for the peer's copy.
@@ -29,7 +29,11 @@ pub enum Need {
 }
 
 /// The keys in which two lists differ, and what each of them needs.
-pub fn differences(mine: &[(Key, u128)], theirs: &[(Key, u128)], mode: Mode) -> Vec<(Key, Need)> {
+pub fn differences(
+    mine: &[(Key, u128)],
+    theirs: &[(Key, u128)],
+    mode: Mode,
+) -> Vec<(Key, KeyRepair)> {
     let mut sides: BTreeMap<&Key, (u128, u128)> = BTreeMap::new();
     for (key, fingerprint) in mine {
         sides.entry(key).or_default().0 = *fingerprint;
@@ -43,9 +47,9 @@ pub fn differences(mine: &[(Key, u128)], theirs: &[(Key, u128)], mode: Mode) -> 
     let needs = needs.filter_map(|(key, (mine, theirs))| {
         let need = match (mode, mine, theirs) {
             (Mode::Give, 0, _) | (Mode::Take, _, 0) => return None,
-            (Mode::Give, ..) | (Mode::Both, _, 0) => Need::Give,
-            (Mode::Take, ..) | (Mode::Both, 0, _) => Need::Take,
-            (Mode::Both, ..) => Need::Both,
+            (Mode::Give, ..) | (Mode::Both, _, 0) => KeyRepair::Give,
+            (Mode::Take, ..) | (Mode::Both, 0, _) => KeyRepair::Take,
+            (Mode::Both, ..) => KeyRepair::Both,
         };
         Some((key.clone(), need))
     });

@@ -5,9 +5,9 @@
 //!
 //! Invariant: it ends: every answer brings it on, and without one for `EXCHANGE_STALL_MS` it has failed (law 12).
 
-use super::difference::{Mode, Need, differences, up_to};
+use super::difference::{KeyRepair, Mode, differences, up_to};
 use super::hash_tree::{LeafSet, Tree};
-use super::inquiry::{Answer, Ask, Refusal};
+use super::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
 use crate::limits::{EXCHANGE_STALL_MS, EXCHANGE_WINDOW, EXCHANGE_WINDOW_BYTES, TREE_WAIT_MS};
 use crate::names::{Key, Millis, NodeId};
 use crate::replica::listing::Slice;
@@ -25,29 +25,29 @@ pub struct Job {
 
 /// What comes next.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
+pub enum ExchangeStep {
     /// For an answer, or until `wakes_at`.
     Wait,
     /// This node's own tree has to be built first.
     Grow,
     /// Put this question to the peer; the answer goes to `on_answer`.
-    Ask(Ask),
+    Ask(TreeQuery),
     /// List the own keys behind this one; they go to `on_slice`.
     List(Option<Key>),
     /// Move this key, if background work may; then `on_begun`, or `put_back`.
-    Move(Key, Need),
+    Move(Key, KeyRepair),
     /// Tell `on_synced` when all that this node holds is on its disk.
     SyncSelf,
-    End(Result<(), Failure>),
+    End(Result<(), ExchangeError>),
 }
 
 /// Why an exchange ended before it was through.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
+pub enum ExchangeError {
     #[error("the peer cannot be reached")]
     Unreachable,
     #[error("the peer refused: {0}")]
-    Refused(Refusal),
+    Refused(TreeRefusal),
     #[error("no progress for {EXCHANGE_STALL_MS} ms")]
     Stalled,
     #[error("this node's storage failed: {0}")]
@@ -72,7 +72,7 @@ enum Stage {
     Move(Option<Key>),
     Doubt,
     Settle,
-    Ended(Result<(), Failure>),
+    Ended(Result<(), ExchangeError>),
 }
 
 /// One exchange.
@@ -87,7 +87,7 @@ pub struct Exchange {
     /// As far as the peer has built its tree.
     peer_records: u64,
     leaves: LeafSet,
-    todo: VecDeque<(Key, Need)>,
+    todo: VecDeque<(Key, KeyRepair)>,
     in_flight: usize,
     bytes_in_flight: usize,
     found: u64,
@@ -130,78 +130,78 @@ impl Exchange {
     }
 
     /// What to do now. `tree` is this node's own, if it is there.
-    pub fn turn(&mut self, now: Millis, tree: Option<&Tree>) -> Step {
+    pub fn turn(&mut self, now: Millis, tree: Option<&Tree>) -> ExchangeStep {
         if now >= self.deadline {
-            self.end(Err(Failure::Stalled));
+            self.end(Err(ExchangeError::Stalled));
         }
         if let Stage::Ended(outcome) = &self.stage {
-            return Step::End(outcome.clone());
+            return ExchangeStep::End(outcome.clone());
         }
         if self.is_waiting || now < self.not_before {
-            return Step::Wait;
+            return ExchangeStep::Wait;
         }
         match &self.stage {
             Stage::Root | Stage::Leaves if tree.is_none() => {
                 self.on_progress(now); // The own tree grows, or fails loudly.
                 self.stage = Stage::Root;
-                Step::Grow
+                ExchangeStep::Grow
             }
-            Stage::Root => self.ask(Ask::Root),
-            Stage::Leaves => self.ask(Ask::Leaves),
-            Stage::List(after) => Step::List(after.clone()),
+            Stage::Root => self.ask(TreeQuery::Root),
+            Stage::Leaves => self.ask(TreeQuery::Leaves),
+            Stage::List(after) => ExchangeStep::List(after.clone()),
             Stage::Keys { after, upto, .. } => {
                 let (leaves, after, upto) = (self.leaves, after.clone(), upto.clone());
-                self.ask(Ask::Keys {
+                self.ask(TreeQuery::Keys {
                     leaves,
                     after,
                     upto,
                 })
             }
             Stage::Move(_) => self.move_next(now),
-            Stage::Doubt => self.ask(Ask::Doubt),
+            Stage::Doubt => self.ask(TreeQuery::Doubt),
             Stage::Settle if self.job.mode == Mode::Take => {
                 self.is_waiting = true;
-                Step::SyncSelf
+                ExchangeStep::SyncSelf
             }
-            Stage::Settle => self.ask(Ask::Sync),
-            Stage::Ended(outcome) => Step::End(outcome.clone()),
+            Stage::Settle => self.ask(TreeQuery::Sync),
+            Stage::Ended(outcome) => ExchangeStep::End(outcome.clone()),
         }
     }
 
-    fn ask(&mut self, ask: Ask) -> Step {
+    fn ask(&mut self, ask: TreeQuery) -> ExchangeStep {
         self.is_waiting = true;
-        Step::Ask(ask)
+        ExchangeStep::Ask(ask)
     }
 
-    fn move_next(&mut self, now: Millis) -> Step {
+    fn move_next(&mut self, now: Millis) -> ExchangeStep {
         let is_full =
             self.in_flight >= EXCHANGE_WINDOW || self.bytes_in_flight >= EXCHANGE_WINDOW_BYTES;
         if self.todo.is_empty() && self.in_flight == 0 {
             return self.leave_move(now);
         }
         if is_full {
-            return Step::Wait;
+            return ExchangeStep::Wait;
         }
         match self.todo.pop_front() {
-            Some((key, need)) => Step::Move(key, need),
-            None => Step::Wait,
+            Some((key, need)) => ExchangeStep::Move(key, need),
+            None => ExchangeStep::Wait,
         }
     }
 
-    fn leave_move(&mut self, now: Millis) -> Step {
+    fn leave_move(&mut self, now: Millis) -> ExchangeStep {
         let Stage::Move(next) = &self.stage else {
-            return Step::Wait;
+            return ExchangeStep::Wait;
         };
         let next = next.clone();
         self.on_progress(now);
         match next {
             Some(after) => {
                 self.stage = Stage::List(Some(after.clone()));
-                Step::List(Some(after))
+                ExchangeStep::List(Some(after))
             }
             None if self.found == 0 && self.job.mode == Mode::Both => {
                 self.stage = Stage::Doubt;
-                self.ask(Ask::Doubt)
+                self.ask(TreeQuery::Doubt)
             }
             None => {
                 self.finish();
@@ -214,7 +214,7 @@ impl Exchange {
     fn finish(&mut self) {
         if self.failed > 0 {
             let (failed, reason) = (self.failed, self.reason.clone());
-            return self.end(Err(Failure::Keys { failed, reason }));
+            return self.end(Err(ExchangeError::Keys { failed, reason }));
         }
         match self.job.mode {
             Mode::Both => self.end(Ok(())),
@@ -222,7 +222,7 @@ impl Exchange {
         }
     }
 
-    fn end(&mut self, outcome: Result<(), Failure>) {
+    fn end(&mut self, outcome: Result<(), ExchangeError>) {
         if !matches!(self.stage, Stage::Ended(_)) {
             self.stage = Stage::Ended(outcome);
         }
@@ -233,31 +233,31 @@ impl Exchange {
     }
 
     /// The answer to the question of a stage.
-    pub fn on_answer(&mut self, now: Millis, answer: Answer, tree: Option<&Tree>) {
+    pub fn on_answer(&mut self, now: Millis, answer: TreeAnswer, tree: Option<&Tree>) {
         if !self.is_waiting {
             return;
         }
         self.is_waiting = false;
-        if let Answer::Refused(refusal) = answer {
+        if let TreeAnswer::Refused(refusal) = answer {
             return self.end(Err(refused(refusal)));
         }
         match &answer {
             // A peer that does not get on with its tree is one that does not answer.
-            Answer::Building { records } if *records <= self.peer_records => {}
+            TreeAnswer::Building { records } if *records <= self.peer_records => {}
             _ => self.on_progress(now),
         }
         match (&mut self.stage, answer) {
-            (Stage::Root | Stage::Leaves, Answer::Building { records }) => {
+            (Stage::Root | Stage::Leaves, TreeAnswer::Building { records }) => {
                 self.peer_records = records;
                 self.stage = Stage::Root;
                 self.not_before = now.after(TREE_WAIT_MS);
             }
-            (Stage::Root, Answer::Root(theirs)) => match tree.map(Tree::root) {
+            (Stage::Root, TreeAnswer::Root(theirs)) => match tree.map(Tree::root) {
                 Some(mine) if mine == theirs => self.finish(),
                 Some(_) => self.stage = Stage::Leaves,
                 None => {} // It was lost meanwhile: build it, and ask again.
             },
-            (Stage::Leaves, Answer::Leaves(theirs)) => match tree {
+            (Stage::Leaves, TreeAnswer::Leaves(theirs)) => match tree {
                 Some(tree) => {
                     self.leaves = tree.differing(&theirs);
                     match self.leaves.is_empty() {
@@ -267,7 +267,7 @@ impl Exchange {
                 }
                 None => self.stage = Stage::Root,
             },
-            (Stage::Keys { mine, upto, .. }, Answer::Keys { keys, covered }) => {
+            (Stage::Keys { mine, upto, .. }, TreeAnswer::Keys { keys, covered }) => {
                 let mine = up_to(std::mem::take(mine), covered.as_ref());
                 let theirs = up_to(keys, covered.as_ref().or(upto.as_ref()));
                 let next = covered.or(upto.take());
@@ -276,8 +276,8 @@ impl Exchange {
                 self.todo = differing.into();
                 self.stage = Stage::Move(next);
             }
-            (Stage::Doubt | Stage::Settle, Answer::Done { .. }) => self.end(Ok(())),
-            _ => self.end(Err(Failure::Refused(Refusal::Storage(
+            (Stage::Doubt | Stage::Settle, TreeAnswer::Done { .. }) => self.end(Ok(())),
+            _ => self.end(Err(ExchangeError::Refused(TreeRefusal::Storage(
                 "its answer does not fit the question".to_owned(),
             )))),
         }
@@ -303,7 +303,7 @@ impl Exchange {
     }
 
     pub fn on_storage_failure(&mut self, reason: String) {
-        self.end(Err(Failure::Storage(reason)));
+        self.end(Err(ExchangeError::Storage(reason)));
     }
 
     /// A key is on its way, with so many bytes.
@@ -321,7 +321,7 @@ impl Exchange {
     }
 
     /// The key could not be begun yet.
-    pub fn put_back(&mut self, now: Millis, key: Key, need: Need) {
+    pub fn put_back(&mut self, now: Millis, key: Key, need: KeyRepair) {
         self.on_held(now);
         self.todo.push_front((key, need));
     }
@@ -335,13 +335,13 @@ impl Exchange {
     }
 
     /// A key that was on its way could not be moved.
-    pub fn on_not_moved(&mut self, bytes: usize, refusal: Refusal) {
+    pub fn on_not_moved(&mut self, bytes: usize, refusal: TreeRefusal) {
         self.in_flight = self.in_flight.saturating_sub(1);
         self.bytes_in_flight = self.bytes_in_flight.saturating_sub(bytes);
         self.failed += 1;
         self.reason = refusal.to_string();
-        if refusal == Refusal::Unreachable {
-            self.end(Err(Failure::Unreachable));
+        if refusal == TreeRefusal::Unreachable {
+            self.end(Err(ExchangeError::Unreachable));
         }
     }
 
@@ -354,9 +354,9 @@ impl Exchange {
     }
 }
 
-fn refused(refusal: Refusal) -> Failure {
+fn refused(refusal: TreeRefusal) -> ExchangeError {
     match refusal {
-        Refusal::Unreachable => Failure::Unreachable,
-        other => Failure::Refused(other),
+        TreeRefusal::Unreachable => ExchangeError::Unreachable,
+        other => ExchangeError::Refused(other),
     }
 }

@@ -7,7 +7,7 @@
 
 use crate::limits::HINT_RETRY_MS_MAX;
 use crate::names::{Millis, NodeId};
-use crate::replica::hinted::Hint;
+use crate::replica::hints::Hint;
 use crate::replica::layout::hint_key;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,7 @@ pub enum Arming {
 
 /// Hints for one node, as operators see them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Waiting {
+pub struct HintBacklog {
     pub home: NodeId,
     pub count: usize,
     pub bytes: usize,

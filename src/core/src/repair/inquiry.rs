@@ -7,12 +7,12 @@
 use super::hash_tree::{LeafSet, Leaves};
 use crate::causality::object::Object;
 use crate::names::Key;
-use crate::replica::record::Replaced;
+use crate::replica::record::MergeLogEntry;
 use crate::ring::change::ChangeId;
 
 /// A question about one partition and one number of copies.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Ask {
+pub enum TreeQuery {
     /// The root of your tree.
     Root,
     /// The leaves of your tree.
@@ -29,7 +29,7 @@ pub enum Ask {
     Give {
         key: Key,
         object: Object,
-        replaced: Vec<Replaced>,
+        replaced: Vec<MergeLogEntry>,
     },
     /// Answer once all that you hold is on your disk.
     Sync,
@@ -51,7 +51,7 @@ pub enum Ask {
 
 /// An answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
+pub enum TreeAnswer {
     Root(u128),
     /// The tree is not there yet; so many records have been looked at.
     Building {
@@ -65,7 +65,7 @@ pub enum Answer {
     },
     Copy {
         object: Object,
-        replaced: Vec<Replaced>,
+        replaced: Vec<MergeLogEntry>,
     },
     /// It is there. Says whether the copy changed.
     Done {
@@ -73,12 +73,12 @@ pub enum Answer {
     },
     /// Which of the keys it vouches for, or has let go of, in the order of the question.
     Granted(Vec<bool>),
-    Refused(Refusal),
+    Refused(TreeRefusal),
 }
 
 /// Why a question has no other answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum TreeRefusal {
     #[error("the node cannot be reached")]
     Unreachable,
     #[error("its storage failed: {0}")]
@@ -88,7 +88,7 @@ pub enum Refusal {
     NotKept,
 }
 
-impl Ask {
+impl TreeQuery {
     /// Bytes that the question takes in a queue, roughly.
     pub fn size_bytes(&self) -> usize {
         match self {
@@ -110,7 +110,7 @@ impl Ask {
     }
 }
 
-impl Answer {
+impl TreeAnswer {
     /// Bytes that the answer takes in a queue, roughly.
     pub fn size_bytes(&self) -> usize {
         match self {
@@ -124,7 +124,7 @@ impl Answer {
 }
 
 /// What the inputs of merges weigh.
-pub fn retained_bytes(replaced: &[Replaced]) -> usize {
+pub fn retained_bytes(replaced: &[MergeLogEntry]) -> usize {
     let inputs = replaced.iter().flat_map(|replaced| &replaced.inputs);
     inputs.map(|version| version.size_bytes()).sum()
 }

@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The partitions of one shard: every so-manieth.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Share {
+pub struct ShardShare {
     pub shard: u16,
     pub shards: u16,
 }
@@ -52,9 +52,9 @@ pub struct Rounds {
     status: AntiEntropy,
 }
 
-impl Share {
+impl ShardShare {
     /// All partitions: the only shard of its node.
-    pub const ALL: Share = Share {
+    pub const ALL: ShardShare = ShardShare {
         shard: 0,
         shards: 1,
     };
@@ -123,7 +123,7 @@ impl Rounds {
         me: &NodeId,
         placement: &Placement,
         counts: &BTreeSet<u8>,
-        share: Share,
+        share: ShardShare,
     ) {
         self.fill(me, placement, counts, share, initiates);
     }
@@ -134,7 +134,7 @@ impl Rounds {
         me: &NodeId,
         placement: &Placement,
         counts: &BTreeSet<u8>,
-        share: Share,
+        share: ShardShare,
     ) {
         self.fill(me, placement, counts, share, |_, _, _| true);
     }
@@ -144,7 +144,7 @@ impl Rounds {
         me: &NodeId,
         placement: &Placement,
         counts: &BTreeSet<u8>,
-        share: Share,
+        share: ShardShare,
         is_mine: impl Fn(&NodeId, &NodeId, PartitionId) -> bool,
     ) {
         self.begun += 1;

@@ -4,7 +4,7 @@
 //!
 //! Invariant: a shard is told of its share and of all its times here, and nowhere else.
 
-use super::schedule::Share;
+use super::schedule::ShardShare;
 use crate::limits::{
     ANTI_ENTROPY_INTERVAL_MS_DEFAULT, CONVERGE_QUIET_MS_DEFAULT, FOREGROUND_P99_MS_DEFAULT,
     HINT_BYTES_MAX, HINT_RETRY_MS, HINT_WINDOW, HINTS_MAX, PROBE_MS, REAP_INTERVAL_MS_DEFAULT,
@@ -13,9 +13,9 @@ use crate::limits::{
 
 /// Times and bounds of one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Settings {
+pub struct RepairSettings {
     /// Which partitions are this shard's.
-    pub share: Share,
+    pub share: ShardShare,
     /// How long a suspected peer has to show that it can be reached.
     pub suspect_ms: u64,
     /// Between two probes of a peer that is down.
@@ -44,10 +44,10 @@ pub struct Settings {
     pub converge_quiet_ms: u64,
 }
 
-impl Default for Settings {
+impl Default for RepairSettings {
     fn default() -> Self {
         Self {
-            share: Share::ALL,
+            share: ShardShare::ALL,
             suspect_ms: SUSPECT_MS,
             probe_ms: PROBE_MS,
             stand_in_after_ms: STAND_IN_AFTER_MS,

@@ -9,7 +9,7 @@
 
 use super::difference::Mode;
 use super::exchange::Job;
-use super::schedule::Share;
+use super::schedule::ShardShare;
 use crate::bucket::BucketTable;
 use crate::limits::TRANSFER_RETRY_MS;
 use crate::names::{BucketName, Millis, NodeId};
@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How far this node is with a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stage {
+pub enum TransferStage {
     /// Moves what there is, while everything goes on.
     Copying,
     /// Has moved it once, and waits for the others.
@@ -37,7 +37,7 @@ pub enum Stage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transfer {
     pub partition: PartitionId,
-    pub stage: Stage,
+    pub stage: TransferStage,
     /// Keys that changed anything where they went.
     pub keys_moved: u64,
     /// Comparisons that ended well in this stage, and those that are left.
@@ -61,15 +61,15 @@ pub struct Transfers {
 
 /// What the machine knows of the cluster.
 #[derive(Clone, Copy)]
-pub struct Outlook<'a> {
+pub struct TransferView<'a> {
     pub me: &'a NodeId,
     pub placement: &'a Placement,
     /// The numbers of copies that buckets keep.
     pub counts: &'a BTreeSet<u8>,
-    pub share: Share,
+    pub share: ShardShare,
 }
 
-impl Outlook<'_> {
+impl TransferView<'_> {
     /// What this node has to compare with whom, in one partition.
     fn jobs(self, partition: PartitionId) -> VecDeque<Job> {
         let mut jobs = VecDeque::new();
@@ -100,7 +100,7 @@ impl Outlook<'_> {
 
 impl Transfers {
     /// Takes up what is to be moved now. True: exchanges of before serve no purpose any more.
-    pub fn on_placement(&mut self, outlook: Outlook<'_>) -> bool {
+    pub fn on_placement(&mut self, outlook: TransferView<'_>) -> bool {
         let (me, placement) = (outlook.me, outlook.placement);
         let is_other = self.change != Some(placement.change());
         if is_other {
@@ -117,9 +117,9 @@ impl Transfers {
                 placement.has_released(me, partition),
                 placement.has_copied(me, partition),
             ) {
-                (true, _) => Stage::Released,
-                (false, true) => Stage::Copied,
-                (false, false) => Stage::Copying,
+                (true, _) => TransferStage::Released,
+                (false, true) => TransferStage::Copied,
+                (false, false) => TransferStage::Copying,
             };
             let transfer = self.moving.entry(partition).or_insert_with(|| Transfer {
                 partition,
@@ -133,15 +133,15 @@ impl Transfers {
                 running: 0,
                 retry_at: Millis(0),
             });
-            if transfer.stage == Stage::Copied && placement.is_copied(partition) {
-                transfer.enter(Stage::Releasing, outlook.jobs(partition));
+            if transfer.stage == TransferStage::Copied && placement.is_copied(partition) {
+                transfer.enter(TransferStage::Releasing, outlook.jobs(partition));
             }
         }
         is_other
     }
 
     /// Buckets keep other numbers of copies now: what was compared in this stage may lack their records.
-    pub fn recount(&mut self, outlook: Outlook<'_>) {
+    pub fn recount(&mut self, outlook: TransferView<'_>) {
         let moving = self.moving.values_mut();
         for transfer in moving.filter(|transfer| transfer.is_moving()) {
             transfer.enter(transfer.stage, outlook.jobs(transfer.partition));
@@ -210,7 +210,7 @@ impl Transfers {
     }
 
     /// The partitions whose stage is over, with the stage that they reached. Each is told once.
-    pub fn take_reached(&mut self) -> Vec<(PartitionId, Stage)> {
+    pub fn take_reached(&mut self) -> Vec<(PartitionId, TransferStage)> {
         if self.is_paused {
             return Vec::new();
         }
@@ -218,8 +218,8 @@ impl Transfers {
         let over = moving.filter(|t| t.is_moving() && t.jobs.is_empty() && t.running == 0);
         let reached = over.map(|transfer| {
             transfer.stage = match transfer.stage {
-                Stage::Copying => Stage::Copied,
-                _ => Stage::Released,
+                TransferStage::Copying => TransferStage::Copied,
+                _ => TransferStage::Released,
             };
             (transfer.partition, transfer.stage)
         });
@@ -229,12 +229,12 @@ impl Transfers {
     /// The buckets of which this node takes no writes any more, by partition.
     pub fn frozen(
         &self,
-        outlook: Outlook<'_>,
+        outlook: TransferView<'_>,
         buckets: &BucketTable,
     ) -> BTreeMap<PartitionId, BTreeSet<BucketName>> {
         let mut frozen = BTreeMap::new();
         let stopped = self.moving.values();
-        for transfer in stopped.filter(|transfer| transfer.stage >= Stage::Releasing) {
+        for transfer in stopped.filter(|transfer| transfer.stage >= TransferStage::Releasing) {
             let partition = transfer.partition;
             let given = outlook.counts.iter().copied();
             let given: BTreeSet<u8> = given.filter(|n| outlook.gives(partition, *n)).collect();
@@ -269,10 +269,13 @@ impl Transfers {
 
 impl Transfer {
     fn is_moving(&self) -> bool {
-        matches!(self.stage, Stage::Copying | Stage::Releasing)
+        matches!(
+            self.stage,
+            TransferStage::Copying | TransferStage::Releasing
+        )
     }
 
-    fn enter(&mut self, stage: Stage, jobs: VecDeque<Job>) {
+    fn enter(&mut self, stage: TransferStage, jobs: VecDeque<Job>) {
         self.stage = stage;
         self.jobs = jobs;
         self.done = 0;

@@ -12,7 +12,7 @@ use crate::owned_bytes::ALLOCATION_BYTES;
 
 /// A record of this node's copy as it stands after a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Change {
+pub struct KeyChange {
     pub key: Key,
     /// The first of the versions that stand, tombstones included.
     pub dots: Vec<Dot>,
@@ -22,7 +22,7 @@ pub struct Change {
     pub live_until_ms: u64,
 }
 
-impl Change {
+impl KeyChange {
     /// What to tell of `object`, which now stands under `key`.
     pub fn of(key: &Key, object: &Object) -> Self {
         let expiries = object

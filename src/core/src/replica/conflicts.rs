@@ -4,35 +4,35 @@
 //!
 //! Invariant: a step is bounded in records and in bytes, like every other walk.
 
-use super::copy::Copies;
 use super::layout::{object_at, object_key, object_range};
 use super::listing::behind;
 use super::record::Record;
 use super::storage::{Storage, StorageError};
+use super::store::ReplicaStore;
 use crate::limits::SLICE_ITEMS_MAX;
 use crate::names::Key;
 use crate::ring::partition::PartitionId;
 
 /// What one step of a walk found.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Found {
+pub struct ConflictPage {
     pub keys: Vec<Key>,
     /// Behind which key the next step goes on; none: the partition has no more.
     pub next: Option<Key>,
 }
 
-impl<S: Storage> Copies<S> {
+impl<S: Storage> ReplicaStore<S> {
     /// The keys in conflict behind `after`, as far as one step goes.
     pub fn conflicts(
         &self,
         partition: PartitionId,
         after: Option<&Key>,
-    ) -> Result<Found, StorageError> {
+    ) -> Result<ConflictPage, StorageError> {
         let mut range = object_range(partition);
         if let Some(after) = after {
             range.start = behind(&object_key(partition, after));
         }
-        let (mut found, mut last) = (Found::default(), None);
+        let (mut found, mut last) = (ConflictPage::default(), None);
         let is_last = self.walk(range, SLICE_ITEMS_MAX, |place, value| {
             let Some(key) = object_at(&place) else {
                 return; // Nothing that anybody could have put.

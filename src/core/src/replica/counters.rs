@@ -4,7 +4,7 @@
 
 /// What has happened to this node's copies since the process started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Counters {
+pub struct ReplicaCounters {
     /// Objects written to the storage. Reads and repairs of equal states add nothing (law 6).
     pub storage_writes: u64,
     /// Clocks that knew more of this process's writes than its own record did.

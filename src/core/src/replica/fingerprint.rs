@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// What happened to a copy, as far as a hash tree has to know.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Noted {
+pub enum TreeUpdate {
     Changed {
         partition: PartitionId,
         key: Key,

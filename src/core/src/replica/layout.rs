@@ -18,14 +18,14 @@ const KIND_HINT: u8 = b'h';
 
 /// In which of its roles a node keeps an object of a key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub enum ReplicaRole {
     /// Its own copy.
     Home,
     /// What it keeps for this node until that can be reached (4.6).
     Hint(NodeId),
 }
 
-impl Place {
+impl ReplicaRole {
     pub fn storage_key(&self, partition: PartitionId, key: &Key) -> Bytes {
         match self {
             Self::Home => object_key(partition, key),
@@ -111,7 +111,7 @@ pub fn object_at(place: &Bytes) -> Option<Key> {
 
 /// One bucket's part of a range: what is stored there, and where what follows begins.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Plot {
+pub struct BucketRange {
     pub partition: PartitionId,
     pub bucket: BucketName,
     /// For whom it is kept, if it is kept for another.
@@ -128,7 +128,7 @@ pub fn kinds() -> [Range<Bytes>; 3] {
 }
 
 /// The part of its bucket in which something stands; none if this is no place of a record.
-pub fn plot_at(stored: &Bytes) -> Option<Plot> {
+pub fn bucket_range_at(stored: &Bytes) -> Option<BucketRange> {
     let (home, partition, bucket) = match *stored.first()? {
         KIND_HINT => {
             let (home, partition, key) = decode_hint_key(stored).ok()?;
@@ -148,7 +148,7 @@ pub fn plot_at(stored: &Bytes) -> Option<Plot> {
         Some(home) => hint_head(home, partition, &bucket),
         None => place(*stored.first()?, partition, &bucket, 0),
     };
-    Some(Plot {
+    Some(BucketRange {
         range: keys_range(&head, b"", b""),
         partition,
         bucket,
@@ -157,12 +157,17 @@ pub fn plot_at(stored: &Bytes) -> Option<Plot> {
 }
 
 /// Where the first record of the next partition stands, behind this part of one.
-pub fn after_partition(plot: &Plot) -> Bytes {
-    match &plot.home {
-        Some(home) => hints_after(home, plot.partition),
+pub fn after_partition(bucket_range: &BucketRange) -> Bytes {
+    match &bucket_range.home {
+        Some(home) => hints_after(home, bucket_range.partition),
         None => {
-            let kind = plot.range.start.first().copied().unwrap_or(KIND_OBJECT);
-            let next = (u32::from(plot.partition.0) + 1).to_be_bytes();
+            let kind = bucket_range
+                .range
+                .start
+                .first()
+                .copied()
+                .unwrap_or(KIND_OBJECT);
+            let next = (u32::from(bucket_range.partition.0) + 1).to_be_bytes();
             let [_, beyond, high, low] = next;
             match beyond {
                 0 => Bytes::copy_from_slice(&[kind, high, low]),
@@ -314,7 +319,7 @@ mod tests {
         let partition = PartitionId(7);
         let key = Key::new(bucket.clone(), Bytes::copy_from_slice(key)).expect("a good key");
         let home = NodeId::new("a").expect("a good name");
-        let listed = [Place::Home, Place::Hint(home)].map(|place| {
+        let listed = [ReplicaRole::Home, ReplicaRole::Hint(home)].map(|place| {
             let head = place.head(partition, &bucket);
             let stored = place.storage_key(partition, &key);
             assert_eq!(stored.slice(head.len()..), *key.bytes());
@@ -355,7 +360,7 @@ mod tests {
     fn a_range_ends_with_its_bucket_and_its_partition() {
         let [carts, cart, other] =
             ["carts", "cart", "dolls"].map(|name| BucketName::new(name).expect("a good name"));
-        let range = keys_range(&Place::Home.head(PartitionId(7), &carts), b"", b"");
+        let range = keys_range(&ReplicaRole::Home.head(PartitionId(7), &carts), b"", b"");
         for (bucket, partition) in [(&cart, 7), (&other, 7), (&carts, 6), (&carts, 8)] {
             let key = Key::new(bucket.clone(), Bytes::from_static(b"s")).expect("a good key");
             assert!(!range.contains(&object_key(PartitionId(partition), &key)));

@@ -4,11 +4,11 @@
 //!
 //! Invariant: a slice is bounded in items and, but for its last chunk, in bytes.
 
-use super::copy::Copies;
-use super::fingerprint::{Noted, fingerprint};
+use super::fingerprint::{TreeUpdate, fingerprint};
 use super::layout::{object_at, object_key, object_range, retained_of_bucket};
 use super::record::Record;
 use super::storage::{Batch, Storage, StorageError};
+use super::store::ReplicaStore;
 use crate::limits::{SLICE_BYTES, SLICE_CHUNK_ITEMS, SLICE_ITEMS_MAX};
 use crate::names::{BucketName, Key};
 use crate::ring::partition::PartitionId;
@@ -24,7 +24,7 @@ pub struct Slice {
     pub is_last: bool,
 }
 
-impl<S: Storage> Copies<S> {
+impl<S: Storage> ReplicaStore<S> {
     /// The keys behind `after`, as far as `upto` or the bounds of a slice.
     pub fn slice(
         &self,
@@ -109,20 +109,20 @@ impl<S: Storage> Copies<S> {
         }
         let applied = self.storage.apply(batch);
         self.noted.push(match applied {
-            Ok(()) => Noted::Changed {
+            Ok(()) => TreeUpdate::Changed {
                 partition,
                 key: key.clone(),
                 before,
                 after: 0,
                 values: 0,
             },
-            Err(_) => Noted::Doubtful(partition),
+            Err(_) => TreeUpdate::Doubtful(partition),
         });
         applied
     }
 }
 
-/// As `Copies::walk`, for whoever has the storage and no copies.
+/// As `ReplicaStore::walk`, for whoever has the storage and no copies.
 pub(super) fn walk(
     storage: &impl Storage,
     mut range: Range<Bytes>,

@@ -4,25 +4,25 @@
 //!
 //! Invariant: every change of a stored object is `local := sync(local, incoming)` (law 5).
 
+pub mod attestations;
+pub mod backup_record;
+pub mod bucket_gc;
 pub mod change;
-pub mod clearing;
-mod closing;
 pub mod conflicts;
-pub mod copy;
 pub mod counters;
+pub mod disk_space;
 pub mod fingerprint;
-pub mod hinted;
+pub mod hint_index;
+pub mod hints;
+pub mod key_range;
 pub mod key_table;
 pub mod layout;
-pub mod ledger;
 pub mod listing;
-pub mod merges;
+pub mod merge_log;
 pub mod record;
 mod refusal;
-pub mod removal;
-pub mod room;
-pub mod saved;
 pub mod steady_clock;
 pub mod storage;
-pub mod stretch;
-pub mod vouches;
+pub mod store;
+pub mod tombstone_gc;
+mod write_guard;

@@ -55,7 +55,7 @@ impl Record {
 
 /// The inputs of one merge on put, kept so that a wrong resolver can be undone (law 1).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Replaced {
+pub struct MergeLogEntry {
     /// The dot under which the merged value was stored.
     pub dot: Dot,
     /// The resolver; none for the built-in policy.
@@ -102,7 +102,7 @@ pub fn fingerprint(version: &Version) -> u128 {
     xxh3_128(&writer.finish())
 }
 
-impl Replaced {
+impl MergeLogEntry {
     /// The inputs with their dots, as far as those are known.
     pub fn named_inputs(&self) -> impl Iterator<Item = (Option<Dot>, &Version)> {
         let dots = self.provenance.iter().flat_map(|noted| &noted.dots);

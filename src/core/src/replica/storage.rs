@@ -35,7 +35,7 @@ impl StorageError {
 
 /// One change of a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Change {
+pub enum Mutation {
     Put { key: Bytes, value: Bytes },
     Delete { key: Bytes },
 }
@@ -43,16 +43,16 @@ pub enum Change {
 /// Changes that are applied all or none.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Batch {
-    pub changes: Vec<Change>,
+    pub changes: Vec<Mutation>,
 }
 
 impl Batch {
     pub fn put(&mut self, key: Bytes, value: Bytes) {
-        self.changes.push(Change::Put { key, value });
+        self.changes.push(Mutation::Put { key, value });
     }
 
     pub fn delete(&mut self, key: Bytes) {
-        self.changes.push(Change::Delete { key });
+        self.changes.push(Mutation::Delete { key });
     }
 }
 

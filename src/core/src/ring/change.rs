@@ -1,7 +1,7 @@
 //! A committed change of the members: where each partition was, and among whom it is shared from now on.
 //!
 //! Dynamo 4.8.1, 4.9 (explicit joins and leaves), 6.2 (strategy 3: a change needs coordination). One change is
-//! under way at a time. Says nothing of how far it is: every node tells its own part in a `Progress`. A change that is
+//! under way at a time. Says nothing of how far it is: every node tells its own part in a `ChangeProgress`. A change that is
 //! committed while partitions still move names the change that it interrupts, so that where a partition is follows from
 //! what all nodes have told of that one, and not from what the committer had heard (decision 0020).
 //!
@@ -30,7 +30,7 @@ pub struct Holders {
 
 /// A change of the members, and of the owners with them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Change {
+pub struct RingChange {
     /// Counts the changes of the cluster, from 1.
     pub version: u64,
     /// Where every partition was when the change was committed.
@@ -42,7 +42,7 @@ pub struct Change {
     /// Nodes that held something before and are not waited for: they will not come back.
     pub dead: BTreeSet<NodeId>,
     /// This change and those before it, latest last, at most `CHANGES_REMEMBERED_MAX`.
-    pub log: Vec<Entry>,
+    pub log: Vec<ChangeLogEntry>,
     /// The changes before it, its parent last, at most `CHANGES_REMEMBERED_MAX`.
     pub ancestors: Vec<ChangeId>,
     /// The parent, if partitions still moved when this change was committed.
@@ -60,14 +60,14 @@ pub struct Change {
 pub struct Interrupted {
     pub id: ChangeId,
     /// The change, without the history of the members.
-    pub change: Change,
+    pub change: RingChange,
     /// Partitions that the committer of the next change knew to be with the owners that this one gave them.
     pub switched: PartitionSet,
 }
 
 /// One change in the history of the members (4.8.1: the change and its time of issue are kept).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Entry {
+pub struct ChangeLogEntry {
     pub version: u64,
     /// Wall clock of the node that committed it, milliseconds since 1970; for people.
     pub issued_at_ms: u64,
@@ -88,7 +88,7 @@ impl std::fmt::Display for ChangeId {
 
 /// How far one node is with its part of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Progress {
+pub struct ChangeProgress {
     /// The change that it is about.
     pub change: ChangeId,
     /// Partitions whose new owners hold everything that this node has to give, as of some moment.
@@ -191,7 +191,7 @@ fn decode_ranks(reader: &mut Reader, nodes: usize) -> Result<Vec<u16>, DecodeErr
     Ok(ranks)
 }
 
-impl Change {
+impl RingChange {
     /// Whether a node becomes a member by this change.
     pub fn is_joining(&self, node: &NodeId) -> bool {
         let is_among = |members: &[Member]| members.iter().any(|member| member.id == *node);
@@ -254,7 +254,7 @@ impl Change {
         let dead = decode_nodes(reader)?;
         let mut log = Vec::new();
         for _ in 0..reader.number_max("changes", CHANGES_REMEMBERED_MAX)? {
-            log.push(Entry::decode(reader)?);
+            log.push(ChangeLogEntry::decode(reader)?);
         }
         let change = Self {
             version,
@@ -304,7 +304,7 @@ impl Change {
         for _ in 0..reader.number_max("interrupted changes", CHANGES_INTERRUPTED_MAX)? {
             let id = ChangeId(reader.fixed()?);
             let switched = PartitionSet::decode(reader)?;
-            let change = Change::decode(reader)?;
+            let change = RingChange::decode(reader)?;
             let partitions = self.partitions()?;
             if change.partitions()? != partitions || !switched.fits(partitions) {
                 return Err(DecodeError::Malformed("an interrupted change"));
@@ -366,7 +366,7 @@ fn decode_members(reader: &mut Reader) -> Result<Vec<Member>, DecodeError> {
     Ok(members)
 }
 
-impl Entry {
+impl ChangeLogEntry {
     fn encode(&self, writer: &mut Writer) {
         writer.number(self.version);
         writer.number(self.issued_at_ms);
@@ -384,7 +384,7 @@ impl Entry {
     }
 }
 
-impl Progress {
+impl ChangeProgress {
     /// Whether it is of a ring of this size.
     pub fn fits(&self, partitions: Partitions) -> bool {
         self.copied.fits(partitions) && self.released.fits(partitions)

@@ -12,7 +12,7 @@
 //! Invariant: the primaries of a partition are distinct nodes at every moment of a change, and each write that W of them
 //! acknowledged is on W of the primaries after it.
 
-use super::change::{Change, ChangeError, ChangeId, Holders, Interrupted, Progress};
+use super::change::{ChangeError, ChangeId, ChangeProgress, Holders, Interrupted, RingChange};
 use super::member::Member;
 use super::partition::{PartitionId, Partitions};
 use super::partition_set::PartitionSet;
@@ -26,7 +26,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The nodes of one partition, for buckets that keep some number of copies.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Seats {
+pub struct PreferenceList {
     /// They keep the copies, best first.
     pub primaries: Vec<NodeId>,
     /// They will keep them: sent every write, never counted, and read only in the place of an owner that has given them
@@ -68,7 +68,7 @@ struct Origin {
 /// What the nodes have said, and the changes after the one that is looked at.
 #[derive(Clone, Copy)]
 struct Said<'a> {
-    rows: &'a BTreeMap<NodeId, Progress>,
+    rows: &'a BTreeMap<NodeId, ChangeProgress>,
     later: &'a [ChangeId],
 }
 
@@ -112,13 +112,16 @@ pub struct Placement {
 
 impl Placement {
     /// A change as far as it has come. Progress counts for it, and for the changes that it interrupts.
-    pub fn new(change: &Change, progress: BTreeMap<NodeId, Progress>) -> Result<Self, ChangeError> {
+    pub fn new(
+        change: &RingChange,
+        progress: BTreeMap<NodeId, ChangeProgress>,
+    ) -> Result<Self, ChangeError> {
         let placement = Self::begun(change, change.id())?;
         Ok(placement.advanced(progress))
     }
 
     /// Nothing is done yet.
-    fn begun(change: &Change, id: ChangeId) -> Result<Self, ChangeError> {
+    fn begun(change: &RingChange, id: ChangeId) -> Result<Self, ChangeError> {
         let count = u16::try_from(change.before.partitions()).unwrap_or(u16::MAX);
         let partitions = Partitions::new(count).expect("a change that exists has a ring");
         let after = Arc::new(Ring::new(partitions, change.members.clone())?);
@@ -177,7 +180,7 @@ impl Placement {
     }
 
     /// The same change, further on.
-    pub fn advanced(&self, progress: BTreeMap<NodeId, Progress>) -> Self {
+    pub fn advanced(&self, progress: BTreeMap<NodeId, ChangeProgress>) -> Self {
         let mut placement = self.clone();
         placement.advance(Said {
             rows: &progress,
@@ -224,8 +227,8 @@ impl Placement {
     }
 
     fn advance(&mut self, said: Said<'_>) {
-        let released = |row: &Progress| Some(row.released_under(self.change)?.clone());
-        let copied = |row: &Progress| (row.change == self.change).then(|| row.copied.clone());
+        let released = |row: &ChangeProgress| Some(row.released_under(self.change)?.clone());
+        let copied = |row: &ChangeProgress| (row.change == self.change).then(|| row.copied.clone());
         let rows = said.rows.iter();
         self.released = rows
             .clone()
@@ -300,12 +303,12 @@ impl Placement {
 
     /// What the next change has to name of `last`, the change that this is a moment of; none if nothing of it moves.
     /// Where it is certain what it found, what it had interrupted itself does not matter any more.
-    pub fn interrupted(&self, last: &Change) -> Option<Box<Interrupted>> {
+    pub fn interrupted(&self, last: &RingChange) -> Option<Box<Interrupted>> {
         if self.is_switched_everywhere() {
             return None;
         }
         let is_certain = self.undecided() == 0;
-        let change = Change {
+        let change = RingChange {
             before: self.before.clone(),
             log: Vec::new(),
             ancestors: Vec::new(),
@@ -350,7 +353,7 @@ impl Placement {
     /// A cluster in which nothing changes.
     pub fn still(ring: Ring) -> Self {
         let partitions = ring.partitions();
-        let change = Change::first(partitions, ring.members().to_vec());
+        let change = RingChange::first(partitions, ring.members().to_vec());
         let change = change.expect("the members of a ring are good");
         Self::new(&change, BTreeMap::new()).expect("the members of a ring are good")
     }
@@ -436,7 +439,7 @@ impl Placement {
         self.after.primaries(partition, n).cloned().collect()
     }
 
-    pub fn seats(&self, partition: PartitionId, n: u8) -> Seats {
+    pub fn preference_list(&self, partition: PartitionId, n: u8) -> PreferenceList {
         let primaries = self.primaries(partition, n);
         let (pending, heirs) = match self.is_switched(partition) {
             true => (Vec::new(), BTreeMap::new()),
@@ -454,7 +457,7 @@ impl Placement {
                 others.push(node);
             }
         }
-        Seats {
+        PreferenceList {
             primaries,
             pending,
             heirs,

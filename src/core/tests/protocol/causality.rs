@@ -1,4 +1,4 @@
-//! `dynamo::causality` against an oracle of explicit causal histories (Dynamo 4.4).
+//! `core::causality` against an oracle of explicit causal histories (Dynamo 4.4).
 //!
 //! The oracle knows no vectors: a write is a number and the set of numbers that its context had seen, and a
 //! replica is the set of numbers that it has heard of. What is live must be what no other known write has
@@ -16,10 +16,10 @@ use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::codec::{Reader, Writer};
 use rejoin_core::names::{BucketName, Digest, Key, NodeId};
-use rejoin_core::replica::copy::Copies;
-use rejoin_core::replica::layout::Place;
-use rejoin_core::replica::record::{Provenance, Record, Replaced};
+use rejoin_core::replica::layout::ReplicaRole;
+use rejoin_core::replica::record::{MergeLogEntry, Provenance, Record};
 use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
+use rejoin_core::replica::store::ReplicaStore;
 use rejoin_core::ring::partition::PartitionId;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -152,7 +152,7 @@ impl Shared {
 /// A copy, and what the oracle says that it has heard of.
 struct Replica {
     storage: Shared,
-    copies: Copies<Shared>,
+    copies: ReplicaStore<Shared>,
     known: Ids,
 }
 
@@ -195,7 +195,7 @@ impl World {
         self.starts += 1;
         let storage = Shared::over(memory);
         Replica {
-            copies: Copies::new(storage.clone(), Incarnation(self.starts)),
+            copies: ReplicaStore::new(storage.clone(), Incarnation(self.starts)),
             storage,
             known,
         }
@@ -245,10 +245,14 @@ impl World {
         let (context, past) = self.seen(at, seen);
         let id = self.pasts.len() as u64;
         let replica = &mut self.replicas[at];
-        let written =
-            replica
-                .copies
-                .coordinate(&Place::Home, PARTITION, &key(), &context, version(id), None);
+        let written = replica.copies.coordinate(
+            &ReplicaRole::Home,
+            PARTITION,
+            &key(),
+            &context,
+            version(id),
+            None,
+        );
         let object = written.expect("memory does not fail").object;
         replica.known.extend(past.iter().copied());
         replica.known.insert(id);
@@ -265,7 +269,7 @@ impl World {
         let replica = &mut self.replicas[at];
         let written = replica
             .copies
-            .write(&Place::Home, PARTITION, &key(), object, &[]);
+            .write(&ReplicaRole::Home, PARTITION, &key(), object, &[]);
         written.expect("memory does not fail");
         replica.known.extend(known);
     }
@@ -417,7 +421,7 @@ fn quorum_write_unjudged(world: &mut World, at: usize, copied: usize, context: &
     };
     let version = Version::value(format!("w{}", world.starts), 0);
     let written = world.replicas[at].copies.coordinate(
-        &Place::Home,
+        &ReplicaRole::Home,
         PARTITION,
         &key(),
         context,
@@ -425,9 +429,10 @@ fn quorum_write_unjudged(world: &mut World, at: usize, copied: usize, context: &
         None,
     );
     let object = written.expect("memory does not fail").object;
-    let arrived = world.replicas[copied]
-        .copies
-        .write(&Place::Home, PARTITION, &key(), object, &[]);
+    let arrived =
+        world.replicas[copied]
+            .copies
+            .write(&ReplicaRole::Home, PARTITION, &key(), object, &[]);
     arrived.expect("memory does not fail");
 }
 
@@ -482,8 +487,8 @@ fn record() -> Record {
     Record { header, object }
 }
 
-fn replaced() -> Replaced {
-    Replaced {
+fn replaced() -> MergeLogEntry {
+    MergeLogEntry {
         dot: Dot {
             actor: actor(3),
             counter: 200,
@@ -554,7 +559,7 @@ proptest! {
 
     #[test]
     fn any_bytes_are_a_merge_of_these_bytes_or_an_error(bytes in nearly(replaced().encode())) {
-        if let Ok(replaced) = Replaced::decode(bytes.clone()) {
+        if let Ok(replaced) = MergeLogEntry::decode(bytes.clone()) {
             prop_assert_eq!(replaced.encode(), bytes);
         }
     }
@@ -580,13 +585,13 @@ proptest! {
 
 #[test]
 fn what_an_older_release_kept_of_a_merge_is_still_read() {
-    let plain = Replaced {
+    let plain = MergeLogEntry {
         provenance: None,
         ..replaced()
     };
     let bytes = plain.encode();
     assert_eq!(bytes.first(), Some(&1), "the format that it had");
-    assert_eq!(Replaced::decode(bytes), Ok(plain));
+    assert_eq!(MergeLogEntry::decode(bytes), Ok(plain));
 }
 
 #[test]
@@ -608,7 +613,7 @@ fn counts_that_the_input_cannot_hold_are_refused_before_anything_is_allocated() 
             let bytes = Bytes::from(bytes);
             assert!(Object::decode(bytes.clone()).is_err());
             assert!(Record::decode(bytes.clone()).is_err());
-            assert!(Replaced::decode(bytes).is_err());
+            assert!(MergeLogEntry::decode(bytes).is_err());
         }
     }
 }
@@ -623,9 +628,16 @@ fn a_context_with_a_count_of_zero_is_refused_for_no_replica_could_read_its_objec
 
 #[test]
 fn a_forged_context_that_names_the_next_actor_does_not_stop_the_next_write() {
-    let mut copies = Copies::new(Memory::default(), Incarnation(7));
+    let mut copies = ReplicaStore::new(Memory::default(), Incarnation(7));
     let forged = Context::from_clock((1..4).map(|epoch| (actor(epoch), u64::MAX)));
-    let written = copies.coordinate(&Place::Home, PARTITION, &key(), &forged, version(), None);
+    let written = copies.coordinate(
+        &ReplicaRole::Home,
+        PARTITION,
+        &key(),
+        &forged,
+        version(),
+        None,
+    );
     let dot = written.expect("memory does not fail").dot;
     assert_eq!((dot.actor, dot.counter), (actor(4), 1));
     let held = copies
@@ -640,8 +652,8 @@ fn more_siblings_than_a_careless_bound_can_still_be_read() {
     for number in 0..70_000 {
         object.event(actor(1), Version::value("", number));
     }
-    let mut copies = Copies::new(Memory::default(), Incarnation(8));
-    let written = copies.write(&Place::Home, PARTITION, &key(), object, &[]);
+    let mut copies = ReplicaStore::new(Memory::default(), Incarnation(8));
+    let written = copies.write(&ReplicaRole::Home, PARTITION, &key(), object, &[]);
     assert_eq!(written, Ok(true));
     let held = copies
         .record(PARTITION, &key())
@@ -658,14 +670,14 @@ fn an_object_that_could_not_be_read_again_is_not_stored() {
         object.discard(&Context::from_clock(clock));
         object
     };
-    let mut copies = Copies::new(Memory::default(), Incarnation(8));
+    let mut copies = ReplicaStore::new(Memory::default(), Incarnation(8));
     assert_eq!(
-        copies.write(&Place::Home, PARTITION, &key(), half(0), &[]),
+        copies.write(&ReplicaRole::Home, PARTITION, &key(), half(0), &[]),
         Ok(true)
     );
     assert!(
         copies
-            .write(&Place::Home, PARTITION, &key(), half(9_000), &[])
+            .write(&ReplicaRole::Home, PARTITION, &key(), half(9_000), &[])
             .is_err()
     );
     let held = copies
@@ -678,11 +690,18 @@ fn an_object_that_could_not_be_read_again_is_not_stored() {
 #[test]
 fn after_a_failed_write_no_dot_is_given_out_that_it_may_have_used() {
     let storage = Shared::default();
-    let mut copies = Copies::new(storage.clone(), Incarnation(7));
+    let mut copies = ReplicaStore::new(storage.clone(), Incarnation(7));
     let blind = Context::default();
     let mut put = |engine| {
         storage.0.borrow_mut().1 = engine;
-        copies.coordinate(&Place::Home, PARTITION, &key(), &blind, version(), None)
+        copies.coordinate(
+            &ReplicaRole::Home,
+            PARTITION,
+            &key(),
+            &blind,
+            version(),
+            None,
+        )
     };
     let first = put(Engine::Works).expect("it works").dot;
     assert!(put(Engine::Fails).is_err());

@@ -9,15 +9,17 @@ use bytes::Bytes;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use rejoin_core::membership::gossip::{Gossip, Reply};
-use rejoin_core::membership::plan::{Asked, PlanError, Wish, plan};
-use rejoin_core::membership::snapshot::{CommitError, Effect, Identity, ProposalId, Stage};
-use rejoin_core::membership::steward::Steward;
+use rejoin_core::membership::node::MembershipNode;
+use rejoin_core::membership::plan::{PlanError, Requester, Wish, plan};
+use rejoin_core::membership::snapshot::{
+    CommitError, MembershipEffect, NodeIdentity, PartitionStage, ProposalId,
+};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts};
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::{Millis, NodeId, Now};
-use rejoin_core::ring::change::{Change, Progress};
+use rejoin_core::ring::change::{ChangeProgress, RingChange};
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::{PartitionId, Partitions};
 use rejoin_core::ring::partition_set::PartitionSet;
@@ -46,7 +48,7 @@ fn members(places: impl IntoIterator<Item = usize>) -> Vec<Member> {
 type Mail = BTreeMap<(u64, u64), (NodeId, NodeId, Gossip)>;
 
 struct Town {
-    stewards: BTreeMap<NodeId, Steward>,
+    stewards: BTreeMap<NodeId, MembershipNode>,
     disks: BTreeMap<NodeId, BTreeMap<Bytes, Bytes>>,
     mail: Mail,
     sent: u64,
@@ -91,7 +93,7 @@ impl Town {
     /// Starts a founder with an empty disk: it knows what its configuration says.
     fn found(&mut self, place: usize, founders: usize) {
         let mut catalog = Catalog::default();
-        let change = Change::first(partitions(), members(0..founders)).expect("good members");
+        let change = RingChange::first(partitions(), members(0..founders)).expect("good members");
         let fact = Fact::Change(Box::new(change));
         catalog
             .edit(Subject::Change, fact, node(0))
@@ -108,7 +110,7 @@ impl Town {
 
     fn start(&mut self, place: usize, catalog: Catalog, token: Option<&'static [u8]>) {
         let id = node(place);
-        let identity = Identity {
+        let identity = NodeIdentity {
             me: id.clone(),
             facts: NodeFacts {
                 peer_address: format!("127.0.0.1:{}", 7101 + place),
@@ -119,7 +121,7 @@ impl Town {
             token: token.map(|token| Bytes::from_static(token).into()),
             partitions: partitions(),
         };
-        let mut steward = Steward::new(identity, catalog, place as u64 * 7919, self.now());
+        let mut steward = MembershipNode::new(identity, catalog, place as u64 * 7919, self.now());
         let mut effects = Vec::new();
         steward
             .introduce(self.now(), &mut effects)
@@ -138,10 +140,10 @@ impl Town {
         self.carry_out(&node(place), effects);
     }
 
-    fn carry_out(&mut self, from: &NodeId, effects: Vec<Effect>) {
+    fn carry_out(&mut self, from: &NodeId, effects: Vec<MembershipEffect>) {
         for effect in effects {
             match effect {
-                Effect::Store(items) => {
+                MembershipEffect::Store(items) => {
                     let disk = self.disks.entry(from.clone()).or_default();
                     for (key, value) in items {
                         match value {
@@ -150,20 +152,22 @@ impl Town {
                         }
                     }
                 }
-                Effect::Publish(snapshot) => check(&snapshot.placement),
-                Effect::Decided { id, outcome } => {
+                MembershipEffect::Publish(snapshot) => check(&snapshot.placement),
+                MembershipEffect::Decided { id, outcome } => {
                     let outcome = outcome.map(|plan| plan.change.version);
                     self.decided.insert((from.clone(), id), outcome);
                 }
-                Effect::Left => {} // Its process could end; here it goes on, and may join again.
-                Effect::Tell(what)
-                | Effect::Stranger(what)
-                | Effect::Warn(what)
-                | Effect::Overruled(what) => {
+                MembershipEffect::Left => {} // Its process could end; here it goes on, and may join again.
+                MembershipEffect::Tell(what)
+                | MembershipEffect::Stranger(what)
+                | MembershipEffect::Warn(what)
+                | MembershipEffect::Overruled(what) => {
                     self.told.push(format!("{from}: {what}"));
                 }
-                Effect::Rename(disk) => drop(self.names_of_disks.insert(from.clone(), disk)),
-                Effect::Send { to, gossip } => {
+                MembershipEffect::Rename(disk) => {
+                    self.names_of_disks.insert(from.clone(), disk);
+                }
+                MembershipEffect::Send { to, gossip } => {
                     if !self.dice.random_bool(self.loss) {
                         self.sent += 1;
                         let at_ms = self.now_ms + self.dice.random_range(0..300);
@@ -226,7 +230,7 @@ impl Town {
         }
         if placement.owing().contains(id) && placement.is_switched_everywhere() {
             for partition in partitions().all().filter(|_| self.drains) {
-                steward.on_moved(now, placement.change(), partition, Stage::Drained);
+                steward.on_moved(now, placement.change(), partition, PartitionStage::Drained);
             }
         }
         for partition in placement.unsettled() {
@@ -235,8 +239,8 @@ impl Town {
                 continue;
             }
             let stage = match placement.is_copied(partition) {
-                true => Stage::Released,
-                false => Stage::Copied,
+                true => PartitionStage::Released,
+                false => PartitionStage::Copied,
             };
             steward.on_moved(now, placement.change(), partition, stage);
         }
@@ -347,7 +351,7 @@ fn check(placement: &Placement) {
             let primaries = placement.primaries(partition, n);
             let distinct: BTreeSet<_> = primaries.iter().collect();
             assert_eq!(distinct.len(), primaries.len());
-            let pending = placement.seats(partition, n).pending;
+            let pending = placement.preference_list(partition, n).pending;
             assert!(pending.iter().all(|node| !distinct.contains(node)));
         }
     }
@@ -624,7 +628,7 @@ fn two_sides_that_change_the_members_apart_agree_after_the_heal() {
 }
 
 /// Plays a change in every order in which it may come about.
-fn each_step(seed: u64, mut watch: impl FnMut(&Placement, &Change)) {
+fn each_step(seed: u64, mut watch: impl FnMut(&Placement, &RingChange)) {
     let mut dice = ChaCha8Rng::seed_from_u64(seed);
     let count = dice.random_range(3..8);
     let before: Vec<usize> = (0..count).collect();
@@ -634,15 +638,15 @@ fn each_step(seed: u64, mut watch: impl FnMut(&Placement, &Change)) {
         1 => drop(after.remove(dice.random_range(0..count))),
         _ => after[0] = count,
     }
-    let first = Change::first(partitions(), members(before)).expect("good members");
+    let first = RingChange::first(partitions(), members(before)).expect("good members");
     let still = Placement::new(&first, BTreeMap::new()).expect("good members");
-    let change = Change {
+    let change = RingChange {
         version: 2,
         before: still.current(),
         members: members(after),
         ..first
     };
-    let mut progress: BTreeMap<NodeId, Progress> = BTreeMap::new();
+    let mut progress: BTreeMap<NodeId, ChangeProgress> = BTreeMap::new();
     let mut steps: Vec<(PartitionId, NodeId)> = Vec::new();
     let goal = Placement::new(&change, BTreeMap::new()).expect("good members");
     for partition in partitions().all() {
@@ -655,7 +659,7 @@ fn each_step(seed: u64, mut watch: impl FnMut(&Placement, &Change)) {
     while !steps.is_empty() {
         let (partition, node) = steps.swap_remove(dice.random_range(0..steps.len()));
         let progress_of = progress.entry(node);
-        let set = progress_of.or_insert_with(|| Progress::none(goal.change(), partitions()));
+        let set = progress_of.or_insert_with(|| ChangeProgress::none(goal.change(), partitions()));
         set.released.insert(partition);
         watch(&goal.advanced(progress.clone()), &change);
     }
@@ -717,12 +721,12 @@ fn a_set_of_partitions_that_is_too_short_names_nothing() {
 
 #[test]
 fn a_partition_beyond_the_ring_has_nobody_and_breaks_nothing() {
-    let first = Change::first(partitions(), members(0..4)).expect("good members");
+    let first = RingChange::first(partitions(), members(0..4)).expect("good members");
     let placement = Placement::new(&first, BTreeMap::new()).expect("good members");
     let beyond = PartitionId(PARTITIONS);
     assert!(placement.primaries(beyond, 3).is_empty());
     assert!(!placement.keeps(beyond, 3, &node(0)));
-    assert!(placement.seats(beyond, 3).pending.is_empty());
+    assert!(placement.preference_list(beyond, 3).pending.is_empty());
 }
 
 #[test]
@@ -733,7 +737,7 @@ fn an_own_row_of_another_size_that_comes_back_from_outside_is_not_built_on() {
     let placement = town.placement(0);
     let small = Partitions::new(1).expect("in bounds");
     let mut catalog = Catalog::clone(&town.stewards[&node(0)].snapshot().catalog);
-    let row = Fact::Progress(Progress::none(placement.change(), small));
+    let row = Fact::Progress(ChangeProgress::none(placement.change(), small));
     let edited = catalog.edit(Subject::Progress(node(2)), row, node(1));
     edited.expect("in bounds");
     let gossip = Gossip::Rows {
@@ -796,8 +800,8 @@ fn a_member_that_was_cut_off_does_not_say_by_its_own_view_who_holds_what() {
 
 #[test]
 fn a_node_that_hears_late_how_far_an_interrupted_change_came_takes_back_what_it_thought() {
-    let first = Change::first(partitions(), members(0..4)).expect("good members");
-    let join = Change {
+    let first = RingChange::first(partitions(), members(0..4)).expect("good members");
+    let join = RingChange {
         version: 2,
         members: members(0..6),
         ..first.clone()
@@ -805,7 +809,7 @@ fn a_node_that_hears_late_how_far_an_interrupted_change_came_takes_back_what_it_
     let begun = Placement::new(&join, BTreeMap::new()).expect("good members");
     let moves = |p: &PartitionId| !begun.movers(*p).is_empty();
     let partition = partitions().all().find(moves).expect("something moves");
-    let cancel = Change {
+    let cancel = RingChange {
         version: 3,
         members: members(0..4),
         members_before: members(0..6),
@@ -821,7 +825,7 @@ fn a_node_that_hears_late_how_far_an_interrupted_change_came_takes_back_what_it_
     );
     // What all movers have said of the join arrives after the change that cancels it.
     for mover in begun.movers(partition) {
-        let mut row = Progress::none(join.id(), partitions());
+        let mut row = ChangeProgress::none(join.id(), partitions());
         row.released.insert(partition);
         rows.insert(mover.clone(), row);
     }
@@ -834,7 +838,7 @@ fn a_node_that_hears_late_how_far_an_interrupted_change_came_takes_back_what_it_
         .first()
         .expect("something moves")
         .clone();
-    let row = Progress::none(join.id(), partitions());
+    let row = ChangeProgress::none(join.id(), partitions());
     let row = row.next(cancel.id(), partitions(), &[join.id()]);
     let refuted = Placement::new(&cancel, BTreeMap::from([(mover, row)])).expect("good members");
     assert!(refuted.is_decided(partition) && refuted.is_switched(partition));
@@ -928,8 +932,8 @@ fn a_member_that_takes_another_weight_stays_in_its_zone_and_the_other_way_round(
 /// Counts of changes come with gossip, from whoever.
 #[test]
 fn a_change_after_one_with_the_greatest_counts_is_planned_and_overflows_nothing() {
-    let first = Change::first(partitions(), members(0..4)).expect("good members");
-    let last = Change {
+    let first = RingChange::first(partitions(), members(0..4)).expect("good members");
+    let last = RingChange {
         version: u64::MAX,
         mandates: u64::MAX,
         ..first
@@ -939,7 +943,7 @@ fn a_change_after_one_with_the_greatest_counts_is_planned_and_overflows_nothing(
     let edited = catalog.edit(Subject::Change, fact, node(0));
     edited.expect("in bounds");
     let placement = Placement::new(&last, BTreeMap::new()).expect("good members");
-    let asked = Asked {
+    let asked = Requester {
         by: node(0),
         at_ms: 1,
         force: false,
@@ -1076,7 +1080,7 @@ fn a_removed_node_that_comes_back_with_its_disk_is_told_and_not_heard() {
     // It had edited more than anybody since: were it believed, its change would win.
     let change = stale.change().expect("a cluster").clone();
     for version in 2..9 {
-        let change = Change {
+        let change = RingChange {
             version,
             ..change.clone()
         };

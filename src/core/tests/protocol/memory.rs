@@ -3,7 +3,7 @@
 //! Invariant: a clone is a backup; what happens to one does not touch the other.
 
 use bytes::Bytes;
-use rejoin_core::replica::storage::{Batch, Change, Item, Storage, StorageError};
+use rejoin_core::replica::storage::{Batch, Item, Mutation, Storage, StorageError};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -25,8 +25,8 @@ impl Storage for Memory {
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
         for change in batch.changes {
             match change {
-                Change::Put { key, value } => self.items.insert(key, value),
-                Change::Delete { key } => self.items.remove(&key),
+                Mutation::Put { key, value } => self.items.insert(key, value),
+                Mutation::Delete { key } => self.items.remove(&key),
             };
         }
         Ok(())

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use rejoin_core::bucket::Policy;
 use rejoin_core::causality::dot::Dot;
 use rejoin_core::machine::message::Message;
-use rejoin_core::repair::inquiry::{Answer, Ask};
+use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery};
 use rejoin_core::replica::record::Record;
-use rejoin_core::replica::storage::{Batch, Change};
+use rejoin_core::replica::storage::{Batch, Mutation};
 
 const TTL_MS: u64 = 2 * 60 * 60 * 1_000;
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
@@ -48,7 +48,7 @@ pub fn put_ahead(plan: &mut Plan) {
 pub fn without_expired(mut batch: Batch) -> Batch {
     let wall_ms = WALL_MS as u64 + DAY_MS;
     for change in &mut batch.changes {
-        if let Change::Put { value, .. } = change
+        if let Mutation::Put { value, .. } = change
             && let Ok(mut record) = Record::decode(value.clone())
         {
             let expired = record.object.expired(wall_ms, |_| true);
@@ -64,12 +64,12 @@ pub fn without_expired(mut batch: Batch) -> Batch {
 pub fn without_merges(mut message: Message) -> Message {
     match &mut message {
         Message::Repair { ask, .. } => {
-            if let Ask::Give { replaced, .. } = &mut **ask {
+            if let TreeQuery::Give { replaced, .. } = &mut **ask {
                 replaced.clear();
             }
         }
         Message::Repaired { answer, .. } => {
-            if let Answer::Copy { replaced, .. } = &mut **answer {
+            if let TreeAnswer::Copy { replaced, .. } = &mut **answer {
                 replaced.clear();
             }
         }

@@ -7,7 +7,7 @@
 //! Invariant: what a sync covered is there after every crash, unless the disk was wiped or told to forget.
 
 use bytes::Bytes;
-use rejoin_core::replica::storage::{Batch, Change, Item, Storage, StorageError};
+use rejoin_core::replica::storage::{Batch, Item, Mutation, Storage, StorageError};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -149,8 +149,8 @@ impl Disk {
         self.applied.remove(key);
         self.synced.remove(key);
         for batch in &mut self.unsynced {
-            let is_other = |change: &Change| match change {
-                Change::Put { key: changed, .. } | Change::Delete { key: changed } => {
+            let is_other = |change: &Mutation| match change {
+                Mutation::Put { key: changed, .. } | Mutation::Delete { key: changed } => {
                     changed != key
                 }
             };
@@ -167,7 +167,7 @@ impl Disk {
 
     fn accept(&mut self, batch: Batch) {
         for change in &batch.changes {
-            if let Change::Put { key, .. } = change {
+            if let Mutation::Put { key, .. } = change {
                 self.corrupt.remove(key);
             }
         }
@@ -178,7 +178,7 @@ impl Disk {
         self.batches += 1;
         self.unsynced.push_back(batch.clone());
         let keys = batch.changes.iter().map(|change| match change {
-            Change::Put { key, .. } | Change::Delete { key } => key,
+            Mutation::Put { key, .. } | Mutation::Delete { key } => key,
         });
         let readable = keys.filter(|key| !self.corrupt.contains(*key));
         let before = readable
@@ -216,8 +216,8 @@ impl Disk {
 fn play(batch: &Batch, map: &mut BTreeMap<Bytes, Bytes>) {
     for change in &batch.changes {
         match change {
-            Change::Put { key, value } => map.insert(key.clone(), value.clone()),
-            Change::Delete { key } => map.remove(key),
+            Mutation::Put { key, value } => map.insert(key.clone(), value.clone()),
+            Mutation::Delete { key } => map.remove(key),
         };
     }
 }

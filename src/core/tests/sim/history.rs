@@ -11,7 +11,7 @@ use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::{Actor, Dot};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
-use rejoin_core::replica::record::Replaced;
+use rejoin_core::replica::record::MergeLogEntry;
 use std::collections::BTreeMap;
 
 /// The law that a violation is one of.
@@ -136,7 +136,7 @@ pub struct Stored<'a> {
     pub key: usize,
     pub before: &'a Object,
     pub after: &'a Object,
-    pub replaced: Option<&'a Replaced>,
+    pub replaced: Option<&'a MergeLogEntry>,
     /// The put that the node was carrying out, if it was one.
     pub attempt: Option<usize>,
     /// A merge in the background.

@@ -1,4 +1,4 @@
-//! A whole cluster in one thread, from one seed: `dynamo::machine` under every fault we can think of.
+//! A whole cluster in one thread, from one seed: `core::machine` under every fault we can think of.
 //!
 //! `REJOIN_SEED=<n>` replays one run (`REJOIN_LINES=<count>` shows more of it), `REJOIN_SEEDS=<count>` sets how many
 //! fresh ones are tried, `REJOIN_SEED_BASE=<n>` which they are; those of this moment, if it is not given.

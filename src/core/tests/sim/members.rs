@@ -16,9 +16,9 @@ use rand::{Rng, RngExt};
 use rejoin_core::bucket::BucketTable;
 use rejoin_core::machine::event::Event;
 use rejoin_core::membership::gossip::Gossip;
+use rejoin_core::membership::node::MembershipNode;
 use rejoin_core::membership::plan::Wish;
-use rejoin_core::membership::snapshot::{Effect, Identity, Snapshot, Stage as Moved};
-use rejoin_core::membership::steward::Steward;
+use rejoin_core::membership::snapshot::{MembershipEffect, NodeIdentity, PartitionStage, Snapshot};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::NodeFacts;
@@ -26,10 +26,10 @@ use rejoin_core::metadata::journal::{CatalogJournal, StoredItem, WHOLE_KEY};
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::{NodeId, Now};
 use rejoin_core::repair::backfill::Reported;
-use rejoin_core::repair::schedule::Share;
+use rejoin_core::repair::schedule::ShardShare;
 use rejoin_core::repair::transfer;
 use rejoin_core::replica::storage::{Batch, Storage as _};
-use rejoin_core::ring::change::{Change, ChangeId};
+use rejoin_core::ring::change::{ChangeId, RingChange};
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::{PartitionId, Partitions};
 use rejoin_core::ring::placement::{Leavers, Placement};
@@ -44,7 +44,7 @@ const TOKEN: &[u8] = b"open sesame";
 /// Of a node in a cluster whose members may change.
 #[derive(Debug, Default)]
 pub struct Office {
-    pub steward: Option<Steward>,
+    pub steward: Option<MembershipNode>,
     /// It has not come yet.
     pub is_awaited: bool,
     /// It was killed for good.
@@ -68,7 +68,8 @@ impl World {
     pub fn serves(&self, node: usize) -> bool {
         let node = &self.nodes[node];
         let steward = node.office.steward.as_ref();
-        let is_past = |steward: &Steward| steward.snapshot().placement.has_departed(&node.id);
+        let is_past =
+            |steward: &MembershipNode| steward.snapshot().placement.has_departed(&node.id);
         node.is_up() && steward.is_none_or(|steward| steward.has_cluster() && !is_past(steward))
     }
 
@@ -81,7 +82,7 @@ impl World {
         let catalog = self.stored_catalog(node);
         let disk = self.stored_disk(node);
         let catalog = catalog.unwrap_or_else(|| self.founding_catalog(node));
-        let identity = Identity {
+        let identity = NodeIdentity {
             me: self.nodes[node].id.clone(),
             facts: NodeFacts {
                 peer_address: format!("n{node}:7101"),
@@ -93,7 +94,7 @@ impl World {
             partitions: self.stage.placement.partitions(),
         };
         let now = self.nodes[node].now(self.now_ms);
-        let steward = Steward::new(identity, catalog, self.dice.next_u64(), now);
+        let steward = MembershipNode::new(identity, catalog, self.dice.next_u64(), now);
         let snapshot = Arc::clone(steward.snapshot());
         self.nodes[node].office.steward = Some(steward);
         self.on_view(node, &snapshot);
@@ -135,7 +136,7 @@ impl World {
         }
         let by = plan.nodes[0].clone();
         let members = founders(plan);
-        let change = Change::first(self.stage.placement.partitions(), members);
+        let change = RingChange::first(self.stage.placement.partitions(), members);
         let change = Fact::Change(Box::new(change.expect("good members")));
         let mut rows = vec![(Subject::Change, change)];
         if self.nodes[node].life == 0 {
@@ -224,17 +225,17 @@ impl World {
         node: usize,
         change: ChangeId,
         partition: PartitionId,
-        stage: transfer::Stage,
+        stage: transfer::TransferStage,
     ) {
         let now = self.nodes[node].now(self.now_ms);
         self.trace.note(self.now_ms, &[b'm', node as u8], || {
             format!("n{node} has {stage:?} partition {partition:?} for change {change}")
         });
         let stage = match stage {
-            transfer::Stage::Copied => Moved::Copied,
-            transfer::Stage::Released => Moved::Released,
-            transfer::Stage::Drained => Moved::Drained,
-            transfer::Stage::Copying | transfer::Stage::Releasing => return,
+            transfer::TransferStage::Copied => PartitionStage::Copied,
+            transfer::TransferStage::Released => PartitionStage::Released,
+            transfer::TransferStage::Drained => PartitionStage::Drained,
+            transfer::TransferStage::Copying | transfer::TransferStage::Releasing => return,
         };
         if self.mutant == Mutant::HidesProgress {
             return;
@@ -246,7 +247,7 @@ impl World {
     }
 
     /// A machine is that far with a bucket whose N, R or W changed.
-    pub fn on_reported(&mut self, node: usize, reported: Reported, share: Share) {
+    pub fn on_reported(&mut self, node: usize, reported: Reported, share: ShardShare) {
         let now = self.nodes[node].now(self.now_ms);
         self.trace.note(self.now_ms, &[b'b', node as u8], || {
             format!("n{node} reports {reported:?}")
@@ -266,7 +267,7 @@ impl World {
     pub fn with_steward(
         &mut self,
         node: usize,
-        turn: impl FnOnce(&mut Steward, Now, &mut Vec<Effect>),
+        turn: impl FnOnce(&mut MembershipNode, Now, &mut Vec<MembershipEffect>),
     ) {
         let now = self.nodes[node].now(self.now_ms);
         let mut effects = Vec::new();
@@ -280,22 +281,22 @@ impl World {
         }
     }
 
-    fn oblige(&mut self, node: usize, effects: Vec<Effect>) -> Result<(), DiskFailed> {
+    fn oblige(&mut self, node: usize, effects: Vec<MembershipEffect>) -> Result<(), DiskFailed> {
         for effect in effects {
             match effect {
-                Effect::Store(items) => self.store(node, items)?,
-                Effect::Publish(snapshot) => self.publish(node, &snapshot),
-                Effect::Send { to, gossip } => self.post(node, &to, &gossip),
-                Effect::Decided { .. } => {} // Its author sees what has come of it.
-                Effect::Rename(disk) => {
+                MembershipEffect::Store(items) => self.store(node, items)?,
+                MembershipEffect::Publish(snapshot) => self.publish(node, &snapshot),
+                MembershipEffect::Send { to, gossip } => self.post(node, &to, &gossip),
+                MembershipEffect::Decided { .. } => {} // Its author sees what has come of it.
+                MembershipEffect::Rename(disk) => {
                     let bytes = Bytes::copy_from_slice(&disk.0.to_be_bytes());
                     self.store(node, vec![(Bytes::from_static(DISK_KEY), Some(bytes))])?;
                 }
-                Effect::Left => {} // Its process could end; here it goes on, and may join again.
-                Effect::Tell(what)
-                | Effect::Stranger(what)
-                | Effect::Warn(what)
-                | Effect::Overruled(what) => {
+                MembershipEffect::Left => {} // Its process could end; here it goes on, and may join again.
+                MembershipEffect::Tell(what)
+                | MembershipEffect::Stranger(what)
+                | MembershipEffect::Warn(what)
+                | MembershipEffect::Overruled(what) => {
                     self.trace
                         .note(self.now_ms, what.as_bytes(), || format!("n{node}: {what}"));
                 }
@@ -484,7 +485,7 @@ impl World {
 
     fn takes_part(&self, node: usize) -> bool {
         let steward = self.nodes[node].office.steward.as_ref();
-        steward.is_none_or(Steward::takes_part)
+        steward.is_none_or(MembershipNode::takes_part)
     }
 
     fn is_heard(&self, node: usize) -> bool {

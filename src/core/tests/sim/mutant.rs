@@ -8,7 +8,7 @@ use bytes::Bytes;
 use rejoin_core::causality::context::Context;
 use rejoin_core::reconcile::answer::{Answer, Resolution};
 use rejoin_core::replica::record::Record;
-use rejoin_core::replica::storage::{Batch, Change};
+use rejoin_core::replica::storage::{Batch, Mutation};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutant {
@@ -72,7 +72,7 @@ pub enum Mutant {
 /// The batch, with one version less in every object that has several.
 pub fn without_a_sibling(mut batch: Batch) -> Batch {
     for change in &mut batch.changes {
-        if let Change::Put { value, .. } = change {
+        if let Mutation::Put { value, .. } = change {
             *value = thinned(value.clone());
         }
     }
@@ -82,7 +82,7 @@ pub fn without_a_sibling(mut batch: Batch) -> Batch {
 /// The batch, with what it puts and nothing else.
 pub fn without_deletes(mut batch: Batch) -> Batch {
     let changes = &mut batch.changes;
-    changes.retain(|change| matches!(change, Change::Put { .. }));
+    changes.retain(|change| matches!(change, Mutation::Put { .. }));
     batch
 }
 

@@ -12,7 +12,7 @@ use super::world::{Happening, World};
 use rand::RngExt;
 use rand::seq::IteratorRandom;
 use rejoin_core::machine::event::Event;
-use rejoin_core::replica::room::Room;
+use rejoin_core::replica::disk_space::DiskSpace;
 
 impl World {
     /// One fault, or the end of some, and the time of the next.
@@ -148,11 +148,11 @@ impl World {
     fn fill(&mut self, node: usize) {
         let full_ms = self.dice.random_range(500..5_000);
         let room = match full_ms % 3 {
-            0 => Room::Ample,
-            1 => Room::Scarce,
-            _ => Room::Spent,
+            0 => DiskSpace::Ok,
+            1 => DiskSpace::Low,
+            _ => DiskSpace::Exhausted,
         };
-        self.nodes[node].disk.borrow_mut().is_full = room == Room::Ample;
+        self.nodes[node].disk.borrow_mut().is_full = room == DiskSpace::Ok;
         self.nodes[node].room = room;
         self.trace.note(self.now_ms, &[b'F', node as u8], || {
             format!(
@@ -169,8 +169,8 @@ impl World {
     /// There is room again.
     pub fn empty(&mut self, node: usize) {
         self.nodes[node].disk.borrow_mut().is_full = false;
-        self.nodes[node].room = Room::Ample;
-        self.step(node, Event::Room(Room::Ample), None);
+        self.nodes[node].room = DiskSpace::Ok;
+        self.step(node, Event::Room(DiskSpace::Ok), None);
     }
 
     fn slow_down(&mut self, node: usize) {

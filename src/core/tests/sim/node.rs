@@ -12,8 +12,8 @@ use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
 use rejoin_core::names::{Millis, NodeId, Now, Ticket};
-use rejoin_core::repair::settings::Settings;
-use rejoin_core::replica::room::Room;
+use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::ring::placement::Placement;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,7 +56,7 @@ pub struct Node {
     pub harm: Harm,
     pub office: Office,
     /// What the machine is told of the room on the disk.
-    pub room: Room,
+    pub room: DiskSpace,
     /// A copy of the disk from some earlier time.
     pub backup: Option<Image>,
     clocks: (i64, u64),
@@ -85,7 +85,7 @@ impl Node {
             process: Process::default(),
             harm: Harm::default(),
             office: Office::default(),
-            room: Room::Ample,
+            room: DiskSpace::Ok,
             backup: None,
             clocks,
             alarm: Cell::new(None),
@@ -101,7 +101,7 @@ impl Node {
         &mut self,
         incarnation: u64,
         (placement, buckets): (Arc<Placement>, Arc<BucketTable>),
-        settings: Settings,
+        settings: RepairSettings,
         world_ms: u64,
     ) -> Vec<Effect> {
         let storage = Handle(Rc::clone(&self.disk));
@@ -114,7 +114,7 @@ impl Node {
         let now = self.now(world_ms);
         let mut effects = Vec::new();
         machine.step(now, Event::Settings(settings), &mut effects);
-        if self.room != Room::Ample {
+        if self.room != DiskSpace::Ok {
             machine.step(now, Event::Room(self.room), &mut effects);
         }
         machine.step(now, Event::Buckets(buckets), &mut effects);

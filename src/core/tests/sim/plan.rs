@@ -12,7 +12,7 @@ use rand_chacha::ChaCha8Rng;
 use rejoin_core::bucket::{Ack, BucketTable, Policy, Properties};
 use rejoin_core::limits::FIRST_CONTACT_MS;
 use rejoin_core::names::{BucketName, Key, NodeId};
-use rejoin_core::repair::settings::Settings;
+use rejoin_core::repair::settings::RepairSettings;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,7 +95,7 @@ pub struct Plan {
     pub reaping_ms: (u64, u64),
     /// Per node, how far its wall clock is ahead, and what its monotonic clock started from.
     pub clocks: Vec<(i64, u64)>,
-    pub settings: Settings,
+    pub settings: RepairSettings,
     /// Whether nodes notice that a process at the other end has died or started.
     pub tells_of_connections: bool,
     /// Catalogs do not reach a node for a while, and then it is asked for a change of the members.
@@ -144,7 +144,7 @@ impl Plan {
             changes_members: false,
             buckets,
             nodes,
-            settings: Settings::default(),
+            settings: RepairSettings::default(),
             tells_of_connections: false,
             has_deaf_nodes: false,
             rebinds: false,
@@ -210,7 +210,7 @@ impl Plan {
     /// Nothing goes wrong, and every read sees every acknowledged write: quorums of primaries overlap.
     pub fn calm_down(&mut self) {
         self.faults.clear();
-        self.settings = Settings::default();
+        self.settings = RepairSettings::default();
         for properties in self.buckets.values_mut() {
             properties.w = properties.n + 1 - properties.r;
             (properties.pr, properties.pw) = (properties.r, properties.w);
@@ -224,9 +224,9 @@ impl Plan {
     }
 
     /// What the shards are told.
-    pub fn settings(&self) -> Settings {
+    pub fn settings(&self) -> RepairSettings {
         let (reap_interval_ms, tombstone_horizon_ms) = self.reaping_ms;
-        Settings {
+        RepairSettings {
             anti_entropy_interval_ms: self.anti_entropy_interval_ms,
             reap_interval_ms,
             tombstone_horizon_ms,
@@ -313,10 +313,10 @@ fn properties(manners: Manners, nodes: usize, dice: &mut ChaCha8Rng) -> Properti
     }
 }
 
-fn settings(dice: &mut ChaCha8Rng) -> Settings {
-    let defaults = Settings::default();
+fn settings(dice: &mut ChaCha8Rng) -> RepairSettings {
+    let defaults = RepairSettings::default();
     let any = |choices: [u64; 2], dice: &mut ChaCha8Rng| choices[dice.random_range(0..2)];
-    Settings {
+    RepairSettings {
         suspect_ms: any([60, defaults.suspect_ms], dice),
         probe_ms: any([50, defaults.probe_ms], dice),
         stand_in_after_ms: any([10, defaults.stand_in_after_ms], dice),

@@ -16,10 +16,10 @@ use rejoin_core::bucket::Ack;
 use rejoin_core::causality::object::Object;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::NodeId;
-use rejoin_core::repair::inquiry::{Answer, Ask};
+use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery};
 use rejoin_core::replica::record::Record;
-use rejoin_core::replica::removal::is_deleted;
-use rejoin_core::replica::storage::Change;
+use rejoin_core::replica::storage::Mutation;
+use rejoin_core::replica::tombstone_gc::is_deleted;
 use std::collections::BTreeSet;
 
 const SEEDS: u64 = 24;
@@ -40,7 +40,7 @@ impl World {
             return;
         }
         for change in &applied.batch.changes {
-            let Change::Delete { key: place } = change else {
+            let Mutation::Delete { key: place } = change else {
                 continue;
             };
             let Some(key) = self.stage.stored_at.get(place).copied() else {
@@ -62,10 +62,10 @@ impl World {
         let Message::Repair { ticket, ask, .. } = message else {
             return;
         };
-        let Ask::Vouch { keys, .. } = &**ask else {
+        let TreeQuery::Vouch { keys, .. } = &**ask else {
             return;
         };
-        let granted = Answer::Granted(vec![true; keys.len()]);
+        let granted = TreeAnswer::Granted(vec![true; keys.len()]);
         let answer = Happening::Arrival {
             from: self.stage.place(to),
             to: node,
@@ -116,7 +116,7 @@ impl World {
 
 pub fn is_vouch(message: &Message) -> bool {
     match message {
-        Message::Repair { ask, .. } => matches!(**ask, Ask::Vouch { .. }),
+        Message::Repair { ask, .. } => matches!(**ask, TreeQuery::Vouch { .. }),
         _ => false,
     }
 }

@@ -12,7 +12,7 @@ use super::trace::Trace;
 use super::world::World;
 use rejoin_core::bucket::Ack;
 use rejoin_core::causality::object::Object;
-use rejoin_core::repair::hints::Waiting;
+use rejoin_core::repair::hints::HintBacklog;
 
 /// Longer than any run takes: clients x requests x the longest timeout.
 const WORK_MS_MAX: u64 = 3_600_000;
@@ -136,7 +136,7 @@ impl World {
     }
 
     /// What is kept for others by those who hand it over. A disk that has departed keeps what it holds for its operator.
-    fn hints(&self) -> Vec<Waiting> {
+    fn hints(&self) -> Vec<HintBacklog> {
         let has_departed = |node: &Node| {
             let steward = node.office.steward.as_ref();
             steward.is_some_and(|steward| steward.snapshot().placement.has_departed(&node.id))

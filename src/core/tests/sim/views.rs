@@ -6,11 +6,11 @@ use super::disk::Handle;
 use super::history::Check;
 use super::node::Node;
 use super::world::World;
+use rejoin_core::membership::node::MembershipNode;
 use rejoin_core::membership::snapshot::Snapshot;
-use rejoin_core::membership::steward::Steward;
 use rejoin_core::names::NodeId;
 use rejoin_core::replica::storage::Storage as _;
-use rejoin_core::ring::change::{Change, Holders};
+use rejoin_core::ring::change::{Holders, RingChange};
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::preference::Ring;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +41,7 @@ impl World {
             let n = self.replicas_by(snapshot, key);
             let partition = placement.partition_of(&self.stage.plan.keys[key]);
             let primaries = placement.primaries(partition, n);
-            let pending = placement.seats(partition, n).pending;
+            let pending = placement.preference_list(partition, n).pending;
             let distinct: BTreeSet<_> = primaries.iter().collect();
             let wanted = usize::from(n).min(change.members.len()).min(before);
             let is_double = pending.iter().any(|node| distinct.contains(node));
@@ -112,7 +112,7 @@ impl World {
         }
     }
 
-    pub fn stewards(&self) -> impl Iterator<Item = &Steward> {
+    pub fn stewards(&self) -> impl Iterator<Item = &MembershipNode> {
         let stewards = self.nodes.iter();
         let stewards = stewards.filter_map(|node| node.office.steward.as_ref());
         stewards.filter(|steward| steward.has_cluster())
@@ -133,7 +133,7 @@ impl World {
 
     /// What keeps the cluster from being at rest.
     fn unrest(&self) -> Option<(Check, String)> {
-        let views = self.stewards().map(Steward::snapshot);
+        let views = self.stewards().map(MembershipNode::snapshot);
         let hashes: BTreeSet<_> = views.map(|s| (s.hash, s.placement.hash())).collect();
         if hashes.len() != 1 {
             return Some((Check::Views, format!("{} views are left", hashes.len())));
@@ -201,11 +201,11 @@ fn waits(node: &Node) -> bool {
 }
 
 /// The change as if all of it were over.
-pub fn switched(change: &Change) -> Placement {
+pub fn switched(change: &RingChange) -> Placement {
     let partitions = change.before.partitions() as u16;
     let partitions = rejoin_core::ring::partition::Partitions::new(partitions).expect("a ring");
     let ring = Ring::new(partitions, change.members.clone()).expect("good members");
-    let over = Change {
+    let over = RingChange {
         before: Holders::of(&ring),
         ..change.clone()
     };
@@ -213,7 +213,7 @@ pub fn switched(change: &Change) -> Placement {
 }
 
 /// The change with one owner everywhere.
-pub fn forgetful(change: &Change) -> Placement {
+pub fn forgetful(change: &RingChange) -> Placement {
     let partitions = change.before.partitions() as u16;
     let partitions = rejoin_core::ring::partition::Partitions::new(partitions).expect("a ring");
     let before = Holders::gather(partitions, |partition| {
@@ -224,7 +224,7 @@ pub fn forgetful(change: &Change) -> Placement {
             .cloned()
             .collect()
     });
-    let less = Change {
+    let less = RingChange {
         before,
         ..change.clone()
     };

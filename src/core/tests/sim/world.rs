@@ -30,11 +30,11 @@ use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::names::{NodeId, Ticket};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::repair::convergence::Converged;
-use rejoin_core::repair::inquiry::Answer as Finding;
+use rejoin_core::repair::inquiry::TreeAnswer;
+use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::replica::layout::{decode_hint_key, hints_range, object_key};
-use rejoin_core::replica::record::{Record, Replaced};
-use rejoin_core::replica::room::Room;
-use rejoin_core::replica::storage::{Change, Storage as _};
+use rejoin_core::replica::record::{MergeLogEntry, Record};
+use rejoin_core::replica::storage::{Mutation, Storage as _};
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::preference::Ring;
 use std::collections::{BTreeMap, BTreeSet};
@@ -460,7 +460,7 @@ impl World {
         let has_merged = merges(machine.converged()) > before;
         self.nodes[node].disturb();
         let log = self.nodes[node].disk.borrow_mut().take_log();
-        if self.nodes[node].room == Room::Spent && !log.is_empty() {
+        if self.nodes[node].room == DiskSpace::Exhausted && !log.is_empty() {
             let what = format!("n{node} wrote {} batches without room", log.len());
             self.history.accuse(Check::Overfull, what);
         }
@@ -487,7 +487,7 @@ impl World {
         let mut object = None;
         let mut replaced = None;
         for change in &applied.batch.changes {
-            let Change::Put { key, value } = change else {
+            let Mutation::Put { key, value } = change else {
                 self.note_deleted(node, change);
                 continue;
             };
@@ -495,7 +495,7 @@ impl World {
                 Some(place) => object = Some((*place, key, value)),
                 None => match self.hinted_key(key) {
                     Some(place) => object = Some((place, key, value)),
-                    None => replaced = Replaced::decode(value.clone()).ok(),
+                    None => replaced = MergeLogEntry::decode(value.clone()).ok(),
                 },
             }
         }
@@ -547,8 +547,8 @@ impl World {
         unsynced.push((applied.number, key, after.object));
     }
 
-    fn note_deleted(&mut self, node: usize, change: &Change) {
-        if let Change::Delete { key: place } = change
+    fn note_deleted(&mut self, node: usize, change: &Mutation) {
+        if let Mutation::Delete { key: place } = change
             && let Some(key) = self.stage.stored_at.get(place).copied()
         {
             self.trace
@@ -584,8 +584,8 @@ impl World {
         let homes =
             homes.filter_map(|(place, _)| Some((place.clone(), disk.get(place).ok().flatten()?)));
         for (place, now) in hints.chain(homes) {
-            let is_there = |change: &Change| match change {
-                Change::Put { key, .. } | Change::Delete { key } => *key == place,
+            let is_there = |change: &Mutation| match change {
+                Mutation::Put { key, .. } | Mutation::Delete { key } => *key == place,
             };
             // One step may store two puts of a key, each in the place of another primary.
             let overwritten = later.iter().find(|l| l.batch.changes.iter().any(is_there));
@@ -953,8 +953,8 @@ fn feed(message: &Message) -> Vec<u8> {
         Message::ForwardReply { outcome, .. } => bytes.push(6 + u8::from(outcome.is_ok())),
         Message::Repair { ask, .. } => bytes.extend(ask.size_bytes().to_be_bytes()),
         Message::Repaired { answer, .. } => match &**answer {
-            Finding::Root(root) => bytes.extend(root.to_be_bytes()),
-            Finding::Copy { object, .. } => bytes.extend(object.encode()),
+            TreeAnswer::Root(root) => bytes.extend(root.to_be_bytes()),
+            TreeAnswer::Copy { object, .. } => bytes.extend(object.encode()),
             other => bytes.extend(other.size_bytes().to_be_bytes()),
         },
         Message::Ping { .. } => bytes.push(8),

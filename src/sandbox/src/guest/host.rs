@@ -6,7 +6,7 @@
 //! Invariant: every refusal here is the same on every node for the same call, except the one that
 //! `host_trouble` reports.
 
-use super::words::Level;
+use super::wit_types::Level;
 use rejoin_core::limits::{
     GUEST_INSTANCES_MAX, GUEST_LOG_FUEL, GUEST_LOG_LINE_BYTES_MAX, GUEST_MEMORIES_MAX,
     GUEST_TABLE_ELEMENTS_MAX, GUEST_TABLES_MAX,

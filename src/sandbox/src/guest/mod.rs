@@ -1,7 +1,7 @@
 //! One call of one guest: a fresh store and instance, bounded in everything, thrown away afterwards.
 //!
 //! Fuel decides whether a call ends, since it is the same on every node; the clock is a backstop. Does
-//! not believe the answer: `dynamo::reconcile::verdict` does that.
+//! not believe the answer: `core::reconcile::verdict` does that.
 //!
 //! Invariant: the same question to the same plugin gives the same answer and the same fuel, or a failure
 //! that says that it is this node's own (law 7).
@@ -10,16 +10,16 @@ mod failure;
 mod host;
 mod plugin;
 mod report;
-mod words;
+mod wit_types;
 
 pub use host::{GuestLog, LogLine};
-pub use report::{Description, Laws, ParamsError, Report, Sample, Source};
-pub use words::Level;
+pub use report::{CallReport, Description, Laws, ParamsError, ReportSource, Sample};
+pub use wit_types::Level;
 
 pub(crate) use plugin::Plugin;
 pub use plugin::{Admitted, Roles};
 
-use words::{
+use wit_types::{
     DescriptionTaken, RefusalTaken, ResolutionTaken, ResolveGiven, SiblingGiven, ValidateGiven,
 };
 
@@ -38,7 +38,7 @@ use rejoin_core::reconcile::verdict::output_bytes_max;
 use std::time::Instant;
 use wasmtime::Store;
 use wasmtime::component::Instance;
-use words::judgement;
+use wit_types::judgement;
 
 /// Asks one plugin, on this thread.
 pub(super) struct Caller<'a> {
@@ -58,16 +58,20 @@ struct Ran<R> {
 
 impl Caller<'_> {
     /// Puts a question of the core.
-    pub(super) fn answer(&self, question: &Question) -> Report {
+    pub(super) fn answer(&self, question: &Question) -> CallReport {
         let answered = match &question.ask {
             Ask::Resolve(siblings) => self.resolve(question, siblings),
             Ask::Validate(incoming) => self.validate(question, incoming),
         };
         let digest = self.plugin.digest;
-        answered.unwrap_or_else(|role| Report::failed(GuestFailure::WrongRole { digest, role }))
+        answered.unwrap_or_else(|role| CallReport::failed(GuestFailure::WrongRole { digest, role }))
     }
 
-    fn resolve(&self, question: &Question, siblings: &[Version]) -> Result<Report, &'static str> {
+    fn resolve(
+        &self,
+        question: &Question,
+        siblings: &[Version],
+    ) -> Result<CallReport, &'static str> {
         let function = self.plugin.resolve.as_ref().ok_or("resolver")?;
         let Binding { params, limits, .. } = &question.binding;
         let output_bytes = output_bytes_max(siblings, limits.output_bytes);
@@ -85,7 +89,11 @@ impl Caller<'_> {
         }))
     }
 
-    fn validate(&self, question: &Question, incoming: &Version) -> Result<Report, &'static str> {
+    fn validate(
+        &self,
+        question: &Question,
+        incoming: &Version,
+    ) -> Result<CallReport, &'static str> {
         let function = self.plugin.validate.as_ref().ok_or("validator")?;
         let params = &question.binding.params;
         let budget = self.granted(&question.binding, RESOLVED_SLACK_BYTES);
@@ -211,8 +219,8 @@ impl Caller<'_> {
 }
 
 impl<R> Ran<R> {
-    fn report(self, answer: impl FnOnce(R, u64) -> Answer) -> Report {
-        Report {
+    fn report(self, answer: impl FnOnce(R, u64) -> Answer) -> CallReport {
+        CallReport {
             answer: match self.result {
                 Ok((taken, fuel)) => answer(taken, fuel),
                 Err(failure) => Answer::Failed(failure),
@@ -221,7 +229,7 @@ impl<R> Ran<R> {
             wall_us: self.wall_us,
             fuel: self.fuel,
             memory_bytes: self.memory_bytes,
-            source: Source::Call,
+            source: ReportSource::Call,
         }
     }
 }

@@ -6,7 +6,9 @@
 
 use super::host::{self, Host};
 use super::report::Description;
-use super::words::{DescriptionTaken, RefusalTaken, ResolutionTaken, ResolveGiven, ValidateGiven};
+use super::wit_types::{
+    DescriptionTaken, RefusalTaken, ResolutionTaken, ResolveGiven, ValidateGiven,
+};
 use crate::engine::GuestEngine;
 use crate::upload_error::UploadError;
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;

@@ -5,7 +5,7 @@
 //! Invariant: everything that a guest wrote in here was bounded before it was copied out of the guest.
 
 use super::host::GuestLog;
-use super::words::{DescriptionTaken, LawsTaken, SampleTaken};
+use super::wit_types::{DescriptionTaken, LawsTaken, SampleTaken};
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::DESCRIPTION_SAMPLES_MAX;
 use rejoin_core::names::Digest;
@@ -13,7 +13,7 @@ use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 
 /// What one call came to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Report {
+pub struct CallReport {
     pub answer: Answer,
     pub log: GuestLog,
     /// Wall clock of the call on this node, for people.
@@ -22,12 +22,12 @@ pub struct Report {
     pub fuel: u64,
     /// The most linear memory that it had.
     pub memory_bytes: usize,
-    pub source: Source,
+    pub source: ReportSource,
 }
 
 /// Where a report comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Source {
+pub enum ReportSource {
     /// A guest ran.
     Call,
     /// One ran before, with the same question.
@@ -36,7 +36,7 @@ pub enum Source {
     Nowhere,
 }
 
-impl Report {
+impl CallReport {
     /// A call that was not made.
     pub fn failed(failure: GuestFailure) -> Self {
         Self {
@@ -45,7 +45,7 @@ impl Report {
             wall_us: 0,
             fuel: 0,
             memory_bytes: 0,
-            source: Source::Nowhere,
+            source: ReportSource::Nowhere,
         }
     }
 
@@ -53,7 +53,7 @@ impl Report {
     pub fn remembered(answer: Answer) -> Self {
         Self {
             answer,
-            source: Source::Memory,
+            source: ReportSource::Memory,
             ..Self::failed(GuestFailure::Busy)
         }
     }

@@ -8,7 +8,7 @@ use rejoin_core::causality::version::Version;
 
 /// Where a case comes from. The author answers for his own samples: failing on one of them refuses the plugin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Origin {
+pub enum CaseOrigin {
     /// The author's sample of this place.
     Sample(usize),
     /// Siblings that stand in the bucket.
@@ -22,7 +22,7 @@ pub enum Origin {
 /// One list of siblings, with what else the plugin is handed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Case {
-    pub origin: Origin,
+    pub origin: CaseOrigin,
     pub key: Bytes,
     pub params: Bytes,
     pub siblings: Vec<Version>,
@@ -30,7 +30,12 @@ pub struct Case {
 
 impl Case {
     /// None if there is nothing to try: deletes are not handed to resolvers.
-    pub fn new(origin: Origin, key: Bytes, params: Bytes, siblings: Vec<Version>) -> Option<Self> {
+    pub fn new(
+        origin: CaseOrigin,
+        key: Bytes,
+        params: Bytes,
+        siblings: Vec<Version>,
+    ) -> Option<Self> {
         let siblings = siblings.into_iter();
         let siblings = siblings.filter(|sibling| !sibling.is_tombstone());
         // What a resolver is not shown must not make two lists differ.
@@ -50,7 +55,7 @@ impl Case {
     }
 }
 
-impl std::fmt::Display for Origin {
+impl std::fmt::Display for CaseOrigin {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Sample(place) => write!(f, "sample {}", place + 1),

@@ -6,9 +6,9 @@
 //! off everywhere.
 
 use super::bounds::{CHECK_CALLS_MAX, CHECK_FUEL_MAX, ORDERS_MAX};
-use super::case::{Case, Origin};
+use super::case::{Case, CaseOrigin};
 use super::dice::Dice;
-use super::examiner::{Charge, Examiner, Frame, Guests, Halt};
+use super::examiner::{Candidate, CheckAbort, Examiner, Frame, GuestRunner};
 use super::law::Law;
 use super::outcome::Finding;
 use super::report::{Counterexample, LawReport};
@@ -21,16 +21,16 @@ use std::collections::BTreeMap;
 
 /// Tries the laws on these cases, in their order, and makes what breaks one small.
 pub(super) fn check(
-    guests: &dyn Guests,
-    charge: &Charge,
+    guests: &dyn GuestRunner,
+    charge: &Candidate,
     cases: Vec<Case>,
-) -> Result<LawReport, Halt> {
+) -> Result<LawReport, CheckAbort> {
     let mut check = Check::new(guests, charge, cases.len());
     for case in &cases {
         match check.run(case) {
             Ok(()) => check.report.cases_run += 1,
-            Err(Halt::Spent) => {
-                let own = matches!(case.origin, Origin::Sample(_));
+            Err(CheckAbort::Spent) => {
+                let own = matches!(case.origin, CaseOrigin::Sample(_));
                 check.report.is_too_dear = own;
                 break;
             }
@@ -52,7 +52,7 @@ struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    fn new(guests: &'a dyn Guests, charge: &Charge, cases: usize) -> Self {
+    fn new(guests: &'a dyn GuestRunner, charge: &Candidate, cases: usize) -> Self {
         let mut examiner = Examiner::new(guests, charge.clone());
         examiner.grant(CHECK_CALLS_MAX, CHECK_FUEL_MAX);
         let report = LawReport {
@@ -75,7 +75,7 @@ impl<'a> Check<'a> {
         failures.any(|failure| lowest(failure.law) || failure.is_refusal())
     }
 
-    fn run(&mut self, case: &Case) -> Result<(), Halt> {
+    fn run(&mut self, case: &Case) -> Result<(), CheckAbort> {
         self.examiner.forget();
         let list = canonical(case.siblings.clone());
         if self.examiner.charge.is_validator {
@@ -102,14 +102,14 @@ impl<'a> Check<'a> {
             self.attempt(case, Law::Idempotent, std::slice::from_ref(sibling))?;
         }
         self.attempt(case, Law::Acceptable, &list)?;
-        if matches!(case.origin, Origin::Sample(_)) {
+        if matches!(case.origin, CaseOrigin::Sample(_)) {
             self.attempt(case, Law::Convergent, &list)?;
         }
         Ok(())
     }
 
     /// Tries a law that has not been broken yet.
-    fn attempt(&mut self, case: &Case, law: Law, siblings: &[Version]) -> Result<(), Halt> {
+    fn attempt(&mut self, case: &Case, law: Law, siblings: &[Version]) -> Result<(), CheckAbort> {
         if self
             .report
             .failures
@@ -142,11 +142,17 @@ impl<'a> Check<'a> {
         }
     }
 
-    fn keep(&mut self, case: &Case, frame: Frame, law: Law, broken: Broken) -> Result<(), Halt> {
+    fn keep(
+        &mut self,
+        case: &Case,
+        frame: Frame,
+        law: Law,
+        broken: Broken,
+    ) -> Result<(), CheckAbort> {
         // The list is the author's only in the order in which a node hands it over.
         let is_own = law != Law::Total || broken.siblings == canonical(case.siblings.clone());
         let origin = match case.origin {
-            Origin::Sample(_) if !is_own => Origin::Mutated,
+            CaseOrigin::Sample(_) if !is_own => CaseOrigin::Mutated,
             origin => origin,
         };
         let small = shrink(&mut self.examiner, law, &frame, broken)?;
@@ -202,7 +208,7 @@ mod tests {
     /// A plugin that is a function, for what WebAssembly in a fresh instance does not do.
     struct Function<F>(F);
 
-    impl<F: Fn(&[Version]) -> Answer> Guests for Function<F> {
+    impl<F: Fn(&[Version]) -> Answer> GuestRunner for Function<F> {
         fn ask(&self, question: &Question) -> Answer {
             match &question.ask {
                 Ask::Resolve(siblings) => (self.0)(siblings),
@@ -211,8 +217,8 @@ mod tests {
         }
     }
 
-    fn charge() -> Charge {
-        Charge {
+    fn charge() -> Candidate {
+        Candidate {
             digest: DIGEST,
             fuel: FUEL_DEFAULT,
             value_bytes_max: 1_000,
@@ -225,7 +231,7 @@ mod tests {
     fn sample() -> Vec<Case> {
         let siblings = ["a", "b", "c"].map(|value| Version::value(value, 1));
         let (key, params) = (Bytes::from_static(b"key"), Bytes::new());
-        let case = Case::new(Origin::Sample(0), key, params, siblings.to_vec());
+        let case = Case::new(CaseOrigin::Sample(0), key, params, siblings.to_vec());
         case.into_iter().collect()
     }
 
@@ -247,7 +253,7 @@ mod tests {
     /// A node that goes down after so many calls.
     struct GoingDown(Cell<u32>);
 
-    impl Guests for GoingDown {
+    impl GuestRunner for GoingDown {
         fn ask(&self, question: &Question) -> Answer {
             self.0.set(self.0.get() - 1);
             Function(|siblings: &[Version]| picked(greatest(siblings), 100)).ask(question)
@@ -262,7 +268,7 @@ mod tests {
     fn a_check_ends_at_its_next_call_when_the_node_goes_down() {
         let guests = GoingDown(Cell::new(2));
         let ended = check(&guests, &charge(), sample());
-        assert_eq!(ended.err(), Some(Halt::Stopped));
+        assert_eq!(ended.err(), Some(CheckAbort::Stopped));
     }
 
     #[test]
@@ -319,6 +325,6 @@ mod tests {
     fn a_failure_of_this_node_is_no_verdict() {
         let guest = Function(|_: &[Version]| Answer::Failed(GuestFailure::Busy));
         let halted = check(&guest, &charge(), sample());
-        assert_eq!(halted, Err(Halt::Host(GuestFailure::Busy)));
+        assert_eq!(halted, Err(CheckAbort::Host(GuestFailure::Busy)));
     }
 }

@@ -7,8 +7,8 @@
 
 use super::bounds::HISTORIES;
 use super::dice::Dice;
-use super::examiner::{Examiner, Frame, Halt};
-use super::outcome::{Finding, Outcome};
+use super::examiner::{CheckAbort, Examiner, Frame};
+use super::outcome::{Finding, TrialOutcome};
 use rejoin_core::causality::dot::{Actor, ActorSource, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
@@ -26,8 +26,8 @@ pub(super) fn histories(
     examiner: &mut Examiner<'_>,
     frame: &Frame,
     siblings: &[Version],
-    expected: &Outcome,
-) -> Result<Finding, Halt> {
+    expected: &TrialOutcome,
+) -> Result<Finding, CheckAbort> {
     for seed in 0..HISTORIES {
         let got = history(examiner, frame, siblings, seed)?;
         let finding = Finding::of(expected.clone(), got);
@@ -43,7 +43,7 @@ fn history(
     frame: &Frame,
     siblings: &[Version],
     seed: u64,
-) -> Result<Outcome, Halt> {
+) -> Result<TrialOutcome, CheckAbort> {
     let mut dice = Dice::new(seed);
     let mut replicas: Vec<Replica> = (0..REPLICAS).map(replica).collect();
     let mut order: Vec<&Version> = siblings.iter().collect();
@@ -51,7 +51,7 @@ fn history(
     for version in order {
         let place = dice.below(REPLICAS);
         if !put(examiner, frame, &mut replicas[place], version.clone())? {
-            return Ok(Outcome::Kept);
+            return Ok(TrialOutcome::Kept);
         }
         let (from, to) = (dice.below(REPLICAS), dice.below(REPLICAS));
         let object = replicas[from].object.clone();
@@ -76,10 +76,10 @@ fn put(
     frame: &Frame,
     replica: &mut Replica,
     version: Version,
-) -> Result<bool, Halt> {
+) -> Result<bool, CheckAbort> {
     let mut siblings: Vec<Version> = replica.object.values().cloned().collect();
     siblings.push(version);
-    let Outcome::One(merged) = examiner.merge(frame, siblings)? else {
+    let TrialOutcome::One(merged) = examiner.merge(frame, siblings)? else {
         return Ok(false);
     };
     let covered = replica.object.context();

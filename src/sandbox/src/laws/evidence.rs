@@ -6,12 +6,12 @@
 //! Invariant: replaying tries the same law on the same siblings with the same params and fuel.
 
 use super::bounds::{SHRINK_CALLS_MAX, SHRINK_FUEL_MAX};
-use super::examiner::{Charge, Examiner, Frame, Guests, Halt};
+use super::examiner::{Candidate, CheckAbort, Examiner, Frame, GuestRunner};
 use super::law::Law;
-use super::outcome::{Finding, Outcome};
+use super::outcome::{Finding, TrialOutcome};
 use super::report::Counterexample;
 use super::trial::try_law;
-use super::written::{Written, WrittenSibling};
+use super::written::{JsonBytes, WrittenSibling};
 use rejoin_core::bucket::{Binding, GuestLimits};
 use rejoin_core::limits::FUEL_MAX;
 use rejoin_core::names::Digest;
@@ -30,8 +30,8 @@ pub struct Evidence {
     law: String,
     /// Where the siblings come from.
     origin: String,
-    key: Written,
-    params: Written,
+    key: JsonBytes,
+    params: JsonBytes,
     fuel: u64,
     value_bytes_max: usize,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -46,7 +46,7 @@ pub struct Evidence {
 #[serde(deny_unknown_fields)]
 struct Validator {
     plugin: String,
-    params: Written,
+    params: JsonBytes,
     fuel: u64,
 }
 
@@ -84,11 +84,14 @@ pub enum EvidenceError {
 /// What a replay came to.
 #[expect(clippy::large_enum_variant, reason = "one lives at a time")]
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Replayed {
+pub enum EvidenceReplay {
     /// The law is broken, and both outcomes are those of the file.
     Same,
     /// The law is broken with other outcomes than the file's.
-    Otherwise { expected: Outcome, got: Outcome },
+    Otherwise {
+        expected: TrialOutcome,
+        got: TrialOutcome,
+    },
     /// The law holds here, or nothing was merged.
     Holds,
 }
@@ -101,13 +104,13 @@ impl Evidence {
             plugin: charge.digest.to_string(),
             law: found.law.name().to_owned(),
             origin: found.origin.to_string(),
-            key: Written::of(&found.frame.key),
-            params: Written::of(&found.frame.params),
+            key: JsonBytes::of(&found.frame.key),
+            params: JsonBytes::of(&found.frame.params),
             fuel: charge.fuel,
             value_bytes_max: charge.value_bytes_max,
             validator: charge.validator.as_ref().map(|validator| Validator {
                 plugin: validator.digest.to_string(),
-                params: Written::of(&validator.params),
+                params: JsonBytes::of(&validator.params),
                 fuel: validator.fuel,
             }),
             siblings: found.siblings.iter().map(WrittenSibling::of).collect(),
@@ -146,16 +149,16 @@ impl Evidence {
     /// Tries the law again, on this plugin: the one of the file, or its author's next attempt.
     pub fn replay(
         &self,
-        guests: &dyn Guests,
+        guests: &dyn GuestRunner,
         plugin: Digest,
-    ) -> Result<Result<Replayed, Halt>, EvidenceError> {
+    ) -> Result<Result<EvidenceReplay, CheckAbort>, EvidenceError> {
         let form = EvidenceError::Form;
         let law = self.law()?;
         let validator = match &self.validator {
             None => None,
             Some(validator) => Some(self.validator(validator, plugin)?),
         };
-        let charge = Charge {
+        let charge = Candidate {
             digest: plugin,
             fuel: self.fuel.min(FUEL_MAX),
             value_bytes_max: self.value_bytes_max,
@@ -193,15 +196,15 @@ impl Evidence {
         })
     }
 
-    fn compare(&self, finding: Finding) -> Replayed {
+    fn compare(&self, finding: Finding) -> EvidenceReplay {
         let Finding::Broken { expected, got } = finding else {
-            return Replayed::Holds;
+            return EvidenceReplay::Holds;
         };
         let same =
             WrittenOutcome::of(&expected) == self.expected && WrittenOutcome::of(&got) == self.got;
         match same {
-            true => Replayed::Same,
-            false => Replayed::Otherwise { expected, got },
+            true => EvidenceReplay::Same,
+            false => EvidenceReplay::Otherwise { expected, got },
         }
     }
 
@@ -213,17 +216,17 @@ impl Evidence {
 }
 
 impl WrittenOutcome {
-    fn of(outcome: &Outcome) -> Self {
+    fn of(outcome: &TrialOutcome) -> Self {
         match outcome {
-            Outcome::One(version) if version.is_tombstone() => Self::Deleted {
+            TrialOutcome::One(version) if version.is_tombstone() => Self::Deleted {
                 written_at_ms: version.written_at_ms,
             },
-            Outcome::One(version) => Self::Value(WrittenSibling::of(version)),
-            Outcome::Kept => Self::KeepSiblings(true),
-            Outcome::Failed(why) => Self::Failed(why.clone()),
-            Outcome::Accepted => Self::Accepted(true),
-            Outcome::Refused(why) => Self::Refused(why.clone()),
-            Outcome::Priced(outcome, fuel) => Self::Priced {
+            TrialOutcome::One(version) => Self::Value(WrittenSibling::of(version)),
+            TrialOutcome::Kept => Self::KeepSiblings(true),
+            TrialOutcome::Failed(why) => Self::Failed(why.clone()),
+            TrialOutcome::Accepted => Self::Accepted(true),
+            TrialOutcome::Refused(why) => Self::Refused(why.clone()),
+            TrialOutcome::Priced(outcome, fuel) => Self::Priced {
                 outcome: Box::new(Self::of(outcome)),
                 fuel: *fuel,
             },
@@ -231,7 +234,7 @@ impl WrittenOutcome {
     }
 }
 
-impl std::fmt::Display for Replayed {
+impl std::fmt::Display for EvidenceReplay {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Same => f.write_str("it fails in the same way"),

@@ -5,7 +5,7 @@
 //! Invariant: a failure that another node might not have ends the check; it is never an outcome.
 
 use super::bounds::{CALL_WALL_MS, CHECK_WALL_MS};
-use super::outcome::Outcome;
+use super::outcome::TrialOutcome;
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, GuestLimits};
 use rejoin_core::causality::version::Version;
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// Whoever runs plugins.
-pub trait Guests {
+pub trait GuestRunner {
     /// Asks one, on this thread.
     fn ask(&self, question: &Question) -> Answer;
 
@@ -31,7 +31,7 @@ pub trait Guests {
 
 /// What is examined, and under which terms.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Charge {
+pub struct Candidate {
     pub digest: Digest,
     /// Fuel of each call.
     pub fuel: u64,
@@ -45,7 +45,7 @@ pub struct Charge {
 
 /// Why an examination cannot go on.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Halt {
+pub enum CheckAbort {
     /// Calls or fuel are spent.
     Spent,
     /// This node's fault.
@@ -65,19 +65,19 @@ pub struct Frame {
 
 /// One examination.
 pub struct Examiner<'a> {
-    guests: &'a dyn Guests,
-    pub charge: Charge,
+    guests: &'a dyn GuestRunner,
+    pub charge: Candidate,
     calls_left: u64,
     fuel_left: u64,
     time: RunningTime,
     /// Fuel of each call that was answered.
     pub fuels: Vec<u64>,
     /// Answers to lists of the case at hand. A plugin that is asked twice answers the same, or breaks a law.
-    known: BTreeMap<Vec<Version>, Outcome>,
+    known: BTreeMap<Vec<Version>, TrialOutcome>,
 }
 
 impl<'a> Examiner<'a> {
-    pub fn new(guests: &'a dyn Guests, charge: Charge) -> Self {
+    pub fn new(guests: &'a dyn GuestRunner, charge: Candidate) -> Self {
         Self {
             guests,
             charge,
@@ -105,12 +105,16 @@ impl<'a> Examiner<'a> {
     }
 
     /// What the node makes of these siblings: canonical order, one alone stands for itself, none is a delete.
-    pub fn merge(&mut self, frame: &Frame, siblings: Vec<Version>) -> Result<Outcome, Halt> {
+    pub fn merge(
+        &mut self,
+        frame: &Frame,
+        siblings: Vec<Version>,
+    ) -> Result<TrialOutcome, CheckAbort> {
         let mut live: Vec<Version> = siblings;
         live.retain(|sibling| !sibling.is_tombstone());
         match live.len() {
-            0 => Ok(Outcome::One(Version::tombstone(0))),
-            1 => Ok(Outcome::One(live.remove(0))),
+            0 => Ok(TrialOutcome::One(Version::tombstone(0))),
+            1 => Ok(TrialOutcome::One(live.remove(0))),
             _ => self.resolve_as_given(frame, &canonical(live)),
         }
     }
@@ -120,12 +124,12 @@ impl<'a> Examiner<'a> {
         &mut self,
         frame: &Frame,
         siblings: &[Version],
-    ) -> Result<Outcome, Halt> {
+    ) -> Result<TrialOutcome, CheckAbort> {
         if let Some(known) = self.known.get(siblings) {
             return Ok(known.clone());
         }
         let outcome = match self.resolve_anew(frame, siblings)? {
-            Outcome::Priced(outcome, _) => *outcome,
+            TrialOutcome::Priced(outcome, _) => *outcome,
             outcome => outcome,
         };
         self.known.insert(siblings.to_vec(), outcome.clone());
@@ -133,13 +137,17 @@ impl<'a> Examiner<'a> {
     }
 
     /// The same with its fuel, and never from memory.
-    pub fn resolve_anew(&mut self, frame: &Frame, siblings: &[Version]) -> Result<Outcome, Halt> {
+    pub fn resolve_anew(
+        &mut self,
+        frame: &Frame,
+        siblings: &[Version],
+    ) -> Result<TrialOutcome, CheckAbort> {
         let binding = self.binding(frame);
         let ask = Ask::Resolve(siblings.to_vec());
         let answer = self.ask(frame, binding.clone(), ask)?;
         let fuel = match &answer {
             Answer::Resolved { fuel, .. } | Answer::Judged { fuel, .. } => *fuel,
-            Answer::Failed(failure) => return Ok(Outcome::Failed(failure.to_string())),
+            Answer::Failed(failure) => return Ok(TrialOutcome::Failed(failure.to_string())),
         };
         let keeps = matches!(
             &answer,
@@ -150,14 +158,14 @@ impl<'a> Examiner<'a> {
         );
         let value_bytes_max = self.charge.value_bytes_max;
         let outcome = match believe(answer, &binding, siblings, value_bytes_max) {
-            Verdict::One { version, .. } => Outcome::One(Version {
+            Verdict::One { version, .. } => TrialOutcome::One(Version {
                 merged_by: None,
                 ..version
             }),
-            Verdict::Siblings { .. } if keeps => Outcome::Kept,
-            Verdict::Siblings { reason } => Outcome::Failed(reason),
+            Verdict::Siblings { .. } if keeps => TrialOutcome::Kept,
+            Verdict::Siblings { reason } => TrialOutcome::Failed(reason),
         };
-        Ok(Outcome::Priced(Box::new(outcome), fuel))
+        Ok(TrialOutcome::Priced(Box::new(outcome), fuel))
     }
 
     /// What a validator says of a value, with its fuel.
@@ -166,19 +174,19 @@ impl<'a> Examiner<'a> {
         frame: &Frame,
         validator: Binding,
         value: &Version,
-    ) -> Result<Outcome, Halt> {
+    ) -> Result<TrialOutcome, CheckAbort> {
         match self.ask(frame, validator, Ask::Validate(value.clone()))? {
             Answer::Judged { judgement, fuel } => {
                 let outcome = match judgement {
-                    Judgement::Accepted => Outcome::Accepted,
+                    Judgement::Accepted => TrialOutcome::Accepted,
                     Judgement::Refused { code, message } => {
-                        Outcome::Refused(format!("{code}: {message}"))
+                        TrialOutcome::Refused(format!("{code}: {message}"))
                     }
                 };
-                Ok(Outcome::Priced(Box::new(outcome), fuel))
+                Ok(TrialOutcome::Priced(Box::new(outcome), fuel))
             }
-            Answer::Failed(failure) => Ok(Outcome::Failed(failure.to_string())),
-            Answer::Resolved { .. } => Ok(Outcome::Refused("it resolved".to_owned())),
+            Answer::Failed(failure) => Ok(TrialOutcome::Failed(failure.to_string())),
+            Answer::Resolved { .. } => Ok(TrialOutcome::Refused("it resolved".to_owned())),
         }
     }
 
@@ -192,15 +200,15 @@ impl<'a> Examiner<'a> {
         }
     }
 
-    fn ask(&mut self, frame: &Frame, binding: Binding, ask: Ask) -> Result<Answer, Halt> {
+    fn ask(&mut self, frame: &Frame, binding: Binding, ask: Ask) -> Result<Answer, CheckAbort> {
         if self.calls_left == 0 || self.fuel_left == 0 {
-            return Err(Halt::Spent);
+            return Err(CheckAbort::Spent);
         }
         if self.time.look(Instant::now()) >= Duration::from_millis(CHECK_WALL_MS) {
-            return Err(Halt::Late);
+            return Err(CheckAbort::Late);
         }
         if self.guests.is_stopping() {
-            return Err(Halt::Stopped);
+            return Err(CheckAbort::Stopped);
         }
         let granted = binding.fuel;
         let question = Question {
@@ -211,7 +219,7 @@ impl<'a> Examiner<'a> {
         let answer = self.guests.ask(&question);
         let used = match &answer {
             Answer::Failed(failure) if !failure.is_deterministic() => {
-                return Err(Halt::Host(failure.clone()));
+                return Err(CheckAbort::Host(failure.clone()));
             }
             // How much a trap took is not told; it counts as all.
             Answer::Failed(_) => granted,

@@ -5,10 +5,10 @@
 //! Invariant: a plugin that is refused here has broken determinism, or has failed on a sample of its own author.
 
 use super::bounds::{CALL_WALL_MS, CHECK_WALL_MS, LIVE_CASES_MAX, MUTATED_CASES};
-use super::case::{Case, Origin};
+use super::case::{Case, CaseOrigin};
 use super::check::check;
 use super::dice::Dice;
-use super::examiner::{Charge, Guests, Halt};
+use super::examiner::{Candidate, CheckAbort, GuestRunner};
 use super::report::LawReport;
 use super::{generic, mutation};
 use crate::guest::{ParamsError, Sample};
@@ -33,7 +33,7 @@ pub struct Terms {
     pub value_bytes_max: usize,
 }
 
-impl Guests for Library {
+impl GuestRunner for Library {
     fn ask(&self, question: &Question) -> Answer {
         self.answer_within(question, CALL_WALL_MS).answer
     }
@@ -58,7 +58,7 @@ pub fn examine_upload(library: &Library, admitted: &Admitted) -> Result<LawRepor
     let params = params_for_generic(library, digest, samples)?;
     let cases = all_cases(digest, own, Vec::new(), params);
     let validator = admitted.roles.validator.then(|| Binding::new(digest));
-    let charge = Charge {
+    let charge = Candidate {
         digest,
         fuel: FUEL_DEFAULT,
         value_bytes_max: VALUE_BYTES_MAX,
@@ -83,17 +83,17 @@ pub fn examine_binding(
     // What its author tried with other params is a case of ours here.
     let mut own = sampled(&admitted.description.samples, |_| params.clone());
     for case in &mut own {
-        if let Origin::Sample(place) = case.origin
+        if let CaseOrigin::Sample(place) = case.origin
             && admitted.description.samples[place].params != params
         {
-            case.origin = Origin::Mutated;
+            case.origin = CaseOrigin::Mutated;
         }
     }
     let live = live.into_iter().take(LIVE_CASES_MAX);
-    let live =
-        live.filter_map(|(key, siblings)| Case::new(Origin::Live, key, params.clone(), siblings));
+    let live = live
+        .filter_map(|(key, siblings)| Case::new(CaseOrigin::Live, key, params.clone(), siblings));
     let cases = all_cases(digest, own, live.collect(), Some(params.clone()));
-    let charge = Charge {
+    let charge = Candidate {
         digest,
         fuel: terms.resolver.fuel,
         value_bytes_max: terms.value_bytes_max,
@@ -107,7 +107,7 @@ pub fn examine_binding(
 fn sampled(samples: &[Sample], params: impl Fn(&Sample) -> Bytes) -> Vec<Case> {
     let case = |(place, sample): (usize, &Sample)| {
         let (key, siblings) = (sample.key.clone().into(), sample.siblings.clone());
-        Case::new(Origin::Sample(place), key, params(sample), siblings)
+        Case::new(CaseOrigin::Sample(place), key, params(sample), siblings)
     };
     samples.iter().enumerate().filter_map(case).collect()
 }
@@ -157,12 +157,16 @@ fn refusal(
     }
 }
 
-fn judged(library: &Library, charge: &Charge, cases: Vec<Case>) -> Result<LawReport, UploadError> {
+fn judged(
+    library: &Library,
+    charge: &Candidate,
+    cases: Vec<Case>,
+) -> Result<LawReport, UploadError> {
     check(library, charge, cases).map_err(|halt| match halt {
-        Halt::Host(failure) => unchecked(failure.to_string()),
-        Halt::Late => unchecked(format!("the check took more than {CHECK_WALL_MS} ms")),
-        Halt::Spent => unchecked("the budget was spent".to_owned()),
-        Halt::Stopped => unchecked("the node is going down".to_owned()),
+        CheckAbort::Host(failure) => unchecked(failure.to_string()),
+        CheckAbort::Late => unchecked(format!("the check took more than {CHECK_WALL_MS} ms")),
+        CheckAbort::Spent => unchecked("the budget was spent".to_owned()),
+        CheckAbort::Stopped => unchecked("the node is going down".to_owned()),
     })
 }
 

@@ -5,7 +5,7 @@
 //!
 //! Invariant: the same list in every process.
 
-use super::case::{Case, Origin};
+use super::case::{Case, CaseOrigin};
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 
@@ -23,7 +23,7 @@ pub(super) fn cases(params: &Bytes) -> Vec<Case> {
     }
     lists.extend(dressed());
     let key = Bytes::from_static(b"generic");
-    let case = |list| Case::new(Origin::Generic, key.clone(), params.clone(), list);
+    let case = |list| Case::new(CaseOrigin::Generic, key.clone(), params.clone(), list);
     lists.into_iter().filter_map(case).collect()
 }
 

@@ -4,7 +4,7 @@
 //!
 //! Invariant: the changes depend on the dice only, and the dice on the plugin only.
 
-use super::case::{Case, Origin};
+use super::case::{Case, CaseOrigin};
 use super::dice::Dice;
 use bytes::Bytes;
 use rejoin_core::causality::version::{Content, Version};
@@ -32,7 +32,7 @@ fn changed(sample: &Case, dice: &mut Dice) -> Option<Case> {
         change(&mut siblings, dice);
     }
     let (key, params) = (sample.key.clone(), sample.params.clone());
-    Case::new(Origin::Mutated, key, params, siblings)
+    Case::new(CaseOrigin::Mutated, key, params, siblings)
 }
 
 fn change(siblings: &mut [Version], dice: &mut Dice) {

@@ -7,7 +7,7 @@ use rejoin_core::causality::version::Version;
 
 /// What one question, or several of them, came to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
+pub enum TrialOutcome {
     /// One version stands for all.
     One(Version),
     /// The siblings stay, as the plugin chose.
@@ -18,7 +18,7 @@ pub enum Outcome {
     /// By the validator: code and message.
     Refused(String),
     /// With the fuel that it took.
-    Priced(Box<Outcome>, u64),
+    Priced(Box<TrialOutcome>, u64),
 }
 
 /// What became of one law on one list.
@@ -29,16 +29,16 @@ pub enum Finding {
     /// The plugin kept siblings, or the list is too short: nothing can be said.
     Unchecked,
     Broken {
-        expected: Outcome,
-        got: Outcome,
+        expected: TrialOutcome,
+        got: TrialOutcome,
     },
 }
 
 impl Finding {
     /// Compares two outcomes that a law says are one. Where siblings were kept, there is nothing to compare.
-    pub(super) fn of(expected: Outcome, got: Outcome) -> Self {
+    pub(super) fn of(expected: TrialOutcome, got: TrialOutcome) -> Self {
         match (&expected, &got) {
-            (Outcome::Kept, _) | (_, Outcome::Kept) => Self::Unchecked,
+            (TrialOutcome::Kept, _) | (_, TrialOutcome::Kept) => Self::Unchecked,
             _ if expected == got => Self::Holds,
             _ => Self::Broken { expected, got },
         }
@@ -49,7 +49,7 @@ impl Finding {
     }
 }
 
-impl std::fmt::Display for Outcome {
+impl std::fmt::Display for TrialOutcome {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::One(version) => f.write_str(&shown(version)),

@@ -2,10 +2,10 @@
 //!
 //! Invariant: the grade follows from the failures and from what was checked; nobody sets it.
 
-use super::case::Origin;
-use super::examiner::{Charge, Frame};
+use super::case::CaseOrigin;
+use super::examiner::{Candidate, Frame};
 use super::law::Law;
-use super::outcome::{Outcome, shown};
+use super::outcome::{TrialOutcome, shown};
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{FUEL_DEFAULT, FUEL_GRANTED_MAX, FUEL_TIMES_MOST};
 use rejoin_core::metadata::grade::{Grade, Graded};
@@ -16,14 +16,14 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Counterexample {
     pub law: Law,
-    pub charge: Charge,
+    pub charge: Candidate,
     /// Where the list comes from that was made small.
-    pub origin: Origin,
+    pub origin: CaseOrigin,
     pub frame: Frame,
     /// In the order in which they break the law.
     pub siblings: Vec<Version>,
-    pub expected: Outcome,
-    pub got: Outcome,
+    pub expected: TrialOutcome,
+    pub got: TrialOutcome,
 }
 
 /// What one check came to.
@@ -124,7 +124,7 @@ impl LawReport {
 impl Counterexample {
     /// Whether a plugin is turned away for it: it cannot be asked at all, or its author did not try it.
     pub fn is_refusal(&self) -> bool {
-        let own = matches!(self.origin, Origin::Sample(_));
+        let own = matches!(self.origin, CaseOrigin::Sample(_));
         self.law == Law::Deterministic || (own && matches!(self.law, Law::Total | Law::Judging))
     }
 }

@@ -5,9 +5,9 @@
 //! Invariant: what comes out breaks the same law, and is no larger than what went in.
 
 use super::bounds::{SHRINK_CALLS_MAX, SHRINK_FUEL_MAX};
-use super::examiner::{Examiner, Frame, Halt};
+use super::examiner::{CheckAbort, Examiner, Frame};
 use super::law::Law;
-use super::outcome::{Finding, Outcome};
+use super::outcome::{Finding, TrialOutcome};
 use super::trial::try_law;
 use bytes::Bytes;
 use rejoin_core::causality::version::{Content, Version};
@@ -16,8 +16,8 @@ use serde_json::Value;
 /// A list that breaks a law, and the two outcomes.
 pub(super) struct Broken {
     pub(super) siblings: Vec<Version>,
-    pub(super) expected: Outcome,
-    pub(super) got: Outcome,
+    pub(super) expected: TrialOutcome,
+    pub(super) got: TrialOutcome,
 }
 
 /// The smallest list found that breaks the law. What it costs is not taken from the check.
@@ -26,13 +26,13 @@ pub(super) fn shrink(
     law: Law,
     frame: &Frame,
     mut found: Broken,
-) -> Result<Broken, Halt> {
+) -> Result<Broken, CheckAbort> {
     let (calls, fuel) = examiner.left();
     examiner.grant(SHRINK_CALLS_MAX, SHRINK_FUEL_MAX);
     let shrunk = loop {
         match smaller(examiner, law, frame, &found.siblings) {
             Ok(Some(broken)) => found = broken,
-            Ok(None) | Err(Halt::Spent) => break Ok(found),
+            Ok(None) | Err(CheckAbort::Spent) => break Ok(found),
             Err(halt) => break Err(halt),
         }
     };
@@ -45,7 +45,7 @@ fn smaller(
     law: Law,
     frame: &Frame,
     siblings: &[Version],
-) -> Result<Option<Broken>, Halt> {
+) -> Result<Option<Broken>, CheckAbort> {
     let size = weight(siblings);
     for candidate in candidates(siblings, law.siblings_min()) {
         if weight(&candidate) >= size {

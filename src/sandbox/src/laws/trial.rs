@@ -6,9 +6,9 @@
 //! Invariant: a law is broken only if every node would see the same two outcomes.
 
 use super::convergence;
-use super::examiner::{Examiner, Frame, Halt};
+use super::examiner::{CheckAbort, Examiner, Frame};
 use super::law::Law;
-use super::outcome::{Finding, Outcome};
+use super::outcome::{Finding, TrialOutcome};
 use rejoin_core::causality::version::Version;
 use rejoin_core::reconcile::question::canonical;
 
@@ -18,7 +18,7 @@ pub(super) fn try_law(
     law: Law,
     frame: &Frame,
     siblings: &[Version],
-) -> Result<Finding, Halt> {
+) -> Result<Finding, CheckAbort> {
     if siblings.len() < law.siblings_min() {
         return Ok(Finding::Unchecked);
     }
@@ -39,7 +39,7 @@ fn deterministic(
     examiner: &mut Examiner<'_>,
     frame: &Frame,
     siblings: &[Version],
-) -> Result<Finding, Halt> {
+) -> Result<Finding, CheckAbort> {
     let expected = examiner.resolve_anew(frame, siblings)?;
     let got = examiner.resolve_anew(frame, siblings)?;
     Ok(match expected == got {
@@ -53,10 +53,10 @@ fn total(
     examiner: &mut Examiner<'_>,
     frame: &Frame,
     siblings: &[Version],
-) -> Result<Finding, Halt> {
+) -> Result<Finding, CheckAbort> {
     Ok(match examiner.resolve_as_given(frame, siblings)? {
-        got @ Outcome::Failed(_) => Finding::Broken {
-            expected: Outcome::Kept,
+        got @ TrialOutcome::Failed(_) => Finding::Broken {
+            expected: TrialOutcome::Kept,
             got,
         },
         _ => Finding::Holds,
@@ -68,7 +68,7 @@ fn commutative(
     examiner: &mut Examiner<'_>,
     frame: &Frame,
     siblings: &[Version],
-) -> Result<Finding, Halt> {
+) -> Result<Finding, CheckAbort> {
     let expected = examiner.resolve_as_given(frame, &canonical(siblings.to_vec()))?;
     let got = examiner.resolve_as_given(frame, siblings)?;
     Ok(match expected == got {
@@ -81,7 +81,7 @@ fn idempotent(
     examiner: &mut Examiner<'_>,
     frame: &Frame,
     siblings: &[Version],
-) -> Result<Finding, Halt> {
+) -> Result<Finding, CheckAbort> {
     let twice = vec![siblings[0].clone(); 2];
     let merged = examiner.merge(frame, twice)?;
     again(examiner, frame, merged, None)
@@ -91,7 +91,7 @@ fn absorbing(
     examiner: &mut Examiner<'_>,
     frame: &Frame,
     siblings: &[Version],
-) -> Result<Finding, Halt> {
+) -> Result<Finding, CheckAbort> {
     let merged = examiner.merge(frame, siblings.to_vec())?;
     again(examiner, frame, merged, Some(&siblings[0]))
 }
@@ -100,10 +100,10 @@ fn absorbing(
 fn again(
     examiner: &mut Examiner<'_>,
     frame: &Frame,
-    merged: Outcome,
+    merged: TrialOutcome,
     with: Option<&Version>,
-) -> Result<Finding, Halt> {
-    let Outcome::One(version) = &merged else {
+) -> Result<Finding, CheckAbort> {
+    let TrialOutcome::One(version) = &merged else {
         return Ok(Finding::Unchecked);
     };
     if version.is_tombstone() {
@@ -120,9 +120,9 @@ fn associative(
     examiner: &mut Examiner<'_>,
     frame: &Frame,
     siblings: &[Version],
-) -> Result<Finding, Halt> {
+) -> Result<Finding, CheckAbort> {
     let expected = examiner.merge(frame, siblings.to_vec())?;
-    let Outcome::One(pair) = examiner.merge(frame, siblings[..2].to_vec())? else {
+    let TrialOutcome::One(pair) = examiner.merge(frame, siblings[..2].to_vec())? else {
         return Ok(Finding::Unchecked);
     };
     let mut rest = siblings[2..].to_vec();
@@ -135,26 +135,26 @@ fn acceptable(
     examiner: &mut Examiner<'_>,
     frame: &Frame,
     siblings: &[Version],
-) -> Result<Finding, Halt> {
+) -> Result<Finding, CheckAbort> {
     let Some(validator) = examiner.charge.validator.clone() else {
         return Ok(Finding::Unchecked);
     };
     for sibling in siblings {
         match examiner.judge(frame, validator.clone(), sibling)? {
-            Outcome::Priced(outcome, _) if *outcome == Outcome::Accepted => {}
+            TrialOutcome::Priced(outcome, _) if *outcome == TrialOutcome::Accepted => {}
             _ => return Ok(Finding::Unchecked),
         }
     }
-    let Outcome::One(merged) = examiner.merge(frame, siblings.to_vec())? else {
+    let TrialOutcome::One(merged) = examiner.merge(frame, siblings.to_vec())? else {
         return Ok(Finding::Unchecked);
     };
     if merged.is_tombstone() {
         return Ok(Finding::Holds); // Deletes are not judged.
     }
-    let expected = Outcome::Accepted;
+    let expected = TrialOutcome::Accepted;
     Ok(match examiner.judge(frame, validator, &merged)? {
-        Outcome::Priced(outcome, _) if *outcome == expected => Finding::Holds,
-        Outcome::Priced(got, _) => Finding::Broken {
+        TrialOutcome::Priced(outcome, _) if *outcome == expected => Finding::Holds,
+        TrialOutcome::Priced(got, _) => Finding::Broken {
             expected,
             got: *got,
         },
@@ -166,9 +166,9 @@ fn convergent(
     examiner: &mut Examiner<'_>,
     frame: &Frame,
     siblings: &[Version],
-) -> Result<Finding, Halt> {
+) -> Result<Finding, CheckAbort> {
     let expected = examiner.merge(frame, siblings.to_vec())?;
-    if !matches!(expected, Outcome::One(_)) {
+    if !matches!(expected, TrialOutcome::One(_)) {
         return Ok(Finding::Unchecked);
     }
     convergence::histories(examiner, frame, siblings, &expected)
@@ -178,19 +178,19 @@ fn judging(
     examiner: &mut Examiner<'_>,
     frame: &Frame,
     siblings: &[Version],
-) -> Result<Finding, Halt> {
+) -> Result<Finding, CheckAbort> {
     let validator = examiner.binding(frame);
     for sibling in siblings {
         let expected = examiner.judge(frame, validator.clone(), sibling)?;
         let got = match &expected {
-            Outcome::Failed(_) => expected.clone(),
+            TrialOutcome::Failed(_) => expected.clone(),
             _ => examiner.judge(frame, validator.clone(), sibling)?,
         };
         if expected != got {
             return Ok(Finding::Broken { expected, got });
         }
-        if matches!(got, Outcome::Failed(_)) {
-            let expected = Outcome::Refused("a code and a message".to_owned());
+        if matches!(got, TrialOutcome::Failed(_)) {
+            let expected = TrialOutcome::Refused("a code and a message".to_owned());
             return Ok(Finding::Broken { expected, got });
         }
     }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// Bytes: `"text"`, or `{"base64": ".."}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum Written {
+pub enum JsonBytes {
     Text(String),
     Binary(Base64),
 }
@@ -28,7 +28,7 @@ pub struct Base64 {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WrittenSibling {
-    pub value: Written,
+    pub value: JsonBytes,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub content_type: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -37,7 +37,7 @@ pub struct WrittenSibling {
     pub written_at_ms: u64,
 }
 
-impl Written {
+impl JsonBytes {
     pub fn of(bytes: &[u8]) -> Self {
         match std::str::from_utf8(bytes) {
             Ok(text) => Self::Text(text.to_owned()),
@@ -62,7 +62,7 @@ impl WrittenSibling {
     /// Of a value; a delete has no form here.
     pub fn of(version: &Version) -> Self {
         Self {
-            value: Written::of(version.bytes().map_or(&[], |bytes| bytes)),
+            value: JsonBytes::of(version.bytes().map_or(&[], |bytes| bytes)),
             content_type: version.content_type.clone(),
             metadata: version.metadata.clone(),
             written_at_ms: version.written_at_ms,

@@ -8,19 +8,19 @@
 
 mod breaker;
 mod budget;
-mod lanes;
 mod memo;
+mod plugin_limits;
 mod queue;
 
 pub use breaker::Breaker;
-pub use lanes::Lane;
+pub use plugin_limits::Lane;
 
-use crate::guest::Report;
+use crate::guest::CallReport;
 use crate::library::Library;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use lanes::Lanes;
 use memo::{Memo, Name};
+use plugin_limits::Lanes;
 use queue::{FairQueue, Pushed};
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::GuestFailure;
@@ -48,7 +48,7 @@ pub trait Answering: Send + Sync {
         &'a self,
         question: &'a Question,
         deadline: Option<Instant>,
-    ) -> BoxFuture<'a, Report>;
+    ) -> BoxFuture<'a, CallReport>;
 }
 
 impl Answering for Library {
@@ -57,7 +57,7 @@ impl Answering for Library {
         &'a self,
         question: &'a Question,
         deadline: Option<Instant>,
-    ) -> BoxFuture<'a, Report> {
+    ) -> BoxFuture<'a, CallReport> {
         Box::pin(async move { self.answer_by(question, deadline) })
     }
 }
@@ -86,7 +86,7 @@ struct Job {
     /// Under which its answer is remembered.
     name: Option<Name>,
     deadline: Option<Instant>,
-    reply: oneshot::Sender<Report>,
+    reply: oneshot::Sender<CallReport>,
 }
 
 /// How much is asked and remembered right now.
@@ -159,17 +159,17 @@ impl Workers {
     }
 
     /// Asks a plugin. Busy at once if too many wait, and busy later if the deadline passes in the queue.
-    pub async fn ask(&self, question: Question, deadline: Option<Instant>) -> Report {
+    pub async fn ask(&self, question: Question, deadline: Option<Instant>) -> CallReport {
         let (digest, shared) = (question.binding.digest, &self.shared);
         let name = Name::of(&question);
         let remembered = name.and_then(|name| lock(&shared.memo).get(&name));
         if let Some(answer) = remembered {
-            return Report::remembered(answer);
+            return CallReport::remembered(answer);
         }
         let admitted = lock(&shared.lanes).admit(shared.now_ms(), &question);
         let number = match admitted {
             Ok(number) => number,
-            Err(failure) => return Report::failed(failure),
+            Err(failure) => return CallReport::failed(failure),
         };
         let (reply, answered) = oneshot::channel();
         shared.push(Job {
@@ -180,7 +180,7 @@ impl Workers {
             reply,
         });
         let report = answered.await;
-        report.unwrap_or_else(|_| Report::failed(lost(digest)))
+        report.unwrap_or_else(|_| CallReport::failed(lost(digest)))
     }
 
     pub fn status(&self) -> WorkersStatus {
@@ -198,7 +198,7 @@ impl Drop for Workers {
     fn drop(&mut self) {
         for job in self.shared.close() {
             // Whoever asked may be gone too.
-            let _ = job.reply.send(Report::failed(GuestFailure::Busy));
+            let _ = job.reply.send(CallReport::failed(GuestFailure::Busy));
         }
         for thread in self.threads.drain(..) {
             // A worker catches the panics of its jobs; there is nothing left to do about one that did not.
@@ -227,7 +227,7 @@ impl Shared {
         match pushed {
             Pushed::In => self.changed.notify_one(),
             Pushed::Instead(job) | Pushed::Full(job) => {
-                self.finish(job, Report::failed(GuestFailure::Busy));
+                self.finish(job, CallReport::failed(GuestFailure::Busy));
             }
         }
     }
@@ -268,27 +268,27 @@ impl Shared {
         }
     }
 
-    async fn run(&self, job: &Job) -> Report {
+    async fn run(&self, job: &Job) -> CallReport {
         let is_late = job
             .deadline
             .is_some_and(|deadline| Instant::now() >= deadline);
         match is_late || job.reply.is_closed() {
-            true => Report::failed(GuestFailure::Busy),
+            true => CallReport::failed(GuestFailure::Busy),
             false => self.answer(&job.question, job.deadline).await,
         }
     }
 
     /// A panic here is our bug; it costs this question its answer and nothing else.
-    async fn answer(&self, question: &Question, deadline: Option<Instant>) -> Report {
+    async fn answer(&self, question: &Question, deadline: Option<Instant>) -> CallReport {
         let answering = || self.answering.answer(question, deadline);
         let answered = match catch_unwind(AssertUnwindSafe(answering)) {
             Ok(answering) => AssertUnwindSafe(answering).catch_unwind().await,
             Err(panic) => Err(panic),
         };
-        answered.unwrap_or_else(|_| Report::failed(lost(question.binding.digest)))
+        answered.unwrap_or_else(|_| CallReport::failed(lost(question.binding.digest)))
     }
 
-    fn finish(&self, job: Job, report: Report) {
+    fn finish(&self, job: Job, report: CallReport) {
         let (lane, binding) = (Lane::of(&job.question), &job.question.binding);
         let (now_ms, number) = (self.now_ms(), job.number);
         lock(&self.lanes).on_report(now_ms, number, &lane, binding, &report);

@@ -4,7 +4,7 @@
 //!
 //! Invariant: whoever has the most waiting gives way first, and no lane runs on more threads than it may.
 
-use super::lanes::Lane;
+use super::plugin_limits::Lane;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 /// Whether the disk is waited for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Durability {
+pub enum AuditSync {
     Sync,
     Later,
 }
@@ -44,7 +44,7 @@ impl LogFile {
     }
 
     /// Adds whole lines.
-    pub fn append(&mut self, lines: &[u8], durability: Durability) -> io::Result<()> {
+    pub fn append(&mut self, lines: &[u8], durability: AuditSync) -> io::Result<()> {
         let appended = self.try_append(lines, durability);
         if appended.is_err() {
             // What a failed write or sync has left is not known; the next line looks at the file anew.
@@ -53,7 +53,7 @@ impl LogFile {
         appended
     }
 
-    fn try_append(&mut self, lines: &[u8], durability: Durability) -> io::Result<()> {
+    fn try_append(&mut self, lines: &[u8], durability: AuditSync) -> io::Result<()> {
         self.forget_if_moved();
         let mut open = self.take_open()?;
         if open.bytes > 0 && open.bytes + lines.len() as u64 > self.bytes_max {
@@ -68,8 +68,8 @@ impl LogFile {
         }
         open.bytes += lines.len() as u64;
         match durability {
-            Durability::Sync => open.file.sync_data(),
-            Durability::Later => Ok(()),
+            AuditSync::Sync => open.file.sync_data(),
+            AuditSync::Later => Ok(()),
         }
     }
 
@@ -163,7 +163,7 @@ mod tests {
         let (mut log, path) = log(&folder, 10);
         for number in 0..3 * AUDIT_FILES_MAX {
             let line = format!("line {number:02}\n");
-            log.append(line.as_bytes(), Durability::Sync)
+            log.append(line.as_bytes(), AuditSync::Sync)
                 .expect("written");
         }
         assert_eq!(
@@ -185,7 +185,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let (mut log, path) = log(&folder, 1000);
         std::fs::write(&path, "whole\nha").expect("written");
-        log.append(b"next\n", Durability::Later).expect("written");
+        log.append(b"next\n", AuditSync::Later).expect("written");
         assert_eq!(text(&path), "whole\nha\nnext\n");
     }
 
@@ -194,14 +194,14 @@ mod tests {
     {
         let folder = tempfile::tempdir().expect("a folder");
         let (mut log, path) = log(&folder, 1000);
-        log.append(b"one\n", Durability::Sync).expect("written");
+        log.append(b"one\n", AuditSync::Sync).expect("written");
         let moved = folder.path().join("moved");
         std::fs::rename(&path, &moved).expect("moved");
         std::os::unix::fs::symlink("/dev/full", &path).expect("a link");
-        assert!(log.append(b"two\n", Durability::Sync).is_err());
-        assert!(log.append(b"two\n", Durability::Sync).is_err());
+        assert!(log.append(b"two\n", AuditSync::Sync).is_err());
+        assert!(log.append(b"two\n", AuditSync::Sync).is_err());
         std::fs::remove_file(&path).expect("removed");
-        log.append(b"three\n", Durability::Sync).expect("written");
+        log.append(b"three\n", AuditSync::Sync).expect("written");
         assert_eq!(
             (text(moved), text(path)),
             ("one\n".to_owned(), "three\n".to_owned())

@@ -2,8 +2,8 @@
 //!
 //! Invariant: a line has no value, no key and no token, and what a caller chose in it is cut and made printable.
 
-use crate::caller::{Attempt, Caller, Refusal};
-use crate::moment;
+use crate::caller::{AccessRefusal, Attempt, Caller};
+use crate::rfc3339;
 use crate::tokens::without_tokens;
 use rejoin_core::limits::access::AUDIT_TEXT_BYTES_MAX;
 use serde::Serialize;
@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 /// What happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Event {
+pub enum AuditEvent {
     Started,
     Stopped,
     /// A request that changes something for others than its caller, or shows everything.
@@ -32,7 +32,7 @@ pub enum Event {
 /// Where a request is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Stage {
+pub enum AuditPhase {
     /// Allowed, and not yet begun.
     Begun,
     Ended,
@@ -40,12 +40,12 @@ pub enum Stage {
 
 /// A line; what is empty is left out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Line {
+pub struct AuditLine {
     pub at: String,
     pub node: String,
-    pub event: Event,
+    pub event: AuditEvent,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub stage: Option<Stage>,
+    pub stage: Option<AuditPhase>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub request: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -73,11 +73,11 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-impl Line {
+impl AuditLine {
     /// A line of now that says only what happened.
-    pub fn of(event: Event) -> Self {
+    pub fn of(event: AuditEvent) -> Self {
         Self {
-            at: moment::written(moment::now_ms()),
+            at: rfc3339::written(rfc3339::now_ms()),
             node: String::new(), // The log knows it.
             event,
             stage: None,
@@ -97,28 +97,28 @@ impl Line {
     /// A request that is allowed and about to begin.
     pub fn begun(caller: &Caller, rpc: &str, request: &str) -> Self {
         Self {
-            stage: Some(Stage::Begun),
+            stage: Some(AuditPhase::Begun),
             request: request.to_owned(),
             who: caller.name.to_string(),
             by: caller.proof.name().to_owned(),
             remote: address(caller.remote),
             rpc: rpc.to_owned(),
-            ..Self::of(Event::Request)
+            ..Self::of(AuditEvent::Request)
         }
     }
 
     /// The same request, when it has ended.
     pub fn ended(&self, outcome: String) -> Self {
         Self {
-            at: moment::written(moment::now_ms()),
-            stage: Some(Stage::Ended),
+            at: rfc3339::written(rfc3339::now_ms()),
+            stage: Some(AuditPhase::Ended),
             outcome,
             ..self.clone()
         }
     }
 
     /// A connection that was turned away.
-    pub fn turned_away(event: Event, remote: Option<SocketAddr>, why: &str) -> Self {
+    pub fn turned_away(event: AuditEvent, remote: Option<SocketAddr>, why: &str) -> Self {
         Self {
             remote: address(remote),
             detail: shown(why),
@@ -128,7 +128,7 @@ impl Line {
     }
 
     /// A request that was turned away.
-    pub fn refused(refusal: &Refusal, attempt: Attempt<'_>) -> Self {
+    pub fn refused(refusal: &AccessRefusal, attempt: Attempt<'_>) -> Self {
         let Attempt {
             caller,
             remote,
@@ -145,7 +145,7 @@ impl Line {
             bucket: refusal.bucket().map(shown).unwrap_or_default(),
             detail: missing.unwrap_or_default(),
             outcome: refusal.reason().to_owned(),
-            ..Self::of(Event::Refused)
+            ..Self::of(AuditEvent::Refused)
         }
     }
 
@@ -171,11 +171,11 @@ pub fn shown(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tokens::Token;
+    use crate::tokens::TokenText;
 
     #[test]
     fn a_line_is_one_line_without_what_is_empty() {
-        let mut line = Line::of(Event::AccessBroken);
+        let mut line = AuditLine::of(AuditEvent::AccessBroken);
         line.detail = shown("two\nlines \"quoted\"");
         let bytes = line.encode();
         let text = String::from_utf8(bytes).expect("text");
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn what_a_caller_chose_is_bounded_and_shows_no_token() {
-        let token = Token::draw().expect("dice");
+        let token = TokenText::draw().expect("dice");
         assert_eq!(shown(token.text()), "rejoin-(hidden)");
         assert_eq!(shown(&"é".repeat(1_000_000)).len(), AUDIT_TEXT_BYTES_MAX);
         let cut = format!("{}{}", "x".repeat(AUDIT_TEXT_BYTES_MAX - 20), token.text());

@@ -9,10 +9,10 @@
 mod file;
 mod line;
 
-pub use line::{Event, Line, Stage, shown};
+pub use line::{AuditEvent, AuditLine, AuditPhase, shown};
 
-use crate::pace::Pace;
-use file::{Durability, LogFile};
+use crate::rate_limit::RateLimit;
+use file::{AuditSync, LogFile};
 use rejoin_core::limits::access::{
     AUDIT_KNOWN_REFUSALS_PER_SECOND_MAX, AUDIT_QUEUE_MAX, AUDIT_REFUSALS_PER_SECOND_MAX,
 };
@@ -52,8 +52,8 @@ pub struct Audit {
     queue: SyncSender<Entry>,
     pub counts: Arc<Counts>,
     /// How fast refusals may come of those whom nobody knows, and of those whom the access file names.
-    strangers: Pace,
-    known: Pace,
+    strangers: RateLimit,
+    known: RateLimit,
 }
 
 struct Entry {
@@ -76,13 +76,13 @@ impl Audit {
             node: node.to_owned(),
             queue,
             counts,
-            strangers: Pace::of(AUDIT_REFUSALS_PER_SECOND_MAX),
-            known: Pace::of(AUDIT_KNOWN_REFUSALS_PER_SECOND_MAX),
+            strangers: RateLimit::of(AUDIT_REFUSALS_PER_SECOND_MAX),
+            known: RateLimit::of(AUDIT_KNOWN_REFUSALS_PER_SECOND_MAX),
         })
     }
 
     /// Writes a line and waits until it is on the disk.
-    pub async fn record(&self, line: &Line) -> Result<(), AuditError> {
+    pub async fn record(&self, line: &AuditLine) -> Result<(), AuditError> {
         let (waits, written) = oneshot::channel();
         // Whoever has gone meanwhile needs no answer.
         self.send(line, Box::new(move |outcome| drop(waits.send(outcome))))?;
@@ -90,13 +90,13 @@ impl Audit {
     }
 
     /// As `record`, for threads that may wait.
-    pub fn record_blocking(&self, line: &Line) -> Result<(), AuditError> {
+    pub fn record_blocking(&self, line: &AuditLine) -> Result<(), AuditError> {
         let (waits, written) = sync_channel(1);
         self.send(line, Box::new(move |outcome| drop(waits.send(outcome))))?;
         written.recv().unwrap_or_else(|_| Err(thread_is_gone()))
     }
 
-    fn send(&self, line: &Line, waits: Waiting) -> Result<(), AuditError> {
+    fn send(&self, line: &AuditLine, waits: Waiting) -> Result<(), AuditError> {
         let entry = Entry {
             line: self.encode(line),
             waits: Some(waits),
@@ -109,7 +109,7 @@ impl Audit {
     }
 
     /// Has a line written soon, for what has happened already; nobody waits for it.
-    pub fn note(&self, line: &Line) {
+    pub fn note(&self, line: &AuditLine) {
         let entry = Entry {
             line: self.encode(line),
             waits: None,
@@ -120,21 +120,21 @@ impl Audit {
     }
 
     /// Notes what was turned away, unless there is too much of it. Strangers take no room from known callers.
-    pub fn refused(&self, line: Line) {
+    pub fn refused(&self, line: AuditLine) {
         let pace = match line.who.is_empty() {
             true => &self.strangers,
             false => &self.known,
         };
         match pace.take() {
-            Some(unlisted) => self.note(&Line { unlisted, ..line }),
+            Some(unlisted) => self.note(&AuditLine { unlisted, ..line }),
             None => {
                 self.counts.unlisted.fetch_add(1, Ordering::Relaxed);
             }
         }
     }
 
-    fn encode(&self, line: &Line) -> Vec<u8> {
-        let line = Line {
+    fn encode(&self, line: &AuditLine) -> Vec<u8> {
+        let line = AuditLine {
             node: self.node.clone(),
             ..line.clone()
         };
@@ -158,8 +158,8 @@ fn write_all(entries: &Receiver<Entry>, mut file: LogFile, counts: &Counts) {
             batch.push(next);
         }
         let durability = match batch.iter().any(|entry| entry.waits.is_some()) {
-            true => Durability::Sync,
-            false => Durability::Later,
+            true => AuditSync::Sync,
+            false => AuditSync::Later,
         };
         let written = file.append(&bytes, durability);
         let count = match &written {
@@ -180,7 +180,7 @@ fn write_all(entries: &Receiver<Entry>, mut file: LogFile, counts: &Counts) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::caller::{Attempt, Caller, Proof, Refusal};
+    use crate::caller::{AccessRefusal, Attempt, Caller, Proof};
 
     fn lines(path: &std::path::Path) -> Vec<serde_json::Value> {
         let text = std::fs::read_to_string(path).expect("a log");
@@ -195,13 +195,13 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("audit.log");
         let audit = Audit::start(path.clone(), "n1", &Supervisor::of_library()).expect("a thread");
-        audit.refused(Line::turned_away(
-            Event::PeerRefused,
+        audit.refused(AuditLine::turned_away(
+            AuditEvent::PeerRefused,
             None,
             "no certificate",
         ));
         audit
-            .record_blocking(&Line::of(Event::Started))
+            .record_blocking(&AuditLine::of(AuditEvent::Started))
             .expect("recorded");
         let lines = lines(&path);
         assert_eq!(lines[0]["event"], "peer-refused");
@@ -225,7 +225,10 @@ mod tests {
         let most = u64::from(AUDIT_REFUSALS_PER_SECOND_MAX);
         let mut sent = 0;
         while audit.counts.unlisted.load(Ordering::Relaxed) < 10 {
-            audit.refused(Line::refused(&Refusal::NoCredential, attempt(None)));
+            audit.refused(AuditLine::refused(
+                &AccessRefusal::NoCredential,
+                attempt(None),
+            ));
             sent += 1;
         }
         assert!(sent >= most + 10);
@@ -235,10 +238,13 @@ mod tests {
             remote: None,
         };
         for _ in 0..most {
-            audit.refused(Line::refused(&Refusal::NotAdmin, attempt(Some(&known))));
+            audit.refused(AuditLine::refused(
+                &AccessRefusal::NotAdmin,
+                attempt(Some(&known)),
+            ));
         }
         audit
-            .record_blocking(&Line::of(Event::Started))
+            .record_blocking(&AuditLine::of(AuditEvent::Started))
             .expect("recorded");
         let lines = lines(&path);
         let of_anna = lines.iter().filter(|line| line["who"] == "anna").count() as u64;
@@ -251,7 +257,7 @@ mod tests {
     fn a_line_that_cannot_be_written_is_an_error() {
         let audit =
             Audit::start("/dev/full".into(), "n1", &Supervisor::of_library()).expect("a thread");
-        let failed = audit.record_blocking(&Line::of(Event::Started));
+        let failed = audit.record_blocking(&AuditLine::of(AuditEvent::Started));
         assert!(matches!(failed, Err(AuditError::Failed(_))), "{failed:?}");
         assert_eq!(audit.counts.failed.load(Ordering::Relaxed), 1);
     }

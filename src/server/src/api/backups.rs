@@ -5,8 +5,8 @@
 //! Invariant: at most one record of each stream is held whole, and a few streams are served at a time.
 
 use super::{lookup, status};
-use crate::node::inbox::RestoreOutcome;
 use crate::node::server::Node;
+use crate::runtime::inbox::RestoreOutcome;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -18,7 +18,7 @@ use rejoin_core::limits::operations::{
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::row::Subject;
 use rejoin_core::names::{BucketName, Digest, Key};
-use rejoin_core::replica::saved::{Saved, SavedPage, behind_key};
+use rejoin_core::replica::backup_record::{BackupPage, BackupRecord, behind_key};
 use rejoin_core::replica::storage::StorageError;
 use rejoin_core::ring::partition::PartitionId;
 use rejoin_system::running_time::timeout;
@@ -238,7 +238,7 @@ struct Reading {
 }
 
 enum Told {
-    Record(PartitionId, Saved),
+    Record(PartitionId, BackupRecord),
     End(PartitionId),
 }
 
@@ -295,9 +295,9 @@ impl Reading {
     }
 
     /// What a removed bucket has left on the disk is nobody's; the other buckets are asked for by the names that clients know.
-    fn show(&mut self, page: SavedPage) {
+    fn show(&mut self, page: BackupPage) {
         let placement = &self.node.snapshot().placement;
-        let removed = self.node.registry.catalog().removed_buckets();
+        let removed = self.node.membership.catalog().removed_buckets();
         let is_wanted = |bucket: &BucketName| {
             !removed.contains(bucket)
                 && (self.buckets.is_empty() || self.buckets.contains(&bucket.of(0)))
@@ -355,7 +355,7 @@ impl Window {
 /// The next record of a restore, and its bytes; none at the end of the stream.
 async fn next_record(
     pieces: &mut Streaming<proto::RecordPiece>,
-) -> Result<Option<(Saved, usize)>, Status> {
+) -> Result<Option<(BackupRecord, usize)>, Status> {
     let mut bytes = BytesMut::new();
     loop {
         let Ok(piece) = timeout(PIECE_TIMEOUT, pieces.message()).await else {
@@ -379,7 +379,7 @@ async fn next_record(
         bytes.extend_from_slice(&piece.bytes);
         if !piece.more {
             let length = bytes.len();
-            let saved = Saved::decode(bytes.freeze());
+            let saved = BackupRecord::decode(bytes.freeze());
             let saved = saved.map_err(|error| {
                 status::invalid("BAD_RECORD", format!("a record of the backup {error}"))
             })?;

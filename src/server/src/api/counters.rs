@@ -1,9 +1,9 @@
-//! What the shards, the engine and the registry of a node have counted, each under its metric.
+//! What the shards, the engine and the membership handle of a node have counted, each under its metric.
 //!
 //! `Cluster.Status` and the page for Prometheus show the same numbers. Counts nothing itself.
 
-use crate::node::metrics::definitions::{self as metric, Metric};
 use crate::node::server::Node;
+use crate::telemetry::metrics::definitions::{self as metric, Metric};
 use rejoin_core::machine::activity::Activity;
 
 type Count = fn(&Activity) -> u64;
@@ -72,7 +72,7 @@ pub async fn counters(node: &Node) -> Vec<(&'static Metric, u64)> {
         (&metric::SIBLINGS_MAX, most.unwrap_or(0)),
         (&metric::STORAGE_SYNCS, health.syncs),
         (&metric::STORAGE_CORRUPT_ITEMS, health.corrupt_items),
-        (&metric::EDITS_OVERRULED, node.registry.edits_overruled()),
+        (&metric::EDITS_OVERRULED, node.membership.edits_overruled()),
     ];
     sums.chain(others).collect()
 }

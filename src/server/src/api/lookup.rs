@@ -24,7 +24,7 @@ pub fn known_bucket(node: &Node, name: &str) -> Result<(BucketName, Properties),
 /// The properties of a bucket whose name was read before.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn properties_of(node: &Node, name: &BucketName) -> Result<Properties, Status> {
-    match node.registry.catalog().bucket(name) {
+    match node.membership.catalog().bucket(name) {
         Some(properties) => Ok(properties.clone()),
         None => Err(unknown(node, name)),
     }

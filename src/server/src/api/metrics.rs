@@ -5,14 +5,14 @@
 //! Invariant: connections are few and end after a while, so that nobody keeps others from looking.
 
 use super::access::metrics::write_access;
+use super::admission::budget::metrics::write_unread;
 use super::counters::counters;
-use super::unread::metrics::write_unread;
-use crate::node::guests::meter;
-use crate::node::log;
-use crate::node::metrics::definitions as metric;
-use crate::node::metrics::page::Page;
 use crate::node::readiness::Readiness;
 use crate::node::server::Node;
+use crate::plugins::guests::meter;
+use crate::telemetry::log;
+use crate::telemetry::metrics::definitions as metric;
+use crate::telemetry::metrics::page::Page;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -60,7 +60,7 @@ async fn health(State(node): State<Arc<Node>>) -> (StatusCode, &'static str) {
 
 async fn metrics(State(node): State<Arc<Node>>) -> Result<impl IntoResponse, StatusCode> {
     let mut page = Page::default();
-    let catalog = node.registry.catalog();
+    let catalog = node.membership.catalog();
     node.requests
         .write(&mut page, |bucket| catalog.has_bucket(bucket));
     meter::write(&mut page, &node.measured_guests(), &node.guests_status());
@@ -109,7 +109,7 @@ fn write_cluster(node: &Node, page: &mut Page) {
     page.single(&metric::PEERS_CONNECTED, connected as u64);
     page.single(&metric::PEERS_KNOWN, peers.len() as u64);
     page.single(&metric::MEMBERS, members as u64);
-    let suspected = node.registry.suspected();
+    let suspected = node.membership.suspected();
     page.single(&metric::MEMBERS_SUSPECTED, suspected.len() as u64);
     let moving = placement.unsettled().count();
     page.single(&metric::PARTITIONS_MOVING, moving as u64);

@@ -4,39 +4,19 @@
 //!
 //! Invariant: a request that is refused here has changed nothing.
 
-mod accepted;
 pub mod access;
-mod activation;
+pub mod admission;
+pub mod authorization;
 pub mod backups;
-pub mod batch;
-mod bounding;
 pub mod buckets;
-mod closing;
 pub mod cluster;
-pub mod condition;
-mod conflicts;
 mod counters;
 pub mod deadline;
-mod dry_run;
-mod explain;
-mod few;
-mod fuel;
-mod guests;
-mod inspection;
-pub mod key_value;
-pub mod keys;
-pub mod listen;
+pub mod key_pages;
+pub mod kv;
+pub mod listeners;
 mod lookup;
-mod measuring;
-mod membership;
 pub mod metrics;
-mod opening;
 pub mod plugins;
-mod shadow;
-mod shortages;
+mod request_trace;
 pub mod status;
-mod traced;
-mod unmerge;
-mod unread;
-mod uploads;
-pub mod watch;

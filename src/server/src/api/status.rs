@@ -5,10 +5,10 @@
 //!
 //! Invariant: a status without `outcome: unknown` means that nothing was stored.
 
-use crate::node::plugins::PushError;
-use crate::node::registry::RegistryError;
+use crate::cluster::membership_handle::MembershipError;
+use crate::connections::budget::Unread;
 use crate::node::server::Node;
-use crate::node::unread::Unread;
+use crate::plugins::distribution::PushError;
 use rejoin_core::coordinator::request::{GetError, PutError, UnknownCause};
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::escape::escape;
@@ -19,7 +19,7 @@ use rejoin_core::names::{BucketName, NodeId};
 use rejoin_core::replica::storage::StorageError;
 use rejoin_sandbox::upload_error::UploadError;
 use rejoin_security::audit::AuditError;
-use rejoin_security::caller::Refusal;
+use rejoin_security::caller::AccessRefusal;
 use rejoin_wire::bucket::PropertiesDecodeError;
 use rejoin_wire::key_value::RequestDecodeError;
 use rejoin_wire::keys::PageDecodeError;
@@ -152,37 +152,37 @@ fn of_cause(cause: UnknownCause) -> Code {
     }
 }
 
-pub fn of_registry(error: RegistryError) -> Status {
+pub fn of_membership(error: MembershipError) -> Status {
     let (code, reason, outcome) = match &error {
-        RegistryError::Exists(_) => (Code::AlreadyExists, "BUCKET_EXISTS", "not-stored"),
-        RegistryError::NoSuchBucket(_) => (Code::NotFound, "NO_SUCH_BUCKET", "not-stored"),
-        RegistryError::NoSuchPlugin(_) => (Code::NotFound, "NO_SUCH_PLUGIN", "not-stored"),
-        RegistryError::PluginInUse { .. } => {
+        MembershipError::Exists(_) => (Code::AlreadyExists, "BUCKET_EXISTS", "not-stored"),
+        MembershipError::NoSuchBucket(_) => (Code::NotFound, "NO_SUCH_BUCKET", "not-stored"),
+        MembershipError::NoSuchPlugin(_) => (Code::NotFound, "NO_SUCH_PLUGIN", "not-stored"),
+        MembershipError::PluginInUse { .. } => {
             (Code::FailedPrecondition, "PLUGIN_IN_USE", "not-stored")
         }
-        RegistryError::Edit(_) | RegistryError::Commit(CommitError::Edit(_)) => {
+        MembershipError::Edit(_) | MembershipError::Commit(CommitError::Edit(_)) => {
             (Code::ResourceExhausted, "METADATA_FULL", "not-stored")
         }
-        RegistryError::Storage(_) => (Code::Internal, "STORAGE", "unknown"),
-        RegistryError::Plan(_) | RegistryError::Commit(CommitError::Plan(_)) => {
+        MembershipError::Storage(_) => (Code::Internal, "STORAGE", "unknown"),
+        MembershipError::Plan(_) | MembershipError::Commit(CommitError::Plan(_)) => {
             (Code::FailedPrecondition, "NO_SUCH_CHANGE", "not-stored")
         }
-        RegistryError::Commit(CommitError::Outsider(_)) => {
+        MembershipError::Commit(CommitError::Outsider(_)) => {
             (Code::FailedPrecondition, "NOT_A_MEMBER", "not-stored")
         }
-        RegistryError::Commit(CommitError::Minority { .. }) => {
+        MembershipError::Commit(CommitError::Minority { .. }) => {
             (Code::FailedPrecondition, "MINORITY", "not-stored")
         }
-        RegistryError::Commit(CommitError::Busy(_)) => {
+        MembershipError::Commit(CommitError::Busy(_)) => {
             (Code::ResourceExhausted, "CHANGES", "not-stored")
         }
-        RegistryError::Commit(CommitError::Overtaken { .. }) | RegistryError::Overtaken(_) => {
+        MembershipError::Commit(CommitError::Overtaken { .. }) | MembershipError::Overtaken(_) => {
             (Code::Aborted, "OVERTAKEN", "not-stored")
         }
-        RegistryError::Policy(_) => (Code::InvalidArgument, "BAD_POLICY", "not-stored"),
-        RegistryError::Superseded(_) => (Code::Aborted, "OVERTAKEN", "unknown"),
-        RegistryError::Stopped => (Code::Unavailable, "STOPPING", "not-stored"),
-        RegistryError::Unanswered => (Code::Unavailable, "STOPPING", "unknown"),
+        MembershipError::Policy(_) => (Code::InvalidArgument, "BAD_POLICY", "not-stored"),
+        MembershipError::Superseded(_) => (Code::Aborted, "OVERTAKEN", "unknown"),
+        MembershipError::Stopped => (Code::Unavailable, "STOPPING", "not-stored"),
+        MembershipError::Unanswered => (Code::Unavailable, "STOPPING", "unknown"),
     };
     status(code, reason, Some(outcome), error)
 }
@@ -190,7 +190,7 @@ pub fn of_registry(error: RegistryError) -> Status {
 pub fn of_push(error: PushError) -> Status {
     match error {
         PushError::Upload(error) => of_upload(error),
-        PushError::Registry(error) => of_registry(error),
+        PushError::Registry(error) => of_membership(error),
         PushError::TooMany => too_many("UPLOADS", error),
         PushError::Taken { .. } => status(Code::AlreadyExists, "P063", Some("not-stored"), error),
     }
@@ -319,10 +319,10 @@ pub fn too_many_requests() -> Status {
 }
 
 /// The listener waits no longer for a request. Whoever writes is not told that nothing came of it.
-pub fn too_slow(patience: Duration, only_reads: bool) -> Status {
+pub fn too_slow(stall_timeout: Duration, only_reads: bool) -> Status {
     let error = format!(
         "no answer was made within {} s; what was asked for may still be done",
-        patience.as_secs()
+        stall_timeout.as_secs()
     );
     expired(error, (!only_reads).then_some("unknown"))
 }
@@ -443,8 +443,8 @@ pub fn no_such_bucket(name: &BucketName) -> Status {
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn check_heard(node: &Node, bucket: &BucketName) -> Result<(), Status> {
     check_takes_part(node)?;
-    let is_known = node.registry.catalog().bucket(bucket).is_some();
-    match node.registry.has_heard() && !is_known {
+    let is_known = node.membership.catalog().bucket(bucket).is_some();
+    match node.membership.has_heard() && !is_known {
         true => Ok(()),
         false => Err(no_news()),
     }
@@ -504,7 +504,7 @@ pub fn not_now(reason: &str, error: impl ToString) -> Status {
 }
 
 /// A caller who is not known, or known and without the role; `role` and `bucket` are said to programs.
-pub fn of_refusal(refusal: &Refusal) -> Status {
+pub fn of_refusal(refusal: &AccessRefusal) -> Status {
     let code = match refusal.is_of_identity() {
         true => Code::Unauthenticated,
         false => Code::PermissionDenied,

@@ -29,8 +29,8 @@ use rejoin_core::limits::{
 };
 use rejoin_core::metadata::facts::{PROTOCOL_MAX, PROTOCOL_MIN};
 use rejoin_core::names::{JoinToken, NodeId};
-use rejoin_core::repair::schedule::Share;
-use rejoin_core::repair::settings::Settings;
+use rejoin_core::repair::schedule::ShardShare;
+use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::ring::member::{Member, check_members};
 use rejoin_core::ring::partition::Partitions;
 use serde::{Deserialize, Serialize};
@@ -368,8 +368,8 @@ impl Config {
     }
 
     /// What a shard with this share is told.
-    pub fn settings(&self, share: Share) -> Settings {
-        Settings {
+    pub fn settings(&self, share: ShardShare) -> RepairSettings {
+        RepairSettings {
             share,
             suspect_ms: self.suspect_ms,
             probe_ms: self.probe_ms,
@@ -383,7 +383,7 @@ impl Config {
             reap_interval_ms: self.reap_interval_ms,
             tombstone_horizon_ms: self.tombstone_horizon_ms,
             converge_quiet_ms: self.converge_quiet_ms,
-            ..Settings::default()
+            ..RepairSettings::default()
         }
     }
 

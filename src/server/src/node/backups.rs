@@ -5,11 +5,11 @@
 //!
 //! Invariant: reading changes nothing, and a record is restored by a shard like any other write.
 
-use super::inbox::{Input, RestoreOutcome};
 use super::server::{GRACE, Node};
+use crate::runtime::inbox::{Input, RestoreOutcome};
 use bytes::Bytes;
 use rejoin_core::coordinator::restore::RestoreError;
-use rejoin_core::replica::saved::{Saved, SavedPage, copies_page, hints_page};
+use rejoin_core::replica::backup_record::{BackupPage, BackupRecord, copies_page, hints_page};
 use rejoin_core::replica::storage::StorageError;
 use rejoin_core::ring::partition::PartitionId;
 use rejoin_system::supervisor::blocking;
@@ -22,22 +22,22 @@ impl Node {
         &self,
         partition: PartitionId,
         from: Option<Bytes>,
-    ) -> Result<SavedPage, StorageError> {
+    ) -> Result<BackupPage, StorageError> {
         let store = self.store.clone();
         apart(move || copies_page(&store, partition, from)).await
     }
 
     /// What this node keeps for others, from a place on.
-    pub async fn saved_hints(&self, from: Option<Bytes>) -> Result<SavedPage, StorageError> {
+    pub async fn saved_hints(&self, from: Option<Bytes>) -> Result<BackupPage, StorageError> {
         let store = self.store.clone();
         apart(move || hints_page(&store, from)).await
     }
 
     /// Brings a record of a backup back to all its owners.
-    pub async fn restore(&self, saved: Saved, timeout_ms: u64) -> RestoreOutcome {
+    pub async fn restore(&self, saved: BackupRecord, timeout_ms: u64) -> RestoreOutcome {
         let key = saved.key.clone();
         let (reply, outcome) = oneshot::channel();
-        let inbox = self.switchboard().of_key(&key);
+        let inbox = self.shard_router().of_key(&key);
         let input = Input::Restore {
             saved: Box::new(saved),
             timeout_ms,
@@ -60,8 +60,8 @@ impl Node {
 
 /// Away from the asynchronous threads: the disk is read.
 async fn apart(
-    read: impl FnOnce() -> Result<SavedPage, StorageError> + Send + 'static,
-) -> Result<SavedPage, StorageError> {
+    read: impl FnOnce() -> Result<BackupPage, StorageError> + Send + 'static,
+) -> Result<BackupPage, StorageError> {
     match blocking("reading for a backup", read).await {
         Ok(page) => page,
         Err(error) => Err(StorageError::Failed(error.to_string())),

@@ -2,10 +2,10 @@
 //!
 //! Invariant: a resolver is tried with the params, the fuel and the validator of the bucket, and on what stands in it.
 
-use super::conflicts::live_siblings;
-use super::guests::meter::Measured;
-use super::replaying::Replayer;
 use super::server::Node;
+use crate::plugins::conflicts::live_siblings;
+use crate::plugins::guests::meter::Measured;
+use crate::plugins::replay::Replayer;
 use rejoin_core::bucket::{Policy, Properties};
 use rejoin_core::metadata::catalog::plugins::needs;
 use rejoin_core::names::BucketName;
@@ -22,14 +22,14 @@ impl Node {
             me: self.id().clone(),
             store: self.store.clone(),
             library: Arc::clone(self.plugins.library()),
-            registry: Arc::clone(&self.registry),
+            membership: Arc::clone(&self.membership),
             turn: Arc::clone(&self.guests.replay),
         }
     }
 
     /// What was measured of guests, of the buckets that there are and the plugins that they need: others leave no row.
     pub fn measured_guests(&self) -> Vec<Measured> {
-        let catalog = self.registry.catalog();
+        let catalog = self.membership.catalog();
         let is_there = |lane: &Lane| {
             let properties = catalog.bucket(&lane.bucket.name());
             catalog.has_bucket(&lane.bucket)
@@ -40,7 +40,7 @@ impl Node {
 
     /// How the guest threads are, with the breakers of the buckets that there are.
     pub fn guests_status(&self) -> WorkersStatus {
-        let catalog = self.registry.catalog();
+        let catalog = self.membership.catalog();
         let mut status = self.guests.status();
         status
             .breakers
@@ -65,7 +65,7 @@ impl Node {
         // A bucket that is not there yet has no siblings, whatever a removed one of its name had.
         let (store, bucket) = (
             self.store.clone(),
-            self.registry.catalog().bucket_id(bucket),
+            self.membership.catalog().bucket_id(bucket),
         );
         let partitions = self.snapshot().placement.partitions();
         let wall_ms = self.clock.now().wall_ms;

@@ -4,10 +4,10 @@
 //!
 //! Invariant: a disk that cannot be synced ends the node; a full one only stops what would write on it.
 
-use super::commit::Committing;
-use super::failure::Failure;
-use super::inbox::Input;
 use super::server::Node;
+use crate::runtime::failure::NodeFailure;
+use crate::runtime::inbox::Input;
+use crate::shard::commit::Committing;
 use rejoin_core::limits::disk::{DISK_LOOK_MS, DISK_LOOK_NEAR_MS};
 use rejoin_core::replica::storage::StorageError;
 use rejoin_storage::space::Watermark;
@@ -54,7 +54,7 @@ impl Node {
     pub(super) async fn watch_disk(
         self: Arc<Self>,
         committing: Committing,
-        failing: watch::Sender<Option<Failure>>,
+        failing: watch::Sender<Option<NodeFailure>>,
         mut stop: watch::Receiver<bool>,
     ) {
         let sync_timeout = Duration::from_millis(self.config.sync_timeout_ms);
@@ -69,7 +69,7 @@ impl Node {
             let under_way = committing.sync_under_way();
             if syncs.look(under_way, Instant::now(), LOOKED_EVERY) >= sync_timeout {
                 let ms = self.config.sync_timeout_ms;
-                Failure::Disk(format!("a sync of the disk has taken {ms} ms")).tell(&failing);
+                NodeFailure::Disk(format!("a sync of the disk has taken {ms} ms")).tell(&failing);
             }
             let (store, data) = (self.store.clone(), self.config.data.clone());
             let looked = looking.get_or_insert_with(|| {
@@ -90,7 +90,7 @@ impl Node {
             };
             // Whoever only buffers asks for no sync that could fail.
             if let Err(error) = checked {
-                Failure::of(error).tell(&failing);
+                NodeFailure::of(error).tell(&failing);
             }
             if let Some(found) = found {
                 let noted = self.note_watermark(found, &committing, &mut roomier_since);
@@ -130,7 +130,7 @@ impl Node {
         self.peers.tell_full(self.is_disk_full());
         tracing::warn!(watermark = ?found, "the disk of the data folder");
         if before.room() != found.room() {
-            for inbox in self.switchboard().all() {
+            for inbox in self.shard_router().all() {
                 // A shard that has stopped writes nothing.
                 drop(inbox.send(Input::Room(found.room())).await);
             }

@@ -1,22 +1,22 @@
-//! Asks a shard for a stretch of keys.
+//! Asks a shard for a key range of keys.
 //!
 //! Invariant: whoever asks is answered, or told that the time is over.
 
-use super::inbox::{INBOX_MAX, Input, ListOutcome};
 use super::server::{GRACE, Node};
+use crate::runtime::inbox::{INBOX_MAX, Input, ListOutcome};
 use rejoin_core::coordinator::request::GetError;
-use rejoin_core::replica::stretch::Stretch;
+use rejoin_core::replica::key_range::KeyRange;
 use std::time::Duration;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::oneshot;
 
 impl Node {
     /// One step of a listing, coordinated by the shard of its partition.
-    pub async fn list(&self, stretch: Stretch, timeout_ms: u64) -> ListOutcome {
+    pub async fn list(&self, key_range: KeyRange, timeout_ms: u64) -> ListOutcome {
         let (reply, outcome) = oneshot::channel();
-        let inbox = self.switchboard.of_partition(stretch.partition);
+        let inbox = self.shard_router.of_partition(key_range.partition);
         let input = Input::List {
-            stretch,
+            key_range,
             timeout_ms,
             reply,
         };

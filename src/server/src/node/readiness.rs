@@ -35,7 +35,7 @@ pub enum Readiness {
 
 impl Node {
     pub fn has_cluster(&self) -> bool {
-        self.registry.catalog().change().is_some()
+        self.membership.catalog().change().is_some()
     }
 
     pub fn readiness(&self) -> Readiness {
@@ -64,8 +64,8 @@ impl Node {
         }
         let is_alone = self.peers.connected().is_empty();
         let waits_in_vain = self.clock.uptime_ms() >= 2 * FIRST_CONTACT_MS;
-        let has_buckets = self.registry.catalog().buckets().next().is_some();
-        let has_news = self.registry.has_heard() || (has_buckets && (is_alone || waits_in_vain));
+        let has_buckets = self.membership.catalog().buckets().next().is_some();
+        let has_news = self.membership.has_heard() || (has_buckets && (is_alone || waits_in_vain));
         self.has_news.fetch_or(has_news, Ordering::Relaxed);
         has_news
     }
@@ -101,7 +101,7 @@ impl Node {
 
     /// Resolves when the node takes part, or when it does not.
     async fn turns(&self, is_member: bool) {
-        let mut watch = self.registry.watch();
+        let mut watch = self.membership.watch();
         let turned = watch.wait_for(|snapshot| takes_part(snapshot, self.id()) == is_member);
         if turned.await.is_err() {
             std::future::pending::<()>().await; // The node is going down.

@@ -2,19 +2,19 @@
 //!
 //! The shards do it; here they are asked.
 
-use super::inbox::{Input, Repairs};
 use super::server::Node;
+use crate::runtime::inbox::{Input, Repairs};
 use rejoin_core::machine::activity::Activity;
 use rejoin_core::names::BucketName;
-use rejoin_core::repair::reaping::Reaping;
 use rejoin_core::repair::schedule::AntiEntropy;
+use rejoin_core::repair::tombstone_gc::Reaping;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
 impl Node {
     /// Has all copies of this node compared with everybody's, from now on.
     pub async fn repair_now(&self) {
-        for inbox in self.switchboard().all() {
+        for inbox in self.shard_router().all() {
             // A shard that has stopped repairs nothing; the node is going down.
             drop(inbox.send(Input::ExchangeNow).await);
         }
@@ -22,7 +22,7 @@ impl Node {
 
     /// Has every shard look for tombstones that can go, from now on.
     pub async fn reap_now(&self) {
-        for inbox in self.switchboard().all() {
+        for inbox in self.shard_router().all() {
             drop(inbox.send(Input::ReapNow).await); // As above.
         }
     }
@@ -30,7 +30,7 @@ impl Node {
     /// What each shard repairs, and what it has to move.
     pub async fn repairs(&self) -> Vec<Repairs> {
         let mut all = Vec::new();
-        for inbox in self.switchboard().all() {
+        for inbox in self.shard_router().all() {
             let (reply, repairs) = oneshot::channel();
             if inbox.send(Input::Repairs(reply)).await.is_ok()
                 && let Ok(repairs) = repairs.await
@@ -44,7 +44,7 @@ impl Node {
     /// What each shard has done since it started.
     pub async fn activity(&self) -> Vec<Activity> {
         let mut activities = Vec::new();
-        for inbox in self.switchboard().all() {
+        for inbox in self.shard_router().all() {
             let (reply, activity) = oneshot::channel();
             if inbox.send(Input::Activity(reply)).await.is_ok()
                 && let Ok(activity) = activity.await
@@ -58,7 +58,7 @@ impl Node {
     /// Keys of this node's copies in conflict, by bucket.
     pub async fn conflicts(&self) -> BTreeMap<BucketName, u64> {
         let mut all = BTreeMap::new();
-        for inbox in self.switchboard().all() {
+        for inbox in self.shard_router().all() {
             let (reply, conflicts) = oneshot::channel();
             if inbox.send(Input::Conflicts(reply)).await.is_ok()
                 && let Ok(conflicts) = conflicts.await

@@ -5,34 +5,34 @@
 //! Invariant: each thread and task is the supervisor's; after `stop` returns no service, shard or dialled stream is left,
 //! and all that was applied is synced.
 
-use super::access::keep_reading;
-use super::certificates::keep_fresh;
-use super::clock::Clock;
-use super::commit::Committer;
-use super::connection_slots::ListenerSlots;
-use super::dialing::Exchange;
-use super::failure::Failure;
-use super::feed::Feed;
-pub use super::foundation::Addresses;
-use super::foundation::Foundation;
-use super::guests::Guests;
-use super::hello::Identity;
-use super::inbox::{GetOutcome, INBOX_MAX, Input, Inspection, Progress, PutOutcome};
-use super::listening::PeerService;
-use super::meeting::meet_everybody;
-use super::metrics::requests::Requests;
-use super::office::Office;
-use super::peers::Peers;
-use super::plugins::Plugins;
-use super::registry::Registry;
-use super::scrubbing::Scrubber;
-use super::shadows::Shadows;
-use super::shard::{Outlets, Shard};
-use super::store::Store;
-use super::switchboard::{Line, Switchboard};
-use super::traces::Trace;
-use super::unread::Listeners;
+use super::access_file::keep_reading;
+pub use super::bootstrap::Addresses;
+use super::bootstrap::Bootstrap;
+use super::peer_server::PeerService;
+use crate::cluster::certificates::keep_fresh;
+use crate::cluster::handshake::PeerIdentity;
+use crate::cluster::membership_handle::MembershipHandle;
+use crate::cluster::membership_task::MembershipTask;
+use crate::cluster::peer_client::PeerContext;
+use crate::cluster::peer_connector::meet_everybody;
+use crate::cluster::peers::Peers;
 use crate::config::Config;
+use crate::connections::budget::Listeners;
+use crate::connections::slots::ListenerSlots;
+use crate::ops::scrub::Scrubber;
+use crate::plugins::distribution::Plugins;
+use crate::plugins::guests::Guests;
+use crate::plugins::shadows::Shadows;
+use crate::runtime::change_feed::ChangeFeed;
+use crate::runtime::clock::Clock;
+use crate::runtime::failure::NodeFailure;
+use crate::runtime::inbox::{GetOutcome, INBOX_MAX, Input, Inspection, PutOutcome, ShardProgress};
+use crate::runtime::shard_router::{ShardHandle, ShardRouter};
+use crate::runtime::store::Store;
+use crate::shard::commit::Committer;
+use crate::shard::{Shard, ShardIo};
+use crate::telemetry::metrics::requests::Requests;
+use crate::telemetry::traces::Trace;
 use anyhow::Context as _;
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, PutRequest, UnknownCause};
@@ -43,7 +43,7 @@ use rejoin_core::machine::router::Machine;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::facts::Speaks;
 use rejoin_core::names::{Key, NodeId};
-use rejoin_core::repair::schedule::Share;
+use rejoin_core::repair::schedule::ShardShare;
 use rejoin_core::replica::storage::StorageError;
 use rejoin_core::ring::placement::Placement;
 use rejoin_sandbox::library::Library;
@@ -84,10 +84,10 @@ pub struct NodeState {
     pub config: Config,
     pub clock: Clock,
     pub peers: Arc<Peers>,
-    pub registry: Arc<Registry>,
+    pub membership: Arc<MembershipHandle>,
     pub plugins: Arc<Plugins>,
     pub store: Store,
-    pub feed: Arc<Feed>,
+    pub feed: Arc<ChangeFeed>,
     pub requests: Requests,
     pub guests: Arc<Guests>,
     pub shadows: Arc<Shadows>,
@@ -96,8 +96,8 @@ pub struct NodeState {
     pub access: Arc<Access>,
     pub unread: Listeners,
     pub slots: ListenerSlots,
-    pub(super) switchboard: Switchboard,
-    failed: watch::Receiver<Option<Failure>>,
+    pub(super) shard_router: ShardRouter,
+    failed: watch::Receiver<Option<NodeFailure>>,
     /// Of all threads and tasks of the node.
     pub supervisor: Supervisor,
     /// Whether the node takes nothing new any more.
@@ -117,7 +117,7 @@ pub struct Running {
     supervisor: Supervisor,
     peers: Arc<Peers>,
     shards: Vec<JoinHandle<()>>,
-    switchboard: Switchboard,
+    shard_router: ShardRouter,
     committer: Committer,
 }
 
@@ -131,50 +131,50 @@ impl Node {
         let clock = Clock::start(config.clock_offset_ms);
         let (failing, failed) = watch::channel(None);
         let telling = failing.clone();
-        let supervisor = Supervisor::on_runtime(move |why| Failure::Ended(why).tell(&telling));
-        let foundation = Foundation::lay(&config, &addresses, clock, &supervisor)?;
-        let peers = Arc::clone(&foundation.peers);
+        let supervisor = Supervisor::on_runtime(move |why| NodeFailure::Ended(why).tell(&telling));
+        let bootstrap = Bootstrap::lay(&config, &addresses, clock, &supervisor)?;
+        let peers = Arc::clone(&bootstrap.peers);
         let committer = Committer::start(
-            foundation.store.clone(),
+            bootstrap.store.clone(),
             Arc::clone(&peers),
             failing.clone(),
             &supervisor,
         )
         .context("starting the committing thread")?;
         let committing = committer.handle();
-        foundation.store.when_full(move || committing.sync_soon());
+        bootstrap.store.when_full(move || committing.sync_soon());
         let (progress, progressed) = mpsc::channel(PROGRESS_MAX);
         let shadows = Arc::new(Shadows::default());
-        let outlets = (progress, Arc::clone(&shadows));
-        let watermark = foundation
+        let io = (progress, Arc::clone(&shadows));
+        let watermark = bootstrap
             .store
             .watermark(&config.data)
             .unwrap_or(Watermark::Ok);
-        let (switchboard, shards) = start_shards(
+        let (shard_router, shards) = start_shards(
             &config,
             clock,
-            &foundation,
+            &bootstrap,
             &committer,
-            (&outlets, watermark),
+            (&io, watermark),
             &supervisor,
         )?;
-        let (office, registry) = Office::open(
-            foundation.identity,
-            foundation.catalog,
+        let (membership_task, membership) = MembershipTask::open(
+            bootstrap.identity,
+            bootstrap.catalog,
             clock,
-            foundation.store.clone(),
-            Arc::clone(&foundation.peers),
-            switchboard.clone(),
+            bootstrap.store.clone(),
+            Arc::clone(&bootstrap.peers),
+            shard_router.clone(),
             progressed,
         );
-        let registry = Arc::new(registry);
+        let membership = Arc::new(membership);
         let plugins = Arc::new(Plugins::new(
-            Arc::clone(&foundation.library),
-            Arc::clone(&foundation.peers),
-            Arc::clone(&registry),
+            Arc::clone(&bootstrap.library),
+            Arc::clone(&bootstrap.peers),
+            Arc::clone(&membership),
             &config.data,
         ));
-        let scrubber = Scrubber::new(foundation.store.clone(), switchboard.clone());
+        let scrubber = Scrubber::new(bootstrap.store.clone(), shard_router.clone());
         let takes_over_ms = match config.take_over {
             true => clock.now().wall_ms,
             false => 0,
@@ -183,20 +183,20 @@ impl Node {
             takes_over_ms,
             config,
             clock,
-            peers: foundation.peers,
-            registry,
+            peers: bootstrap.peers,
+            membership,
             plugins,
-            store: foundation.store,
-            feed: foundation.feed,
+            store: bootstrap.store,
+            feed: bootstrap.feed,
             requests: Requests::default(),
-            guests: foundation.guests,
+            guests: bootstrap.guests,
             shadows,
             scrubber: Arc::new(scrubber),
-            transport: foundation.transport,
-            access: foundation.access,
+            transport: bootstrap.transport,
+            access: bootstrap.access,
             unread: Listeners::default(),
             slots,
-            switchboard: switchboard.clone(),
+            shard_router: shard_router.clone(),
             failed,
             supervisor: supervisor.clone(),
             closing: watch::Sender::new(false),
@@ -208,7 +208,10 @@ impl Node {
         let (stopping, stop) = watch::channel(false);
         node.start_services(&stop);
         // It returns by itself when its disk has failed, which it has told then.
-        drop(supervisor.task("steward", office.run(failing.clone(), stop.clone())));
+        drop(supervisor.task(
+            "steward",
+            membership_task.run(failing.clone(), stop.clone()),
+        ));
         let watch = Arc::clone(&node).watch_disk(committer.handle(), failing, stop.clone());
         drop(supervisor.service("disk-watch", watch));
         let scrubbing = Arc::clone(&node.scrubber).run(stop.clone());
@@ -222,18 +225,18 @@ impl Node {
             supervisor,
             peers,
             shards,
-            switchboard,
+            shard_router,
             committer,
         };
         Ok((node, running))
     }
 
     fn start_services(&self, stop: &watch::Receiver<bool>) {
-        let exchange = Exchange {
+        let exchange = PeerContext {
             identity: self.identity(),
             peers: Arc::clone(&self.peers),
-            switchboard: self.switchboard.clone(),
-            registry: Arc::clone(&self.registry),
+            shard_router: self.shard_router.clone(),
+            membership: Arc::clone(&self.membership),
             transport: Arc::clone(&self.transport),
             access: Arc::clone(&self.access),
         };
@@ -263,7 +266,7 @@ impl Node {
     pub fn is_failing(&self) -> bool {
         matches!(
             *self.failed.borrow(),
-            Some(Failure::Disk(_) | Failure::Ended(_))
+            Some(NodeFailure::Disk(_) | NodeFailure::Ended(_))
         )
     }
 
@@ -273,11 +276,11 @@ impl Node {
 
     /// What this node knows of the cluster.
     pub fn snapshot(&self) -> Arc<Snapshot> {
-        self.registry.snapshot()
+        self.membership.snapshot()
     }
 
-    pub(super) fn switchboard(&self) -> &Switchboard {
-        &self.switchboard
+    pub(super) fn shard_router(&self) -> &ShardRouter {
+        &self.shard_router
     }
 
     /// The nodes that take part, as this one knows them.
@@ -285,8 +288,8 @@ impl Node {
         self.snapshot().placement.nodes().len()
     }
 
-    fn identity(&self) -> Identity {
-        Identity {
+    fn identity(&self) -> PeerIdentity {
+        PeerIdentity {
             cluster: self.config.cluster.clone(),
             node: self.id().clone(),
             partitions: self.snapshot().placement.partitions(),
@@ -301,8 +304,8 @@ impl Node {
         PeerService {
             identity: self.identity(),
             peers: Arc::clone(&self.peers),
-            switchboard: self.switchboard.clone(),
-            registry: Arc::clone(&self.registry),
+            shard_router: self.shard_router.clone(),
+            membership: Arc::clone(&self.membership),
             plugins: Arc::clone(&self.plugins),
             shadows: Arc::clone(&self.shadows),
             inspector: self.inspector(),
@@ -314,9 +317,9 @@ impl Node {
     }
 
     /// Resolves when the node must not go on as it is, with the reason; after a disk that was full, also if it fails.
-    pub async fn failure(&self, known: Option<&Failure>) -> Failure {
+    pub async fn failure(&self, known: Option<&NodeFailure>) -> NodeFailure {
         let mut failed = self.failed.clone();
-        let is_news = |told: &Option<Failure>| told.is_some() && told.as_ref() != known;
+        let is_news = |told: &Option<NodeFailure>| told.is_some() && told.as_ref() != known;
         match failed.wait_for(is_news).await.map(|told| told.clone()) {
             Ok(Some(failure)) => failure,
             _ => std::future::pending().await, // It stopped without failing.
@@ -326,8 +329,9 @@ impl Node {
     /// Resolves when a failure is told that waiting does not help against.
     pub(super) async fn fails(&self) {
         let mut failed = self.failed.clone();
-        let is_final =
-            |told: &Option<Failure>| matches!(told, Some(Failure::Disk(_) | Failure::Ended(_)));
+        let is_final = |told: &Option<NodeFailure>| {
+            matches!(told, Some(NodeFailure::Disk(_) | NodeFailure::Ended(_)))
+        };
         if failed.wait_for(is_final).await.is_err() {
             std::future::pending::<()>().await; // It stopped without failing.
         }
@@ -335,7 +339,7 @@ impl Node {
 
     pub async fn get(&self, request: GetRequest, timeout_ms: u64) -> GetOutcome {
         let (reply, outcome) = oneshot::channel();
-        let inbox = self.switchboard.of_key(&request.key);
+        let inbox = self.shard_router.of_key(&request.key);
         let input = Input::Get {
             request,
             timeout_ms,
@@ -355,7 +359,7 @@ impl Node {
 
     pub async fn put(&self, request: PutRequest, timeout_ms: u64) -> PutOutcome {
         let (reply, outcome) = oneshot::channel();
-        let inbox = self.switchboard.of_key(&request.key);
+        let inbox = self.shard_router.of_key(&request.key);
         let input = Input::Put {
             request: Box::new(request),
             timeout_ms,
@@ -383,7 +387,7 @@ impl Node {
     /// This node's own record of a key.
     pub async fn inspect(&self, key: Key) -> Inspection {
         let (reply, inspection) = oneshot::channel();
-        let inbox = self.switchboard.of_key(&key);
+        let inbox = self.shard_router.of_key(&key);
         let stopped = || StorageError::Failed("the node is going down".to_owned());
         if inbox.send(Input::Inspect { key, reply }).await.is_err() {
             return Err(stopped());
@@ -402,27 +406,23 @@ async fn stop_long_work(library: Arc<Library>, mut stop: watch::Receiver<bool>) 
 fn start_shards(
     config: &Config,
     clock: Clock,
-    foundation: &Foundation,
+    bootstrap: &Bootstrap,
     committer: &Committer,
-    ((progress, shadows), watermark): (&(mpsc::Sender<Progress>, Arc<Shadows>), Watermark),
+    ((progress, shadows), watermark): (&(mpsc::Sender<ShardProgress>, Arc<Shadows>), Watermark),
     supervisor: &Supervisor,
-) -> anyhow::Result<(Switchboard, Vec<JoinHandle<()>>)> {
-    let partitions = foundation.identity.partitions;
-    let alone = Placement::alone(partitions, foundation.identity.me.clone());
-    let alone = Arc::new(alone); // Until the steward says where everything is.
+) -> anyhow::Result<(ShardRouter, Vec<JoinHandle<()>>)> {
+    let partitions = bootstrap.identity.partitions;
+    let alone = Placement::alone(partitions, bootstrap.identity.me.clone());
+    let alone = Arc::new(alone); // Until the membership node says where everything is.
     let mut lines = Vec::new();
     let mut threads = Vec::new();
     for number in 0..config.shards() {
         let (inbox, queue) = mpsc::channel(INBOX_MAX);
         let incarnation = Incarnation(rand::random());
-        let me = foundation.peers.me().clone();
-        let mut machine = Machine::new(
-            me,
-            incarnation,
-            foundation.store.clone(),
-            Arc::clone(&alone),
-        );
-        let share = Share {
+        let me = bootstrap.peers.me().clone();
+        let mut machine =
+            Machine::new(me, incarnation, bootstrap.store.clone(), Arc::clone(&alone));
+        let share = ShardShare {
             shard: number as u16,
             shards: config.shards() as u16,
         };
@@ -432,25 +432,25 @@ fn start_shards(
         for event in [settings, Event::Room(room), Event::Tick] {
             machine.step(clock.now(), event, &mut Vec::new());
         }
-        let outlets = Outlets {
+        let io = ShardIo {
             inbox: inbox.clone(),
-            peers: Arc::clone(&foundation.peers),
+            peers: Arc::clone(&bootstrap.peers),
             committing: committer.handle(),
-            guests: Arc::clone(&foundation.guests),
+            guests: Arc::clone(&bootstrap.guests),
             progress: progress.clone(),
             shadows: Arc::clone(shadows),
-            tail: foundation.feed.open(incarnation.0),
+            tail: bootstrap.feed.open(incarnation.0),
             supervisor: supervisor.clone(),
         };
-        let shard = Shard::new(machine, outlets, clock);
+        let shard = Shard::new(machine, io, clock);
         threads.push(shard.start(number, queue).context("starting a shard")?);
-        lines.push(Line {
+        lines.push(ShardHandle {
             inbox,
             life: incarnation.0,
         });
     }
-    let switchboard = Switchboard::new(partitions, lines);
-    Ok((switchboard, threads))
+    let shard_router = ShardRouter::new(partitions, lines);
+    Ok((shard_router, threads))
 }
 
 impl Running {
@@ -460,7 +460,7 @@ impl Running {
         self.supervisor.stop();
         self.stopping.send_replace(true);
         self.supervisor.all_ended().await;
-        for inbox in self.switchboard.all() {
+        for inbox in self.shard_router.all() {
             // A shard that has stopped already needs not be told.
             drop(inbox.send(Input::Stop).await);
         }

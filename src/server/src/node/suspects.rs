@@ -1,11 +1,11 @@
-//! Carries the shards' opinions of the peers to the steward, every second (Dynamo 4.8.3).
+//! Carries the shards' opinions of the peers to the membership node, every second (Dynamo 4.8.3).
 //!
 //! Decides nothing: the policy that replaces a dead member asks whether several nodes agree.
 //!
-//! Invariant: the steward is told again and again, so that what is no longer the case is forgotten.
+//! Invariant: the membership node is told again and again, so that what is no longer the case is forgotten.
 
-use super::inbox::Input;
 use super::server::Node;
+use crate::runtime::inbox::Input;
 use rejoin_core::membership::opinions::Suspicion;
 use rejoin_core::names::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,9 +24,9 @@ impl Node {
                 _ = stop.wait_for(|stop| *stop) => return,
             }
             let suspects = together(self.opinions().await);
-            self.registry.suspect(suspects);
+            self.membership.suspect(suspects);
             if self.has_left() && self.holds_nothing().await {
-                self.registry.on_empty();
+                self.membership.on_empty();
             }
         }
     }
@@ -40,7 +40,7 @@ impl Node {
     }
 
     async fn holds_nothing(&self) -> bool {
-        for inbox in self.switchboard().all() {
+        for inbox in self.shard_router().all() {
             let (reply, holds_nothing) = oneshot::channel();
             let asked = inbox.send(Input::HoldsNothing(reply)).await;
             if asked.is_err() || !holds_nothing.await.unwrap_or(false) {
@@ -62,7 +62,7 @@ impl Node {
 
     async fn of_all_shards<T>(&self, question: impl Fn(oneshot::Sender<T>) -> Input) -> Vec<T> {
         let mut all = Vec::new();
-        for inbox in self.switchboard().all() {
+        for inbox in self.shard_router().all() {
             let (reply, answer) = oneshot::channel();
             if inbox.send(question(reply)).await.is_ok()
                 && let Ok(answer) = answer.await

@@ -18,7 +18,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// A change of one key; `None` deletes.
-pub type Entry = (Bytes, Option<Bytes>);
+pub type BufferedWrite = (Bytes, Option<Bytes>);
 
 /// The changes that are not in the file.
 #[derive(Debug, Default)]
@@ -63,7 +63,7 @@ impl Buffer {
     }
 
     /// The newest changes of a range, up to those that put `puts_max` items.
-    pub fn range(&self, range: &Range<Bytes>, puts_max: usize) -> Vec<Entry> {
+    pub fn range(&self, range: &Range<Bytes>, puts_max: usize) -> Vec<BufferedWrite> {
         let mut entries = Vec::new();
         let mut puts = 0;
         for entry in Layered::new(within(&self.waiting, range), within(&self.writing, range)) {
@@ -78,12 +78,12 @@ impl Buffer {
 }
 
 /// Two ascending sequences as one, in which the newer covers the older.
-pub struct Layered<N: Iterator<Item = Entry>, O: Iterator<Item = Entry>> {
+pub struct Layered<N: Iterator<Item = BufferedWrite>, O: Iterator<Item = BufferedWrite>> {
     newer: Peekable<N>,
     older: Peekable<O>,
 }
 
-impl<N: Iterator<Item = Entry>, O: Iterator<Item = Entry>> Layered<N, O> {
+impl<N: Iterator<Item = BufferedWrite>, O: Iterator<Item = BufferedWrite>> Layered<N, O> {
     pub fn new(newer: N, older: O) -> Self {
         Self {
             newer: newer.peekable(),
@@ -92,10 +92,12 @@ impl<N: Iterator<Item = Entry>, O: Iterator<Item = Entry>> Layered<N, O> {
     }
 }
 
-impl<N: Iterator<Item = Entry>, O: Iterator<Item = Entry>> Iterator for Layered<N, O> {
-    type Item = Entry;
+impl<N: Iterator<Item = BufferedWrite>, O: Iterator<Item = BufferedWrite>> Iterator
+    for Layered<N, O>
+{
+    type Item = BufferedWrite;
 
-    fn next(&mut self) -> Option<Entry> {
+    fn next(&mut self) -> Option<BufferedWrite> {
         let order = match (self.newer.peek(), self.older.peek()) {
             (Some((newer, _)), Some((older, _))) => newer.cmp(older),
             (Some(_), None) => Ordering::Less,
@@ -114,7 +116,7 @@ impl<N: Iterator<Item = Entry>, O: Iterator<Item = Entry>> Iterator for Layered<
 fn within<'a>(
     changes: &'a BTreeMap<Bytes, Option<Bytes>>,
     range: &Range<Bytes>,
-) -> impl Iterator<Item = Entry> + use<'a> {
+) -> impl Iterator<Item = BufferedWrite> + use<'a> {
     let within = changes.range(range.clone());
     within.map(|(key, value)| (key.clone(), value.clone()))
 }
@@ -122,7 +124,7 @@ fn within<'a>(
 /// What an entry takes in memory; small ones weigh little beside what holds them.
 fn bytes_of(key: &Bytes, value: Option<&Bytes>) -> usize {
     let value = value.map_or(0, |value| value.len() + ALLOCATION_BYTES);
-    size_of::<Entry>() + key.len() + ALLOCATION_BYTES + value
+    size_of::<BufferedWrite>() + key.len() + ALLOCATION_BYTES + value
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use crate::changes::Changes;
 use crate::durability::NotDurable;
 use crate::envelope;
 use crate::marker::EngineName;
-use crate::opening::{Database, Options};
+use crate::open::{Database, EngineOptions};
 use bytes::Bytes;
 use redb::{ReadableDatabase, TableDefinition};
 use std::fs;
@@ -45,7 +45,7 @@ impl Database for RedbFile {
         Ok(())
     }
 
-    fn start(folder: &Path, options: &Options) -> Result<Self, redb::Error> {
+    fn start(folder: &Path, options: &EngineOptions) -> Result<Self, redb::Error> {
         fs::create_dir_all(folder)?;
         let mut builder = redb::Database::builder();
         builder.set_cache_size(usize::try_from(options.cache_bytes).unwrap_or(usize::MAX));

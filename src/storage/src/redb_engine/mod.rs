@@ -1,7 +1,7 @@
 //! The second engine: `Storage` on redb 4, a copy-on-write tree in one file.
 //!
 //! Dynamo 4.9 and 5. All handles share one database. What redb alone does not give is made here: batches
-//! that do not sync each (`buffer`), an envelope around every item, errors that stay (`storage::custody`).
+//! that do not sync each (`buffer`), an envelope around every item, errors that stay (`storage::engine_guard`).
 //! See `docs/decisions/0013-two-engines.md` for whom it is.
 //!
 //! Does not decide when to sync: a buffer that is full asks for it, and is written at once only where nobody can be asked, or when
@@ -14,11 +14,11 @@ mod fault;
 mod file;
 
 use crate::changes::last_changes;
-use crate::custody::{Custody, corrupt};
+use crate::engine_guard::{EngineGuard, corrupt};
 use crate::envelope;
 use crate::fault::Fault;
-use crate::health::{Counters, Health};
-use crate::opening::{self, OpenError, Opened, Options};
+use crate::health::{EngineCounters, Health};
+use crate::open::{self, EngineOptions, OpenError, Opened};
 use crate::scrub::Scrubbed;
 use buffer::{Buffer, Layered};
 use bytes::Bytes;
@@ -44,8 +44,8 @@ struct Engine {
     /// Held by who writes to the file; nobody awaits under it.
     turn: Mutex<()>,
     syncer: Syncer,
-    counters: Counters,
-    custody: Custody,
+    counters: EngineCounters,
+    engine_guard: EngineGuard,
 }
 
 /// Who syncs when he is asked to.
@@ -61,18 +61,18 @@ impl fmt::Debug for Syncer {
 }
 
 impl RedbStorage {
-    /// Opens the database in `folder`, or creates it; see [`Options`] and [`History`].
+    /// Opens the database in `folder`, or creates it; see [`EngineOptions`] and [`History`].
     ///
-    /// [`History`]: crate::opening::History
-    pub fn open(folder: &Path, options: Options) -> Result<Opened<Self>, OpenError> {
-        let settled = opening::open::<RedbFile>(folder, &options)?;
+    /// [`History`]: crate::open::History
+    pub fn open(folder: &Path, options: EngineOptions) -> Result<Opened<Self>, OpenError> {
+        let settled = open::open::<RedbFile>(folder, &options)?;
         let engine = Engine {
             file: settled.database,
             buffer: RwLock::default(),
             turn: Mutex::default(),
             syncer: Syncer::default(),
-            counters: Counters::default(),
-            custody: settled.custody,
+            counters: EngineCounters::default(),
+            engine_guard: settled.engine_guard,
         };
         Ok(Opened {
             storage: Self {
@@ -94,17 +94,17 @@ impl RedbStorage {
 
     /// Whether `sync` survives power loss; if not, `durable` buckets must be refused.
     pub fn is_durable(&self) -> bool {
-        self.engine.custody.is_durable()
+        self.engine.engine_guard.is_durable()
     }
 
     /// The folder of this database, for asking how full its disk is.
     pub fn folder(&self) -> &Path {
-        self.engine.custody.folder()
+        self.engine.engine_guard.folder()
     }
 
     /// An error once anything went wrong; then nothing is written any more.
     pub fn check(&self) -> Result<(), StorageError> {
-        self.engine.custody.check()
+        self.engine.engine_guard.check()
     }
 
     /// Reads up to `items_max` items of the file, in a range, and says which are not believed.
@@ -117,15 +117,15 @@ impl RedbStorage {
             return Ok(scrubbed);
         }
         let engine = &self.engine;
-        let view = engine.custody.call(|| engine.file.view())?;
+        let view = engine.engine_guard.call(|| engine.file.view())?;
         let mut rest = engine
-            .custody
+            .engine_guard
             .call(|| view.range(&range.start[..]..&range.end[..]))?;
-        while let Some((key, stored)) = engine.custody.call(|| next(&mut rest))? {
-            if engine.custody.call(|| view.get(&key))?.as_ref() != Some(&stored) {
+        while let Some((key, stored)) = engine.engine_guard.call(|| next(&mut rest))? {
+            if engine.engine_guard.call(|| view.get(&key))?.as_ref() != Some(&stored) {
                 let key = hex::encode(&key);
                 let text = format!("redb: key {key} is met by a walk and not found by a search");
-                return Err(engine.custody.halted(Fault::Broken(text)));
+                return Err(engine.engine_guard.halted(Fault::Broken(text)));
             }
             let is_good = engine.believe(&key, &stored).is_ok();
             if scrubbed.add(key, is_good, items_max) {
@@ -137,7 +137,7 @@ impl RedbStorage {
 
     /// Writes, syncs and reads something that no caller sees.
     pub fn selftest(&mut self) -> Result<(), StorageError> {
-        opening::selftest(&self.engine.custody, &self.engine.file)
+        open::selftest(&self.engine.engine_guard, &self.engine.file)
     }
 }
 
@@ -147,7 +147,7 @@ impl Storage for RedbStorage {
             return Ok(newest);
         }
         let engine = &self.engine;
-        let Some(stored) = engine.custody.call(|| engine.file.view()?.get(key))? else {
+        let Some(stored) = engine.engine_guard.call(|| engine.file.view()?.get(key))? else {
             return Ok(None);
         };
         engine.believe(key, &stored).map(Some)
@@ -162,7 +162,10 @@ impl Storage for RedbStorage {
         let (buffered, file) = {
             let buffer = engine.buffered();
             let file = || engine.file.view()?.range(&range.start[..]..&range.end[..]);
-            (buffer.range(&range, items_max), engine.custody.call(file)?)
+            (
+                buffer.range(&range, items_max),
+                engine.engine_guard.call(file)?,
+            )
         };
         let mut failed = None;
         let stored = Stored {
@@ -177,7 +180,7 @@ impl Storage for RedbStorage {
     }
 
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
-        self.engine.custody.check()?;
+        self.engine.engine_guard.check()?;
         let waiting = self.engine.buffered_mut().add(last_changes(batch));
         self.engine.counters.applied();
         match self.engine.syncer.0.get() {
@@ -209,11 +212,11 @@ impl Engine {
     /// Brings what waits into the file, synced.
     fn write(&self) -> Result<(), StorageError> {
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
-        self.custody.check()?;
+        self.engine_guard.check()?;
         let Some(changes) = self.buffered_mut().begin_writing() else {
             return Ok(()); // Every write before was synced.
         };
-        self.custody.call(|| self.file.write(&changes))?;
+        self.engine_guard.call(|| self.file.write(&changes))?;
         self.buffered_mut().written();
         Ok(())
     }
@@ -246,11 +249,11 @@ struct Stored<'a> {
 }
 
 impl Iterator for Stored<'_> {
-    type Item = buffer::Entry;
+    type Item = buffer::BufferedWrite;
 
-    fn next(&mut self) -> Option<buffer::Entry> {
+    fn next(&mut self) -> Option<buffer::BufferedWrite> {
         while self.failed.is_none() {
-            match self.engine.custody.call(|| next(&mut self.file)) {
+            match self.engine.engine_guard.call(|| next(&mut self.file)) {
                 Ok(Some((key, stored))) => match self.engine.believe(&key, &stored) {
                     Ok(value) => return Some((key, Some(value))),
                     Err(_) => continue, // Passed over, and counted.

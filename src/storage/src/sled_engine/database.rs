@@ -6,7 +6,7 @@
 //! Invariant: sled sees no half of a snapshot and no damaged settings, and no page beside its log stays
 //! unsynced.
 
-use super::run::SEGMENT_BYTES;
+use super::extent::SEGMENT_BYTES;
 use crate::fault::Fault;
 use crate::folder::{self, FolderError};
 use std::fs;

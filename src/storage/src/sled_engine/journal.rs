@@ -12,7 +12,7 @@
 //! Invariant: whatever happens between two operations, recovery leaves all changes of a batch or none,
 //! and no chunk that nothing refers to.
 
-use super::run::{CHUNK_BYTES, Run};
+use super::extent::{CHUNK_BYTES, Extent};
 use super::stored::Stored;
 use crate::changes::Changes;
 use crate::envelope;
@@ -54,22 +54,22 @@ struct Plan {
     /// What will stand under each key.
     heads: Vec<(Bytes, Option<Bytes>)>,
     /// Runs that the new heads refer to, and their values.
-    fresh: Vec<(Run, Bytes)>,
+    fresh: Vec<(Extent, Bytes)>,
     /// Runs that nothing will refer to.
-    stale: Vec<Run>,
+    stale: Vec<Extent>,
 }
 
 impl Identities {
     /// Identities above all that the database has in use.
     pub fn after(trees: &Trees) -> sled::Result<Self> {
         Ok(Self {
-            runs: super::run::next_id(&trees.chunks)?.into(),
+            runs: super::extent::next_id(&trees.chunks)?.into(),
             entries: AtomicU64::new(0), // Recovery leaves the journal empty.
         })
     }
 
-    fn run(&self, value: &[u8]) -> Run {
-        Run {
+    fn run(&self, value: &[u8]) -> Extent {
+        Extent {
             id: self.runs.fetch_add(1, Relaxed),
             bytes: value.len() as u64,
         }
@@ -160,10 +160,10 @@ impl Plan {
 /// What a journal entry says.
 #[derive(Debug)]
 enum Entry {
-    Prepared(Vec<Run>),
+    Prepared(Vec<Extent>),
     Committed(Bytes),
     /// Committed, with changes too long for one item.
-    CommittedRun(Run),
+    CommittedRun(Extent),
 }
 
 impl Entry {
@@ -191,7 +191,7 @@ impl Entry {
         match reader.byte()? {
             0 => Ok(Self::Prepared(decode_runs(&mut reader)?)),
             1 => Ok(Self::Committed(reader.raw(reader.remaining())?)),
-            2 => Ok(Self::CommittedRun(Run::decode(&mut reader)?)),
+            2 => Ok(Self::CommittedRun(Extent::decode(&mut reader)?)),
             _ => Err(DecodeError::Malformed("the kind of a journal entry")),
         }
     }
@@ -213,14 +213,14 @@ fn prepare(
     trees: &Trees,
     key: [u8; 8],
     plan: &Plan,
-    body: Option<(Run, &Bytes)>,
+    body: Option<(Extent, &Bytes)>,
 ) -> sled::Result<()> {
     let fresh = plan
         .fresh
         .iter()
         .map(|(run, value)| (*run, value))
         .chain(body);
-    let runs: Vec<Run> = fresh.clone().map(|(run, _)| run).collect();
+    let runs: Vec<Extent> = fresh.clone().map(|(run, _)| run).collect();
     if runs.is_empty() {
         return Ok(());
     }
@@ -233,7 +233,7 @@ fn prepare(
 }
 
 /// Forgets the entry. A long body goes first, under an entry that says that it may.
-fn finish(trees: &Trees, key: &[u8], body: Option<Run>) -> sled::Result<()> {
+fn finish(trees: &Trees, key: &[u8], body: Option<Extent>) -> sled::Result<()> {
     if let Some(run) = body {
         trees
             .entries
@@ -267,7 +267,7 @@ fn set_head(trees: &Trees, key: &[u8], head: Option<&[u8]>) -> sled::Result<()> 
 }
 
 /// The run that `key` refers to. A head that is not believed refers to nothing: its chunks stay behind.
-fn run_under(trees: &Trees, key: &[u8]) -> sled::Result<Option<Run>> {
+fn run_under(trees: &Trees, key: &[u8]) -> sled::Result<Option<Extent>> {
     let stored = trees.items.get(key)?;
     Ok(stored.and_then(|stored| match Stored::open(key, &stored) {
         Ok(Stored::Run(run)) => Some(run),
@@ -275,19 +275,21 @@ fn run_under(trees: &Trees, key: &[u8]) -> sled::Result<Option<Run>> {
     }))
 }
 
-fn encode_runs(writer: &mut Writer, runs: &[Run]) {
+fn encode_runs(writer: &mut Writer, runs: &[Extent]) {
     writer.number(runs.len() as u64);
     runs.iter().for_each(|run| run.encode(writer));
 }
 
-fn decode_runs(reader: &mut Reader) -> Result<Vec<Run>, DecodeError> {
-    (0..reader.number()?).map(|_| Run::decode(reader)).collect()
+fn decode_runs(reader: &mut Reader) -> Result<Vec<Extent>, DecodeError> {
+    (0..reader.number()?)
+        .map(|_| Extent::decode(reader))
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::opening::{Durability, History, Opened, Options};
+    use crate::open::{Durability, EngineOptions, History, Opened};
     use crate::sled_engine::SledStorage;
     use rejoin_core::replica::storage::{Batch, Storage};
     use std::fs::{self, File};
@@ -296,9 +298,9 @@ mod tests {
     const KEYS: usize = 3;
 
     fn open(folder: &Path) -> Opened<SledStorage> {
-        let options = Options {
+        let options = EngineOptions {
             durability: Durability::Forgone,
-            ..Options::default()
+            ..EngineOptions::default()
         };
         SledStorage::open(folder, options).expect("opens")
     }

@@ -1,7 +1,7 @@
 //! The default engine: `Storage` on sled 0.34.
 //!
 //! Dynamo 4.9 and 5. All handles share one database, so that several shards and a committer can each own
-//! one. What sled alone does not give is made here: values in chunks (`run`), batches that are atomic
+//! one. What sled alone does not give is made here: values in chunks (`extent`), batches that are atomic
 //! without syncing each (`journal`), and, with `storage::durability`, a sync that is one.
 //!
 //! Does not decide when to sync, nor how full the disk may be.
@@ -9,25 +9,25 @@
 //! Invariant: after a fault of sled no write is acknowledged until the database is opened again.
 
 mod database;
+mod extent;
 mod fault;
 mod garbage;
 mod journal;
-mod open;
 pub(crate) mod probe;
-mod run;
+mod segment_gc;
+mod startup;
 mod stored;
 mod stripes;
-mod tidy;
 
 use crate::changes::last_changes;
-use crate::custody::{Custody, corrupt};
+use crate::engine_guard::{EngineGuard, corrupt};
 use crate::fault::Fault;
-use crate::health::{Counters, Health};
-use crate::opening::{self, OpenError, Opened, Options};
+use crate::health::{EngineCounters, Health};
+use crate::open::{self, EngineOptions, OpenError, Opened};
 use crate::scrub::Scrubbed;
 use bytes::Bytes;
-use open::Started;
 use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
+use startup::Started;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -47,21 +47,21 @@ pub struct SledStorage {
 struct Engine {
     started: Started,
     stripes: Stripes,
-    counters: Counters,
-    custody: Custody,
+    counters: EngineCounters,
+    engine_guard: EngineGuard,
 }
 
 impl SledStorage {
-    /// Opens the database in `folder`, or creates it; see [`Options`] and [`History`].
+    /// Opens the database in `folder`, or creates it; see [`EngineOptions`] and [`History`].
     ///
-    /// [`History`]: crate::opening::History
-    pub fn open(folder: &Path, options: Options) -> Result<Opened<Self>, OpenError> {
-        let settled = opening::open::<Started>(folder, &options)?;
+    /// [`History`]: crate::open::History
+    pub fn open(folder: &Path, options: EngineOptions) -> Result<Opened<Self>, OpenError> {
+        let settled = open::open::<Started>(folder, &options)?;
         let engine = Engine {
             started: settled.database,
             stripes: Stripes::default(),
-            counters: Counters::default(),
-            custody: settled.custody,
+            counters: EngineCounters::default(),
+            engine_guard: settled.engine_guard,
         };
         Ok(Opened {
             storage: Self {
@@ -78,12 +78,12 @@ impl SledStorage {
 
     /// Whether `sync` survives power loss; if not, `durable` buckets must be refused.
     pub fn is_durable(&self) -> bool {
-        self.engine.custody.is_durable()
+        self.engine.engine_guard.is_durable()
     }
 
     /// The folder of this database, for asking how full its disk is.
     pub fn folder(&self) -> &Path {
-        self.engine.custody.folder()
+        self.engine.engine_guard.folder()
     }
 
     /// An error once anything went wrong; then nothing is written any more.
@@ -91,7 +91,7 @@ impl SledStorage {
     /// Whoever asks now and then also has memory freed that an idle node would keep.
     pub fn check(&self) -> Result<(), StorageError> {
         garbage::collect();
-        self.engine.custody.check()
+        self.engine.engine_guard.check()
     }
 
     /// Reads up to `items_max` items of a range and says which are not believed.
@@ -115,7 +115,7 @@ impl SledStorage {
 
     /// Writes, syncs and reads something that no caller sees.
     pub fn selftest(&mut self) -> Result<(), StorageError> {
-        opening::selftest(&self.engine.custody, &self.engine.started)
+        open::selftest(&self.engine.engine_guard, &self.engine.started)
     }
 }
 
@@ -175,7 +175,7 @@ impl Storage for SledStorage {
 
 impl Engine {
     fn apply(&self, batch: Batch) -> Result<(), StorageError> {
-        self.custody.check()?;
+        self.engine_guard.check()?;
         let changes = last_changes(batch);
         let _held = self.stripes.hold(changes.keys());
         let count = changes.len();
@@ -197,13 +197,13 @@ impl Engine {
 
     /// The flush is the sync: the log write inside sled calls fsync, see `storage::durability`.
     fn sync(&self) -> Result<(), StorageError> {
-        self.custody.check()?;
+        self.engine_guard.check()?;
         self.call(|engine| engine.started.db.flush())?;
         garbage::collect();
-        match database::sync_blobs(&self.custody.engine()) {
+        match database::sync_blobs(&self.engine_guard.engine()) {
             Ok(0) => {}
             Ok(files) => self.counters.stray_blobs(files),
-            Err(error) => return Err(self.custody.halted(Fault::System(error.to_string()))),
+            Err(error) => return Err(self.engine_guard.halted(Fault::System(error.to_string()))),
         }
         self.counters.synced();
         Ok(())
@@ -231,6 +231,6 @@ impl Engine {
 
     /// Runs sled; a fault halts the engine for good.
     fn call<T>(&self, call: impl FnOnce(&Self) -> sled::Result<T>) -> Result<T, StorageError> {
-        self.custody.call(|| call(self))
+        self.engine_guard.call(|| call(self))
     }
 }

@@ -13,7 +13,7 @@ use std::path::Path;
 
 /// Which call sled's flush ended with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answer {
+pub enum SyncCall {
     /// fsync: what was flushed survives power loss.
     Synced,
     /// `sync_file_range`: it does not.
@@ -22,7 +22,7 @@ pub enum Answer {
 
 /// Flushes a sled whose file takes everything and keeps nothing. Leaves files in `folder`.
 #[cfg(target_os = "linux")]
-pub fn flush_to_nowhere(folder: &Path) -> Result<Answer, String> {
+pub fn flush_to_nowhere(folder: &Path) -> Result<SyncCall, String> {
     flush_to("/dev/null", &folder.join("null")).or_else(|why| {
         flush_to("/dev/zero", &folder.join("zero")).map_err(|also| why + "; " + &also)
     })
@@ -30,12 +30,12 @@ pub fn flush_to_nowhere(folder: &Path) -> Result<Answer, String> {
 
 /// Elsewhere sled calls fsync without a detour.
 #[cfg(not(target_os = "linux"))]
-pub fn flush_to_nowhere(_folder: &Path) -> Result<Answer, String> {
-    Ok(Answer::Synced)
+pub fn flush_to_nowhere(_folder: &Path) -> Result<SyncCall, String> {
+    Ok(SyncCall::Synced)
 }
 
 #[cfg(target_os = "linux")]
-fn flush_to(device: &str, folder: &Path) -> Result<Answer, String> {
+fn flush_to(device: &str, folder: &Path) -> Result<SyncCall, String> {
     std::fs::create_dir(folder)
         .and_then(|()| std::os::unix::fs::symlink(device, folder.join("db")))
         .map_err(|error| format!("cannot link to {device} in {}: {error}", folder.display()))?;
@@ -47,10 +47,10 @@ fn flush_to(device: &str, folder: &Path) -> Result<Answer, String> {
 }
 
 #[cfg(target_os = "linux")]
-fn judge(device: &str, fault: &str) -> Result<Answer, String> {
+fn judge(device: &str, fault: &str) -> Result<SyncCall, String> {
     match fault {
-        _ if fault.contains("os error 22") || fault.contains("code: 22") => Ok(Answer::Synced),
-        _ if fault.contains("os error 29") || fault.contains("code: 29") => Ok(Answer::RangeOnly),
+        _ if fault.contains("os error 22") || fault.contains("code: 22") => Ok(SyncCall::Synced),
+        _ if fault.contains("os error 29") || fault.contains("code: 29") => Ok(SyncCall::RangeOnly),
         _ => Err(format!("flushing sled to {device} gave {fault}")),
     }
 }

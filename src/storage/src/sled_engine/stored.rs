@@ -4,7 +4,7 @@
 //!
 //! Invariant: any bytes decode to a value, a run or an error.
 
-use super::run::{CHUNK_BYTES, Run};
+use super::extent::{CHUNK_BYTES, Extent};
 use crate::envelope::{self, EnvelopeError};
 use bytes::Bytes;
 use rejoin_core::codec::{DecodeError, Reader, Writer};
@@ -16,7 +16,7 @@ const RUN: u8 = 1;
 #[derive(Debug, PartialEq, Eq)]
 pub enum Stored<'a> {
     Inline(&'a [u8]),
-    Run(Run),
+    Run(Extent),
 }
 
 /// Why a stored item is not believed.
@@ -35,7 +35,7 @@ impl<'a> Stored<'a> {
             Some((&INLINE, value)) => Ok(Self::Inline(value)),
             Some((&RUN, rest)) => {
                 let mut reader = Reader::new(Bytes::copy_from_slice(rest));
-                let run = Run::decode(&mut reader)?;
+                let run = Extent::decode(&mut reader)?;
                 reader.finish()?;
                 Ok(Self::Run(run))
             }
@@ -67,7 +67,7 @@ mod tests {
     proptest! {
         #[test]
         fn runs_and_values_survive_the_trip(key: Vec<u8>, value: Vec<u8>, id: u64, bytes: u64) {
-            for item in [Stored::Inline(&value), Stored::Run(Run { id, bytes })] {
+            for item in [Stored::Inline(&value), Stored::Run(Extent { id, bytes })] {
                 let sealed = item.seal(&key);
                 prop_assert_eq!(Stored::open(&key, &sealed), Ok(item));
             }

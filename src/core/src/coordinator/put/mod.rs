@@ -4,15 +4,20 @@
 //! waits a little for the stragglers, so that what they miss can be kept for them. The local write is
 //! the router's; this machine says when and what.
 //!
-//! Invariant: before `Step::Store` nothing was stored and every error says so; after it every error is
+//! Invariant: before `PutStep::Store` nothing was stored and every error says so; after it every error is
 //! `Unknown` (law 8). A plugin that fails costs the merge, never the write (law 1): a guest has a slice of the
 //! client's time, so that what is left is enough to store and replicate without it.
 
-use super::merge::{Merge, Store};
-use super::panel::Panel;
-use super::quorum::{Needed, Verdict};
+mod convergence;
+mod replication;
+mod unmerge;
+mod validation;
+
+use super::merge::{Merge, PendingWrite};
+use super::quorum::{Needed, QuorumState};
+use super::quorum_tracker::QuorumTracker;
+use super::replica_slot::ReplicaRequest;
 use super::request::{PutError, PutReply, PutRequest, Resolved, UnknownCause};
-use super::seat::Errand;
 use super::warning::Warning;
 use crate::bucket::{Ack, Policy, Properties};
 use crate::causality::context::Context;
@@ -20,24 +25,19 @@ use crate::causality::object::Object;
 use crate::names::{ClientId, Key, Millis, NodeId, Ticket};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::Question;
-use crate::replica::copy::Coordinated;
-use crate::replica::layout::Place;
-
-mod converging;
-mod judging;
-mod replicating;
-mod unmerging;
+use crate::replica::layout::ReplicaRole;
+use crate::replica::store::Coordinated;
 
 /// What the router has to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
+pub enum PutStep {
     Wait,
     /// Ask the guest, then call `on_answer`.
     Ask(Box<Question>),
     /// Read the local record and call `on_local`.
     ReadLocal,
     /// Coordinate this version on the local copy and call `on_stored`.
-    Store(Box<Store>),
+    Store(Box<PendingWrite>),
     Answer(Box<PutReply>),
     Fail(PutError),
     /// Nobody is waited for any more.
@@ -53,7 +53,7 @@ enum Phase {
     Merging(Merge),
     /// The merged version waits for the bucket's validator.
     ValidatingMerged {
-        store: Box<Store>,
+        store: Box<PendingWrite>,
         fuel: u64,
     },
     Storing,
@@ -63,21 +63,21 @@ enum Phase {
 
 /// A put on its way.
 #[derive(Debug)]
-pub struct Put {
+pub struct PutCoordinator {
     /// Who waits for the outcome.
-    pub origin: Origin,
+    pub origin: PutOrigin,
     pub request: PutRequest,
     pub deadline: Millis,
     /// When a guest was asked, and until when it is waited for.
     slice: (Millis, Millis),
     me: NodeId,
     properties: Properties,
-    panel: Panel,
-    /// The hash of the placement, and the number of replicas, that the panel was drawn by.
+    tracker: QuorumTracker,
+    /// The hash of the placement, and the number of replicas, that the quorum tracker was drawn by.
     drawn_by: (u64, u8),
-    errands: Vec<Errand>,
+    replica_requests: Vec<ReplicaRequest>,
     /// In which of its roles this node makes the dot.
-    place: Place,
+    place: ReplicaRole,
     /// When those who are silent get somebody beside them, and how long a spell of waiting is.
     late: (Millis, u64),
     /// Why the quorum cannot be reached any more. Who is silent is waited for all the same, for one spell: it may have the
@@ -95,7 +95,7 @@ pub struct Put {
 
 /// Where a put came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Origin {
+pub enum PutOrigin {
     Client(ClientId),
     /// Passed on by a node that keeps no copy of the key; it is not passed on again.
     Forwarded {
@@ -111,14 +111,14 @@ pub enum Origin {
     },
 }
 
-impl Put {
-    /// A put that this node, one of the panel, coordinates between now and its deadline.
+impl PutCoordinator {
+    /// A put that this node, one of the quorum tracker, coordinates between now and its deadline.
     pub fn start(
-        origin: Origin,
+        origin: PutOrigin,
         request: PutRequest,
         properties: Properties,
         me: NodeId,
-        ((panel, drawn_by), place): ((Panel, (u64, u8)), Place),
+        ((tracker, drawn_by), place): ((QuorumTracker, (u64, u8)), ReplicaRole),
         (now, deadline): (Millis, Millis),
     ) -> Self {
         Self {
@@ -128,9 +128,9 @@ impl Put {
             slice: (now, deadline),
             me,
             properties,
-            panel,
+            tracker,
             drawn_by,
-            errands: Vec::new(),
+            replica_requests: Vec::new(),
             place,
             late: (deadline, 0),
             shortage: None,
@@ -148,17 +148,17 @@ impl Put {
 
     /// How a replica has to have the write before it says so.
     pub fn ack_of(&self, node: &NodeId) -> Ack {
-        self.panel.ack_of(node)
+        self.tracker.ack_of(node)
     }
 
     /// The first step: deletes carry nothing to validate.
-    pub fn begin(&mut self) -> Step {
-        if self.panel.verdict() == Verdict::Impossible {
+    pub fn begin(&mut self) -> PutStep {
+        if self.tracker.verdict() == QuorumState::Impossible {
             return self.fail(PutError::NotStored(self.shortage()));
         }
         match &self.properties.validator {
             Some(binding) if !self.request.version.is_tombstone() => {
-                Step::Ask(Box::new(self.validation(binding, &self.request.version)))
+                PutStep::Ask(Box::new(self.validation(binding, &self.request.version)))
             }
             _ => self.read_local(),
         }
@@ -166,27 +166,27 @@ impl Put {
 
     /// Whose acknowledgements it waits for.
     pub fn needed(&self) -> Needed {
-        self.panel.needed()
+        self.tracker.needed()
     }
 
     /// Why the quorum cannot be reached.
     fn shortage(&self) -> String {
-        let (replicas, w) = (self.panel.seats(), self.w());
+        let (replicas, w) = (self.tracker.slots(), self.w());
         if replicas < usize::from(w) {
             return format!("the cluster has {replicas} replicas of this key, w is {w}");
         }
-        let reachable = self.panel.primaries_possible();
-        let pw = self.panel.needed().primaries;
+        let reachable = self.tracker.primaries_possible();
+        let pw = self.tracker.needed().primaries;
         format!("{reachable} of {replicas} primaries can be reached, pw is {pw}")
     }
 
-    fn read_local(&mut self) -> Step {
+    fn read_local(&mut self) -> PutStep {
         self.phase = Phase::ReadingLocal;
-        Step::ReadLocal
+        PutStep::ReadLocal
     }
 
     /// With the local object in hand: store as it is, or merge first.
-    pub fn on_local(&mut self, local: &Object) -> Step {
+    pub fn on_local(&mut self, local: &Object) -> PutStep {
         if self.is_background() {
             return self.converge(local);
         }
@@ -211,7 +211,7 @@ impl Put {
         }
     }
 
-    fn merge(&mut self, local: &Object, uncovered: &Object) -> Step {
+    fn merge(&mut self, local: &Object, uncovered: &Object) -> PutStep {
         let PutRequest {
             key,
             context,
@@ -232,25 +232,25 @@ impl Put {
             Policy::Resolver(binding) => {
                 let question = merge.question(key.clone(), binding.clone());
                 self.phase = Phase::Merging(merge);
-                Step::Ask(Box::new(question))
+                PutStep::Ask(Box::new(question))
             }
         }
     }
 
     /// A guest has answered, or failed to.
-    pub fn on_answer(&mut self, answer: Answer) -> Step {
+    pub fn on_answer(&mut self, answer: Answer) -> PutStep {
         match std::mem::replace(&mut self.phase, Phase::Done) {
             Phase::Validating => self.on_judged(answer),
             Phase::Merging(merge) => self.on_merged(merge, answer),
             Phase::ValidatingMerged { store, fuel } => self.on_merged_judged(*store, fuel, answer),
             later => {
                 self.phase = later; // It answered after its time.
-                Step::Wait
+                PutStep::Wait
             }
         }
     }
 
-    fn on_merged(&mut self, merge: Merge, answer: Answer) -> Step {
+    fn on_merged(&mut self, merge: Merge, answer: Answer) -> PutStep {
         let Policy::Resolver(binding) = &self.properties.policy else {
             return self.keep_siblings("the bucket has no resolver".to_owned());
         };
@@ -261,33 +261,36 @@ impl Put {
     }
 
     /// The write is kept beside the siblings that it could not be merged with.
-    fn keep_siblings(&mut self, reason: String) -> Step {
-        if self.is_background() || matches!(self.origin, Origin::Unmerge { .. }) {
+    fn keep_siblings(&mut self, reason: String) -> PutStep {
+        if self.is_background() || matches!(self.origin, PutOrigin::Unmerge { .. }) {
             return self.fail(PutError::NotStored(reason)); // What stands stays.
         }
         self.resolved = Resolved::Siblings { reason };
         self.store_plain(self.request.context.clone())
     }
 
-    fn store_plain(&mut self, context: Context) -> Step {
+    fn store_plain(&mut self, context: Context) -> PutStep {
         self.phase = Phase::Storing;
-        Step::Store(Box::new(Store {
+        PutStep::Store(Box::new(PendingWrite {
             context,
             version: self.request.version.clone(),
             merge: None,
         }))
     }
 
-    fn store_merged(&mut self, store: Store, fuel: u64) -> Step {
+    fn store_merged(&mut self, store: PendingWrite, fuel: u64) -> PutStep {
         let by = store.merge.as_ref().and_then(|merge| merge.merged_by);
         self.resolved = Resolved::Merged { by, fuel };
         self.phase = Phase::Storing;
-        Step::Store(Box::new(store))
+        PutStep::Store(Box::new(store))
     }
 
     /// Whether it brings a client's value, rather than a delete or a merge of what stands there.
     pub fn is_new_value(&self) -> bool {
-        let is_asked = matches!(self.origin, Origin::Client(_) | Origin::Forwarded { .. });
+        let is_asked = matches!(
+            self.origin,
+            PutOrigin::Client(_) | PutOrigin::Forwarded { .. }
+        );
         is_asked && !self.request.version.is_tombstone()
     }
 
@@ -297,16 +300,16 @@ impl Put {
     }
 
     /// The owners have changed while nobody had been sent anything.
-    pub fn redraw(&mut self, panel: Panel, owners: (u64, u8)) {
-        (self.panel, self.drawn_by) = (panel, owners);
+    pub fn redraw(&mut self, tracker: QuorumTracker, owners: (u64, u8)) {
+        (self.tracker, self.drawn_by) = (tracker, owners);
     }
 
-    pub fn place(&self) -> &Place {
+    pub fn place(&self) -> &ReplicaRole {
         &self.place
     }
 
     /// The engine failed half-way: the local copy may have the write.
-    pub fn on_maybe_stored(&mut self, reason: String) -> Step {
+    pub fn on_maybe_stored(&mut self, reason: String) -> PutStep {
         let error = self.unknown(UnknownCause::Shortage, reason);
         self.fail(error)
     }
@@ -319,7 +322,7 @@ impl Put {
             Phase::Replicating(_) => match self.closes_at {
                 Some(closes_at) => closes_at,
                 None => {
-                    let is_worth_it = self.shortage.is_some() || self.panel.is_worth_waking();
+                    let is_worth_it = self.shortage.is_some() || self.tracker.is_worth_waking();
                     let late = Some(self.late.0).filter(|_| is_worth_it);
                     let wakes = late.into_iter().chain(self.held_until);
                     wakes.fold(self.deadline, Millis::min)
@@ -331,33 +334,33 @@ impl Put {
 
     /// Time is up. A guest that is late costs the merge; replicas that are late are given somebody beside
     /// them, and in the end leave the outcome open.
-    pub fn on_timer(&mut self, now: Millis) -> Step {
+    pub fn on_timer(&mut self, now: Millis) -> PutStep {
         match &self.phase {
             Phase::Validating | Phase::Merging(_) | Phase::ValidatingMerged { .. } => {
                 self.on_late_guest()
             }
             Phase::InLine => self.keep_siblings("other merges took too long".to_owned()),
-            Phase::Replicating(_) if self.closes_at.is_some() => Step::Close,
+            Phase::Replicating(_) if self.closes_at.is_some() => PutStep::Close,
             Phase::Replicating(_) if self.held_until.is_some_and(|until| now >= until) => {
                 self.let_go()
             }
             Phase::Replicating(_) if self.shortage.is_some() => self.end_short(),
             Phase::Replicating(_) if now < self.deadline => {
                 self.late.0 = now.after(self.late.1.max(1));
-                self.errands.extend(self.panel.on_late());
-                Step::Wait
+                self.replica_requests.extend(self.tracker.on_late());
+                PutStep::Wait
             }
             Phase::Replicating(_) => {
                 let reason = "the deadline passed".to_owned();
-                Step::Fail(self.unknown(UnknownCause::Deadline, reason))
+                PutStep::Fail(self.unknown(UnknownCause::Deadline, reason))
             }
-            Phase::Done => Step::Wait,
+            Phase::Done => PutStep::Wait,
             _ => self.fail(PutError::NotStored("the deadline passed".to_owned())),
         }
     }
 
-    fn fail(&mut self, error: PutError) -> Step {
+    fn fail(&mut self, error: PutError) -> PutStep {
         self.phase = Phase::Done;
-        Step::Fail(error)
+        PutStep::Fail(error)
     }
 }

@@ -10,7 +10,7 @@ use crate::limits::DEPARTURES_MAX;
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::row::{Edit, Fact, Row, Subject};
 use crate::names::NodeId;
-use crate::ring::change::Change;
+use crate::ring::change::RingChange;
 use crate::ring::placement::Placement;
 use std::collections::BTreeSet;
 
@@ -175,7 +175,7 @@ impl Catalog {
     }
 }
 
-fn departure_by(change: &Change, is_complete: bool) -> Departure {
+fn departure_by(change: &RingChange, is_complete: bool) -> Departure {
     let entry = change.log.last();
     Departure {
         is_complete,
@@ -189,7 +189,7 @@ fn departure_by(change: &Change, is_complete: bool) -> Departure {
 mod tests {
     use super::*;
     use crate::metadata::facts::NodeFacts;
-    use crate::ring::change::Entry;
+    use crate::ring::change::ChangeLogEntry;
     use crate::ring::member::Member;
     use crate::ring::partition::Partitions;
     use std::collections::BTreeMap;
@@ -205,7 +205,7 @@ mod tests {
     /// A cluster of these nodes, each with a disk of its own number.
     fn cluster(names: &[&str]) -> Catalog {
         let partitions = Partitions::new(4).expect("in bounds");
-        let change = Change::first(partitions, members(names)).expect("good members");
+        let change = RingChange::first(partitions, members(names)).expect("good members");
         let mut catalog = Catalog::default();
         let fact = Fact::Change(Box::new(change));
         catalog
@@ -238,9 +238,9 @@ mod tests {
             .filter(|member| !is_gone(&member.id))
             .cloned()
             .collect();
-        let change = Change {
+        let change = RingChange {
             version: last.version + 1,
-            before: Change::first(last.partitions().expect("a ring"), members.clone())
+            before: RingChange::first(last.partitions().expect("a ring"), members.clone())
                 .expect("good members")
                 .before,
             ancestors: vec![last.id()],
@@ -250,7 +250,7 @@ mod tests {
             members,
             members_before: last.members,
             dead: gone.iter().map(|name| node(name)).collect(),
-            log: vec![Entry {
+            log: vec![ChangeLogEntry {
                 version: last.version + 1,
                 issued_at_ms: 7,
                 by: node(by),

@@ -15,10 +15,10 @@ use crate::limits::{
     BUCKETS_MAX, CATALOG_BYTES_MAX, CATALOG_MERGED_TIMES, DEPARTURES_MAX, NODES_KNOWN_MAX,
     PLUGINS_MAX, PLUGINS_REMOVED_MAX,
 };
-use crate::metadata::catalog::rows::Rows;
 use crate::names::{BucketId, BucketName, NodeId};
-use crate::ring::change::{Change, ChangeId, Progress};
+use crate::ring::change::{ChangeId, ChangeProgress, RingChange};
 use bytes::Bytes;
+use rows::Rows;
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -190,7 +190,7 @@ impl Catalog {
     }
 
     /// The change of members that is under way, or was the last; none before the cluster was created.
-    pub fn change(&self) -> Option<&Change> {
+    pub fn change(&self) -> Option<&RingChange> {
         match &self.rows.get(&Subject::Change)?.fact {
             Fact::Change(change) => Some(change),
             _ => None,
@@ -204,7 +204,7 @@ impl Catalog {
     }
 
     /// How far every node is with the change, as far as it has said.
-    pub fn progress(&self) -> BTreeMap<NodeId, Progress> {
+    pub fn progress(&self) -> BTreeMap<NodeId, ChangeProgress> {
         let progress = self
             .rows
             .iter()

@@ -67,7 +67,7 @@ mod tests {
     use crate::bucket::Properties;
     use crate::metadata::row::Edit;
     use crate::names::{BucketName, NodeId};
-    use crate::ring::change::Change;
+    use crate::ring::change::RingChange;
     use crate::ring::member::Member;
     use crate::ring::partition::Partitions;
 
@@ -79,9 +79,9 @@ mod tests {
         Subject::Bucket(BucketName::new("carts").expect("a good name"))
     }
 
-    fn change(partitions: u16) -> Change {
+    fn change(partitions: u16) -> RingChange {
         let partitions = Partitions::new(partitions).expect("a good count");
-        Change::first(partitions, vec![Member::new(node("a"))]).expect("a good member")
+        RingChange::first(partitions, vec![Member::new(node("a"))]).expect("a good member")
     }
 
     /// A cluster with one bucket.
@@ -141,7 +141,7 @@ mod tests {
     fn rows_that_no_cluster_gets_to_are_left_out_and_the_others_are_not() {
         let far = ROW_STEPS_MAX + 2;
         let beyond = |version, mandates, partitions| {
-            let change = Change {
+            let change = RingChange {
                 version,
                 mandates,
                 ..change(partitions)

@@ -4,7 +4,7 @@
 
 use super::Catalog;
 use crate::bucket::Properties;
-use crate::bucket::transition::{Report, Transition};
+use crate::bucket::transition::{Transition, TransitionReport};
 use crate::codec::Writer;
 use crate::metadata::row::{Edit, Fact, Subject};
 use crate::names::{BucketName, NodeId};
@@ -35,7 +35,7 @@ impl Catalog {
         bucket: &BucketName,
         transition: u64,
         node: &NodeId,
-        report: Report,
+        report: TransitionReport,
     ) -> bool {
         let subject = Subject::Bucket(bucket.of(0));
         let Some(mut row) = self.rows.get(&subject).cloned() else {
@@ -82,7 +82,7 @@ impl Catalog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ring::change::Change;
+    use crate::ring::change::RingChange;
     use crate::ring::member::Member;
     use crate::ring::partition::Partitions;
     use std::collections::BTreeMap;
@@ -115,7 +115,7 @@ mod tests {
     fn founded() -> (Catalog, Placement) {
         let members = ["a", "b", "c"].map(|name| Member::new(node(name)));
         let partitions = Partitions::new(8).expect("a good count");
-        let change = Change::first(partitions, members.to_vec()).expect("good members");
+        let change = RingChange::first(partitions, members.to_vec()).expect("good members");
         let placement = Placement::new(&change, BTreeMap::new()).expect("good members");
         let mut catalog = Catalog::default();
         let fact = Fact::Change(Box::new(change));
@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(open(&catalog), None);
         set(&mut catalog, (3, 2, 2), "a");
         let id = open(&catalog).expect("replicas were added").id;
-        let complete = Report::Complete(placement.precedence());
+        let complete = TransitionReport::Complete(placement.precedence());
         for name in ["a", "b"] {
             assert!(catalog.report(&carts(), id, &node(name), complete));
         }
@@ -153,7 +153,7 @@ mod tests {
         set(&mut left, (3, 2, 2), "a");
         set(&mut right, (2, 1, 2), "b");
         let id = open(&left).expect("replicas were added").id;
-        let complete = Report::Complete(placement.precedence());
+        let complete = TransitionReport::Complete(placement.precedence());
         for name in ["a", "c"] {
             assert!(left.report(&carts(), id, &node(name), complete));
         }

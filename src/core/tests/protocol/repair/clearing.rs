@@ -6,7 +6,7 @@ use super::cluster::{Cluster, key, node};
 use super::keys;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::Key;
-use rejoin_core::repair::settings::Settings;
+use rejoin_core::repair::settings::RepairSettings;
 
 const NODES: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -14,7 +14,7 @@ fn notes(count: usize) -> Vec<Key> {
     (0..count).map(|n| key("notes", &format!("k{n}"))).collect()
 }
 
-fn filled(settings: Settings, keys: &[Key]) -> Cluster {
+fn filled(settings: RepairSettings, keys: &[Key]) -> Cluster {
     let mut cluster = Cluster::with(&NODES, 4, settings);
     for key in keys {
         cluster.put("a", key, "first");
@@ -23,11 +23,11 @@ fn filled(settings: Settings, keys: &[Key]) -> Cluster {
     cluster
 }
 
-fn silent() -> Settings {
-    Settings {
+fn silent() -> RepairSettings {
+    RepairSettings {
         anti_entropy_interval_ms: 0,
         reap_interval_ms: 0,
-        ..Settings::default()
+        ..RepairSettings::default()
     }
 }
 

@@ -14,9 +14,9 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::Ttl;
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::BucketName;
-use rejoin_core::replica::copy::Copies;
-use rejoin_core::replica::layout::Place;
-use rejoin_core::replica::record::Replaced;
+use rejoin_core::replica::layout::ReplicaRole;
+use rejoin_core::replica::record::MergeLogEntry;
+use rejoin_core::replica::store::ReplicaStore;
 use rejoin_core::ring::partition::PartitionId;
 
 const PARTITION: PartitionId = PartitionId(0);
@@ -143,8 +143,8 @@ fn the_only_owner_of_an_expired_record_does_not_decide_alone() {
     );
 }
 
-fn merge(epoch: u64, at_ms: u64) -> Replaced {
-    Replaced {
+fn merge(epoch: u64, at_ms: u64) -> MergeLogEntry {
+    MergeLogEntry {
         dot: Dot {
             actor: Actor {
                 incarnation: Incarnation(9),
@@ -163,7 +163,7 @@ fn merge(epoch: u64, at_ms: u64) -> Replaced {
 fn a_merge_by_a_clock_that_is_ahead_ends_no_retention() {
     let key = key("notes", "cart");
     let now_ms = 1_000 * HOUR_MS;
-    let mut copies = Copies::new(Memory::default(), Incarnation(1));
+    let mut copies = ReplicaStore::new(Memory::default(), Incarnation(1));
     copies.keep_merges(&table(Retention {
         age_ms: HOUR_MS / 2,
         ..Retention::default()
@@ -173,7 +173,7 @@ fn a_merge_by_a_clock_that_is_ahead_ends_no_retention() {
         let actor = merge(epoch, at_ms).dot.actor;
         object.event(actor, Version::value("merged", at_ms));
         let replaced = [merge(epoch, at_ms)];
-        let written = copies.write(&Place::Home, PARTITION, &key, object, &replaced);
+        let written = copies.write(&ReplicaRole::Home, PARTITION, &key, object, &replaced);
         assert_eq!(written, Ok(true));
     }
     let kept = copies.retained(PARTITION, &key);
@@ -188,10 +188,10 @@ fn a_merge_by_a_clock_that_is_ahead_ends_no_retention() {
 #[test]
 fn a_forged_count_overflows_nothing_in_any_role() {
     let key = key("notes", "cart");
-    let mut copies = Copies::new(Memory::default(), Incarnation(1));
-    let hint = Place::Hint(node("b"));
+    let mut copies = ReplicaStore::new(Memory::default(), Incarnation(1));
+    let hint = ReplicaRole::Hint(node("b"));
     let none = Context::default();
-    let mut put = |place: &Place, context: &Context, text: &'static str| {
+    let mut put = |place: &ReplicaRole, context: &Context, text: &'static str| {
         let version = Version::value(text, 1);
         copies
             .coordinate(place, PARTITION, &key, context, version, None)
@@ -199,7 +199,7 @@ fn a_forged_count_overflows_nothing_in_any_role() {
     };
     let actor = put(&hint, &none, "kept for b").dot.actor;
     let forged = Context::from_clock([(actor, u64::MAX)].into_iter());
-    put(&Place::Home, &forged, "over a forged context");
+    put(&ReplicaRole::Home, &forged, "over a forged context");
     let last = put(&hint, &none, "kept for b again");
     assert_ne!(
         last.dot.actor, actor,

@@ -22,12 +22,12 @@ use rejoin_core::names::{BucketName, ClientId, Key, Millis, NodeId, Now, Ticket}
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::Question;
 use rejoin_core::repair::backfill::Reported;
-use rejoin_core::repair::settings::Settings;
-use rejoin_core::repair::transfer::Stage;
+use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::repair::transfer::TransferStage;
+use rejoin_core::replica::key_range::{KeyFilter, KeyRange};
 use rejoin_core::replica::layout::object_key;
 use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
-use rejoin_core::replica::stretch::{Stretch, Wanted};
-use rejoin_core::ring::change::{Change, ChangeId, Progress};
+use rejoin_core::ring::change::{ChangeId, ChangeProgress, RingChange};
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_core::ring::placement::Placement;
@@ -70,7 +70,7 @@ pub struct Cluster {
     /// Whatever is sent to them is lost.
     pub silent: BTreeSet<NodeId>,
     /// What was told of each partition, in order.
-    pub told: Vec<(NodeId, u16, Stage)>,
+    pub told: Vec<(NodeId, u16, TransferStage)>,
     /// Told progress reaches nobody.
     pub is_mute: bool,
     pub replies: u64,
@@ -103,11 +103,11 @@ pub struct Cluster {
     pub deaf: BTreeSet<NodeId>,
     /// No node knows whether the others work by the placement of its own.
     pub disagrees: bool,
-    change: Change,
-    progress: BTreeMap<NodeId, Progress>,
+    change: RingChange,
+    progress: BTreeMap<NodeId, ChangeProgress>,
     buckets: Arc<BucketTable>,
     removed: Arc<RemovedBuckets>,
-    settings: Settings,
+    settings: RepairSettings,
     queue: VecDeque<(NodeId, NodeId, Message)>,
     clients: u64,
     lives: u64,
@@ -145,19 +145,19 @@ fn buckets() -> BucketTable {
 impl Cluster {
     /// Nodes that compare their copies only on command.
     pub fn of(names: &[&str], partitions: u16) -> Self {
-        let settings = Settings {
+        let settings = RepairSettings {
             anti_entropy_interval_ms: 0,
             reap_interval_ms: 0,
             tombstone_horizon_ms: 30_000,
             hints_max: 0, // What is missed is left to anti-entropy.
-            ..Settings::default()
+            ..RepairSettings::default()
         };
         Self::with(names, partitions, settings)
     }
 
-    pub fn with(names: &[&str], partitions: u16, settings: Settings) -> Self {
+    pub fn with(names: &[&str], partitions: u16, settings: RepairSettings) -> Self {
         let partitions = Partitions::new(partitions).expect("in bounds");
-        let change = Change::first(partitions, members(names)).expect("good members");
+        let change = RingChange::first(partitions, members(names)).expect("good members");
         let placement = Placement::new(&change, BTreeMap::new()).expect("good members");
         let mut cluster = Self {
             machines: BTreeMap::new(),
@@ -324,7 +324,7 @@ impl Cluster {
     pub fn change_seen_from(&mut self, view: &Placement, names: &[&str], dead: &[&str]) {
         let mut ancestors = self.change.ancestors.clone();
         ancestors.push(self.change.id());
-        self.change = Change {
+        self.change = RingChange {
             version: view.version() + 1,
             before: view.current(),
             members: members(names),
@@ -343,7 +343,7 @@ impl Cluster {
         let chain: Vec<ChangeId> = self.change.chain().map(|last| last.id).collect();
         for node in self.ids() {
             let row = self.progress.remove(&node);
-            let row = row.map_or(Progress::none(id, partitions), |row| {
+            let row = row.map_or(ChangeProgress::none(id, partitions), |row| {
                 row.next(id, partitions, &chain)
             });
             self.progress.insert(node, row);
@@ -357,21 +357,27 @@ impl Cluster {
         let mut progress = self.progress.clone();
         if let Some(told) = progress.get_mut(late) {
             let partitions = self.placement.partitions();
-            told.released = Progress::none(self.placement.change(), partitions).released;
+            told.released = ChangeProgress::none(self.placement.change(), partitions).released;
         }
         let placement = self.placement.advanced(progress);
         self.place(placement);
     }
 
     /// From now on another change is the one that all know: it was made from `view` as well, beside the last one.
-    pub fn overrule(&mut self, parent: &Change, view: &Placement, names: &[&str], owing: &[&str]) {
+    pub fn overrule(
+        &mut self,
+        parent: &RingChange,
+        view: &Placement,
+        names: &[&str],
+        owing: &[&str],
+    ) {
         self.change = parent.clone();
         self.owing = owing.iter().map(|name| node(name)).collect();
         self.progress.clear();
         self.change_seen_from(view, names, &[]);
     }
 
-    pub fn last_change(&self) -> Change {
+    pub fn last_change(&self) -> RingChange {
         self.change.clone()
     }
 
@@ -438,10 +444,10 @@ impl Cluster {
                     self.told.push((id.clone(), partition.0, stage));
                     let partitions = self.placement.partitions();
                     let progress = self.progress.entry(id.clone());
-                    let progress = progress.or_insert(Progress::none(change, partitions));
+                    let progress = progress.or_insert(ChangeProgress::none(change, partitions));
                     match stage {
-                        Stage::Released => progress.released.insert(partition),
-                        Stage::Drained => false, // The catalogs' to know; nobody is let off here.
+                        TransferStage::Released => progress.released.insert(partition),
+                        TransferStage::Drained => false, // The catalogs' to know; nobody is let off here.
                         _ => progress.copied.insert(partition),
                     };
                     if !self.is_mute {
@@ -624,13 +630,13 @@ impl Cluster {
         self.listed = None;
         let event = Event::List {
             client: ClientId(self.clients),
-            stretch: Stretch {
+            key_range: KeyRange {
                 bucket: key.bucket().clone(),
                 partition: self.placement.partition_of(key),
                 prefix: key.bytes().clone(),
                 after: Bytes::new(),
                 items_max: 1,
-                wanted: Wanted::Live,
+                wanted: KeyFilter::Live,
             },
             timeout_ms: 5_000,
         };

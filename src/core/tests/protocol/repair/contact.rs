@@ -6,14 +6,14 @@ use super::cluster::{Cluster, Disk, key, members, node};
 use rejoin_core::bucket::{Ack, BucketTable, Properties};
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;
+use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{GetReply, GetRequest, PutError};
-use rejoin_core::coordinator::seat::Standing;
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
 use rejoin_core::names::{ClientId, Key, Millis, NodeId, Now};
-use rejoin_core::repair::settings::Settings;
+use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::preference::Ring;
@@ -77,9 +77,9 @@ impl Newcomer {
             ..Properties::default()
         };
         let buckets = BucketTable::from([(key.bucket().clone(), properties)]);
-        let settings = Settings {
+        let settings = RepairSettings {
             first_contact_ms: 5_000,
-            ..Settings::default()
+            ..RepairSettings::default()
         };
         let mut newcomer = Self {
             machine,

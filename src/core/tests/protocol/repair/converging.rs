@@ -11,7 +11,7 @@ use rejoin_core::machine::event::Event;
 use rejoin_core::names::{BucketName, Digest, Key, NodeId};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
-use rejoin_core::repair::settings::Settings;
+use rejoin_core::repair::settings::RepairSettings;
 use std::collections::BTreeSet;
 
 const RESOLVER: Digest = Digest([1; 32]);
@@ -19,14 +19,14 @@ const VALIDATOR: Digest = Digest([2; 32]);
 const QUIET_MS: u64 = 1_000;
 const CONFLICTS_DEFAULT: usize = 1_000;
 
-fn settings() -> Settings {
-    Settings {
+fn settings() -> RepairSettings {
+    RepairSettings {
         anti_entropy_interval_ms: 0,
         reap_interval_ms: 0,
         tombstone_horizon_ms: 30_000,
         hints_max: 0,
         converge_quiet_ms: QUIET_MS,
-        ..Settings::default()
+        ..RepairSettings::default()
     }
 }
 
@@ -305,8 +305,8 @@ fn u18_sixty_four_blind_writers_of_one_key_leave_as_many_values_as_coordinators(
 #[test]
 fn law_10_validators_judge_what_clients_write_and_never_what_is_replicated() {
     let keys = keys(30);
-    let hints_max = Settings::default().hints_max;
-    let settings = Settings {
+    let hints_max = RepairSettings::default().hints_max;
+    let settings = RepairSettings {
         hints_max,
         ..settings()
     };

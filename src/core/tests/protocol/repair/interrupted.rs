@@ -9,7 +9,7 @@ use super::cluster::{Cluster, key, node};
 use rejoin_core::bucket::{Ack, BucketTable, Properties};
 use rejoin_core::machine::event::Event;
 use rejoin_core::names::{BucketName, Key, NodeId};
-use rejoin_core::repair::transfer::Stage;
+use rejoin_core::repair::transfer::TransferStage;
 
 const OLD: [&str; 14] = [
     "a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n",
@@ -217,7 +217,7 @@ fn a_stranger_by_a_change_that_lost_hands_over_all_it_has_and_says_so_only_then(
     cluster.run(60_000);
     let drained = |cluster: &Cluster, name: &str| {
         let told = cluster.told.iter();
-        told.filter(|(id, _, stage)| *id == node(name) && *stage == Stage::Drained)
+        told.filter(|(id, _, stage)| *id == node(name) && *stage == TransferStage::Drained)
             .count()
     };
     assert_eq!(drained(&cluster, "e"), 0, "an owner lacks what it has");

@@ -26,8 +26,8 @@ use cluster::{Cluster, key, node};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::Key;
-use rejoin_core::repair::inquiry::{Answer, Ask};
-use rejoin_core::repair::settings::Settings;
+use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery};
+use rejoin_core::repair::settings::RepairSettings;
 
 fn keys(count: usize) -> Vec<Key> {
     let key = |number: usize| match number % 5 {
@@ -49,7 +49,9 @@ fn filled(names: &[&str], partitions: u16, keys: &[Key]) -> Cluster {
 
 fn moved(cluster: &Cluster) -> usize {
     let moves = cluster.sent.iter().filter(|(_, _, message)| match message {
-        Message::Repair { ask, .. } => matches!(**ask, Ask::Copy { .. } | Ask::Give { .. }),
+        Message::Repair { ask, .. } => {
+            matches!(**ask, TreeQuery::Copy { .. } | TreeQuery::Give { .. })
+        }
         _ => false,
     });
     moves.count()
@@ -132,9 +134,9 @@ fn f61_comparing_equal_replicas_costs_two_small_messages_and_writes_nothing() {
 #[test]
 fn law_6_a_settled_idle_cluster_repairs_and_writes_nothing_for_three_rounds() {
     let interval_ms = 5_000;
-    let settings = Settings {
+    let settings = RepairSettings {
         anti_entropy_interval_ms: interval_ms,
-        ..Settings::default()
+        ..RepairSettings::default()
     };
     let mut cluster = Cluster::with(&["a", "b", "c", "d", "e"], 16, settings);
     let keys = keys(100);
@@ -161,9 +163,9 @@ fn law_6_a_settled_idle_cluster_repairs_and_writes_nothing_for_three_rounds() {
 
 #[test]
 fn each_pair_of_primaries_is_compared_once_in_a_regular_round() {
-    let settings = Settings {
+    let settings = RepairSettings {
         anti_entropy_interval_ms: 1_000_000,
-        ..Settings::default()
+        ..RepairSettings::default()
     };
     let mut cluster = Cluster::with(&["a", "b", "c"], 6, settings);
     cluster.run(1_000_000);
@@ -171,7 +173,7 @@ fn each_pair_of_primaries_is_compared_once_in_a_regular_round() {
         .sent
         .iter()
         .filter_map(|(from, to, message)| match message {
-            Message::Repaired { answer, .. } if matches!(**answer, Answer::Root(_)) => {
+            Message::Repaired { answer, .. } if matches!(**answer, TreeAnswer::Root(_)) => {
                 Some((from.clone().min(to.clone()), from.clone().max(to.clone())))
             }
             _ => None,

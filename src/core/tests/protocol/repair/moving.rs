@@ -7,9 +7,9 @@ use rejoin_core::limits::{BACKGROUND_RATE_MAX, BACKGROUND_RATE_MIN, TRANSFERS_MA
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::ClientId;
-use rejoin_core::repair::inquiry::Ask;
-use rejoin_core::repair::settings::Settings;
-use rejoin_core::repair::transfer::Stage;
+use rejoin_core::repair::inquiry::TreeQuery;
+use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::repair::transfer::TransferStage;
 use rejoin_core::ring::placement::Duty;
 
 /// Until every partition is with its new owners and no stray copy is left.
@@ -21,7 +21,9 @@ fn settle(cluster: &mut Cluster) {
 fn given(cluster: &Cluster) -> usize {
     let sent = cluster.sent.iter();
     let gives = sent.filter(|(_, _, message)| match message {
-        Message::Repair { ask, .. } => matches!(**ask, Ask::Give { .. } | Ask::Copy { .. }),
+        Message::Repair { ask, .. } => {
+            matches!(**ask, TreeQuery::Give { .. } | TreeQuery::Copy { .. })
+        }
         _ => false,
     });
     gives.count()
@@ -76,10 +78,18 @@ fn f75_released_is_told_once_and_after_copied_by_everybody_who_moves_something()
     settle(&mut cluster);
     for partition in 0..8 {
         let told = cluster.told.iter().filter(|(_, at, _)| *at == partition);
-        let stages: Vec<Stage> = told.map(|(_, _, stage)| *stage).collect();
+        let stages: Vec<TransferStage> = told.map(|(_, _, stage)| *stage).collect();
         let half = stages.len() / 2;
-        assert!(stages[..half].iter().all(|stage| *stage == Stage::Copied));
-        assert!(stages[half..].iter().all(|stage| *stage == Stage::Released));
+        assert!(
+            stages[..half]
+                .iter()
+                .all(|stage| *stage == TransferStage::Copied)
+        );
+        assert!(
+            stages[half..]
+                .iter()
+                .all(|stage| *stage == TransferStage::Released)
+        );
         let movers = cluster
             .placement
             .movers(rejoin_core::ring::partition::PartitionId(partition));
@@ -99,7 +109,7 @@ fn f75_a_giver_that_releases_takes_no_writes_at_once_and_nothing_is_lost() {
         cluster
             .told
             .iter()
-            .all(|(_, _, stage)| *stage == Stage::Copied)
+            .all(|(_, _, stage)| *stage == TransferStage::Copied)
     );
     for key in &keys {
         assert!(cluster.put("a", key, "while copied"));
@@ -222,7 +232,10 @@ fn f75_a_shard_has_a_bounded_number_of_transfers_at_a_time_and_tells_how_far_the
             assert!(machine.exchanges() <= TRANSFERS_MAX + 1, "and one stray");
         }
         let told = cluster.machines[&node("a")].transfers();
-        seen += usize::from(told.iter().any(|t| t.stage == Stage::Copying && t.left > 0));
+        seen += usize::from(
+            told.iter()
+                .any(|t| t.stage == TransferStage::Copying && t.left > 0),
+        );
         cluster.run(1);
     }
     assert!(seen > 0);
@@ -294,10 +307,10 @@ fn wait_for_a_second(cluster: &mut Cluster) -> u64 {
 
 #[test]
 fn s6_5_d44_hints_give_way_to_clients_that_wait() {
-    let settings = Settings {
+    let settings = RepairSettings {
         anti_entropy_interval_ms: 0,
         reap_interval_ms: 0,
-        ..Settings::default()
+        ..RepairSettings::default()
     };
     let mut cluster = Cluster::with(&["a", "b", "c"], 1, settings);
     let keys: Vec<_> = (0..200)
@@ -339,10 +352,10 @@ fn s6_5_d44_hints_give_way_to_clients_that_wait() {
 
 /// How long it takes until `c`, which is back, has all that it missed, if clients of `a` have waited now and then before.
 fn handed_over_after_ms(slow_seconds: usize) -> u64 {
-    let settings = Settings {
+    let settings = RepairSettings {
         anti_entropy_interval_ms: 0,
         reap_interval_ms: 0,
-        ..Settings::default()
+        ..RepairSettings::default()
     };
     let mut cluster = Cluster::with(&["a", "b", "c"], 1, settings);
     let keys: Vec<_> = (0..300)

@@ -8,8 +8,8 @@ use rejoin_core::limits::SHARD_WAITING_MAX;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{ClientId, Key, NodeId};
-use rejoin_core::repair::settings::Settings;
-use rejoin_core::replica::stretch::Stretch;
+use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::replica::key_range::KeyRange;
 use rejoin_core::ring::partition::{Partitions, Token};
 use std::sync::Arc;
 
@@ -17,10 +17,10 @@ const NODES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 /// A cluster, a key that `a` keeps no copy of, and who does.
 fn cluster() -> (Cluster, Key, Vec<NodeId>) {
-    let settings = Settings {
+    let settings = RepairSettings {
         anti_entropy_interval_ms: 0,
         reap_interval_ms: 0,
-        ..Settings::default()
+        ..RepairSettings::default()
     };
     let cluster = Cluster::with(&NODES, 8, settings);
     let mut keys = (0..100).map(|n| key("notes", &format!("k{n}")));
@@ -114,7 +114,7 @@ fn f65_where_everybody_is_overloaded_requests_end_soon_and_nothing_is_stored() {
 
 fn list(cluster: &mut Cluster, via: &str, key: &Key) {
     let partitions = Partitions::new(8).expect("in bounds");
-    let stretch = Stretch {
+    let key_range = KeyRange {
         bucket: key.bucket().clone(),
         partition: partitions.of(Token::of(key)),
         prefix: Bytes::new(),
@@ -124,7 +124,7 @@ fn list(cluster: &mut Cluster, via: &str, key: &Key) {
     };
     let event = Event::List {
         client: ClientId(9_000),
-        stretch,
+        key_range,
         timeout_ms: 5_000,
     };
     cluster.step(&node(via), event);

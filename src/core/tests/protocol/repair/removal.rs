@@ -11,7 +11,7 @@ use rejoin_core::limits::ACTORS_RETIRE_FROM;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, NodeId, Ticket};
-use rejoin_core::repair::settings::Settings;
+use rejoin_core::repair::settings::RepairSettings;
 
 /// A walk of every steward, the horizon, and the second round.
 fn reap(cluster: &mut Cluster) {
@@ -71,11 +71,11 @@ fn f81_tombstones_go_from_every_disk_and_values_stay() {
 
 #[test]
 fn f81_a_node_that_is_away_keeps_every_tombstone_and_walks_go_on_by_themselves() {
-    let settings = Settings {
+    let settings = RepairSettings {
         anti_entropy_interval_ms: 5_000,
         reap_interval_ms: 10_000,
         tombstone_horizon_ms: 30_000,
-        ..Settings::default()
+        ..RepairSettings::default()
     };
     let mut cluster = Cluster::with(&["a", "b", "c"], 1, settings);
     let key = key("notes", "k");

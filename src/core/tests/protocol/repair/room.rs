@@ -8,23 +8,23 @@ use rejoin_core::limits::disk::FULL_REMEMBERED_MS;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, NodeId};
-use rejoin_core::repair::settings::Settings;
-use rejoin_core::replica::room::Room;
+use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::replica::disk_space::DiskSpace;
 
 const NODES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 fn cluster(names: &[&str]) -> Cluster {
-    let settings = Settings {
+    let settings = RepairSettings {
         anti_entropy_interval_ms: 0,
         reap_interval_ms: 0,
-        ..Settings::default()
+        ..RepairSettings::default()
     };
     let mut cluster = Cluster::with(names, 8, settings);
     cluster.w = Some(2);
     cluster
 }
 
-fn set_room(cluster: &mut Cluster, nodes: &[NodeId], room: Room) {
+fn set_room(cluster: &mut Cluster, nodes: &[NodeId], room: DiskSpace) {
     for id in nodes {
         cluster.step(id, Event::Room(room));
     }
@@ -55,13 +55,13 @@ fn s4_6_a_put_at_a_node_whose_disk_is_full_is_stored_by_the_others_and_comes_hom
  {
     let mut cluster = cluster(&["a", "b", "c"]);
     let key = key("notes", "cart");
-    set_room(&mut cluster, &[node("a")], Room::Spent);
+    set_room(&mut cluster, &[node("a")], DiskSpace::Exhausted);
     for round in 0..3 {
         assert!(cluster.put("a", &key, &format!("value {round}")));
     }
     cluster.run(60_000);
     assert_eq!(holders(&mut cluster, &key), [node("b"), node("c")]);
-    set_room(&mut cluster, &[node("a")], Room::Ample);
+    set_room(&mut cluster, &[node("a")], DiskSpace::Ok);
     check_settled(&mut cluster, &key, 3);
     assert_eq!(cluster.refused, []);
 }
@@ -72,11 +72,11 @@ fn s4_6_a_fallback_takes_the_seat_of_a_primary_whose_disk_is_full_and_hands_over
     let mut cluster = cluster(&NODES);
     let key = key("notes", "cart");
     let primaries = cluster.primaries(&key);
-    set_room(&mut cluster, &primaries[..1], Room::Scarce);
+    set_room(&mut cluster, &primaries[..1], DiskSpace::Low);
     cluster.w = Some(3);
     assert!(cluster.put(primaries[1].as_str(), &key, "value"), "at once");
     assert!(!cluster.has(&primaries[0], &key));
-    // What its stand-in hands over is not a client's value any more.
+    // What its fallback hands over is not a client's value any more.
     check_settled(&mut cluster, &key, 1);
 }
 
@@ -86,18 +86,18 @@ fn s4_6_where_all_primaries_are_full_others_take_the_put_whoever_was_asked_and_i
         let mut cluster = cluster(&NODES);
         let key = key("notes", "cart");
         let primaries = cluster.primaries(&key);
-        set_room(&mut cluster, &primaries, Room::Spent);
+        set_room(&mut cluster, &primaries, DiskSpace::Exhausted);
         assert!(cluster.put(asked, &key, "value"), "at {asked}");
         cluster.run(10_000);
         assert_eq!(holders(&mut cluster, &key), [], "only hints");
-        set_room(&mut cluster, &primaries, Room::Ample);
+        set_room(&mut cluster, &primaries, DiskSpace::Ok);
         check_settled(&mut cluster, &key, 1);
     }
 }
 
 #[test]
 fn f_where_all_disks_are_full_nothing_is_stored_and_the_client_is_told_so() {
-    for room in [Room::Scarce, Room::Spent] {
+    for room in [DiskSpace::Low, DiskSpace::Exhausted] {
         let mut cluster = cluster(&NODES);
         let key = key("notes", "cart");
         let all = cluster.ids();
@@ -113,7 +113,7 @@ fn f_where_all_disks_are_full_nothing_is_stored_and_the_client_is_told_so() {
             "{told:?}"
         );
         assert_eq!(cluster.storage_writes(), 0);
-        set_room(&mut cluster, &all, Room::Ample);
+        set_room(&mut cluster, &all, DiskSpace::Ok);
         assert!(cluster.put("a", &key, "value"));
         check_settled(&mut cluster, &key, 1);
     }
@@ -123,7 +123,7 @@ fn f_where_all_disks_are_full_nothing_is_stored_and_the_client_is_told_so() {
 fn f_a_write_that_too_few_disks_take_is_unknown_once_and_then_refused_before_it_is_stored() {
     let mut cluster = cluster(&["a", "b", "c"]);
     let key = key("notes", "cart");
-    set_room(&mut cluster, &[node("b"), node("c")], Room::Scarce);
+    set_room(&mut cluster, &[node("b"), node("c")], DiskSpace::Low);
     assert!(!cluster.put("a", &key, "stored at one"));
     assert!(!cluster.put("a", &key, "stored nowhere"));
     let told = std::mem::take(&mut cluster.refused);
@@ -150,7 +150,7 @@ fn f_a_strict_quorum_counts_no_fallback_for_a_full_primary() {
     let mut cluster = cluster(&NODES);
     let key = key("notes", "cart");
     let primaries = cluster.primaries(&key);
-    set_room(&mut cluster, &primaries[..1], Room::Scarce);
+    set_room(&mut cluster, &primaries[..1], DiskSpace::Low);
     (cluster.w, cluster.pw) = (Some(3), Some(3));
     for _ in 0..3 {
         assert!(!cluster.put(primaries[1].as_str(), &key, "value"));
@@ -170,7 +170,7 @@ fn f_a_full_node_is_asked_once_a_second_and_nobody_waits_for_it() {
     let mut cluster = cluster(&NODES);
     let key = key("notes", "cart");
     let primaries = cluster.primaries(&key);
-    set_room(&mut cluster, &primaries[..1], Room::Spent);
+    set_room(&mut cluster, &primaries[..1], DiskSpace::Exhausted);
     cluster.w = Some(3);
     for _ in 0..20 {
         assert!(cluster.put(primaries[1].as_str(), &key, "value"));
@@ -187,14 +187,14 @@ fn f_deletes_and_repairs_are_taken_where_room_is_scarce_and_nothing_where_there_
     cluster.w = Some(3);
     let (gone, kept) = (key("notes", "gone"), key("notes", "kept"));
     assert!(cluster.put("a", &gone, "value") && cluster.put("a", &kept, "value"));
-    set_room(&mut cluster, &[node("a")], Room::Scarce);
+    set_room(&mut cluster, &[node("a")], DiskSpace::Low);
     cluster.delete("a", &gone);
     assert_eq!(cluster.object(&node("a"), &gone).values().count(), 0);
     let written = |cluster: &Cluster| {
         let copies = cluster.machines[&node("a")].activity().copies;
         copies.storage_writes
     };
-    set_room(&mut cluster, &[node("a")], Room::Spent);
+    set_room(&mut cluster, &[node("a")], DiskSpace::Exhausted);
     let before = written(&cluster);
     cluster.w = Some(2);
     for round in 0..10 {
@@ -212,7 +212,7 @@ fn f_deletes_and_repairs_are_taken_where_room_is_scarce_and_nothing_where_there_
         cluster.object(&node("a"), &kept).versions().count() == 1,
         "it reads on"
     );
-    set_room(&mut cluster, &[node("a")], Room::Ample);
+    set_room(&mut cluster, &[node("a")], DiskSpace::Ok);
     check_settled(&mut cluster, &kept, 11);
 }
 
@@ -226,7 +226,7 @@ fn f_a_shard_without_room_wakes_no_more_often_than_it_has_to() {
     assert!(cluster.put("a", &key, "value"));
     cluster.run(3_000);
     cluster.silent.clear();
-    set_room(&mut cluster, &[node("a"), node("b")], Room::Spent);
+    set_room(&mut cluster, &[node("a"), node("b")], DiskSpace::Exhausted);
     cluster.step(&node("a"), Event::ExchangeNow);
     let mut wakes = 0;
     let end_ms = cluster.now_ms + 10_000;

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use rejoin_core::limits::VOUCH_TIMEOUT_MS;
 use rejoin_core::names::{BucketName, Key, Millis, NodeId, Ticket};
-use rejoin_core::repair::reaping::{Batch, Reaper};
+use rejoin_core::repair::tombstone_gc::{ReapBatch, Reaper};
 use rejoin_core::ring::partition::PartitionId;
 
 const HORIZON_MS: u64 = 60_000;
@@ -16,13 +16,13 @@ fn nodes() -> Vec<NodeId> {
         .to_vec()
 }
 
-fn batch(keys: &[&'static str]) -> Batch {
+fn batch(keys: &[&'static str]) -> ReapBatch {
     let bucket = BucketName::new("b").expect("a good name");
     let key = |name: &&'static str| {
         let key = Key::new(bucket.clone(), Bytes::from_static(name.as_bytes()));
         (key.expect("a good key"), 7)
     };
-    Batch {
+    ReapBatch {
         expired_at_ms: 0,
         partition: PartitionId(3),
         keys: keys.iter().map(key).collect(),
@@ -40,7 +40,12 @@ fn reaper() -> Reaper {
 }
 
 /// All nodes answer alike; what the last of them set free.
-fn answer(reaper: &mut Reaper, now: u64, count: u64, granted: Option<&[bool]>) -> Option<Batch> {
+fn answer(
+    reaper: &mut Reaper,
+    now: u64,
+    count: u64,
+    granted: Option<&[bool]>,
+) -> Option<ReapBatch> {
     let answers = nodes().into_iter();
     let freed =
         answers.filter_map(|node| reaper.on_answer(Millis(now), ticket(count), &node, granted));

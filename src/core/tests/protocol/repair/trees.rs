@@ -9,9 +9,9 @@ use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::names::{BucketName, Key, Millis};
-use rejoin_core::repair::forest::Forest;
-use rejoin_core::replica::copy::Copies;
-use rejoin_core::replica::layout::Place;
+use rejoin_core::repair::hash_trees::HashTrees;
+use rejoin_core::replica::layout::ReplicaRole;
+use rejoin_core::replica::store::ReplicaStore;
 use rejoin_core::ring::partition::PartitionId;
 
 const PARTITION: PartitionId = PartitionId(3);
@@ -64,12 +64,12 @@ fn buckets() -> BucketTable {
     BucketTable::from([(bucket(0), properties(3)), (bucket(1), properties(2))])
 }
 
-fn grow(forest: &mut Forest, copies: &Copies<Memory>) -> bool {
-    let Some((partition, after)) = forest.next_slice() else {
+fn grow(hash_trees: &mut HashTrees, copies: &ReplicaStore<Memory>) -> bool {
+    let Some((partition, after)) = hash_trees.next_slice() else {
         return false;
     };
     let slice = copies.slice(partition, after.as_ref(), None);
-    forest.on_slice(
+    hash_trees.on_slice(
         partition,
         &slice.expect("a good disk"),
         &buckets(),
@@ -78,7 +78,7 @@ fn grow(forest: &mut Forest, copies: &Copies<Memory>) -> bool {
     true
 }
 
-fn write(copies: &mut Copies<Memory>, other: &mut Copies<Memory>, act: &Act) {
+fn write(copies: &mut ReplicaStore<Memory>, other: &mut ReplicaStore<Memory>, act: &Act) {
     match act {
         Act::Put {
             key: number,
@@ -95,7 +95,7 @@ fn write(copies: &mut Copies<Memory>, other: &mut Copies<Memory>, act: &Act) {
             };
             let version = Version::value(format!("v{number}"), 1);
             let put = copies.coordinate(
-                &Place::Home,
+                &ReplicaRole::Home,
                 PARTITION,
                 &key,
                 &context,
@@ -103,7 +103,8 @@ fn write(copies: &mut Copies<Memory>, other: &mut Copies<Memory>, act: &Act) {
                 None,
             );
             put.expect("it is stored");
-            let put = other.coordinate(&Place::Home, PARTITION, &key, &context, version, None);
+            let put =
+                other.coordinate(&ReplicaRole::Home, PARTITION, &key, &context, version, None);
             put.expect("it is stored");
         }
         Act::Delete { key: number } => {
@@ -114,13 +115,14 @@ fn write(copies: &mut Copies<Memory>, other: &mut Copies<Memory>, act: &Act) {
                 .object
                 .context();
             let version = Version::tombstone(1);
-            let put = copies.coordinate(&Place::Home, PARTITION, &key, &context, version, None);
+            let put =
+                copies.coordinate(&ReplicaRole::Home, PARTITION, &key, &context, version, None);
             put.expect("it is stored");
         }
         Act::Merge { key: number } => {
             let key = key(*number);
             let object: Object = other.record(PARTITION, &key).expect("good").object;
-            let written = copies.write(&Place::Home, PARTITION, &key, object, &[]);
+            let written = copies.write(&ReplicaRole::Home, PARTITION, &key, object, &[]);
             written.expect("it is stored");
         }
         Act::Forget { key: number } => copies
@@ -137,13 +139,13 @@ proptest! {
         before in proptest::collection::vec(act(), 0..700),
         after in proptest::collection::vec(act(), 0..200),
     ) {
-        let mut copies = Copies::new(Memory::default(), Incarnation(1));
-        let mut other = Copies::new(Memory::default(), Incarnation(2));
+        let mut copies = ReplicaStore::new(Memory::default(), Incarnation(1));
+        let mut other = ReplicaStore::new(Memory::default(), Incarnation(2));
         for act in &before {
             write(&mut copies, &mut other, act);
         }
         copies.take_noted();
-        let mut kept = Forest::default();
+        let mut kept = HashTrees::default();
         kept.want(PARTITION, Millis(0));
         for act in &after {
             write(&mut copies, &mut other, act);
@@ -153,7 +155,7 @@ proptest! {
             }
         }
         while grow(&mut kept, &copies) {}
-        let mut anew = Forest::default();
+        let mut anew = HashTrees::default();
         anew.want(PARTITION, Millis(0));
         while grow(&mut anew, &copies) {}
         for n in 1..=3 {
@@ -164,11 +166,11 @@ proptest! {
 
 #[test]
 fn a_tree_knows_tombstones_and_nothing_of_headers() {
-    let mut writer = Copies::new(Memory::default(), Incarnation(1));
-    let mut reader = Copies::new(Memory::default(), Incarnation(2));
+    let mut writer = ReplicaStore::new(Memory::default(), Incarnation(1));
+    let mut reader = ReplicaStore::new(Memory::default(), Incarnation(2));
     let key = key(0);
     let put = writer.coordinate(
-        &Place::Home,
+        &ReplicaRole::Home,
         PARTITION,
         &key,
         &Context::default(),
@@ -177,13 +179,13 @@ fn a_tree_knows_tombstones_and_nothing_of_headers() {
     );
     let object = put.expect("it is stored").object;
     reader
-        .write(&Place::Home, PARTITION, &key, object, &[])
+        .write(&ReplicaRole::Home, PARTITION, &key, object, &[])
         .expect("it is stored");
-    let tree = |copies: &Copies<Memory>| {
-        let mut forest = Forest::default();
-        forest.want(PARTITION, Millis(0));
-        while grow(&mut forest, copies) {}
-        forest.tree(PARTITION, 3).expect("it is built").clone()
+    let tree = |copies: &ReplicaStore<Memory>| {
+        let mut hash_trees = HashTrees::default();
+        hash_trees.want(PARTITION, Millis(0));
+        while grow(&mut hash_trees, copies) {}
+        hash_trees.tree(PARTITION, 3).expect("it is built").clone()
     };
     assert_ne!(
         writer.record(PARTITION, &key).expect("good").header,
@@ -195,10 +197,10 @@ fn a_tree_knows_tombstones_and_nothing_of_headers() {
 
 #[test]
 fn a_bucket_that_keeps_another_number_of_copies_is_counted_anew() {
-    let mut copies = Copies::new(Memory::default(), Incarnation(1));
+    let mut copies = ReplicaStore::new(Memory::default(), Incarnation(1));
     let stranger = key(2);
     let put = copies.coordinate(
-        &Place::Home,
+        &ReplicaRole::Home,
         PARTITION,
         &stranger,
         &Context::default(),
@@ -206,13 +208,16 @@ fn a_bucket_that_keeps_another_number_of_copies_is_counted_anew() {
         None,
     );
     put.expect("it is stored");
-    let mut forest = Forest::default();
-    forest.want(PARTITION, Millis(0));
-    while grow(&mut forest, &copies) {}
+    let mut hash_trees = HashTrees::default();
+    hash_trees.want(PARTITION, Millis(0));
+    while grow(&mut hash_trees, &copies) {}
     let mut known = buckets();
-    forest.on_buckets(&known, &buckets());
-    assert!(forest.is_built(PARTITION), "nothing is new");
+    hash_trees.on_buckets(&known, &buckets());
+    assert!(hash_trees.is_built(PARTITION), "nothing is new");
     known.insert(bucket(2), Properties::default());
-    forest.on_buckets(&buckets(), &known);
-    assert!(!forest.is_built(PARTITION), "its records were in no tree");
+    hash_trees.on_buckets(&buckets(), &known);
+    assert!(
+        !hash_trees.is_built(PARTITION),
+        "its records were in no tree"
+    );
 }

@@ -23,8 +23,8 @@ use rejoin_core::names::{BucketName, ClientId, Digest, Key, Millis, NodeId, Now}
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::verdict::{Verdict, believe};
-use rejoin_core::repair::settings::Settings;
-use rejoin_core::replica::record::Replaced;
+use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_core::ring::placement::Placement;
@@ -107,7 +107,7 @@ fn answer(question: &Question) -> Answer {
 }
 
 /// The version that a merge makes of its inputs.
-pub fn again(key: &Key, replaced: &Replaced, binding: &Binding) -> Version {
+pub fn again(key: &Key, replaced: &MergeLogEntry, binding: &Binding) -> Version {
     let shown = replaced.provenance.as_ref().map_or(0, |noted| noted.shown);
     let siblings = replaced.inputs[..shown].to_vec();
     let question = Question {
@@ -179,11 +179,11 @@ impl Town {
             unmerges: BTreeMap::new(),
             ids,
         };
-        let settings = Settings {
+        let settings = RepairSettings {
             anti_entropy_interval_ms: 0,
             reap_interval_ms: 0,
             converge_quiet_ms: 0, // Every merge here is one of a put.
-            ..Settings::default()
+            ..RepairSettings::default()
         };
         for node in 0..nodes {
             town.step(node, Event::Settings(settings));
@@ -421,7 +421,7 @@ impl Town {
     }
 
     /// What is retained of a key, and where.
-    pub fn retained(&mut self, key: &Key) -> Vec<(usize, Replaced)> {
+    pub fn retained(&mut self, key: &Key) -> Vec<(usize, MergeLogEntry)> {
         let mut found = Vec::new();
         for (node, machine) in self.machines.iter_mut().enumerate() {
             let (_, retained) = machine.inspect(key).expect("memory does not fail");

@@ -2,9 +2,9 @@
 //!
 //! Invariant: no name of a caller is a label.
 
-use crate::node::metrics::definitions as metric;
-use crate::node::metrics::label::Label;
-use crate::node::metrics::page::Page;
+use crate::telemetry::metrics::definitions as metric;
+use crate::telemetry::metrics::label::Label;
+use crate::telemetry::metrics::page::Page;
 use rejoin_security::access::Access;
 use std::sync::atomic::Ordering;
 

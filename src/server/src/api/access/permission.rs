@@ -5,30 +5,30 @@
 //!
 //! Invariant: a request without a rule is refused.
 
-use super::asked::Asked;
+use super::request_scope::RequestScope;
+use crate::api::request_trace::say_name;
 use crate::api::status;
-use crate::api::traced::say_name;
 use rejoin_security::access::{Access, check};
-use rejoin_security::caller::{Attempt, Caller, Refusal};
-use rejoin_security::policy::{Need, Rule};
+use rejoin_security::caller::{AccessRefusal, Attempt, Caller};
+use rejoin_security::policy::{Requirement, Rule};
 use rejoin_security::roles::{Rights, Role};
 use rejoin_wire::proto::v1 as proto;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-/// What a caller may do with one request; the threshold puts it into the request's extensions.
+/// What a caller may do with one request; the authentication layer puts it into the request's extensions.
 #[derive(Clone)]
 pub struct Permission {
-    pub(super) access: Arc<Access>,
-    pub(super) caller: Arc<Caller>,
+    pub(crate) access: Arc<Access>,
+    pub(crate) caller: Arc<Caller>,
     /// None: a request that nobody may send.
-    pub(super) rule: Option<&'static Rule>,
+    pub(crate) rule: Option<&'static Rule>,
     /// By which the client and the logs name the request.
-    pub(super) request: Arc<str>,
+    pub(crate) request: Arc<str>,
 }
 
 impl Permission {
-    /// That of the request; every request that came over the threshold has one.
+    /// That of the request; every request that came over the authentication layer has one.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub fn of<Q>(request: &Request<Q>) -> Result<Self, Status> {
         let found = request.extensions().get::<Self>().cloned();
@@ -37,10 +37,10 @@ impl Permission {
 
     /// Whether it is enough for what is asked, as the access file stands now.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
-    pub(super) fn admit(&self, asked: &impl Asked) -> Result<(), Status> {
+    pub(crate) fn admit(&self, asked: &impl RequestScope) -> Result<(), Status> {
         let bucket = match self.rule.map(|rule| rule.need) {
             // The stream itself is of no bucket.
-            Some(Need::InEach(_)) | None => None,
+            Some(Requirement::InEach(_)) | None => None,
             Some(_) => asked.bucket(),
         };
         self.check(bucket, asked.also())
@@ -48,17 +48,17 @@ impl Permission {
 
     /// Whether it is enough for one element of a stream.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
-    fn admit_element(&self, asked: &impl Asked) -> Result<(), Status> {
+    fn admit_element(&self, asked: &impl RequestScope) -> Result<(), Status> {
         // An element without a bucket is of a bucket that nobody has a role in.
         self.check(Some(asked.bucket().unwrap_or_default()), asked.also())
     }
 
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
-    pub(super) fn check(&self, bucket: Option<&str>, also: Option<Role>) -> Result<(), Status> {
+    pub(crate) fn check(&self, bucket: Option<&str>, also: Option<Role>) -> Result<(), Status> {
         let Some(rule) = self.rule else {
             return Err(status::no_rule());
         };
-        let also = also.map_or(Need::Known, Need::In);
+        let also = also.map_or(Requirement::Known, Requirement::In);
         let checked = self.access.judge(&self.caller, |rights| {
             check(rule.need, rights, bucket)?;
             check(also, rights, bucket)
@@ -67,7 +67,7 @@ impl Permission {
         checked.map_err(|refusal| self.refuse(&refusal))
     }
 
-    fn refuse(&self, refusal: &Refusal) -> Status {
+    fn refuse(&self, refusal: &AccessRefusal) -> Status {
         let attempt = Attempt {
             caller: Some(&self.caller),
             remote: self.caller.remote,
@@ -80,7 +80,7 @@ impl Permission {
 
     /// The outcome, with the name of the request: who is refused can say it to whoever reads the log.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
-    pub(super) fn named<R>(
+    pub(crate) fn named<R>(
         &self,
         outcome: Result<Response<R>, Status>,
     ) -> Result<Response<R>, Status> {
@@ -97,15 +97,15 @@ impl Permission {
     }
 
     /// Whether the bucket may be named in an answer to this caller.
-    pub(super) fn shows(&self, bucket: &str) -> bool {
+    pub(crate) fn shows(&self, bucket: &str) -> bool {
         self.has(|rights| rights.may_see(bucket))
     }
 
-    pub(super) fn may(&self, role: Role, bucket: &str) -> bool {
+    pub(crate) fn may(&self, role: Role, bucket: &str) -> bool {
         self.has(|rights| rights.may(role, bucket))
     }
 
-    pub(super) fn may_somewhere(&self, role: Role) -> bool {
+    pub(crate) fn may_somewhere(&self, role: Role) -> bool {
         self.has(|rights| rights.may_somewhere(role))
     }
 
@@ -114,7 +114,7 @@ impl Permission {
     }
 
     /// What a merge on put made is for readers; a caller who may only write does not see it.
-    pub(super) fn veiled(&self, bucket: &str, reply: proto::PutResponse) -> proto::PutResponse {
+    pub(crate) fn veiled(&self, bucket: &str, reply: proto::PutResponse) -> proto::PutResponse {
         match reply.merged.is_none() || self.may(Role::Read, bucket) {
             true => reply,
             false => proto::PutResponse {
@@ -126,7 +126,7 @@ impl Permission {
 }
 
 /// Serves one element of a stream if the caller may ask for it.
-pub async fn each<Q: Asked, R, F>(
+pub async fn each<Q: RequestScope, R, F>(
     permission: &Permission,
     asked: Q,
     serve: impl FnOnce(Q) -> F,

@@ -1,0 +1,144 @@
+//! Waits until a change of the members is over, and says whom it waits for.
+//!
+//! Changes nothing: a wait that ends early leaves the change as it is.
+//!
+//! Invariant: a wait ends: with the change, or with an error when nothing has moved for too long.
+
+use crate::connection::Connection;
+use crate::progress::ProgressLine;
+use rejoin_wire::proto::v1 as proto;
+use std::time::{Duration, Instant};
+use tonic::Status;
+
+/// How long nothing may move while some node that has to give something away is not reached.
+const MISSED_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same while all are there: one large partition takes its time.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// How long the asked node may be away.
+const AWAY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Waits until nothing moves any more and everybody who left has handed over all. `plan`: the change that is waited for; an
+/// error if another one came after it.
+pub async fn settle(plan: Option<u64>, connection: &Connection, json: bool) -> anyhow::Result<()> {
+    let mut progress = ProgressLine::new(json);
+    let mut last: Option<proto::MembersResponse> = None;
+    let mut moved_at = Instant::now();
+    let mut heard_at = Instant::now();
+    loop {
+        let asked = connection.request(proto::MembersRequest {});
+        let reply = match connection.cluster().members(asked).await {
+            Ok(reply) => reply.into_inner(),
+            Err(_) if last.as_ref().is_some_and(is_leaving_itself) => return Ok(()), // It has left, and ended.
+            Err(error) if heard_at.elapsed() < AWAY_TIMEOUT && is_away(&error) => {
+                progress.pause("the asked node does not answer").await;
+                continue;
+            }
+            Err(error) => return Err(error.into()),
+        };
+        heard_at = Instant::now();
+        if is_settled(&reply) {
+            return check_last(plan, &reply);
+        }
+        if last.as_ref().map(left) != Some(left(&reply)) {
+            moved_at = Instant::now();
+        }
+        let awaited = awaited(&reply).unwrap_or_default();
+        let timeout = match missed(&reply).next() {
+            Some(_) => MISSED_TIMEOUT,
+            None => STALL_TIMEOUT,
+        };
+        anyhow::ensure!(
+            moved_at.elapsed() < timeout,
+            "nothing has moved for {} s, and the change is not over: {awaited}",
+            timeout.as_secs()
+        );
+        let moving = reply.partitions_moving;
+        let how_far = match moving {
+            0 => "nodes that leave hand over the rest".to_owned(),
+            _ => format!(
+                "{moving} of {} partitions still move; {awaited}",
+                reply.partitions_total
+            ),
+        };
+        last = Some(reply);
+        progress.pause(&how_far).await;
+    }
+}
+
+fn is_away(error: &Status) -> bool {
+    use tonic::Code::{Cancelled, DeadlineExceeded, Unavailable, Unknown};
+    matches!(
+        error.code(),
+        Cancelled | DeadlineExceeded | Unavailable | Unknown
+    )
+}
+
+/// Whether the node that answered is on its way out: it ends by itself when it has left.
+fn is_leaving_itself(reply: &proto::MembersResponse) -> bool {
+    let mut nodes = reply.nodes.iter();
+    nodes.any(|node| node.node == reply.node && node.role() == proto::Role::Leaving)
+}
+
+fn is_settled(reply: &proto::MembersResponse) -> bool {
+    use proto::Role::{Draining, Joining, Leaving};
+    let mut nodes = reply.nodes.iter();
+    let is_on_its_way = nodes.any(|node| matches!(node.role(), Joining | Leaving | Draining));
+    reply.partitions_moving == 0 && reply.nodes_draining.is_empty() && !is_on_its_way
+}
+
+fn check_last(plan: Option<u64>, reply: &proto::MembersResponse) -> anyhow::Result<()> {
+    let Some(plan) = plan.filter(|plan| *plan < reply.version) else {
+        return Ok(());
+    };
+    let later = reply.log.iter().filter(|entry| entry.version > plan);
+    let later: Vec<&str> = later.map(|entry| entry.what.as_str()).collect();
+    anyhow::bail!(
+        "change {plan} was followed by another one ({}); `rejoin cluster members` shows what came of both",
+        later.join(", ")
+    )
+}
+
+/// What is left to do, by node.
+fn left(reply: &proto::MembersResponse) -> (u64, u32, Vec<u32>) {
+    let nodes = reply.nodes.iter();
+    let awaited = nodes.map(|node| node.partitions_awaited).collect();
+    (reply.version, reply.partitions_moving, awaited)
+}
+
+/// Nodes that a change waits for and that are not reached.
+fn missed(reply: &proto::MembersResponse) -> impl Iterator<Item = &proto::NodeInfo> {
+    let awaited = reply.nodes.iter();
+    let awaited = awaited.filter(|node| node.partitions_awaited > 0);
+    awaited.filter(|node| !node.is_connected || !node.suspected_by.is_empty())
+}
+
+/// Whom the change under way waits for, and what can be done about it; none if it waits for nobody.
+pub fn awaited(reply: &proto::MembersResponse) -> Option<String> {
+    let policy = reply.policy.unwrap_or_default();
+    if policy.paused && reply.partitions_moving > 0 {
+        return Some(
+            "they wait because the members are paused; `rejoin cluster policy --paused false` lets them go on"
+                .to_owned(),
+        );
+    }
+    let missed: Vec<&str> = missed(reply).map(|node| node.node.as_str()).collect();
+    if let Some(first) = missed.first() {
+        let mut nodes = reply.nodes.iter();
+        let joining = nodes.find(|node| node.role() == proto::Role::Joining && node.is_connected);
+        let replace = joining.map(|node| {
+            let new = &node.node;
+            format!(", or let {new} take its place with `rejoin cluster replace {first} {new}`")
+        });
+        return Some(format!(
+            "they wait for {}, which cannot be reached: start it again; if it will not come back, give it up with `rejoin cluster remove {first}`{}",
+            missed.join(" and "),
+            replace.unwrap_or_default()
+        ));
+    }
+    let awaited = reply.nodes.iter();
+    let awaited = awaited.filter(|node| node.partitions_awaited > 0);
+    let awaited: Vec<String> = awaited
+        .map(|node| format!("{} ({})", node.node, node.partitions_awaited))
+        .collect();
+    (!awaited.is_empty()).then(|| format!("they wait for {}", awaited.join(", ")))
+}

@@ -1,0 +1,125 @@
+//! `rejoin cluster departed`: what a node that left the cluster holds and the members do not have.
+//!
+//! Reads the records of the asked node alone, as a backup does, and compares each with what a member answers. Changes
+//! nothing: `rejoin backup create` at the asked node and `rejoin backup restore` at a member merge it.
+//!
+//! Invariant: a record whose versions are all known to the cluster, be it as replaced or deleted, is not listed; one whose
+//! tombstone the cluster has removed is.
+
+use crate::arguments::Server;
+use crate::backup::sources::{BackupSource, unite_partition};
+use crate::connection::Connection;
+use crate::output::print_json;
+use rejoin_core::causality::context::Context;
+use rejoin_core::escape::escape;
+use rejoin_core::names::Key;
+use rejoin_core::replica::backup_record::BackupRecord;
+use rejoin_wire::proto::v1 as proto;
+use serde_json::json;
+use std::collections::BTreeSet;
+use tonic::Code;
+
+pub async fn run(
+    connection: &Connection,
+    server: &Server,
+    member: Option<&str>,
+    keys_max: usize,
+) -> anyhow::Result<()> {
+    let asked = connection.request(proto::StatusRequest {});
+    let status = connection.cluster().status(asked).await?.into_inner();
+    let asked = connection.request(proto::OutlineRequest {});
+    let outline = connection.backups().outline(asked).await?.into_inner();
+    let member = match member {
+        Some(url) => Some(Connection::open_at(url, server).await?),
+        None => None,
+    };
+    let own = Connection::open_at(&server.server, server).await?;
+    let mut sources = [BackupSource::new(status.node.clone(), own, Vec::new())];
+    let mut held: BTreeSet<Key> = BTreeSet::new();
+    let mut only_here = Vec::new();
+    let mut count = 0_u64;
+    for partition in 0..=outline.partition_count {
+        let mut records = Vec::new();
+        let take = |saved: BackupRecord| {
+            records.push(saved);
+            Ok(())
+        };
+        // Last comes what it keeps for others.
+        match partition == outline.partition_count {
+            true => sources[0].hints(take).await?,
+            false => unite_partition(&mut sources, partition, take).await?,
+        }
+        for saved in records {
+            if saved.object.values().next().is_none()
+                || !is_missing(&saved, member.as_ref()).await?
+            {
+                continue;
+            }
+            if held.len() < keys_max && held.insert(saved.key.clone()) {
+                only_here.push(saved.key.clone());
+            }
+            count += 1;
+        }
+    }
+    print(&status, count, &only_here, server.json);
+    Ok(())
+}
+
+/// Whether the cluster does not know some version of the record.
+async fn is_missing(saved: &BackupRecord, member: Option<&Connection>) -> anyhow::Result<bool> {
+    let Some(member) = member else {
+        return Ok(true);
+    };
+    let key = saved.key.clone().within(saved.key.bucket().of(0));
+    let asked = member.request(proto::GetRequest {
+        bucket: key.bucket().to_string(),
+        key: key.bytes().clone(),
+        r: None,
+        pr: None,
+        with_siblings: true,
+    });
+    let found = match member.kv().get(asked).await {
+        Ok(found) => found.into_inner(),
+        Err(status) if status.code() == Code::NotFound => return Ok(true), // There is no such bucket.
+        Err(status) => return Err(status.into()),
+    };
+    let context = Context::decode(found.context, &key).unwrap_or_default();
+    let mut versions = saved.object.versions();
+    Ok(versions
+        .any(|(dot, version)| !version.is_tombstone() && context.count_of(dot.actor) < dot.counter))
+}
+
+fn print(status: &proto::StatusResponse, count: u64, keys: &[Key], json: bool) {
+    let name = |key: &Key| {
+        (
+            key.bucket().of(0).to_string(),
+            escape(key.bytes()).to_string(),
+        )
+    };
+    if json {
+        let keys = keys.iter().map(|key| {
+            let (bucket, key) = name(key);
+            json!({"bucket": bucket, "key": key})
+        });
+        return print_json(&json!({
+            "node": status.node,
+            "departed": status.departed,
+            "records": count,
+            "keys": keys.collect::<Vec<_>>(),
+        }));
+    }
+    match status.departed.as_str() {
+        "" => outln!("{} has not left the cluster", status.node),
+        how => outln!("{} left the cluster by {how}", status.node),
+    }
+    outln!("{count} records are held by {} alone", status.node);
+    for key in keys {
+        let (bucket, key) = name(key);
+        outln!("{bucket}  {key}");
+    }
+    if count > 0 {
+        outln!(
+            "to merge them into the cluster: `rejoin backup create` at this node, then `rejoin backup restore` at a member; keys that were deleted since come back as well"
+        );
+    }
+}

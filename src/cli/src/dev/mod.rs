@@ -1,0 +1,150 @@
+//! `rejoin dev`: a cluster on this machine, to try things out.
+
+pub mod demo;
+
+use crate::arguments::Dev;
+use crate::output::print_json;
+use crate::serve::Signals;
+use anyhow::Context as _;
+use rejoin_server::config::StorageEngine;
+use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring, nodes_in};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+pub async fn run(dev: Dev, json: bool) -> anyhow::Result<()> {
+    if dev.demo {
+        return play(dev).await;
+    }
+    let folder = dev.data.unwrap_or_else(|| PathBuf::from("rejoin-dev"));
+    let folder = std::path::absolute(folder).context("finding the folder")?;
+    let wiring = match dev.port {
+        0 => Wiring::Links,
+        port => Wiring::Ports(port),
+    };
+    let mut signals = Signals::listen()?;
+    let nodes = match (dev.nodes, nodes_in(&folder)) {
+        (Some(nodes), _) => nodes.into(),
+        (None, 0) => 3,
+        (None, there) => there,
+    };
+    let mut cluster = LocalCluster::start(plan(folder.clone(), nodes, wiring)?).await?;
+    match json {
+        true => print_addresses(&cluster),
+        false => print_hints(&cluster, &folder)?,
+    }
+    let failed_node = loop {
+        let ended = tokio::select! {
+            _ = signals.received() => break None,
+            ended = cluster.ended() => ended?,
+        };
+        if !ended.status.success() {
+            break Some(ended);
+        }
+        errln!(
+            "{name} has left the cluster and ended; the others go on. It is back, and waits for `rejoin cluster join {name}`, when `rejoin dev` is started again.",
+            name = ended.name
+        );
+    };
+    let failed = cluster.stop().await?;
+    anyhow::ensure!(failed.is_empty(), "{} did not stop well", failed.join(", "));
+    match failed_node {
+        None => Ok(()),
+        Some(ended) => anyhow::bail!("{ended}; see the logs in {}", folder.display()),
+    }
+}
+
+fn plan(folder: PathBuf, nodes: usize, wiring: Wiring) -> anyhow::Result<ClusterPlan> {
+    Ok(ClusterPlan {
+        binary: std::env::current_exe().context("finding this program")?,
+        folder,
+        nodes,
+        spares: 0,
+        wiring,
+        storage: StorageEngine::Sled,
+        settings: Vec::new(),
+        certificates: Vec::new(),
+    })
+}
+
+fn print_addresses(cluster: &LocalCluster) {
+    let urls: Vec<String> = (0..cluster.names().count())
+        .map(|place| cluster.url(place))
+        .collect();
+    let names: Vec<&str> = cluster.names().collect();
+    print_json(&json!({"nodes": names, "urls": urls}));
+}
+
+/// Commands that work as they are printed, wherever the other terminal is.
+fn print_hints(cluster: &LocalCluster, folder: &Path) -> anyhow::Result<()> {
+    let plugin = folder.join("shopping-cart.wasm");
+    std::fs::write(&plugin, demo::CART_PLUGIN)
+        .with_context(|| format!("writing {}", plugin.display()))?;
+    let plugin = quoted(&plugin);
+    for (place, name) in cluster.names().enumerate() {
+        outln!("{name}  {}", cluster.url(place));
+    }
+    outln!("data and logs: {}", folder.display());
+    let server = match cluster.url(0).as_str() {
+        "http://127.0.0.1:7001" => String::new(),
+        url => format!(" --server {url}"),
+    };
+    let rejoin = format!("{}{server}", program()?);
+    // A bucket keeps three copies, and two of them answer each request, unless it says otherwise.
+    let alone = match cluster.names().count() {
+        1 => " --r 1 --w 1",
+        _ => "",
+    };
+    outln!("\nin another terminal:");
+    outln!("  {rejoin} bucket create notes{alone}");
+    outln!("  {rejoin} put notes hello 'world'");
+    outln!("  {rejoin} get notes hello");
+    outln!("  {rejoin} plugin push {plugin}");
+    outln!("  {rejoin} bucket create carts --resolver shopping-cart{alone}");
+    outln!("  {rejoin} put carts anna '{{\"items\":{{\"milk\":1}}}}'");
+    outln!("  {rejoin} put carts anna '{{\"items\":{{\"bread\":2}}}}'");
+    outln!("  {rejoin} get carts anna --siblings");
+    outln!("  {rejoin} cluster status");
+    outln!("\nCtrl-C ends the cluster; its data stays.");
+    Ok(())
+}
+
+/// How this program is called: by its name if a shell finds it by that, else with its folder.
+fn program() -> anyhow::Result<String> {
+    let own = std::env::current_exe().context("finding this program")?;
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let first = std::env::split_paths(&path)
+        .map(|folder| folder.join("rejoin"))
+        .find(|file| file.is_file());
+    let is_found = first.is_some_and(|first| first.canonicalize().is_ok_and(|found| found == own));
+    Ok(match is_found {
+        true => "rejoin".to_owned(),
+        false => quoted(&own),
+    })
+}
+
+/// As a shell takes it for one word.
+fn quoted(path: &Path) -> String {
+    let path = path.display().to_string();
+    let is_plain = |c: char| c.is_alphanumeric() || "/._-+".contains(c);
+    match path.chars().all(is_plain) {
+        true => path,
+        false => format!("'{}'", path.replace('\'', r"'\''")),
+    }
+}
+
+/// The demonstration runs on free ports and, unless told otherwise, in a folder that goes with it.
+async fn play(dev: Dev) -> anyhow::Result<()> {
+    let temporary = tempfile::Builder::new().prefix("rejoin-demo-").tempdir()?;
+    let folder = dev.data.unwrap_or_else(|| temporary.path().to_owned());
+    let mut signals = Signals::listen()?;
+    let cluster = LocalCluster::start(plan(folder, 3, Wiring::Links)?).await?;
+    let told = tokio::select! {
+        told = demo::tell(&cluster) => told,
+        signal = signals.received() => Err(anyhow::anyhow!("interrupted by {signal}")),
+    };
+    let failed = cluster.stop().await?;
+    told?;
+    anyhow::ensure!(failed.is_empty(), "{} did not stop well", failed.join(", "));
+    outln!("\nAll steps went as told.");
+    Ok(())
+}

@@ -1,0 +1,357 @@
+//! `rejoin serve`: one node, until it is told to stop.
+//!
+//! A node that has left its cluster ends by itself, with exit status 0. A second signal ends the process at once. What ends by itself in a node, a thread or task or its disk, ends the process with
+//! the reason and exit status 1, and its peers are told first.
+//!
+//! Invariant: the ready line is printed when all listeners take connections, and a stop by signal ends
+//! with everything synced and exit status 0.
+
+pub(crate) mod restart;
+
+use crate::arguments::Serve;
+use crate::streams;
+use anyhow::Context as _;
+use rejoin_server::api::listeners::{serve_clients, serve_metrics, serve_peers};
+use rejoin_server::config::{Config, StorageEngine};
+use rejoin_server::node::server::{Addresses, Node, Running};
+use rejoin_server::runtime::failure::NodeFailure;
+use rejoin_server::telemetry::log;
+use rejoin_system::running_time::timeout;
+use rejoin_system::supervisor::{Ended, for_request};
+use restart::{Listening, is_full, lacks_room, start_over, wait_for_room};
+use serde_json::json;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::watch;
+
+/// How long open requests may take once the node was told to stop.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(12);
+/// The same where a part of the node has failed: what that part would have answered is never answered.
+const FAILED_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the parts of a node that are well may take to end when another has failed.
+const FAILED_STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long they may take when somebody stopped the node: the last sync among it.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the listener for nodes may take after the streams to them have ended.
+const PEERS_TIMEOUT: Duration = Duration::from_millis(500);
+
+impl Serve {
+    /// Asks the kernel to end this process with its parent, if the parent asked for it.
+    pub fn follow_parent(&self) -> anyhow::Result<()> {
+        if self.with_parent {
+            let signal = Some(rustix::process::Signal::TERM);
+            rustix::process::set_parent_process_death_signal(signal)?;
+        }
+        Ok(())
+    }
+
+    fn load(&self) -> anyhow::Result<Config> {
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+        let address = |address: Option<SocketAddr>| address.map(|address| address.to_string());
+        let given = [
+            ("node", self.node.clone()),
+            ("data", path(&self.data)),
+            ("client", address(self.client)),
+            ("peer", address(self.peer)),
+            ("metrics", address(self.metrics)),
+            ("advertise_client", self.advertise_client.clone()),
+            ("advertise_peer", self.advertise_peer.clone()),
+            ("join_token_file", path(&self.join_token_file)),
+        ];
+        let given = given.into_iter();
+        let given = given.filter_map(|(name, value)| Some((name, value?.into())));
+        let mut overrides: Vec<(&str, config::Value)> = given.collect();
+        if self.take_over {
+            overrides.push(("take_over", true.into()));
+        }
+        if self.insecure {
+            overrides.push(("insecure", true.into()));
+        }
+        if !self.seeds.is_empty() {
+            overrides.push(("seeds", self.seeds.clone().into()));
+        }
+        Ok(Config::load(&self.config, overrides)?)
+    }
+}
+
+pub async fn run(serve: Serve, json: bool) -> anyhow::Result<()> {
+    log::install().context("starting the thread of the log")?;
+    let config = serve.load()?;
+    let mut signals = Signals::listen()?;
+    let folder = config.data.clone();
+    if config.storage != StorageEngine::Memory && lacks_room(&folder).await {
+        return outlast(
+            &folder,
+            "there is no room to open the database",
+            &mut signals,
+        )
+        .await;
+    }
+    let listeners = Listeners::bind(&config).await?;
+    let addresses = listeners.advertised(&config);
+    // An engine that looks through a large database blocks; signals are heard meanwhile.
+    let starting = for_request("the start of the node", Node::start(config, addresses));
+    let started = tokio::select! {
+        started = starting => started.context("the start of the node panicked")?,
+        reason = signals.received() => {
+            told(reason);
+            return Ok(());
+        }
+    };
+    let (node, running) = match started {
+        Ok(started) => started,
+        Err(error) if is_full(&error) => {
+            drop(listeners); // Nobody shall wait for an answer here.
+            return outlast(&folder, &format!("{error:#}"), &mut signals).await;
+        }
+        Err(error) => return Err(error),
+    };
+    let (cutting, cut) = watch::channel(false);
+    let supervisor = &node.supervisor;
+    let serving = serve_clients(Arc::clone(&node), listeners.clients, closed(&node));
+    let clients = supervisor.server("clients", until_cut(serving, cut.clone()));
+    let serving = serve_peers(Arc::clone(&node), listeners.peers, closed(&node));
+    let peers = supervisor.server("nodes", until_cut(serving, cut.clone()));
+    if let Some(listener) = listeners.metrics {
+        let serving = serve_metrics(Arc::clone(&node), listener, closed(&node));
+        drop(supervisor.server("metrics", until_cut(serving, cut)));
+    }
+    print_ready(&node, &listeners.bound, json);
+    let end = end_of(&node, &folder, &mut signals).await;
+    let stop = Stop {
+        node,
+        running,
+        clients,
+        peers,
+        cutting,
+        bound: listeners.bound,
+    };
+    tokio::select! {
+        ended = stop.after(end) => ended,
+        reason = signals.received() => {
+            anyhow::bail!("{reason} came while the node was stopping, so it ended at once");
+        }
+    }
+}
+
+/// A node that is to end, and its listeners.
+struct Stop {
+    node: Arc<Node>,
+    running: Running,
+    clients: Ended,
+    peers: Ended,
+    /// Ends the listeners that have not ended by themselves.
+    cutting: watch::Sender<bool>,
+    bound: Listening,
+}
+
+impl Stop {
+    /// Ends what runs, as far as that can be waited for.
+    async fn after(self, end: End) -> anyhow::Result<()> {
+        self.node.close();
+        let drain_timeout = match &end {
+            End::Told | End::Left | End::Room => DRAIN_TIMEOUT,
+            End::Failed(failure) => {
+                self.node.peers.close(failure.reason()); // They turn to others at once.
+                FAILED_DRAIN_TIMEOUT
+            }
+        };
+        if timeout(drain_timeout, self.clients.wait()).await.is_err() {
+            tracing::warn!("open requests were cut off");
+        }
+        match end {
+            End::Told | End::Left => {}
+            End::Failed(failure) => {
+                if let NodeFailure::Ended(_) = &failure {
+                    // What the other parts have applied shall be on the disk.
+                    let stopped = timeout(FAILED_STOP_TIMEOUT, self.running.stop());
+                    if stopped.await.is_err() {
+                        tracing::error!("the rest of the node did not stop");
+                    }
+                }
+                drop(timeout(PEERS_TIMEOUT, self.peers.wait()).await);
+                // A disk that has failed may never answer again, so nothing else is waited for.
+                anyhow::bail!("the node stopped itself: {}", failure.reason());
+            }
+            End::Room => return Err(start_over(Some(&self.bound))),
+        }
+        let stopped = timeout(STOP_TIMEOUT, self.running.stop()).await;
+        stopped.context("the node did not stop in time; what was not synced is lost")?;
+        // Their streams have ended with the node, so this is a moment.
+        drop(timeout(PEERS_TIMEOUT, self.peers.wait()).await);
+        self.cutting.send_replace(true);
+        tracing::info!("stopped");
+        Ok(())
+    }
+}
+
+/// Why a node does not go on.
+enum End {
+    /// Somebody said so.
+    Told,
+    /// It has left the cluster.
+    Left,
+    Failed(NodeFailure),
+    /// Its disk was full, and it can start over.
+    Room,
+}
+
+/// Resolves when the node must not go on. One whose disk is full reads on meanwhile.
+async fn end_of(node: &Node, folder: &Path, signals: &mut Signals) -> End {
+    let full = tokio::select! {
+        reason = signals.received() => return told(reason),
+        failure = node.failure(None) => failure,
+        () = node.membership.has_left() => {
+            let name = node.id();
+            tracing::info!(
+                "{name} has left the cluster and the members have all that it held, so it ends; to bring it back, start it and `rejoin cluster join {name}` at a member"
+            );
+            return End::Left;
+        }
+    };
+    let NodeFailure::Full(why) = &full else {
+        return End::Failed(full);
+    };
+    tokio::select! {
+        reason = signals.received() => told(reason),
+        failure = node.failure(Some(&full)) => End::Failed(failure),
+        () = wait_for_room(folder, why) => End::Room,
+    }
+}
+
+fn told(reason: &str) -> End {
+    tracing::info!(reason, "stopping");
+    End::Told
+}
+
+/// A node that cannot start for want of room waits, and starts then.
+async fn outlast(folder: &Path, why: &str, signals: &mut Signals) -> anyhow::Result<()> {
+    tokio::select! {
+        reason = signals.received() => {
+            told(reason);
+            Ok(())
+        }
+        () = wait_for_room(folder, why) => Err(start_over(None)),
+    }
+}
+
+struct Listeners {
+    clients: TcpListener,
+    peers: TcpListener,
+    metrics: Option<TcpListener>,
+    bound: Listening,
+}
+
+impl Listeners {
+    async fn bind(config: &Config) -> anyhow::Result<Self> {
+        let clients = bind("client", config.client).await?;
+        let peers = bind("peer", config.peer).await?;
+        let metrics = match config.metrics {
+            Some(address) => Some(bind("metrics", address).await?),
+            None => None,
+        };
+        let bound = Listening {
+            client: clients.local_addr()?,
+            peer: peers.local_addr()?,
+            metrics: metrics.as_ref().map(TcpListener::local_addr).transpose()?,
+        };
+        Ok(Self {
+            clients,
+            peers,
+            metrics,
+            bound,
+        })
+    }
+
+    /// What the configuration says, or where this node really listens.
+    fn advertised(&self, config: &Config) -> Addresses {
+        let said = |said: &Option<String>, bound: SocketAddr| {
+            let said = said.clone();
+            said.unwrap_or_else(|| bound.to_string())
+        };
+        Addresses {
+            client: said(&config.advertise_client, self.bound.client),
+            peer: said(&config.advertise_peer, self.bound.peer),
+        }
+    }
+}
+
+async fn bind(field: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
+    TcpListener::bind(address).await.with_context(|| {
+        format!("cannot listen on {address}; choose another `{field}` address, or end who uses it")
+    })
+}
+
+fn print_ready(node: &Node, bound: &Listening, json: bool) {
+    let name = node.id();
+    let Listening {
+        client,
+        peer,
+        metrics,
+    } = bound;
+    let line = match json {
+        true => json!({
+            "ready": name.as_str(),
+            "client": client.to_string(),
+            "peer": peer.to_string(),
+            "metrics": metrics.map(|address| address.to_string()),
+        })
+        .to_string(),
+        false => {
+            let scheme = match node.transport.clients() {
+                Some(_) => "https",
+                None => "http",
+            };
+            format!("{name} is ready: clients at {scheme}://{client}, nodes at {peer}")
+        }
+    };
+    // A node does not end because nobody waited for this line.
+    if let Err(error) = streams::announce(&line) {
+        tracing::warn!(%error, "the ready line could not be printed");
+    }
+}
+
+/// Resolves when the node takes nothing new any more.
+fn closed(node: &Node) -> impl Future<Output = ()> + Send + 'static {
+    let mut closing = node.closing();
+    // The sender outlives the servers; if it does not, it is time to stop as well.
+    async move { drop(closing.wait_for(|closing| *closing).await) }
+}
+
+/// Serves until that ends by itself, or is cut off.
+async fn until_cut(
+    serving: impl Future<Output = anyhow::Result<()>>,
+    mut cut: watch::Receiver<bool>,
+) -> anyhow::Result<()> {
+    tokio::select! {
+        served = serving => served,
+        _ = cut.wait_for(|cut| *cut) => Ok(()),
+    }
+}
+
+/// The signals that ask for an orderly end; from `listen` on they no longer end the process themselves.
+pub struct Signals {
+    interrupt: Signal,
+    terminate: Signal,
+}
+
+impl Signals {
+    pub fn listen() -> anyhow::Result<Self> {
+        Ok(Self {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+        })
+    }
+
+    /// Resolves with the name of the signal, also if it came earlier.
+    pub async fn received(&mut self) -> &'static str {
+        tokio::select! {
+            _ = self.interrupt.recv() => "SIGINT",
+            _ = self.terminate.recv() => "SIGTERM",
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The latest context of each key that a session has touched, so that its user need not carry them (Dynamo 4.1).
+//!
+//! Invariant: at most `CLIENT_CONTEXTS_MAX` keys; the one that was touched longest ago is forgotten first. A
+//! forgotten context makes a sibling, it loses nothing. What was seen longer ago than nodes remember deletes is no proof
+//! that an answer without it is behind.
+
+use bytes::Bytes;
+use rejoin_core::causality::context;
+use rejoin_core::limits::{CLIENT_CONTEXTS_MAX, CLIENT_SEEN_MS, CONTEXT_BYTES_MAX};
+use rejoin_core::names::Key;
+use std::collections::{BTreeMap, HashMap};
+use std::time::{Duration, Instant};
+
+/// Contexts by key.
+#[derive(Debug, Default)]
+pub struct SessionContexts {
+    contexts: HashMap<Key, Known>,
+    /// By when they were touched.
+    order: BTreeMap<u64, Key>,
+    touches: u64,
+}
+
+#[derive(Debug)]
+struct Known {
+    touch: u64,
+    since: Instant,
+    context: Bytes,
+}
+
+/// What a session has seen of a key.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Seen {
+    /// Empty if that is nothing, or forgotten.
+    pub context: Bytes,
+    /// Since then all nodes may have forgotten it: a delete by reaping, the bucket by its removal.
+    pub may_be_forgotten: bool,
+}
+
+impl SessionContexts {
+    /// What the session has seen of a key.
+    pub fn get(&self, key: &Key, now: Instant) -> Seen {
+        let Some(known) = self.contexts.get(key) else {
+            return Seen::default();
+        };
+        let age = now.saturating_duration_since(known.since);
+        Seen {
+            context: known.context.clone(),
+            may_be_forgotten: age >= Duration::from_millis(CLIENT_SEEN_MS),
+        }
+    }
+
+    /// The session has seen this now.
+    pub fn put(&mut self, key: &Key, context: Bytes, now: Instant) {
+        if let Some(known) = self.contexts.remove(key) {
+            self.order.remove(&known.touch);
+        }
+        if context.is_empty() {
+            return;
+        }
+        self.touches += 1;
+        self.order.insert(self.touches, key.clone());
+        let known = Known {
+            touch: self.touches,
+            since: now,
+            context,
+        };
+        self.contexts.insert(key.clone(), known);
+        if self.contexts.len() > CLIENT_CONTEXTS_MAX
+            && let Some((_, oldest)) = self.order.pop_first()
+        {
+            self.contexts.remove(&oldest);
+        }
+    }
+}
+
+/// From here on a context may have been cut to fit its bound, and what it lacks shows nothing: the shortest one
+/// that is cut has five thousand bytes.
+const COMPARED_BYTES_MAX: usize = CONTEXT_BYTES_MAX / 4;
+
+/// Whether `found` covers all that `seen` does. Bytes that are no contexts of `key` cover nothing.
+pub fn covers(key: &Key, found: &Bytes, seen: &Bytes) -> bool {
+    if found.len() > COMPARED_BYTES_MAX {
+        return true;
+    }
+    let Ok(seen) = context::Context::decode(seen.clone(), key) else {
+        return true; // Nothing that could be compared was seen.
+    };
+    let found = context::Context::decode(found.clone(), key).unwrap_or_default();
+    seen.clock().all(|(actor, n)| found.count_of(actor) >= n)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rejoin_core::causality::dot::{Actor, Incarnation};
+    use rejoin_core::names::BucketName;
+
+    fn key(name: &str) -> Key {
+        let bucket = BucketName::new("notes").expect("a name");
+        Key::new(bucket, name.to_owned().into()).expect("a key")
+    }
+
+    fn context(key: &Key, clock: &[(u64, u64)]) -> Bytes {
+        let actor = |incarnation| Actor {
+            incarnation: Incarnation(incarnation),
+            epoch: 1,
+        };
+        let clock = clock
+            .iter()
+            .map(|(incarnation, n)| (actor(*incarnation), *n));
+        context::Context::from_clock(clock).encode(key)
+    }
+
+    #[test]
+    fn the_key_touched_longest_ago_is_forgotten() {
+        let mut remembered = SessionContexts::default();
+        let now = Instant::now();
+        for number in 0..CLIENT_CONTEXTS_MAX {
+            let seen = Bytes::from_static(b"seen");
+            remembered.put(&key(&number.to_string()), seen, now);
+        }
+        remembered.put(&key("0"), Bytes::from_static(b"again"), now);
+        remembered.put(&key("new"), Bytes::from_static(b"seen"), now);
+        let seen = |remembered: &SessionContexts, name| remembered.get(&key(name), now).context;
+        assert_eq!(seen(&remembered, "1"), "", "the oldest");
+        assert_eq!(seen(&remembered, "0"), "again");
+        assert_eq!(remembered.contexts.len(), CLIENT_CONTEXTS_MAX);
+        assert_eq!(remembered.order.len(), CLIENT_CONTEXTS_MAX);
+        remembered.put(&key("0"), Bytes::new(), now);
+        assert_eq!(seen(&remembered, "0"), "");
+    }
+
+    #[test]
+    fn what_was_seen_is_expected_of_nodes_for_a_shorter_time_than_they_remember_deletes() {
+        let mut remembered = SessionContexts::default();
+        let begun = Instant::now();
+        let after = |ms| begun + Duration::from_millis(ms);
+        remembered.put(&key("k"), Bytes::from_static(b"seen"), begun);
+        let may = |remembered: &SessionContexts, ms| remembered.get(&key("k"), after(ms));
+        assert!(!may(&remembered, CLIENT_SEEN_MS - 1).may_be_forgotten);
+        assert!(may(&remembered, CLIENT_SEEN_MS).may_be_forgotten);
+        assert_eq!(may(&remembered, CLIENT_SEEN_MS).context, "seen", "for puts");
+        remembered.put(
+            &key("k"),
+            Bytes::from_static(b"again"),
+            after(CLIENT_SEEN_MS),
+        );
+        assert!(!may(&remembered, CLIENT_SEEN_MS + 1).may_be_forgotten);
+    }
+
+    #[test]
+    fn an_answer_that_lacks_what_was_seen_is_told_apart() {
+        let key = key("k");
+        let seen = context(&key, &[(1, 2), (2, 1)]);
+        assert!(covers(
+            &key,
+            &context(&key, &[(1, 3), (2, 1), (3, 9)]),
+            &seen
+        ));
+        assert!(!covers(&key, &context(&key, &[(1, 3)]), &seen));
+        assert!(!covers(&key, &Bytes::new(), &seen));
+        assert!(covers(&key, &Bytes::new(), &Bytes::new()));
+        let many: Vec<(u64, u64)> = (10..2_000).map(|actor| (actor, 1)).collect();
+        assert!(covers(&key, &context(&key, &many), &seen), "it was cut");
+    }
+}

@@ -1,0 +1,69 @@
+//! What of a bucket decides what its readers see, besides the versions that are stored.
+//!
+//! Not in the paper. For those who watch: a change of it changes the answers to gets although no record changes.
+//!
+//! Invariant: two buckets of one name and of equal readings answer equal siblings alike.
+
+use super::Properties;
+use crate::codec::Writer;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The generation of a bucket, and what becomes of its siblings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadPolicy {
+    pub generation: u64,
+    /// Hash of the policy, of what its resolver is granted, and of whether it is paused.
+    pub policy: u64,
+}
+
+impl ReadPolicy {
+    pub fn of(properties: &Properties) -> Self {
+        let mut writer = Writer::default();
+        properties.policy.encode(&mut writer);
+        if let Some(resolver) = properties.policy.resolver() {
+            resolver.limits.encode(&mut writer);
+        }
+        writer.byte(u8::from(properties.paused().is_some()));
+        Self {
+            generation: properties.generation,
+            policy: xxh3_64(&writer.finish()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bucket::{Binding, Policy};
+    use crate::names::Digest;
+
+    #[test]
+    fn a_reading_follows_what_readers_see_and_nothing_else() {
+        let bound = |digest: u8| Properties {
+            policy: Policy::Resolver(Binding::new(Digest([digest; 32]))),
+            ..Properties::default()
+        };
+        let reading = ReadPolicy::of(&bound(1));
+        let writes = Properties {
+            w: 1,
+            ttl_ms: Some(5),
+            merge_on_put: true,
+            validator: Some(Binding::new(Digest([2; 32]))),
+            ..bound(1)
+        };
+        assert_eq!(ReadPolicy::of(&writes), reading);
+        let mut paused = bound(1);
+        paused.activation.is_paused = true;
+        let mut dearer = bound(1);
+        if let Policy::Resolver(binding) = &mut dearer.policy {
+            binding.fuel += 1;
+        }
+        let next = Properties {
+            generation: 1,
+            ..bound(1)
+        };
+        for other in [bound(2), paused, dearer, next, Properties::default()] {
+            assert_ne!(ReadPolicy::of(&other), reading, "{other:?}");
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Who of a quorum tracker has answered, who may, and who has not (Dynamo 4.5, 4.6).
+//!
+//! Invariant: a slot counts once, whoever answers in it.
+
+use super::QuorumTracker;
+use crate::bucket::Ack;
+use crate::coordinator::replica_slot::{Asked, ReplicaSlot, State};
+use crate::names::NodeId;
+
+impl QuorumTracker {
+    /// Who has been waited for and has said nothing.
+    pub fn silent(&self) -> Vec<NodeId> {
+        let asked = self.slots.iter().flat_map(|slot| &slot.asked);
+        asked
+            .filter(|asked| asked.state == State::Silent && asked.is_waited_for)
+            .map(|asked| asked.node.clone())
+            .collect()
+    }
+
+    /// Nobody who was asked is still silent.
+    pub fn is_complete(&self) -> bool {
+        !self.slots.iter().any(|slot| slot.has(State::Silent))
+    }
+
+    /// Whether the end of a spell of waiting tells anything: who is late, or who could be asked instead.
+    pub fn is_worth_waking(&self) -> bool {
+        self.spells == 0 || !self.fallbacks.is_empty()
+    }
+
+    /// Slots in which somebody has answered.
+    pub fn answered(&self) -> usize {
+        // Who has turned the question away may know better, and says so when it has less to do.
+        let is_over = self.is_complete() && !self.was_turned_away();
+        // A primary that this process has not met yet may know better, in whichever slot somebody knows nothing.
+        let is_news = is_over && !self.is_lost() && !self.is_awaiting();
+        let counts = |slot: &&ReplicaSlot| {
+            slot.has(State::Answered)
+                || (is_over && slot.has(State::Former))
+                || (is_news && slot.has(State::Empty))
+        };
+        self.slots.iter().filter(counts).count()
+    }
+
+    /// Whether a primary that was not met yet may still answer in a slot in which nobody has.
+    fn is_awaiting(&self) -> bool {
+        let awaited = |slot: &ReplicaSlot| {
+            slot.is_awaited && !slot.has(State::Answered) && !slot.has(State::Former)
+        };
+        self.slots.iter().any(awaited)
+    }
+
+    /// Slots in which somebody has answered durably.
+    pub fn durable_answered(&self) -> usize {
+        self.durable_slots(|state| state == State::Answered)
+    }
+
+    /// Those, and slots in which somebody may.
+    pub(super) fn durable_possible(&self) -> usize {
+        self.durable_slots(|state| state != State::Failed)
+    }
+
+    fn durable_slots(&self, counts: impl Fn(State) -> bool) -> usize {
+        let is_durable =
+            |asked: &Asked| counts(asked.state) && self.ack_of(&asked.node) == Ack::Durable;
+        let slots = self.slots.iter();
+        slots
+            .filter(|slot| slot.asked.iter().any(is_durable))
+            .count()
+    }
+
+    /// Durable answers that are needed.
+    pub fn durable_needed(&self) -> usize {
+        usize::from(self.durable.needed)
+    }
+
+    pub fn primaries_answered(&self) -> usize {
+        let answered = |slot: &&ReplicaSlot| slot.home_is(State::Answered);
+        self.slots.iter().filter(answered).count()
+    }
+
+    /// Primaries that have answered or still may.
+    pub fn primaries_possible(&self) -> usize {
+        let may = |slot: &&ReplicaSlot| {
+            slot.is_awaited || slot.home_is(State::Answered) || slot.home_is(State::Silent)
+        };
+        self.slots.iter().filter(may).count()
+    }
+
+    /// Whether a node keeps the key, rather than standing in for somebody.
+    pub fn is_primary(&self, node: &NodeId) -> bool {
+        self.slots.iter().any(|slot| slot.home == *node)
+    }
+
+    /// The primaries in whose slots nobody has answered.
+    pub fn missing(&self) -> Vec<NodeId> {
+        let empty = self.slots.iter().filter(|slot| !slot.has(State::Answered));
+        empty.map(|slot| slot.home.clone()).collect()
+    }
+
+    pub fn asks(&self, node: &NodeId) -> bool {
+        let mut asked = self.slots.iter().flat_map(|slot| &slot.asked);
+        asked.any(|asked| asked.node == *node)
+    }
+
+    pub fn slots(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// Whether anybody had too much to do.
+    pub fn was_turned_away(&self) -> bool {
+        self.turned_away > 0
+    }
+
+    /// How a node is asked to acknowledge.
+    pub fn ack_of(&self, node: &NodeId) -> Ack {
+        self.durable.ack_of(node)
+    }
+}

@@ -1,0 +1,251 @@
+//! Leaving the cluster to its end: who has left and is heard no more, and how a node that left starts over (4.8.1, law 9).
+//!
+//! A node that leaves alive hands over what is left with it (copies that are not its own, hints), says that it is done, and
+//! its folder gets another name: only then tombstones are removed again, and the node may join anew. One that stays silent
+//! is given up by most of the members. One that was removed or replaced has departed as soon as its change is over.
+//!
+//! Invariant: a departed disk is told who the members are, and nothing of it is believed.
+
+use super::gossip::Reply;
+use super::node::MembershipNode;
+use super::opinions::Suspicion;
+use super::snapshot::{MembershipEffect, Snapshot};
+use crate::limits::DRAINING_SILENCE_MS;
+use crate::metadata::catalog::Catalog;
+use crate::metadata::departure::{Departure, DiskId};
+use crate::metadata::row::{Fact, Subject};
+use crate::names::{NodeId, Now};
+use crate::ring::placement::Placement;
+
+impl MembershipNode {
+    /// Whether this node has left and still has to hand over what it holds, or has departed with it.
+    pub fn has_left(&self) -> bool {
+        let (me, snapshot) = (&self.identity.me, &self.snapshot);
+        let departure = snapshot.catalog.departure(me, self.identity.facts.disk);
+        departure.is_some_and(|departure| {
+            let is_seated = snapshot.placement.nodes().contains(me);
+            !is_seated || (departure.is_complete && snapshot.departed(me).is_some())
+        })
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        let (me, snapshot) = (&self.identity.me, &self.snapshot);
+        let departure = snapshot.catalog.departure(me, self.identity.facts.disk);
+        self.has_left() && departure.is_some_and(|departure| !departure.is_complete)
+    }
+
+    /// This node has left, and holds neither copies nor hints: its folder starts over under another name.
+    pub fn on_empty(&mut self, now: Now, effects: &mut Vec<MembershipEffect>) {
+        if !self.has_left() {
+            return;
+        }
+        self.now = now;
+        let (me, disk) = (self.identity.me.clone(), self.identity.facts.disk);
+        let mut catalog = Catalog::clone(&self.snapshot.catalog);
+        let Some(departure) = catalog.departure(&me, disk).cloned() else {
+            return;
+        };
+        let was_draining = !departure.is_complete;
+        let is_complete = true;
+        let departure = Departure {
+            is_complete,
+            ..departure
+        };
+        catalog.note_departure(me.clone(), disk, departure);
+        self.identity.facts.disk = self.another_disk();
+        self.member_under = None;
+        let wants_to_join = catalog.node(&me).is_some_and(|facts| facts.wants_to_join);
+        let mut facts = self.identity.facts.clone();
+        facts.wants_to_join = wants_to_join;
+        let subjects = [
+            Subject::Node(me.clone()),
+            Subject::Departure(me.clone(), disk),
+        ];
+        if let Err(error) = catalog.edit(subjects[0].clone(), Fact::Node(facts), me) {
+            return effects.push(MembershipEffect::Tell(format!(
+                "that the data folder starts over cannot be told: {error}"
+            )));
+        }
+        effects.push(MembershipEffect::Rename(self.identity.facts.disk));
+        self.adopt(catalog, effects);
+        self.tell_everybody(&subjects, effects);
+        effects.push(MembershipEffect::Tell(
+            "this node has left the cluster and holds nothing of it any more; it can join anew"
+                .to_owned(),
+        ));
+        // One that was given up, and whose folder was empty when it came back, was started to join.
+        self.is_done = was_draining && !wants_to_join;
+    }
+
+    /// The process of a node that left alive is needed until a member knows that all is handed over, and that one tells
+    /// the others. A node that is to join again meanwhile goes on.
+    pub(super) fn tell_end(&mut self, effects: &mut Vec<MembershipEffect>) {
+        let Snapshot {
+            placement, hash, ..
+        } = &*self.snapshot;
+        if !self.is_done {
+            return;
+        }
+        let knows =
+            |node: &NodeId| matches!(self.heard.get(node), Some((theirs, _)) if theirs == hash);
+        if placement.nodes().contains(&self.identity.me) {
+            self.is_done = false;
+        } else if placement.nodes().iter().any(knows) {
+            self.is_done = false;
+            effects.push(MembershipEffect::Left);
+        }
+    }
+
+    fn another_disk(&mut self) -> DiskId {
+        loop {
+            let disk = DiskId(self.roll());
+            if disk != DiskId::default() {
+                return disk;
+            }
+        }
+    }
+
+    /// A departed disk has spoken: it is told what has become of it, and nothing that it says is heard.
+    pub fn on_departed(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        disk: DiskId,
+        effects: &mut Vec<MembershipEffect>,
+    ) {
+        self.now = now;
+        let catalog = &self.snapshot.catalog;
+        let Some(departure) = catalog.departed(&from, disk) else {
+            return;
+        };
+        let how = departure.to_string();
+        let progress = catalog.progress().into_keys().map(Subject::Progress);
+        let mut subjects: Vec<Subject> = progress.collect();
+        subjects.extend([
+            Subject::Change,
+            Subject::Overruled,
+            Subject::Departure(from.clone(), disk),
+        ]);
+        let gossip = self.rows(Some(&subjects), Reply::Nothing);
+        let to = from.clone();
+        effects.push(MembershipEffect::Send { to, gossip });
+        if self.returned.insert((from.clone(), disk)) {
+            effects.push(MembershipEffect::Warn(format!(
+                "{from} left the cluster by {how} and is back with its old data (disk {disk}): it is heard for nothing but joining, and for that it has to start with an empty data folder"
+            )));
+        }
+    }
+
+    /// Who has left by a change that is over; and this node, if others have seen it leave with an earlier disk.
+    pub(super) fn note_departures(&mut self, catalog: &mut Catalog, placement: &Placement) -> bool {
+        let mut is_changed = catalog.note_departures(placement);
+        let (me, disk) = (self.identity.me.clone(), self.identity.facts.disk);
+        if placement.nodes().contains(&me) {
+            self.member_under = catalog.change().map(|change| change.version);
+            return is_changed;
+        }
+        // It left after it took part with this disk; a member by a change that lost has left by none.
+        let later = |departure: &Departure| {
+            self.member_under
+                .is_some_and(|version| departure.version > version)
+        };
+        let missed = catalog
+            .departures_of(&me)
+            .find(|(_, departure)| departure.is_complete && later(departure))
+            .map(|(_, departure)| departure.clone());
+        if let Some(departure) = missed.filter(|_| placement.is_settled())
+            && catalog.departure(&me, disk).is_none()
+        {
+            catalog.note_departure(me, disk, departure);
+            is_changed = true;
+        }
+        is_changed
+    }
+
+    pub(super) fn tell_departure(&self, effects: &mut Vec<MembershipEffect>) {
+        if let Some(departure) = self.snapshot.departed(&self.identity.me) {
+            effects.push(MembershipEffect::Warn(format!(
+                "this node left the cluster by {departure}: it hands over nothing and answers nobody, and its data is kept. `rejoin cluster departed` lists what it holds; to merge that into the cluster, `rejoin backup create` here and `rejoin backup restore` at a member; to join again, start this node with an empty data folder"
+            )));
+        }
+    }
+
+    /// A node that has left, and is started again, does not come back by itself.
+    pub(super) fn tell_outside(&self, effects: &mut Vec<MembershipEffect>) {
+        let (me, snapshot) = (&self.identity.me, &self.snapshot);
+        let departures = snapshot.catalog.departures_of(me);
+        let last = departures.max_by_key(|(_, departure)| departure.version);
+        if let Some((_, departure)) = last
+            && self.has_cluster()
+            && !snapshot.placement.nodes().contains(me)
+        {
+            effects.push(MembershipEffect::Tell(format!(
+                "this node left the cluster by {departure}, and waits to be let in again: `rejoin cluster join {me}` at a member"
+            )));
+        }
+    }
+
+    /// Nodes that left alive, still had to hand something over when they were last heard of, and are silent.
+    pub(super) fn silent_leavers(&self) -> Vec<Suspicion> {
+        let now = self.now.monotonic;
+        let draining = self.snapshot.catalog.draining_nodes().into_iter();
+        let others = draining.filter(|node| *node != self.identity.me);
+        let silent = others.map(|node| {
+            let heard = self.heard.get(&node).map_or(self.since, |(_, at)| *at);
+            let silent_ms = now.since(heard.max(self.since));
+            (node, silent_ms)
+        });
+        silent
+            .filter(|(_, silent_ms)| *silent_ms >= DRAINING_SILENCE_MS)
+            .collect()
+    }
+
+    /// Whoever left and is missed by most of the members will hand over nothing more.
+    pub(super) fn give_up_silent_leavers(&mut self, effects: &mut Vec<MembershipEffect>) {
+        let silent = self.silent_leavers();
+        let me = self.identity.me.clone();
+        if silent.is_empty() || self.snapshot.catalog.policy().paused {
+            return;
+        }
+        let mine = self.suspects.iter().map(|(node, ms)| (node.clone(), *ms));
+        let all: Vec<Suspicion> = mine.chain(silent.iter().cloned()).collect();
+        self.opinions.note(me, all, self.now.monotonic);
+        let mut catalog = Catalog::clone(&self.snapshot.catalog);
+        let members = catalog.change().map_or(0, |change| change.members.len());
+        let mut told = Vec::new();
+        for (node, _) in silent {
+            let observers = self
+                .opinions
+                .observers(&node, DRAINING_SILENCE_MS, self.now.monotonic);
+            let placement = &self.snapshot.placement;
+            let observers = observers.into_iter();
+            let count = observers
+                .filter(|observer| placement.members().iter().any(|m| m.id == **observer))
+                .count();
+            if 2 * count <= members {
+                continue;
+            }
+            let departures = catalog.departures_of(&node);
+            let open: Vec<(DiskId, Departure)> = departures
+                .filter(|(_, departure)| !departure.is_complete)
+                .map(|(disk, departure)| (disk, departure.clone()))
+                .collect();
+            for (disk, departure) in open {
+                let is_complete = true;
+                let departure = Departure {
+                    is_complete,
+                    ..departure
+                };
+                catalog.note_departure(node.clone(), disk, departure);
+                told.push(Subject::Departure(node.clone(), disk));
+            }
+            effects.push(MembershipEffect::Warn(format!(
+                "{node} left the cluster and has not been heard of since; what it had not handed over stays with it"
+            )));
+        }
+        if !told.is_empty() {
+            self.adopt(catalog, effects);
+            self.tell_everybody(&told, effects);
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! The steward of a partition proves that something can go: a tombstone, or actors that nobody needs any more (law 9).
+//!
+//! Not in the paper. The first primary of a partition walks over its records. It asks every node of the cluster
+//! twice, at least a horizon apart, whether all that it knows of a key is one and the same object. The horizon is longer
+//! than anything that was said before the first answer can be on its way, and whoever answers watches the key in between,
+//! so after the second round nothing older is left anywhere. Knows nothing of disks.
+//!
+//! Invariant: a key is given free only after all nodes have vouched for it in both rounds, under one placement.
+
+use crate::limits::{KEYS_KNOWN_BYTES_MAX, REAPS_PENDING_MAX, VOUCH_TIMEOUT_MS};
+use crate::names::{Key, Millis, NodeId, Ticket};
+use crate::replica::key_table::KeyTable;
+use crate::ring::change::ChangeId;
+use crate::ring::partition::PartitionId;
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// How removal has fared since the process started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Reaping {
+    pub walks_finished: u64,
+    pub is_walking: bool,
+    /// Keys that somebody is asked about, or that wait for the end of the horizon.
+    pub pending: usize,
+    /// Keys that everybody vouched for twice.
+    pub granted: u64,
+    /// Keys that somebody did not vouch for, or did not let go of.
+    pub refused: u64,
+}
+
+/// Keys of one partition on their way through the rounds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReapBatch {
+    pub partition: PartitionId,
+    /// When the last of what expires in these keys expired; 0: nothing in them does.
+    pub expired_at_ms: u64,
+    pub keys: Vec<(Key, u128)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Round {
+    First,
+    Second,
+    Removal,
+}
+
+/// A round that is under way.
+#[derive(Debug)]
+struct Asked {
+    round: Round,
+    batch: ReapBatch,
+    /// By key, whether everybody has vouched so far.
+    granted: Vec<bool>,
+    waiting: BTreeSet<NodeId>,
+    until: Millis,
+}
+
+/// The way over the partitions.
+#[derive(Debug, Default)]
+struct Walk {
+    /// 0: only on command.
+    interval_ms: u64,
+    next_at: Option<Millis>,
+    todo: VecDeque<PartitionId>,
+    /// Where to go on in the first of them.
+    from: Option<Bytes>,
+    seed: u64,
+    begun: u64,
+}
+
+/// The removals of which one shard is the steward.
+#[derive(Debug)]
+pub struct Reaper {
+    walk: Walk,
+    horizon_ms: u64,
+    /// The change of the members that all this is under; none before the first look.
+    change: Option<ChangeId>,
+    asked: BTreeMap<Ticket, Asked>,
+    /// Batches that wait for the end of the horizon, in the order of their times.
+    resting: VecDeque<(Millis, ReapBatch)>,
+    pending: KeyTable<()>,
+    status: Reaping,
+}
+
+impl Reaper {
+    /// Walks begin apart on shards with different seeds.
+    pub fn new(seed: u64) -> Self {
+        Self {
+            walk: Walk {
+                seed,
+                ..Walk::default()
+            },
+            horizon_ms: 0,
+            change: None,
+            asked: BTreeMap::new(),
+            resting: VecDeque::new(),
+            pending: KeyTable::with_room(REAPS_PENDING_MAX, KEYS_KNOWN_BYTES_MAX),
+            status: Reaping::default(),
+        }
+    }
+
+    /// Milliseconds between two walks, 0 for none but those on command, and between two rounds.
+    pub fn set(&mut self, now: Millis, interval_ms: u64, horizon_ms: u64) {
+        self.walk.interval_ms = interval_ms;
+        self.walk.next_at = None;
+        self.horizon_ms = horizon_ms.max(1);
+        self.walk.arm(now);
+    }
+
+    pub fn horizon_ms(&self) -> u64 {
+        self.horizon_ms
+    }
+
+    pub fn status(&self) -> Reaping {
+        Reaping {
+            is_walking: !self.walk.todo.is_empty(),
+            pending: self.pending.len(),
+            ..self.status
+        }
+    }
+
+    /// Under which change keys are stewarded. What was asked under another one is void, also if both count alike.
+    pub fn set_change(&mut self, change: ChangeId) {
+        if self.change != Some(change) {
+            self.change = Some(change);
+            self.walk.todo.clear();
+            self.walk.from = None;
+            self.asked.clear();
+            self.resting.clear();
+            self.pending.clear();
+        }
+    }
+
+    /// When the next walk begins; none while one is under way.
+    pub fn next_walk_at(&self) -> Option<Millis> {
+        let is_over = self.walk.todo.is_empty();
+        self.walk.next_at.filter(|_| is_over)
+    }
+
+    /// Whether a walk is to begin.
+    pub fn is_due(&self, now: Millis) -> bool {
+        self.next_walk_at().is_some_and(|at| at <= now)
+    }
+
+    /// Walks over these partitions, from the beginning.
+    pub fn begin(&mut self, now: Millis, partitions: impl Iterator<Item = PartitionId>) {
+        self.walk.begun += 1;
+        self.walk.todo = partitions.collect();
+        self.walk.from = None;
+        self.walk.next_at = None;
+        self.walk.arm(now);
+        if self.walk.todo.is_empty() {
+            self.status.walks_finished += 1;
+        }
+    }
+
+    /// Where to look next; nowhere while too many keys are pending.
+    pub fn place(&self) -> Option<(PartitionId, Option<Bytes>)> {
+        let partition = self.walk.todo.front()?;
+        let has_room = !self.pending.is_full();
+        has_room.then(|| (*partition, self.walk.from.clone()))
+    }
+
+    /// The place was looked at; the partition goes on at `next`.
+    pub fn on_looked(&mut self, next: Option<Bytes>) {
+        if next.is_none() {
+            self.walk.todo.pop_front();
+            self.status.walks_finished += u64::from(self.walk.todo.is_empty());
+        }
+        self.walk.from = next;
+    }
+
+    /// Whether a key is on its way already.
+    pub fn is_pending(&self, key: &Key) -> bool {
+        self.pending.contains(key)
+    }
+
+    /// Somebody could not vouch for so many keys anyway.
+    pub fn refuse(&mut self, keys: usize) {
+        self.status.refused += keys as u64;
+    }
+
+    /// Everybody is asked for the first time.
+    pub fn ask(&mut self, now: Millis, ticket: Ticket, batch: ReapBatch, nodes: &[NodeId]) {
+        for (key, _) in &batch.keys {
+            self.pending.insert(key.clone(), ());
+        }
+        self.open(now, ticket, Round::First, batch, nodes);
+    }
+
+    /// A batch whose horizon has passed; everybody has to be asked `again`.
+    pub fn rested(&mut self, now: Millis) -> Option<ReapBatch> {
+        let (at, _) = self.resting.front()?;
+        match *at <= now {
+            true => self.resting.pop_front().map(|(_, batch)| batch),
+            false => None,
+        }
+    }
+
+    /// Everybody is asked for the second time.
+    pub fn again(&mut self, now: Millis, ticket: Ticket, batch: ReapBatch, nodes: &[NodeId]) {
+        self.open(now, ticket, Round::Second, batch, nodes);
+    }
+
+    /// The owners are told to let go of a batch that `on_answer` gave free.
+    pub fn remove(&mut self, now: Millis, ticket: Ticket, batch: ReapBatch, nodes: &[NodeId]) {
+        self.open(now, ticket, Round::Removal, batch, nodes);
+    }
+
+    fn open(
+        &mut self,
+        now: Millis,
+        ticket: Ticket,
+        round: Round,
+        batch: ReapBatch,
+        nodes: &[NodeId],
+    ) {
+        let asked = Asked {
+            round,
+            granted: vec![true; batch.keys.len()],
+            batch,
+            waiting: nodes.iter().cloned().collect(),
+            until: now.after(VOUCH_TIMEOUT_MS),
+        };
+        self.asked.insert(ticket, asked);
+    }
+
+    /// Whether an answer is to one of these questions.
+    pub fn has_asked(&self, ticket: Ticket) -> bool {
+        self.asked.contains_key(&ticket)
+    }
+
+    /// An answer, or none that could be used. Keys that are now free to go are returned.
+    pub fn on_answer(
+        &mut self,
+        now: Millis,
+        ticket: Ticket,
+        from: &NodeId,
+        granted: Option<&[bool]>,
+    ) -> Option<ReapBatch> {
+        let asked = self.asked.get_mut(&ticket)?;
+        if !asked.waiting.remove(from) {
+            return None;
+        }
+        match granted.filter(|granted| granted.len() == asked.granted.len()) {
+            Some(granted) => {
+                let both = asked.granted.iter_mut().zip(granted);
+                both.for_each(|(so_far, granted)| *so_far &= granted);
+            }
+            None => asked.granted.fill(false),
+        }
+        let is_lost = !asked.granted.contains(&true) && asked.round != Round::Removal;
+        if !asked.waiting.is_empty() && !is_lost {
+            return None;
+        }
+        let asked = self.asked.remove(&ticket)?;
+        self.end(now, asked)
+    }
+
+    /// Questions that were not answered in time were answered with no.
+    pub fn on_time(&mut self, now: Millis) {
+        let late = self.asked.iter().filter(|(_, asked)| asked.until <= now);
+        let late: Vec<Ticket> = late.map(|(ticket, _)| *ticket).collect();
+        for ticket in late {
+            if let Some(mut asked) = self.asked.remove(&ticket) {
+                asked.granted.fill(false);
+                self.end(now, asked);
+            }
+        }
+    }
+
+    fn end(&mut self, now: Millis, asked: Asked) -> Option<ReapBatch> {
+        let Asked {
+            round,
+            mut batch,
+            granted,
+            ..
+        } = asked;
+        let mut granted = granted.into_iter();
+        let pending = &mut self.pending;
+        let refused = &mut self.status.refused;
+        batch.keys.retain(|(key, _)| {
+            let is_granted = granted.next() == Some(true);
+            if !is_granted {
+                pending.remove(key);
+                *refused += 1;
+            }
+            is_granted
+        });
+        if batch.keys.is_empty() {
+            return None;
+        }
+        match round {
+            Round::First => {
+                // Whoever vouched measures the horizon as well, by a clock that may be a little slower.
+                let rest_ms = self.horizon_ms + self.horizon_ms / 256 + 1;
+                self.resting.push_back((now.after(rest_ms), batch));
+                None
+            }
+            Round::Second => {
+                self.status.granted += batch.keys.len() as u64;
+                Some(batch)
+            }
+            Round::Removal => {
+                for (key, _) in &batch.keys {
+                    self.pending.remove(key);
+                }
+                None
+            }
+        }
+    }
+
+    /// When there is something to do; at once while the walk goes on.
+    pub fn wakes_at(&self, now: Millis) -> Option<Millis> {
+        let walk = match self.walk.todo.is_empty() {
+            true => self.next_walk_at(),
+            false => self.place().map(|_| now),
+        };
+        let asked = self.asked.values().map(|asked| asked.until);
+        let rested = self.resting.front().map(|(at, _)| *at);
+        asked.chain(walk).chain(rested).min()
+    }
+}
+
+impl Walk {
+    /// Sets the time of the next walk if there is none: the second half of the interval is left to chance.
+    fn arm(&mut self, now: Millis) {
+        if self.next_at.is_none() && self.interval_ms > 0 {
+            let half = self.interval_ms.div_ceil(2);
+            let dice = xxh3_64_with_seed(&self.begun.to_be_bytes(), self.seed);
+            self.next_at = Some(now.after(half + dice % half));
+        }
+    }
+}

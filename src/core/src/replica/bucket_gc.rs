@@ -1,0 +1,95 @@
+//! Takes away what is stored of removed buckets: copies, hints, and what merges replaced.
+//!
+//! Not in the paper. Goes from bucket to bucket over everything that is stored, without looking at the records of those
+//! that are not removed, so it needs no list of what there may be. Decides nothing about when.
+//!
+//! Invariant: one call looks at a bounded number of buckets and takes a bounded number of records.
+
+use super::hint_index::HintUpdate;
+use super::layout::{
+    BucketRange, after_partition, bucket_range_at, decode_hint_key, kinds, object_at,
+};
+use super::listing::behind;
+use super::storage::{Batch, Storage, StorageError};
+use super::store::ReplicaStore;
+use crate::limits::{BUCKETS_PASSED_MAX, SLICE_ITEMS_MAX};
+use crate::ring::partition::PartitionId;
+use bytes::Bytes;
+
+impl<S: Storage> ReplicaStore<S> {
+    /// Takes some of the records of removed buckets away, from `from` on, in partitions that are this shard's. Says where
+    /// to go on; none at the end. The hints have to be counted.
+    pub fn clear_some(
+        &mut self,
+        from: &Bytes,
+        is_mine: impl Fn(PartitionId) -> bool,
+    ) -> Result<Option<Bytes>, StorageError> {
+        let mut from = from.clone();
+        for _ in 0..BUCKETS_PASSED_MAX {
+            let Some(place) = self.first_place(&from)? else {
+                return Ok(None);
+            };
+            from = match bucket_range_at(&place) {
+                None => behind(&place), // Nothing that this release can have put there.
+                Some(bucket_range) if !is_mine(bucket_range.partition) => {
+                    after_partition(&bucket_range)
+                }
+                Some(bucket_range) if !self.removed.contains(&bucket_range.bucket) => {
+                    bucket_range.range.end
+                }
+                Some(bucket_range) => return self.clear(bucket_range).map(Some),
+            };
+        }
+        Ok(Some(from))
+    }
+
+    /// The first record of a key from here on, of whatever kind.
+    fn first_place(&self, from: &Bytes) -> Result<Option<Bytes>, StorageError> {
+        for kind in kinds() {
+            let start = kind.start.max(from.clone());
+            if start < kind.end
+                && let Some((place, _)) = self.storage.scan(start..kind.end, 1)?.pop()
+            {
+                return Ok(Some(place));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Takes a slice of a removed bucket away. No hash tree knows of it, so none is told.
+    fn clear(&mut self, bucket_range: BucketRange) -> Result<Bytes, StorageError> {
+        let (mut batch, mut keys, mut entries) = (Batch::default(), Vec::new(), Vec::new());
+        let mut next = bucket_range.range.start.clone();
+        let is_last = self.walk(
+            bucket_range.range.clone(),
+            SLICE_ITEMS_MAX,
+            |place, value| {
+                keys.extend(object_at(&place));
+                if let (Some(home), Ok(_)) = (&bucket_range.home, decode_hint_key(&place)) {
+                    entries.push((home.clone(), value.len()));
+                }
+                next = behind(&place);
+                batch.delete(place);
+            },
+        )?;
+        let records = batch.changes.len() as u64;
+        if records > 0 {
+            self.delete(batch)?;
+        }
+        keys.iter().for_each(|key| self.vouches.strike(key));
+        self.counters.records_cleared += records;
+        for (home, bytes) in entries {
+            self.hint_index.enter(HintUpdate {
+                home,
+                partition: bucket_range.partition,
+                had: Some(bytes),
+                has: None,
+            });
+        }
+        Ok(if is_last {
+            bucket_range.range.end
+        } else {
+            next
+        })
+    }
+}

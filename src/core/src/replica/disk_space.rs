@@ -1,0 +1,45 @@
+//! How much of this node's disk may still be written (Dynamo 4.6: a node that cannot take a write is stood in for).
+//!
+//! Measures nothing: the shell looks at the disk, and tells the shards what it found.
+//!
+//! Invariant: less room never allows more.
+
+/// What there is room for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum DiskSpace {
+    /// Everything.
+    #[default]
+    Ok,
+    /// Deletes, and what makes copies equal; no client's value.
+    Low,
+    /// Nothing at all: what the engine writes next could be what it has no room for.
+    Exhausted,
+}
+
+impl DiskSpace {
+    /// Whether a client's write is taken, given whether it is a delete.
+    pub fn takes(self, is_delete: bool) -> bool {
+        match self {
+            Self::Ok => true,
+            Self::Low => is_delete,
+            Self::Exhausted => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn less_room_never_allows_more() {
+        let rooms = [DiskSpace::Ok, DiskSpace::Low, DiskSpace::Exhausted];
+        assert!(rooms.is_sorted());
+        for (more, less) in rooms.iter().zip(&rooms[1..]) {
+            for is_delete in [false, true] {
+                assert!(more.takes(is_delete) || !less.takes(is_delete));
+            }
+        }
+        assert!(!DiskSpace::Low.takes(false) && DiskSpace::Low.takes(true));
+    }
+}

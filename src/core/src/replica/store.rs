@@ -1,0 +1,466 @@
+//! One node's copy of the keys: reads, merges what arrives, and makes the dots of coordinated writes.
+//!
+//! Dynamo 4.4, 4.5. Does not talk to anyone and does not wait for the disk: the caller holds
+//! acknowledgements back until the storage has synced.
+//!
+//! Invariant: a dot is made only under an actor that this process drew for this life of the record (law 4).
+
+use super::attestations::Attestations;
+use super::change::KeyChange;
+use super::counters::ReplicaCounters;
+use super::disk_space::DiskSpace;
+use super::fingerprint::{TreeUpdate, fingerprint};
+use super::hint_index::HintIndex;
+use super::layout::ReplicaRole;
+use super::record::{Arrival, MergeLogEntry, Provenance, Record};
+pub use super::refusal::{CoordinateError, WriteError};
+use super::steady_clock::SteadyClock;
+use super::storage::{Batch, Storage, StorageError};
+use crate::bucket::activation::Retention;
+use crate::bucket::removed::RemovedBuckets;
+use crate::causality::context::Context;
+use crate::causality::dot::{Actor, ActorSource, Dot, Incarnation};
+use crate::causality::object::Object;
+use crate::causality::version::Version;
+use crate::limits::{ACTORS_MAX, CLOCK_SKEW_MS_MAX, OBJECT_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_WARN};
+use crate::names::{BucketName, Key, Millis, Now};
+use crate::ring::partition::PartitionId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A coordinated write as it now stands in the local copy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Coordinated {
+    pub dot: Dot,
+    pub object: Object,
+    /// For the other replicas: what a merge replaced.
+    pub replaced: Option<MergeLogEntry>,
+}
+
+/// What a merge on put took in, before its dot is known.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MergeInputs {
+    pub merged_by: Option<crate::names::Digest>,
+    pub merged_at_ms: u64,
+    pub inputs: Vec<Version>,
+    pub provenance: Option<Provenance>,
+}
+
+/// What stood under a key before a write, as trees and watchers see it.
+struct Counted {
+    /// By the trees.
+    before: u128,
+    /// The fingerprint of the object alone.
+    stood: u128,
+    with_merges: bool,
+    /// This node's own copy, where the write is a hint for another.
+    beside: Option<Object>,
+}
+
+/// The copies of one shard.
+#[derive(Debug)]
+pub struct ReplicaStore<S> {
+    pub(super) storage: S,
+    actors: ActorSource,
+    pub(super) counters: ReplicaCounters,
+    pub(super) hint_index: HintIndex,
+    /// For the hash trees; whoever drives the copies takes it at every turn.
+    pub(super) noted: Vec<TreeUpdate>,
+    /// Keys that nothing may be written of unnoticed.
+    pub(super) vouches: Attestations,
+    /// How much is kept of what merges replaced, where a bucket says so.
+    pub(super) retentions: BTreeMap<BucketName, Retention>,
+    /// Buckets of which this node takes no writes any more, by partition: it has given them away.
+    pub(super) frozen: BTreeMap<PartitionId, BTreeSet<BucketName>>,
+    /// Of these nothing is taken, in whatever role.
+    pub(super) removed: Arc<RemovedBuckets>,
+    /// What changed since somebody asked; the machine asks after every step.
+    changes: Vec<KeyChange>,
+    pub(super) room: DiskSpace,
+    pub(super) clock: SteadyClock,
+}
+
+impl<S: Storage> ReplicaStore<S> {
+    pub fn new(storage: S, incarnation: Incarnation) -> Self {
+        Self {
+            storage,
+            actors: ActorSource::new(incarnation),
+            counters: ReplicaCounters::default(),
+            changes: Vec::new(),
+            hint_index: HintIndex::default(),
+            noted: Vec::new(),
+            vouches: Attestations::default(),
+            frozen: BTreeMap::new(),
+            removed: Arc::default(),
+            retentions: BTreeMap::new(),
+            room: DiskSpace::Ok,
+            clock: SteadyClock::default(),
+        }
+    }
+
+    /// Time has passed.
+    pub fn on_time(&mut self, now: Now) {
+        self.clock.on_time(now);
+        self.vouches.on_time(now);
+    }
+
+    /// What has happened to the copies since this was last asked.
+    pub fn take_noted(&mut self) -> Vec<TreeUpdate> {
+        std::mem::take(&mut self.noted)
+    }
+
+    /// From now on no write is taken of these buckets in these partitions.
+    pub fn freeze(&mut self, frozen: BTreeMap<PartitionId, BTreeSet<BucketName>>) {
+        self.frozen = frozen;
+    }
+
+    /// From now on nothing is taken of these buckets.
+    pub fn set_removed(&mut self, removed: Arc<RemovedBuckets>) {
+        self.removed = removed;
+    }
+
+    pub fn removed(&self) -> &RemovedBuckets {
+        &self.removed
+    }
+
+    pub fn incarnation(&self) -> Incarnation {
+        self.actors.incarnation()
+    }
+
+    pub fn counters(&self) -> ReplicaCounters {
+        self.counters
+    }
+
+    /// What this node has vouched for.
+    pub fn vouches(&mut self) -> &mut Attestations {
+        &mut self.vouches
+    }
+
+    /// When time has to be told to the vouches.
+    pub fn wakes_at(&self) -> Option<Millis> {
+        self.vouches.wakes_at()
+    }
+
+    pub fn storage(&self) -> &S {
+        &self.storage
+    }
+
+    /// The records that changed since the last call, in the order in which they did.
+    pub fn take_changes(&mut self) -> Vec<KeyChange> {
+        std::mem::take(&mut self.changes)
+    }
+
+    /// This node's own record of a key; empty if there is none or it cannot be believed.
+    pub fn record(&mut self, partition: PartitionId, key: &Key) -> Result<Record, StorageError> {
+        self.record_at(&ReplicaRole::Home, partition, key)
+    }
+
+    /// What this node keeps of a key in one of its roles.
+    pub fn record_at(
+        &mut self,
+        place: &ReplicaRole,
+        partition: PartitionId,
+        key: &Key,
+    ) -> Result<Record, StorageError> {
+        match self.storage.get(&place.storage_key(partition, key)) {
+            Ok(None) => Ok(Record::default()),
+            Ok(Some(bytes)) => {
+                Ok(Record::decode(bytes).unwrap_or_else(|_| self.corrupt(partition)))
+            }
+            Err(StorageError::Corrupt(_)) => Ok(self.corrupt(partition)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// A record that cannot be believed is a missing one; the other replicas have it.
+    fn corrupt(&mut self, partition: PartitionId) -> Record {
+        self.counters.checksum_errors += 1;
+        self.noted.push(TreeUpdate::Doubtful(partition));
+        Record::default()
+    }
+
+    /// Merges an object that arrived by any path. Says whether anything changed.
+    pub fn write(
+        &mut self,
+        place: &ReplicaRole,
+        partition: PartitionId,
+        key: &Key,
+        incoming: Object,
+        replaced: &[MergeLogEntry],
+    ) -> Result<bool, WriteError> {
+        self.merge(place, (partition, key), incoming, replaced, Arrival::Sent)
+    }
+
+    /// The same with what a replica holds that this one was compared with: both end with the same merges.
+    pub fn write_compared(
+        &mut self,
+        partition: PartitionId,
+        key: &Key,
+        incoming: Object,
+        replaced: &[MergeLogEntry],
+    ) -> Result<bool, WriteError> {
+        let arrival = Arrival::Compared;
+        self.merge(
+            &ReplicaRole::Home,
+            (partition, key),
+            incoming,
+            replaced,
+            arrival,
+        )
+    }
+
+    fn merge(
+        &mut self,
+        place: &ReplicaRole,
+        (partition, key): (PartitionId, &Key),
+        incoming: Object,
+        replaced: &[MergeLogEntry],
+        arrival: Arrival,
+    ) -> Result<bool, WriteError> {
+        self.check_open(place, partition, key)?;
+        let mut record = self.record_at(place, partition, key)?;
+        self.forget_overtaken_header(&mut record, |actor| incoming.count_of(actor));
+        let before = record.clone();
+        record.object.sync(incoming);
+        let fresh = self.not_retained(partition, key, replaced, arrival)?;
+        if record == before && fresh.is_empty() {
+            return Ok(false);
+        }
+        check_readable(&record.object)?;
+        let counted = self.count(place, (partition, key), &before.object, !fresh.is_empty())?;
+        let merges = (fresh, arrival);
+        self.store(place, partition, key, &record, merges)?;
+        self.note(counted, partition, key, &record);
+        Ok(true)
+    }
+
+    /// Makes the next dot for a client's version: `event(discard(local, context), actor, version)`.
+    ///
+    /// A node that stands in starts from all that it knows, and writes for the node whose place it takes.
+    pub fn coordinate(
+        &mut self,
+        place: &ReplicaRole,
+        partition: PartitionId,
+        key: &Key,
+        context: &Context,
+        version: Version,
+        merge: Option<MergeInputs>,
+    ) -> Result<Coordinated, CoordinateError> {
+        self.check_open(place, partition, key)?;
+        let mut record = self.record_at(place, partition, key)?;
+        let counted = self.count(place, (partition, key), &record.object, merge.is_some())?;
+        if let ReplicaRole::Hint(_) = place {
+            let known = self.known(partition, key)?;
+            self.forget_overtaken_header(&mut record, |actor| known.count_of(actor));
+            record.object.sync(known);
+        }
+        self.forget_overtaken_header(&mut record, |actor| context.count_of(actor));
+        let size_before = record.object.size_bytes();
+        record.object.discard(context);
+        self.forget_own_expired(&mut record.object);
+        let own = record.header.filter(|actor| self.actors.owns(*actor));
+        let actor = match own.filter(|actor| record.object.has_room(*actor)) {
+            Some(actor) => actor,
+            None => self.unnamed_actor(&record.object),
+        };
+        record.header = Some(actor);
+        let dot = record.object.event(actor, version);
+        let found = record.object.size_bytes();
+        if found > OBJECT_BYTES_MAX && found > size_before {
+            let siblings = record.object.values().count();
+            return Err(CoordinateError::ObjectTooLarge { found, siblings });
+        }
+        if record.object.actors() > ACTORS_MAX {
+            let found = record.object.actors();
+            return Err(CoordinateError::TooManyActors { found });
+        }
+        let replaced = merge.map(|merge| MergeLogEntry {
+            dot,
+            merged_by: merge.merged_by,
+            merged_at_ms: merge.merged_at_ms,
+            inputs: merge.inputs,
+            provenance: merge.provenance,
+        });
+        let fresh: Vec<MergeLogEntry> = replaced.clone().into_iter().collect();
+        self.store(place, partition, key, &record, (fresh, Arrival::Sent))
+            .map_err(|error| match error {
+                StorageError::Failed(why) | StorageError::Full(why) => {
+                    CoordinateError::MaybeStored(why)
+                }
+                error => error.into(),
+            })?;
+        self.note(counted, partition, key, &record);
+        Ok(Coordinated {
+            dot,
+            object: record.object,
+            replaced,
+        })
+    }
+
+    /// Forgets what this process wrote and has expired: its own clock said until when, and the same clock, which has not
+    /// been set since, says that it is over. What others wrote is hidden and stays: their clocks may differ, so it goes
+    /// once all nodes vouch that it has expired (`tombstone_gc`).
+    fn forget_own_expired(&self, object: &mut Object) {
+        let Some(steady_ms) = self.clock.wall_ms() else {
+            return;
+        };
+        let forgotten_ms = steady_ms.saturating_sub(CLOCK_SKEW_MS_MAX);
+        let own = self.actors.incarnation();
+        object.discard(&object.expired(forgotten_ms, |actor| actor.incarnation == own));
+    }
+
+    /// Somebody knows of writes under our name that we do not: our record is not what it was.
+    fn forget_overtaken_header(&mut self, record: &mut Record, named: impl Fn(Actor) -> u64) {
+        let Some(actor) = record.header else { return };
+        if self.actors.owns(actor) && named(actor) > record.object.count_of(actor) {
+            record.header = None;
+            self.counters.amnesia_detected += 1;
+        }
+    }
+
+    /// An actor that the object does not name. A forged context can name one before it is given out, with
+    /// a count that leaves no room for a next one.
+    fn unnamed_actor(&mut self, object: &Object) -> Actor {
+        loop {
+            let actor = self.actors.fresh();
+            if !object.names(actor) {
+                return actor;
+            }
+        }
+    }
+
+    /// Applies a record, and what was replaced in it, in one batch.
+    fn store(
+        &mut self,
+        place: &ReplicaRole,
+        partition: PartitionId,
+        key: &Key,
+        record: &Record,
+        (replaced, arrival): (Vec<MergeLogEntry>, Arrival),
+    ) -> Result<(), StorageError> {
+        self.vouches.strike(key);
+        let bytes = record.encode();
+        let hint = self.admit_hint(place, partition, key, bytes.len())?;
+        let mut batch = Batch::default();
+        batch.put(place.storage_key(partition, key), bytes);
+        if !replaced.is_empty() {
+            self.retain(partition, key, replaced, arrival, &mut batch)?;
+        }
+        let applied = self.apply(batch, record);
+        if applied.is_err() {
+            self.noted.push(TreeUpdate::Doubtful(partition));
+        }
+        match (hint, &applied) {
+            (Some(entry), Ok(())) => self.hint_index.enter(entry),
+            (Some(entry), Err(error)) if error.is_in_doubt() => self.hint_index.doubt(entry.home),
+            _ => {}
+        }
+        applied
+    }
+
+    /// After a failure nobody knows which dots are on the disk, so none of their actors is used again:
+    /// what a restart brings back could else be another value under the same dot (law 4).
+    fn apply(&mut self, batch: Batch, record: &Record) -> Result<(), StorageError> {
+        if let Err(error) = self.storage.apply(batch) {
+            if error.is_in_doubt() {
+                self.actors.retire_all();
+            }
+            return Err(error);
+        }
+        self.counters.storage_writes += 1;
+        self.count_siblings(record.object.values().count());
+        Ok(())
+    }
+
+    /// What the hash trees count for this node's own copy before a write; none if the write does not concern it. Merges
+    /// are looked at only where they can have changed, or count from now on.
+    fn count(
+        &mut self,
+        place: &ReplicaRole,
+        (partition, key): (PartitionId, &Key),
+        object: &Object,
+        brings_merges: bool,
+    ) -> Result<Option<Counted>, StorageError> {
+        let beside = match (place, brings_merges) {
+            (ReplicaRole::Home, _) => None,
+            (ReplicaRole::Hint(_), false) => return Ok(None),
+            (ReplicaRole::Hint(_), true) => Some(self.record(partition, key)?.object),
+        };
+        let own = beside.as_ref().unwrap_or(object);
+        if beside.is_some() && own.is_empty() {
+            return Ok(None);
+        }
+        let with_merges = brings_merges || own.is_empty();
+        let before = match with_merges {
+            true => self.tree_number(partition, key, own)?,
+            false => fingerprint(key, own),
+        };
+        let stood = fingerprint(key, own);
+        Ok(Some(Counted {
+            before,
+            stood,
+            with_merges,
+            beside,
+        }))
+    }
+
+    /// For the hash trees and for those who watch: both are about this node's own copies.
+    fn note(
+        &mut self,
+        counted: Option<Counted>,
+        partition: PartitionId,
+        key: &Key,
+        record: &Record,
+    ) {
+        let Some(counted) = counted else {
+            return;
+        };
+        let object = counted.beside.as_ref().unwrap_or(&record.object);
+        let stands = fingerprint(key, object);
+        if stands != counted.stood {
+            self.changes.push(KeyChange::of(key, object));
+        }
+        let after = match counted.with_merges {
+            true => self.tree_number(partition, key, object),
+            false => Ok(stands),
+        };
+        self.noted.push(match after {
+            Ok(after) if after == counted.before => return,
+            Ok(after) => TreeUpdate::Changed {
+                partition,
+                key: key.clone(),
+                before: counted.before,
+                after,
+                values: object.values().count(),
+            },
+            Err(_) => TreeUpdate::Doubtful(partition),
+        });
+    }
+
+    /// Takes away what is not needed any more.
+    pub(super) fn delete(&mut self, batch: Batch) -> Result<(), StorageError> {
+        self.check_room()?;
+        if let Err(error) = self.storage.apply(batch) {
+            if error.is_in_doubt() {
+                self.actors.retire_all();
+            }
+            return Err(error);
+        }
+        self.counters.storage_writes += 1;
+        Ok(())
+    }
+
+    fn count_siblings(&mut self, siblings: usize) {
+        self.counters.siblings_max = self.counters.siblings_max.max(siblings as u64);
+        self.counters.siblings_warnings += u64::from(siblings > SIBLINGS_WARN);
+    }
+}
+
+/// Law 11 binds us too: a record beyond the decoder's bounds would be taken for a corrupt one, and lost.
+fn check_readable(object: &Object) -> Result<(), WriteError> {
+    let (actors, siblings) = (object.actors(), object.versions().count());
+    if actors > ACTORS_MAX || siblings > SIBLINGS_MAX {
+        return Err(WriteError::Unreadable { actors, siblings });
+    }
+    Ok(())
+}

@@ -1,0 +1,207 @@
+//! What a request asks for: its bucket, its plugin, and what else the audit log says of it.
+//!
+//! Invariant: a request whose bucket is not found here passes no rule that needs a bucket.
+
+use proto::change_request::Wish;
+use rejoin_security::roles::Role;
+use rejoin_wire::proto::v1 as proto;
+use tonic::Streaming;
+
+/// A request as a guard sees it.
+pub trait RequestScope {
+    fn bucket(&self) -> Option<&str> {
+        None
+    }
+
+    /// The plugin that it names, by digest or otherwise.
+    fn plugin(&self) -> Option<&str> {
+        None
+    }
+
+    /// A role in its bucket that it needs besides that of its rule.
+    fn also(&self) -> Option<Role> {
+        None
+    }
+
+    /// What else is to be changed; no keys and no values.
+    fn detail(&self) -> Option<String> {
+        None
+    }
+}
+
+macro_rules! of_a_bucket {
+    ($($asked:ident),* $(,)?) => {
+        $(impl RequestScope for proto::$asked {
+            fn bucket(&self) -> Option<&str> {
+                Some(&self.bucket)
+            }
+        })*
+    };
+}
+
+macro_rules! of_a_bucket_and_a_plugin {
+    ($($asked:ident),* $(,)?) => {
+        $(impl RequestScope for proto::$asked {
+            fn bucket(&self) -> Option<&str> {
+                Some(&self.bucket)
+            }
+
+            fn plugin(&self) -> Option<&str> {
+                Some(&self.plugin)
+            }
+        })*
+    };
+}
+
+macro_rules! of_no_bucket {
+    ($($asked:ident),* $(,)?) => {
+        $(impl RequestScope for proto::$asked {})*
+    };
+}
+
+of_a_bucket!(
+    DeleteRequest,
+    DescribeBucketRequest,
+    DryRunRequest,
+    ExplainRequest,
+    GetRequest,
+    ListConflictsRequest,
+    ListKeysRequest,
+    LocalRecordRequest,
+    PauseRequest,
+    PreferenceListRequest,
+    RollbackRequest,
+    ShadowReportRequest,
+    WatchRequest,
+);
+
+of_a_bucket_and_a_plugin!(ActivateRequest, ShadowRequest, UnmergeRequest);
+
+of_no_bucket!(
+    AntiEntropyRequest,
+    HintsRequest,
+    ListBucketsRequest,
+    ListPluginsRequest,
+    MembersRequest,
+    OutlineRequest,
+    PluginLogsRequest,
+    // It may name one; what the caller may not see is left out of the answer.
+    PluginStatsRequest,
+    ReadRequest,
+    ReapRequest,
+    RingRequest,
+    ScrubRequest,
+    StatusRequest,
+    TransfersRequest,
+);
+
+/// A stream's elements are asked about one by one.
+impl<T> RequestScope for Streaming<T> {}
+
+impl RequestScope for proto::PutRequest {
+    fn bucket(&self) -> Option<&str> {
+        Some(&self.bucket)
+    }
+
+    /// Whether a condition holds says what is there.
+    fn also(&self) -> Option<Role> {
+        let unconditional = i32::from(proto::Condition::Unspecified);
+        (self.condition != unconditional).then_some(Role::Read)
+    }
+}
+
+impl RequestScope for proto::CreateBucketRequest {
+    fn bucket(&self) -> Option<&str> {
+        Some(&self.bucket)
+    }
+
+    fn detail(&self) -> Option<String> {
+        let bound = bound(self.properties.as_ref()?);
+        (!bound.is_empty()).then_some(bound)
+    }
+}
+
+/// The plugins that properties name.
+fn bound(properties: &proto::Properties) -> String {
+    let resolver = properties.resolver.as_ref().map(|bound| &bound.plugin);
+    let validator = properties.validator.as_ref().map(|bound| &bound.plugin);
+    let bound = [("resolver", resolver), ("validator", validator)];
+    let bound = bound.into_iter();
+    let bound = bound.filter_map(|(role, plugin)| Some(format!("{role}={}", plugin?)));
+    bound.collect::<Vec<String>>().join(" ")
+}
+
+impl RequestScope for proto::UpdateBucketRequest {
+    fn bucket(&self) -> Option<&str> {
+        Some(&self.bucket)
+    }
+
+    fn detail(&self) -> Option<String> {
+        let mask = self.update_mask.as_ref();
+        let names = mask.map(|mask| mask.paths.join(",")).unwrap_or_default();
+        let bound = self.properties.as_ref().map(bound).unwrap_or_default();
+        let detail = format!("set={names} {bound}");
+        Some(detail.trim_end().to_owned())
+    }
+}
+
+impl RequestScope for proto::RemoveBucketRequest {
+    fn bucket(&self) -> Option<&str> {
+        Some(&self.bucket)
+    }
+
+    fn detail(&self) -> Option<String> {
+        Some(format!("force={}", self.force))
+    }
+}
+
+impl RequestScope for proto::RemovePluginRequest {
+    fn plugin(&self) -> Option<&str> {
+        Some(&self.plugin)
+    }
+}
+
+impl RequestScope for proto::ReadPluginRequest {
+    fn plugin(&self) -> Option<&str> {
+        Some(&self.digest)
+    }
+}
+
+impl RequestScope for proto::ChangeRequest {
+    fn detail(&self) -> Option<String> {
+        let wish = match self.wish.as_ref()? {
+            Wish::Join(nodes) => format!("join {}", nodes.nodes.join(" ")),
+            Wish::Leave(node) => format!("leave {node}"),
+            Wish::Remove(node) => format!("remove {node}"),
+            Wish::Replace(names) => format!("replace {} by {}", names.gone, names.new),
+            Wish::Resize(to) => {
+                let weight = to.weight.map(|weight| format!(" to weight {weight}"));
+                let zone = to.zone.as_ref().map(|zone| format!(" in zone {zone:?}"));
+                let (weight, zone) = (weight.unwrap_or_default(), zone.unwrap_or_default());
+                format!("resize {}{weight}{zone}", to.node)
+            }
+            Wish::Cancel(_) => "cancel".to_owned(),
+        };
+        let stage = match self.commit {
+            true => "commit",
+            false => "plan",
+        };
+        Some(format!("{stage}: {wish}, force={}", self.force))
+    }
+}
+
+impl RequestScope for proto::SetPolicyRequest {
+    fn detail(&self) -> Option<String> {
+        let said = |name: &str, value: Option<String>| Some(format!("{name}={} ", value?));
+        let said = [
+            said("auto_join", self.auto_join.map(|yes| yes.to_string())),
+            said(
+                "replace_after_ms",
+                self.replace_after_ms.map(|ms| ms.to_string()),
+            ),
+            said("paused", self.paused.map(|yes| yes.to_string())),
+        ];
+        let said: String = said.into_iter().flatten().collect();
+        Some(said.trim_end().to_owned())
+    }
+}

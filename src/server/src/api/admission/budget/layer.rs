@@ -1,0 +1,160 @@
+//! The layer around all services that counts what they answer with.
+//!
+//! A request is turned away before anything is done for it. One that was let in beside too many others may be turned
+//! away with its answer made, if it only reads; whoever writes is told what became of it. Knows no message.
+//!
+//! Invariant: a request goes on only with the account of its connection and its `ConnectionInfo` in its extensions.
+
+use super::chunked_body::ChunkedBody;
+use super::request_body::{Arrival, RequestReservation};
+use crate::api::admission::connection::Arrived;
+use crate::api::status;
+use crate::connections::budget::{ConnectionBudget, Reservation, UnderWay, Unread};
+use crate::connections::slots::OpenRequest;
+use http_body::Body as _;
+use rejoin_security::policy::{AuditLevel, Requirement, rule};
+use rejoin_security::roles::Role;
+use std::future::{Future, poll_fn};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tonic::body::Body;
+use tower::{Layer, Service};
+
+/// The layer around all services of a listener.
+#[derive(Clone, Copy)]
+pub struct BudgetLayer;
+
+impl<S> Layer<S> for BudgetLayer {
+    type Service = Counted<S>;
+
+    fn layer(&self, inner: S) -> Counted<S> {
+        Counted { inner }
+    }
+}
+
+/// Services whose answers are counted.
+#[derive(Clone)]
+pub struct Counted<S> {
+    inner: S,
+}
+
+type Answer<E> = Result<http::Response<Body>, E>;
+
+impl<S> Service<http::Request<Body>> for Counted<S>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>>,
+    S::Future: Send + 'static,
+    S::Error: 'static,
+{
+    type Response = http::Response<Body>;
+    type Error = S::Error;
+    type Future = Pin<Box<dyn Future<Output = Answer<S::Error>> + Send>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(cx)
+    }
+
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        let Some(Arrived {
+            info,
+            account,
+            connection,
+            ..
+        }) = request.extensions_mut().remove()
+        else {
+            let error = "nobody counts what this connection leaves unread".to_owned();
+            return Box::pin(async { Ok(status::internal(error).into_http()) });
+        };
+        request.extensions_mut().insert(info);
+        let open = connection.begin();
+        request.extensions_mut().insert(connection); // For who finds out whose it is.
+        let under_way = match account.begin() {
+            Ok(under_way) => under_way,
+            Err(why) => return Box::pin(async move { Ok(refusal(why)) }),
+        };
+        let only_reads = only_reads(request.uri().path());
+        request.extensions_mut().insert(Arc::clone(&account)); // For batches, whose replies wait.
+        let held = RequestReservation::default();
+        if let Some(requests) = account.requests().cloned() {
+            let held = held.clone();
+            request = request.map(|body| Body::new(Arrival::of(body, requests, held)));
+        }
+        let answering = self.inner.call(request);
+        Box::pin(async move {
+            let response = answering.await?;
+            drop(held); // What came in is answered, or, of a stream, held by the stream.
+            Ok(counted(response, &account, (under_way, open), only_reads).await)
+        })
+    }
+}
+
+fn refusal(why: Unread) -> http::Response<Body> {
+    status::of_unread(why).into_http()
+}
+
+/// Whether nothing is lost if a request is turned away with its answer made.
+pub(in crate::api) fn only_reads(path: &str) -> bool {
+    let reads = |need| {
+        matches!(
+            need,
+            Requirement::Known
+                | Requirement::AnyRole
+                | Requirement::In(Role::Read)
+                | Requirement::InEach(Role::Read)
+        )
+    };
+    rule(path).is_some_and(|rule| reads(rule.need) && rule.noted == AuditLevel::No)
+}
+
+/// Makes the beginning of an answer, which is all of it unless it is a stream, and charges it.
+async fn counted(
+    response: http::Response<Body>,
+    account: &Arc<ConnectionBudget>,
+    (under_way, open): (UnderWay, OpenRequest),
+    only_reads: bool,
+) -> http::Response<Body> {
+    let (mut parts, mut body) = response.into_parts();
+    // Of an answer whose size was known before it was written.
+    let charged = parts.extensions.remove::<Arc<Reservation>>();
+    let charged = charged.and_then(Arc::into_inner);
+    let made = poll_fn(|cx| Poll::Ready(Pin::new(&mut body).poll_frame(cx))).await;
+    let mut pieces = match made {
+        Poll::Ready(None) => return http::Response::from_parts(parts, Body::empty()),
+        Poll::Pending => ChunkedBody::after(None, body, account),
+        Poll::Ready(Some(Ok(frame))) => match (frame.into_data(), charged) {
+            (Ok(data), Some(charge)) => ChunkedBody::of(data, charge, body, account),
+            (Ok(data), None) if only_reads => match account.try_charge(data.len()) {
+                Ok(charge) => ChunkedBody::of(data, charge, body, account),
+                Err(why) => return refusal(why),
+            },
+            (Ok(data), None) => {
+                let charge = account.charge(data.len());
+                ChunkedBody::of(data, charge, body, account)
+            }
+            (Err(frame), _) => ChunkedBody::after(Some(Ok(frame)), body, account),
+        },
+        Poll::Ready(Some(Err(status))) => ChunkedBody::after(Some(Err(status)), body, account),
+    };
+    drop(under_way); // Its answer is charged from here on.
+    pieces.request = Some(open);
+    http::Response::from_parts(parts, Body::new(pieces))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rejoin_security::policy::POLICY;
+
+    #[test]
+    fn whoever_writes_is_always_told_what_became_of_it() {
+        for path in ["Kv/Put", "Kv/BatchPut", "Kv/Delete", "Buckets/Create"] {
+            assert!(!only_reads(&format!("/rejoin.v1.{path}")), "{path}");
+        }
+        for path in ["Kv/Get", "Kv/BatchGet", "Kv/ListKeys", "Cluster/Explain"] {
+            assert!(only_reads(&format!("/rejoin.v1.{path}")), "{path}");
+        }
+        let noted = POLICY.iter().filter(|rule| rule.noted == AuditLevel::Yes);
+        assert!(noted.map(|rule| rule.path).all(|path| !only_reads(path)));
+    }
+}

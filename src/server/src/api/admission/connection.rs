@@ -1,0 +1,163 @@
+//! A connection that is open: plain or TLS, with what is known of its other end.
+//!
+//! Its first words were read to open it and are handed on, so that whoever serves it sees all that was sent.
+//!
+//! Invariant: it holds one of the listener's slots until it is dropped, and ends when another connection is to have that, or when its
+//! other end takes nothing of what it was sent.
+
+use super::budget::stall_timeout::StallTimeout;
+use crate::connections::budget::ConnectionBudget;
+use crate::connections::slots::{ConnectionSlot, ConnectionUse};
+use rejoin_core::limits::transport::REQUESTS_PER_CONNECTION_MAX;
+use rejoin_security::connection::ConnectionInfo;
+use rejoin_security::revocation_guard::RevocationGuard;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
+use tonic::transport::server::Connected;
+
+/// What every HTTP/2 connection begins with (RFC 9113, 3.4).
+pub const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// Bytes with which every client of HTTP/2 begins: the preface, and the head of the settings that have to follow.
+pub type FirstWords = [u8; PREFACE.len() + 9];
+
+/// Its bytes.
+pub type Stream = Either<TcpStream, TlsStream<TcpStream>>;
+
+/// A connection that could be served.
+pub struct OpenedConnection {
+    pub stream: Stream,
+    pub first_words: FirstWords,
+    pub info: ConnectionInfo,
+    /// Of a connection on which a certificate was shown.
+    pub revocation_guard: Option<RevocationGuard>,
+}
+
+impl OpenedConnection {
+    pub fn holding(self, slot: ConnectionSlot, account: Arc<ConnectionBudget>) -> ServedConnection {
+        ServedConnection {
+            stream: self.stream,
+            first_words: self.first_words,
+            replayed: 0,
+            stall_timeout: StallTimeout::with(account, self.info.remote),
+            info: self.info,
+            revocation_guard: self.revocation_guard,
+            places: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX)),
+            slot,
+        }
+    }
+}
+
+/// A connection that is served, and holds one of the slots.
+pub struct ServedConnection {
+    stream: Stream,
+    /// They were read already.
+    first_words: FirstWords,
+    /// How many of them were handed on.
+    replayed: usize,
+    stall_timeout: StallTimeout,
+    info: ConnectionInfo,
+    revocation_guard: Option<RevocationGuard>,
+    /// One for each of its requests under way.
+    places: Arc<Semaphore>,
+    slot: ConnectionSlot,
+}
+
+impl ServedConnection {
+    fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        if self.slot.poll_end(cx).is_ready() {
+            return Err(io::ErrorKind::ConnectionAborted.into()); // Another connection has its slot.
+        }
+        match self.stall_timeout.is_over(cx) {
+            true => Err(io::ErrorKind::TimedOut.into()),
+            false => Ok(()),
+        }
+    }
+}
+
+/// What every request of a connection carries until it is counted.
+#[derive(Clone)]
+pub struct Arrived {
+    pub info: ConnectionInfo,
+    pub account: Arc<ConnectionBudget>,
+    /// Held by its requests until their answers begin.
+    pub places: Arc<Semaphore>,
+    pub connection: Arc<ConnectionUse>,
+}
+
+impl Connected for ServedConnection {
+    type ConnectInfo = Arrived;
+
+    fn connect_info(&self) -> Arrived {
+        Arrived {
+            info: self.info.clone(),
+            account: Arc::clone(self.stall_timeout.account()),
+            places: Arc::clone(&self.places),
+            connection: Arc::clone(self.slot.connection()),
+        }
+    }
+}
+
+impl AsyncRead for ServedConnection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let revocation_guard = self.revocation_guard.as_mut();
+        if revocation_guard.is_some_and(|revocation_guard| revocation_guard.poll_cut(cx).is_ready())
+        {
+            // Its certificate is revoked. Whoever serves the connection ends it with all that is open on it.
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        self.check(cx)?;
+        if self.replayed == self.first_words.len() {
+            return Pin::new(&mut self.stream).poll_read(cx, buffer);
+        }
+        let rest = &self.first_words[self.replayed..];
+        let taken = rest.len().min(buffer.remaining());
+        buffer.put_slice(&rest[..taken]);
+        self.replayed += taken;
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for ServedConnection {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.check(cx)?;
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.check(cx)?;
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.check(cx)?;
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+}

@@ -1,0 +1,310 @@
+//! The listeners of a node, each with every limit set.
+//!
+//! Clients, peers and those who look at the metrics are apart: a flood on one does not take the other's connections. See
+//! `docs/decisions/0005-listeners.md` and `0026-windows.md` for the numbers. How a connection is opened is `acceptor`.
+//!
+//! Invariant: connections, streams, headers, messages, what is unread and waiting are bounded on each.
+
+use super::access::authentication::AuthenticationLayer;
+use super::admission::acceptor::{Acceptor, incoming};
+use super::admission::budget::layer::BudgetLayer;
+use super::admission::connection_limit::LimitedListener;
+use super::admission::request_limit::RequestLimitLayer;
+use super::admission::shutdown::ShutdownLayer;
+use super::authorization::Guarded;
+use super::backups::BackupsService;
+use super::buckets::BucketsService;
+use super::cluster::ClusterService;
+use super::deadline::intercept;
+use super::kv::KvService;
+use super::metrics;
+use super::plugins::PluginsService;
+use crate::node::server::Node;
+use rejoin_core::limits::transport::{
+    CONNECTION_WINDOW_BYTES, PEER_CONNECTION_WINDOW_BYTES, PEER_STREAM_WINDOW_BYTES,
+    REQUESTS_PER_CONNECTION_MAX, RESETS_PENDING_MAX, STREAM_WINDOW_BYTES,
+};
+use rejoin_core::limits::{GET_BYTES_MAX, PEER_MESSAGE_BYTES_MAX};
+use rejoin_wire::proto::DESCRIPTORS;
+use rejoin_wire::proto::peer::peer_server::PeerServer;
+use rejoin_wire::proto::v1::backups_server::BackupsServer;
+use rejoin_wire::proto::v1::buckets_server::BucketsServer;
+use rejoin_wire::proto::v1::cluster_server::ClusterServer;
+use rejoin_wire::proto::v1::kv_server::KvServer;
+use rejoin_wire::proto::v1::plugins_server::PluginsServer;
+use std::convert::Infallible;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tonic::server::NamedService;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Server;
+use tonic_health::ServingStatus;
+use tonic_health::server::HealthReporter;
+use tonic_reflection::server::Builder;
+
+/// What reflection lists: the descriptors also hold the service of the other listener.
+const SERVED: [&str; 8] = [
+    <KvServer<Guarded<KvService>> as NamedService>::NAME,
+    <BucketsServer<Guarded<BucketsService>> as NamedService>::NAME,
+    <PluginsServer<Guarded<PluginsService>> as NamedService>::NAME,
+    <ClusterServer<Guarded<ClusterService>> as NamedService>::NAME,
+    <BackupsServer<Guarded<BackupsService>> as NamedService>::NAME,
+    "grpc.health.v1.Health",
+    "grpc.reflection.v1.ServerReflection",
+    "grpc.reflection.v1alpha.ServerReflection",
+];
+
+/// What HTTP/2's settings tell a client, so that it waits with the next one.
+const STREAMS_MAX: u32 = REQUESTS_PER_CONNECTION_MAX as u32;
+const PEER_STREAMS_MAX: u32 = 128;
+const HEADER_BYTES_MAX: u32 = 16 * 1024;
+const KEEP_ALIVE: Duration = Duration::from_secs(30);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A node that does not answer for so long is gone, and another process may have its name.
+const PEER_KEEP_ALIVE: Duration = Duration::from_secs(1);
+const PEER_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// After which a client is told to open another connection for its next requests. What is open on this one goes on to its
+/// end, however long that takes: a grace of tonic would cut it off without that word.
+const CONNECTION_AGE_MAX: Duration = Duration::from_secs(3600);
+/// Longer than any deadline of a get or put; an activation waits for the other nodes.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const DECODED_BYTES_MAX: usize = 2 * 1024 * 1024;
+const ENCODED_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// A key must stay readable whatever its siblings weigh, or nobody could ever replace them.
+const KV_ENCODED_BYTES_MAX: usize = GET_BYTES_MAX;
+
+/// Serves clients until `stop` resolves and open requests have ended.
+pub async fn serve_clients(
+    node: Arc<Node>,
+    listener: TcpListener,
+    stop: impl Future<Output = ()>,
+) -> anyhow::Result<()> {
+    let (health, health_service) = tonic_health::server::health_reporter();
+    set_health(&health, ServingStatus::NotServing).await;
+    // Told again by a task that ends with the server.
+    let joining = report_health(Arc::clone(&node), health);
+    let reflection = described().build_v1()?;
+    let old_reflection = described().build_v1alpha()?;
+    let kv = KvServer::new(Guarded(KvService::new(Arc::clone(&node))))
+        .max_decoding_message_size(DECODED_BYTES_MAX)
+        .max_encoding_message_size(KV_ENCODED_BYTES_MAX);
+    let buckets = BucketsServer::new(Guarded(BucketsService {
+        node: Arc::clone(&node),
+    }))
+    .max_decoding_message_size(DECODED_BYTES_MAX)
+    .max_encoding_message_size(ENCODED_BYTES_MAX);
+    let plugins = PluginsServer::new(Guarded(PluginsService {
+        node: Arc::clone(&node),
+    }))
+    .max_decoding_message_size(DECODED_BYTES_MAX)
+    .max_encoding_message_size(ENCODED_BYTES_MAX);
+    let backups = BackupsServer::new(Guarded(BackupsService::new(Arc::clone(&node))))
+        .max_decoding_message_size(DECODED_BYTES_MAX)
+        .max_encoding_message_size(2 * ENCODED_BYTES_MAX); // A whole catalog, and more.
+    let acceptor = Acceptor::Clients(Arc::clone(&node.transport), Arc::clone(&node.access));
+    let feed = Arc::clone(&node.feed);
+    let stop = async move {
+        stop.await;
+        feed.close(); // Watchers would keep their connections open for ever.
+    };
+    let closing = ShutdownLayer {
+        stopping: node.closing(),
+    };
+    let authentication = AuthenticationLayer::new(Arc::clone(&node.access));
+    let unread = Arc::clone(&node.unread.clients);
+    let slots = Arc::clone(&node.slots.clients);
+    let connections = incoming(listener, slots, acceptor, unread);
+    let cluster = ClusterServer::new(Guarded(ClusterService { node }))
+        .max_decoding_message_size(DECODED_BYTES_MAX)
+        .max_encoding_message_size(KV_ENCODED_BYTES_MAX); // It explains keys of any size.
+    let serving = for_clients(CONNECTION_AGE_MAX)
+        .layer(closing)
+        .layer(RequestLimitLayer {
+            stall_timeout: REQUEST_TIMEOUT,
+        })
+        .layer(BudgetLayer)
+        .layer(authentication)
+        .add_service(health_service)
+        .add_service(reflection)
+        .add_service(old_reflection)
+        .add_service(InterceptedService::new(kv, intercept))
+        .add_service(InterceptedService::new(buckets, intercept))
+        .add_service(InterceptedService::new(plugins, intercept))
+        .add_service(InterceptedService::new(cluster, intercept))
+        .add_service(InterceptedService::new(backups, intercept))
+        .serve_with_incoming_shutdown(connections, stop);
+    tokio::select! {
+        served = serving => Ok(served?),
+        never = joining => match never {},
+    }
+}
+
+/// What reflection tells, in either version: grpcurl before 1.9 and the reflection client of Python know `v1alpha` only.
+fn described() -> Builder<'static> {
+    let sets = [
+        DESCRIPTORS,
+        tonic_health::pb::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
+    ];
+    let builder = Builder::configure().include_reflection_service(false);
+    let builder = SERVED.into_iter().fold(builder, Builder::with_service_name);
+    sets.into_iter()
+        .fold(builder, Builder::register_encoded_file_descriptor_set)
+}
+
+/// What is set for the connections of clients.
+fn for_clients(age_max: Duration) -> Server {
+    limited(Server::builder())
+        .max_concurrent_streams(STREAMS_MAX)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_connection_age(age_max)
+}
+
+/// What is set for the connections of other nodes.
+fn for_peers() -> Server {
+    limited(Server::builder())
+        .http2_keepalive_interval(Some(PEER_KEEP_ALIVE))
+        .http2_keepalive_timeout(Some(PEER_KEEP_ALIVE_TIMEOUT))
+        .max_concurrent_streams(PEER_STREAMS_MAX)
+        .initial_stream_window_size(PEER_STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(PEER_CONNECTION_WINDOW_BYTES)
+}
+
+fn limited(server: Server) -> Server {
+    server
+        .tcp_nodelay(true)
+        .http2_keepalive_interval(Some(KEEP_ALIVE))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+        .http2_max_pending_accept_reset_streams(Some(RESETS_PENDING_MAX))
+        .http2_max_header_list_size(HEADER_BYTES_MAX)
+}
+
+/// Says whether the node serves; never ends.
+async fn report_health(node: Arc<Node>, mut health: HealthReporter) -> Infallible {
+    let told = async {
+        loop {
+            node.has_started().await;
+            set_health(&health, ServingStatus::Serving).await;
+            node.leaves().await;
+            set_health(&health, ServingStatus::NotServing).await;
+        }
+    };
+    tokio::select! {
+        () = told => {}
+        () = node.no_longer_serves() => {}
+    }
+    set_health(&health, ServingStatus::NotServing).await;
+    // Its watchers have read that, and would keep their connections open.
+    let mut closing = node.closing();
+    drop(closing.wait_for(|closing| *closing).await);
+    for service in HEALTH_SERVICES {
+        health.clear_service_status(service).await;
+    }
+    std::future::pending().await
+}
+
+/// The node as a whole, and its keys.
+const HEALTH_SERVICES: [&str; 2] = ["", <KvServer<Guarded<KvService>> as NamedService>::NAME];
+
+async fn set_health(health: &HealthReporter, status: ServingStatus) {
+    for service in HEALTH_SERVICES {
+        health.set_service_status(service, status).await;
+    }
+}
+
+/// Serves `/metrics` and `/healthz` until `stop` resolves.
+pub async fn serve_metrics(
+    node: Arc<Node>,
+    listener: TcpListener,
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> anyhow::Result<()> {
+    let listener = LimitedListener::new(listener);
+    axum::serve(listener, metrics::router(node))
+        .with_graceful_shutdown(stop)
+        .await?;
+    Ok(())
+}
+
+/// Serves the other nodes until `stop` resolves.
+pub async fn serve_peers(
+    node: Arc<Node>,
+    listener: TcpListener,
+    stop: impl Future<Output = ()>,
+) -> anyhow::Result<()> {
+    let acceptor = Acceptor::Peers(Arc::clone(&node.transport), Arc::clone(&node.access));
+    let peer = PeerServer::new(node.peer_service())
+        .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
+    let unread = Arc::clone(&node.unread.peers);
+    let slots = Arc::clone(&node.slots.peers);
+    let connections = incoming(listener, slots, acceptor, unread);
+    for_peers()
+        .layer(BudgetLayer)
+        .add_service(peer)
+        .serve_with_incoming_shutdown(connections, stop)
+        .await?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use std::io;
+
+    fn asking(method: &str) -> http::Request<()> {
+        let request = http::Request::post(format!("http://node/grpc.health.v1.Health/{method}"));
+        let request = request.header("content-type", "application/grpc");
+        request.body(()).expect("a request")
+    }
+
+    /// Asks for the health of the whole node; a watch goes on.
+    async fn ask(
+        requests: &h2::client::SendRequest<Bytes>,
+        method: &str,
+    ) -> Result<h2::RecvStream, h2::Error> {
+        let mut requests = requests.clone().ready().await?;
+        let (response, mut body) = requests.send_request(asking(method), false)?;
+        body.send_data(Bytes::from_static(&[0; 5]), true)?;
+        Ok(response.await?.into_body())
+    }
+
+    #[tokio::test]
+    async fn what_is_open_on_a_connection_that_is_too_old_goes_on_and_the_next_request_needs_another()
+     {
+        let (ours, theirs) = tokio::io::duplex(64 * 1024);
+        let (health, service) = tonic_health::server::health_reporter();
+        let connections = tokio_stream::iter([Ok::<_, io::Error>(theirs)]);
+        let serving = for_clients(Duration::from_millis(50)).add_service(service);
+        let serving = tokio::spawn(serving.serve_with_incoming(connections));
+        let (requests, connection) = h2::client::handshake(ours).await.expect("HTTP/2");
+        let connection = tokio::spawn(connection);
+        let mut watch = ask(&requests, "Watch").await.expect("a stream");
+        watch.data().await.expect("a message").expect("a frame");
+        let refused = async {
+            loop {
+                if let Err(refused) = ask(&requests, "Check").await {
+                    return refused;
+                }
+            }
+        };
+        let refused = tokio::time::timeout(Duration::from_secs(120), refused).await;
+        let refused = refused.expect("it grows old");
+        assert!(refused.is_go_away() && refused.is_remote(), "{refused:?}");
+        assert_eq!(refused.reason(), Some(h2::Reason::NO_ERROR));
+        health
+            .set_service_status("", ServingStatus::NotServing)
+            .await;
+        watch.data().await.expect("a message").expect("a frame");
+        drop((watch, requests));
+        connection
+            .await
+            .expect("no panic")
+            .expect("it is closed in order");
+        serving.await.expect("no panic").expect("it is served");
+    }
+}

@@ -1,0 +1,144 @@
+//! `rejoin.v1.Plugins`.
+
+pub(crate) mod activation;
+pub(crate) mod guests;
+pub(crate) mod shadow;
+pub(crate) mod unmerge;
+pub(crate) mod uploads;
+
+use super::status;
+use crate::node::server::Node;
+use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::proto::v1::plugins_server::Plugins;
+use std::sync::Arc;
+use tonic::{Request, Response, Status, Streaming};
+use uploads::encode;
+
+/// Takes plugins in and lists them.
+pub struct PluginsService {
+    pub node: Arc<Node>,
+}
+
+#[tonic::async_trait]
+impl Plugins for PluginsService {
+    async fn push(
+        &self,
+        request: Request<Streaming<proto::PushRequest>>,
+    ) -> Result<Response<proto::PushResponse>, Status> {
+        status::check_editable(&self.node)?;
+        let bytes = uploads::receive(&self.node, request.into_inner()).await?;
+        uploads::push(&self.node, bytes).await.map(Response::new)
+    }
+
+    type UploadStream = uploads::UploadEvents;
+
+    async fn upload(
+        &self,
+        request: Request<Streaming<proto::PushRequest>>,
+    ) -> Result<Response<Self::UploadStream>, Status> {
+        status::check_editable(&self.node)?;
+        let bytes = uploads::receive(&self.node, request.into_inner()).await?;
+        uploads::upload(&self.node, bytes).map(Response::new)
+    }
+
+    async fn list(
+        &self,
+        _: Request<proto::ListPluginsRequest>,
+    ) -> Result<Response<proto::ListPluginsResponse>, Status> {
+        let catalog = self.node.membership.catalog();
+        let plugins = catalog.plugins().map(|(digest, facts)| {
+            let bound = catalog
+                .buckets()
+                .filter(|(_, p)| p.plugins().any(|d| d == digest));
+            proto::PluginStatus {
+                plugin: Some(encode(digest, facts)),
+                is_ready: self.node.plugins.library().is_loaded(digest),
+                buckets: bound.map(|(name, _)| name.as_str().to_owned()).collect(),
+            }
+        });
+        Ok(Response::new(proto::ListPluginsResponse {
+            plugins: plugins.collect(),
+        }))
+    }
+
+    async fn remove(
+        &self,
+        request: Request<proto::RemovePluginRequest>,
+    ) -> Result<Response<proto::RemovePluginResponse>, Status> {
+        status::check_editable(&self.node)?;
+        let digest = activation::find(&self.node, &request.into_inner().plugin)?;
+        let catalog = self.node.membership.catalog();
+        let removed = self.node.membership.remove_plugin(digest).await;
+        let nodes_reached = removed.map_err(status::of_membership)? as u32;
+        Ok(Response::new(proto::RemovePluginResponse {
+            plugin: catalog.plugin(digest).map(|facts| encode(digest, facts)),
+            nodes_reached,
+            nodes_total: self.node.nodes_total() as u32,
+        }))
+    }
+
+    async fn stats(
+        &self,
+        request: Request<proto::PluginStatsRequest>,
+    ) -> Result<Response<proto::PluginStatsResponse>, Status> {
+        let stats = guests::stats(&self.node, request.into_inner())?;
+        Ok(Response::new(stats))
+    }
+
+    async fn logs(
+        &self,
+        request: Request<proto::PluginLogsRequest>,
+    ) -> Result<Response<proto::PluginLogsResponse>, Status> {
+        let logs = guests::logs(&self.node, request.into_inner())?;
+        Ok(Response::new(logs))
+    }
+
+    async fn activate(
+        &self,
+        request: Request<proto::ActivateRequest>,
+    ) -> Result<Response<proto::ActivateResponse>, Status> {
+        let activated = activation::activate(&self.node, request.into_inner()).await;
+        activated.map(Response::new)
+    }
+
+    async fn rollback(
+        &self,
+        request: Request<proto::RollbackRequest>,
+    ) -> Result<Response<proto::RollbackResponse>, Status> {
+        let rolled_back = activation::rollback(&self.node, request.into_inner()).await;
+        rolled_back.map(Response::new)
+    }
+
+    async fn pause(
+        &self,
+        request: Request<proto::PauseRequest>,
+    ) -> Result<Response<proto::PauseResponse>, Status> {
+        let paused = activation::pause(&self.node, request.into_inner()).await;
+        paused.map(Response::new)
+    }
+
+    type UnmergeStream = unmerge::Steps;
+
+    async fn unmerge(
+        &self,
+        request: Request<proto::UnmergeRequest>,
+    ) -> Result<Response<Self::UnmergeStream>, Status> {
+        unmerge::unmerge(&self.node, request.into_inner()).map(Response::new)
+    }
+
+    async fn shadow(
+        &self,
+        request: Request<proto::ShadowRequest>,
+    ) -> Result<Response<proto::ShadowResponse>, Status> {
+        let tried = shadow::shadow(&self.node, request.into_inner()).await;
+        tried.map(Response::new)
+    }
+
+    async fn shadow_report(
+        &self,
+        request: Request<proto::ShadowReportRequest>,
+    ) -> Result<Response<proto::ShadowReportResponse>, Status> {
+        let report = shadow::report(&self.node, request.into_inner()).await;
+        report.map(Response::new)
+    }
+}

@@ -1,0 +1,187 @@
+//! The first words of a connection between two nodes: cluster, name, ring, and the versions of the protocol.
+//!
+//! Sends nothing itself.
+//!
+//! Invariant: two nodes of different clusters or rings, or without a version in common, do not talk.
+
+use rejoin_core::metadata::departure::DiskId;
+use rejoin_core::metadata::facts::Speaks;
+use rejoin_core::names::NodeId;
+use rejoin_core::ring::partition::Partitions;
+use rejoin_wire::proto::peer::{Frame, Hello};
+use tonic::Status;
+
+/// Capabilities that a hello may name.
+const CAPABILITIES_MAX: usize = 64;
+
+/// Who this node is towards its peers.
+#[derive(Debug, Clone)]
+pub struct PeerIdentity {
+    pub cluster: String,
+    pub node: NodeId,
+    pub partitions: Partitions,
+    pub speaks: Speaks,
+    /// Names this process.
+    pub process: u64,
+    /// Wall clock of its start if an operator wants it to take the place of another process of its name, else 0.
+    pub takes_over_ms: u64,
+}
+
+/// The process at the other end of a stream, as it has said.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeerProcess {
+    pub node: NodeId,
+    pub disk: DiskId,
+    /// 0 if it does not say.
+    pub process: u64,
+    pub takes_over_ms: u64,
+}
+
+impl PeerIdentity {
+    /// `disk` is what the data folder is called now.
+    pub fn hello(&self, disk: DiskId) -> Frame {
+        Frame {
+            hello: Some(Hello {
+                cluster: self.cluster.clone(),
+                node: self.node.as_str().to_owned(),
+                version: self.speaks.min,
+                partitions: u32::from(self.partitions.count()),
+                version_min: self.speaks.min,
+                version_max: self.speaks.max,
+                capabilities: Vec::new(),
+                disk: disk.0,
+                process: self.process,
+                takes_over_ms: self.takes_over_ms,
+            }),
+            ..Frame::default()
+        }
+    }
+
+    /// The peer behind a first frame, if it belongs to this cluster.
+    pub fn check(&self, frame: Frame) -> Result<PeerProcess, Status> {
+        let hello = frame
+            .hello
+            .ok_or_else(|| Status::invalid_argument("the first frame has no hello"))?;
+        if hello.cluster != self.cluster {
+            return Err(Status::failed_precondition(format!(
+                "this is the cluster {:?}, not {:?}; check `cluster` in the configuration",
+                self.cluster, hello.cluster
+            )));
+        }
+        self.check_speech(&hello)?;
+        let ours = u32::from(self.partitions.count());
+        if hello.partitions != ours {
+            return Err(Status::failed_precondition(format!(
+                "this ring has {ours} partitions, not {}; `partitions` must be the same on every node, for ever",
+                hello.partitions
+            )));
+        }
+        let node = NodeId::new(&hello.node);
+        Ok(PeerProcess {
+            node: node.map_err(|error| Status::invalid_argument(error.to_string()))?,
+            disk: DiskId(hello.disk),
+            process: hello.process,
+            takes_over_ms: hello.takes_over_ms,
+        })
+    }
+
+    /// Two nodes use the highest version that both speak; without one they do not talk.
+    #[allow(clippy::result_large_err)] // Its caller returns it as it is.
+    fn check_speech(&self, hello: &Hello) -> Result<u32, Status> {
+        let (ours, theirs) = (self.speaks, speaks_of(hello));
+        if hello.capabilities.len() > CAPABILITIES_MAX {
+            return Err(Status::invalid_argument(
+                "the hello has too many capabilities",
+            ));
+        }
+        ours.common(theirs).ok_or_else(|| {
+            Status::failed_precondition(format!(
+                "this node speaks versions {} to {} of the peer protocol, not {} to {}; upgrade one release at a time",
+                ours.min, ours.max, theirs.min, theirs.max
+            ))
+        })
+    }
+}
+
+/// A node may only be called what its certificate names.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+pub fn check_named(peer: &NodeId, certificate: &str) -> Result<(), Status> {
+    match peer.as_str() == certificate {
+        true => Ok(()),
+        false => Err(Status::permission_denied(format!(
+            "this peer says that it is node {peer}, and its certificate names node {certificate}; give each node its own certificate"
+        ))),
+    }
+}
+
+/// A node of the time before there were several versions names one.
+fn speaks_of(hello: &Hello) -> Speaks {
+    match hello.version_max {
+        0 => Speaks {
+            min: hello.version,
+            max: hello.version,
+        },
+        max => Speaks {
+            min: hello.version_min,
+            max,
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn identity(speaks: Speaks) -> PeerIdentity {
+        PeerIdentity {
+            cluster: "dev".to_owned(),
+            node: NodeId::new("n1").expect("a good name"),
+            partitions: Partitions::new(64).expect("a good number"),
+            speaks,
+            process: 7,
+            takes_over_ms: 0,
+        }
+    }
+
+    fn hello(min: u32, max: u32) -> Hello {
+        let frame = identity(Speaks { min, max }).hello(DiskId(1));
+        frame.hello.expect("a hello")
+    }
+
+    #[test]
+    fn two_nodes_speak_the_highest_version_that_both_know_or_do_not_talk() {
+        let ours = identity(Speaks { min: 3, max: 5 });
+        for (min, max, common) in [(3, 3, 3), (3, 4, 4), (4, 9, 5), (5, 6, 5), (3, 5, 5)] {
+            let found = ours.check_speech(&hello(min, max));
+            assert_eq!(found.ok(), Some(common), "{min} to {max}");
+        }
+        for (min, max) in [(1, 2), (6, 9)] {
+            let refused = ours.check_speech(&hello(min, max)).expect_err("too far");
+            assert!(refused.message().contains("3 to 5"), "{refused}");
+        }
+    }
+
+    #[test]
+    fn a_node_is_only_what_its_certificate_names() {
+        let n1 = NodeId::new("n1").expect("a good name");
+        assert!(check_named(&n1, "n1").is_ok());
+        for other in ["n2", "n1.", "N1", ""] {
+            let refused = check_named(&n1, other).expect_err("another");
+            assert_eq!(refused.code(), tonic::Code::PermissionDenied);
+            assert!(refused.message().contains("its own certificate"));
+        }
+    }
+
+    #[test]
+    fn a_hello_that_names_one_version_means_that_one() {
+        let old = |version| Hello {
+            version,
+            version_min: 0,
+            version_max: 0,
+            ..hello(3, 3)
+        };
+        let ours = identity(Speaks { min: 3, max: 5 });
+        assert_eq!(ours.check_speech(&old(3)).ok(), Some(3));
+        assert!(ours.check_speech(&old(2)).is_err());
+    }
+}

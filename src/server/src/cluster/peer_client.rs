@@ -1,0 +1,422 @@
+//! Keeps one stream to every other node, for as long as this node runs.
+//!
+//! Long-lived and batched: many messages travel in one frame when many wait. Knows nothing of what they say.
+//!
+//! Invariant: a peer counts as connected only after both sides have said who they are (`handshake`).
+
+use super::certificates::{connect, peer_url};
+use super::handshake::{PeerIdentity, PeerProcess, check_named};
+use super::membership_handle::{Hearing, MembershipHandle};
+use super::message_age::{FrameAge, Queued};
+use super::peer_filter::PeerFilter;
+use super::peers::{NameTaken, OutgoingMessage, PeerLink, Peers};
+use crate::runtime::shard_router::ShardRouter;
+use anyhow::Context as _;
+use futures_util::{FutureExt as _, StreamExt as _};
+use rejoin_core::limits::PEER_MESSAGE_BYTES_MAX;
+use rejoin_core::limits::transport::{PEER_CONNECTION_WINDOW_BYTES, PEER_STREAM_WINDOW_BYTES};
+use rejoin_core::membership::gossip::Gossip;
+use rejoin_core::membership::snapshot::Snapshot;
+use rejoin_core::metadata::departure::DiskId;
+use rejoin_core::names::NodeId;
+use rejoin_security::access::Access;
+use rejoin_security::revocation_guard::RevocationGuard;
+use rejoin_security::transport::Transport;
+use rejoin_wire::peer::{decode, encode};
+use rejoin_wire::proto::peer::Frame;
+use rejoin_wire::proto::peer::peer_client::PeerClient;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::{mpsc, watch};
+use tokio_stream::Stream;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Request, Status, Streaming};
+
+/// Messages of one frame.
+const BATCH_MAX: usize = 256;
+/// From here on a frame is full.
+const BATCH_BYTES: usize = 1024 * 1024;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// A peer that is silent for longer is gone, or so busy that others should be asked.
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// From the first packet to the peer's hello.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// How soon a peer that another task has dialled already is looked at again.
+const AGAIN_INTERVAL: Duration = Duration::from_secs(1);
+/// How soon a peer is dialled again whose certificate was refused, or that refused ours: somebody has to act first, and
+/// each attempt is a line in its log.
+const REFUSED_INTERVAL: Duration = Duration::from_secs(5);
+/// How soon a seed is looked at again that need not be dialled.
+const SEED_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Whom to dial.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DialTarget {
+    /// A node that is known by name.
+    Node(NodeId),
+    /// Whoever is there: it says its name (4.8.2).
+    Seed,
+}
+
+/// What a dialled connection serves.
+#[derive(Clone)]
+pub struct PeerContext {
+    pub identity: PeerIdentity,
+    pub peers: Arc<Peers>,
+    pub shard_router: ShardRouter,
+    pub membership: Arc<MembershipHandle>,
+    pub transport: Arc<Transport>,
+    pub access: Arc<Access>,
+}
+
+/// Dials one address again and again until `stopping` says so.
+pub async fn keep_connected(
+    target: DialTarget,
+    address: String,
+    exchange: PeerContext,
+    mut stopping: watch::Receiver<bool>,
+) {
+    let mut backoff = BACKOFF_MIN;
+    let mut complaint = Complaint::default();
+    let mut seen = match &target {
+        DialTarget::Node(peer) => Some(peer.clone()),
+        DialTarget::Seed => None,
+    };
+    loop {
+        let mut met = None;
+        let dialled = tokio::select! {
+            dialled = exchange.dial(&address, &mut seen, &mut met) => Some(dialled),
+            _ = stopping.wait_for(|stop| *stop) => None,
+        };
+        let Some(dialled) = dialled else {
+            return exchange.part(met).await;
+        };
+        let pause = match dialled {
+            Ok(Dialled::Served) => {
+                backoff = BACKOFF_MIN;
+                backoff
+            }
+            Ok(Dialled::NotNeeded) => match &target {
+                DialTarget::Node(_) => AGAIN_INTERVAL,
+                DialTarget::Seed => SEED_INTERVAL,
+            },
+            Err(error) if is_taken(&error) => {
+                complaint.say(&target, &address, format!("{error:#}"));
+                backoff // The other process may have ended a moment ago.
+            }
+            Err(error) => {
+                if let DialTarget::Node(peer) = &target
+                    && let Some(link) = exchange.peers.meet(peer)
+                    && link.on_not_reached()
+                {
+                    exchange.shard_router.tell_of(peer, false).await;
+                }
+                let is_refused = complaint.about(&target, &address, format!("{error:#}"));
+                if target == DialTarget::Seed {
+                    seen = None; // Somebody else may be there now.
+                }
+                if is_refused {
+                    REFUSED_INTERVAL
+                } else {
+                    backoff
+                }
+            }
+        };
+        exchange.part(met).await;
+        tokio::select! {
+            () = tokio::time::sleep(pause) => {}
+            _ = stopping.wait_for(|stop| *stop) => break,
+        }
+        backoff = (backoff * 2).min(BACKOFF_MAX);
+    }
+}
+
+/// Says once why a peer that is there cannot be talked to: an operator has to do something about it. That a peer is not
+/// there is no news.
+#[derive(Default)]
+struct Complaint {
+    last: String,
+}
+
+impl Complaint {
+    fn say(&mut self, target: &DialTarget, address: &str, error: String) {
+        if error != self.last {
+            tracing::warn!(?target, address, error, "not connected");
+            self.last = error;
+        }
+    }
+
+    /// Whether it is of that kind.
+    fn about(&mut self, target: &DialTarget, address: &str, error: String) -> bool {
+        let is_refusal = ["certificate", "alert", "corrupt message"]
+            .iter()
+            .any(|word| error.contains(word));
+        match is_refusal && error != self.last {
+            true => tracing::warn!(?target, address, error, "not connected"),
+            false => tracing::debug!(?target, address, error, "not connected"),
+        }
+        if is_refusal {
+            self.last = error;
+        }
+        is_refusal
+    }
+}
+
+/// Whether there is no connection because another process has the name, here or there.
+fn is_taken(error: &anyhow::Error) -> bool {
+    let status = error.downcast_ref::<Status>();
+    let is_refused = status.is_some_and(|status| status.code() == Code::AlreadyExists);
+    is_refused || error.downcast_ref::<NameTaken>().is_some()
+}
+
+enum Dialled {
+    /// It was up for a while.
+    Served,
+    /// Somebody that this node is connected to already, or is itself.
+    NotNeeded,
+}
+
+impl PeerContext {
+    /// Connects, and serves the stream until it breaks. `seen` is who has to be there, or was; `met` is who has to be
+    /// told when it ends.
+    async fn dial(
+        &self,
+        address: &str,
+        seen: &mut Option<NodeId>,
+        met: &mut Option<(NodeId, Arc<PeerLink>)>,
+    ) -> anyhow::Result<Dialled> {
+        let known = seen.as_ref().and_then(|peer| self.peers.link(peer));
+        let is_me = seen.as_ref() == Some(self.peers.me());
+        if is_me || self.peers.is_closed() || known.is_some_and(|link| link.is_connected()) {
+            return Ok(Dialled::NotNeeded);
+        }
+        // A connection that is closed while it is being set up has been seen to leave the call without an answer.
+        let opening = tokio::time::timeout(OPEN_TIMEOUT, self.open(address, seen.as_ref()));
+        let mut opened = opening
+            .await
+            .context("opening the stream took too long")??;
+        let process = opened.peer.clone();
+        let peer = process.node.clone();
+        let is_seed = seen.is_none();
+        if let Some(expected) = seen {
+            anyhow::ensure!(peer == *expected, "{address} is {peer}, not {expected}");
+        }
+        let link = self.peers.meet(&peer).context("too many nodes are known")?;
+        *seen = Some(peer.clone());
+        if peer == *self.peers.me() {
+            return Ok(Dialled::NotNeeded);
+        }
+        if let Hearing::Departed = self.membership.hearing(&peer, process.disk) {
+            anyhow::bail!("{peer} has left the cluster with disk {}", process.disk);
+        }
+        let mut claim = link.claim(&process, |disk| self.membership.has_departed(&peer, disk))?;
+        let (channel, shard_router) = (opened.channel, &self.shard_router);
+        let Some(queue) = link.connect(&peer, channel, shard_router, met).await else {
+            self.membership.seed(peer);
+            return Ok(Dialled::NotNeeded);
+        };
+        anyhow::ensure!(
+            opened.first.send(queue).await.is_ok(),
+            "the stream broke at once"
+        );
+        tracing::info!(%peer, address, "connected");
+        if is_seed {
+            self.membership.seed(peer.clone());
+        }
+        self.membership.met(peer.clone());
+        let reason = tokio::select! {
+            reason = self.serve(&process, &link, &mut opened.incoming) => reason,
+            () = is_cut(&mut opened.revocation_guard) => "the certificate of the peer is revoked".to_owned(),
+            why = self.peers.closed() => why,
+            () = claim.displaced() => "another process has taken its name".to_owned(),
+            why = self.changed(&process, opened.disk) => why,
+        };
+        tracing::info!(%peer, reason, "disconnected");
+        Ok(Dialled::Served)
+    }
+
+    async fn open(&self, address: &str, expected: Option<&NodeId>) -> anyhow::Result<Opened> {
+        let endpoint = endpoint(peer_url(&self.transport, address))?;
+        let connected = connect(&self.transport, endpoint, expected).await?;
+        let (first, rest) = mpsc::channel(1);
+        let disk = self.membership.snapshot().disk;
+        let outgoing = outgoing(self.identity.hello(disk), rest);
+        let mut client = client(connected.channel.clone());
+        let mut incoming = client.link(Request::new(outgoing)).await?.into_inner();
+        let hello = incoming.message().await?;
+        let peer = self.identity.check(hello.unwrap_or_default())?;
+        if let Some(named) = &connected.certificate {
+            check_named(&peer.node, named.as_str())?;
+        }
+        Ok(Opened {
+            peer,
+            disk,
+            channel: connected.channel,
+            first,
+            incoming,
+            revocation_guard: connected.revocation_guard,
+        })
+    }
+
+    /// Resolves when the peer has left the cluster for good, or this node has and starts over: the other side has to be told
+    /// who it is now.
+    async fn changed(&self, peer: &PeerProcess, mine: DiskId) -> String {
+        let mut published = self.membership.watch();
+        let is_over = |snapshot: &Arc<Snapshot>| {
+            snapshot.disk != mine || snapshot.catalog.departed(&peer.node, peer.disk).is_some()
+        };
+        if published.wait_for(is_over).await.is_err() {
+            std::future::pending::<()>().await; // The node is going down.
+        }
+        "one of the two has left the cluster".to_owned()
+    }
+
+    /// The stream is gone: whatever was asked on it is answered with a failure.
+    async fn part(&self, met: Option<(NodeId, Arc<PeerLink>)>) {
+        if let Some((peer, link)) = met {
+            link.disconnect(&peer, &self.shard_router).await;
+        }
+    }
+
+    /// Hands answers to their shards until the stream ends; says why it did.
+    async fn serve(
+        &self,
+        peer: &PeerProcess,
+        link: &PeerLink,
+        incoming: &mut Streaming<Frame>,
+    ) -> String {
+        let reception = PeerFilter {
+            peer,
+            link,
+            remote: None,
+            shard_router: &self.shard_router,
+            membership: &self.membership,
+            access: &self.access,
+        };
+        let mut age = FrameAge::new(Instant::now());
+        loop {
+            match incoming.message().await {
+                Ok(Some(frame)) => {
+                    let since = age.read(Instant::now(), frame.waited_ms);
+                    for letter in letters(frame) {
+                        if let Ok(OutgoingMessage::Message(message)) = &letter {
+                            link.on_answer(message);
+                        }
+                        // A request on this stream is answered on the one that its sender dials.
+                        drop(reception.take(letter, since).await);
+                    }
+                    age.done(Instant::now());
+                }
+                Ok(None) => return "the peer closed the stream".to_owned(),
+                Err(status) => return status.message().to_owned(),
+            }
+        }
+    }
+}
+
+/// A stream to a peer that has said who it is.
+struct Opened {
+    peer: PeerProcess,
+    /// Of this node, as it has said.
+    disk: DiskId,
+    channel: Channel,
+    /// Takes the queue of what is to be sent.
+    first: mpsc::Sender<mpsc::Receiver<Queued<OutgoingMessage>>>,
+    incoming: Streaming<Frame>,
+    revocation_guard: Option<RevocationGuard>,
+}
+
+/// Never, on a connection without certificates.
+async fn is_cut(revocation_guard: &mut Option<RevocationGuard>) {
+    match revocation_guard {
+        Some(revocation_guard) => revocation_guard.is_cut().await,
+        None => std::future::pending().await,
+    }
+}
+
+fn endpoint(url: String) -> anyhow::Result<Endpoint> {
+    Ok(Endpoint::from_shared(url)?
+        .connect_timeout(CONNECT_TIMEOUT)
+        .tcp_nodelay(true)
+        .http2_keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .keep_alive_while_idle(true)
+        .initial_stream_window_size(PEER_STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(PEER_CONNECTION_WINDOW_BYTES))
+}
+
+/// The hello, and once the peer has answered it, whatever is queued.
+fn outgoing(
+    hello: Frame,
+    mut queue: mpsc::Receiver<mpsc::Receiver<Queued<OutgoingMessage>>>,
+) -> impl Stream<Item = Frame> + Send + 'static {
+    let frames = async move {
+        match queue.recv().await {
+            Some(queue) => frames(queue).left_stream(),
+            None => futures_util::stream::empty().right_stream(),
+        }
+    };
+    tokio_stream::once(hello).chain(frames.flatten_stream())
+}
+
+/// Queued letters, as many in one frame as wait.
+pub fn frames(
+    queue: mpsc::Receiver<Queued<OutgoingMessage>>,
+) -> impl Stream<Item = Frame> + Send + 'static {
+    futures_util::stream::unfold(queue, async |mut queue| {
+        let mut frame = Frame::default();
+        let first = queue.recv().await?;
+        frame.waited_ms = first.waited_ms(); // Those behind it have waited for less.
+        let mut bytes = enclose(&mut frame, first.letter);
+        let mut letters = 1;
+        while letters < BATCH_MAX && bytes < BATCH_BYTES {
+            let Ok(next) = queue.try_recv() else { break };
+            bytes += enclose(&mut frame, next.letter);
+            letters += 1;
+        }
+        Some((frame, queue))
+    })
+}
+
+/// Puts a letter into a frame; says what it weighs.
+fn enclose(frame: &mut Frame, letter: OutgoingMessage) -> usize {
+    match letter {
+        OutgoingMessage::Message(message) => {
+            frame.envelopes.push(encode(&message));
+            message.size_bytes()
+        }
+        OutgoingMessage::Gossip { gossip, is_full } => {
+            frame.is_full = is_full;
+            let gossip = gossip.encode();
+            let bytes = gossip.len();
+            frame.gossip.push(gossip);
+            bytes
+        }
+    }
+}
+
+/// What a frame holds; an error says what cannot be read of it.
+pub fn letters(frame: Frame) -> impl Iterator<Item = Result<OutgoingMessage, String>> {
+    let message = |envelope| match decode(envelope) {
+        Ok(message) => Ok(OutgoingMessage::Message(message)),
+        Err(error) => Err(error.to_string()),
+    };
+    let is_full = frame.is_full;
+    let gossip = move |bytes| match Gossip::decode(bytes) {
+        Ok(gossip) => Ok(OutgoingMessage::Gossip { gossip, is_full }),
+        Err(error) => Err(format!("gossip {error}")),
+    };
+    let messages = frame.envelopes.into_iter().map(message);
+    let gossip = frame.gossip.into_iter().map(gossip);
+    messages.chain(gossip)
+}
+
+/// A client for the calls beside the stream.
+pub fn client(channel: Channel) -> PeerClient<Channel> {
+    PeerClient::new(channel)
+        .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
+}

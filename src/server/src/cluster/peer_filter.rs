@@ -1,0 +1,65 @@
+//! Lets through what a peer says on a stream, as far as its membership allows.
+//!
+//! Both directions use it: streams that a peer dialled, and those that this node did. Answers nothing itself.
+//!
+//! Invariant: shards hear members alone; the membership node hears everybody but departed disks, and decides itself whom it
+//! believes; nobody chooses how many lines are written about him.
+
+use super::handshake::PeerProcess;
+use super::membership_handle::{Hearing, MembershipHandle};
+use super::peers::{OutgoingMessage, PeerLink};
+use crate::runtime::shard_router::ShardRouter;
+use rejoin_core::machine::message::Message;
+use rejoin_security::access::Access;
+use std::net::SocketAddr;
+use std::time::Instant;
+
+/// What one stream brings.
+pub struct PeerFilter<'a> {
+    pub peer: &'a PeerProcess,
+    pub link: &'a PeerLink,
+    /// Where it comes from, if it came by itself.
+    pub remote: Option<SocketAddr>,
+    pub shard_router: &'a ShardRouter,
+    pub membership: &'a MembershipHandle,
+    pub access: &'a Access,
+}
+
+impl PeerFilter<'_> {
+    /// Hands a letter to whom it is for. What is returned is the answer to a request that was turned away: its sender may
+    /// have become a member a moment ago, and this node may not know it yet.
+    pub async fn take(
+        &self,
+        letter: Result<OutgoingMessage, String>,
+        since: Instant,
+    ) -> Option<Message> {
+        let (peer, disk) = (&self.peer.node, self.peer.disk);
+        match (letter, self.membership.hearing(peer, disk)) {
+            (Ok(OutgoingMessage::Gossip { .. }), Hearing::Departed) => {
+                self.membership.on_departed(peer.clone(), disk);
+                None
+            }
+            (Ok(OutgoingMessage::Gossip { gossip, is_full }), _) => {
+                self.link.note_full(is_full);
+                self.membership.hear(peer.clone(), gossip);
+                None
+            }
+            (Ok(OutgoingMessage::Message(message)), Hearing::Known) => {
+                self.shard_router.deliver_since(peer, message, since).await;
+                None
+            }
+            (Ok(OutgoingMessage::Message(message)), _) => {
+                self.refuse(&format!("{peer} takes no part in this cluster"));
+                message.undelivered()
+            }
+            (Err(error), _) => {
+                self.refuse(&format!("a message of {peer} cannot be read: {error}"));
+                None
+            }
+        }
+    }
+
+    fn refuse(&self, why: &str) {
+        self.access.refused_peer(self.remote, why);
+    }
+}

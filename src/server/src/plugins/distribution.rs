@@ -1,0 +1,314 @@
+//! The plugins of the cluster on this node: fetched from peers, made ready. `uploads` takes them in from clients.
+//!
+//! Checks, compiles and runs nothing itself: `wasm` does. A plugin is known by the digest of its bytes, so
+//! it does not matter which peer they come from.
+//!
+//! Invariant: bytes from a peer pass the same checks as bytes from a client.
+
+use super::law_check::LawCheckRunner;
+use crate::cluster::membership_handle::MembershipHandle;
+use crate::cluster::peer_client::client;
+use crate::cluster::peers::Peers;
+use anyhow::Context as _;
+use bytes::{Bytes, BytesMut};
+use rejoin_core::limits::PLUGIN_BYTES_MAX;
+use rejoin_core::limits::versions::UPLOADS_MAX;
+use rejoin_core::names::Digest;
+use rejoin_sandbox::library::{Library, name_of};
+use rejoin_sandbox::upload_error::UploadError;
+use rejoin_system::supervisor::{blocking, for_request};
+use rejoin_wire::proto::peer as proto;
+use std::convert::Infallible;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Mutex, RwLock, Semaphore, watch};
+use tonic::transport::Channel;
+
+/// How long a fetch from one peer may take.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
+/// How soon a plugin that could not be had is asked for again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The plugins of one node.
+pub struct Plugins {
+    library: Arc<Library>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) membership: Arc<MembershipHandle>,
+    /// Places of uploads under way.
+    pub(crate) uploads: Arc<Semaphore>,
+    /// Read while an upload is on the disk and not yet in the catalog, written while files are deleted that the catalog does
+    /// not name. Held across both.
+    pub(crate) arriving: RwLock<()>,
+    /// One fetch at a time: a peer's request and the catalog's change name the same plugin. Held over the fetch.
+    staging: Mutex<()>,
+    gate: LawCheckRunner,
+}
+
+/// Why a push failed.
+#[derive(Debug, thiserror::Error)]
+pub enum PushError {
+    #[error(transparent)]
+    Upload(#[from] UploadError),
+    #[error(transparent)]
+    Registry(#[from] crate::cluster::membership_handle::MembershipError),
+    /// Nothing was begun.
+    #[error(
+        "this node has {UPLOADS_MAX} uploads under way; retry when one has ended, or push at another node"
+    )]
+    TooMany,
+    /// Nothing was kept of it.
+    #[error(
+        "P063 {name}@{version} is the plugin {holder} already; raise the version in the description of the new one and push it again"
+    )]
+    Taken {
+        name: String,
+        version: String,
+        holder: Digest,
+    },
+}
+
+impl Plugins {
+    pub fn new(
+        library: Arc<Library>,
+        peers: Arc<Peers>,
+        membership: Arc<MembershipHandle>,
+        data: &Path,
+    ) -> Self {
+        let gate = LawCheckRunner::new(Arc::clone(&library), data);
+        Self {
+            library,
+            peers,
+            membership,
+            uploads: Arc::new(Semaphore::new(UPLOADS_MAX)),
+            arriving: RwLock::default(),
+            staging: Mutex::default(),
+            gate,
+        }
+    }
+
+    /// Where plugins are checked.
+    pub fn gate(&self) -> &LawCheckRunner {
+        &self.gate
+    }
+
+    pub fn library(&self) -> &Arc<Library> {
+        &self.library
+    }
+
+    /// Makes a plugin ready on this node, fetching it if need be. What was begun goes on when nobody waits any more.
+    pub async fn stage(self: &Arc<Self>, digest: Digest) -> anyhow::Result<()> {
+        if self.library.is_loaded(digest) {
+            return Ok(());
+        }
+        let plugins = Arc::clone(self);
+        for_request("fetching a plugin", async move {
+            plugins.stage_here(digest).await
+        })
+        .await?
+    }
+
+    async fn stage_here(&self, digest: Digest) -> anyhow::Result<()> {
+        let _staging = self.staging.lock().await;
+        if self.library.has(digest).await? {
+            self.library.prepare(digest).await?;
+            return Ok(());
+        }
+        self.fetch_here(digest).await
+    }
+
+    async fn fetch_here(&self, digest: Digest) -> anyhow::Result<()> {
+        let bytes = self.fetch(digest).await?;
+        self.library.admit(bytes).await?;
+        tracing::info!(?digest, "fetched a plugin");
+        Ok(())
+    }
+
+    async fn fetch(&self, digest: Digest) -> anyhow::Result<Bytes> {
+        for (peer, channel) in self.peers.connected() {
+            let fetched = tokio::time::timeout(FETCH_TIMEOUT, fetch_from(channel, digest)).await;
+            match fetched {
+                Ok(Ok(bytes)) if name_of(&bytes).await? == digest => return Ok(bytes),
+                Ok(Ok(_)) => tracing::warn!(%peer, ?digest, "a peer sent other bytes"),
+                Ok(Err(error)) => {
+                    tracing::debug!(%peer, ?digest, error = format!("{error:#}"), "not fetched")
+                }
+                Err(_) => tracing::debug!(%peer, ?digest, "not fetched in time"),
+            }
+        }
+        anyhow::bail!("no connected peer has the plugin {digest}")
+    }
+
+    /// Has ready on this node what the catalog names, and nothing else on its disk, until told to stop. What is being fetched
+    /// then is left alone.
+    pub async fn keep_as_listed(self: Arc<Self>, mut stopping: watch::Receiver<bool>) {
+        let working = self.follow_the_catalog();
+        tokio::select! {
+            never = working => match never {},
+            _ = stopping.wait_for(|stop| *stop) => {}
+        }
+    }
+
+    async fn follow_the_catalog(self: &Arc<Self>) -> Infallible {
+        let mut changed = self.membership.watch();
+        let mut damaged = self.library.damaged();
+        loop {
+            damaged.mark_unchanged();
+            let all_ready = self.make_ready().await;
+            let all_whole = self.mend().await;
+            let all_deleted = self.delete_unlisted().await;
+            tokio::select! {
+                _ = changed.changed() => {}
+                _ = damaged.changed() => {}
+                () = tokio::time::sleep(RETRY_INTERVAL), if !all_ready || !all_whole || !all_deleted => {}
+            }
+        }
+    }
+
+    /// Has the bytes of plugins again whose files have rotted. They work meanwhile, if they did before.
+    async fn mend(&self) -> bool {
+        let damaged = self.library.damaged().borrow().clone();
+        let mut all_whole = true;
+        for digest in damaged {
+            let _staging = self.staging.lock().await;
+            if let Err(error) = self.fetch_here(digest).await {
+                tracing::debug!(?digest, error = format!("{error:#}"), "not mended");
+                all_whole = false;
+            }
+        }
+        all_whole
+    }
+
+    /// Fetches and compiles what this node lacks.
+    async fn make_ready(self: &Arc<Self>) -> bool {
+        if !self.membership.knows(self.peers.me()) {
+            return true; // Nobody gives it any before it takes part, and then its catalog changes.
+        }
+        let catalog = self.membership.catalog();
+        let mut all_ready = true;
+        for (digest, _) in catalog.plugins() {
+            if let Err(error) = self.stage(digest).await {
+                let error = format!("{error:#}");
+                tracing::debug!(?digest, error, "a plugin is not ready");
+                all_ready = false;
+            }
+        }
+        all_ready
+    }
+
+    /// Deletes removed plugins, bytes and native code, also those that were removed while this node was away, and what an
+    /// upload left that ended with the process. False: there may be more that cannot be judged or deleted yet.
+    async fn delete_unlisted(&self) -> bool {
+        let Ok(_no_upload) = self.arriving.try_write() else {
+            return false;
+        };
+        let library = Arc::clone(&self.library);
+        let stored = blocking("listing the plugins", move || library.list()).await;
+        let Ok(Ok(stored)) = stored else {
+            return false;
+        };
+        let mut is_done = true;
+        for digest in stored {
+            let is_unlisted = || self.membership.catalog().plugin(digest).is_none();
+            if !is_unlisted() {
+                continue;
+            }
+            // What this catalog has never named may be named by that of another node, which this one has yet to hear of.
+            let is_removed = self.membership.catalog().has_removed_plugin(digest);
+            if !is_removed && !self.membership.has_agreed() {
+                is_done &= self.membership.has_heard(); // Of a member without others nothing is awaited.
+                continue;
+            }
+            match self.library.remove_if(digest, is_unlisted).await {
+                Ok(()) => {
+                    tracing::info!(?digest, "deleted a plugin that the cluster does not have")
+                }
+                Err(error) => {
+                    tracing::warn!(?digest, %error, "a removed plugin cannot be deleted");
+                    is_done = false;
+                }
+            }
+        }
+        is_done
+    }
+}
+
+async fn fetch_from(channel: Channel, digest: Digest) -> anyhow::Result<Bytes> {
+    let request = proto::FetchPluginRequest {
+        digest: Bytes::copy_from_slice(&digest.0),
+    };
+    let mut chunks = client(channel).fetch_plugin(request).await?.into_inner();
+    let mut bytes = BytesMut::new();
+    while let Some(chunk) = chunks.message().await.context("a chunk")? {
+        anyhow::ensure!(
+            bytes.len() + chunk.chunk.len() <= PLUGIN_BYTES_MAX,
+            "more than {PLUGIN_BYTES_MAX} bytes"
+        );
+        bytes.extend_from_slice(&chunk.chunk);
+    }
+    Ok(bytes.freeze())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::membership_task::tests::working;
+    use crate::runtime::shard_router::ShardRouter;
+    use rejoin_core::metadata::row::PluginFacts;
+    use rejoin_core::names::NodeId;
+    use rejoin_core::ring::partition::Partitions;
+    use rejoin_sandbox::library::{LibrarySettings, digest_of};
+    use tokio::net::TcpListener;
+    use tonic::transport::Endpoint;
+
+    /// Each of them would be waited for as long as a fetch may take.
+    const SILENT_PEERS: usize = 30;
+
+    #[tokio::test]
+    async fn a_stop_waits_for_no_plugin_that_is_being_fetched() {
+        let (membership, _working) = working();
+        let folder = tempfile::tempdir().expect("a folder");
+        let settings = LibrarySettings::new("/nowhere".into(), 1, 1024);
+        let library = Library::open(folder.path(), settings).expect("a library");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("its address");
+        let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("a URL");
+        let name = |name: &str| NodeId::new(name).expect("a good name");
+        let peers = Arc::new(Peers::new(name("a")));
+        let partitions = Partitions::new(8).expect("a good count");
+        let shard_router = ShardRouter::new(partitions, Vec::new());
+        let mut queues = Vec::new();
+        for number in 0..SILENT_PEERS {
+            let peer = name(&format!("silent-{number}"));
+            let link = peers.meet(&peer).expect("few are known");
+            let channel = endpoint.connect_lazy();
+            let mut met = None;
+            let connected = link.connect(&peer, channel, &shard_router, &mut met);
+            queues.push(connected.await.expect("it was not connected"));
+        }
+        let facts = PluginFacts {
+            name: "cart".to_owned(),
+            version: "1".to_owned(),
+            size_bytes: 1,
+            is_resolver: true,
+            is_validator: false,
+            laws: Vec::new(),
+            graded: None,
+            fuel: rejoin_core::limits::FUEL_DEFAULT,
+        };
+        let added = membership.add_plugin(digest_of(b"cart"), facts);
+        added.await.expect("within bounds");
+        let plugins = Plugins::new(
+            Arc::new(library),
+            peers,
+            Arc::new(membership),
+            folder.path(),
+        );
+        let (stop, stopping) = watch::channel(false);
+        let working = tokio::spawn(Arc::new(plugins).keep_as_listed(stopping));
+        let _asked = listener.accept().await.expect("somebody is asked for it");
+        stop.send_replace(true);
+        let ended = tokio::time::timeout(6 * FETCH_TIMEOUT, working).await;
+        ended.expect("it ends").expect("no panic");
+    }
+}

@@ -1,0 +1,294 @@
+//! What guests cost and how they ended, by bucket, plugin and role.
+//!
+//! Percentiles are exact, over the latest calls; sums are since the start. Serves nobody.
+//!
+//! Invariant: no bucket or plugin makes the labels grow beyond their bound: what is beyond it shares one.
+
+use crate::telemetry::metrics::definitions::{
+    BUCKET_CONFLICTS_OPEN, GUEST_BREAKER_OPEN, GUEST_MEMO_ENTRIES, GUEST_MEMO_SIZE,
+    GUEST_MEMORY_MAX, GUEST_QUESTIONS, GUEST_REMEMBERED, GUEST_RUN_DURATION, GUEST_RUN_FUEL,
+    GUEST_WAITING,
+};
+use crate::telemetry::metrics::histogram::{FUEL, Histogram, LATENCY};
+use crate::telemetry::metrics::label::Label;
+use crate::telemetry::metrics::page::Page;
+use rejoin_core::limits::{METER_WINDOW, METRIC_LANES_MAX};
+use rejoin_core::names::{BucketId, BucketName, Digest};
+use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
+use rejoin_sandbox::guest::{CallReport, ReportSource};
+use rejoin_sandbox::workers::{Breaker, Lane, WorkersStatus};
+use std::collections::{BTreeMap, VecDeque};
+
+/// What one plugin did in one bucket, in one role.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LaneMeter {
+    /// Questions that had been answered before.
+    pub remembered: u64,
+    /// How questions ended: `merged`, `deleted`, `picked`, `kept`, `accepted`, `refused`, or the code of a failure.
+    pub outcomes: BTreeMap<&'static str, u64>,
+    /// Of each guest that ran.
+    pub fuel: Histogram,
+    pub wall_us: Histogram,
+    /// The most linear memory that a call had.
+    pub memory_bytes_max: u64,
+    /// Fuel and microseconds of the latest calls.
+    latest: VecDeque<(u64, u64)>,
+}
+
+impl Default for LaneMeter {
+    fn default() -> Self {
+        Self {
+            remembered: 0,
+            outcomes: BTreeMap::new(),
+            fuel: Histogram::new(&FUEL),
+            wall_us: Histogram::new(&LATENCY),
+            memory_bytes_max: 0,
+            latest: VecDeque::new(),
+        }
+    }
+}
+
+impl LaneMeter {
+    fn on_report(&mut self, report: &CallReport) {
+        *self.outcomes.entry(outcome(&report.answer)).or_insert(0) += 1;
+        match report.source {
+            ReportSource::Nowhere => {}
+            ReportSource::Memory => self.remembered += 1,
+            ReportSource::Call => {
+                self.fuel.observe(report.fuel);
+                self.wall_us.observe(report.wall_us);
+                self.memory_bytes_max = self.memory_bytes_max.max(report.memory_bytes as u64);
+                if self.latest.len() >= METER_WINDOW {
+                    self.latest.pop_front();
+                }
+                self.latest.push_back((report.fuel, report.wall_us));
+            }
+        }
+    }
+
+    /// Guests that ran.
+    pub fn calls(&self) -> u64 {
+        self.fuel.count()
+    }
+
+    /// Fuel that so many of a hundred of the latest calls did not exceed.
+    pub fn fuel_percentile(&self, percent: usize) -> u64 {
+        percentile(self.latest.iter().map(|(fuel, _)| *fuel), percent)
+    }
+
+    /// Microseconds that so many of a hundred of the latest calls did not exceed.
+    pub fn wall_us_percentile(&self, percent: usize) -> u64 {
+        percentile(self.latest.iter().map(|(_, wall_us)| *wall_us), percent)
+    }
+
+    /// Questions that had no usable answer.
+    pub fn failures(&self) -> u64 {
+        let failures = self
+            .outcomes
+            .iter()
+            .filter(|(name, _)| name.starts_with('R'));
+        failures.map(|(_, count)| count).sum()
+    }
+}
+
+fn percentile(values: impl Iterator<Item = u64>, percent: usize) -> u64 {
+    let mut values: Vec<u64> = values.collect();
+    values.sort_unstable();
+    let place = (values.len() * percent).div_ceil(100).max(1) - 1;
+    values.get(place).copied().unwrap_or(0)
+}
+
+fn outcome(answer: &Answer) -> &'static str {
+    match answer {
+        Answer::Resolved { resolution, .. } => match resolution {
+            Resolution::Merged(_) => "merged",
+            Resolution::Deleted => "deleted",
+            Resolution::Pick(_) => "picked",
+            Resolution::KeepSiblings(_) => "kept",
+        },
+        Answer::Judged { judgement, .. } => match judgement {
+            Judgement::Accepted => "accepted",
+            Judgement::Refused { .. } => "refused",
+        },
+        Answer::Failed(failure) => failure.code(),
+    }
+}
+
+/// What was measured of a plugin in one role.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Measured {
+    /// The plugin and its bucket; none for all that came when there was no room any more.
+    pub lane: Option<Lane>,
+    /// `resolver` or `validator`.
+    pub role: &'static str,
+    pub meter: LaneMeter,
+}
+
+/// All that was measured of guests.
+#[derive(Debug, Default)]
+pub struct Meter {
+    lanes: BTreeMap<(Lane, &'static str), LaneMeter>,
+    /// Of the lanes that came when there was no room any more.
+    others: BTreeMap<&'static str, LaneMeter>,
+}
+
+impl Meter {
+    /// What came of a question in this role, `resolver` or `validator`.
+    pub fn on_report(&mut self, lane: &Lane, role: &'static str, report: &CallReport) {
+        let lane = (lane.clone(), role);
+        let has_room = self.lanes.len() < METRIC_LANES_MAX || self.lanes.contains_key(&lane);
+        let meter = match has_room {
+            true => self.lanes.entry(lane).or_default(),
+            false => self.others.entry(role).or_default(),
+        };
+        meter.on_report(report);
+    }
+
+    /// Forgets the lanes that are not there any more, which makes room for others, and tells of the rest.
+    pub fn read(&mut self, is_there: impl Fn(&Lane) -> bool) -> Vec<Measured> {
+        self.lanes.retain(|(lane, _), _| is_there(lane));
+        let lanes = self.lanes.iter();
+        let lanes = lanes.map(|((lane, role), meter)| (Some(lane.clone()), *role, meter));
+        let others = self.others.iter().map(|(role, meter)| (None, *role, meter));
+        let all = lanes.chain(others).map(|(lane, role, meter)| Measured {
+            lane,
+            role,
+            meter: meter.clone(),
+        });
+        all.collect()
+    }
+}
+
+/// Appends what was measured of guests, and how the workers are. Those without labels of their own come last.
+pub fn write(page: &mut Page, measured: &[Measured], status: &WorkersStatus) {
+    let labels = |one: &Measured| {
+        let lane = one.lane.as_ref();
+        [
+            Label::bucket(lane.map(|lane| lane.bucket.stored())),
+            Label::plugin(lane.map(|lane| lane.digest)),
+            Label::role(one.role),
+        ]
+    };
+    let questions = measured.iter().flat_map(|one| {
+        let outcomes = one.meter.outcomes.iter();
+        outcomes.map(move |(outcome, count)| {
+            let [bucket, plugin, role] = labels(one);
+            ([bucket, plugin, role, Label::answer(outcome)], *count)
+        })
+    });
+    page.samples(&GUEST_QUESTIONS, questions);
+    let all = || measured.iter().map(|one| (labels(one), &one.meter));
+    page.samples(
+        &GUEST_REMEMBERED,
+        all().map(|(of, meter)| (of, meter.remembered)),
+    );
+    let spreads = all().map(|(of, meter)| (of, meter.wall_us.clone()));
+    page.histograms(&GUEST_RUN_DURATION, spreads);
+    let spreads = all().map(|(of, meter)| (of, meter.fuel.clone()));
+    page.histograms(&GUEST_RUN_FUEL, spreads);
+    let most = all().map(|(of, meter)| (of, meter.memory_bytes_max));
+    page.samples(&GUEST_MEMORY_MAX, most);
+    write_breakers(page, status);
+    page.single(&GUEST_WAITING, status.waiting as u64);
+    page.single(&GUEST_MEMO_ENTRIES, status.remembered.0 as u64);
+    page.single(&GUEST_MEMO_SIZE, status.remembered.1 as u64);
+}
+
+fn write_breakers(page: &mut Page, status: &WorkersStatus) {
+    let is_open = |breaker: &Breaker| u64::from(breaker.label() != "closed");
+    let (own, others) = status
+        .breakers
+        .split_at(status.breakers.len().min(METRIC_LANES_MAX));
+    let own = own.iter().map(|(lane, breaker)| {
+        let (bucket, plugin) = (lane.bucket.stored(), lane.digest);
+        let labels = [Label::bucket(Some(bucket)), Label::plugin(Some(plugin))];
+        (labels, is_open(breaker))
+    });
+    let open: u64 = others.iter().map(|(_, breaker)| is_open(breaker)).sum();
+    let others = (!others.is_empty()).then(|| ([Label::bucket(None), Label::plugin(None)], open));
+    page.samples(&GUEST_BREAKER_OPEN, own.chain(others));
+}
+
+/// Appends the keys in conflict of the buckets that there are: of this node's own copies.
+pub fn write_conflicts(page: &mut Page, open: &BTreeMap<BucketName, u64>) {
+    let own = open.iter().take(METRIC_LANES_MAX);
+    let own = own.map(|(bucket, count)| ([Label::bucket(Some(bucket))], *count));
+    let others: u64 = open.values().skip(METRIC_LANES_MAX).sum();
+    let others = (others > 0).then(|| ([Label::bucket(None)], others));
+    page.samples(&BUCKET_CONFLICTS_OPEN, own.chain(others));
+}
+
+/// Whose calls are looked for.
+pub fn is_of(lane: &Lane, bucket: Option<&BucketId>, plugin: Option<Digest>) -> bool {
+    bucket.is_none_or(|bucket| lane.bucket == *bucket)
+        && plugin.is_none_or(|plugin| lane.digest == plugin)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rejoin_core::reconcile::answer::GuestFailure;
+
+    fn lane(bucket: &str) -> Lane {
+        Lane {
+            bucket: BucketId::new(&BucketName::new(bucket).unwrap(), 0),
+            digest: Digest([1; 32]),
+        }
+    }
+
+    fn ran(fuel: u64) -> CallReport {
+        let resolution = Resolution::Deleted;
+        CallReport {
+            answer: Answer::Resolved { resolution, fuel },
+            fuel,
+            wall_us: 2 * fuel,
+            source: ReportSource::Call,
+            ..CallReport::failed(GuestFailure::Busy)
+        }
+    }
+
+    #[test]
+    fn percentiles_are_those_of_the_latest_calls() {
+        let mut meter = LaneMeter::default();
+        assert_eq!(meter.fuel_percentile(99), 0);
+        for fuel in 0..METER_WINDOW as u64 {
+            meter.on_report(&ran(1_000_000 + fuel));
+        }
+        for fuel in 1..=METER_WINDOW as u64 {
+            meter.on_report(&ran(fuel));
+        }
+        assert_eq!(meter.fuel_percentile(50), METER_WINDOW as u64 / 2);
+        assert_eq!(meter.wall_us_percentile(100), 2 * METER_WINDOW as u64);
+        assert_eq!(meter.calls(), 2 * METER_WINDOW as u64);
+    }
+
+    #[test]
+    fn what_did_not_run_costs_nothing_and_is_counted() {
+        let mut meter = LaneMeter::default();
+        meter.on_report(&ran(7));
+        meter.on_report(&CallReport::remembered(ran(7).answer));
+        meter.on_report(&CallReport::failed(GuestFailure::Busy));
+        assert_eq!(
+            (meter.calls(), meter.remembered, meter.fuel.sum()),
+            (1, 1, 7)
+        );
+        assert_eq!(meter.outcomes["deleted"], 2);
+        assert_eq!((meter.outcomes["R006"], meter.failures()), (1, 1));
+    }
+
+    #[test]
+    fn lanes_beyond_the_bound_share_one_until_others_are_removed() {
+        let mut meter = Meter::default();
+        for number in 0..METRIC_LANES_MAX + 9 {
+            meter.on_report(&lane(&format!("b{number}")), "resolver", &ran(1));
+        }
+        let all = meter.read(|_| true);
+        assert_eq!(all.len(), METRIC_LANES_MAX + 1);
+        let others = all.last().expect("one at least");
+        assert_eq!((&others.lane, others.meter.calls()), (&None, 9));
+        assert_eq!(meter.read(|one| *one != lane("b0")).len(), METRIC_LANES_MAX);
+        meter.on_report(&lane("late"), "resolver", &ran(1));
+        let mut all = meter.read(|_| true).into_iter();
+        assert!(all.any(|one| one.lane == Some(lane("late"))));
+    }
+}

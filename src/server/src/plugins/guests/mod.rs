@@ -1,0 +1,99 @@
+//! The guests of this node at work: asked, measured, and quoted.
+//!
+//! The workers run them and keep them apart; here is what people are told of it.
+//!
+//! Invariant: whatever came of a question is counted once, under its bucket and its plugin.
+
+pub mod meter;
+pub mod plugin_log;
+
+use crate::runtime::clock::Clock;
+use meter::{Measured, Meter};
+use plugin_log::PluginLog;
+use rejoin_core::reconcile::answer::Answer;
+use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_sandbox::guest::CallReport;
+use rejoin_sandbox::workers::{Lane, Workers, WorkersStatus};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// The guests of one node.
+pub struct Guests {
+    workers: Arc<Workers>,
+    clock: Clock,
+    /// Held to add one report or to read all; nothing is awaited meanwhile.
+    meter: Mutex<Meter>,
+    /// Likewise.
+    journal: Mutex<PluginLog>,
+    /// Whoever holds it makes the one dry run of this node.
+    pub dry_run: Arc<tokio::sync::Mutex<()>>,
+    /// Whoever holds it makes the one replay.
+    pub replay: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Guests {
+    pub fn new(workers: Arc<Workers>, clock: Clock) -> Self {
+        Self {
+            workers,
+            clock,
+            meter: Mutex::default(),
+            journal: Mutex::default(),
+            dry_run: Arc::default(),
+            replay: Arc::default(),
+        }
+    }
+
+    /// Asks a guest, for this long at most.
+    pub async fn ask(&self, question: Question, timeout_ms: u64) -> Answer {
+        let deadline = Instant::now() + Duration::from_millis(timeout_ms);
+        let (lane, role) = (Lane::of(&question), role(&question));
+        let key = question.key.clone();
+        let report = self.workers.ask(question, Some(deadline)).await;
+        lock(&self.meter).on_report(&lane, role, &report);
+        self.note(&lane, &report);
+        if let Answer::Failed(failure) = &report.answer {
+            tracing::debug!(%key, %failure, "a plugin gave no answer");
+        }
+        report.answer
+    }
+
+    /// For whoever tries one that is not bound; nothing of it is counted.
+    pub fn workers(&self) -> &Workers {
+        &self.workers
+    }
+
+    fn note(&self, lane: &Lane, report: &CallReport) {
+        let now_ms = self.clock.now().wall_ms;
+        lock(&self.journal).on_report(now_ms, lane, report);
+    }
+
+    /// What was measured, lane by lane. What is not there any more is forgotten.
+    pub fn measured(&self, is_there: impl Fn(&Lane) -> bool) -> Vec<Measured> {
+        lock(&self.meter).read(is_there)
+    }
+
+    pub fn status(&self) -> WorkersStatus {
+        self.workers.status()
+    }
+
+    /// What a plugin has logged here, the latest last.
+    pub fn log(
+        &self,
+        plugin: rejoin_core::names::Digest,
+        lines_max: usize,
+    ) -> Vec<plugin_log::PluginLogLine> {
+        lock(&self.journal).of(plugin, lines_max)
+    }
+}
+
+/// In which role a guest is asked.
+fn role(question: &Question) -> &'static str {
+    match question.ask {
+        Ask::Resolve(_) => "resolver",
+        Ask::Validate(_) => "validator",
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

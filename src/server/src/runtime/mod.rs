@@ -1,0 +1,10 @@
+//! What every part of a node uses: the clock, the store, the inboxes of the shards and their change feed.
+//!
+//! Knows nothing of peers or plugins.
+
+pub mod change_feed;
+pub mod clock;
+pub mod failure;
+pub mod inbox;
+pub mod shard_router;
+pub mod store;

@@ -1,0 +1,146 @@
+//! Which shard of this node a key or a reply belongs to.
+//!
+//! Invariant: a key always goes to the same shard, so one shard alone writes its record.
+
+use super::inbox::{Inbox, Input};
+use rejoin_core::limits::INBOX_BYTES_MAX;
+use rejoin_core::machine::message::{Message, Route};
+use rejoin_core::names::{Key, NodeId};
+use rejoin_core::ring::partition::{PartitionId, Partitions, Token};
+use std::sync::Arc;
+use std::time::Instant;
+use tokio::sync::Semaphore;
+
+/// The shards of this node.
+#[derive(Clone)]
+pub struct ShardRouter {
+    partitions: Partitions,
+    shards: Arc<[ShardHandle]>,
+    /// For peers' messages that wait, in KiB.
+    room: Arc<Semaphore>,
+}
+
+const ROOM_KIB: usize = INBOX_BYTES_MAX / 1024;
+
+/// How to reach one shard.
+pub struct ShardHandle {
+    pub inbox: Inbox,
+    /// Stands in the tickets of its requests.
+    pub life: u64,
+}
+
+impl ShardRouter {
+    pub fn new(partitions: Partitions, shards: Vec<ShardHandle>) -> Self {
+        Self {
+            partitions,
+            shards: shards.into(),
+            room: Arc::new(Semaphore::new(ROOM_KIB)),
+        }
+    }
+
+    pub fn of_key(&self, key: &Key) -> &Inbox {
+        self.of_partition(self.partitions.of(Token::of(key)))
+    }
+
+    /// As `Share::holds` has it.
+    pub fn of_partition(&self, partition: PartitionId) -> &Inbox {
+        &self.shards[usize::from(partition.0) % self.shards.len()].inbox
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Inbox> {
+        self.shards.iter().map(|line| &line.inbox)
+    }
+
+    /// Hands a peer's message to its shard; waits while that shard is busy, or has too much to read.
+    pub async fn deliver(&self, from: &NodeId, message: Message) {
+        self.deliver_since(from, message, Instant::now()).await;
+    }
+
+    /// The same of a message that has been under way since then.
+    pub async fn deliver_since(&self, from: &NodeId, message: Message, since: Instant) {
+        let inbox = match (message.place(), &message) {
+            (Some(Route::Key(key)), _) => Some(self.of_key(key)),
+            (Some(Route::Partition(partition)), _) => Some(self.of_partition(partition)),
+            // Any shard can say that the node is there.
+            (None, Message::Ping { .. }) => self.all().next(),
+            (None, reply) => self.of_reply(reply),
+        };
+        let Some(inbox) = inbox else {
+            return; // A reply to an earlier life of this process.
+        };
+        let kib = message.size_bytes().div_ceil(1024).min(ROOM_KIB);
+        let room = Arc::clone(&self.room).acquire_many_owned(kib as u32);
+        let (from, room) = (from.clone(), room.await.ok());
+        // A shard that has stopped takes nothing; the node is going down.
+        let input = Input::Message {
+            from,
+            message,
+            since,
+            room,
+        };
+        drop(inbox.send(input).await);
+    }
+
+    /// Tells all shards that the connection to a peer came up or broke.
+    pub async fn tell_of(&self, peer: &NodeId, is_connected: bool) {
+        for inbox in self.all() {
+            let node = peer.clone();
+            // A shard that has stopped needs not know.
+            drop(inbox.send(Input::Peer { node, is_connected }).await);
+        }
+    }
+
+    fn of_reply(&self, message: &Message) -> Option<&Inbox> {
+        let life = message.ticket().life;
+        let line = self.shards.iter().find(|line| line.life == life)?;
+        Some(&line.inbox)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+    use rejoin_core::bucket::Ack;
+    use rejoin_core::causality::dot::{Actor, Incarnation};
+    use rejoin_core::causality::object::Object;
+    use rejoin_core::causality::version::Version;
+    use rejoin_core::names::{BucketName, Ticket};
+    use tokio::sync::mpsc;
+
+    fn write(bytes: usize) -> Message {
+        let mut object = Object::default();
+        let actor = Actor {
+            incarnation: Incarnation(1),
+            epoch: 1,
+        };
+        object.event(actor, Version::value(vec![0; bytes], 1));
+        let bucket = BucketName::new("b").expect("a good name");
+        Message::Write {
+            ticket: Ticket { life: 2, count: 1 },
+            key: Key::new(bucket, "k".into()).expect("a good key"),
+            object,
+            replaced: Vec::new(),
+            ack: Ack::Buffered,
+            hint_for: None,
+            placement_version: 1,
+            is_new: true,
+        }
+    }
+
+    #[tokio::test]
+    async fn peers_wait_while_a_shard_has_too_many_bytes_to_read_and_go_on_when_it_has_read_them() {
+        let (inbox, mut queue) = mpsc::channel(16);
+        let partitions = Partitions::new(4).expect("in bounds");
+        let shard_router = ShardRouter::new(partitions, vec![ShardHandle { inbox, life: 1 }]);
+        let peer = NodeId::new("n2").expect("a good name");
+        shard_router
+            .deliver(&peer, write(2 * INBOX_BYTES_MAX))
+            .await;
+        let mut next = Box::pin(shard_router.deliver(&peer, write(1)));
+        assert!((&mut next).now_or_never().is_none(), "there is no room");
+        drop(queue.recv().await);
+        next.await;
+        assert!(queue.recv().await.is_some());
+    }
+}

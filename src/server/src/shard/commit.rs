@@ -1,0 +1,212 @@
+//! Group commit: one sync of the disk for all acknowledgements that wait for one (Dynamo 5, durable writes).
+//!
+//! A thread of its own, because a sync blocks. What is handed in while it syncs waits for the next.
+//!
+//! Invariant: a message is released only after a sync that began after it was handed in (law 8). After a
+//! sync that failed, or never returned, nothing is released any more, and the node stops: a retry could
+//! report a success that the disk does not know of.
+
+use crate::cluster::peers::Peers;
+use crate::runtime::failure::NodeFailure;
+use crate::runtime::inbox::{Inbox, Input};
+use futures_util::future::{BoxFuture, ready};
+use rejoin_core::machine::message::Message;
+use rejoin_core::names::NodeId;
+use rejoin_core::replica::storage::{Storage, StorageError};
+use rejoin_system::supervisor::{Supervisor, breakable};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Instant;
+use tokio::sync::{Notify, watch};
+
+/// A message that waits for the disk.
+pub struct Release {
+    pub to: NodeId,
+    pub message: Message,
+    /// Of the shard that sends it, for messages to this very node.
+    pub inbox: Inbox,
+}
+
+/// The committing thread.
+pub struct Committer {
+    committing: Committing,
+    thread: Option<JoinHandle<()>>,
+}
+
+/// Syncs a disk; the future is ready at once where a thread of its own waits for it.
+pub type DiskSync = Box<dyn FnMut() -> BoxFuture<'static, Result<(), StorageError>> + Send>;
+
+/// Hands messages to the committing thread.
+#[derive(Clone, Default)]
+pub struct Committing {
+    queue: Arc<Queue>,
+}
+
+#[derive(Default)]
+struct Queue {
+    /// Held to add or to take, never while syncing. Bounded by the conversations and peer queues that feed it.
+    waiting: Mutex<Waiting>,
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct Waiting {
+    releases: Vec<Release>,
+    stopping: bool,
+    /// A sync is wanted, whether or not anything waits for it.
+    is_due: bool,
+    /// A sync has failed: nothing is released any more.
+    has_failed: bool,
+    /// Syncs that have begun.
+    syncs: u64,
+    /// The last of them is under way.
+    is_syncing: bool,
+}
+
+impl Committer {
+    /// Starts the thread. `failed` is told of a sync that failed.
+    pub fn start<S: Storage + Send + 'static>(
+        mut storage: S,
+        peers: Arc<Peers>,
+        failed: watch::Sender<Option<NodeFailure>>,
+        supervisor: &Supervisor,
+    ) -> std::io::Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build()?;
+        let committing = Committing::default();
+        let own = committing.clone();
+        let sync: DiskSync = Box::new(move || Box::pin(ready(storage.sync())));
+        // It returns by itself after a sync that failed, which it has told then.
+        let thread = supervisor.thread("commit", move || {
+            let serving = own.serve(sync, peers, failed);
+            runtime.block_on(breakable("commit".to_owned(), serving));
+        })?;
+        Ok(Self {
+            committing,
+            thread: Some(thread),
+        })
+    }
+
+    pub fn handle(&self) -> Committing {
+        self.committing.clone()
+    }
+
+    /// Syncs what waits, then ends the thread.
+    pub fn stop(&mut self) {
+        self.committing.stop();
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join(); // The supervisor has told of a panic.
+        }
+    }
+}
+
+impl Committing {
+    /// Syncs and releases what is handed in until it is told to stop, or a sync fails.
+    pub async fn serve(
+        self,
+        mut sync: DiskSync,
+        peers: Arc<Peers>,
+        failed: watch::Sender<Option<NodeFailure>>,
+    ) {
+        while let Some(releases) = self.queue.take().await {
+            if let Err(error) = sync().await {
+                tracing::error!(%error, "the disk cannot be synced; nothing is acknowledged any more");
+                self.queue.has_failed();
+                NodeFailure::of(error).tell(&failed);
+                return;
+            }
+            self.queue.synced();
+            for release in releases {
+                deliver(release, &peers).await;
+            }
+        }
+        if let Err(error) = sync().await {
+            tracing::error!(%error, "the last sync failed");
+            NodeFailure::of(error).tell(&failed);
+        }
+    }
+
+    /// Has `serve` end once nothing waits.
+    pub fn stop(&self) {
+        self.queue.lock().stopping = true;
+        self.queue.changed.notify_one();
+    }
+
+    /// Releases the messages after the next sync.
+    pub fn after_sync(&self, releases: impl IntoIterator<Item = Release>) {
+        let mut waiting = self.queue.lock();
+        if waiting.has_failed {
+            return; // Who waits for these runs into a deadline.
+        }
+        waiting.releases.extend(releases);
+        self.queue.changed.notify_one();
+    }
+
+    /// Syncs what is applied, though nobody waits for it: later there may be no room to.
+    pub fn sync_soon(&self) {
+        self.queue.lock().is_due = true;
+        self.queue.changed.notify_one();
+    }
+
+    /// The sync that is under way, by its number.
+    pub fn sync_under_way(&self) -> Option<u64> {
+        let waiting = self.queue.lock();
+        waiting.is_syncing.then_some(waiting.syncs)
+    }
+}
+
+impl Queue {
+    fn lock(&self) -> std::sync::MutexGuard<'_, Waiting> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// All that waits; none when the thread has to end.
+    async fn take(&self) -> Option<Vec<Release>> {
+        loop {
+            {
+                let mut waiting = self.lock();
+                if waiting.is_due || !waiting.releases.is_empty() {
+                    waiting.syncs += 1;
+                    waiting.is_syncing = true;
+                    waiting.is_due = false;
+                    return Some(std::mem::take(&mut waiting.releases));
+                }
+                if waiting.stopping {
+                    return None;
+                }
+            }
+            // One that came since is remembered, so nothing is slept through.
+            self.changed.notified().await;
+        }
+    }
+
+    fn synced(&self) {
+        self.lock().is_syncing = false;
+    }
+
+    fn has_failed(&self) {
+        let mut waiting = self.lock();
+        waiting.releases.clear();
+        (waiting.is_syncing, waiting.has_failed) = (false, true);
+    }
+}
+
+async fn deliver(release: Release, peers: &Peers) {
+    let Release { to, message, inbox } = release;
+    if to == *peers.me() {
+        let from = to;
+        // A shard never blocks, so there is room soon; one that has stopped needs no acknowledgements.
+        let input = Input::Message {
+            from,
+            message,
+            since: Instant::now(),
+            room: None,
+        };
+        let _ = inbox.send(input).await;
+        return;
+    }
+    if peers.send(&to, message).is_err() {
+        tracing::debug!(%to, "an acknowledgement had nowhere to go");
+    }
+}

@@ -1,0 +1,417 @@
+//! A shard's thread: feeds the machine and carries out its effects.
+//!
+//! Reads of the disk happen here, in microseconds as a rule; syncs, peers and guests elsewhere.
+//!
+//! Invariant: never blocks on another thread, so nobody who blocks on a shard's inbox waits for ever.
+
+pub mod commit;
+
+use crate::cluster::message_age::refused;
+use crate::cluster::peers::Peers;
+use crate::plugins::guests::Guests;
+use crate::plugins::shadows::Shadows;
+use crate::runtime::change_feed::shard_log::ShardLog;
+use crate::runtime::clock::Clock;
+use crate::runtime::inbox::{
+    GetOutcome, Inbox, Input, ListOutcome, PutOutcome, Repairs, RestoreOutcome, ShardProgress,
+    UnmergeOutcome,
+};
+use crate::runtime::store::Store;
+use crate::telemetry::traces::Traced;
+use commit::{Committing, Release};
+use rejoin_core::limits::{SHARD_TURN_BYTES, SHARD_WAITING_MAX};
+use rejoin_core::machine::effect::Effect;
+use rejoin_core::machine::event::Event;
+use rejoin_core::machine::router::Machine;
+use rejoin_core::names::{ClientId, Ticket};
+use rejoin_core::reconcile::question::Question;
+use rejoin_system::supervisor::{Supervisor, breakable};
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use tokio::sync::{mpsc, oneshot};
+
+/// As a thread has by default.
+const STACK_BYTES: usize = 2 * 1024 * 1024;
+/// Inputs taken before the effects are carried out.
+const TURN_MAX: usize = 256;
+
+/// What a shard needs to carry out effects.
+pub struct ShardIo {
+    pub inbox: Inbox,
+    pub peers: Arc<Peers>,
+    pub committing: Committing,
+    pub guests: Arc<Guests>,
+    /// Who tells the other nodes how far this one is with its transfers.
+    pub progress: mpsc::Sender<ShardProgress>,
+    pub tail: Arc<ShardLog>,
+    pub shadows: Arc<Shadows>,
+    /// Of the tasks in which guests' answers are waited for.
+    pub supervisor: Supervisor,
+}
+
+/// One shard and the clients that wait for it.
+pub struct Shard {
+    machine: Machine<Store>,
+    io: ShardIo,
+    clock: Clock,
+    clients: Clients,
+    traced: Traced,
+    /// Requests that certainly never left, to be told to the machine.
+    undelivered: VecDeque<Event>,
+    effects: Vec<Effect>,
+    /// Bytes of the messages in them.
+    effect_bytes: usize,
+    /// How long the queue was when the machine was told of it.
+    waiting: usize,
+}
+
+/// How a turn of a shard ended.
+#[derive(PartialEq, Eq)]
+enum Turn {
+    Done,
+    /// The shard was told to stop.
+    Last,
+}
+
+#[derive(Default)]
+struct Clients {
+    used: u64,
+    gets: HashMap<ClientId, oneshot::Sender<GetOutcome>>,
+    puts: HashMap<ClientId, oneshot::Sender<PutOutcome>>,
+    lists: HashMap<ClientId, oneshot::Sender<ListOutcome>>,
+    restores: HashMap<ClientId, oneshot::Sender<RestoreOutcome>>,
+    unmerges: HashMap<ClientId, oneshot::Sender<UnmergeOutcome>>,
+}
+
+impl Shard {
+    pub fn new(machine: Machine<Store>, io: ShardIo, clock: Clock) -> Self {
+        Self {
+            machine,
+            io,
+            clock,
+            clients: Clients::default(),
+            traced: Traced::default(),
+            undelivered: VecDeque::new(),
+            effects: Vec::new(),
+            effect_bytes: 0,
+            waiting: 0,
+        }
+    }
+
+    /// Starts the thread of a shard, which serves until it is told to stop.
+    pub fn start(
+        self,
+        number: usize,
+        inbox: mpsc::Receiver<Input>,
+    ) -> std::io::Result<JoinHandle<()>> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build()?;
+        let (supervisor, name) = (self.io.supervisor.clone(), format!("shard-{number}"));
+        supervisor.service_thread(name.clone(), STACK_BYTES, move || {
+            runtime.block_on(breakable(name, self.serve(inbox)));
+        })
+    }
+
+    /// Serves until it is told to stop.
+    pub async fn serve(mut self, mut inbox: mpsc::Receiver<Input>) {
+        loop {
+            let turn = self.turn(&mut inbox).await;
+            // Before a stop as well: what the inputs before it were answered, clients and peers are told.
+            self.carry_out();
+            if turn == Turn::Last {
+                return;
+            }
+        }
+    }
+
+    /// Waits for something to happen and tells the machine. Every input that leaves the queue is taken.
+    async fn turn(&mut self, inbox: &mut mpsc::Receiver<Input>) -> Turn {
+        let mut next = match self.machine.next_deadline() {
+            None => inbox.recv().await,
+            Some(at) => {
+                let clock = self.clock;
+                tokio::select! {
+                    // What came has happened before what is due now.
+                    biased;
+                    input = inbox.recv() => input,
+                    () = clock.sleep_until(at) => {
+                        self.step(Event::Tick);
+                        return Turn::Done;
+                    }
+                }
+            }
+        };
+        let mut taken = 0;
+        loop {
+            match next {
+                None | Some(Input::Stop) => return Turn::Last,
+                Some(input) => self.take(input),
+            }
+            taken += 1;
+            if taken == TURN_MAX || self.effect_bytes >= SHARD_TURN_BYTES {
+                break;
+            }
+            match inbox.try_recv() {
+                Ok(input) => next = Some(input),
+                Err(_) => break,
+            }
+        }
+        if self.is_due() {
+            self.step(Event::Tick);
+        }
+        self.look_at_queue(inbox.len());
+        Turn::Done
+    }
+
+    /// The machine is told when the queue becomes too long, and when it is not any more.
+    fn look_at_queue(&mut self, waiting: usize) {
+        if (waiting >= SHARD_WAITING_MAX) != (self.waiting >= SHARD_WAITING_MAX) {
+            self.waiting = waiting;
+            self.step(Event::Waiting(waiting));
+        }
+    }
+
+    fn is_due(&self) -> bool {
+        let now = self.clock.now().monotonic;
+        self.machine.next_deadline().is_some_and(|at| at <= now)
+    }
+
+    fn step(&mut self, event: Event) {
+        self.traced.on_event(&event);
+        let before = self.effects.len();
+        self.machine
+            .step(self.clock.now(), event, &mut self.effects);
+        self.traced.on_effects(&self.effects[before..]);
+        let sent = self.effects[before..].iter().map(|effect| match effect {
+            Effect::Send { message, .. } => message.size_bytes(),
+            _ => 0,
+        });
+        self.effect_bytes += sent.sum::<usize>();
+    }
+
+    fn take(&mut self, input: Input) {
+        match input {
+            Input::Get {
+                request,
+                timeout_ms,
+                reply,
+                trace,
+            } => {
+                let client = self.clients.next();
+                self.traced.begin(client, trace);
+                self.clients.gets.insert(client, reply);
+                self.step(Event::Get {
+                    client,
+                    request,
+                    timeout_ms,
+                });
+            }
+            Input::Put {
+                request,
+                timeout_ms,
+                reply,
+                trace,
+            } => {
+                let client = self.clients.next();
+                self.traced.begin(client, trace);
+                self.clients.puts.insert(client, reply);
+                self.step(Event::Put {
+                    client,
+                    request,
+                    timeout_ms,
+                });
+            }
+            Input::List {
+                key_range,
+                timeout_ms,
+                reply,
+            } => {
+                let client = self.clients.next();
+                self.clients.lists.insert(client, reply);
+                self.step(Event::List {
+                    client,
+                    key_range,
+                    timeout_ms,
+                });
+            }
+            Input::Restore {
+                saved,
+                timeout_ms,
+                reply,
+            } => {
+                let client = self.clients.next();
+                self.clients.restores.insert(client, reply);
+                self.step(Event::Restore {
+                    client,
+                    saved,
+                    timeout_ms,
+                });
+            }
+            Input::Unmerge {
+                request,
+                timeout_ms,
+                reply,
+            } => {
+                let client = self.clients.next();
+                self.clients.unmerges.insert(client, reply);
+                self.step(Event::Unmerge {
+                    client,
+                    request,
+                    timeout_ms,
+                });
+            }
+            Input::ListOwn { key_range, reply } => {
+                drop(reply.send(self.machine.list_own(key_range))); // As with `Inspect`.
+            }
+            Input::Message {
+                from,
+                message,
+                since,
+                room: _held,
+            } => match refused(&message, since.elapsed()) {
+                Some(message) => self.effects.push(Effect::Send { to: from, message }),
+                None => self.step(Event::Message { from, message }),
+            },
+            Input::Answered { ticket, answer } => self.step(Event::Answered { ticket, answer }),
+            Input::Buckets(buckets) => {
+                self.io.shadows.learn(&buckets);
+                self.step(Event::Buckets(buckets));
+            }
+            Input::Removed(removed) => self.step(Event::Removed(removed)),
+            Input::Peer { node, is_connected } => self.step(Event::Peer { node, is_connected }),
+            Input::Placement(placement) => self.step(Event::Placement(placement)),
+            // Whoever asked may have gone; then nobody misses the answer.
+            Input::Inspect { key, reply } => drop(reply.send(self.machine.inspect(&key))),
+            Input::ExchangeNow => self.step(Event::ExchangeNow),
+            Input::ReapNow => self.step(Event::ReapNow),
+            Input::Room(room) => self.step(Event::Room(room)),
+            Input::Pause(is_paused) => self.step(Event::Pause(is_paused)),
+            Input::Repairs(reply) => drop(reply.send(Repairs {
+                anti_entropy: self.machine.anti_entropy(),
+                transfers: self.machine.transfers(),
+                hints: self.machine.hints(),
+                reaping: self.machine.reaping(),
+            })),
+            Input::Opinions(reply) => drop(reply.send(self.machine.opinions())),
+            Input::Doubted(reply) => drop(reply.send(self.machine.doubted())),
+            Input::HoldsNothing(reply) => drop(reply.send(self.machine.holds_nothing())),
+            Input::Activity(reply) => drop(reply.send(self.machine.activity())),
+            Input::Conflicts(reply) => drop(reply.send(self.machine.conflicts())),
+            Input::Stop => {}
+        }
+    }
+
+    fn carry_out(&mut self) {
+        loop {
+            let mut releases = Vec::new();
+            self.effect_bytes = 0;
+            for effect in std::mem::take(&mut self.effects) {
+                self.apply(effect, &mut releases);
+            }
+            if !releases.is_empty() {
+                self.io.committing.after_sync(releases);
+            }
+            if self.undelivered.is_empty() {
+                return;
+            }
+            while let Some(event) = self.undelivered.pop_front() {
+                self.step(event);
+            }
+        }
+    }
+
+    fn apply(&mut self, effect: Effect, releases: &mut Vec<Release>) {
+        match effect {
+            Effect::Send { to, message } => {
+                if let Err(Some(message)) = self.io.peers.send(&to, message) {
+                    let (from, message) = (to, *message);
+                    self.undelivered.push_back(Event::Message { from, message });
+                }
+            }
+            Effect::SendOnceSynced { to, message } => releases.push(Release {
+                to,
+                message,
+                inbox: self.io.inbox.clone(),
+            }),
+            Effect::Ask {
+                ticket,
+                question,
+                timeout_ms,
+            } => self.ask(ticket, question, timeout_ms),
+            Effect::Progress {
+                change,
+                partition,
+                stage,
+            } => {
+                self.tell(ShardProgress::Partition {
+                    change,
+                    partition,
+                    stage,
+                });
+            }
+            Effect::Reported { reported, share } => {
+                self.tell(ShardProgress::Bucket { reported, share });
+            }
+            // A client that has hung up misses nothing.
+            Effect::ReplyGet { client, outcome } => {
+                if let Some(reply) = self.clients.gets.remove(&client) {
+                    drop(reply.send(outcome));
+                }
+            }
+            Effect::ReplyUnmerge { client, outcome } => {
+                if let Some(reply) = self.clients.unmerges.remove(&client) {
+                    drop(reply.send(outcome));
+                }
+            }
+            Effect::ReplyList { client, outcome } => {
+                if let Some(reply) = self.clients.lists.remove(&client) {
+                    drop(reply.send(outcome));
+                }
+            }
+            Effect::ReplyRestore { client, outcome } => {
+                if let Some(reply) = self.clients.restores.remove(&client) {
+                    drop(reply.send(outcome));
+                }
+            }
+            Effect::ReplyPut { client, outcome } => {
+                if let Some(reply) = self.clients.puts.remove(&client) {
+                    drop(reply.send(outcome));
+                }
+            }
+            Effect::Changed(change) => self.io.tail.push(change),
+        }
+    }
+
+    /// There is room for every stage of every partition and bucket; without a reader the node goes down.
+    fn tell(&self, progress: ShardProgress) {
+        if let Err(error) = self.io.progress.try_send(progress) {
+            tracing::warn!(%error, "nobody hears how far a transfer is");
+        }
+    }
+
+    /// Waited for by nobody: the workers answer every question, and a shard that has stopped needs none.
+    fn ask(&self, ticket: Ticket, question: Question, timeout_ms: u64) {
+        let guests = Arc::clone(&self.io.guests);
+        let inbox = self.io.inbox.clone();
+        let shadows = Arc::clone(&self.io.shadows);
+        let tried = shadows.sample(&question);
+        drop(self.io.supervisor.job("asking a guest", async move {
+            let answer = guests.ask(question, timeout_ms).await;
+            let said = tried.is_some().then(|| answer.clone());
+            drop(inbox.send(Input::Answered { ticket, answer }).await);
+            // The client has its answer already.
+            if let (Some(tried), Some(said)) = (tried, said) {
+                shadows.compare(tried, said, guests.workers()).await;
+            }
+        }));
+    }
+}
+
+impl Clients {
+    fn next(&mut self) -> ClientId {
+        self.used += 1;
+        ClientId(self.used)
+    }
+}
