@@ -106,6 +106,8 @@ pub struct Plan {
     pub changes_quorums: bool,
     /// The least W and PW that buckets have had, where they change.
     pub least: BTreeMap<BucketName, (u8, u8)>,
+    /// The lowest N that an operator has given a bucket.
+    pub least_n: BTreeMap<BucketName, u8>,
 }
 
 /// The fresh seed of a number that somebody has chosen. Low seeds are to unfold to what they always have, so they lack what
@@ -150,6 +152,7 @@ impl Plan {
             rebinds: false,
             changes_quorums: false,
             least: BTreeMap::new(),
+            least_n: BTreeMap::new(),
         };
         plan.tells_of_connections = dice.random_bool(0.5);
         // Polite clients are not to be told that a slow node is down.

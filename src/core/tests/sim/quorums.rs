@@ -66,6 +66,8 @@ impl World {
             .entry(bucket.clone())
             .or_insert((known.w, known.pw));
         *least = (least.0.min(w), least.1.min(after.pw));
+        let least_n = plan.least_n.entry(bucket.clone()).or_insert(n);
+        *least_n = n.min(*least_n);
         for pending in self.clients.pending.values() {
             if let Some(attempt) = pending.attempt {
                 let meant = &mut self.history.attempts[attempt].meant;

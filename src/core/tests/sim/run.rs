@@ -280,10 +280,15 @@ impl World {
         let finals: Vec<Vec<Object>> = (0..self.stage.plan.keys.len())
             .map(|key| self.copies(key))
             .collect();
-        let nodes = &self.nodes;
+        let (nodes, plan) = (&self.nodes, &self.stage.plan);
         let destroyed = |key: usize, ack: Ack| {
             let harmed = nodes.iter().filter(|node| node.harm.touches(key, ack));
-            harmed.count()
+            let harmed = harmed.count();
+            // Lowering N drops the copies beyond it, however many had acknowledged: losing N disks then loses all.
+            match plan.least_n.get(plan.keys[key].bucket()) {
+                Some(n) if harmed >= usize::from(*n) => usize::MAX,
+                _ => harmed,
+            }
         };
         self.history.judge(&finals, destroyed);
     }
