@@ -313,7 +313,7 @@ fn s4_6_d21_copies_and_their_stand_ins_are_spread_over_data_centres() {
         let seats = placement.preference_list(partition, 3);
         let held: BTreeSet<_> = seats.primaries.iter().map(|node| &zones[node]).collect();
         assert_eq!(held.len(), 3, "a whole data centre may go");
-        let others: BTreeSet<_> = seats.others.iter().map(|node| &zones[node]).collect();
+        let others: BTreeSet<_> = seats.fallbacks.iter().map(|node| &zones[node]).collect();
         assert_eq!(others.len(), 3);
     }
 }

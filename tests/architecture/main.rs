@@ -12,7 +12,7 @@ mod sources;
 
 use imports::{Graph, circle, imports, longest_known};
 use sources::{Source, code_of, files_with, numbered, production, sources, without_tests, words};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Crates whose dependencies are a promise, with all that they may depend on. The compiler holds each crate to its manifest.
 const DEPENDENCIES: &[(&str, &[&str])] = &[
@@ -292,6 +292,29 @@ fn cut(graph: &mut Graph, circle: &[String]) {
     if let [.., from, to] = circle {
         graph.entry(from.clone()).or_default().remove(to);
     }
+}
+
+#[test]
+fn a_public_type_name_occurs_once() {
+    let mut places = BTreeMap::<String, Vec<String>>::new();
+    for file in production() {
+        for line in without_tests(&code_of(&file.text)).lines() {
+            if let ["pub", "struct" | "enum" | "trait" | "type", name] =
+                words(line).take(3).collect::<Vec<_>>()[..]
+            {
+                places
+                    .entry(name.to_owned())
+                    .or_default()
+                    .push(file.path.clone());
+            }
+        }
+    }
+    assert!(places.contains_key("Object"), "types are found");
+    places.retain(|_, files| files.len() > 1);
+    assert!(
+        places.is_empty(),
+        "one word names one thing (docs/glossary.md): {places:#?}"
+    );
 }
 
 #[test]

@@ -7,7 +7,7 @@
 
 use crate::limits::NODE_NAME_BYTES_MAX;
 use crate::names::{Digest, NodeId};
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 
 /// Why bytes were not believed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -108,6 +108,11 @@ impl Reader {
         self.rest.len()
     }
 
+    /// The bytes not yet taken, without taking them.
+    pub fn rest(&self) -> Bytes {
+        self.rest.clone()
+    }
+
     pub fn raw(&mut self, length: usize) -> Result<Bytes, DecodeError> {
         if length > self.rest.len() {
             return Err(self.truncated());
@@ -116,7 +121,7 @@ impl Reader {
     }
 
     pub fn byte(&mut self) -> Result<u8, DecodeError> {
-        Ok(self.raw(1)?[0])
+        self.rest.try_get_u8().map_err(|_| self.truncated())
     }
 
     /// A LEB128 number in its shortest form; a longer form would give one value two encodings.
@@ -153,8 +158,7 @@ impl Reader {
     }
 
     pub fn fixed(&mut self) -> Result<u64, DecodeError> {
-        let raw = self.raw(8)?;
-        Ok(raw.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte)))
+        self.rest.try_get_u64().map_err(|_| self.truncated())
     }
 
     pub fn bytes(&mut self, what: &'static str, limit: usize) -> Result<Bytes, DecodeError> {

@@ -8,6 +8,7 @@ use crate::escape::escape;
 use crate::limits::{BUCKET_BYTES_MAX, KEY_BYTES_MAX, NODE_NAME_BYTES_MAX};
 use crate::owned_bytes::OwnedBytes;
 use bytes::Bytes;
+use md5::{Digest as _, Md5};
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -221,13 +222,28 @@ impl fmt::Display for BucketId {
 pub struct Key {
     bucket: BucketName,
     bytes: OwnedBytes,
+    md5: [u8; 16],
 }
 
 impl Key {
     pub fn new(bucket: BucketName, bytes: Bytes) -> Result<Self, NameError> {
         check_length("the key", bytes.len(), KEY_BYTES_MAX)?;
-        let bytes = bytes.into();
-        Ok(Self { bucket, bytes })
+        Ok(Self::hashed(bucket, bytes.into()))
+    }
+
+    fn hashed(bucket: BucketName, bytes: OwnedBytes) -> Self {
+        let mut md5 = Md5::new();
+        // Clients know no generations, and have to find the place of a key as well (6.4).
+        md5.update(bucket.plain().as_bytes());
+        md5.update([0]);
+        md5.update(bytes.shared());
+        let md5 = md5.finalize().into();
+        Self { bucket, bytes, md5 }
+    }
+
+    /// The hash that places the key on the ring (4.1), computed when the key was made.
+    pub fn md5(&self) -> [u8; 16] {
+        self.md5
     }
 
     pub fn bucket(&self) -> &BucketName {
@@ -236,7 +252,10 @@ impl Key {
 
     /// The key of the same bytes in another bucket.
     pub fn within(self, bucket: BucketName) -> Self {
-        Self { bucket, ..self }
+        match bucket.plain() == self.bucket.plain() {
+            true => Self { bucket, ..self },
+            false => Self::hashed(bucket, self.bytes),
+        }
     }
 
     pub fn bytes(&self) -> &Bytes {

@@ -13,6 +13,8 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{ACTORS_MAX, SIBLINGS_MAX};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::sync::Arc;
 
 const FORMAT: u8 = 1;
 
@@ -32,10 +34,10 @@ impl Entry {
     }
 
     /// Keeps what neither side knows to be covered.
-    fn sync(&mut self, other: Entry) {
+    fn sync(&mut self, other: &Entry) {
         let covered = self.covered().max(other.covered());
         if other.n > self.n {
-            *self = other;
+            self.clone_from(other);
         }
         self.versions
             .truncate((self.n.saturating_sub(covered)) as usize);
@@ -43,9 +45,29 @@ impl Entry {
 }
 
 /// The siblings under one key. Empty: nothing was ever stored.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+///
+/// Clones share their versions until one of them changes.
+#[derive(Clone, Default)]
 pub struct Object {
-    entries: BTreeMap<Actor, Entry>,
+    entries: Arc<BTreeMap<Actor, Entry>>,
+    /// The bytes that `entries` was decoded from, until it changes. The values are slices of them, so they cost no memory.
+    canonical: Option<Bytes>,
+}
+
+impl PartialEq for Object {
+    fn eq(&self, other: &Self) -> bool {
+        self.entries == other.entries
+    }
+}
+
+impl Eq for Object {}
+
+impl fmt::Debug for Object {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Object")
+            .field("entries", &self.entries)
+            .finish()
+    }
 }
 
 impl Object {
@@ -55,12 +77,17 @@ impl Object {
             n,
             versions: VecDeque::new(),
         };
+        let entries = context.clock().map(|(actor, n)| (actor, entry(n)));
         Self {
-            entries: context
-                .clock()
-                .map(|(actor, n)| (actor, entry(n)))
-                .collect(),
+            entries: Arc::new(entries.collect()),
+            canonical: None,
         }
+    }
+
+    /// The only way to change an object, so that its canonical bytes are never stale.
+    fn entries_mut(&mut self) -> &mut BTreeMap<Actor, Entry> {
+        self.canonical = None;
+        Arc::make_mut(&mut self.entries)
     }
 
     /// Nothing was ever stored here, not even a tombstone.
@@ -70,13 +97,20 @@ impl Object {
 
     /// Brings two histories together: no version is lost that the other side does not cover.
     pub fn sync(&mut self, other: Object) {
-        for (actor, entry) in other.entries {
-            match self.entries.get_mut(&actor) {
+        if self.descends(&other) {
+            return;
+        }
+        let entries = self.entries_mut();
+        for (actor, entry) in other.entries.iter() {
+            match entries.get_mut(actor) {
                 Some(mine) => mine.sync(entry),
                 None => {
-                    self.entries.insert(actor, entry);
+                    entries.insert(*actor, entry.clone());
                 }
             }
+        }
+        if *self == other {
+            *self = other; // It may have its canonical bytes.
         }
     }
 
@@ -87,7 +121,7 @@ impl Object {
 
     /// Adds a version as the next write of `actor`, which must have room for one (`has_room`).
     pub fn event(&mut self, actor: Actor, version: Version) -> Dot {
-        let entry = self.entries.entry(actor).or_insert(Entry {
+        let entry = self.entries_mut().entry(actor).or_insert(Entry {
             n: 0,
             versions: VecDeque::new(),
         });
@@ -147,7 +181,7 @@ impl Object {
         let idle = self.entries.iter();
         let idle = idle.filter(|(_, entry)| entry.versions.is_empty());
         let idle: BTreeSet<Actor> = idle.map(|(actor, _)| *actor).collect();
-        self.entries.retain(|actor, _| !idle.contains(actor));
+        self.entries_mut().retain(|actor, _| !idle.contains(actor));
         idle
     }
 
@@ -192,9 +226,10 @@ impl Object {
 
     /// Whether everything that `other` knows is known here, and nothing it holds is missing.
     pub fn descends(&self, other: &Object) -> bool {
-        let mut synced = self.clone();
-        synced.sync(other.clone());
-        synced == *self
+        other.entries.iter().all(|(actor, theirs)| {
+            let mine = self.entries.get(actor);
+            mine.is_some_and(|mine| mine.n >= theirs.n && mine.covered() >= theirs.covered())
+        })
     }
 
     /// Bytes of all versions, roughly.
@@ -204,28 +239,35 @@ impl Object {
             .sum()
     }
 
+    /// Appends the canonical bytes.
     pub fn write(&self, writer: &mut Writer) {
+        writer.raw(&self.encode());
+    }
+
+    fn encode_entries(&self) -> Bytes {
+        let mut writer = Writer::with_capacity(self.size_bytes() + 16 * self.actors());
         writer.byte(FORMAT);
         writer.number(self.entries.len() as u64);
-        for (actor, entry) in &self.entries {
-            actor.encode(writer);
+        for (actor, entry) in self.entries.iter() {
+            actor.encode(&mut writer);
             writer.number(entry.n);
             writer.number(entry.versions.len() as u64);
             for version in &entry.versions {
-                version.encode(writer);
+                version.encode(&mut writer);
             }
         }
+        writer.finish()
     }
 
     pub fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let input = reader.rest();
         reader.format(FORMAT)?;
         let actors = reader.number_max("actors", ACTORS_MAX)?;
-        let mut object = Self::default();
+        let mut entries = BTreeMap::new();
         let mut siblings = 0;
         for _ in 0..actors {
             let actor = Actor::decode(reader)?;
-            if object
-                .entries
+            if entries
                 .last_key_value()
                 .is_some_and(|(last, _)| *last >= actor)
             {
@@ -233,16 +275,36 @@ impl Object {
             }
             let entry = read_entry(reader, SIBLINGS_MAX - siblings)?;
             siblings += entry.versions.len();
-            object.entries.insert(actor, entry);
+            entries.insert(actor, entry);
         }
+        let object = Self {
+            entries: Arc::new(entries),
+            canonical: Some(input.slice(..input.len() - reader.remaining())),
+        };
+        // Round trips through `encode` cannot show this, so tests and the fuzzer check it here.
+        debug_assert_eq!(
+            object.encode(),
+            object.encode_entries(),
+            "one object, one encoding"
+        );
         Ok(object)
     }
 
     /// Canonical bytes: equal objects, equal bytes.
     pub fn encode(&self) -> Bytes {
-        let mut writer = Writer::with_capacity(self.size_bytes() + 16 * self.actors());
-        self.write(&mut writer);
-        writer.finish()
+        self.canonical
+            .clone()
+            .unwrap_or_else(|| self.encode_entries())
+    }
+
+    /// Encodes a changed object once, for the disk, the hash tree and the peers. Its values become slices of those bytes,
+    /// which frees the buffers that they came in. An object beyond the decoder's bounds stays as it is.
+    pub fn cache_encoding(&mut self) {
+        if self.canonical.is_none()
+            && let Ok(encoded) = Self::decode(self.encode_entries())
+        {
+            *self = encoded;
+        }
     }
 
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
@@ -264,4 +326,30 @@ fn read_entry(reader: &mut Reader, siblings_left: usize) -> Result<Entry, Decode
         versions.push_back(Version::decode(reader)?);
     }
     Ok(Entry { n, versions })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causality::dot::Incarnation;
+
+    #[test]
+    fn an_object_keeps_the_bytes_that_it_came_in_until_it_changes() {
+        let actor = Actor {
+            incarnation: Incarnation(1),
+            epoch: 1,
+        };
+        let mut local = Object::default();
+        local.event(actor, Version::value("milk", 1));
+        let mut newer = local.clone();
+        newer.event(actor, Version::value("eggs", 2));
+        let received = newer.encode();
+
+        local.sync(Object::decode(received.clone()).expect("an object"));
+        assert_eq!(local.encode().as_ptr(), received.as_ptr());
+
+        local.discard(&newer.context());
+        assert_ne!(local, newer);
+        assert_eq!(Object::decode(local.encode()), Ok(local));
+    }
 }

@@ -257,7 +257,7 @@ mod tests {
             primaries: ["x", "y", "z"].map(node).to_vec(),
             pending: Vec::new(),
             heirs: BTreeMap::new(),
-            others: vec![node("s"), node("t")],
+            fallbacks: vec![node("s"), node("t")],
         };
         let needed = Needed {
             answers: r,

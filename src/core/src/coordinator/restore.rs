@@ -124,7 +124,7 @@ mod tests {
             primaries: vec![node("b"), node("a")],
             pending: vec![node("c")],
             heirs: Default::default(),
-            others: vec![node("d")],
+            fallbacks: vec![node("d")],
         };
         Restore::start(ClientId(1), key, slots)
     }

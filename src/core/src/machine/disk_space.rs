@@ -69,7 +69,7 @@ impl<S: Storage> Machine<S> {
         effects: &mut Vec<Effect>,
     ) {
         let primaries = self.in_order(&request, preference_list.primaries);
-        let resort = Resort::Others(self.in_order(&request, preference_list.others));
+        let resort = Resort::Others(self.in_order(&request, preference_list.fallbacks));
         let forward = Forward::start(client, request, primaries, resort, deadline);
         let failure = self.no_room();
         self.pass_on(forward.for_want_of_room(), failure, effects);
@@ -97,7 +97,7 @@ impl<S: Storage> Machine<S> {
             preference_list
                 .primaries
                 .iter()
-                .chain(&preference_list.others)
+                .chain(&preference_list.fallbacks)
         };
         if request.version.is_tombstone() || !all().any(|node| self.is_full(node)) {
             return None;

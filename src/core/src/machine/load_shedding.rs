@@ -52,10 +52,10 @@ impl<S: Storage> Machine<S> {
         let free = preference_list
             .primaries
             .iter()
-            .chain(&preference_list.others)
+            .chain(&preference_list.fallbacks)
             .filter(is_free);
         let has_busy =
-            is_any_busy(&preference_list.primaries) || is_any_busy(&preference_list.others);
+            is_any_busy(&preference_list.primaries) || is_any_busy(&preference_list.fallbacks);
         has_busy && free.count() < usize::from(needed.answers)
     }
 }

@@ -345,7 +345,7 @@ impl<S: Storage> Machine<S> {
                 }),
             ) => {
                 let primaries = self.in_order(&request, preference_list.primaries);
-                let resort = Resort::Others(self.in_order(&request, preference_list.others));
+                let resort = Resort::Others(self.in_order(&request, preference_list.fallbacks));
                 let forward = Forward::start(client, request, primaries, resort, deadline);
                 self.pass_on(forward, error.to_string(), effects);
             }

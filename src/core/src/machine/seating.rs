@@ -53,12 +53,16 @@ impl<S: Storage> Machine<S> {
             .iter()
             .filter(is_reachable)
             .count();
-        let others = preference_list.others.iter().filter(is_reachable).count();
+        let others = preference_list
+            .fallbacks
+            .iter()
+            .filter(is_reachable)
+            .count();
         let all = || {
             preference_list
                 .primaries
                 .iter()
-                .chain(&preference_list.others)
+                .chain(&preference_list.fallbacks)
         };
         let mine = usize::from(!all().any(|node| *node == self.me));
         let reachable = primaries + others + mine;

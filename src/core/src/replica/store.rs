@@ -227,6 +227,7 @@ impl<S: Storage> ReplicaStore<S> {
             return Ok(false);
         }
         check_readable(&record.object)?;
+        record.object.cache_encoding();
         let counted = self.count(place, (partition, key), &before.object, !fresh.is_empty())?;
         let merges = (fresh, arrival);
         self.store(place, partition, key, &record, merges)?;
@@ -274,6 +275,7 @@ impl<S: Storage> ReplicaStore<S> {
             let found = record.object.actors();
             return Err(CoordinateError::TooManyActors { found });
         }
+        record.object.cache_encoding();
         let replaced = merge.map(|merge| MergeLogEntry {
             dot,
             merged_by: merge.merged_by,
@@ -391,11 +393,11 @@ impl<S: Storage> ReplicaStore<S> {
             return Ok(None);
         }
         let with_merges = brings_merges || own.is_empty();
+        let stood = fingerprint(key, own);
         let before = match with_merges {
             true => self.tree_number(partition, key, own)?,
-            false => fingerprint(key, own),
+            false => stood,
         };
-        let stood = fingerprint(key, own);
         Ok(Some(Counted {
             before,
             stood,

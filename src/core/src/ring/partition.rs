@@ -4,7 +4,6 @@
 
 use crate::limits::PARTITIONS_MAX;
 use crate::names::Key;
-use md5::{Digest as _, Md5};
 
 /// A position on the ring: MD5 of the key, 128 bits (4.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -12,12 +11,7 @@ pub struct Token(pub u128);
 
 impl Token {
     pub fn of(key: &Key) -> Self {
-        let mut md5 = Md5::new();
-        // Clients know no generations, and have to find the place of a key as well (6.4).
-        md5.update(key.bucket().plain().as_bytes());
-        md5.update([0]);
-        md5.update(key.bytes());
-        Self(u128::from_be_bytes(md5.finalize().into()))
+        Self(u128::from_be_bytes(key.md5()))
     }
 }
 

@@ -35,7 +35,7 @@ pub struct PreferenceList {
     /// By owner that will leave, who will hold all that it holds.
     pub heirs: BTreeMap<NodeId, Vec<NodeId>>,
     /// The rest of the preference list, in the order in which they stand in.
-    pub others: Vec<NodeId>,
+    pub fallbacks: Vec<NodeId>,
 }
 
 /// What one node has to move of one partition, for buckets that keep some number of copies.
@@ -439,30 +439,34 @@ impl Placement {
         self.after.primaries(partition, n).cloned().collect()
     }
 
+    /// The nodes to ask for the `n` copies of a partition, in order (4.3).
     pub fn preference_list(&self, partition: PartitionId, n: u8) -> PreferenceList {
-        let primaries = self.primaries(partition, n);
+        let holders = self.holders(partition);
+        let (primaries, spare) = holders.split_at(holders.len().min(usize::from(n)));
         let (pending, heirs) = match self.is_switched(partition) {
             true => (Vec::new(), BTreeMap::new()),
             false => (self.arriving(partition, n), self.heirs(partition, n)),
         };
-        let ranked = self.after.preference_list(partition).cloned();
-        let leaving = self.nodes.iter().cloned();
-        let candidates = self.holders(partition).into_iter().chain(ranked);
-        let mut others = Vec::new();
-        for node in candidates.chain(leaving) {
-            let is_known = primaries.contains(&node) || others.contains(&node);
-            let is_member = || self.after.members().iter().any(|member| member.id == node);
-            let is_stranger = self.owing.contains(&node) && !is_member();
-            if !is_known && !is_stranger && !self.dead.contains(&node) {
-                others.push(node);
-            }
-        }
+        let ranked = self.after.preference_list(partition);
+        let leaving = self.nodes.iter().filter(|node| !self.is_member(node));
+        let rest = ranked.chain(leaving).filter(|node| !holders.contains(node));
+        let is_stranger = |node| self.owing.contains(node) && !self.is_member(node);
+        let fallbacks = spare
+            .iter()
+            .chain(rest)
+            .filter(|node| !is_stranger(*node) && !self.dead.contains(*node));
         PreferenceList {
-            primaries,
+            primaries: primaries.to_vec(),
             pending,
             heirs,
-            others,
+            fallbacks: fallbacks.cloned().collect(),
         }
+    }
+
+    fn is_member(&self, node: &NodeId) -> bool {
+        self.members()
+            .binary_search_by(|member| member.id.cmp(node))
+            .is_ok()
     }
 
     /// Whether a node has to take writes of a partition for buckets of `n` copies: as primary or as pending.

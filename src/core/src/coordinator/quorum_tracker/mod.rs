@@ -43,7 +43,7 @@ impl QuorumTracker {
         needed: Needed,
     ) -> Self {
         let (mut fallbacks, unlikely): (VecDeque<_>, VecDeque<_>) = preference_list
-            .others
+            .fallbacks
             .into_iter()
             .partition(|node| !is_down(node));
         // Who will keep the key is sent it anyway, and is the last to keep it for somebody else.
@@ -303,7 +303,7 @@ mod tests {
             primaries: primaries.iter().map(|name| node(name)).collect(),
             pending: Vec::new(),
             heirs: BTreeMap::new(),
-            others: others.iter().map(|name| node(name)).collect(),
+            fallbacks: others.iter().map(|name| node(name)).collect(),
         }
     }
 

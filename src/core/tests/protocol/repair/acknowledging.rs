@@ -4,6 +4,7 @@
 
 use super::cluster::{Cluster, key, node};
 use rejoin_core::bucket::{Ack, BucketTable, Properties};
+use rejoin_core::machine::message::Message;
 use rejoin_core::names::BucketName;
 
 #[test]
@@ -43,4 +44,20 @@ fn a_pending_owner_does_not_count_for_w_though_it_is_asked_to_stand_in_as_well()
         cluster.refused
     );
     assert_eq!(cluster.acknowledged, 0);
+}
+
+#[test]
+fn a_put_sends_one_encoding_to_all_replicas() {
+    let mut cluster = Cluster::of(&["a", "b", "c"], 4);
+    assert!(cluster.put("a", &key("notes", "list"), "milk"));
+    let sent = cluster
+        .sent
+        .iter()
+        .filter_map(|(_, _, message)| match message {
+            Message::Write { object, .. } => Some(object.encode()),
+            _ => None,
+        });
+    let sent: Vec<_> = sent.collect();
+    assert_eq!(sent.len(), 2);
+    assert_eq!(sent[0].as_ptr(), sent[1].as_ptr());
 }

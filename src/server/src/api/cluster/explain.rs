@@ -33,7 +33,7 @@ pub async fn explain(
     let seats = snapshot.placement.preference_list(partition, properties.n);
     let seated = [
         (proto::Seat::Primary, &seats.primaries),
-        (proto::Seat::Fallback, &seats.others),
+        (proto::Seat::Fallback, &seats.fallbacks),
         (proto::Seat::Pending, &seats.pending),
     ];
     let seated = seated.into_iter();

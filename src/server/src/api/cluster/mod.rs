@@ -103,7 +103,7 @@ impl Cluster for ClusterService {
         let partition = snapshot.placement.partition_of(&key);
         let seats = snapshot.placement.preference_list(partition, properties.n);
         let mut nodes = names(&seats.primaries);
-        nodes.extend(names(&seats.others));
+        nodes.extend(names(&seats.fallbacks));
         Ok(Response::new(proto::PreferenceListResponse {
             partition: u32::from(partition.0),
             nodes,
