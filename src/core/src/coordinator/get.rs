@@ -104,7 +104,9 @@ impl GetCoordinator {
 
     /// What was asked, to be asked again.
     pub fn request(&self) -> GetRequest {
-        let Needed { answers, primaries } = self.tracker.needed();
+        let Needed {
+            answers, primaries, ..
+        } = self.tracker.needed();
         GetRequest {
             key: self.key.clone(),
             r: Some(answers),

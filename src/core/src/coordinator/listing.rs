@@ -259,10 +259,7 @@ mod tests {
             heirs: BTreeMap::new(),
             fallbacks: vec![node("s"), node("t")],
         };
-        let needed = Needed {
-            answers: r,
-            primaries: 0,
-        };
+        let needed = Needed::new(r, 0);
         let tracker = QuorumTracker::new(
             preference_list,
             |node| down.contains(&node.as_str()),

@@ -1,6 +1,7 @@
 //! What a request needs of its replicas, and where it stands (Dynamo 4.5, 4.6). `quorum_tracker` does the counting.
 
 use crate::bucket::Properties;
+use crate::limits::N_MAX;
 
 /// Where a quorum stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,9 +17,32 @@ pub enum QuorumState {
 pub struct Needed {
     pub answers: u8,
     pub primaries: u8,
+    /// Only so many primaries, from the top of the preference list, count for `primaries`.
+    pub among: u8,
 }
 
 impl Needed {
+    /// A quorum for which every primary counts.
+    pub fn new(answers: u8, primaries: u8) -> Self {
+        Self {
+            answers,
+            primaries,
+            among: N_MAX,
+        }
+    }
+
+    /// Of a write while N is being lowered: a node that has seen the end of the transition reads only the replicas that
+    /// stay, so only those count for PW.
+    pub fn narrowed(self, properties: &Properties) -> Self {
+        match properties.open_transition() {
+            Some(open) if self.primaries > 0 => Self {
+                among: open.kept.max(self.primaries),
+                ..self
+            },
+            _ => self,
+        }
+    }
+
     /// Of a read that is to meet every acknowledged write, also while N, R or W of its bucket change: added replicas hold
     /// nothing of before, so R of them prove nothing.
     pub fn widened(self, properties: &Properties, replicas: usize) -> Self {
@@ -30,6 +54,7 @@ impl Needed {
                 0 => 0,
                 primaries => primaries.max(answers),
             },
+            ..self
         }
     }
 }

@@ -103,7 +103,12 @@ impl<S: Storage> Machine<S> {
             return None;
         }
         let has_room = |node: &&NodeId| **node == self.me || !self.is_unlikely(node, request);
-        let primaries = preference_list.primaries.iter().filter(has_room).count();
+        let primaries = preference_list
+            .primaries
+            .iter()
+            .take(usize::from(needed.among))
+            .filter(has_room)
+            .count();
         if all().filter(has_room).count() >= usize::from(needed.answers)
             && primaries >= usize::from(needed.primaries)
         {
@@ -112,6 +117,7 @@ impl<S: Storage> Machine<S> {
         let Needed {
             answers: w,
             primaries: pw,
+            ..
         } = needed;
         let why =
             format!("the disks of too many of the key's nodes are full, w is {w}, pw is {pw}");

@@ -72,10 +72,10 @@ impl<S: Storage> Machine<S> {
         let Some(properties) = self.view.properties(&request.key) else {
             return Err(GetError::NoSuchBucket(request.key.bucket().clone()));
         };
-        let needed = Needed {
-            answers: request.r.unwrap_or(properties.r),
-            primaries: request.pr.unwrap_or(properties.pr),
-        };
+        let needed = Needed::new(
+            request.r.unwrap_or(properties.r),
+            request.pr.unwrap_or(properties.pr),
+        );
         properties.check_quorum("r", needed.answers)?;
         properties.check_primaries("pr", needed.primaries)?;
         let preference_list = self.view.preference_list(&request.key, properties.n);

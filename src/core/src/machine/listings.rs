@@ -46,10 +46,7 @@ impl<S: Storage> Machine<S> {
         let Some(properties) = self.view.buckets.get(&key_range.bucket) else {
             return Err(GetError::NoSuchBucket(key_range.bucket.clone()));
         };
-        let needed = Needed {
-            answers: properties.r,
-            primaries: properties.pr,
-        };
+        let needed = Needed::new(properties.r, properties.pr);
         let preference_list = self
             .view
             .placement

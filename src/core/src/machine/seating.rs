@@ -51,6 +51,7 @@ impl<S: Storage> Machine<S> {
         let primaries = preference_list
             .primaries
             .iter()
+            .take(usize::from(needed.among))
             .filter(is_reachable)
             .count();
         let others = preference_list
@@ -75,7 +76,10 @@ impl<S: Storage> Machine<S> {
             return Some(PutError::NotStored(why));
         }
         (primaries < pw).then(|| {
-            let all = preference_list.primaries.len();
+            let all = preference_list
+                .primaries
+                .len()
+                .min(usize::from(needed.among));
             let why = format!("{primaries} of {all} primaries can be reached, pw is {pw}");
             PutError::NotStored(why)
         })
@@ -124,8 +128,9 @@ impl<S: Storage> Machine<S> {
 
 /// Whose acknowledgements a put waits for.
 pub(super) fn needed(request: &PutRequest, properties: &Properties) -> Needed {
-    Needed {
-        answers: request.w.unwrap_or(properties.w),
-        primaries: request.pw.unwrap_or(properties.pw),
-    }
+    Needed::new(
+        request.w.unwrap_or(properties.w),
+        request.pw.unwrap_or(properties.pw),
+    )
+    .narrowed(properties)
 }

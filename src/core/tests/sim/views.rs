@@ -11,6 +11,7 @@ use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::NodeId;
 use rejoin_core::replica::storage::Storage as _;
 use rejoin_core::ring::change::{Holders, RingChange};
+use rejoin_core::ring::partition::PartitionId;
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::preference::Ring;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +44,15 @@ impl World {
             let primaries = placement.primaries(partition, n);
             let pending = placement.preference_list(partition, n).pending;
             let distinct: BTreeSet<_> = primaries.iter().collect();
-            let wanted = usize::from(n).min(change.members.len()).min(before);
+            let mut wanted = usize::from(n).min(change.members.len()).min(before);
+            // A cluster of fewer than N members was growing, and this partition has not moved yet.
+            if let Some(last) = change
+                .interrupted
+                .as_ref()
+                .filter(|_| !placement.is_switched(partition))
+            {
+                wanted = wanted.min(fewest_holders(&last.change, partition));
+            }
             let is_double = pending.iter().any(|node| distinct.contains(node));
             if distinct.len() != primaries.len() || distinct.len() < wanted || is_double {
                 let what = format!(
@@ -185,6 +194,17 @@ impl World {
         }
         strays
     }
+}
+
+/// The fewest holders that a partition can have under a change, or under those that it interrupted.
+fn fewest_holders(change: &RingChange, partition: PartitionId) -> usize {
+    let own = change
+        .before
+        .of_partition(partition)
+        .count()
+        .min(change.members.len());
+    let earlier = change.interrupted.as_ref();
+    earlier.map_or(own, |last| own.min(fewest_holders(&last.change, partition)))
 }
 
 /// Whether a node will become a member without being told to.

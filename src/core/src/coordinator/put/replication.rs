@@ -20,10 +20,14 @@ impl PutCoordinator {
         self.phase = Phase::Replicating(Box::new(coordinated));
     }
 
-    /// W acknowledgements are answered only when all replicas have spoken, or after so long.
+    /// W acknowledgements are answered only when all replicas have spoken, or after so long. A sloppy put keeps half of
+    /// its time for the answer (law 2); a put with PW would rather miss its deadline than be missed by a read.
     pub fn hold(&mut self, now: Millis, hold_ms: u64) {
-        let left_ms = self.deadline.since(now);
-        self.held_until = Some(now.after(hold_ms.min(left_ms / 2)));
+        let hold_ms = match self.needed().primaries {
+            0 => hold_ms.min(self.deadline.since(now) / 2),
+            _ => hold_ms,
+        };
+        self.held_until = Some(now.after(hold_ms));
     }
 
     /// All replicas were waited for long enough.
@@ -190,6 +194,11 @@ impl PutCoordinator {
     }
 
     pub(super) fn unknown(&self, cause: UnknownCause, mut reason: String) -> PutError {
+        if self.held_until.is_some() && self.tracker.verdict() == QuorumState::Reached {
+            reason = format!(
+                "a put waits for all replicas while N, R or W of its bucket change, {reason}"
+            );
+        }
         let pw = self.tracker.needed().primaries;
         if pw > 0 {
             let primaries = self.tracker.primaries_answered();

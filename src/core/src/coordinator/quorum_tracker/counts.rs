@@ -73,9 +73,14 @@ impl QuorumTracker {
         usize::from(self.durable.needed)
     }
 
+    /// The slots whose primaries count for PR or PW.
+    fn primary_slots(&self) -> impl Iterator<Item = &ReplicaSlot> {
+        self.slots.iter().take(usize::from(self.needed.among))
+    }
+
     pub fn primaries_answered(&self) -> usize {
         let answered = |slot: &&ReplicaSlot| slot.home_is(State::Answered);
-        self.slots.iter().filter(answered).count()
+        self.primary_slots().filter(answered).count()
     }
 
     /// Primaries that have answered or still may.
@@ -83,7 +88,7 @@ impl QuorumTracker {
         let may = |slot: &&ReplicaSlot| {
             slot.is_awaited || slot.home_is(State::Answered) || slot.home_is(State::Silent)
         };
-        self.slots.iter().filter(may).count()
+        self.primary_slots().filter(may).count()
     }
 
     /// Whether a node keeps the key, rather than standing in for somebody.

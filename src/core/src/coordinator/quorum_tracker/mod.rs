@@ -308,7 +308,7 @@ mod tests {
     }
 
     fn needs(answers: u8, primaries: u8) -> Needed {
-        Needed { answers, primaries }
+        Needed::new(answers, primaries)
     }
 
     fn nobody(_: &NodeId) -> bool {

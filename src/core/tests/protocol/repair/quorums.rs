@@ -163,3 +163,19 @@ fn f4_members_change_while_replicas_are_being_added() {
     assert!(cluster.placement.is_settled() && cluster.is_filled());
     cluster.check_settled(&keys);
 }
+
+#[test]
+fn f4_a_replica_that_is_being_given_up_counts_for_w_and_not_for_pw() {
+    for (pw, acknowledged) in [(0, 1), (1, 0)] {
+        let mut cluster = filled((3, 2, 2), &[]);
+        let key = key("notes", "list");
+        let owners = cluster.primaries(&key);
+        cluster.deaf.insert(owners[1].clone()); // Keeps the transition open.
+        cluster.set_quorums("notes", (1, 1, 1));
+        cluster.silent.insert(owners[0].clone());
+        cluster.pw = Some(pw);
+        cluster.put(owners[2].as_str(), &key, "milk");
+        cluster.run(6_000);
+        assert_eq!(cluster.acknowledged, acknowledged, "pw = {pw}");
+    }
+}
