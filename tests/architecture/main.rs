@@ -523,6 +523,17 @@ fn every_limit_stands_in_the_tables_of_limits() {
 }
 
 #[test]
+fn the_architecture_page_names_files_that_exist() {
+    let page = std::fs::read_to_string("docs/architecture.md").expect("it is there");
+    let is_path = |code: &&str| {
+        (code.starts_with("src/") || code.starts_with("tests/")) && !code.contains('<')
+    };
+    for path in page.split('`').filter(is_path) {
+        assert!(std::path::Path::new(path).exists(), "there is no {path}");
+    }
+}
+
+#[test]
 fn the_reader_of_sources_reads_sources() {
     let code =
         code_of("use a; // unsafe\n/* x /* y */ \" */ let s = \"fs \\\" b\"; r#\"net\"#; '\"'; 'a");

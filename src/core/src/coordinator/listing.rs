@@ -1,4 +1,4 @@
-//! One step of a listing: ask the first N healthy nodes of a partition for a key range of keys, wait for R, unite.
+//! One step of a listing: ask the first N healthy nodes of a partition for a range of keys, wait for R, unite.
 //!
 //! Not in the paper, but for who is asked (4.6). A key is listed if one of the R shows a value under it, so with R + W > N
 //! no acknowledged key is missing; a key that was deleted moments ago may still show, and a get tells. Who stands in

@@ -1,4 +1,4 @@
-//! Asks a shard for a key range of keys.
+//! Asks a shard for a range of keys.
 //!
 //! Invariant: whoever asks is answered, or told that the time is over.
 

@@ -1,8 +1,6 @@
-//! The asynchronous shell of one node: shards, disk, peers, plugins, and nothing of the protocol.
+//! The node as a whole: starts and stops its parts, serves its peers, and offers the operations that `api` calls.
 //!
-//! Carries events to the pure core and effects away from it. Holds the few locks that there are.
-//!
-//! Invariant: a shard never waits for the disk, a peer or a guest; whatever it waits for comes as an event.
+//! Knows nothing of clients and their connections.
 
 mod access_file;
 pub mod backups;
