@@ -92,7 +92,17 @@ impl<S: Storage> Machine<S> {
         if place == ReplicaRole::Home && !self.accepts(partition, key.bucket(), placement_version) {
             return Err(ReplicaFailure::NotKept);
         }
+        if place != ReplicaRole::Home && self.has_left() {
+            return Err(ReplicaFailure::NotKept);
+        }
         self.write_copy(&place, key, object, replaced)
+    }
+
+    /// Whether this node has left the cluster. A member with an earlier view may still ask it as a fallback, and it must refuse:
+    /// once it has been found empty, it delivers no hint any more (law 1).
+    pub(super) fn has_left(&self) -> bool {
+        let placement = &self.view.placement;
+        placement.is_draining(&self.me) || placement.has_departed(&self.me)
     }
 
     pub(super) fn write_copy(

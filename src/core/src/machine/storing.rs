@@ -9,6 +9,7 @@ use crate::coordinator::replica_slot::ReplicaRequest;
 use crate::coordinator::request::PutError;
 use crate::limits::TRANSITION_HOLD_MS;
 use crate::names::{Key, Ticket};
+use crate::replica::layout::ReplicaRole;
 use crate::replica::storage::{Storage, StorageError};
 use crate::replica::store::{CoordinateError, Coordinated};
 
@@ -22,6 +23,11 @@ impl<S: Storage> Machine<S> {
         if !self.is_still_seated(ticket) {
             let error = "this node has handed the partition over".to_owned();
             return self.leave_to_others(ticket, StorageError::ReadOnly(error), effects);
+        }
+        if place != ReplicaRole::Home && self.has_left() {
+            let error =
+                PutError::NotStored(format!("{} has left the cluster; ask a member", self.me));
+            return self.end_put(ticket, Err(error), effects);
         }
         if !self.is_unchanged(ticket, &store) {
             let error = PutError::NotStored("the key was written meanwhile".to_owned());

@@ -258,6 +258,19 @@ impl World {
         })
     }
 
+    /// Whether the bucket of a key went with the disks of all founders. Its records can be neither read nor repaired.
+    fn is_bucket_lost(&self, key: usize) -> bool {
+        let plan = &self.stage.plan;
+        let bucket = plan.keys[key].bucket();
+        plan.changes_members
+            && self.nodes[..plan.founders]
+                .iter()
+                .all(|node| node.harm.wiped)
+            && self
+                .stewards()
+                .all(|node| node.snapshot().catalog.bucket(bucket).is_none())
+    }
+
     pub fn check_equal(&mut self) {
         for key in 0..self.stage.plan.keys.len() {
             let copies = self.copies(key);
@@ -267,7 +280,7 @@ impl World {
             self.trace.note(self.now_ms, &first, || {
                 format!("key {key} ends as {:?}", copies[0])
             });
-            if copies.iter().any(|copy| copy.encode() != first) {
+            if copies.iter().any(|copy| copy.encode() != first) && !self.is_bucket_lost(key) {
                 let replicas = self.stage.replicas(key);
                 let what = format!("key {key} on nodes {replicas:?} is {copies:?}");
                 self.history.accuse(Check::Diverged, what);

@@ -4,8 +4,12 @@
 
 use super::cluster::{Cluster, key, node};
 use rejoin_core::bucket::{Ack, BucketTable, Properties};
+use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::BucketName;
+use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::ring::placement::{Leavers, Placement};
+use std::sync::Arc;
 
 #[test]
 fn a_pending_owner_does_not_count_for_w_though_it_is_asked_to_stand_in_as_well() {
@@ -60,4 +64,32 @@ fn a_put_sends_one_encoding_to_all_replicas() {
     let sent: Vec<_> = sent.collect();
     assert_eq!(sent.len(), 2);
     assert_eq!(sent[0].as_ptr(), sent[1].as_ptr());
+}
+
+#[test]
+fn a_node_that_has_left_is_no_fallback_for_members_that_have_not_heard_of_it() {
+    for (is_draining, has_departed) in [(false, false), (true, false), (false, true)] {
+        let mut cluster = Cluster::with(&["a", "b", "c"], 4, RepairSettings::default());
+        let key = key("pairs", "list");
+        let owners = cluster.primaries(&key);
+        let fallback = cluster.ids().into_iter().find(|id| !owners.contains(id));
+        let fallback = fallback.expect("two of three nodes own it");
+        let mut leavers = Leavers::default();
+        leavers
+            .draining
+            .extend(is_draining.then(|| fallback.clone()));
+        leavers
+            .departed
+            .extend(has_departed.then(|| fallback.clone()));
+        let view = Placement::clone(&cluster.placement).with_leavers(leavers);
+        cluster.step(&fallback, Event::Placement(Arc::new(view)));
+        cluster.machines.remove(&owners[1]);
+        cluster.w = Some(2);
+        cluster.put(owners[0].as_str(), &key, "milk");
+        cluster.run(6_000);
+        assert_eq!(
+            cluster.acknowledged,
+            u64::from(!is_draining && !has_departed)
+        );
+    }
 }
