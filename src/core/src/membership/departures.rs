@@ -10,7 +10,7 @@ use super::gossip::Reply;
 use super::node::MembershipNode;
 use super::opinions::Suspicion;
 use super::snapshot::{MembershipEffect, Snapshot};
-use crate::limits::DRAINING_SILENCE_MS;
+use crate::limits::{DRAINING_SILENCE_MS, GOSSIP_INTERVAL_MS};
 use crate::metadata::catalog::Catalog;
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::row::{Fact, Subject};
@@ -118,6 +118,11 @@ impl MembershipNode {
         let Some(departure) = catalog.departed(&from, disk) else {
             return;
         };
+        // A departed node that does not know this one refuses each answer, and each refusal would be answered again.
+        let answered = self.returned.get(&(from.clone(), disk));
+        if answered.is_some_and(|at| now.monotonic.since(*at) < GOSSIP_INTERVAL_MS) {
+            return;
+        }
         let how = departure.to_string();
         let progress = catalog.progress().into_keys().map(Subject::Progress);
         let mut subjects: Vec<Subject> = progress.collect();
@@ -125,11 +130,17 @@ impl MembershipNode {
             Subject::Change,
             Subject::Overruled,
             Subject::Departure(from.clone(), disk),
+            // A member on an earlier folder must learn that its seat belongs to a later one (`Catalog::departed`).
+            Subject::Node(from.clone()),
         ]);
         let gossip = self.rows(Some(&subjects), Reply::Nothing);
         let to = from.clone();
         effects.push(MembershipEffect::Send { to, gossip });
-        if self.returned.insert((from.clone(), disk)) {
+        if self
+            .returned
+            .insert((from.clone(), disk), now.monotonic)
+            .is_none()
+        {
             effects.push(MembershipEffect::Warn(format!(
                 "{from} left the cluster by {how} and is back with its old data (disk {disk}): it is heard for nothing but joining, and for that it has to start with an empty data folder"
             )));

@@ -57,8 +57,8 @@ pub struct MembershipNode {
     proposed: u64,
     /// The last change under which this node took part with the disk that it has.
     pub(super) member_under: Option<u64>,
-    /// Who was told of as departed and back.
-    pub(super) returned: BTreeSet<(NodeId, DiskId)>,
+    /// Who was told of as departed and back, and when each was last answered.
+    pub(super) returned: BTreeMap<(NodeId, DiskId), Millis>,
     /// When the process started.
     pub(super) since: Millis,
     /// This node has left the cluster alive in this life of the process, and holds nothing of it any more.
@@ -108,7 +108,7 @@ impl MembershipNode {
             snapshot: Snapshot::of(catalog, placement, identity.facts.disk),
             journal,
             member_under,
-            returned: BTreeSet::new(),
+            returned: BTreeMap::new(),
             since: now.monotonic,
             is_done: false,
             identity,

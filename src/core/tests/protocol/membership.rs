@@ -1111,6 +1111,26 @@ fn a_removed_node_that_comes_back_with_its_disk_is_told_and_not_heard() {
 }
 
 #[test]
+fn a_departed_disk_is_answered_once_a_round_and_told_the_current_disk_of_its_node() {
+    let (mut town, _) = with_one_removed();
+    let now = town.now();
+    let member = town.stewards.get_mut(&node(0)).expect("it runs");
+    let mut effects = Vec::new();
+    for _ in 0..10 {
+        member.on_departed(now, node(3), DiskId(4), &mut effects);
+    }
+    let answers = effects.into_iter().filter_map(|effect| match effect {
+        MembershipEffect::Send {
+            gossip: Gossip::Rows { rows, .. },
+            ..
+        } => Catalog::decode(rows).ok(),
+        _ => None,
+    });
+    let disks: Vec<DiskId> = answers.map(|rows| rows.disk(&node(3))).collect();
+    assert_eq!(disks, [DiskId(4)]);
+}
+
+#[test]
 fn a_founder_list_older_than_the_cluster_makes_nobody_a_member() {
     let (mut town, _) = with_one_removed();
     // Its folder was emptied, and its configuration still names the founders.

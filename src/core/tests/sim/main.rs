@@ -109,7 +109,10 @@ fn check_all(base: u64, count: u64) {
 fn no_law_breaks_in_fresh_seeds() {
     if let Some(seed) = number("REJOIN_SEED") {
         check(seed);
-        return;
+        return println!(
+            "{}",
+            run::run(seed, Mutant::None, Trace::kept()).trace.tail()
+        );
     }
     let count = number("REJOIN_SEEDS").unwrap_or(SEEDS_DEFAULT);
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
