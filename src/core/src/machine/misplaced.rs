@@ -5,7 +5,7 @@
 
 use super::background::{Purpose, Swept};
 use super::router::Machine;
-use crate::names::Millis;
+use crate::names::{Key, Millis};
 use crate::repair::admission::WorkKind;
 use crate::repair::misplaced::{Drop, MisplacedStep, is_stray};
 use crate::replica::storage::Storage;
@@ -45,6 +45,17 @@ impl<S: Storage> Machine<S> {
             }
         }
         Swept::Some
+    }
+
+    /// Has a partition swept again if a record was written that this node does not keep: an exchange that began under
+    /// earlier owners, or an earlier N, can deliver one after the sweep.
+    pub(super) fn note_if_misplaced(&mut self, partition: PartitionId, key: &Key) {
+        if self.view.placement.is_switched(partition)
+            && !self.view.keeps(partition, key.bucket(), &self.me)
+        {
+            self.background.strays.look_again(partition);
+            self.background.work.wakes_at = Some(self.requests.now.monotonic);
+        }
     }
 
     /// When the sweep goes on by itself.

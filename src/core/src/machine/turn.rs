@@ -41,6 +41,7 @@ impl<S: Storage> Machine<S> {
         self.note_changes();
         self.grow(self.background.hash_trees.next_slice());
         let swept = self.sweep();
+        let was_swept = self.background.strays.is_over();
         let reaped = self.reap(effects);
         let cleared = self.clear();
         let converged = self.converge(effects);
@@ -64,7 +65,8 @@ impl<S: Storage> Machine<S> {
         let has_told = self.tell_transitions(effects);
         self.note_changes();
         let done = [swept, reaped, cleared, converged];
-        let is_urgent = has_ended || has_told || done.contains(&Swept::Some);
+        let sweeps_again = was_swept && !self.background.strays.is_over();
+        let is_urgent = sweeps_again || has_ended || has_told || done.contains(&Swept::Some);
         let background = &mut self.background;
         let needs_permit = background.work.is_held()
             || background.hash_trees.next_slice().is_some()
@@ -98,8 +100,18 @@ impl<S: Storage> Machine<S> {
         if !noted.is_empty() {
             let now = self.requests.now.monotonic;
             for noted in &noted {
-                if let TreeUpdate::Changed { key, values, .. } = noted {
+                if let TreeUpdate::Changed {
+                    partition,
+                    key,
+                    values,
+                    after,
+                    ..
+                } = noted
+                {
                     self.background.convergence.note(now, key, *values);
+                    if *after != 0 {
+                        self.note_if_misplaced(*partition, key);
+                    }
                 }
             }
             let buckets = &self.view.buckets;

@@ -1,6 +1,6 @@
 //! Copies that this node holds and does not keep: they go to the owners, and only then away (Dynamo 4.9).
 //!
-//! One partition at a time, once after each start and each change of the owners. A partition whose owners are
+//! One partition at a time, after each start, each change of the owners and each late write. A partition whose owners are
 //! changing is left to its transfer.
 //!
 //! Invariant: a copy is dropped only after all owners have said that what this node had is on their disks, and if
@@ -65,6 +65,13 @@ impl MisplacedReplicas {
         let partitions = partitions.filter(|partition| outlook.share.holds(*partition));
         self.todo = partitions.filter(|p| may_stray(outlook, *p)).collect();
         self.sweep = None;
+    }
+
+    /// A record was written to a partition that this node does not keep, perhaps after the sweep had passed it.
+    pub fn look_again(&mut self, partition: PartitionId) {
+        if !self.todo.contains(&partition) {
+            self.todo.push_back(partition);
+        }
     }
 
     pub fn next(&mut self, now: Millis) -> MisplacedStep {
