@@ -647,8 +647,9 @@ impl MembershipNode {
             return None;
         }
         // An earlier change is taken where this node stays outside by it too: disks may have lost the later one, and the
-        // members take it from none but themselves. One by which it takes part may be behind the times.
-        if catalog.has_later_change(incoming) && self.would_be_heard(incoming) {
+        // members take it from none but themselves. A catalog by which it takes part, under an earlier
+        // change or with less progress of the same one, may be out of date.
+        if !incoming.has_later_change(catalog) && self.would_be_heard(incoming) {
             return None;
         }
         let is_whole = incoming.hash() == theirs;
