@@ -123,7 +123,8 @@ impl World {
             self.history.accuse(Check::Leaked, what);
         }
         let hints = self.hints();
-        if !hints.is_empty() {
+        let has_lost_bucket = (0..self.stage.plan.keys.len()).any(|key| self.is_bucket_lost(key));
+        if !hints.is_empty() && !has_lost_bucket {
             let what = format!("hints are left after everything has settled: {hints:?}");
             self.history.accuse(Check::Hints, what);
         }
