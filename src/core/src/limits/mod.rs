@@ -83,7 +83,8 @@ pub const DRAINING_SILENCE_MS: u64 = 15_000;
 pub const CHANGES_REMEMBERED_MAX: usize = 64;
 /// Changes that were interrupted one by the next, and that still say where partitions are; each takes tens of kilobytes
 /// with large rings. Whoever interrupts more than this waits for a moment in which all nodes have heard.
-pub const CHANGES_INTERRUPTED_MAX: usize = 4;
+/// Half of them are reserved for giving up dead nodes, which would never hear.
+pub const CHANGES_INTERRUPTED_MAX: usize = 8;
 /// Changes that lost against others and are remembered until their nodes have handed over what they hold; each takes a cut
 /// on both sides of which the members were changed.
 pub const CHANGES_OVERRULED_MAX: usize = 16;

@@ -50,9 +50,9 @@ pub enum PlanError {
     )]
     UnderWay { left: usize, total: usize },
     #[error(
-        "{CHANGES_INTERRUPTED_MAX} changes have been interrupted one by the next, and {undecided} partitions wait for all nodes to have heard of that; wait for `rejoin cluster transfers` to go on, or remove the nodes that are down"
+        "{limit} changes have been interrupted one by the next, and {undecided} partitions wait for all nodes to have heard of that; wait for `rejoin cluster transfers` to go on, or remove the nodes that are down"
     )]
-    Interrupted { undecided: usize },
+    Interrupted { limit: usize, undecided: usize },
     #[error(
         "{0:?} took part in a change that lost against another one and still hand over what they hold; wait for `rejoin cluster members` to show none that does, or remove those that will not come back"
     )]
@@ -186,7 +186,7 @@ pub fn plan(
         dead,
         log: log_after(last, wish, asked),
         ancestors: ancestors_after(last),
-        interrupted: interrupted(last, placement)?,
+        interrupted: interrupted(last, placement, wish)?,
         mandates,
         unproven,
     };
@@ -320,12 +320,17 @@ fn ancestors_after(last: &RingChange) -> Vec<ChangeId> {
 fn interrupted(
     last: &RingChange,
     placement: &Placement,
+    wish: &Wish,
 ) -> Result<Option<Box<Interrupted>>, PlanError> {
+    let limit = match wish {
+        Wish::Remove(_) | Wish::Replace { .. } => CHANGES_INTERRUPTED_MAX,
+        _ => CHANGES_INTERRUPTED_MAX / 2,
+    };
     let interrupted = placement.interrupted(last);
     let undecided = placement.undecided();
     match &interrupted {
-        Some(last) if last.change.chain().count() >= CHANGES_INTERRUPTED_MAX => {
-            Err(PlanError::Interrupted { undecided })
+        Some(last) if last.change.chain().count() >= limit => {
+            Err(PlanError::Interrupted { limit, undecided })
         }
         _ => Ok(interrupted),
     }
