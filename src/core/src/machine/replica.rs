@@ -61,6 +61,13 @@ impl<S: Storage> Machine<S> {
         let has_given =
             placement.has_released(&self.me, partition) || placement.is_switched(partition);
         match self.may_show(place, partition, bucket, placement_version) {
+            // An asker with an earlier view takes this node for a primary. It has given the partition away since, and missed writes.
+            true if *place == ReplicaRole::Home
+                && placement_version < placement.precedence()
+                && self.view.is_pending(partition, bucket, &self.me) =>
+            {
+                Standing::Outsider
+            }
             true => Standing::Asked,
             false
                 if placement_version == placement.precedence()

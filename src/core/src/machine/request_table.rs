@@ -88,6 +88,22 @@ impl View {
         properties.is_none_or(|known| self.placement.keeps(partition, known.n, node))
     }
 
+    /// Whether a node will own a bucket's keys in a partition, and does not yet.
+    pub(super) fn is_pending(
+        &self,
+        partition: PartitionId,
+        bucket: &BucketName,
+        node: &NodeId,
+    ) -> bool {
+        let known = self.buckets.get(bucket);
+        known.is_some_and(|known| {
+            self.placement
+                .preference_list(partition, known.n)
+                .pending
+                .contains(node)
+        })
+    }
+
     /// Whether a node would keep a bucket's keys in a partition if the bucket had more replicas, and has dropped none of
     /// them, also not by the change of the members that is under way. Who asks it has heard of more replicas; that it holds
     /// nothing is the truth.
