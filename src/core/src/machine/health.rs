@@ -40,7 +40,9 @@ impl<S: Storage> Machine<S> {
 
     pub(super) fn on_placement(&mut self, placement: Arc<Placement>) {
         let nodes = placement.nodes();
-        self.detector.retain(|peer| nodes.contains(peer));
+        let has_departed = placement.has_departed(&self.me);
+        self.detector
+            .retain(|peer| !has_departed && nodes.contains(peer));
         let now = self.requests.now.monotonic;
         self.contacts.on_nodes(&self.me, nodes, now);
         self.view.placement = placement;
@@ -121,6 +123,9 @@ impl<S: Storage> Machine<S> {
     /// These have been waited for in vain. Who takes no part any more is not waited for again, so nothing would
     /// ever end a doubt about it, and what is kept for it would never be offered to its heirs.
     pub(super) fn on_silence(&mut self, peers: &[NodeId]) {
+        if self.view.placement.has_departed(&self.me) {
+            return; // Members drop its messages, so no probe would ever be answered.
+        }
         let nodes = self.view.placement.nodes();
         let others = peers.iter().filter(|peer| **peer != self.me);
         for peer in others.filter(|peer| nodes.contains(peer)) {
