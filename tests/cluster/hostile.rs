@@ -192,10 +192,11 @@ async fn check_hostile(nodes: &[Node], bucket: &str, why: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bombs_are_refused_while_others_are_served_and_leave_no_process_behind() {
+    let bombs = bombs();
     let stage = Stage::of(3).await;
     let nodes = stage.nodes().await;
     let load = Load::on(&stage).await;
-    for (name, bytes) in bombs() {
+    for (name, bytes) in bombs {
         let refused = try_push(&nodes[0].connection, bytes).await;
         let refused = refused.expect_err(name);
         assert!(

@@ -218,15 +218,11 @@ async fn many_gets_of_a_large_key_take_turns_and_do_not_fill_the_node() {
     let stage = Stage::of(3).await;
     let nodes = stage.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
-    for number in 0..SIBLINGS {
-        let put = proto::PutRequest {
-            bucket: "notes".to_owned(),
-            key: "large".into(),
-            value: vec![number as u8; 1024 * 1000].into(),
-            ..proto::PutRequest::default()
-        };
-        put_at_last(&nodes[0], &put).await;
-    }
+    let letters = ('a'..).take(SIBLINGS);
+    let values: Vec<String> = letters
+        .map(|letter| letter.to_string().repeat(1024 * 1000))
+        .collect();
+    nodes[0].put_siblings("notes", "large", &values).await;
     let is_over = Arc::new(AtomicBool::new(false));
     let looking: Vec<_> = (0..3)
         .map(|place| {

@@ -97,11 +97,7 @@ async fn siblings_that_weigh_more_than_most_messages_can_be_read_and_replaced() 
     let values: Vec<String> = ('a'..='l')
         .map(|letter| letter.to_string().repeat(1 << 20))
         .collect();
-    // Of two replicas: on a busy machine the third may be late, and is made equal.
-    for value in &values {
-        let stored = nodes[0].try_put(putting("notes", "heavy", value)).await;
-        stored.expect("the put");
-    }
+    nodes[0].put_siblings("notes", "heavy", &values).await;
     let equal = converged(&nodes, "notes", "heavy").await;
     assert_eq!(equal.siblings.len(), values.len());
     let heavy = nodes[1].get("notes", "heavy").await;

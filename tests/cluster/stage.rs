@@ -385,6 +385,22 @@ impl Node {
         Ok(self.connection.kv().put(asked).await?.into_inner())
     }
 
+    /// Stores each value once, as siblings under a new key that this node owns. Each put waits for all three replicas, so that
+    /// large objects do not queue up; where a busy machine leaves its outcome unknown, the node's own record decides.
+    pub async fn put_siblings(&self, bucket: &str, key: &str, values: &[String]) {
+        for (stored, value) in values.iter().enumerate() {
+            let put = proto::PutRequest {
+                w: Some(3),
+                ..putting(bucket, key, value)
+            };
+            until("the sibling is stored", async || {
+                self.try_put(put.clone()).await.is_ok()
+                    || self.record(bucket, key).await.siblings.len() > stored
+            })
+            .await;
+        }
+    }
+
     /// A blind put that all three replicas acknowledge.
     pub async fn put(&self, bucket: &str, key: &str, value: &str) -> proto::PutResponse {
         self.put_after(bucket, key, value, &Bytes::new()).await

@@ -15,7 +15,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use tonic::{Code, Status, Streaming};
 
-/// A module that is compiled for long enough to be caught at it.
+/// A module that is compiled for long enough to be caught at it. Built before the cluster starts: building it blocks
+/// the runtime that carries the links and the connections.
 fn large() -> Bytes {
     let body = "(local.set 0 (i32.xor (i32.mul (local.get 0) (i32.const 31)) (local.get 1)))";
     let body = body.repeat(20);
@@ -99,9 +100,9 @@ async fn patient(nodes: usize) -> Stage {
 #[tokio::test]
 async fn an_upload_goes_on_when_its_client_leaves_and_whoever_sends_it_again_is_told() {
     use proto::UploadStage::{Compiling, Done, Staging};
+    let bytes = large();
     let stage = patient(3).await;
     let node = stage.node(0).await;
-    let bytes = large();
     let mut first = upload(&node, &bytes).await.expect("it is taken");
     let compiler = Frozen::on(&stage, 0).await;
     let begun = told(&mut first, Compiling).await;
@@ -125,9 +126,10 @@ async fn an_upload_goes_on_when_its_client_leaves_and_whoever_sends_it_again_is_
 
 #[tokio::test]
 async fn more_uploads_at_a_time_than_there_may_be_are_turned_away() {
+    let bytes = large();
     let stage = patient(1).await;
     let node = stage.node(0).await;
-    let mut uploads = vec![upload(&node, &large()).await.expect("it is taken")];
+    let mut uploads = vec![upload(&node, &bytes).await.expect("it is taken")];
     let compiler = Frozen::on(&stage, 0).await;
     for number in 1..UPLOADS_MAX {
         let bytes = resolver(&format!("waits-{number}"), KEEP);

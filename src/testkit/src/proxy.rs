@@ -6,6 +6,7 @@
 //! stalled no byte passes it, and none is lost: they pass when it flows again, as after a retransmission.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -50,6 +51,7 @@ pub enum Direction {
 pub struct Link {
     address: SocketAddr,
     far_end: Target,
+    is_cut: AtomicBool,
     target: watch::Sender<Target>,
     forth: watch::Sender<Flow>,
     back: watch::Sender<Flow>,
@@ -82,6 +84,7 @@ impl Link {
         Ok(Self {
             address,
             far_end: None,
+            is_cut: AtomicBool::new(false),
             target,
             forth,
             back,
@@ -94,17 +97,21 @@ impl Link {
         self.address
     }
 
-    /// Leads to a node from now on.
+    /// Leads to a node from now on. A link that was cut stays cut until it is healed.
     pub fn lead_to(&mut self, far_end: SocketAddr) {
         self.far_end = Some(far_end);
-        self.target.send_replace(self.far_end);
+        if !self.is_cut.load(Relaxed) {
+            self.heal();
+        }
     }
 
     pub fn cut(&self) {
+        self.is_cut.store(true, Relaxed);
         self.target.send_replace(None);
     }
 
     pub fn heal(&self) {
+        self.is_cut.store(false, Relaxed);
         self.target.send_replace(self.far_end);
     }
 
@@ -257,6 +264,17 @@ mod tests {
         for _ in 0..5 {
             assert!(passes(&mut near, &mut far, PATIENCE).await);
         }
+    }
+
+    #[tokio::test]
+    async fn a_cut_outlasts_a_restart_of_the_far_end() {
+        let (mut link, _near, far) = connected().await;
+        let restarted = far.local_addr().expect("it is connected");
+        link.cut();
+        link.lead_to(restarted);
+        assert_eq!(*link.target.borrow(), None);
+        link.heal();
+        assert_eq!(*link.target.borrow(), Some(restarted));
     }
 
     #[tokio::test]
