@@ -184,6 +184,17 @@ impl Row {
             Err(DecodeError::Unknown(_)) => return unknown(bytes),
             Err(error) => return Err(error),
         };
+        if reader.remaining() > 0 {
+            // This release omits optional fields that are empty; a later one writes them before its own. They are kept
+            // with those, or the later fields would be read in their place.
+            let mut known = Writer::default();
+            fact.encode(&mut known);
+            let known = known.finish();
+            if !bytes.starts_with(&known) {
+                return Err(DecodeError::Malformed("a fact"));
+            }
+            reader = Reader::new(bytes.slice(known.len()..));
+        }
         let more = reader.bytes_left(UNKNOWN_ROW_BYTES_MAX)?.into();
         Ok(Self { edit, fact, more })
     }
