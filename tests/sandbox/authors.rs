@@ -12,7 +12,7 @@ use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_sandbox::inspection::Names;
-use rejoin_sandbox::library::{Library, LibrarySettings};
+use rejoin_sandbox::library::Library;
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -295,9 +295,7 @@ struct Node {
 impl Node {
     fn open() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let mut settings = LibrarySettings::new(env!("CARGO_BIN_EXE_rejoin").into(), 1, 1 << 20);
-        // Fuel has to decide, not the clock of a busy machine.
-        settings.guest_wall_ms = 20_000;
+        let settings = crate::plugins::settings();
         let library = Library::open(folder.path(), settings).expect("an empty library opens");
         Self {
             library: Arc::new(library),

@@ -14,7 +14,7 @@ use rejoin_sandbox::laws::evidence::{Evidence, EvidenceReplay};
 use rejoin_sandbox::laws::gate::{Terms, examine_binding, examine_upload, refused};
 use rejoin_sandbox::laws::law::Law;
 use rejoin_sandbox::laws::report::LawReport;
-use rejoin_sandbox::library::{Admitted, Library, LibrarySettings, digest_of};
+use rejoin_sandbox::library::{Admitted, Library, digest_of};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -73,8 +73,7 @@ struct Node {
 impl Node {
     fn open() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let compiler = PathBuf::from(env!("CARGO_BIN_EXE_rejoin"));
-        let settings = LibrarySettings::new(compiler, 2, 1024 * 1024);
+        let settings = crate::plugins::settings();
         let library = Library::open(folder.path(), settings).expect("an empty library opens");
         Self {
             library: Arc::new(library),

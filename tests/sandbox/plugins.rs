@@ -186,6 +186,8 @@ pub fn open(folder: &Path, settings: LibrarySettings) -> Arc<Library> {
 pub fn settings() -> LibrarySettings {
     let mut settings = LibrarySettings::new(compiler(), 2, 1 << 20);
     settings.guest_wall_ms = 20_000;
+    // CPU time, which stays that of a plain node, decides whether a plugin compiles; not the clock of a busy machine.
+    settings.compile.wall_ms *= 10;
     settings
 }
 

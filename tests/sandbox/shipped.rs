@@ -9,7 +9,7 @@ use rejoin_core::limits::{FUEL_DEFAULT, GUEST_WALL_MS_MAX};
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
-use rejoin_sandbox::library::{Admitted, Library, LibrarySettings, digest_of};
+use rejoin_sandbox::library::{Admitted, Library, digest_of};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -22,8 +22,7 @@ struct Node {
 impl Node {
     fn open() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let compiler = PathBuf::from(env!("CARGO_BIN_EXE_rejoin"));
-        let settings = LibrarySettings::new(compiler, 2, 1024 * 1024);
+        let settings = crate::plugins::settings();
         let library = Library::open(folder.path(), settings).expect("an empty library opens");
         Self {
             library: Arc::new(library),
