@@ -248,6 +248,19 @@ fn the_core_and_the_client_depend_on_listed_crates_only() {
 }
 
 #[test]
+fn the_machine_is_implemented_in_one_file() {
+    let found = files_with(sources(&["src/core/src"]), |code| {
+        without_tests(code).contains("Machine<")
+    });
+    let router = ("src/core/src/machine/router.rs", "it only dispatches");
+    exactly(
+        &found,
+        &[router],
+        "new work of a shard is a component that owns its state",
+    );
+}
+
+#[test]
 fn no_path_climbs_more_than_one_module() {
     let found = files_with(production(), |code| code.contains("super::super"));
     exactly(
@@ -321,7 +334,7 @@ fn a_public_type_name_occurs_once() {
 fn the_core_is_pure() {
     let mut broken = Vec::new();
     for file in sources(&["src/core/src"]) {
-        let code = code_of(&file.text);
+        let code = without_tests(&code_of(&file.text));
         for (line, text) in numbered(&code) {
             for word in words(text).filter(|word| CORE_BANS.contains(word)) {
                 broken.push(format!("{}:{line}: `{word}`", file.path));

@@ -232,6 +232,8 @@ impl Key {
     }
 
     fn hashed(bucket: BucketName, bytes: OwnedBytes) -> Self {
+        #[cfg(test)]
+        HASHES.set(HASHES.get() + 1);
         let mut md5 = Md5::new();
         // Clients know no generations, and have to find the place of a key as well (6.4).
         md5.update(bucket.plain().as_bytes());
@@ -327,6 +329,12 @@ impl fmt::Debug for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("JoinToken(hidden)")
     }
+}
+
+#[cfg(test)]
+thread_local! {
+    /// Keys that this thread has hashed.
+    pub(crate) static HASHES: std::cell::Cell<u32> = const { std::cell::Cell::new(0) };
 }
 
 #[cfg(test)]

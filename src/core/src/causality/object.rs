@@ -245,6 +245,8 @@ impl Object {
     }
 
     fn encode_entries(&self) -> Bytes {
+        #[cfg(test)]
+        ENCODINGS.set(ENCODINGS.get() + 1);
         let mut writer = Writer::with_capacity(self.size_bytes() + 16 * self.actors());
         writer.byte(FORMAT);
         writer.number(self.entries.len() as u64);
@@ -326,6 +328,12 @@ fn read_entry(reader: &mut Reader, siblings_left: usize) -> Result<Entry, Decode
         versions.push_back(Version::decode(reader)?);
     }
     Ok(Entry { n, versions })
+}
+
+#[cfg(test)]
+thread_local! {
+    /// Objects that this thread has encoded.
+    pub(crate) static ENCODINGS: std::cell::Cell<u32> = const { std::cell::Cell::new(0) };
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //! Invariant: the resolved value goes to the client alone (law 6); a replica is sent stored versions only.
 
 use super::guest_deadline::{out_of_time, resolve_by};
+use super::quorum::WaitRound;
 use super::quorum::{Needed, QuorumState};
 use super::quorum_tracker::QuorumTracker;
 use super::replica_slot::{ReplicaRequest, Standing};
@@ -53,8 +54,7 @@ pub struct GetCoordinator {
     properties: Properties,
     tracker: QuorumTracker,
     replica_requests: Vec<ReplicaRequest>,
-    /// When those who are silent get somebody beside them, and how long a spell of waiting is.
-    late: (Millis, u64),
+    round: WaitRound,
     /// What each replica that answered holds.
     replies: BTreeMap<NodeId, Object>,
     /// What the client is shown. Frozen once decided: a reply's context must not cover what came later.
@@ -72,8 +72,9 @@ impl GetCoordinator {
         key: Key,
         properties: Properties,
         tracker: QuorumTracker,
-        late: (Millis, u64),
-        (wall_ms, deadline): (u64, Millis),
+        round: WaitRound,
+        wall_ms: u64,
+        deadline: Millis,
     ) -> Self {
         Self {
             client,
@@ -83,7 +84,7 @@ impl GetCoordinator {
             properties,
             replica_requests: tracker.replica_requests(),
             tracker,
-            late,
+            round,
             replies: BTreeMap::new(),
             merged: Object::default(),
             fastest: None,
@@ -273,7 +274,7 @@ impl GetCoordinator {
     pub fn wakes_at(&self) -> Millis {
         match &self.phase {
             Phase::Gathering if self.tracker.is_worth_waking() || self.is_short() => {
-                self.late.0.min(self.deadline)
+                self.round.ends_at().min(self.deadline)
             }
             Phase::Reconciling { slice, .. } => slice.1.min(self.deadline),
             _ => self.deadline,
@@ -288,7 +289,7 @@ impl GetCoordinator {
         if now >= self.deadline || self.phase != Phase::Gathering {
             return self.on_deadline();
         }
-        self.late.0 = now.after(self.late.1.max(1));
+        self.round.restart(now);
         self.replica_requests.extend(self.tracker.on_late());
         GetStep::Wait
     }

@@ -8,6 +8,7 @@
 //! Invariant: what a step names as its end was reached by each of the R replicas, so no key before it is left out.
 
 use super::quorum::QuorumState;
+use super::quorum::WaitRound;
 use super::quorum_tracker::QuorumTracker;
 use super::replica_slot::{ReplicaRequest, Standing};
 use super::request::GetError;
@@ -41,8 +42,7 @@ pub struct Listing {
     deadline: Millis,
     tracker: QuorumTracker,
     replica_requests: Vec<ReplicaRequest>,
-    /// When those who are silent get somebody beside them, and how long a spell of waiting is.
-    late: (Millis, u64),
+    round: WaitRound,
     found: BTreeMap<NodeId, Listed>,
 }
 
@@ -52,7 +52,7 @@ impl Listing {
         client: ClientId,
         key_range: KeyRange,
         tracker: QuorumTracker,
-        late: (Millis, u64),
+        round: WaitRound,
         deadline: Millis,
     ) -> Self {
         Self {
@@ -61,7 +61,7 @@ impl Listing {
             deadline,
             replica_requests: tracker.replica_requests(),
             tracker,
-            late,
+            round,
             found: BTreeMap::new(),
         }
     }
@@ -146,7 +146,7 @@ impl Listing {
     /// When `on_timer` is due.
     pub fn wakes_at(&self) -> Millis {
         match self.tracker.is_worth_waking() || self.is_short() {
-            true => self.late.0.min(self.deadline),
+            true => self.round.ends_at().min(self.deadline),
             false => self.deadline,
         }
     }
@@ -159,7 +159,7 @@ impl Listing {
         if now >= self.deadline {
             return ListStep::Fail(GetError::deadline(&self.tracker));
         }
-        self.late.0 = now.after(self.late.1.max(1));
+        self.round.restart(now);
         self.replica_requests.extend(self.tracker.on_late());
         ListStep::Wait
     }
@@ -261,7 +261,7 @@ mod tests {
         };
         let needed = Needed::new(r, 0);
         let tracker = QuorumTracker::new(
-            preference_list,
+            &preference_list,
             |node| down.contains(&node.as_str()),
             needed,
         );
@@ -269,7 +269,7 @@ mod tests {
             ClientId(1),
             key_range,
             tracker,
-            (Millis(10), 10),
+            WaitRound::starting(Millis(10), 10),
             Millis(99),
         )
     }

@@ -15,16 +15,7 @@ use crate::reconcile::answer::Answer;
 use crate::reconcile::question::{Ask, Question, distinct};
 use crate::reconcile::verdict::{Verdict, believe, last_write_wins};
 use crate::replica::record::{Provenance, fingerprint};
-use crate::replica::store::MergeInputs;
-
-/// A version that is ready for its dot.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PendingWrite {
-    /// Covers what the client has seen and what a merge took in.
-    pub context: Context,
-    pub version: Version,
-    pub merge: Option<MergeInputs>,
-}
+use crate::replica::store::{MergeInputs, PendingWrite};
 
 /// A merge that waits for its result.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 use crate::bucket::Properties;
 use crate::limits::N_MAX;
+use crate::names::Millis;
 
 /// Where a quorum stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,5 +57,30 @@ impl Needed {
             },
             ..self
         }
+    }
+}
+
+/// The time that replicas have to answer before fallbacks are asked beside them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WaitRound {
+    ends_at: Millis,
+    length_ms: u64,
+}
+
+impl WaitRound {
+    pub fn starting(now: Millis, length_ms: u64) -> Self {
+        Self {
+            ends_at: now.after(length_ms),
+            length_ms,
+        }
+    }
+
+    pub fn ends_at(self) -> Millis {
+        self.ends_at
+    }
+
+    /// Starts the next round, which ends later than now.
+    pub fn restart(&mut self, now: Millis) {
+        self.ends_at = now.after(self.length_ms.max(1));
     }
 }

@@ -60,13 +60,13 @@ impl Restore {
     pub fn start(
         client: ClientId,
         key: Key,
-        preference_list: PreferenceList,
+        preference_list: &PreferenceList,
     ) -> (Self, Vec<NodeId>) {
         let owners = preference_list
             .primaries
-            .into_iter()
-            .chain(preference_list.pending);
-        let missing: BTreeSet<NodeId> = owners.collect();
+            .iter()
+            .chain(&preference_list.pending);
+        let missing: BTreeSet<NodeId> = owners.cloned().collect();
         let asked = missing.iter().cloned().collect();
         let restore = Self {
             client,
@@ -126,7 +126,7 @@ mod tests {
             heirs: Default::default(),
             fallbacks: vec![node("d")],
         };
-        Restore::start(ClientId(1), key, slots)
+        Restore::start(ClientId(1), key, &slots)
     }
 
     #[test]

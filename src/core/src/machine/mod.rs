@@ -1,40 +1,16 @@
-//! One shard of one node: events in, effects out (Dynamo 5, request coordination).
+//! One shard of one node: events in, effects out (Dynamo 5).
 //!
-//! The router on top of the small machines of `coordinator`. It never waits and never fails.
+//! The `router` passes each event to a component: to one of the `requests` that the shard coordinates, to the `replica` that
+//! serves other coordinators, or to the `background` work. A component owns its state. What all of them use is in `context`.
 //!
-//! Invariant: `step` with the same events in the same order gives the same effects.
+//! Invariant: `step` with the same events in the same order gives the same effects. It never waits and never fails.
 
 pub mod activity;
-mod backfills;
 mod background;
-mod bucket_gc;
-mod convergence;
-mod disk_space;
+mod context;
 pub mod effect;
 pub mod event;
-mod forward_dedup;
-mod load_shedding;
-mod merge_queue;
 pub mod message;
-mod misplaced;
 mod replica;
-mod request_table;
+mod requests;
 pub mod router;
-mod tombstone_gc;
-mod unmerge;
-
-mod budget;
-mod exchanges;
-mod forwards;
-mod gets;
-mod health;
-mod hints;
-mod inquiries;
-mod listings;
-mod merging;
-mod puts;
-mod queue;
-mod restores;
-mod seating;
-mod storing;
-mod turn;

@@ -1,189 +1,239 @@
-//! A shard as a replica: answers reads, merges what arrives, acknowledges (Dynamo 4.5, 4.6).
+//! The shard as a replica: serves the reads, writes and listings of coordinators (Dynamo 4.5, 4.6).
 //!
-//! Invariant: a durable acknowledgement leaves only as `SendOnceSynced` (law 8).
+//! Keeps no state between requests.
+//!
+//! Invariant: only a node that would have the key answers that there is none.
 
-use super::effect::Effect;
+use super::context::ShardContext;
+use super::context::view::ShardView;
 use super::message::{Message, ReplicaFailure};
-use super::router::Machine;
-use crate::bucket::Ack;
+use crate::bucket::Properties;
 use crate::causality::object::Object;
 use crate::coordinator::replica_slot::Standing;
-use crate::names::{BucketName, Key, NodeId, Ticket};
+use crate::names::{BucketName, Key, NodeId};
+use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::layout::ReplicaRole;
 use crate::replica::record::MergeLogEntry;
-use crate::replica::storage::{Storage, StorageError};
 use crate::ring::partition::PartitionId;
 
-impl<S: Storage> Machine<S> {
-    /// Answers with this node's copy, or, where it stands in for another, with all that it knows.
-    pub(super) fn serve_read(
-        &mut self,
-        from: NodeId,
-        ticket: Ticket,
-        (key, hint_for): (&Key, Option<NodeId>),
-        placement_version: u64,
-        effects: &mut Vec<Effect>,
-    ) {
-        let partition = self.view.placement.partition_of(key);
-        let place = self.place(hint_for);
-        let standing = self.standing(&place, partition, key.bucket(), placement_version);
-        let found = match place {
-            _ if self.turns_away(&from) => Err(ReplicaFailure::Overloaded),
-            _ if self.is_removed(key.bucket()) => Err(ReplicaFailure::NotKept),
-            ReplicaRole::Hint(_) => known(self.replicas.known(partition, key)),
-            ReplicaRole::Home => {
-                known(self.replicas.record(partition, key).map(|kept| kept.object))
-            }
-        };
-        // What it has still is told whoever keeps it; that it has nothing says something only of a replica.
-        let knows = standing == Standing::Asked && !self.is_behind(&place, placement_version);
-        let outcome = match found {
-            Ok(object) if object.is_empty() && !knows => Err(ReplicaFailure::NotKept),
-            found => found,
-        };
-        let message = Message::ReadReply {
+/// Answers a `Read`, `Write` or `List`; ignores other messages.
+pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) {
+    match message {
+        Message::Read {
             ticket,
-            outcome,
-            standing,
-        };
-        self.send(from, message, effects);
+            key,
+            hint_for,
+            placement_version,
+        } => {
+            let call = ReplicaCall::new(cx, &from, hint_for, placement_version);
+            let standing = call.standing(cx, cx.view.partition_of(&key), key.bucket());
+            let outcome = call.read(cx, &key, standing);
+            cx.outbox.send(
+                from,
+                Message::ReadReply {
+                    ticket,
+                    outcome,
+                    standing,
+                },
+            );
+        }
+        Message::Write {
+            ticket,
+            key,
+            object,
+            replaced,
+            ack,
+            hint_for,
+            placement_version,
+            is_new,
+        } => {
+            let call = ReplicaCall::new(cx, &from, hint_for, placement_version);
+            let outcome = if call.is_shed {
+                Err(ReplicaFailure::Overloaded)
+            } else if !cx.store.room().takes(!is_new) {
+                Err(ReplicaFailure::Full)
+            } else {
+                call.write(cx, &key, object, &replaced)
+            };
+            cx.outbox
+                .acknowledge(from, Message::WriteReply { ticket, outcome }, ack);
+        }
+        Message::List {
+            ticket,
+            key_range,
+            hint_for,
+            placement_version,
+        } => {
+            let call = ReplicaCall::new(cx, &from, hint_for, placement_version);
+            let standing = call.standing(cx, key_range.partition, &key_range.bucket);
+            let outcome = call.list(cx, &key_range, standing);
+            cx.outbox.send(
+                from,
+                Message::ListReply {
+                    ticket,
+                    outcome,
+                    standing,
+                },
+            );
+        }
+        _ => {}
+    }
+}
+
+/// The circumstances of one request.
+struct ReplicaCall {
+    role: ReplicaRole,
+    /// The coordinator's placement compared with this node's.
+    their_view: std::cmp::Ordering,
+    /// The shard has too much to do. It never refuses its own requests, which belong to work that has started.
+    is_shed: bool,
+}
+
+impl ReplicaCall {
+    fn new(
+        cx: &ShardContext,
+        from: &NodeId,
+        hint_for: Option<NodeId>,
+        placement_version: u64,
+    ) -> Self {
+        let home = hint_for.filter(|home| home != cx.view.me());
+        Self {
+            role: home.map_or(ReplicaRole::Home, ReplicaRole::Hint),
+            their_view: placement_version.cmp(&cx.view.placement().precedence()),
+            is_shed: from != cx.view.me() && cx.in_flight.is_backlogged(),
+        }
     }
 
-    /// In which capacity this node answers about a bucket in a partition.
-    pub(super) fn standing(
+    /// This node's replica of a key; as a fallback, all that the node has of it.
+    fn read(
         &self,
-        place: &ReplicaRole,
-        partition: PartitionId,
-        bucket: &BucketName,
-        placement_version: u64,
-    ) -> Standing {
-        let placement = &self.view.placement;
-        let has_given =
-            placement.has_released(&self.me, partition) || placement.is_switched(partition);
-        match self.may_show(place, partition, bucket, placement_version) {
-            // An asker with an earlier view takes this node for a primary. It has given the partition away since, and missed writes.
-            true if *place == ReplicaRole::Home
-                && placement_version < placement.precedence()
-                && self.view.is_pending(partition, bucket, &self.me) =>
-            {
-                Standing::Outsider
+        cx: &mut ShardContext,
+        key: &Key,
+        standing: Standing,
+    ) -> Result<Object, ReplicaFailure> {
+        self.check_readable(cx, key.bucket())?;
+        let partition = cx.view.partition_of(key);
+        let object = match self.role {
+            ReplicaRole::Hint(_) => cx.store.known(partition, key).map_err(storage_failure)?,
+            ReplicaRole::Home => {
+                cx.store
+                    .record(partition, key)
+                    .map_err(storage_failure)?
+                    .object
             }
-            true => Standing::Asked,
-            false
-                if placement_version == placement.precedence()
-                    && self.view.has_never_kept(partition, bucket, &self.me) =>
-            {
-                Standing::Asked
-            }
-            false if placement_version == placement.precedence() && has_given => Standing::GaveAway,
-            false => Standing::Outsider,
-        }
-    }
-
-    /// Whether a node that asks this one to stand in goes by owners that are not the owners any more: those who are may
-    /// know what it does not.
-    pub(super) fn is_behind(&self, place: &ReplicaRole, placement_version: u64) -> bool {
-        *place != ReplicaRole::Home && placement_version < self.view.placement.precedence()
-    }
-
-    /// Merges what was sent into this node's copy, or into what it keeps for another.
-    pub(super) fn serve_write(
-        &mut self,
-        (key, hint_for): (&Key, Option<NodeId>),
-        object: Object,
-        replaced: &[MergeLogEntry],
-        placement_version: u64,
-    ) -> Result<(), ReplicaFailure> {
-        let partition = self.view.placement.partition_of(key);
-        let place = self.place(hint_for);
-        if place == ReplicaRole::Home && !self.accepts(partition, key.bucket(), placement_version) {
+        };
+        if object.is_empty() && (standing != Standing::Asked || self.is_stale_fallback()) {
             return Err(ReplicaFailure::NotKept);
         }
-        if place != ReplicaRole::Home && self.has_left() {
+        Ok(object)
+    }
+
+    fn list(
+        &self,
+        cx: &mut ShardContext,
+        range: &KeyRange,
+        standing: Standing,
+    ) -> Result<Listed, ReplicaFailure> {
+        self.check_readable(cx, &range.bucket)?;
+        // An owner that has released a partition drops nothing of it until the partition has switched.
+        let is_complete = standing == Standing::Asked
+            || (standing == Standing::GaveAway
+                && !cx.view.placement().is_switched(range.partition));
+        let listed = match self.role {
+            _ if !is_complete => return Err(ReplicaFailure::NotKept),
+            ReplicaRole::Hint(_) => cx.store.list_known(range, cx.now.wall_ms),
+            ReplicaRole::Home => cx.store.list(range, cx.now.wall_ms),
+        };
+        let listed = listed.map_err(storage_failure)?;
+        if listed.keys.is_empty() && self.is_stale_fallback() {
             return Err(ReplicaFailure::NotKept);
         }
-        self.write_copy(&place, key, object, replaced)
+        Ok(listed)
     }
 
-    /// Whether this node has left the cluster. A member with an earlier view may still ask it as a fallback, and it must refuse:
-    /// once it has been found empty, it delivers no hint any more (law 1).
-    pub(super) fn has_left(&self) -> bool {
-        let placement = &self.view.placement;
-        placement.is_draining(&self.me) || placement.has_departed(&self.me)
-    }
-
-    pub(super) fn write_copy(
-        &mut self,
-        place: &ReplicaRole,
+    fn write(
+        &self,
+        cx: &mut ShardContext,
         key: &Key,
         object: Object,
         replaced: &[MergeLogEntry],
     ) -> Result<(), ReplicaFailure> {
-        let partition = self.view.placement.partition_of(key);
-        match self.replicas.write(place, partition, key, object, replaced) {
-            Ok(_) => {
-                self.note_hint(place);
-                Ok(())
-            }
-            Err(error) => Err(ReplicaFailure::Storage(error.to_string())),
+        let is_kept = match self.role {
+            ReplicaRole::Home => self.is_owner(&cx.view, cx.view.partition_of(key), key.bucket()),
+            ReplicaRole::Hint(_) => !cx.view.has_left(),
+        };
+        if !is_kept {
+            return Err(ReplicaFailure::NotKept);
+        }
+        cx.write(&self.role, key, object, replaced)
+            .map_err(storage_failure)
+    }
+
+    fn check_readable(&self, cx: &ShardContext, bucket: &BucketName) -> Result<(), ReplicaFailure> {
+        if self.is_shed {
+            return Err(ReplicaFailure::Overloaded);
+        }
+        if cx.store.removed().contains(bucket) {
+            return Err(ReplicaFailure::NotKept);
+        }
+        Ok(())
+    }
+
+    /// How the coordinator may count this node's answer about a bucket in a partition.
+    fn standing(&self, cx: &ShardContext, partition: PartitionId, bucket: &BucketName) -> Standing {
+        let (view, placement) = (&cx.view, cx.view.placement());
+        let properties = view.buckets().get(bucket);
+        let is_home = self.role == ReplicaRole::Home;
+        if !cx.store.removed().contains(bucket)
+            && (!is_home || self.is_owner(view, partition, bucket))
+        {
+            let is_pending = |known: &Properties| {
+                view.preference_list(partition, known.n)
+                    .pending
+                    .contains(view.me())
+            };
+            // An earlier view takes this node for a primary, but it has given the partition away since, and missed writes.
+            return match is_home && self.their_view.is_lt() && properties.is_some_and(is_pending) {
+                true => Standing::Outsider,
+                false => Standing::Asked,
+            };
+        }
+        if self.their_view.is_ne() {
+            Standing::Outsider
+        } else if properties.is_some_and(|known| has_never_kept(view, partition, known)) {
+            Standing::Asked
+        } else if placement.has_released(view.me(), partition) || placement.is_switched(partition) {
+            Standing::GaveAway
+        } else {
+            Standing::Outsider
         }
     }
 
-    pub(super) fn place(&self, hint_for: Option<NodeId>) -> ReplicaRole {
-        match hint_for {
-            Some(home) if home != self.me => ReplicaRole::Hint(home),
-            _ => ReplicaRole::Home,
-        }
+    /// Whether this node keeps the keys, or the coordinator knows of a change that this node has not heard of yet.
+    fn is_owner(&self, view: &ShardView, partition: PartitionId, bucket: &BucketName) -> bool {
+        self.their_view.is_gt() || view.keeps(partition, bucket)
     }
 
-    /// Whether what this node has of a bucket in one of its roles is anything to go by.
-    pub(super) fn may_show(
-        &self,
-        place: &ReplicaRole,
-        partition: PartitionId,
-        bucket: &BucketName,
-        placement_version: u64,
-    ) -> bool {
-        !self.is_removed(bucket)
-            && (*place != ReplicaRole::Home || self.accepts(partition, bucket, placement_version))
-    }
-
-    /// Whether this node keeps the keys of a bucket in a partition, or the sender knows of a change that this node has not heard of yet.
-    pub(super) fn accepts(
-        &self,
-        partition: PartitionId,
-        bucket: &BucketName,
-        placement_version: u64,
-    ) -> bool {
-        placement_version > self.view.placement.precedence()
-            || self.view.keeps(partition, bucket, &self.me)
-    }
-
-    /// A durable acknowledgement waits for the disk, a failure or a buffered one does not (law 8).
-    pub(super) fn acknowledge(
-        &mut self,
-        to: NodeId,
-        ticket: Ticket,
-        outcome: Result<(), ReplicaFailure>,
-        ack: Ack,
-        effects: &mut Vec<Effect>,
-    ) {
-        let waits = outcome.is_ok() && ack == Ack::Durable;
-        let message = Message::WriteReply { ticket, outcome };
-        match waits {
-            true => effects.push(Effect::SendOnceSynced { to, message }),
-            false => self.send(to, message, effects),
-        }
-    }
-
-    pub(super) fn send(&mut self, to: NodeId, message: Message, effects: &mut Vec<Effect>) {
-        match to == self.me {
-            true => self.requests.to_self.push_back(message),
-            false => effects.push(Effect::Send { to, message }),
-        }
+    /// Whether this node is asked as a fallback for owners that have been replaced. The new ones may have the key.
+    fn is_stale_fallback(&self) -> bool {
+        self.role != ReplicaRole::Home && self.their_view.is_lt()
     }
 }
 
-fn known(found: Result<Object, StorageError>) -> Result<Object, ReplicaFailure> {
-    found.map_err(|error| ReplicaFailure::Storage(error.to_string()))
+/// Whether this node would keep a bucket's keys under a larger N, and has never dropped any of them. A coordinator that asks it
+/// has heard of the larger N, and an empty answer is true.
+fn has_never_kept(view: &ShardView, partition: PartitionId, properties: &Properties) -> bool {
+    let placement = view.placement();
+    let mut earlier_owners = placement
+        .before()
+        .of_partition(partition)
+        .take(usize::from(properties.n));
+    !properties.has_given_up_replicas()
+        && placement.is_switched(partition)
+        && placement.holders(partition).contains(view.me())
+        && !earlier_owners.any(|owner| owner == view.me())
+}
+
+fn storage_failure(error: impl std::fmt::Display) -> ReplicaFailure {
+    ReplicaFailure::Storage(error.to_string())
 }

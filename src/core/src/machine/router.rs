@@ -1,434 +1,461 @@
-//! The machine of one shard: finds the conversation that an event belongs to and carries out its steps.
+//! The state machine of one shard: passes each event to the component that it concerns (Dynamo 5).
 //!
-//! Dynamo 5. Decides nothing about quorums, siblings or dots: the coordinators and the copies do.
+//! Decides nothing about quorums, siblings or dots.
 //!
-//! Invariant: a conversation is in the map exactly as long as it has a timer (law 12).
+//! Invariant: a step ends only when the shard's messages to itself and the notices between its components are handled.
 
 use super::activity::Activity;
 use super::background::Background;
-use super::budget::Budget;
+use super::context::ShardContext;
 use super::effect::Effect;
 use super::event::Event;
-use super::forward_dedup::ForwardDedup;
-use super::merge_queue::MergeQueue;
-use super::message::{Message, ReplicaFailure};
-use super::request_table::{Conversation, RequestTable, View};
+use super::message::Message;
+use super::replica;
+use super::requests::ClientRequests;
 use crate::causality::dot::Incarnation;
-use crate::coordinator::peer_load::PeerLoad;
-use crate::coordinator::replica_slot::Standing;
-use crate::names::{Key, Millis, NodeId, Now, Ticket};
-use crate::reconcile::answer::Answer;
-use crate::repair::contacts::Contacts;
-use crate::repair::detector::Detector;
-use crate::repair::hints::{Arming, Offers};
-use crate::repair::settings::RepairSettings;
+use crate::names::{BucketName, ClientId, Key, Millis, NodeId, Now};
+use crate::repair::convergence::Converged;
+use crate::repair::hints::HintBacklog;
+use crate::repair::schedule::AntiEntropy;
+use crate::repair::tombstone_gc::Reaping;
+use crate::repair::transfer::Transfer;
+use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::record::{MergeLogEntry, Record};
 use crate::replica::storage::{Storage, StorageError};
-use crate::replica::store::ReplicaStore;
 use crate::ring::placement::Placement;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// One shard.
 #[derive(Debug)]
 pub struct Machine<S> {
-    pub(super) me: NodeId,
-    pub(super) replicas: ReplicaStore<S>,
-    pub(super) view: View,
-    pub(super) requests: RequestTable,
-    pub(super) activity: Activity,
-    pub(super) background: Background,
-    pub(super) settings: RepairSettings,
-    pub(super) detector: Detector,
-    pub(super) contacts: Contacts,
-    pub(super) offers: Offers,
-    pub(super) arming: Arming,
-    pub(super) lines: MergeQueue,
-    pub(super) pressure: PeerLoad,
+    router: Router,
+    cx: ShardContext<S>,
+}
+
+#[derive(Debug)]
+struct Router {
+    requests: ClientRequests,
+    background: Background,
+    /// When each unanswered get and put arrived. Their latency sets the rate of background work.
+    arrivals: BTreeMap<ClientId, Millis>,
 }
 
 impl<S: Storage> Machine<S> {
-    /// A shard that serves all partitions and knows no buckets; `Event::Settings` and `Event::Buckets` say otherwise.
+    /// A shard that serves all partitions and knows no buckets, until `Event::Settings` and `Event::Buckets` arrive.
     pub fn new(
         me: NodeId,
         incarnation: Incarnation,
         storage: S,
         placement: Arc<Placement>,
     ) -> Self {
-        let settings = RepairSettings::default();
         Self {
-            detector: Detector::new(settings.suspect_ms, settings.probe_ms),
-            settings,
-            contacts: Contacts::default(),
-            offers: Offers::default(),
-            arming: Arming::default(),
-            lines: MergeQueue::default(),
-            pressure: PeerLoad::default(),
-            me,
-            replicas: ReplicaStore::new(storage, incarnation),
-            view: View {
-                placement,
-                buckets: Arc::default(),
+            router: Router {
+                requests: ClientRequests::default(),
+                background: Background::new(incarnation.0),
+                arrivals: BTreeMap::new(),
             },
-            requests: RequestTable {
-                now: Now {
-                    monotonic: Millis(0),
-                    wall_ms: 0,
-                },
-                life: incarnation.0,
-                tickets_used: 0,
-                conversations: BTreeMap::new(),
-                timers: BTreeSet::new(),
-                to_self: VecDeque::new(),
-                passed: ForwardDedup::default(),
-                budget: Budget::default(),
-                waiting: 0,
-            },
-            activity: Activity::default(),
-            background: Background::new(incarnation.0),
+            cx: ShardContext::new(me, incarnation, storage, placement),
         }
     }
 
-    /// Takes one event and appends what is to be done about it.
+    /// Handles one event, and appends its effects.
     pub fn step(&mut self, now: Now, event: Event, effects: &mut Vec<Effect>) {
-        self.requests.now = now;
-        self.replicas.on_time(now);
-        self.background.rounds.arm(now.monotonic);
-        self.arm(&event);
-        if let Event::Get { client, .. } | Event::Put { client, .. } = &event {
-            self.background.work.on_asked(*client, now.monotonic);
-        }
-        let before = effects.len();
-        self.take(event, effects);
-        self.greet(effects);
-        self.tell_self(effects);
-        while self.make_room(effects) {
-            self.tell_self(effects);
-        }
-        self.greet(effects);
-        for effect in &effects[before..] {
-            self.background.on_effect(effect, now.monotonic);
-        }
-        self.note_changes();
-        let changes = self.replicas.take_changes().into_iter();
-        effects.extend(changes.map(Effect::Changed));
+        self.cx.now = now;
+        self.router.step(&mut self.cx, event, effects);
     }
 
-    fn tell_self(&mut self, effects: &mut Vec<Effect>) {
-        while let Some(message) = self.requests.to_self.pop_front() {
-            let from = self.me.clone();
-            self.on_message(from, message, effects);
-        }
-    }
-
-    /// When `Event::Tick` is due, if nothing else happens before.
+    /// When `Event::Tick` is due, if no other event arrives before.
     pub fn next_deadline(&self) -> Option<Millis> {
-        let conversations = self.requests.timers.first().map(|(at, _)| *at);
-        let others = [
-            self.detector.next_at(),
-            self.contacts.next_at(),
-            self.next_offer(),
-            self.background.wakes_at().filter(|_| !self.is_at_rest()),
-            self.replicas.wakes_at(),
-        ];
-        let others = others.into_iter().flatten();
-        conversations.into_iter().chain(others).min()
+        self.router.next_deadline(&self.cx)
     }
 
-    /// The incarnation that stands in this shard's tickets and dots.
+    /// The incarnation in this shard's request ids and dots.
     pub fn incarnation(&self) -> Incarnation {
-        self.replicas.incarnation()
+        self.cx.store.incarnation()
     }
 
+    /// The shard's counters.
     pub fn activity(&self) -> Activity {
+        let (handoff, merges) = (&self.router.background.handoff, self.converged());
+        let hints = self.cx.store.hint_index().total();
         Activity {
-            copies: self.replicas.counters(),
+            copies: self.cx.store.counters(),
             anti_entropy_repairs: self.anti_entropy().keys_repaired,
-            keys_transferred: self.background.transfers.keys_moved(),
-            strays_handed_over: self.background.strays.handed_over(),
-            background_rate: self.background.admission.rate(),
-            conflicts_open: self.converged().open,
-            background_merges: self.converged().merged,
-            background_merges_failed: self.converged().failed,
+            keys_transferred: handoff.transfers().keys_moved(),
+            strays_handed_over: handoff.misplaced_handed_over(),
+            background_rate: self.cx.rate.rate(),
+            conflicts_open: merges.open,
+            background_merges: merges.merged,
+            background_merges_failed: merges.failed,
             reaps_refused: self.reaping().refused,
-            hints_pending: self.replicas.hint_index().total().count as u64,
-            hint_bytes: self.replicas.hint_index().total().bytes as u64,
-            ..self.activity
+            hints_pending: hints.count as u64,
+            hint_bytes: hints.bytes as u64,
+            ..self.cx.activity
         }
     }
 
-    /// Requests that are being coordinated, and hints on their way.
+    /// The number of requests and hint deliveries in flight.
     pub fn conversations(&self) -> usize {
-        self.requests.conversations.len()
+        self.cx.in_flight.count()
     }
 
-    /// This node's own record of a key, for operators and tests, and what merges on put replaced.
+    /// The number of running exchanges.
+    pub fn exchanges(&self) -> usize {
+        self.router.background.exchanges.count()
+    }
+
+    /// The status of anti-entropy.
+    pub fn anti_entropy(&self) -> AntiEntropy {
+        self.router.background.rounds.status()
+    }
+
+    /// The partitions that this shard has to move to or from other owners.
+    pub fn transfers(&self) -> Vec<Transfer> {
+        self.router.background.handoff.transfers().status()
+    }
+
+    /// The stored hints, by the node that they are for.
+    pub fn hints(&self) -> Vec<HintBacklog> {
+        self.router.background.hints.backlog(&self.cx)
+    }
+
+    /// The status of tombstone collection.
+    pub fn reaping(&self) -> Reaping {
+        self.router.background.tombstones.status()
+    }
+
+    /// The status of background merges.
+    pub fn converged(&self) -> Converged {
+        self.router.background.merges.conflicts().status()
+    }
+
+    /// The number of keys in conflict, by bucket.
+    pub fn conflicts(&self) -> BTreeMap<BucketName, u64> {
+        self.router.background.merges.conflicts().by_bucket()
+    }
+
+    /// The peers that this shard considers down, with the milliseconds for which each has been silent.
+    pub fn opinions(&self) -> Vec<(NodeId, u64)> {
+        self.cx.peers.detector.opinions(self.cx.now.monotonic)
+    }
+
+    /// The peers that this shard suspects, or considers down.
+    pub fn doubted(&self) -> Vec<NodeId> {
+        self.cx.peers.detector.doubted()
+    }
+
+    /// Whether this shard has neither records nor hints, so that nothing is lost with its disk.
+    pub fn holds_nothing(&self) -> bool {
+        let store = &self.cx.store;
+        self.router.background.hints.is_indexed()
+            && store.hint_index().total().count == 0
+            && self
+                .cx
+                .view
+                .partitions()
+                .all(|partition| matches!(store.has_any(partition), Ok(false)))
+    }
+
+    /// This node's record of a key and its merge log, for operators and tests.
     pub fn inspect(&mut self, key: &Key) -> Result<(Record, Vec<MergeLogEntry>), StorageError> {
-        let key = &self.living(key.clone());
-        let partition = self.view.placement.partition_of(key);
-        let record = self.replicas.record(partition, key)?;
-        Ok((record, self.replicas.retained(partition, key)?))
+        let key = &self.cx.view.current_key(key.clone());
+        let partition = self.cx.view.partition_of(key);
+        let record = self.cx.store.record(partition, key)?;
+        Ok((record, self.cx.store.retained(partition, key)?))
+    }
+
+    /// The keys of a range in this node's replica, deleted ones included.
+    pub fn list_own(&self, mut range: KeyRange) -> Result<Listed, StorageError> {
+        range.bucket = self.cx.view.current_bucket(&range.bucket);
+        self.cx.store.list(&range, self.cx.now.wall_ms)
     }
 
     pub fn storage(&self) -> &S {
-        self.replicas.storage()
+        self.cx.store.storage()
+    }
+}
+
+impl Router {
+    fn step(&mut self, cx: &mut ShardContext, event: Event, effects: &mut Vec<Effect>) {
+        let now = cx.now.monotonic;
+        cx.store.on_time(cx.now);
+        self.background.rounds.arm(now);
+        // The settings say which partitions, and so which hints, are this shard's.
+        if !matches!(event, Event::Settings(_)) {
+            self.background.hints.index(cx);
+        }
+        self.on_event(cx, event);
+        self.settle(cx);
+        for effect in cx.outbox.drain_effects() {
+            if let Effect::ReplyGet { client, .. } | Effect::ReplyPut { client, .. } = &effect
+                && let Some(arrival) = self.arrivals.remove(client)
+            {
+                cx.rate.on_latency(now, now.since(arrival));
+            }
+            effects.push(effect);
+        }
+        effects.extend(cx.store.take_changes().into_iter().map(Effect::Changed));
     }
 
-    fn take(&mut self, event: Event, effects: &mut Vec<Effect>) {
+    fn on_event(&mut self, cx: &mut ShardContext, event: Event) {
+        let now = cx.now.monotonic;
         match event {
-            Event::Get {
-                client,
-                mut request,
-                timeout_ms,
-            } => {
-                request.key = self.living(request.key);
-                self.on_get(client, request, timeout_ms, effects);
+            Event::Get { client, .. } | Event::Put { client, .. } => {
+                self.arrivals.insert(client, now);
+                self.requests.on_event(cx, event);
             }
-            Event::Put {
-                client,
-                mut request,
-                timeout_ms,
-            } => {
-                request.key = self.living(request.key);
-                self.on_put(client, *request, timeout_ms, effects);
+            Event::List { .. }
+            | Event::Restore { .. }
+            | Event::Unmerge { .. }
+            | Event::Answered { .. } => self.requests.on_event(cx, event),
+            Event::Buckets(_)
+            | Event::Removed(_)
+            | Event::Placement(_)
+            | Event::ExchangeNow
+            | Event::ReapNow
+            | Event::Pause(_)
+            | Event::Room(_) => self.background.on_event(cx, &mut self.requests, event),
+            Event::Message { from, message } => self.on_message(cx, from, message),
+            Event::Peer { node, is_connected } if is_connected => {
+                cx.peers.on_connected(&node, now);
+                self.background.hints.on_peer_up(&node, now);
             }
-            Event::List {
-                client,
-                mut key_range,
-                timeout_ms,
-            } => {
-                if let Some(bucket) = self.view.living(&key_range.bucket) {
-                    key_range.bucket = bucket;
-                }
-                self.on_list(client, key_range, timeout_ms, effects);
+            Event::Peer { node, .. } => cx.peers.on_disconnected(&cx.view, &node, now),
+            Event::Waiting(inputs) => cx.in_flight.set_backlog(inputs),
+            Event::Settings(settings) => {
+                cx.configure(settings);
+                self.background.on_settings(&settings, now);
             }
-            Event::Restore {
-                client,
-                mut saved,
-                timeout_ms,
-            } => {
-                let named = saved.key.bucket().of(0); // Which generation it was elsewhere says nothing here.
-                saved.key = self.living(saved.key.within(named));
-                self.on_restore(client, *saved, timeout_ms, effects);
-            }
-            Event::Unmerge {
-                client,
-                mut request,
-                timeout_ms,
-            } => {
-                request.key = self.living(request.key);
-                self.on_unmerge(client, *request, timeout_ms, effects);
-            }
-            Event::Message { from, message } => self.on_message(from, message, effects),
-            Event::Answered { ticket, answer } => self.on_answered(ticket, answer, effects),
-            Event::Buckets(buckets) => {
-                self.note_changes();
-                if !self.background.is_told() {
-                    self.walk_over_conflicts();
-                }
-                let now = self.requests.now.monotonic;
-                self.background.convergence.rearm(now);
-                self.background.on_buckets(&self.view.buckets, &buckets);
-                self.replicas.keep_merges(&buckets);
-                self.view.buckets = buckets;
-                self.look_around(effects);
-            }
-            Event::Removed(removed) => self.on_removed(removed, effects),
-            Event::Placement(placement) => {
-                self.on_placement(placement);
-                self.look_around(effects);
-            }
-            Event::ExchangeNow => {
-                let background = &mut self.background;
-                background.begin_round(&self.me, &self.view.placement, true);
-                self.background_turn(effects);
-            }
-            Event::ReapNow => {
-                self.begin_walk();
-                self.background_turn(effects);
-            }
-            Event::Pause(is_paused) => {
-                self.background
-                    .pause(self.requests.now.monotonic, is_paused);
-                self.background_turn(effects);
-            }
-            Event::Peer { node, is_connected } => self.on_peer(&node, is_connected),
-            Event::Room(room) => self.on_room(room, effects),
-            Event::Waiting(waiting) => self.requests.waiting = waiting,
-            Event::Settings(settings) => self.set(settings),
-            Event::Tick => self.on_tick(effects),
+            Event::Tick => self.on_tick(cx),
         }
     }
 
-    pub(super) fn on_message(&mut self, from: NodeId, message: Message, effects: &mut Vec<Effect>) {
-        if from != self.me && self.view.placement.has_departed(&from) && !message.is_failure() {
-            return; // What it brings may have been deleted, and removed, since it left.
+    fn on_message(&mut self, cx: &mut ShardContext, from: NodeId, message: Message) {
+        let (now, hints) = (cx.now.monotonic, &mut self.background.hints);
+        if from != *cx.view.me() {
+            if cx.view.placement().has_departed(&from) && !message.is_failure() {
+                return; // Its data may have been deleted, and the tombstones collected, since it left.
+            }
+            if cx.peers.on_message(&cx.view, &from, &message, now) {
+                hints.on_peer_up(&from, now);
+            }
         }
-        self.weigh(&from, &message);
         match message {
-            Message::Read {
-                ticket,
-                key,
-                hint_for,
-                placement_version,
-            } => {
-                self.serve_read(from, ticket, (&key, hint_for), placement_version, effects);
+            Message::Read { .. } | Message::Write { .. } | Message::List { .. } => {
+                replica::serve(cx, from, message)
             }
-            Message::Write {
-                ticket,
-                key,
-                object,
-                replaced,
-                ack,
-                hint_for,
-                placement_version,
-                is_new,
-            } => {
-                let outcome = match (self.turns_away(&from), self.lacks_room(is_new)) {
-                    (true, _) => Err(ReplicaFailure::Overloaded),
-                    (_, true) => Err(ReplicaFailure::Full),
-                    _ => self.serve_write((&key, hint_for), object, &replaced, placement_version),
+            Message::WriteReply { ticket, outcome } if hints.awaits(ticket) => {
+                hints.on_reply(cx, ticket, &from, outcome)
+            }
+            Message::ReadReply { .. }
+            | Message::WriteReply { .. }
+            | Message::ListReply { .. }
+            | Message::Forward { .. }
+            | Message::ForwardReply { .. } => self.requests.on_message(cx, from, message),
+            Message::Repair { .. } | Message::Repaired { .. } => {
+                self.background
+                    .on_message(cx, &mut self.requests, from, message)
+            }
+            Message::Ping { ticket } => cx.outbox.send(from, Message::Pong { ticket }),
+            Message::Pong { .. } => {}
+        }
+        self.background.take_notices(cx);
+    }
+
+    fn on_tick(&mut self, cx: &mut ShardContext) {
+        let now = cx.now.monotonic;
+        self.background.on_tick(cx, &mut self.requests);
+        while let Some(id) = cx.in_flight.due(now) {
+            self.requests.on_timer(cx, id);
+            self.background.hints.on_timer(cx, id);
+            self.background.take_notices(cx);
+        }
+        let detected = cx.peers.detector.on_time(now);
+        for to in detected.probes {
+            let ticket = cx.in_flight.next_id();
+            cx.outbox.send(to, Message::Ping { ticket });
+        }
+        for peer in detected.down {
+            self.requests.on_peer_down(cx, &peer);
+        }
+        for peer in cx.peers.contacts.on_time(now) {
+            self.requests.on_contact_timeout(cx, &peer);
+        }
+        self.background.take_notices(cx);
+        self.background.hints.on_tick(cx);
+    }
+
+    /// Handles what an event has caused within the shard.
+    fn settle(&mut self, cx: &mut ShardContext) {
+        self.requests.resume_reads(cx);
+        loop {
+            if let Some(message) = cx.outbox.next_loopback() {
+                let me = cx.view.me().clone();
+                self.on_message(cx, me, message);
+            } else if !self.requests.advance_queue(cx) {
+                return self.background.catch_up(cx);
+            }
+        }
+    }
+
+    fn next_deadline(&self, cx: &ShardContext) -> Option<Millis> {
+        let deadlines = [
+            cx.in_flight.next_deadline(),
+            cx.peers.next_deadline(),
+            cx.store.wakes_at(),
+            self.background.next_deadline(cx),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bucket::{BucketTable, Properties};
+    use crate::causality::object::ENCODINGS;
+    use crate::causality::object::Object;
+    use crate::causality::version::Version;
+    use crate::coordinator::request::PutRequest;
+    use crate::names::HASHES;
+    use crate::replica::storage::Item;
+    use crate::replica::storage::{Batch, Mutation};
+    use crate::ring::member::Member;
+    use crate::ring::partition::{PartitionId, Partitions};
+    use crate::ring::preference::Ring;
+    use bytes::Bytes;
+    use std::cell::Cell;
+    use std::ops::Range;
+
+    #[derive(Default)]
+    struct CountingStorage {
+        items: BTreeMap<Bytes, Bytes>,
+        point_reads: Cell<u32>,
+    }
+
+    impl Storage for CountingStorage {
+        fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+            self.point_reads.update(|count| count + 1);
+            Ok(self.items.get(key).cloned())
+        }
+
+        fn scan(&self, range: Range<Bytes>, max: usize) -> Result<Vec<Item>, StorageError> {
+            Ok(self
+                .items
+                .clone()
+                .into_iter()
+                .filter(|(key, _)| range.contains(key))
+                .take(max)
+                .collect())
+        }
+
+        fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
+            for change in batch.changes {
+                match change {
+                    Mutation::Put { key, value } => self.items.insert(key, value),
+                    Mutation::Delete { key } => self.items.remove(&key),
                 };
-                self.acknowledge(from, ticket, outcome, ack, effects);
             }
-            Message::Forward {
-                ticket,
-                request,
-                timeout_ms,
-                stands_in,
-            } => self.on_forwarded((from, ticket), *request, (timeout_ms, stands_in), effects),
-            Message::List {
-                ticket,
-                key_range,
-                hint_for,
-                placement_version,
-            } => {
-                let asked = (&key_range, hint_for);
-                self.serve_list(from, ticket, asked, placement_version, effects);
-            }
-            Message::ListReply {
-                ticket,
-                outcome,
-                standing,
-            } => {
-                self.with_listing(ticket, effects, |listing| match (outcome, standing) {
-                    (Ok(listed), Standing::Asked) => listing.on_reply(&from, listed),
-                    (Ok(listed), _) => listing.on_released(&from, standing, Some(listed)),
-                    (Err(ReplicaFailure::NotKept), _) => listing.on_released(&from, standing, None),
-                    (Err(ReplicaFailure::Overloaded), _) => listing.on_overloaded(&from),
-                    (Err(_), _) => listing.on_failure(&from),
-                });
-            }
-            Message::ReadReply {
-                ticket,
-                outcome,
-                standing,
-            } => {
-                self.with_get(ticket, effects, |get| match (outcome, standing) {
-                    (Ok(object), Standing::Asked) => get.on_reply(from, object),
-                    (Ok(object), _) => get.on_released(&from, standing, Some(object)),
-                    (Err(ReplicaFailure::NotKept), _) => get.on_released(&from, standing, None),
-                    (Err(ReplicaFailure::Overloaded), _) => get.on_overloaded(&from),
-                    (Err(_), _) => get.on_failure(&from),
-                });
-            }
-            Message::WriteReply { ticket, outcome } => {
-                self.on_written(&from, ticket, outcome, effects);
-            }
-            Message::Repair {
-                ticket,
-                partition,
-                n,
-                ask,
-            } => self.on_repair(from, ticket, (partition, n), *ask, effects),
-            Message::Repaired { ticket, answer } => {
-                self.on_repaired(&from, ticket, *answer, effects);
-            }
-            Message::ForwardReply { ticket, outcome } => {
-                let outcome = outcome.map(|reply| *reply);
-                self.with_forward(ticket, effects, |forward| forward.on_reply(&from, outcome));
-            }
-            Message::Ping { ticket } => self.send(from, Message::Pong { ticket }, effects),
-            Message::Pong { .. } => {} // Weighed above.
+            Ok(())
+        }
+
+        fn sync(&mut self) -> Result<(), StorageError> {
+            Ok(())
         }
     }
 
-    fn on_written(
-        &mut self,
-        from: &NodeId,
-        ticket: Ticket,
-        outcome: Result<(), ReplicaFailure>,
-        effects: &mut Vec<Effect>,
-    ) {
-        match self.requests.conversation(ticket) {
-            Some(Conversation::Delivery(_)) => return self.on_hint_answered(from, ticket, outcome),
-            Some(Conversation::Restore(_)) => {
-                return self.on_restore_answered(from, ticket, outcome, effects);
-            }
-            _ => {}
-        }
-        self.with_put(ticket, effects, |put| match outcome {
-            Ok(()) => put.on_ack(from),
-            Err(ReplicaFailure::Overloaded) => put.on_overloaded(from),
-            Err(ReplicaFailure::Full) => put.on_full(from),
-            Err(_) => put.on_failure(from),
+    type Shards = BTreeMap<NodeId, Machine<CountingStorage>>;
+    const NOW: Now = Now {
+        monotonic: Millis(1),
+        wall_ms: 1,
+    };
+
+    fn cart() -> Key {
+        Key::new(BucketName::new("carts").unwrap(), Bytes::from("anna")).unwrap()
+    }
+
+    fn three_shards() -> Shards {
+        let ids = ["a", "b", "c"].map(|name| NodeId::new(name).unwrap());
+        let ring = Ring::new(
+            Partitions::new(64).unwrap(),
+            ids.clone().map(Member::new).to_vec(),
+        );
+        let placement = Arc::new(Placement::still(ring.unwrap()));
+        let buckets = Arc::new(BucketTable::from([(
+            cart().bucket().clone(),
+            Properties::default(),
+        )]));
+        let shards = ids.into_iter().zip(1..).map(|(id, life)| {
+            let mut shard = Machine::new(
+                id.clone(),
+                Incarnation(life),
+                CountingStorage::default(),
+                placement.clone(),
+            );
+            shard.step(NOW, Event::Buckets(buckets.clone()), &mut Vec::new());
+            (id, shard)
         });
+        shards.collect()
     }
 
-    pub(super) fn on_answered(
-        &mut self,
-        ticket: Ticket,
-        answer: Answer,
-        effects: &mut Vec<Effect>,
-    ) {
-        if let Answer::Failed(_) = answer {
-            self.activity.guest_failures += 1;
-        }
-        match self.requests.conversation(ticket) {
-            Some(Conversation::Get(_)) => {
-                self.with_get(ticket, effects, |get| get.on_resolved(answer));
+    /// Runs a blind put to its end. Keys and objects cross between nodes as bytes, as they do on the wire.
+    fn put(shards: &mut Shards) {
+        let request = Box::new(PutRequest {
+            version: Version::value("milk", 0),
+            ..PutRequest::background(cart(), 0)
+        });
+        let event = Event::Put {
+            client: ClientId(1),
+            request,
+            timeout_ms: 100,
+        };
+        let mut events = vec![(NodeId::new("a").unwrap(), event)];
+        while let Some((at, event)) = events.pop() {
+            let mut effects = Vec::new();
+            shards.get_mut(&at).unwrap().step(NOW, event, &mut effects);
+            for effect in effects {
+                if let Effect::Send { to, mut message }
+                | Effect::SendOnceSynced { to, mut message } = effect
+                {
+                    if let Message::Write { key, object, .. } = &mut message {
+                        (*key, *object) = (cart(), Object::decode(object.encode()).unwrap());
+                    }
+                    let from = at.clone();
+                    events.push((to, Event::Message { from, message }));
+                }
             }
-            Some(Conversation::Put(_)) => {
-                self.with_put(ticket, effects, |put| put.on_answer(answer));
-            }
-            // It ended before its guest did.
-            Some(
-                Conversation::Forward(_)
-                | Conversation::List(_)
-                | Conversation::Delivery(_)
-                | Conversation::Restore(_)
-                | Conversation::Waiting(_),
-            )
-            | None => {}
         }
     }
 
-    /// The buckets or the partitions are others: what is to be moved, and what is no longer taken here.
-    fn look_around(&mut self, effects: &mut Vec<Effect>) {
-        self.background.on_placement(&self.me, &self.view);
-        self.look_for_transitions();
-        self.freeze();
-        self.background_turn(effects);
-    }
-
-    fn on_tick(&mut self, effects: &mut Vec<Effect>) {
-        if self.background.is_due(self.requests.now.monotonic) {
-            self.background_turn(effects);
-        }
-        while let Some(ticket) = self.requests.due() {
-            match self.requests.conversation(ticket) {
-                Some(Conversation::Get(_)) => self.on_get_timer(ticket, effects),
-                Some(Conversation::Put(_)) => self.on_put_timer(ticket, effects),
-                Some(Conversation::Forward(_)) => self.on_forward_timer(ticket, effects),
-                Some(Conversation::Delivery(_)) => self.on_delivery_timer(ticket),
-                Some(Conversation::List(_)) => self.on_listing_timer(ticket, effects),
-                Some(Conversation::Restore(_)) => self.on_restore_timer(ticket, effects),
-                Some(Conversation::Waiting(_)) => self.on_waiting_timer(ticket, effects),
-                None => {}
+    #[test]
+    fn one_put_hashes_encodes_and_reads_at_most_once_on_each_node() {
+        let mut shards = three_shards();
+        HASHES.set(0);
+        for puts in 1..=2 {
+            put(&mut shards);
+            assert_eq!((HASHES.take(), ENCODINGS.take()), (3, 1));
+            for shard in shards.values() {
+                assert_eq!(shard.storage().point_reads.take(), 1);
+                assert_eq!(shard.activity().copies.storage_writes, puts);
+                assert_eq!(shard.conversations(), 0);
             }
         }
-        self.on_probe_timer(effects);
-        self.give_up_awaiting(effects);
-        self.offer_hints(effects);
+    }
+
+    #[test]
+    fn a_preference_list_is_computed_once_for_each_placement() {
+        let (_, mut shard) = three_shards().pop_first().unwrap();
+        let view = &mut shard.cx.view;
+        let first = view.preference_list(PartitionId(0), 3);
+        assert!(Arc::ptr_eq(
+            &first,
+            &view.preference_list(PartitionId(0), 3)
+        ));
+        view.set_placement(Arc::new(view.placement().agreed()));
+        assert!(!Arc::ptr_eq(
+            &first,
+            &view.preference_list(PartitionId(0), 3)
+        ));
     }
 }

@@ -12,15 +12,6 @@ use crate::replica::layout::hint_key;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Whether the hints of an earlier process are counted.
-#[derive(Debug, Default)]
-pub enum Arming {
-    #[default]
-    Waiting,
-    From(Bytes),
-    Done,
-}
-
 /// Hints for one node, as operators see them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HintBacklog {

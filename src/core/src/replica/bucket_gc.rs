@@ -16,7 +16,7 @@ use crate::limits::{BUCKETS_PASSED_MAX, SLICE_ITEMS_MAX};
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
 
-impl<S: Storage> ReplicaStore<S> {
+impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// Takes some of the records of removed buckets away, from `from` on, in partitions that are this shard's. Says where
     /// to go on; none at the end. The hints have to be counted.
     pub fn clear_some(

@@ -21,7 +21,7 @@ pub struct ConflictPage {
     pub next: Option<Key>,
 }
 
-impl<S: Storage> ReplicaStore<S> {
+impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// The keys in conflict behind `after`, as far as one step goes.
     pub fn conflicts(
         &self,

@@ -30,7 +30,7 @@ pub struct Hint {
     pub bytes: Bytes,
 }
 
-impl<S: Storage> ReplicaStore<S> {
+impl<S: Storage + ?Sized> ReplicaStore<S> {
     pub fn hint_index(&self) -> &HintIndex {
         &self.hint_index
     }

@@ -64,7 +64,7 @@ pub struct Listed {
     pub more: bool,
 }
 
-impl<S: Storage> ReplicaStore<S> {
+impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// The keys of a key range as this node's own copy has them, by this wall clock.
     pub fn list(&self, key_range: &KeyRange, wall_ms: u64) -> Result<Listed, StorageError> {
         let mut keys = Vec::new();

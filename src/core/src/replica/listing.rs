@@ -24,7 +24,7 @@ pub struct Slice {
     pub is_last: bool,
 }
 
-impl<S: Storage> ReplicaStore<S> {
+impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// The keys behind `after`, as far as `upto` or the bounds of a slice.
     pub fn slice(
         &self,
@@ -124,7 +124,7 @@ impl<S: Storage> ReplicaStore<S> {
 
 /// As `ReplicaStore::walk`, for whoever has the storage and no copies.
 pub(super) fn walk(
-    storage: &impl Storage,
+    storage: &(impl Storage + ?Sized),
     mut range: Range<Bytes>,
     items_max: usize,
     mut visit: impl FnMut(Bytes, Bytes),

@@ -21,7 +21,7 @@ use crate::limits::versions::RETAINED_MERGES_READ_MAX;
 use crate::names::Key;
 use crate::ring::partition::PartitionId;
 
-impl<S: Storage> ReplicaStore<S> {
+impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// From now on so much is kept in these buckets.
     pub fn keep_merges(&mut self, buckets: &BucketTable) {
         let retentions = buckets.iter();
@@ -176,7 +176,7 @@ fn chosen(mut merges: Vec<MergeLogEntry>, retention: Retention) -> Vec<MergeLogE
 
 /// As `ReplicaStore::retained`, for whoever has the storage and no copies.
 pub fn retained_in(
-    storage: &impl Storage,
+    storage: &(impl Storage + ?Sized),
     partition: PartitionId,
     key: &Key,
 ) -> Result<Vec<MergeLogEntry>, StorageError> {

@@ -60,7 +60,7 @@ impl Batch {
 pub type Item = (Bytes, Bytes);
 
 /// An ordered map of bytes.
-pub trait Storage {
+pub trait Storage: 'static {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError>;
 
     /// The first `items_max` items of `range`, in ascending order of the keys. A corrupt item is

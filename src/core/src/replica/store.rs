@@ -37,6 +37,15 @@ pub struct Coordinated {
     pub replaced: Option<MergeLogEntry>,
 }
 
+/// A version that is ready for its dot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PendingWrite {
+    /// Covers what the client has seen and what a merge took in.
+    pub context: Context,
+    pub version: Version,
+    pub merge: Option<MergeInputs>,
+}
+
 /// What a merge on put took in, before its dot is known.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MergeInputs {
@@ -59,8 +68,7 @@ struct Counted {
 
 /// The copies of one shard.
 #[derive(Debug)]
-pub struct ReplicaStore<S> {
-    pub(super) storage: S,
+pub struct ReplicaStore<S: ?Sized> {
     actors: ActorSource,
     pub(super) counters: ReplicaCounters,
     pub(super) hint_index: HintIndex,
@@ -78,10 +86,14 @@ pub struct ReplicaStore<S> {
     changes: Vec<KeyChange>,
     pub(super) room: DiskSpace,
     pub(super) clock: SteadyClock,
+    pub(super) storage: S,
 }
 
-impl<S: Storage> ReplicaStore<S> {
-    pub fn new(storage: S, incarnation: Incarnation) -> Self {
+impl<S: Storage + ?Sized> ReplicaStore<S> {
+    pub fn new(storage: S, incarnation: Incarnation) -> Self
+    where
+        S: Sized,
+    {
         Self {
             storage,
             actors: ActorSource::new(incarnation),
@@ -247,8 +259,30 @@ impl<S: Storage> ReplicaStore<S> {
         version: Version,
         merge: Option<MergeInputs>,
     ) -> Result<Coordinated, CoordinateError> {
+        let record = self.record_at(place, partition, key)?;
+        let write = PendingWrite {
+            context: context.clone(),
+            version,
+            merge,
+        };
+        self.coordinate_on(place, partition, key, record, write)
+    }
+
+    /// The same for a caller that has just read `record` with [`Self::record_at`], and has written nothing since.
+    pub(crate) fn coordinate_on(
+        &mut self,
+        place: &ReplicaRole,
+        partition: PartitionId,
+        key: &Key,
+        mut record: Record,
+        write: PendingWrite,
+    ) -> Result<Coordinated, CoordinateError> {
+        let PendingWrite {
+            context,
+            version,
+            merge,
+        } = write;
         self.check_open(place, partition, key)?;
-        let mut record = self.record_at(place, partition, key)?;
         let counted = self.count(place, (partition, key), &record.object, merge.is_some())?;
         if let ReplicaRole::Hint(_) = place {
             let known = self.known(partition, key)?;
@@ -257,7 +291,7 @@ impl<S: Storage> ReplicaStore<S> {
         }
         self.forget_overtaken_header(&mut record, |actor| context.count_of(actor));
         let size_before = record.object.size_bytes();
-        record.object.discard(context);
+        record.object.discard(&context);
         self.forget_own_expired(&mut record.object);
         let own = record.header.filter(|actor| self.actors.owns(*actor));
         let actor = match own.filter(|actor| record.object.has_room(*actor)) {

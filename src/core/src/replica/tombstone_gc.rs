@@ -89,7 +89,7 @@ impl Survey {
     }
 }
 
-impl<S: Storage> ReplicaStore<S> {
+impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// Looks for what can go, in a bounded number of records from `from` on.
     pub fn survey(
         &self,

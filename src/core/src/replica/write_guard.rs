@@ -11,7 +11,7 @@ use super::store::ReplicaStore;
 use crate::names::Key;
 use crate::ring::partition::PartitionId;
 
-impl<S: Storage> ReplicaStore<S> {
+impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// From now on the disk has so much room.
     pub fn set_room(&mut self, room: DiskSpace) {
         self.room = room;

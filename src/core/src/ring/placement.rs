@@ -477,8 +477,9 @@ impl Placement {
         if is_leaver_done {
             return false; // It has given everything away, and must not take what would stay behind.
         }
-        self.primaries(partition, n).contains(node)
-            || (!self.is_switched(partition) && self.after.is_primary(partition, n, node))
+        self.after.is_primary(partition, n, node)
+            || (!self.is_switched(partition)
+                && self.first_before(partition, n).any(|owner| owner == node))
     }
 
     fn heirs(&self, partition: PartitionId, n: u8) -> BTreeMap<NodeId, Vec<NodeId>> {

@@ -13,7 +13,8 @@ mod replication;
 mod unmerge;
 mod validation;
 
-use super::merge::{Merge, PendingWrite};
+use super::merge::Merge;
+use super::quorum::WaitRound;
 use super::quorum::{Needed, QuorumState};
 use super::quorum_tracker::QuorumTracker;
 use super::replica_slot::ReplicaRequest;
@@ -27,6 +28,7 @@ use crate::reconcile::answer::Answer;
 use crate::reconcile::question::Question;
 use crate::replica::layout::ReplicaRole;
 use crate::replica::store::Coordinated;
+use crate::replica::store::PendingWrite;
 
 /// What the router has to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,13 +75,11 @@ pub struct PutCoordinator {
     me: NodeId,
     properties: Properties,
     tracker: QuorumTracker,
-    /// The hash of the placement, and the number of replicas, that the quorum tracker was drawn by.
-    drawn_by: (u64, u8),
+    owners: OwnersVersion,
     replica_requests: Vec<ReplicaRequest>,
     /// In which of its roles this node makes the dot.
     place: ReplicaRole,
-    /// When those who are silent get somebody beside them, and how long a spell of waiting is.
-    late: (Millis, u64),
+    round: WaitRound,
     /// Why the quorum cannot be reached any more. Who is silent is waited for all the same, for one spell: it may have the
     /// write, and the client is told how many have.
     shortage: Option<&'static str>,
@@ -91,6 +91,23 @@ pub struct PutCoordinator {
     resolved: Resolved,
     /// What a validator that may only warn has said.
     refused: Option<Warning>,
+}
+
+/// The rules of a put, and the nodes that it goes to.
+#[derive(Debug)]
+pub struct PutRoute {
+    pub properties: Properties,
+    pub tracker: QuorumTracker,
+    pub owners: OwnersVersion,
+    /// The role in which this node makes the dot.
+    pub role: ReplicaRole,
+}
+
+/// Changes whenever the owners of a key may have changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OwnersVersion {
+    pub placement_hash: u64,
+    pub n: u8,
 }
 
 /// Where a put came from.
@@ -116,10 +133,10 @@ impl PutCoordinator {
     pub fn start(
         origin: PutOrigin,
         request: PutRequest,
-        properties: Properties,
         me: NodeId,
-        ((tracker, drawn_by), place): ((QuorumTracker, (u64, u8)), ReplicaRole),
-        (now, deadline): (Millis, Millis),
+        route: PutRoute,
+        now: Millis,
+        deadline: Millis,
     ) -> Self {
         Self {
             origin,
@@ -127,12 +144,12 @@ impl PutCoordinator {
             deadline,
             slice: (now, deadline),
             me,
-            properties,
-            tracker,
-            drawn_by,
+            properties: route.properties,
+            tracker: route.tracker,
+            owners: route.owners,
             replica_requests: Vec::new(),
-            place,
-            late: (deadline, 0),
+            place: route.role,
+            round: WaitRound::starting(deadline, 0),
             shortage: None,
             held_until: None,
             closes_at: None,
@@ -294,14 +311,13 @@ impl PutCoordinator {
         is_asked && !self.request.version.is_tombstone()
     }
 
-    /// Whether the owners are those of this placement and number of replicas.
-    pub fn drawn_by(&self, owners: (u64, u8)) -> bool {
-        self.drawn_by == owners
+    pub fn owners(&self) -> OwnersVersion {
+        self.owners
     }
 
     /// The owners have changed while nobody had been sent anything.
-    pub fn redraw(&mut self, tracker: QuorumTracker, owners: (u64, u8)) {
-        (self.tracker, self.drawn_by) = (tracker, owners);
+    pub fn reroute(&mut self, tracker: QuorumTracker, owners: OwnersVersion) {
+        (self.tracker, self.owners) = (tracker, owners);
     }
 
     pub fn place(&self) -> &ReplicaRole {
@@ -323,7 +339,7 @@ impl PutCoordinator {
                 Some(closes_at) => closes_at,
                 None => {
                     let is_worth_it = self.shortage.is_some() || self.tracker.is_worth_waking();
-                    let late = Some(self.late.0).filter(|_| is_worth_it);
+                    let late = Some(self.round.ends_at()).filter(|_| is_worth_it);
                     let wakes = late.into_iter().chain(self.held_until);
                     wakes.fold(self.deadline, Millis::min)
                 }
@@ -346,7 +362,7 @@ impl PutCoordinator {
             }
             Phase::Replicating(_) if self.shortage.is_some() => self.end_short(),
             Phase::Replicating(_) if now < self.deadline => {
-                self.late.0 = now.after(self.late.1.max(1));
+                self.round.restart(now);
                 self.replica_requests.extend(self.tracker.on_late());
                 PutStep::Wait
             }

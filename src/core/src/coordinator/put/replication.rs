@@ -5,6 +5,7 @@
 use super::{Phase, PutCoordinator, PutStep};
 use crate::causality::context::Context;
 use crate::coordinator::quorum::QuorumState;
+use crate::coordinator::quorum::WaitRound;
 use crate::coordinator::replica_slot::ReplicaRequest;
 use crate::coordinator::request::{PutError, PutReply, Resolved, UnknownCause};
 use crate::coordinator::warning::Warning;
@@ -14,8 +15,8 @@ use bytes::Bytes;
 
 impl PutCoordinator {
     /// The local copy has the write; the replica requests say who is sent it.
-    pub fn on_stored(&mut self, coordinated: Coordinated, late: (Millis, u64)) {
-        self.late = late;
+    pub fn on_stored(&mut self, coordinated: Coordinated, round: WaitRound) {
+        self.round = round;
         self.replica_requests = self.tracker.replica_requests();
         self.phase = Phase::Replicating(Box::new(coordinated));
     }

@@ -8,12 +8,12 @@ use super::{Phase, PutCoordinator, PutStep};
 use crate::bucket::{Binding, ValidatorMode};
 use crate::causality::version::Version;
 use crate::coordinator::guest_deadline::{judge_by, out_of_time, resolve_by};
-use crate::coordinator::merge::PendingWrite;
 use crate::coordinator::request::PutError;
 use crate::coordinator::warning::Warning;
 use crate::names::Millis;
 use crate::reconcile::answer::{Answer, Judgement, shown};
 use crate::reconcile::question::{Ask, Question};
+use crate::replica::store::PendingWrite;
 
 impl PutCoordinator {
     /// A guest was asked; says until when it is waited for.

@@ -38,13 +38,14 @@ pub struct QuorumTracker {
 impl QuorumTracker {
     /// Asks the primaries, and for those that are down whoever is next in the list, if there is one.
     pub fn new(
-        preference_list: PreferenceList,
+        preference_list: &PreferenceList,
         is_down: impl Fn(&NodeId) -> bool,
         needed: Needed,
     ) -> Self {
         let (mut fallbacks, unlikely): (VecDeque<_>, VecDeque<_>) = preference_list
             .fallbacks
-            .into_iter()
+            .iter()
+            .cloned()
             .partition(|node| !is_down(node));
         // Who will keep the key is sent it anyway, and is the last to keep it for somebody else.
         let (last, first): (VecDeque<_>, VecDeque<_>) = fallbacks
@@ -61,7 +62,7 @@ impl QuorumTracker {
             turned_away: 0,
             verdict: QuorumState::Pending,
         };
-        for home in preference_list.primaries {
+        for home in preference_list.primaries.iter().cloned() {
             let stand_in = match is_down(&home) {
                 true => tracker.fallbacks.pop_front(),
                 false => None,
@@ -326,7 +327,7 @@ mod tests {
     #[test]
     fn one_replica_that_answers_twice_counts_once() {
         let mut tracker =
-            QuorumTracker::new(preference_list(&["a", "b", "c"], &[]), nobody, needs(2, 0));
+            QuorumTracker::new(&preference_list(&["a", "b", "c"], &[]), nobody, needs(2, 0));
         assert_eq!(tracker.on_answer(&node("a"), true), QuorumState::Pending);
         assert_eq!(tracker.on_answer(&node("a"), true), QuorumState::Pending);
         assert_eq!(tracker.on_answer(&node("b"), true), QuorumState::Reached);
@@ -335,7 +336,7 @@ mod tests {
     #[test]
     fn it_is_impossible_as_soon_as_too_few_are_left() {
         let mut tracker =
-            QuorumTracker::new(preference_list(&["a", "b", "c"], &[]), nobody, needs(2, 0));
+            QuorumTracker::new(&preference_list(&["a", "b", "c"], &[]), nobody, needs(2, 0));
         assert_eq!(tracker.on_failure(&node("a")), (QuorumState::Pending, None));
         assert_eq!(
             tracker.on_failure(&node("b")),
@@ -347,7 +348,7 @@ mod tests {
     #[test]
     fn a_failure_after_the_quorum_changes_nothing() {
         let mut tracker =
-            QuorumTracker::new(preference_list(&["a", "b"], &["c"]), nobody, needs(1, 0));
+            QuorumTracker::new(&preference_list(&["a", "b"], &["c"]), nobody, needs(1, 0));
         assert_eq!(tracker.on_answer(&node("a"), true), QuorumState::Reached);
         assert_eq!(tracker.on_failure(&node("b")), (QuorumState::Reached, None));
         assert!(tracker.is_complete());
@@ -356,7 +357,8 @@ mod tests {
 
     #[test]
     fn a_quorum_beyond_the_replicas_is_impossible_from_the_start() {
-        let tracker = QuorumTracker::new(preference_list(&["a", "b"], &["c"]), nobody, needs(3, 0));
+        let tracker =
+            QuorumTracker::new(&preference_list(&["a", "b"], &["c"]), nobody, needs(3, 0));
         assert_eq!(tracker.verdict(), QuorumState::Impossible);
     }
 
@@ -364,7 +366,7 @@ mod tests {
     fn the_first_healthy_nodes_of_the_list_are_asked() {
         let down = |gone: &NodeId| *gone == node("b") || *gone == node("d");
         let tracker = QuorumTracker::new(
-            preference_list(&["a", "b", "c"], &["d", "e"]),
+            &preference_list(&["a", "b", "c"], &["d", "e"]),
             down,
             needs(2, 0),
         );
@@ -374,14 +376,14 @@ mod tests {
     #[test]
     fn who_is_down_is_asked_all_the_same_if_there_is_nobody_else() {
         let tracker =
-            QuorumTracker::new(preference_list(&["a", "b"], &["c"]), |_| true, needs(2, 0));
+            QuorumTracker::new(&preference_list(&["a", "b"], &["c"]), |_| true, needs(2, 0));
         assert_eq!(told(tracker.replica_requests()), ["a", "b"]);
     }
 
     #[test]
     fn a_failed_primary_and_a_failed_stand_in_are_replaced_by_the_next() {
         let mut tracker = QuorumTracker::new(
-            preference_list(&["a", "b"], &["c", "d"]),
+            &preference_list(&["a", "b"], &["c", "d"]),
             nobody,
             needs(2, 0),
         );
@@ -399,7 +401,7 @@ mod tests {
     fn who_is_overloaded_is_replaced_and_where_all_are_there_is_an_end_to_it() {
         let others = ["d", "e", "f", "g", "h", "i"];
         let mut tracker = QuorumTracker::new(
-            preference_list(&["a", "b", "c"], &others),
+            &preference_list(&["a", "b", "c"], &others),
             nobody,
             needs(2, 0),
         );
@@ -421,7 +423,7 @@ mod tests {
     #[test]
     fn a_stand_in_that_knows_nothing_does_not_speak_for_who_is_overloaded() {
         let mut tracker = QuorumTracker::new(
-            preference_list(&["a", "b"], &["c", "d"]),
+            &preference_list(&["a", "b"], &["c", "d"]),
             nobody,
             needs(1, 0),
         );
@@ -439,7 +441,7 @@ mod tests {
     #[test]
     fn a_late_primary_and_its_stand_in_count_as_one() {
         let mut tracker = QuorumTracker::new(
-            preference_list(&["a", "b", "c"], &["d"]),
+            &preference_list(&["a", "b", "c"], &["d"]),
             nobody,
             needs(2, 0),
         );
@@ -449,7 +451,7 @@ mod tests {
         let mut both = tracker.clone();
         assert_eq!(both.on_answer(&node("d"), true), QuorumState::Reached);
         let mut narrow =
-            QuorumTracker::new(preference_list(&["a", "b"], &["d"]), nobody, needs(2, 0));
+            QuorumTracker::new(&preference_list(&["a", "b"], &["d"]), nobody, needs(2, 0));
         narrow.on_late();
         narrow.on_answer(&node("a"), true);
         assert_eq!(narrow.on_answer(&node("d"), true), QuorumState::Pending);
@@ -459,7 +461,7 @@ mod tests {
     fn a_stand_in_that_knows_nothing_counts_only_when_nobody_could_know_better() {
         let down = |gone: &NodeId| *gone == node("b");
         let mut tracker =
-            QuorumTracker::new(preference_list(&["a", "b"], &["c"]), down, needs(1, 0));
+            QuorumTracker::new(&preference_list(&["a", "b"], &["c"]), down, needs(1, 0));
         assert_eq!(tracker.on_answer(&node("c"), false), QuorumState::Pending);
         let mut answered = tracker.clone();
         assert_eq!(answered.on_answer(&node("a"), false), QuorumState::Reached);
@@ -479,7 +481,7 @@ mod tests {
     #[test]
     fn the_heir_of_who_has_given_the_key_away_is_asked_first_and_counts_though_it_knows_nothing() {
         let preference_list = inherited(&["a"], &[("a", "d")], &["b", "c", "d"]);
-        let mut tracker = QuorumTracker::new(preference_list, nobody, needs(1, 0));
+        let mut tracker = QuorumTracker::new(&preference_list, nobody, needs(1, 0));
         let (verdict, replica_request) = tracker.on_released(&node("a"), Standing::GaveAway, false);
         assert_eq!(verdict, QuorumState::Pending);
         assert_eq!(told(replica_request.into_iter().collect()), ["d for a"]);
@@ -490,7 +492,7 @@ mod tests {
     fn a_stand_in_that_knows_nothing_never_counts_beside_who_has_given_the_key_away() {
         let preference_list = inherited(&["a", "b"], &[("a", "d")], &["c", "d", "e"]);
         let mut tracker =
-            QuorumTracker::new(preference_list, |gone| *gone == node("b"), needs(1, 0));
+            QuorumTracker::new(&preference_list, |gone| *gone == node("b"), needs(1, 0));
         assert_eq!(tracker.on_answer(&node("c"), false), QuorumState::Pending);
         tracker.on_released(&node("a"), Standing::GaveAway, false);
         let mut left = tracker.clone();
@@ -503,7 +505,7 @@ mod tests {
         // What it left behind counts where nobody is left who could know better.
         left.on_failure(&node("d"));
         let mut former = QuorumTracker::new(
-            inherited(&["a"], &[("a", "d")], &["c", "d"]),
+            &inherited(&["a"], &[("a", "d")], &["c", "d"]),
             nobody,
             needs(1, 0),
         );
@@ -518,7 +520,7 @@ mod tests {
     fn an_heir_that_stands_in_for_another_takes_the_seat_that_it_inherits() {
         let down = |gone: &NodeId| *gone == node("b");
         let preference_list = inherited(&["a", "b"], &[("a", "d")], &["d", "e"]);
-        let mut tracker = QuorumTracker::new(preference_list, down, needs(2, 0));
+        let mut tracker = QuorumTracker::new(&preference_list, down, needs(2, 0));
         assert_eq!(told(tracker.replica_requests()), ["a", "e for b"]);
         tracker.on_failure(&node("e"));
         assert_eq!(tracker.on_answer(&node("d"), false), QuorumState::Pending);
@@ -534,7 +536,7 @@ mod tests {
     #[test]
     fn heirs_count_for_nothing_that_an_outsider_says() {
         let preference_list = inherited(&["a"], &[("a", "d")], &["d"]);
-        let mut tracker = QuorumTracker::new(preference_list, nobody, needs(1, 0));
+        let mut tracker = QuorumTracker::new(&preference_list, nobody, needs(1, 0));
         tracker.on_released(&node("a"), Standing::Outsider, false);
         assert_eq!(
             tracker.on_answer(&node("d"), false),
@@ -546,7 +548,7 @@ mod tests {
     fn a_stand_in_that_knows_nothing_does_not_count_for_a_primary_that_was_not_met_yet() {
         let awaited = |node: &NodeId| node.as_str() != "c";
         let mut tracker =
-            QuorumTracker::new(preference_list(&["a", "b"], &["c"]), nobody, needs(1, 0));
+            QuorumTracker::new(&preference_list(&["a", "b"], &["c"]), nobody, needs(1, 0));
         tracker = tracker.awaiting(awaited);
         assert_eq!(tracker.on_met(&node("a")), None, "it is being asked");
         tracker.on_failure(&node("a"));
@@ -565,7 +567,7 @@ mod tests {
     #[test]
     fn primaries_that_are_needed_are_waited_for_and_their_loss_is_final() {
         let mut tracker = QuorumTracker::new(
-            preference_list(&["a", "b", "c"], &["d", "e"]),
+            &preference_list(&["a", "b", "c"], &["d", "e"]),
             nobody,
             needs(2, 2),
         );
@@ -583,7 +585,7 @@ mod tests {
     fn a_coordinator_without_a_copy_takes_the_seat_of_a_primary() {
         let down = |gone: &NodeId| ["a", "b"].contains(&gone.as_str());
         let tracker = QuorumTracker::new(
-            preference_list(&["a", "b"], &["c", "d", "e"]),
+            &preference_list(&["a", "b"], &["c", "d", "e"]),
             down,
             needs(2, 0),
         );

@@ -1,0 +1,48 @@
+//! Deletes the records of removed buckets, a slice at a time.
+//!
+//! Not in the paper. Starts over with each process and each removal, so its position is not stored.
+//!
+//! Invariant: the store takes no record of a bucket whose removal it knows, so one pass over the disk finds all of them.
+
+use super::hints::HintDelivery;
+use super::turn::TurnOutcome;
+use crate::bucket::removed::RemovedBuckets;
+use crate::machine::context::ShardContext;
+use crate::repair::admission::WorkKind;
+use bytes::Bytes;
+use std::sync::Arc;
+
+/// The pass over a shard's records.
+#[derive(Debug, Default)]
+pub struct BucketGc {
+    /// The next storage key; `None` if nothing is left.
+    cursor: Option<Bytes>,
+}
+
+impl BucketGc {
+    pub fn on_removed(&mut self, cx: &mut ShardContext, removed: Arc<RemovedBuckets>) {
+        cx.update_trees();
+        cx.store.set_removed(Arc::clone(&removed));
+        cx.hash_trees.on_removed(removed);
+        self.cursor = Some(Bytes::new());
+    }
+
+    pub fn turn(&mut self, cx: &mut ShardContext, hints: &HintDelivery) -> TurnOutcome {
+        let Some(from) = &self.cursor else {
+            return TurnOutcome::Idle;
+        };
+        // A hint that is not indexed yet cannot be subtracted from the index.
+        if !hints.is_indexed() || !cx.permit(WorkKind::Clearing) {
+            return TurnOutcome::Throttled;
+        }
+        let share = cx.view.settings().share;
+        let Ok(next) = cx
+            .store
+            .clear_some(from, |partition| share.holds(partition))
+        else {
+            return TurnOutcome::Throttled; // Tried again with the next permit.
+        };
+        self.cursor = next;
+        TurnOutcome::Progressed
+    }
+}

@@ -1,0 +1,205 @@
+//! Hinted handoff: delivers the writes that this shard keeps for other nodes (Dynamo 4.6).
+//!
+//! Driven by time and by which nodes can be reached, never by traffic.
+//!
+//! Invariant: a hint is deleted only after every node that should have it has acknowledged it from its disk.
+
+use crate::bucket::Ack;
+use crate::limits::HINT_DELIVERY_MS;
+use crate::machine::context::ShardContext;
+use crate::machine::context::in_flight::InFlightKind;
+use crate::machine::context::view::ShardView;
+use crate::machine::message::{Message, ReplicaFailure};
+use crate::names::{Millis, NodeId, Ticket};
+use crate::repair::admission::WorkKind;
+use crate::repair::hints::{Delivery, HintBacklog, Offers};
+use crate::replica::hints::Hint;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// The schedule of a shard's hints, and the deliveries in flight.
+#[derive(Debug, Default)]
+pub struct HintDelivery {
+    offers: Offers,
+    deliveries: BTreeMap<Ticket, Delivery>,
+    /// Where the indexing of stored hints continues after a storage error.
+    index_cursor: Option<Bytes>,
+    is_indexed: bool,
+}
+
+impl HintDelivery {
+    /// Indexes the hints that an earlier process left, if that is still to do. A fallback needs the index to answer reads.
+    pub fn index(&mut self, cx: &mut ShardContext) {
+        if self.is_indexed {
+            return;
+        }
+        let share = cx.view.settings().share;
+        loop {
+            match cx
+                .store
+                .count_hints(self.index_cursor.clone(), |partition| {
+                    share.holds(partition)
+                }) {
+                Ok(None) => break,
+                Ok(next) => self.index_cursor = next,
+                Err(_) => return, // The next event tries again.
+            }
+        }
+        self.is_indexed = true;
+        for home in cx.store.hint_index().homes() {
+            self.on_stored(cx, home);
+        }
+    }
+
+    pub fn is_indexed(&self) -> bool {
+        self.is_indexed
+    }
+
+    pub fn backlog(&self, cx: &ShardContext) -> Vec<HintBacklog> {
+        let index = cx.store.hint_index();
+        let backlog = |home| {
+            let (tally, since) = (index.of(home), self.offers.since(home));
+            HintBacklog {
+                home: NodeId::clone(home),
+                count: tally.count,
+                bytes: tally.bytes,
+                waiting_ms: since.map_or(0, |since| cx.now.monotonic.since(since)),
+            }
+        };
+        index.homes().map(backlog).collect()
+    }
+
+    pub fn on_stored(&mut self, cx: &ShardContext, home: &NodeId) {
+        self.offers
+            .note(home, cx.now.monotonic, cx.view.settings().hint_retry_ms);
+    }
+
+    /// Ends the pause that followed failed deliveries to a peer.
+    pub fn on_peer_up(&mut self, peer: &NodeId, now: Millis) {
+        self.offers.on_up(peer, now);
+    }
+
+    pub fn next_deadline(&self, cx: &ShardContext) -> Option<Millis> {
+        self.offers.next_at(|home| cx.peers.is_down(home))
+    }
+
+    /// Sends the hints that are due, as many as the window and the background rate allow (6.5).
+    pub fn on_tick(&mut self, cx: &mut ShardContext) {
+        if cx.is_suspended() {
+            return; // A delivered hint has to be deleted, which is a write.
+        }
+        for home in self
+            .offers
+            .due(cx.now.monotonic, |home| cx.peers.is_down(home))
+        {
+            self.offer(cx, &home);
+        }
+        self.offers
+            .retain(|home| cx.store.hint_index().of(home).count > 0);
+    }
+
+    pub fn awaits(&self, id: Ticket) -> bool {
+        self.deliveries.contains_key(&id)
+    }
+
+    pub fn on_reply(
+        &mut self,
+        cx: &mut ShardContext,
+        id: Ticket,
+        from: &NodeId,
+        outcome: Result<(), ReplicaFailure>,
+    ) {
+        if outcome.is_ok()
+            && !self
+                .deliveries
+                .get_mut(&id)
+                .is_some_and(|delivery| delivery.on_stored(from))
+        {
+            return;
+        }
+        let Some(Delivery { hint, .. }) = self.close(cx, id) else {
+            return;
+        };
+        if outcome.is_ok()
+            && let Ok(is_deleted) = cx.store.forget_hint(&hint)
+        {
+            cx.activity.hints_delivered += u64::from(is_deleted);
+            self.offers.on_delivered(&hint, cx.now.monotonic);
+        } else {
+            self.on_failed(cx, &hint);
+        }
+    }
+
+    pub fn on_timer(&mut self, cx: &mut ShardContext, id: Ticket) {
+        if let Some(delivery) = self.close(cx, id) {
+            cx.on_silence(delivery.missing());
+            self.on_failed(cx, &delivery.hint);
+        }
+    }
+
+    fn offer(&mut self, cx: &mut ShardContext, home: &NodeId) {
+        let (now, settings) = (cx.now.monotonic, cx.view.settings());
+        let hints = match self.offers.room(home, settings.hint_window) {
+            (_, 0) => Vec::new(),
+            (from, count) => cx.store.hints_for(home, from, count).unwrap_or_default(),
+        };
+        if hints.is_empty() {
+            self.offers.on_end(home, now, settings.hint_retry_ms);
+        }
+        for hint in hints {
+            if !cx.permit(WorkKind::Hints) {
+                return self.offers.hold(home, cx.rate.next_permit_at(now));
+            }
+            if self.offers.on_sent(&hint) {
+                self.deliver(cx, hint);
+            }
+        }
+    }
+
+    fn deliver(&mut self, cx: &mut ShardContext, hint: Hint) {
+        let Ok(replaced) = cx.store.retained_with(&hint) else {
+            return self.on_failed(cx, &hint);
+        };
+        let ticket = cx
+            .in_flight
+            .open(InFlightKind::HintDelivery, cx.deadline(HINT_DELIVERY_MS));
+        let message = Message::Write {
+            ticket,
+            key: hint.key.clone(),
+            object: hint.object.clone(),
+            replaced,
+            ack: Ack::Durable,
+            hint_for: None,
+            placement_version: cx.view.placement().precedence(),
+            is_new: false,
+        };
+        let recipients = recipients(&cx.view, &hint);
+        for to in &recipients {
+            cx.outbox.send(to.clone(), message.clone());
+        }
+        self.deliveries
+            .insert(ticket, Delivery::new(hint, recipients));
+    }
+
+    fn on_failed(&mut self, cx: &ShardContext, hint: &Hint) {
+        self.offers
+            .on_failed(hint, cx.now.monotonic, cx.view.settings().hint_retry_ms);
+    }
+
+    fn close(&mut self, cx: &mut ShardContext, id: Ticket) -> Option<Delivery> {
+        self.deliveries
+            .remove(&id)
+            .inspect(|_| cx.in_flight.close(id))
+    }
+}
+
+/// The home of a hint; or all primaries, if the home no longer keeps the partition.
+fn recipients(view: &ShardView, hint: &Hint) -> Vec<NodeId> {
+    let placement = view.placement();
+    match view.n_of(&hint.key) {
+        Some(n) if !placement.keeps(hint.partition, n, &hint.home) => {
+            placement.primaries(hint.partition, n)
+        }
+        _ => vec![hint.home.clone()],
+    }
+}

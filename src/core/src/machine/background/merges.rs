@@ -1,0 +1,111 @@
+//! Chooses the keys whose siblings are merged in the background: executes the steps of `repair::convergence` (Dynamo 4.4, 6.5).
+//!
+//! The merge itself is a put.
+//!
+//! Invariant: only the first reachable primary merges a key, and only if the bucket merges on put, which needs a lawful policy
+//! (law 6).
+
+use super::turn::TurnOutcome;
+use crate::bucket::Properties;
+use crate::bucket::binding::Policy;
+use crate::coordinator::merge::Merge;
+use crate::limits::CONVERGE_ITEMS;
+use crate::machine::context::ShardContext;
+use crate::machine::context::outbox::Notice;
+use crate::names::{Key, Millis};
+use crate::repair::admission::WorkKind;
+use crate::repair::convergence::Convergence;
+use crate::repair::settings::RepairSettings;
+
+/// The keys of a shard that are in conflict.
+#[derive(Debug, Default)]
+pub struct BackgroundMerges {
+    conflicts: Convergence,
+}
+
+impl BackgroundMerges {
+    pub fn conflicts(&self) -> &Convergence {
+        &self.conflicts
+    }
+
+    pub fn on_settings(&mut self, settings: &RepairSettings, now: Millis) {
+        self.conflicts.set_quiet_ms(now, settings.converge_quiet_ms);
+    }
+
+    /// The buckets are about to change. The first change starts a scan of all records.
+    pub fn on_buckets(&mut self, cx: &ShardContext) {
+        if !cx.view.knows_buckets() {
+            self.conflicts.begin_walk(cx.view.partitions());
+        }
+        self.conflicts.rearm(cx.now.monotonic);
+    }
+
+    pub fn on_notice(&mut self, notice: Notice, now: Millis) {
+        match notice {
+            Notice::RecordChanged { key, values } => self.conflicts.note(now, &key, values),
+            Notice::Merged => self.conflicts.on_merged(),
+            Notice::MergeFailed(key) => self.conflicts.on_failed(now, &key),
+            Notice::HintStored(_) | Notice::Misplaced(_) => {}
+        }
+    }
+
+    pub fn next_deadline(&self) -> Option<Millis> {
+        self.conflicts.wakes_at()
+    }
+
+    /// Scans one slice for conflicts. `Idle` means that the scan is over.
+    pub fn scan(&mut self, cx: &mut ShardContext) -> TurnOutcome {
+        if self.conflicts.wants_walk() {
+            self.conflicts.begin_walk(cx.view.partitions());
+        }
+        if let Some((partition, after)) = self.conflicts.place() {
+            if !cx.permit(WorkKind::Merges) {
+                return TurnOutcome::Throttled;
+            }
+            // A slice that cannot be read is skipped; gets still resolve its conflicts.
+            let found = cx.store.conflicts(partition, after.as_ref());
+            self.conflicts
+                .on_walked(cx.now.monotonic, found.unwrap_or_default());
+        }
+        self.conflicts
+            .place()
+            .map_or(TurnOutcome::Idle, |_| TurnOutcome::Progressed)
+    }
+
+    /// The next key that this node has to merge now, if the background rate allows one.
+    pub fn next_key(&mut self, cx: &mut ShardContext) -> Option<Key> {
+        let now = cx.now.monotonic;
+        while self.next_deadline()? <= now {
+            if cx.in_flight.is_full()
+                || !cx.rate.permit_heavy(now, WorkKind::Merges, CONVERGE_ITEMS)
+            {
+                self.conflicts
+                    .hold(cx.rate.next_permit_at(now).max(now.after(1)));
+                break;
+            }
+            let key = self.conflicts.next(now)?;
+            let Some(properties) = cx.view.properties(&key).filter(|known| merges(known)) else {
+                self.conflicts.park(&key);
+                continue;
+            };
+            let partition = cx.view.partition_of(&key);
+            let list = cx.view.preference_list(partition, properties.n);
+            let first = list.primaries.iter().find(|node| !cx.peers.is_down(node));
+            let record = cx.store.record(partition, &key);
+            match record
+                .map(|record| Merge::within(&record.object, &properties.policy, cx.now.wall_ms))
+            {
+                Ok(None) => self.conflicts.drop(&key),
+                Ok(Some(_)) if first == Some(cx.view.me()) => return Some(key),
+                _ => self.conflicts.leave(now, &key),
+            }
+        }
+        None
+    }
+}
+
+fn merges(properties: &Properties) -> bool {
+    properties.merge_on_put
+        && properties.policy != Policy::Siblings
+        && properties.paused().is_none()
+}

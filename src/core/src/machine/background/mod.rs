@@ -1,0 +1,344 @@
+//! Schedules the work that no client waits for, a bounded turn at a time (Dynamo 4.6, 4.7, 4.9, 6.5).
+//!
+//! The state machines in `repair` decide; the components here execute their steps. Clients are served between turns.
+//!
+//! Invariant: a turn that is due at once follows a turn that made progress, so an idle shard comes to rest.
+
+mod bucket_gc;
+mod exchanges;
+mod handoff;
+mod hints;
+mod merges;
+mod tombstone_gc;
+mod transitions;
+mod tree_queries;
+mod turn;
+
+use super::context::ShardContext;
+use super::context::outbox::Notice;
+use super::event::Event;
+use super::message::Message;
+use super::requests::ClientRequests;
+use crate::names::{Key, Millis, NodeId};
+use crate::repair::admission::WorkKind;
+use crate::repair::exchange::ExchangeError;
+use crate::repair::schedule::Rounds;
+use crate::repair::settings::RepairSettings;
+use crate::ring::partition::PartitionId;
+use bucket_gc::BucketGc;
+use exchanges::{EndedExchange, ExchangeProgress, ExchangePurpose, Exchanges};
+use handoff::Handoff;
+use hints::HintDelivery;
+use merges::BackgroundMerges;
+use tombstone_gc::TombstoneGc;
+use transitions::QuorumTransitions;
+use turn::TurnOutcome;
+
+/// The background components of one shard.
+#[derive(Debug)]
+pub struct Background {
+    pub hints: HintDelivery,
+    pub rounds: Rounds,
+    pub exchanges: Exchanges,
+    pub handoff: Handoff,
+    pub merges: BackgroundMerges,
+    pub tombstones: TombstoneGc,
+    transitions: QuorumTransitions,
+    buckets: BucketGc,
+    next_turn: Option<Millis>,
+}
+
+impl Background {
+    /// `seed` spreads the periodic work of shards over time.
+    pub fn new(seed: u64) -> Self {
+        Self {
+            hints: HintDelivery::default(),
+            rounds: Rounds::new(seed),
+            exchanges: Exchanges::default(),
+            handoff: Handoff::default(),
+            merges: BackgroundMerges::default(),
+            tombstones: TombstoneGc::new(seed),
+            transitions: QuorumTransitions::default(),
+            buckets: BucketGc::default(),
+            next_turn: None,
+        }
+    }
+
+    pub fn on_settings(&mut self, settings: &RepairSettings, now: Millis) {
+        self.handoff.restart_sweep();
+        self.rounds
+            .set_interval(now, settings.anti_entropy_interval_ms);
+        self.tombstones.on_settings(settings, now);
+        self.merges.on_settings(settings, now);
+    }
+
+    /// Takes a change of the cluster or an operator's command, and does a turn. Ignores other events.
+    pub fn on_event(&mut self, cx: &mut ShardContext, requests: &mut ClientRequests, event: Event) {
+        let now = cx.now.monotonic;
+        match event {
+            Event::Buckets(buckets) => {
+                self.catch_up(cx);
+                self.merges.on_buckets(cx);
+                cx.hash_trees.on_buckets(cx.view.buckets(), &buckets);
+                cx.store.keep_merges(&buckets);
+                if cx.view.set_buckets(buckets) {
+                    self.handoff.on_replica_counts();
+                }
+                self.on_view(cx);
+            }
+            Event::Placement(placement) => {
+                cx.view.set_placement(placement);
+                cx.peers.on_placement(&cx.view, now);
+                self.on_view(cx);
+            }
+            Event::Removed(removed) if *removed != *cx.store.removed() => {
+                self.buckets.on_removed(cx, removed)
+            }
+            Event::ExchangeNow => {
+                let view = cx.view.for_transfers();
+                self.rounds
+                    .begin_all(view.me, view.placement, view.counts, view.share);
+            }
+            Event::ReapNow => self.tombstones.start_scan(cx),
+            Event::Pause(true) => {
+                self.transitions.pause(&mut self.exchanges, now);
+                self.handoff.pause(&mut self.exchanges, now);
+            }
+            Event::Pause(false) => {
+                self.transitions.resume();
+                self.handoff.resume();
+            }
+            Event::Room(space) => cx.store.set_room(space),
+            _ => return,
+        }
+        self.turn(cx, requests);
+    }
+
+    /// Takes a `Repair` or a `Repaired`, and does a turn. Ignores other messages.
+    pub fn on_message(
+        &mut self,
+        cx: &mut ShardContext,
+        requests: &mut ClientRequests,
+        from: NodeId,
+        message: Message,
+    ) {
+        match message {
+            Message::Repair {
+                ticket,
+                partition,
+                n,
+                ask,
+            } => {
+                self.catch_up(cx);
+                let ack = tree_queries::ack_of(&ask);
+                if tree_queries::needs_tree(&cx.view, partition, n, &ask) {
+                    self.want_tree(cx, partition);
+                }
+                let answer = Box::new(tree_queries::answer(
+                    cx,
+                    requests,
+                    &self.hints,
+                    partition,
+                    n,
+                    *ask,
+                ));
+                cx.outbox
+                    .acknowledge(from, Message::Repaired { ticket, answer }, ack);
+            }
+            Message::Repaired { ticket, answer } if self.tombstones.awaits(ticket) => {
+                self.tombstones.on_answer(cx, &from, ticket, &answer)
+            }
+            Message::Repaired { ticket, answer } if self.exchanges.awaits(ticket) => {
+                self.exchanges.on_answer(cx, &from, ticket, *answer)
+            }
+            _ => return,
+        }
+        self.turn(cx, requests);
+    }
+
+    pub fn on_tick(&mut self, cx: &mut ShardContext, requests: &mut ClientRequests) {
+        if self.turn_due_at().is_some_and(|at| at <= cx.now.monotonic) {
+            self.turn(cx, requests);
+        }
+    }
+
+    pub fn next_deadline(&self, cx: &ShardContext) -> Option<Millis> {
+        let deadline = self
+            .turn_due_at()
+            .into_iter()
+            .chain(self.hints.next_deadline(cx))
+            .min();
+        deadline.filter(|_| !cx.is_suspended())
+    }
+
+    /// Brings the hash trees and the components up to date with what has been written.
+    pub fn catch_up(&mut self, cx: &mut ShardContext) {
+        cx.update_trees();
+        self.take_notices(cx);
+    }
+
+    pub fn take_notices(&mut self, cx: &mut ShardContext) {
+        let now = cx.now.monotonic;
+        while let Some(notice) = cx.outbox.next_notice() {
+            match notice {
+                Notice::HintStored(home) => self.hints.on_stored(cx, &home),
+                Notice::Misplaced(partition) => {
+                    self.handoff.on_misplaced(partition);
+                    self.next_turn = Some(now);
+                }
+                notice => self.merges.on_notice(notice, now),
+            }
+        }
+    }
+
+    fn on_view(&mut self, cx: &mut ShardContext) {
+        self.handoff
+            .on_view(cx, &mut self.exchanges, &mut self.rounds);
+        self.transitions.on_view(cx, &mut self.exchanges);
+    }
+
+    fn turn_due_at(&self) -> Option<Millis> {
+        let times = [
+            self.next_turn,
+            self.rounds.wakes_at(),
+            self.tombstones.next_scan(),
+            self.merges.next_deadline(),
+        ];
+        times.into_iter().flatten().min()
+    }
+
+    /// Gives each component a bounded piece of work, and sets the time of the next turn.
+    fn turn(&mut self, cx: &mut ShardContext, requests: &mut ClientRequests) {
+        if cx.is_suspended() {
+            return;
+        }
+        self.catch_up(cx);
+        let next = cx.hash_trees.next_slice();
+        self.build_tree(cx, next);
+        let swept = self.handoff.sweep(cx, &mut self.exchanges);
+        self.take_notices(cx);
+        let was_swept = self.handoff.is_swept();
+        let outcomes = [
+            swept,
+            self.tombstones.turn(cx),
+            self.buckets.turn(cx, &self.hints),
+            self.merge(cx, requests),
+            self.exchange(cx),
+            self.handoff
+                .report_progress(cx, &mut self.exchanges, &mut self.rounds),
+        ];
+        let drain_retry = self.handoff.report_drained(cx);
+        let reported = self.transitions.report(cx);
+        self.catch_up(cx);
+        let now = cx.now.monotonic;
+        let has_progressed = outcomes.contains(&TurnOutcome::Progressed)
+            || reported == TurnOutcome::Progressed
+            || (was_swept && !self.handoff.is_swept());
+        let is_throttled = outcomes.contains(&TurnOutcome::Throttled)
+            || self.exchanges.is_throttled()
+            || cx.hash_trees.next_slice().is_some();
+        let times = [
+            has_progressed.then_some(now),
+            is_throttled.then(|| cx.rate.next_permit_at(now)),
+            self.exchanges.next_deadline(now),
+            self.rounds.wakes_at(),
+            self.tombstones.next_deadline(now),
+            self.handoff.next_deadline(cx, &self.exchanges),
+            self.transitions.next_deadline(&self.exchanges, now),
+            drain_retry,
+        ];
+        self.next_turn = times.into_iter().flatten().min();
+    }
+
+    fn merge(&mut self, cx: &mut ShardContext, requests: &mut ClientRequests) -> TurnOutcome {
+        let scanned = self.merges.scan(cx);
+        while scanned == TurnOutcome::Idle
+            && let Some(key) = self.merges.next_key(cx)
+        {
+            requests.start_merge(cx, key);
+            self.take_notices(cx);
+        }
+        scanned
+    }
+
+    /// Starts the exchanges that are due, and advances all. Progress means that one has ended.
+    fn exchange(&mut self, cx: &mut ShardContext) -> TurnOutcome {
+        let now = cx.now.monotonic;
+        if self.rounds.is_due(now) {
+            let view = cx.view.for_transfers();
+            self.rounds
+                .begin(view.me, view.placement, view.counts, view.share);
+        }
+        self.exchanges.fill(ExchangePurpose::Round, now, || {
+            self.rounds.next(now, cx.now.wall_ms)
+        });
+        self.handoff.start_transfers(&mut self.exchanges, now);
+        self.transitions.start_backfills(cx, &mut self.exchanges);
+        let running = self.exchanges.ids();
+        for id in &running {
+            self.advance_exchange(cx, *id);
+        }
+        TurnOutcome::of(running.len() - self.exchanges.count())
+    }
+
+    fn advance_exchange(&mut self, cx: &mut ShardContext, id: u64) {
+        loop {
+            self.catch_up(cx);
+            match self.exchanges.step(cx, id) {
+                ExchangeProgress::Continues => {}
+                ExchangeProgress::Waits => return,
+                ExchangeProgress::NeedsTree(partition) => {
+                    self.want_tree(cx, partition);
+                    if cx.hash_trees.slice_of(partition).is_some() {
+                        return; // The partition is large, or other work comes first.
+                    }
+                }
+                ExchangeProgress::Ended(ended) => return self.on_exchange_ended(cx, ended),
+            }
+        }
+    }
+
+    fn on_exchange_ended(&mut self, cx: &ShardContext, ended: EndedExchange) {
+        match ended.purpose {
+            ExchangePurpose::Round => {
+                self.rounds.on_repaired(ended.keys_repaired);
+                self.rounds.on_end(ended.outcome.is_ok());
+                if let Err(ExchangeError::Unreachable | ExchangeError::Stalled) = ended.outcome {
+                    self.rounds.skip(ended.job.peer);
+                }
+            }
+            ExchangePurpose::Transfer | ExchangePurpose::Misplaced => {
+                self.handoff.on_exchange_ended(cx, ended)
+            }
+            ExchangePurpose::Backfill => {
+                self.transitions.on_exchange_ended(ended, cx.now.monotonic)
+            }
+        }
+    }
+
+    /// Builds the next slice of a partition's tree, so that the tree of a small partition is there at once.
+    fn want_tree(&mut self, cx: &mut ShardContext, partition: PartitionId) {
+        cx.hash_trees.want(partition, cx.now.monotonic);
+        if !cx.is_suspended() {
+            let next = cx.hash_trees.slice_of(partition);
+            self.build_tree(cx, next);
+        }
+    }
+
+    fn build_tree(&mut self, cx: &mut ShardContext, next: Option<(PartitionId, Option<Key>)>) {
+        let Some((partition, after)) = next.filter(|_| cx.permit(WorkKind::Trees)) else {
+            return;
+        };
+        let now = cx.now.monotonic;
+        match cx.store.slice(partition, after.as_ref(), None) {
+            Ok(slice) => cx
+                .hash_trees
+                .on_slice(partition, &slice, cx.view.buckets(), now),
+            Err(error) => {
+                cx.hash_trees.abandon(partition);
+                self.exchanges.on_storage_failure(partition, &error);
+                self.handoff.postpone_sweep(now);
+            }
+        }
+    }
+}

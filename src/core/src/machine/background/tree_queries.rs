@@ -1,0 +1,148 @@
+//! Answers the queries of a peer that compares a partition with this shard, and stores what the peer sends (Dynamo 4.7, 4.9).
+//!
+//! Keeps no state between queries.
+//!
+//! Invariant: only a node that keeps the partition takes a record, and it acknowledges the record from its disk.
+
+use super::hints::HintDelivery;
+use super::tombstone_gc;
+use crate::bucket::Ack;
+use crate::causality::object::Object;
+use crate::limits::N_MAX;
+use crate::machine::context::ShardContext;
+use crate::machine::context::view::ShardView;
+use crate::machine::requests::ClientRequests;
+use crate::names::Key;
+use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use crate::replica::merge_log::as_much_as_fits;
+use crate::replica::record::MergeLogEntry;
+use crate::replica::storage::StorageError;
+use crate::replica::tombstone_gc::is_long_expired;
+use crate::ring::partition::PartitionId;
+
+/// Whether the answer to a query waits for the disk.
+pub fn ack_of(query: &TreeQuery) -> Ack {
+    match query {
+        // An attestation must survive a crash, or a lost tail of the disk could bring an older record back.
+        TreeQuery::Give { .. }
+        | TreeQuery::Sync
+        | TreeQuery::Vouch {
+            standing_ms: 1.., ..
+        } => Ack::Durable,
+        _ => Ack::Buffered,
+    }
+}
+
+pub fn needs_tree(view: &ShardView, partition: PartitionId, n: u8, query: &TreeQuery) -> bool {
+    exists(view, partition, n) && matches!(query, TreeQuery::Root | TreeQuery::Leaves)
+}
+
+fn exists(view: &ShardView, partition: PartitionId, n: u8) -> bool {
+    partition.0 < view.placement().partitions().count() && (1..=N_MAX).contains(&n)
+}
+
+/// Answers a query about the buckets with `n` replicas in a partition.
+pub fn answer(
+    cx: &mut ShardContext,
+    requests: &ClientRequests,
+    hints: &HintDelivery,
+    partition: PartitionId,
+    n: u8,
+    query: TreeQuery,
+) -> TreeAnswer {
+    let answer = match query {
+        _ if !exists(&cx.view, partition, n) => Err(TreeRefusal::NotKept),
+        TreeQuery::Root | TreeQuery::Leaves => {
+            Ok(match (cx.hash_trees.tree(partition, n), query) {
+                (None, _) => TreeAnswer::Building {
+                    records: cx.hash_trees.records(partition),
+                },
+                (Some(tree), TreeQuery::Root) => TreeAnswer::Root(tree.root()),
+                (Some(tree), _) => TreeAnswer::Leaves(Box::new(*tree.leaves())),
+            })
+        }
+        TreeQuery::Keys {
+            leaves,
+            after,
+            upto,
+        } => {
+            let slice = cx.store.slice(partition, after.as_ref(), upto.as_ref());
+            slice.map_err(refusal_of).map(|slice| {
+                let mut keys = slice.items;
+                let covered = keys
+                    .last()
+                    .filter(|_| !slice.is_last)
+                    .map(|(key, _)| key.clone());
+                keys.retain(|(key, _)| leaves.holds(key) && cx.view.n_of(key) == Some(n));
+                TreeAnswer::Keys { keys, covered }
+            })
+        }
+        TreeQuery::Copy { key } | TreeQuery::Give { key, .. }
+            if cx.view.partition_of(&key) != partition =>
+        {
+            Err(TreeRefusal::NotKept)
+        }
+        TreeQuery::Copy { key } => whole_copy(cx, &key)
+            .map(|(object, replaced)| TreeAnswer::Copy { object, replaced })
+            .map_err(refusal_of),
+        TreeQuery::Give {
+            key,
+            object,
+            replaced,
+        } => accept(cx, n, &key, object, &replaced),
+        TreeQuery::Sync => Ok(TreeAnswer::Done { is_changed: false }),
+        TreeQuery::Vouch {
+            change,
+            standing_ms,
+            expired_at_ms,
+            keys,
+        } => {
+            let is_able = is_long_expired(expired_at_ms, cx.now.wall_ms)
+                && tombstone_gc::agrees_on(cx, change)
+                && hints.is_indexed();
+            Ok(TreeAnswer::Granted(match is_able {
+                true => tombstone_gc::attest(cx, requests, partition, standing_ms, &keys),
+                false => vec![false; keys.len()],
+            }))
+        }
+        TreeQuery::Reap { keys } => Ok(TreeAnswer::Granted(tombstone_gc::reap(
+            cx, partition, &keys,
+        ))),
+        TreeQuery::Doubt => {
+            cx.hash_trees.doubt(partition, cx.now.monotonic);
+            Ok(TreeAnswer::Done { is_changed: false })
+        }
+    };
+    answer.unwrap_or_else(TreeAnswer::Refused)
+}
+
+fn accept(
+    cx: &mut ShardContext,
+    n: u8,
+    key: &Key,
+    object: Object,
+    replaced: &[MergeLogEntry],
+) -> Result<TreeAnswer, TreeRefusal> {
+    let (partition, n) = (cx.view.partition_of(key), cx.view.n_of(key).unwrap_or(n));
+    if !cx.view.placement().keeps(partition, n, cx.view.me()) {
+        return Err(TreeRefusal::NotKept);
+    }
+    let written = cx.store.write_compared(partition, key, object, replaced);
+    Ok(TreeAnswer::Done {
+        is_changed: written.map_err(refusal_of)?,
+    })
+}
+
+/// This node's object of a key, with as much of its merge log as fits in a message, latest first.
+pub fn whole_copy(
+    cx: &mut ShardContext,
+    key: &Key,
+) -> Result<(Object, Vec<MergeLogEntry>), StorageError> {
+    let partition = cx.view.partition_of(key);
+    let object = cx.store.record(partition, key)?.object;
+    Ok((object, as_much_as_fits(cx.store.retained(partition, key)?)))
+}
+
+pub fn refusal_of(error: impl std::fmt::Display) -> TreeRefusal {
+    TreeRefusal::Storage(error.to_string())
+}

@@ -1,0 +1,155 @@
+//! A shard's opinion of its peers: which are connected, down, busy or out of disk space (Dynamo 4.8.3).
+//!
+//! Decides what counts as evidence. Sends nothing.
+//!
+//! Invariant: only a reply proves that a peer can be reached; a request from it proves one direction.
+
+use super::view::ShardView;
+use crate::bucket::Properties;
+use crate::coordinator::peer_load::PeerLoad;
+use crate::coordinator::quorum::Needed;
+use crate::coordinator::quorum_tracker::QuorumTracker;
+use crate::coordinator::request::PutError;
+use crate::machine::message::{Message, ReplicaFailure};
+use crate::names::{Millis, NodeId};
+use crate::repair::contacts::Contacts;
+use crate::repair::detector::Detector;
+use crate::repair::inquiry::{TreeAnswer, TreeRefusal};
+use crate::repair::settings::RepairSettings;
+use crate::ring::placement::PreferenceList;
+
+/// What one shard has learned of the other nodes.
+#[derive(Debug)]
+pub struct PeerHealth {
+    pub detector: Detector,
+    pub contacts: Contacts,
+    pub load: PeerLoad,
+}
+
+impl PeerHealth {
+    pub fn new(settings: &RepairSettings) -> Self {
+        Self {
+            detector: Detector::new(settings.suspect_ms, settings.probe_ms),
+            contacts: Contacts::default(),
+            load: PeerLoad::default(),
+        }
+    }
+
+    pub fn on_settings(&mut self, view: &ShardView, now: Millis) {
+        let settings = view.settings();
+        self.detector.set(settings.suspect_ms, settings.probe_ms);
+        self.contacts.set(settings.first_contact_ms);
+        self.contacts
+            .on_nodes(view.me(), view.placement().nodes(), now);
+    }
+
+    pub fn on_placement(&mut self, view: &ShardView, now: Millis) {
+        self.detector.retain(|peer| is_monitored(view, peer));
+        self.contacts
+            .on_nodes(view.me(), view.placement().nodes(), now);
+    }
+
+    pub fn on_connected(&mut self, peer: &NodeId, now: Millis) {
+        self.contacts.on_connected(peer);
+        self.detector.on_sign(peer, now);
+    }
+
+    pub fn on_disconnected(&mut self, view: &ShardView, peer: &NodeId, now: Millis) {
+        self.contacts.on_lost(peer);
+        self.on_silence(view, peer, now);
+    }
+
+    /// A peer did not answer in time.
+    pub fn on_silence(&mut self, view: &ShardView, peer: &NodeId, now: Millis) {
+        if is_monitored(view, peer) {
+            self.detector.on_silence(peer, now);
+        }
+    }
+
+    /// Learns from a peer's message. Returns whether the peer is up again.
+    pub fn on_message(
+        &mut self,
+        view: &ShardView,
+        from: &NodeId,
+        message: &Message,
+        now: Millis,
+    ) -> bool {
+        let failure = match message {
+            Message::ReadReply { outcome, .. } => outcome.as_ref().err(),
+            Message::WriteReply { outcome, .. } => outcome.as_ref().err(),
+            Message::ListReply { outcome, .. } => outcome.as_ref().err(),
+            Message::Repaired { answer, .. } => match **answer {
+                TreeAnswer::Refused(TreeRefusal::Unreachable) => Some(&ReplicaFailure::Unreachable),
+                _ => None,
+            },
+            Message::ForwardReply { outcome: Ok(_), .. } | Message::Pong { .. } => None,
+            // The shell reports an undelivered forward in the same form, so this proves nothing about the connection.
+            Message::ForwardReply {
+                outcome: Err(error),
+                ..
+            } => {
+                match error {
+                    PutError::Overloaded { .. } => self.load.on_busy(from.clone(), now),
+                    PutError::DiskFull(_) => self.load.on_full(from.clone(), now),
+                    _ => {}
+                }
+                return false;
+            }
+            Message::Read { .. }
+            | Message::Write { .. }
+            | Message::Forward { .. }
+            | Message::List { .. }
+            | Message::Repair { .. }
+            | Message::Ping { .. } => {
+                self.detector.on_sign(from, now);
+                return false;
+            }
+        };
+        match failure {
+            Some(ReplicaFailure::Unreachable) => {
+                self.on_silence(view, from, now);
+                return false;
+            }
+            Some(ReplicaFailure::Overloaded) => self.load.on_busy(from.clone(), now),
+            Some(ReplicaFailure::Full) => self.load.on_full(from.clone(), now),
+            _ => {}
+        }
+        self.contacts.on_met(from);
+        self.detector.on_answer(from)
+    }
+
+    pub fn is_down(&self, peer: &NodeId) -> bool {
+        self.detector.is_down(peer)
+    }
+
+    /// Whether a peer is known to receive nothing now: it has no connection, or it is down.
+    pub fn is_unreachable(&self, peer: &NodeId) -> bool {
+        self.contacts.is_unconnected(peer) || self.is_down(peer)
+    }
+
+    /// Chooses the nodes that a get or a listing asks.
+    pub fn read_tracker(
+        &self,
+        list: &PreferenceList,
+        properties: &Properties,
+        needed: Needed,
+    ) -> QuorumTracker {
+        let needed = needed.widened(properties, list.primaries.len());
+        QuorumTracker::new(list, |node| self.is_down(node), needed)
+            .awaiting(|node| self.contacts.is_awaited(node))
+    }
+
+    pub fn next_deadline(&self) -> Option<Millis> {
+        self.detector
+            .next_at()
+            .into_iter()
+            .chain(self.contacts.next_at())
+            .min()
+    }
+}
+
+/// Members and departed nodes do not answer each other's probes. A suspicion between them would never end, and would keep
+/// hints from the new owners.
+fn is_monitored(view: &ShardView, peer: &NodeId) -> bool {
+    peer != view.me() && !view.has_departed() && view.placement().nodes().contains(peer)
+}

@@ -1,0 +1,158 @@
+//! What a shard knows of the cluster: snapshots of the placement and the buckets, and what is derived from them.
+//!
+//! Knows nothing of which nodes can be reached.
+//!
+//! Invariant: a preference list is computed at most once for each placement, partition and N.
+
+use crate::bucket::{BucketTable, Properties};
+use crate::names::{BucketName, Key, NodeId};
+use crate::repair::settings::RepairSettings;
+use crate::repair::transfer::TransferView;
+use crate::ring::partition::PartitionId;
+use crate::ring::placement::{Placement, PreferenceList};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The cluster as one shard sees it.
+#[derive(Debug)]
+pub struct ShardView {
+    me: NodeId,
+    settings: RepairSettings,
+    placement: Arc<Placement>,
+    /// Filled on demand: while members change, a placement is replaced before most of its lists are needed.
+    preference_lists: RefCell<BTreeMap<(PartitionId, u8), Arc<PreferenceList>>>,
+    buckets: Arc<BucketTable>,
+    /// The values of N among the buckets.
+    replica_counts: BTreeSet<u8>,
+    knows_buckets: bool,
+}
+
+impl ShardView {
+    pub fn new(me: NodeId, placement: Arc<Placement>) -> Self {
+        Self {
+            me,
+            settings: RepairSettings::default(),
+            placement,
+            preference_lists: RefCell::default(),
+            buckets: Arc::default(),
+            replica_counts: BTreeSet::new(),
+            knows_buckets: false,
+        }
+    }
+
+    pub fn set_settings(&mut self, settings: RepairSettings) {
+        self.settings = settings;
+    }
+
+    pub fn set_placement(&mut self, placement: Arc<Placement>) {
+        self.placement = placement;
+        self.preference_lists.get_mut().clear();
+    }
+
+    /// Returns whether the N of a bucket changed, or the set of N in use.
+    pub fn set_buckets(&mut self, buckets: Arc<BucketTable>) -> bool {
+        let counts: BTreeSet<u8> = buckets.values().map(|properties| properties.n).collect();
+        let has_changed = counts != self.replica_counts
+            || buckets
+                .iter()
+                .any(|(name, new)| self.buckets.get(name).is_some_and(|old| old.n != new.n));
+        self.buckets = buckets;
+        self.replica_counts = counts;
+        self.knows_buckets = true;
+        has_changed
+    }
+
+    pub fn me(&self) -> &NodeId {
+        &self.me
+    }
+
+    pub fn settings(&self) -> &RepairSettings {
+        &self.settings
+    }
+
+    pub fn placement(&self) -> &Placement {
+        &self.placement
+    }
+
+    pub fn buckets(&self) -> &BucketTable {
+        &self.buckets
+    }
+
+    /// Whether the shard has been told its buckets. Until then it cannot know that a partition was moved completely.
+    pub fn knows_buckets(&self) -> bool {
+        self.knows_buckets
+    }
+
+    pub fn for_transfers(&self) -> TransferView<'_> {
+        TransferView {
+            me: &self.me,
+            placement: &self.placement,
+            counts: &self.replica_counts,
+            share: self.settings.share,
+        }
+    }
+
+    /// The partitions that this shard serves.
+    pub fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+        let all = self.placement.partitions().all();
+        all.filter(|partition| self.settings.share.holds(*partition))
+    }
+
+    pub fn partition_of(&self, key: &Key) -> PartitionId {
+        self.placement.partition_of(key)
+    }
+
+    pub fn preference_list(&self, partition: PartitionId, n: u8) -> Arc<PreferenceList> {
+        let mut lists = self.preference_lists.borrow_mut();
+        let compute = || Arc::new(self.placement.preference_list(partition, n));
+        Arc::clone(lists.entry((partition, n)).or_insert_with(compute))
+    }
+
+    pub fn is_primary(&self, partition: PartitionId, n: u8) -> bool {
+        self.preference_list(partition, n)
+            .primaries
+            .contains(&self.me)
+    }
+
+    /// The current generation of a bucket, which clients do not know. An unknown name stays as it is.
+    pub fn current_bucket(&self, bucket: &BucketName) -> BucketName {
+        let known = self.buckets.get_key_value(bucket).or_else(|| {
+            let next = self.buckets.range(bucket.of(1)..).next();
+            next.filter(|(name, _)| name.plain() == bucket.plain())
+        });
+        // The table's own name, so that all keys of a bucket share one allocation.
+        known.map_or(bucket, |(name, _)| name).clone()
+    }
+
+    /// The key in the current generation of its bucket.
+    pub fn current_key(&self, key: Key) -> Key {
+        let bucket = self.current_bucket(key.bucket());
+        key.within(bucket)
+    }
+
+    pub fn properties(&self, key: &Key) -> Option<&Properties> {
+        self.buckets.get(key.bucket())
+    }
+
+    /// The N of a key's bucket, if the bucket is known.
+    pub fn n_of(&self, key: &Key) -> Option<u8> {
+        self.properties(key).map(|properties| properties.n)
+    }
+
+    /// Whether this node has to keep a bucket's keys in a partition. It keeps those of a bucket that it does not know yet.
+    pub fn keeps(&self, partition: PartitionId, bucket: &BucketName) -> bool {
+        let properties = self.buckets.get(bucket);
+        properties.is_none_or(|known| self.placement.keeps(partition, known.n, &self.me))
+    }
+
+    pub fn has_departed(&self) -> bool {
+        self.placement.has_departed(&self.me)
+    }
+
+    /// Whether this node has left the cluster. A member with an earlier view may still ask it as a fallback, and it must refuse:
+    /// once it has been found empty, it delivers no hint any more (law 1).
+    pub fn has_left(&self) -> bool {
+        self.placement.is_draining(&self.me) || self.has_departed()
+    }
+}

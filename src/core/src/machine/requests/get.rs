@@ -1,0 +1,214 @@
+//! Coordinates gets: executes the steps of `coordinator::get`, and repairs stale replicas (Dynamo 4.5, 5).
+//!
+//! Invariant: a get ends in one reply, and then in at most one repair of each stale replica.
+
+use crate::bucket::Ack;
+use crate::causality::object::Object;
+use crate::coordinator::get::{GetCoordinator, GetStep};
+use crate::coordinator::quorum::Needed;
+use crate::coordinator::replica_slot::{ReplicaRequest, Standing};
+use crate::coordinator::request::{GetError, GetRequest};
+use crate::limits::READ_REPAIR_WINDOW_MS;
+use crate::machine::context::ShardContext;
+use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
+use crate::machine::effect::Effect;
+use crate::machine::message::{Message, ReplicaFailure};
+use crate::names::{ClientId, Millis, NodeId, Ticket};
+use crate::replica::merge_log::as_much_as_fits;
+use std::collections::BTreeMap;
+
+/// The open gets of a shard.
+#[derive(Debug, Default)]
+pub struct Gets {
+    open: BTreeMap<Ticket, Box<GetCoordinator>>,
+}
+
+impl Gets {
+    pub fn start(
+        &mut self,
+        cx: &mut ShardContext,
+        client: ClientId,
+        request: GetRequest,
+        expected_bytes: usize,
+        deadline: Millis,
+    ) {
+        match admit(cx, client, request, deadline) {
+            Ok(get) => {
+                let id = cx.in_flight.open(InFlightKind::Get, deadline);
+                self.open.insert(id, Box::new(get));
+                if expected_bytes > 0 {
+                    cx.in_flight.hold(id, expected_bytes);
+                }
+                self.step(cx, id, |get| get.check());
+            }
+            Err(error) => cx.outbox.push(Effect::ReplyGet {
+                client,
+                outcome: Err(error),
+            }),
+        }
+    }
+
+    pub fn on_reply(
+        &mut self,
+        cx: &mut ShardContext,
+        id: Ticket,
+        from: NodeId,
+        outcome: Result<Object, ReplicaFailure>,
+        standing: Standing,
+    ) {
+        self.step(cx, id, |get| match (outcome, standing) {
+            (Ok(object), Standing::Asked) => get.on_reply(from, object),
+            (Ok(object), _) => get.on_released(&from, standing, Some(object)),
+            (Err(ReplicaFailure::NotKept), _) => get.on_released(&from, standing, None),
+            (Err(ReplicaFailure::Overloaded), _) => get.on_overloaded(&from),
+            (Err(_), _) => get.on_failure(&from),
+        });
+    }
+
+    /// The end of a wait round, the deadline, or the end of the wait for stragglers.
+    pub fn on_timer(&mut self, cx: &mut ShardContext, id: Ticket) {
+        let Some(get) = self.open.get(&id) else {
+            return;
+        };
+        cx.on_silence(&get.silent());
+        let now = cx.now.monotonic;
+        match get.is_answered() {
+            true => self.finish(cx, id),
+            false => self.step(cx, id, |get| get.on_timer(now)),
+        }
+    }
+
+    pub fn matching(&self, test: impl Fn(&GetCoordinator) -> bool) -> impl Iterator<Item = Ticket> {
+        self.open
+            .iter()
+            .filter_map(move |(id, get)| test(get).then_some(*id))
+    }
+
+    /// Gives an input to a get, if it is still open, and executes the step that follows.
+    pub fn step(
+        &mut self,
+        cx: &mut ShardContext,
+        id: Ticket,
+        input: impl FnOnce(&mut GetCoordinator) -> GetStep,
+    ) {
+        let Some(get) = self.open.get_mut(&id) else {
+            return;
+        };
+        let step = input(get);
+        if get.expected_bytes() > 0 {
+            if !get.is_answered() && !cx.in_flight.may_hold(id) {
+                return self.requeue(cx, id);
+            }
+            cx.in_flight.hold(id, get.expected_bytes());
+        }
+        send_reads(cx, id, get);
+        let (client, now) = (get.client, cx.now.monotonic);
+        match step {
+            GetStep::Wait => {}
+            GetStep::Reconcile(question) => cx.ask_guest(id, *question, get.on_asked(now)),
+            GetStep::Answer(reply) => {
+                let outcome = Ok(reply);
+                cx.outbox.push(Effect::ReplyGet { client, outcome });
+                cx.in_flight.set_timer(id, now.after(READ_REPAIR_WINDOW_MS));
+                cx.in_flight.on_answered(id);
+            }
+            GetStep::Fail(error) => {
+                self.close(cx, id);
+                let outcome = Err(error);
+                return cx.outbox.push(Effect::ReplyGet { client, outcome });
+            }
+        }
+        if get.is_complete() {
+            self.finish(cx, id);
+        } else if !get.is_answered() {
+            cx.in_flight.set_timer(id, get.wakes_at());
+        }
+    }
+
+    /// Ends an answered get with read repair.
+    pub fn finish(&mut self, cx: &mut ShardContext, ticket: Ticket) {
+        let Some(get) = self.close(cx, ticket) else {
+            return;
+        };
+        let (stale, object) = get.stale();
+        if stale.is_empty() {
+            return;
+        }
+        // Replicas compare their merge logs too, so this node's entries go along.
+        let retained = cx.store.retained(cx.view.partition_of(&get.key), &get.key);
+        let message = Message::Write {
+            ticket,
+            key: get.key.clone(),
+            object: object.clone(),
+            replaced: as_much_as_fits(retained.unwrap_or_default()),
+            ack: Ack::Buffered,
+            hint_for: None,
+            placement_version: cx.view.placement().precedence(),
+            is_new: false,
+        };
+        for to in stale {
+            cx.activity.read_repairs += 1;
+            cx.outbox.send(to, message.clone());
+        }
+    }
+
+    /// The get needs memory that other requests hold. It starts again when they are done.
+    fn requeue(&mut self, cx: &mut ShardContext, id: Ticket) {
+        if let Some(get) = self.close(cx, id) {
+            let queued = QueuedRequest::Get {
+                client: get.client,
+                request: get.request(),
+                expected_bytes: get.expected_bytes(),
+            };
+            cx.in_flight.enqueue(queued, get.deadline);
+        }
+    }
+
+    fn close(&mut self, cx: &mut ShardContext, id: Ticket) -> Option<Box<GetCoordinator>> {
+        self.open.remove(&id).inspect(|_| cx.in_flight.close(id))
+    }
+}
+
+fn admit(
+    cx: &ShardContext,
+    client: ClientId,
+    request: GetRequest,
+    deadline: Millis,
+) -> Result<GetCoordinator, GetError> {
+    if let Some(limit) = cx.in_flight.overload() {
+        return Err(GetError::Overloaded { limit });
+    }
+    let GetRequest { key, r, pr } = request;
+    let Some(properties) = cx.view.properties(&key) else {
+        return Err(GetError::NoSuchBucket(key.bucket().clone()));
+    };
+    let needed = Needed::new(r.unwrap_or(properties.r), pr.unwrap_or(properties.pr));
+    properties.check_quorum("r", needed.answers)?;
+    properties.check_primaries("pr", needed.primaries)?;
+    let list = cx
+        .view
+        .preference_list(cx.view.partition_of(&key), properties.n);
+    let tracker = cx.peers.read_tracker(&list, properties, needed);
+    Ok(GetCoordinator::start(
+        client,
+        key,
+        properties.clone(),
+        tracker,
+        cx.wait_round(),
+        cx.now.wall_ms,
+        deadline,
+    ))
+}
+
+fn send_reads(cx: &mut ShardContext, ticket: Ticket, get: &mut GetCoordinator) {
+    for ReplicaRequest { to, hint_for } in get.take_replica_requests() {
+        cx.activity.stand_ins += u64::from(hint_for.is_some());
+        let message = Message::Read {
+            ticket,
+            key: get.key.clone(),
+            hint_for,
+            placement_version: cx.view.placement().precedence(),
+        };
+        cx.outbox.send(to, message);
+    }
+}

@@ -1,0 +1,64 @@
+//! Makes the puts of one key merge one after the other, so that a burst of writers does not leave a sibling each.
+//!
+//! Not in the paper. Two puts that merged the same siblings at once would be siblings themselves. Coordinators do not wait for
+//! each other, so a key has at most one merged sibling for each coordinator.
+//!
+//! Invariant: one put at a time merges under a key, in the order of arrival.
+
+use crate::names::{Key, Ticket};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The put that merges under each key, and those that wait for it.
+#[derive(Debug, Default)]
+pub struct MergeQueue {
+    merging: BTreeMap<Ticket, Key>,
+    waiting: BTreeMap<Key, VecDeque<Ticket>>,
+}
+
+impl MergeQueue {
+    /// Returns whether the put may merge now. If not, it is queued.
+    pub fn enter(&mut self, key: &Key, id: Ticket) -> bool {
+        if self.merging.contains_key(&id) {
+            return true;
+        }
+        if let Some(waiting) = self.waiting.get_mut(key) {
+            waiting.push_back(id);
+            return false;
+        }
+        self.waiting.insert(key.clone(), VecDeque::new());
+        self.merging.insert(id, key.clone());
+        true
+    }
+
+    /// Ends a put's turn, if it has it. Returns the put whose turn it is now.
+    pub fn leave(&mut self, id: Ticket) -> Option<Ticket> {
+        let key = self.merging.remove(&id)?;
+        let Some(next) = self.waiting.get_mut(&key)?.pop_front() else {
+            self.waiting.remove(&key);
+            return None;
+        };
+        self.merging.insert(next, key);
+        Some(next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::names::BucketName;
+    use bytes::Bytes;
+
+    #[test]
+    fn puts_of_one_key_merge_in_their_order_and_leave_nothing_behind() {
+        let key = Key::new(BucketName::new("b").unwrap(), Bytes::from("k")).unwrap();
+        let ids = [1, 2, 3].map(|count| Ticket { life: 1, count });
+        let mut queue = MergeQueue::default();
+        assert_eq!(ids.map(|id| queue.enter(&key, id)), [true, false, false]);
+        assert_eq!(queue.leave(ids[1]), None);
+        assert_eq!(
+            ids.map(|id| queue.leave(id)),
+            [Some(ids[1]), Some(ids[2]), None]
+        );
+        assert!(queue.merging.is_empty() && queue.waiting.is_empty());
+    }
+}

@@ -1,0 +1,241 @@
+//! The client requests that a shard coordinates: passes replies, timers and failures to the component of each (Dynamo 5).
+//!
+//! The state machines in `coordinator` decide; the components here execute their steps.
+//!
+//! Invariant: a shard under load refuses or queues only new requests; one that has started is answered.
+
+mod forward;
+mod get;
+mod list;
+mod merge_queue;
+mod put;
+mod put_plan;
+mod restore;
+mod unmerge;
+
+use super::context::ShardContext;
+use super::context::in_flight::{InFlightKind, QueuedRequest};
+use super::effect::Effect;
+use super::event::Event;
+use super::message::{Message, ReplicaFailure};
+use crate::coordinator::put::PutStep;
+use crate::coordinator::request::{GetError, PutError};
+use crate::names::{Key, Millis, NodeId, Ticket};
+use crate::reconcile::answer::Answer;
+use get::Gets;
+use list::Listings;
+use put::Puts;
+use restore::Restores;
+use std::collections::BTreeSet;
+
+/// One component for each kind of request.
+#[derive(Debug, Default)]
+pub struct ClientRequests {
+    gets: Gets,
+    puts: Puts,
+    listings: Listings,
+    restores: Restores,
+}
+
+impl ClientRequests {
+    /// Starts a client's request, or passes a guest's answer to one. Ignores other events.
+    pub fn on_event(&mut self, cx: &mut ShardContext, event: Event) {
+        match event {
+            Event::Get {
+                client,
+                mut request,
+                timeout_ms,
+            } => {
+                cx.activity.gets += 1;
+                request.key = cx.view.current_key(request.key);
+                let deadline = cx.deadline(timeout_ms);
+                self.submit(
+                    cx,
+                    QueuedRequest::Get {
+                        client,
+                        request,
+                        expected_bytes: 0,
+                    },
+                    deadline,
+                );
+            }
+            Event::Put {
+                client,
+                mut request,
+                timeout_ms,
+            } => {
+                cx.activity.puts += 1;
+                request.key = cx.view.current_key(request.key);
+                let deadline = cx.deadline(timeout_ms);
+                self.submit(cx, QueuedRequest::Put { client, request }, deadline);
+            }
+            Event::List {
+                client,
+                key_range,
+                timeout_ms,
+            } => self.listings.start(cx, client, key_range, timeout_ms),
+            Event::Restore {
+                client,
+                saved,
+                timeout_ms,
+            } => self.restores.start(cx, client, *saved, timeout_ms),
+            Event::Unmerge {
+                client,
+                request,
+                timeout_ms,
+            } => unmerge::start(cx, &mut self.puts, client, *request, timeout_ms),
+            Event::Answered { ticket, answer } => {
+                cx.activity.guest_failures += u64::from(matches!(answer, Answer::Failed(_)));
+                match cx.in_flight.kind(ticket) {
+                    Some(InFlightKind::Get) => {
+                        self.gets.step(cx, ticket, |get| get.on_resolved(answer))
+                    }
+                    _ => self.puts.step(cx, ticket, |put| put.on_answer(answer)),
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes a forwarded put, or a reply. Ignores other messages, and replies to requests that have ended.
+    pub fn on_message(&mut self, cx: &mut ShardContext, from: NodeId, message: Message) {
+        let id = message.ticket();
+        match message {
+            Message::ReadReply {
+                outcome, standing, ..
+            } => self.gets.on_reply(cx, id, from, outcome, standing),
+            Message::ListReply {
+                outcome, standing, ..
+            } => self.listings.on_reply(cx, id, &from, outcome, standing),
+            Message::WriteReply { outcome, .. } => match cx.in_flight.kind(id) {
+                Some(InFlightKind::Restore) => self.restores.on_reply(cx, id, &from, outcome),
+                _ => self.puts.on_reply(cx, id, &from, outcome),
+            },
+            message => self.puts.on_forward_message(cx, from, message),
+        }
+    }
+
+    pub fn on_timer(&mut self, cx: &mut ShardContext, id: Ticket) {
+        match cx.in_flight.kind(id) {
+            Some(InFlightKind::Get) => self.gets.on_timer(cx, id),
+            Some(InFlightKind::Put) => self.puts.on_timer(cx, id),
+            Some(InFlightKind::Forward) => self.puts.on_forward_timer(cx, id),
+            Some(InFlightKind::List) => self.listings.on_timer(cx, id),
+            Some(InFlightKind::Restore) => self.restores.on_timer(cx, id),
+            Some(InFlightKind::Queued) => {
+                if let Some((request, _)) = cx.in_flight.dequeue(id) {
+                    refuse(cx, &request);
+                }
+            }
+            Some(InFlightKind::HintDelivery) | None => {}
+        }
+    }
+
+    /// A peer is down: no request waits for it any longer.
+    pub fn on_peer_down(&mut self, cx: &mut ShardContext, peer: &NodeId) {
+        let waiting = self
+            .gets
+            .matching(|get| get.asks(peer))
+            .chain(self.listings.matching(|listing| listing.asks(peer)))
+            .chain(self.puts.waiting_for(peer))
+            .chain(self.restores.waiting_for(peer));
+        // Each id is known to one component; the others ignore it.
+        for id in waiting.collect::<BTreeSet<_>>() {
+            self.gets.step(cx, id, |get| get.on_failure(peer));
+            self.listings
+                .step(cx, id, |listing| listing.on_failure(peer));
+            self.puts.step(cx, id, |put| put.on_failure(peer));
+            self.restores
+                .on_reply(cx, id, peer, Err(ReplicaFailure::Unreachable));
+        }
+    }
+
+    /// Sends the reads that waited for the first contact with a peer.
+    pub fn resume_reads(&mut self, cx: &mut ShardContext) {
+        for peer in cx.peers.contacts.take_newly_met() {
+            for id in self.reads_of(&peer) {
+                self.gets.step(cx, id, |get| get.on_met(&peer));
+                self.listings.step(cx, id, |listing| listing.on_met(&peer));
+            }
+        }
+    }
+
+    /// The first contact with a peer has timed out: reads go on without it.
+    pub fn on_contact_timeout(&mut self, cx: &mut ShardContext, peer: &NodeId) {
+        for id in self.reads_of(peer) {
+            self.gets.step(cx, id, |get| get.on_given_up(peer));
+            self.listings
+                .step(cx, id, |listing| listing.on_given_up(peer));
+        }
+    }
+
+    fn reads_of(&self, peer: &NodeId) -> BTreeSet<Ticket> {
+        let listings = self.listings.matching(|listing| listing.is_about(peer));
+        self.gets
+            .matching(|get| get.is_about(peer))
+            .chain(listings)
+            .collect()
+    }
+
+    /// Starts the first queued request, or frees memory by cutting an answered one short. Returns whether it did either.
+    pub fn advance_queue(&mut self, cx: &mut ShardContext) -> bool {
+        if cx.in_flight.has_memory() {
+            let first = cx.in_flight.first_queued();
+            let Some((request, deadline)) = first.and_then(|id| cx.in_flight.dequeue(id)) else {
+                return false;
+            };
+            let deadline = deadline.max(cx.now.monotonic);
+            self.submit(cx, request, deadline);
+        } else {
+            let Some(id) = cx.in_flight.next_answered() else {
+                return false;
+            };
+            self.gets.finish(cx, id);
+            self.puts.step(cx, id, |_| PutStep::Close);
+        }
+        true
+    }
+
+    fn submit(&mut self, cx: &mut ShardContext, request: QueuedRequest, deadline: Millis) {
+        match request {
+            _ if !cx.in_flight.has_memory() => match cx.in_flight.overload() {
+                Some(_) => refuse(cx, &request),
+                None => cx.in_flight.enqueue(request, deadline),
+            },
+            QueuedRequest::Get {
+                client,
+                request,
+                expected_bytes,
+            } => self
+                .gets
+                .start(cx, client, request, expected_bytes, deadline),
+            QueuedRequest::Put { client, request } => {
+                self.puts.start(cx, client, *request, deadline)
+            }
+        }
+    }
+
+    /// Merges the siblings of a key although no client has asked for it.
+    pub fn start_merge(&mut self, cx: &mut ShardContext, key: Key) {
+        self.puts.start_merge(cx, key);
+    }
+
+    /// The keys of open puts. Until a put has ended, it may store a version or a hint.
+    pub fn keys_being_put(&self) -> BTreeSet<&Key> {
+        self.puts.keys().collect()
+    }
+}
+
+fn refuse(cx: &mut ShardContext, request: &QueuedRequest) {
+    let limit = cx.in_flight.count();
+    cx.outbox.push(match *request {
+        QueuedRequest::Get { client, .. } => Effect::ReplyGet {
+            client,
+            outcome: Err(GetError::Overloaded { limit }),
+        },
+        QueuedRequest::Put { client, .. } => Effect::ReplyPut {
+            client,
+            outcome: Err(PutError::Overloaded { limit }),
+        },
+    });
+}

@@ -1,0 +1,243 @@
+//! Checks a put against its bucket, and chooses the nodes that receive it (Dynamo 4.5, 4.6).
+//!
+//! Stores and sends nothing.
+//!
+//! Invariant: a shortage of nodes that is known is reported before anything is stored, so that the client may retry (law 8).
+//! A put for which one node is enough always finds this node (law 2).
+
+use crate::bucket::Properties;
+use crate::bucket::check_durable;
+use crate::coordinator::durable::Durable;
+use crate::coordinator::put::{OwnersVersion, PutOrigin, PutRoute};
+use crate::coordinator::quorum::Needed;
+use crate::coordinator::quorum_tracker::QuorumTracker;
+use crate::coordinator::request::{PutError, PutRequest};
+use crate::limits::SHARD_WAITING_MAX;
+use crate::machine::context::ShardContext;
+use crate::names::NodeId;
+use crate::replica::layout::ReplicaRole;
+use crate::ring::placement::PreferenceList;
+use std::sync::Arc;
+
+/// A put under the shard's current view.
+pub struct PutPlan<'a> {
+    cx: &'a ShardContext,
+    request: &'a PutRequest,
+    properties: &'a Properties,
+    list: Arc<PreferenceList>,
+}
+
+impl<'a> PutPlan<'a> {
+    /// Looks up the bucket and the preference list.
+    pub fn new(cx: &'a ShardContext, request: &'a PutRequest) -> Result<Self, PutError> {
+        let key = &request.key;
+        let Some(properties) = cx.view.properties(key) else {
+            return Err(PutError::NoSuchBucket(key.bucket().clone()));
+        };
+        let list = cx
+            .view
+            .preference_list(cx.view.partition_of(key), properties.n);
+        Ok(Self {
+            cx,
+            request,
+            properties,
+            list,
+        })
+    }
+
+    /// The same for a new put, which is refused if the shard is overloaded or the bucket does not allow it.
+    pub fn admit(cx: &'a ShardContext, request: &'a PutRequest) -> Result<Self, PutError> {
+        if let Some(limit) = cx.in_flight.overload() {
+            return Err(PutError::Overloaded { limit });
+        }
+        let plan = Self::new(cx, request)?;
+        let properties = plan.properties;
+        if let Some(w) = request.w {
+            properties.check_quorum("w", w)?;
+        }
+        if let Some(pw) = request.pw {
+            properties.check_primaries("pw", pw)?;
+        }
+        if let Some(dw) = request.dw {
+            check_durable(dw, request.w.unwrap_or(properties.w))?;
+        }
+        request.version.check(properties.value_bytes_max)?;
+        Ok(plan)
+    }
+
+    pub fn is_primary(&self) -> bool {
+        self.list.primaries.contains(self.cx.view.me())
+    }
+
+    /// Whether this node may make the put's dot in a role.
+    pub fn allows(&self, role: &ReplicaRole) -> bool {
+        match role {
+            ReplicaRole::Home => self.is_primary(),
+            ReplicaRole::Hint(home) => !self.is_primary() && self.list.primaries.contains(home),
+        }
+    }
+
+    /// Why this node's disk cannot take the put, if it cannot. A disk that is low on space still takes deletes.
+    pub fn lack_of_space(&self) -> Option<String> {
+        let fits = self
+            .cx
+            .store
+            .room()
+            .takes(self.request.version.is_tombstone());
+        (!fits).then(|| format!("the disk of {} is full", self.cx.view.me()))
+    }
+
+    pub fn needed(&self) -> Needed {
+        let (request, properties) = (self.request, self.properties);
+        let (w, pw) = (
+            request.w.unwrap_or(properties.w),
+            request.pw.unwrap_or(properties.pw),
+        );
+        Needed::new(w, pw).narrowed(properties)
+    }
+
+    pub fn owners(&self) -> OwnersVersion {
+        OwnersVersion {
+            placement_hash: self.cx.view.placement().hash(),
+            n: self.properties.n,
+        }
+    }
+
+    /// The route of a put that this node coordinates, unless too few nodes are known to take it.
+    pub fn checked_route(&self, origin: &PutOrigin) -> Result<PutRoute, PutError> {
+        let (role, needed) = (self.role()?, self.needed());
+        self.check_load(needed)?;
+        self.check_disks(origin, needed)?;
+        self.check_reachable(needed)?;
+        Ok(self.route(role))
+    }
+
+    pub fn route(&self, role: ReplicaRole) -> PutRoute {
+        PutRoute {
+            properties: self.properties.clone(),
+            tracker: self.tracker(&role),
+            owners: self.owners(),
+            role,
+        }
+    }
+
+    pub fn tracker(&self, role: &ReplicaRole) -> QuorumTracker {
+        let (needed, me) = (self.needed(), self.cx.view.me());
+        let asked = (self.request.dw, self.request.ack);
+        let tracker = QuorumTracker::new(&self.list, |node| self.is_unlikely(node), needed)
+            .with_durable(Durable::of(asked, self.properties, needed.answers, me));
+        match role {
+            ReplicaRole::Hint(home) => tracker.led_by(me, home),
+            ReplicaRole::Home => tracker,
+        }
+    }
+
+    /// The other primaries that are up, fastest first.
+    pub fn other_primaries(&self) -> Vec<NodeId> {
+        self.by_speed(&self.list.primaries)
+    }
+
+    /// The other fallbacks that are up, fastest first.
+    pub fn other_fallbacks(&self) -> Vec<NodeId> {
+        self.by_speed(&self.list.fallbacks)
+    }
+
+    fn by_speed(&self, nodes: &[NodeId]) -> Vec<NodeId> {
+        let cx = self.cx;
+        let others = nodes
+            .iter()
+            .filter(|node| *node != cx.view.me() && !cx.peers.is_down(node));
+        let fastest = self.request.context.fastest.as_ref();
+        cx.peers
+            .load
+            .order(others.cloned().collect(), fastest, cx.now.monotonic)
+    }
+
+    /// A fallback replaces the first primary that takes nothing, or else the first. That tends to be the same one for all puts of
+    /// a key, which matters because hints for two nodes are two records.
+    fn role(&self) -> Result<ReplicaRole, PutError> {
+        if self.is_primary() {
+            return Ok(ReplicaRole::Home);
+        }
+        let primaries = &self.list.primaries;
+        let unlikely = primaries.iter().find(|node| self.is_unlikely(node));
+        match unlikely.or(primaries.first()) {
+            Some(home) => Ok(ReplicaRole::Hint(home.clone())),
+            None => Err(PutError::NotStored("nobody keeps this key".to_owned())),
+        }
+    }
+
+    /// Whether a node is asked only when there is no other.
+    fn is_unlikely(&self, node: &NodeId) -> bool {
+        self.cx.peers.is_down(node) || self.is_full(node)
+    }
+
+    fn is_full(&self, node: &NodeId) -> bool {
+        !self.request.version.is_tombstone()
+            && self.cx.peers.load.is_full(node, self.cx.now.monotonic)
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = &NodeId> {
+        self.list.primaries.iter().chain(&self.list.fallbacks)
+    }
+
+    /// The primaries that count for PW.
+    fn counted_primaries(&self, needed: Needed) -> impl Iterator<Item = &NodeId> {
+        self.list.primaries.iter().take(usize::from(needed.among))
+    }
+
+    fn check_load(&self, needed: Needed) -> Result<(), PutError> {
+        let cx = self.cx;
+        let is_busy = |node: &NodeId| cx.peers.load.is_busy(node, cx.now.monotonic);
+        let is_free =
+            |node: &&NodeId| *node == cx.view.me() || (!is_busy(node) && !cx.peers.is_down(node));
+        if self.nodes().any(is_busy)
+            && self.nodes().filter(is_free).count() < usize::from(needed.answers)
+        {
+            return Err(PutError::Overloaded {
+                limit: SHARD_WAITING_MAX,
+            });
+        }
+        Ok(())
+    }
+
+    fn check_disks(&self, origin: &PutOrigin, needed: Needed) -> Result<(), PutError> {
+        let (w, pw) = (usize::from(needed.answers), usize::from(needed.primaries));
+        let has_space = |node: &&NodeId| *node == self.cx.view.me() || !self.is_unlikely(node);
+        if !self.nodes().any(|node| self.is_full(node))
+            || (self.nodes().filter(has_space).count() >= w
+                && self.counted_primaries(needed).filter(has_space).count() >= pw)
+        {
+            return Ok(());
+        }
+        let why =
+            format!("the disks of too many of the key's nodes are full, w is {w}, pw is {pw}");
+        Err(match origin {
+            // The forwarding node would take `DiskFull` for a report on this node's disk.
+            PutOrigin::Forwarded { .. } => PutError::NotStored(why),
+            _ => PutError::DiskFull(why),
+        })
+    }
+
+    pub fn check_reachable(&self, needed: Needed) -> Result<(), PutError> {
+        let (w, pw) = (usize::from(needed.answers), usize::from(needed.primaries));
+        if self.list.primaries.len() < w {
+            return Ok(()); // The cluster is too small, which the coordinator reports.
+        }
+        let me = self.cx.view.me();
+        let is_reachable = |node: &&NodeId| *node == me || !self.cx.peers.is_unreachable(node);
+        let primaries = self.counted_primaries(needed).filter(is_reachable).count();
+        let fallbacks = self.list.fallbacks.iter().filter(is_reachable).count();
+        let reachable = primaries + fallbacks + usize::from(!self.nodes().any(|node| node == me));
+        if reachable < w {
+            let why = format!("{reachable} nodes that could keep the key can be reached, w is {w}");
+            return Err(PutError::NotStored(why));
+        }
+        if primaries < pw {
+            let all = self.counted_primaries(needed).count();
+            let why = format!("{primaries} of {all} primaries can be reached, pw is {pw}");
+            return Err(PutError::NotStored(why));
+        }
+        Ok(())
+    }
+}

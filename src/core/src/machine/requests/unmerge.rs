@@ -1,0 +1,102 @@
+//! Undoes the bad merges of one key: turns the plan of `coordinator::unmerge` into a put.
+//!
+//! Runs at the rate of background work (Dynamo 6.5).
+//!
+//! Invariant: a key that this node does not keep, or that has no bad merge here, is not changed.
+
+use super::put::Puts;
+use super::put_plan::PutPlan;
+use crate::causality::context::Context;
+use crate::causality::version::Version;
+use crate::coordinator::put::PutOrigin;
+use crate::coordinator::request::{PutError, PutRequest, Ttl};
+use crate::coordinator::unmerge::{Effort, UnmergeError, UnmergePlan, UnmergeRequest, Unmerged};
+use crate::limits::CONVERSATIONS_MAX;
+use crate::machine::context::ShardContext;
+use crate::machine::effect::Effect;
+use crate::names::{ClientId, Key};
+use crate::repair::admission::WorkKind;
+use crate::replica::layout::ReplicaRole;
+use crate::replica::storage::StorageError;
+use bytes::Bytes;
+
+/// Answers the request, or starts the put that will.
+pub fn start(
+    cx: &mut ShardContext,
+    puts: &mut Puts,
+    client: ClientId,
+    request: UnmergeRequest,
+    timeout_ms: u64,
+) {
+    if let Some(outcome) = try_start(cx, puts, client, request, timeout_ms).transpose() {
+        cx.outbox.push(Effect::ReplyUnmerge { client, outcome });
+    }
+}
+
+fn try_start(
+    cx: &mut ShardContext,
+    puts: &mut Puts,
+    client: ClientId,
+    request: UnmergeRequest,
+    timeout_ms: u64,
+) -> Result<Option<Unmerged>, UnmergeError> {
+    let key = cx.view.current_key(request.key);
+    if let Some(outcome) = deferral(cx, &key)? {
+        return Ok(Some(outcome));
+    }
+    let partition = cx.view.partition_of(&key);
+    let not_stored = |error: StorageError| PutError::NotStored(error.to_string());
+    let record = cx.store.record(partition, &key).map_err(not_stored)?;
+    let retained = cx.store.retained(partition, &key).map_err(not_stored)?;
+    let (merge, is_whole) =
+        match UnmergePlan::of(&record.object, &retained, &request.blame, cx.now.wall_ms) {
+            UnmergePlan::Unchanged => return Ok(Some(Unmerged::Unchanged)),
+            UnmergePlan::Absent => return Ok(Some(Unmerged::Absent)),
+            UnmergePlan::NotRetained => return Ok(Some(Unmerged::NotRetained)),
+            UnmergePlan::Rewrite { merge, is_whole } => (merge, is_whole),
+        };
+    match request.effort {
+        Effort::Look => return Ok(Some(Unmerged::WouldRewrite { is_whole })),
+        Effort::Whole if !is_whole => return Ok(Some(Unmerged::NotRetained)),
+        Effort::Whole | Effort::Best => {}
+    }
+    let put = PutRequest {
+        key,
+        context: Context::default(),
+        version: Version::value(Bytes::new(), 0), // The result of the merge takes its place.
+        w: None,
+        pw: None,
+        dw: None,
+        ack: None,
+        ttl: Ttl::Never,
+    };
+    let plan = PutPlan::admit(cx, &put)?;
+    plan.check_reachable(plan.needed())?;
+    let route = plan.route(ReplicaRole::Home);
+    let origin = PutOrigin::Unmerge { client, is_whole };
+    let deadline = cx.deadline(timeout_ms);
+    let id = puts.open(cx, origin, put, route, deadline);
+    puts.step(cx, id, |put| put.begin_unmerge(*merge));
+    Ok(None)
+}
+
+/// The answer if the key has to be asked for at another node, or later.
+fn deferral(cx: &mut ShardContext, key: &Key) -> Result<Option<Unmerged>, UnmergeError> {
+    let Some(n) = cx.view.n_of(key) else {
+        return Err(PutError::NoSuchBucket(key.bucket().clone()));
+    };
+    if !cx.view.is_primary(cx.view.partition_of(key), n) {
+        return Ok(Some(Unmerged::Elsewhere));
+    }
+    if cx.in_flight.is_full() {
+        return Err(PutError::Overloaded {
+            limit: CONVERSATIONS_MAX,
+        });
+    }
+    if cx.permit(WorkKind::Merges) {
+        return Ok(None);
+    }
+    let now = cx.now.monotonic;
+    let ms = cx.rate.next_permit_at(now).since(now).max(1);
+    Ok(Some(Unmerged::Later { ms }))
+}
