@@ -27,8 +27,8 @@ pub fn run(bytes: &[u8]) {
 struct Longest;
 
 impl GuestRunner for Longest {
-    fn ask(&self, question: &Question) -> Answer {
-        match &question.ask {
+    fn ask(&self, question: &Question) -> (Answer, u64) {
+        let answer = match &question.ask {
             Ask::Resolve(siblings) => {
                 let length = |place: &usize| siblings[*place].bytes().map(bytes::Bytes::len);
                 let longest = (0..siblings.len()).max_by_key(length).unwrap_or(0);
@@ -48,7 +48,8 @@ impl GuestRunner for Longest {
                 };
                 Answer::Judged { judgement, fuel: 5 }
             }
-        }
+        };
+        (answer, 5)
     }
 }
 

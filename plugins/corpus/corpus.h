@@ -1,6 +1,6 @@
-/* What the resolvers of the corpus share: a description, sorting, lines, numbers, and a place to write.
+/* What the simplest resolvers of the corpus share: a description, sorting, lines, numbers, and a place to write.
  *
- * Each file of `good/` and `bad/` defines NAME and three sample values, includes this, and defines `resolve`. All claim
+ * Each of them defines NAME and three sample values, includes this, and defines `resolve`. All claim
  * all laws: whether they may is what the law check has to find out.
  *
  * Not an example to copy: sizes are fixed, and what does not fit traps.

@@ -51,6 +51,17 @@ async fn the_command_line_says_of_the_whole_corpus_what_a_node_says() {
                 let check = pushed.plugin.expect("a plugin").law_check.expect("a grade");
                 assert_eq!(tested["grade"], check.grade, "{path}: {errors}");
                 assert_eq!(tested["cases_run"], check.cases, "{path}");
+                let name = file.file_stem().expect("a name");
+                let source = corpus().join("../bad").join(name);
+                let is_bad = ["c", "rs", "zig"]
+                    .iter()
+                    .any(|language| source.with_extension(language).exists());
+                assert_eq!(
+                    check.grade < 2,
+                    is_bad || name == "keep-always",
+                    "{path}: {}",
+                    check.finding
+                );
                 assert_eq!(
                     tested["finding"].as_str().unwrap_or(""),
                     check.finding,

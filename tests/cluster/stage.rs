@@ -324,7 +324,7 @@ impl Node {
         paths: &[&str],
     ) -> Result<proto::UpdateBucketResponse, Status> {
         let paths = paths.iter().map(ToString::to_string).collect();
-        let asked = self.connection.request(proto::UpdateBucketRequest {
+        let asked = self.connection.binding_request(proto::UpdateBucketRequest {
             bucket: bucket.to_owned(),
             properties: Some(properties),
             update_mask: Some(prost_types::FieldMask { paths }),
@@ -337,7 +337,7 @@ impl Node {
         &self,
         asked: proto::CreateBucketRequest,
     ) -> Result<proto::CreateBucketResponse, Status> {
-        let asked = self.connection.request(asked);
+        let asked = self.connection.binding_request(asked);
         let reply = self.connection.buckets().create(asked).await?;
         Ok(reply.into_inner())
     }

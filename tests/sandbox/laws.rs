@@ -5,16 +5,21 @@
 //!
 //! Invariant: a verdict is the same in every library, and every counterexample replays.
 
+use crate::plugins::Text;
 use bytes::Bytes;
 use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::metadata::grade::Grade;
 use rejoin_sandbox::laws::evidence::{Evidence, EvidenceReplay};
-use rejoin_sandbox::laws::gate::{Terms, examine_binding, examine_upload, refused};
+use rejoin_sandbox::laws::gate::{
+    LiveSet, Terms, examine_binding, examine_upload, examine_upload_with, refused,
+};
 use rejoin_sandbox::laws::law::Law;
 use rejoin_sandbox::laws::report::LawReport;
+use rejoin_sandbox::laws::search::{Generator, SearchOptions};
 use rejoin_sandbox::library::{Admitted, Library, digest_of};
+use rejoin_sandbox::upload_error::UploadError;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -86,11 +91,27 @@ impl Node {
         admitted.unwrap_or_else(|error| panic!("{file} is refused: {error}"))
     }
 
+    fn bind(&self, terms: &Terms, live: Vec<LiveSet>) -> Result<LawReport, UploadError> {
+        on_a_thread(|| examine_binding(&self.library, terms, live))
+    }
+
     async fn examine(&self, file: &str) -> LawReport {
         let admitted = self.admit(file).await;
-        let report = examine_upload(&self.library, &admitted);
+        let report = on_a_thread(|| examine_upload(&self.library, &admitted));
         report.unwrap_or_else(|error| panic!("{file}: {error}"))
     }
+}
+
+/// A check blocks, and may not run within the test's runtime.
+fn on_a_thread<T: Send>(check: impl FnOnce() -> T + Send) -> T {
+    std::thread::scope(|scope| scope.spawn(check).join().expect("no panic"))
+}
+
+/// The bad resolvers that keep the laws on their own samples.
+fn subtle() -> impl Iterator<Item = &'static str> {
+    include_str!("../../plugins/corpus/kinds.txt")
+        .lines()
+        .filter_map(|line| line.split_whitespace().next())
 }
 
 fn plugins() -> PathBuf {
@@ -114,7 +135,12 @@ fn the_corpus_is_that_of_the_checksums_and_none_of_it_is_left_out() {
     let sums = std::fs::read_to_string(plugins().join("corpus/bin/SHA256SUMS"));
     let sums = sums.expect("the checksums");
     let tested = BAD.iter().map(|(name, ..)| *name);
-    let mut tested: Vec<&str> = tested.chain(GOOD.iter().map(|(name, _)| *name)).collect();
+    // The cluster tests grade every file of `good/`.
+    let good = std::fs::read_dir(plugins().join("corpus/good")).expect("a folder");
+    let good: Vec<PathBuf> = good.map(|entry| entry.expect("a file").path()).collect();
+    let good = good.iter().filter_map(|file| file.file_stem()?.to_str());
+    let mut tested: Vec<&str> = tested.chain(subtle()).collect();
+    tested.extend(good);
     tested.sort_unstable();
     let mut listed = Vec::new();
     for line in sums.lines() {
@@ -127,6 +153,7 @@ fn the_corpus_is_that_of_the_checksums_and_none_of_it_is_left_out() {
         );
         listed.push(name);
     }
+    listed.sort_unstable();
     assert_eq!(listed, tested);
 }
 
@@ -148,6 +175,126 @@ async fn every_bad_resolver_is_graded_down_with_a_case_that_replays() {
             .replay(&*node.library, report.digest)
             .expect("it reads");
         assert_eq!(replayed, Ok(EvidenceReplay::Same), "{name}: {file}");
+    }
+}
+
+#[tokio::test]
+async fn the_search_finds_mistakes_of_every_kind_that_no_sample_shows() {
+    let node = Node::open();
+    let mut missed = Vec::new();
+    for name in subtle() {
+        let report = node.examine(&of_corpus(name)).await;
+        let Some(found) = report.decisive() else {
+            missed.push(name);
+            continue;
+        };
+        assert!(
+            report.grade().is_some_and(|grade| grade < Grade::Lawful),
+            "{name}"
+        );
+        let evidence = Evidence::from_json(&Evidence::of(found).to_json()).expect("what we wrote");
+        assert_eq!(
+            evidence.replay(&*node.library, report.digest),
+            Ok(Ok(EvidenceReplay::Same)),
+            "{name}"
+        );
+    }
+    assert_eq!(subtle().count(), 60);
+    assert_eq!(missed, [""; 0]);
+}
+
+#[tokio::test]
+async fn a_binding_finds_what_the_search_of_the_upload_found() {
+    let node = Node::open();
+    let uploaded = node.examine(&of_corpus("session-keys")).await;
+    let terms = Terms {
+        grade_at_upload: uploaded.grade(),
+        ..terms(Binding::new(uploaded.digest), None)
+    };
+    let bound = node.bind(&terms, Vec::new()).expect("a report");
+    assert!(bound.failures[0].frame.key.starts_with(b"session:"));
+    assert_eq!(bound.failures, uploaded.failures);
+    let coverage = bound.coverage.expect("a search");
+    assert!(
+        (1..coverage.blocks).contains(&coverage.blocks_reached),
+        "{coverage}"
+    );
+}
+
+#[tokio::test]
+async fn a_limit_on_a_large_case_is_no_fault() {
+    let node = Node::open();
+    let beyond_eight = [
+        ("(loop (br 0))", Grade::Lawful),
+        ("(call $recurse)", Grade::Lawful),
+        (
+            "(drop (memory.grow (i32.const 2000))) unreachable",
+            Grade::Lawful,
+        ),
+        (
+            "(return (call $answer (i32.const 0) (i32.const 0) (i32.const 1040000)))",
+            Grade::Lawful,
+        ),
+        ("unreachable", Grade::Deterministic),
+    ];
+    for (then, grade) in beyond_eight {
+        // Always the empty value, unless the first sibling has more than 8 KiB.
+        let body = format!("(if (i32.gt_u (i32.load offset=4 (local.get $siblings)) (i32.const 8192)) (then {then}))
+             (call $answer (i32.const 0) (i32.const 0) (i32.const 0))");
+        let text = Text::resolver(&body)
+            .with("memory", "17")
+            .with("more", "(func $recurse (call $recurse))");
+        let admitted = node
+            .library
+            .admit(text.component().into())
+            .await
+            .expect("a plugin");
+        let options = SearchOptions {
+            generators: vec![Generator::Size],
+            is_guided: true,
+        };
+        let report = on_a_thread(|| examine_upload_with(&node.library, &admitted, &options))
+            .expect("a report");
+        assert_eq!(
+            report.grade(),
+            Some(grade),
+            "{then}: {:?}",
+            report.finding()
+        );
+    }
+}
+
+#[tokio::test]
+async fn starting_an_instance_counts_against_the_budget() {
+    let node = Node::open();
+    let start = "(func $start (local $i i32)
+        (loop (br_if 0 (i32.lt_u (local.tee $i (i32.add (local.get $i) (i32.const 1))) (i32.const 5000000)))))
+        (start $start)";
+    let text = Text::resolver("(call $answer (i32.const 0) (i32.const 0) (i32.const 0))")
+        .with("more", start);
+    let admitted = node
+        .library
+        .admit(text.component().into())
+        .await
+        .expect("a plugin");
+    let report = on_a_thread(|| examine_upload(&node.library, &admitted)).expect("a report");
+    assert!(report.fuels.len() < 200, "{} calls", report.fuels.len());
+}
+
+#[tokio::test]
+async fn a_thirty_third_sample_is_refused() {
+    let node = Node::open();
+    for (count, is_refused) in [(32, false), (33, true)] {
+        // Memory that nothing has written is a list of empty samples.
+        let describe = format!(
+            "(i32.store (i32.const 148) (i32.const 100000)) (i32.store (i32.const 152) (i32.const {count})) (i32.const 128)"
+        );
+        let text = Text::resolver("unreachable").with("describe", &describe);
+        let refusal = node.library.admit(text.component().into()).await.err();
+        assert_eq!(
+            refusal.map(|error| error.to_string().contains("33 samples")),
+            is_refused.then_some(true)
+        );
     }
 }
 
@@ -233,6 +380,7 @@ fn terms(resolver: Binding, validator: Option<Binding>) -> Terms {
     Terms {
         resolver,
         validator,
+        grade_at_upload: None,
         value_bytes_max: VALUE_BYTES_MAX,
     }
 }
@@ -242,10 +390,10 @@ async fn the_fuel_of_a_binding_is_what_it_is_checked_with() {
     let node = Node::open();
     let cart = node.admit("bin/shopping-cart.wasm").await;
     let mut binding = Binding::new(cart.digest);
-    let report = examine_binding(&node.library, &terms(binding.clone(), None), Vec::new());
+    let report = node.bind(&terms(binding.clone(), None), Vec::new());
     assert_eq!(report.expect("a report").grade(), Some(Grade::Lawful));
     binding.fuel = 1_000;
-    let report = examine_binding(&node.library, &terms(binding, None), Vec::new());
+    let report = node.bind(&terms(binding, None), Vec::new());
     let report = report.expect("a report");
     assert_eq!(report.decisive().map(|found| found.law), Some(Law::Total));
     assert!(refused(&report).is_some());
@@ -258,7 +406,7 @@ async fn siblings_of_the_bucket_can_show_what_no_sample_does() {
     let live = ["", "a"].map(|value| Version::value(value, 7)).to_vec();
     let set = (Bytes::from_static(b"anna"), live);
     let terms = terms(Binding::new(plugin.digest), None);
-    let report = examine_binding(&node.library, &terms, vec![set]).expect("a report");
+    let report = node.bind(&terms, vec![set]).expect("a report");
     let found = report.decisive().expect("a failure");
     assert_eq!(found.origin.to_string(), "siblings of the bucket");
     assert_eq!(report.cases_run, 2, "the author's sample, and this one");
@@ -279,7 +427,7 @@ async fn what_the_buckets_validator_refuses_may_not_be_merged_on_put() {
         Ok(())
     );
     let terms = terms(Binding::new(resolver.digest), Some(strict));
-    let report = examine_binding(&node.library, &terms, Vec::new()).expect("a report");
+    let report = node.bind(&terms, Vec::new()).expect("a report");
     let found = report.decisive().expect("a failure");
     assert_eq!(found.law, Law::Acceptable, "{found}");
     assert_eq!(report.grade(), Some(Grade::Commutative));

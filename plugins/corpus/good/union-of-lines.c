@@ -1,16 +1,9 @@
 /* The union of the lines, sorted. */
-#define NAME "union-of-lines"
-#define SAMPLE_A "a\nb"
-#define SAMPLE_B "c"
-#define SAMPLE_C "b\nd"
-#include "../corpus.h"
+#define CONTENT_TYPE ""
+#include "../author.h"
+
+PLUGIN("union-of-lines", THREE("key", "a\nb", "c", "b\nd"));
 
 RESOLVE {
-    static lines all;
-    for (uint32_t i = 0; i < siblings.length; i++) {
-        add_lines(&all, siblings.items[i].value);
-    }
-    sort_lines(&all);
-    write_lines(&all);
-    return merged();
+    return merged_lines(union_of(siblings));
 }

@@ -16,6 +16,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const BINDING_TIMEOUT: Duration = Duration::from_secs(60);
 /// A get may return many siblings.
 const DECODED_BYTES_MAX: usize = GET_BYTES_MAX;
 
@@ -87,6 +88,13 @@ impl Connection {
             let metadata = request.metadata_mut();
             metadata.insert("rejoin-trace", MetadataValue::from_static("1"));
         }
+        request
+    }
+
+    /// A request that may make the node check a resolver, which takes seconds.
+    pub fn binding_request<T>(&self, message: T) -> Request<T> {
+        let mut request = self.request(message);
+        request.set_timeout(BINDING_TIMEOUT);
         request
     }
 

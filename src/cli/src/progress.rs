@@ -40,6 +40,17 @@ impl ProgressLine {
         self.pause = (2 * self.pause).min(LAST_PAUSE);
     }
 
+    /// Waits for one answer, and shows for how long it has.
+    pub async fn during<T>(mut self, what: &str, answer: impl Future<Output = T>) -> T {
+        let mut answer = std::pin::pin!(answer);
+        loop {
+            match tokio::time::timeout(Duration::from_secs(1), &mut answer).await {
+                Ok(answer) => return answer,
+                Err(_) => self.show(&format!("{what} ({} s)", self.begun.elapsed().as_secs())),
+            }
+        }
+    }
+
     fn show(&mut self, how_far: &str) {
         // What is over in a moment needs no progress.
         if self.is_silent || self.begun.elapsed() < LAST_PAUSE {

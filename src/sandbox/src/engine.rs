@@ -32,9 +32,9 @@ pub const TICK_MS: u64 = 10;
 /// what an earlier call had left; that the scan was the cause is likely and not shown.
 const KEEP_RESIDENT_BYTES: usize = 256 * 1024;
 
-/// What Wasmtime itself emits between the parts of a plugin that stubs WASI: code that copies from the memory of one to
-/// that of the other. The inspection refuses it in what is uploaded.
-const BETWEEN_PARTS: WasmFeatures = WasmFeatures::MULTI_MEMORY;
+/// An upload has one memory for each module. A second one is used by the adapters that Wasmtime emits between the parts of a
+/// plugin, and by the instrumented copy of the law check.
+pub(crate) const ENGINE_FEATURES: WasmFeatures = FEATURES.union(WasmFeatures::MULTI_MEMORY);
 
 /// Why the engine could not be set up. Nothing was started; the node cannot run guests.
 #[derive(Debug, thiserror::Error)]
@@ -100,7 +100,7 @@ pub fn tunables() -> Config {
         .cranelift_opt_level(OptLevel::Speed)
         .cranelift_nan_canonicalization(true)
         .wasm_features(WasmFeatures::all(), false)
-        .wasm_features(FEATURES.union(BETWEEN_PARTS), true)
+        .wasm_features(ENGINE_FEATURES, true)
         .consume_fuel(true)
         .epoch_interruption(true)
         .max_wasm_stack(GUEST_STACK_BYTES_MAX)
@@ -118,6 +118,7 @@ fn pool(concurrency: usize) -> PoolingAllocationConfig {
         .total_tables(per_call(GUEST_TABLES_MAX))
         .max_core_instances_per_component(GUEST_INSTANCES_MAX as u32)
         .max_memories_per_component(GUEST_MEMORIES_MAX as u32)
+        .max_memories_per_module(2)
         .max_tables_per_component(GUEST_TABLES_MAX as u32)
         .max_tables_per_module(GUEST_TABLES_MAX as u32)
         .max_component_instance_size(16 << 20)

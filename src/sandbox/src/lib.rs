@@ -14,6 +14,7 @@ pub mod engine;
 mod features;
 pub mod guest;
 pub mod inspection;
+mod instrument;
 pub mod laws;
 pub mod library;
 mod plugin_store;

@@ -14,6 +14,7 @@ use crate::engine::{EngineError, GuestEngine};
 use crate::guest::Plugin;
 use crate::guest::{CallReport, Caller, ParamsError};
 use crate::inspection::{StructureLimits, inspect};
+use crate::instrument::{CodeMap, instrument};
 use crate::plugin_store::PluginStore;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
@@ -98,6 +99,18 @@ pub struct Library {
 struct Loaded {
     plugin: Plugin,
     admitted: Admitted,
+}
+
+/// What guides the law check's search through a plugin. Never stored.
+pub(crate) struct InstrumentedPlugin {
+    pub code: CodeMap,
+    copy: Option<Plugin>,
+}
+
+impl InstrumentedPlugin {
+    pub fn has_copy(&self) -> bool {
+        self.copy.is_some()
+    }
 }
 
 /// The name of a plugin: the SHA-256 of its bytes as uploaded.
@@ -200,6 +213,44 @@ impl Library {
             }
             Err(failure) => CallReport::failed(failure),
         }
+    }
+
+    /// Instruments a plugin and compiles the copy. Blocks, so it must not be called from an asynchronous task.
+    pub(crate) fn instrumented(&self, digest: Digest) -> Result<InstrumentedPlugin, UploadError> {
+        let (code, copy) = instrument(&inspect(&self.bytes(digest)?, &self.settings.structure)?);
+        let Some(copy) = copy else {
+            return Ok(InstrumentedPlugin { code, copy: None });
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        let runtime = runtime.map_err(|error| UploadError::CompilerBroken {
+            message: error.to_string(),
+        })?;
+        let native = runtime.block_on(self.compiler.compile(&copy))?;
+        // A plugin that has all the memories that it may have leaves none for the trace, on any node.
+        let component = artefact::load(&native, &self.engine).ok();
+        let copy = component
+            .map(|component| Plugin::link(&self.engine, digest, &component))
+            .transpose()?;
+        Ok(InstrumentedPlugin { code, copy })
+    }
+
+    /// The trace of a call of an instrumented copy; empty if there is no copy.
+    pub(crate) fn trace(
+        &self,
+        plugin: &InstrumentedPlugin,
+        question: &Question,
+        wall_ms: u64,
+    ) -> Result<Vec<u8>, GuestFailure> {
+        let Some(copy) = &plugin.copy else {
+            return Ok(Vec::new());
+        };
+        Caller {
+            wall_ms,
+            ..self.caller(copy)
+        }
+        .trace(question)
     }
 
     /// Asks a plugin whether it accepts params, on this thread.

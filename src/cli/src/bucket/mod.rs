@@ -7,6 +7,7 @@ use crate::connection::Connection;
 use crate::key_value::ack_choice;
 use crate::output::{print_json, short};
 use crate::plugin::list::find;
+use crate::progress::ProgressLine;
 use anyhow::Context as _;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::{Value, json};
@@ -45,8 +46,22 @@ async fn create(create: CreateBucket, connection: &Connection, json: bool) -> an
     let CreateBucket { bucket, properties } = create;
     properties.check_bound()?;
     let properties = Some(self::properties(properties, connection).await?);
-    let asked = connection.request(proto::CreateBucketRequest { bucket, properties });
-    let reply = connection.buckets().create(asked).await?.into_inner();
+    let asked = proto::CreateBucketRequest { bucket, properties };
+    let reply = match asked
+        .properties
+        .as_ref()
+        .and_then(|wanted| wanted.resolver.as_ref())
+    {
+        None => connection.buckets().create(connection.request(asked)).await,
+        Some(_) => {
+            let mut buckets = connection.buckets();
+            let creating = buckets.create(connection.binding_request(asked));
+            ProgressLine::new(json)
+                .during("checking the resolver", creating)
+                .await
+        }
+    };
+    let reply = reply?.into_inner();
     print(reply.bucket.as_slice(), json);
     tell_reached(reply.nodes_reached, reply.nodes_total);
     if let Some(bucket) = &reply.bucket {
@@ -79,7 +94,7 @@ async fn set(set: SetBucket, connection: &Connection, json: bool) -> anyhow::Res
         set.bucket
     );
     let properties = properties(set.properties, connection).await?;
-    let asked = connection.request(proto::UpdateBucketRequest {
+    let asked = connection.binding_request(proto::UpdateBucketRequest {
         bucket: set.bucket.clone(),
         properties: Some(properties),
         update_mask: Some(prost_types::FieldMask { paths }),

@@ -12,8 +12,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tonic_types::StatusExt as _;
 
-/// Members compile before they answer.
-const ACTIVATE_TIMEOUT: Duration = Duration::from_secs(60);
 /// As long as the nodes themselves wait for each other after an upload.
 const STAGING_PATIENCE: Duration = Duration::from_millis(UPLOAD_STAGE_MS_MAX);
 
@@ -77,8 +75,7 @@ async fn when_staged(
 ) -> anyhow::Result<proto::ActivateResponse> {
     let begun = Instant::now();
     loop {
-        let mut asked = connection.request(wanted.clone());
-        asked.set_timeout(ACTIVATE_TIMEOUT);
+        let asked = connection.binding_request(wanted.clone());
         let status = match connection.plugins().activate(asked).await {
             Ok(reply) => return Ok(reply.into_inner()),
             Err(status) => status,

@@ -42,7 +42,7 @@ pub async fn run(test: TestPlugin, json: bool) -> anyhow::Result<()> {
         Some(file) => read(file)?,
         None => Bytes::new(),
     };
-    let laws = examine(&bench, &admitted, &test, &params)?;
+    let laws = tokio::task::block_in_place(|| examine(&bench, &admitted, &test, &params))?;
     let folder = test.fixtures.clone().unwrap_or(beside);
     if test.fixtures.is_some() {
         anyhow::ensure!(folder.is_dir(), "there is no folder {}", folder.display());
@@ -87,6 +87,7 @@ fn examine(
             Some(test.fuel.unwrap_or_else(|| report.fuel_granted())),
         ),
         validator: None,
+        grade_at_upload: report.grade(),
         value_bytes_max: VALUE_BYTES_MAX,
     };
     Ok(examine_binding(&bench.library, &terms, Vec::new())?)
@@ -182,6 +183,9 @@ impl Findings {
                 outln!("laws: {}", report.finding().unwrap_or_default());
             }
         }
+        if let Some(coverage) = report.coverage {
+            outln!("search: {coverage}");
+        }
         outln!(
             "fuel: {} of {} in the middle, {} at most",
             report.fuel_median(),
@@ -216,6 +220,7 @@ impl Findings {
             "finding": report.finding(),
             "cases_run": report.cases_run,
             "cases_total": report.cases_total,
+            "search": report.coverage,
             "fuel_median": report.fuel_median(),
             "fuel_most": report.fuel_most(),
             "fuel_granted": self.fuel,

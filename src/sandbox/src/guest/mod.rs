@@ -24,13 +24,14 @@ use wit_types::{
 };
 
 use crate::engine::{GuestEngine, TICK_MS};
+use crate::instrument::TRACE_FUNCTION;
 use crate::upload_error::UploadError;
 use host::{Budget, Host, Phase};
 use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{
-    DESCRIPTION_BYTES_MAX, FUEL_DEFAULT, GUEST_HANDLES_MAX, GUEST_INIT_FUEL, GUEST_LOG_LINES_MAX,
-    GUEST_MEMORY_BYTES_MAX, RESOLVED_SLACK_BYTES,
+    DESCRIPTION_BYTES_MAX, DESCRIPTION_SAMPLES_MAX, FUEL_DEFAULT, GUEST_HANDLES_MAX,
+    GUEST_INIT_FUEL, GUEST_LOG_LINES_MAX, GUEST_MEMORY_BYTES_MAX, RESOLVED_SLACK_BYTES,
 };
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, shown};
 use rejoin_core::reconcile::question::{Ask, Question};
@@ -53,6 +54,7 @@ struct Ran<R> {
     log: GuestLog,
     wall_us: u64,
     fuel: u64,
+    start_fuel: u64,
     memory_bytes: usize,
 }
 
@@ -72,6 +74,34 @@ impl Caller<'_> {
         question: &Question,
         siblings: &[Version],
     ) -> Result<CallReport, &'static str> {
+        let ran = self.resolve_then(question, siblings, |_, _, taken| Ok(taken))?;
+        Ok(ran.report(|taken, fuel| Answer::Resolved {
+            resolution: taken.into(),
+            fuel,
+        }))
+    }
+
+    /// Has an instrumented copy resolve, and returns its trace.
+    pub(super) fn trace(&self, question: &Question) -> Result<Vec<u8>, GuestFailure> {
+        let digest = self.plugin.digest;
+        let Ask::Resolve(siblings) = &question.ask else {
+            return Ok(Vec::new());
+        };
+        let ran = self.resolve_then(question, siblings, |store, instance, _| {
+            store.set_hostcall_fuel(GUEST_MEMORY_BYTES_MAX);
+            let trace = instance.get_typed_func::<(), (Vec<u8>,)>(&mut *store, TRACE_FUNCTION)?;
+            Ok(trace.call(store, ())?.0)
+        });
+        let ran = ran.map_err(|role| GuestFailure::WrongRole { digest, role })?;
+        Ok(ran.result?.0)
+    }
+
+    fn resolve_then<R>(
+        &self,
+        question: &Question,
+        siblings: &[Version],
+        then: impl FnOnce(&mut Store<Host>, &Instance, ResolutionTaken) -> wasmtime::Result<R>,
+    ) -> Result<Ran<R>, &'static str> {
         let function = self.plugin.resolve.as_ref().ok_or("resolver")?;
         let Binding { params, limits, .. } = &question.binding;
         let output_bytes = output_bytes_max(siblings, limits.output_bytes);
@@ -81,12 +111,10 @@ impl Caller<'_> {
             let resolve = instance
                 .get_typed_func::<ResolveGiven, (ResolutionTaken,)>(&mut *store, function)?;
             let given = (&question.key.bytes()[..], &given[..], &[][..], &params[..]);
-            Ok(resolve.call(store, given)?.0)
+            let (taken,) = resolve.call(&mut *store, given)?;
+            then(store, instance, taken)
         });
-        Ok(ran.report(|taken, fuel| Answer::Resolved {
-            resolution: taken.into(),
-            fuel,
-        }))
+        Ok(ran)
     }
 
     fn validate(
@@ -132,6 +160,11 @@ impl Caller<'_> {
             .result
             .map_err(|failure| UploadError::Describe { failure })?;
         let description = Description::from(taken?);
+        if description.samples.len() > DESCRIPTION_SAMPLES_MAX {
+            let found = description.samples.len();
+            let message = format!("it has {found} samples; give at most {DESCRIPTION_SAMPLES_MAX}");
+            return Err(UploadError::Description { message });
+        }
         plugin::check_name(&description.name)?;
         plugin::check_version(&description.version)?;
         Ok(description)
@@ -189,9 +222,10 @@ impl Caller<'_> {
         store.set_hostcall_fuel(budget.output_bytes);
         store.set_max_component_handles(GUEST_HANDLES_MAX);
         store.set_epoch_deadline(budget.wall_ms.div_ceil(TICK_MS) + 1);
-        let mut phase = Phase::Start;
+        let (mut phase, mut start_fuel) = (Phase::Start, GUEST_INIT_FUEL);
         let result = self.start(&mut store).and_then(|instance| {
             phase = Phase::Call;
+            start_fuel -= store.get_fuel()?;
             store.set_fuel(budget.fuel)?;
             let taken = call(&mut store, &instance)?;
             Ok((taken, budget.fuel.saturating_sub(store.get_fuel()?)))
@@ -207,6 +241,7 @@ impl Caller<'_> {
             log: std::mem::take(&mut host.log),
             wall_us,
             fuel,
+            start_fuel,
             memory_bytes: host.memory_bytes(),
         }
     }
@@ -228,6 +263,7 @@ impl<R> Ran<R> {
             log: self.log,
             wall_us: self.wall_us,
             fuel: self.fuel,
+            start_fuel: self.start_fuel,
             memory_bytes: self.memory_bytes,
             source: ReportSource::Call,
         }

@@ -7,7 +7,6 @@
 use super::host::GuestLog;
 use super::wit_types::{DescriptionTaken, LawsTaken, SampleTaken};
 use rejoin_core::causality::version::Version;
-use rejoin_core::limits::DESCRIPTION_SAMPLES_MAX;
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 
@@ -20,6 +19,8 @@ pub struct CallReport {
     pub wall_us: u64,
     /// Fuel of the call, also of one that failed.
     pub fuel: u64,
+    /// Fuel of starting the instance, which the bucket does not pay.
+    pub start_fuel: u64,
     /// The most linear memory that it had.
     pub memory_bytes: usize,
     pub source: ReportSource,
@@ -44,6 +45,7 @@ impl CallReport {
             log: GuestLog::default(),
             wall_us: 0,
             fuel: 0,
+            start_fuel: 0,
             memory_bytes: 0,
             source: ReportSource::Nowhere,
         }
@@ -119,12 +121,7 @@ impl From<DescriptionTaken> for Description {
                 associative: taken.laws.contains(LawsTaken::ASSOCIATIVE),
                 idempotent: taken.laws.contains(LawsTaken::IDEMPOTENT),
             },
-            samples: taken
-                .samples
-                .into_iter()
-                .take(DESCRIPTION_SAMPLES_MAX)
-                .map(sample)
-                .collect(),
+            samples: taken.samples.into_iter().map(sample).collect(),
         }
     }
 }

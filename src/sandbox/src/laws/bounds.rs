@@ -11,16 +11,24 @@ pub const MUTATED_CASES: usize = 64;
 pub const LIVE_CASES_MAX: usize = 200;
 /// Calls of one check; a case takes about 25, and many of them are answered from memory.
 pub const CHECK_CALLS_MAX: u64 = 12_000;
-/// Fuel of one check: a few seconds of CPU time, and 80 calls that use all of the default.
+/// Fuel of the fixed cases of one check, with the starts of their instances: a few seconds of CPU time, and 80 calls that use all of the default.
 pub const CHECK_FUEL_MAX: u64 = 4_000_000_000;
 /// Calls that making one counterexample small may take.
-pub const SHRINK_CALLS_MAX: u64 = 600;
+pub const SHRINK_CALLS_MAX: u64 = 2_000;
 /// Fuel of the same: ten calls that use all of the default.
 pub const SHRINK_FUEL_MAX: u64 = 500_000_000;
 /// Wall clock of one call: a busy node must not decide what fuel decides.
 pub const CALL_WALL_MS: u64 = 5_000;
-/// Wall clock of one check; a push waits for it, for 60 s at most.
-pub const CHECK_WALL_MS: u64 = 30_000;
+/// What a call costs the host, in units of fuel: about the time of making an instance.
+pub const CALL_OVERHEAD_FUEL: u64 = 60_000;
+/// Fuel of one search, all overhead included: a second or two of CPU time.
+pub const SEARCH_FUEL: u64 = 3_000_000_000;
+/// A plugin of this size brings an interpreter or a runtime, which burns more fuel for each case.
+pub const INTERPRETER_BYTES: usize = 1024 * 1024;
+/// Fuel of one search of such a plugin.
+pub const SEARCH_INTERPRETER_FUEL: u64 = 4 * SEARCH_FUEL;
+/// Fuel of one call on a large case, unless the samples show that the plugin needs more.
+pub const SEARCH_CALL_FUEL: u64 = 12_000_000;
 /// Orders that a list of more than three siblings is tried in, besides its own.
 pub const ORDERS_MAX: usize = 6;
 /// Histories of three replicas that a sample is put through.
@@ -30,4 +38,3 @@ pub const SHOWN_BYTES_MAX: usize = 48;
 
 const _: () = assert!(SHRINK_CALLS_MAX < CHECK_CALLS_MAX);
 const _: () = assert!(SHRINK_FUEL_MAX < CHECK_FUEL_MAX);
-const _: () = assert!(CALL_WALL_MS < CHECK_WALL_MS);

@@ -3,6 +3,7 @@
 //! Invariant: siblings are values, at least one, never deletes.
 
 use super::bounds::CASE_SIBLINGS_MAX;
+use super::examiner::Frame;
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 
@@ -17,6 +18,8 @@ pub enum CaseOrigin {
     Mutated,
     /// Made by us.
     Generic,
+    /// Found by the search.
+    Generated,
 }
 
 /// One list of siblings, with what else the plugin is handed.
@@ -53,6 +56,13 @@ impl Case {
         };
         (!case.siblings.is_empty()).then_some(case)
     }
+
+    pub fn frame(&self) -> Frame {
+        Frame {
+            key: self.key.clone(),
+            params: self.params.clone(),
+        }
+    }
 }
 
 impl std::fmt::Display for CaseOrigin {
@@ -61,6 +71,7 @@ impl std::fmt::Display for CaseOrigin {
             Self::Sample(place) => write!(f, "sample {}", place + 1),
             Self::Live => f.write_str("siblings of the bucket"),
             Self::Mutated => f.write_str("a changed sample"),
+            Self::Generated => f.write_str("a generated case"),
             Self::Generic => f.write_str("a built-in case"),
         }
     }

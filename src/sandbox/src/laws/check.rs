@@ -12,6 +12,7 @@ use super::examiner::{Candidate, CheckAbort, Examiner, Frame, GuestRunner};
 use super::law::Law;
 use super::outcome::Finding;
 use super::report::{Counterexample, LawReport};
+use super::search::SuspectCase;
 use super::shrinking::{Broken, shrink};
 use super::trial::try_law;
 use rejoin_core::causality::version::Version;
@@ -46,6 +47,30 @@ pub(super) fn check(
     Ok(report)
 }
 
+/// Tries a case of the search again under the terms that are graded. Returns its counterexample if it breaks the law in the same way.
+pub(super) fn confirm(
+    guests: &dyn GuestRunner,
+    charge: &Candidate,
+    suspect: &SuspectCase,
+) -> Result<Option<Counterexample>, CheckAbort> {
+    let mut check = Check::new(guests, charge, 1);
+    check.examiner.grant(CHECK_CALLS_MAX, u64::MAX); // One law takes a dozen calls at most.
+    let SuspectCase { law, case, .. } = suspect;
+    if let Finding::Broken { expected, got } =
+        try_law(&mut check.examiner, *law, &case.frame(), &case.siblings)?
+    {
+        let broken = Broken {
+            siblings: case.siblings.clone(),
+            expected,
+            got,
+        };
+        if suspect.is_failure || !broken.is_failure() {
+            check.keep(case, case.frame(), *law, broken)?;
+        }
+    }
+    Ok(check.report.failures.pop())
+}
+
 struct Check<'a> {
     examiner: Examiner<'a>,
     report: LawReport,
@@ -64,6 +89,7 @@ impl<'a> Check<'a> {
             cases_total: cases as u64,
             is_too_dear: false,
             fuels: Vec::new(),
+            coverage: None,
         };
         Self { examiner, report }
     }
@@ -119,10 +145,7 @@ impl<'a> Check<'a> {
         {
             return Ok(());
         }
-        let frame = Frame {
-            key: case.key.clone(),
-            params: case.params.clone(),
-        };
+        let frame = case.frame();
         match try_law(&mut self.examiner, law, &frame, siblings)? {
             Finding::Unchecked => Ok(()),
             Finding::Holds => {
@@ -209,9 +232,12 @@ mod tests {
     struct Function<F>(F);
 
     impl<F: Fn(&[Version]) -> Answer> GuestRunner for Function<F> {
-        fn ask(&self, question: &Question) -> Answer {
+        fn ask(&self, question: &Question) -> (Answer, u64) {
             match &question.ask {
-                Ask::Resolve(siblings) => (self.0)(siblings),
+                Ask::Resolve(siblings) => match (self.0)(siblings) {
+                    answer @ Answer::Resolved { fuel, .. } => (answer, fuel),
+                    answer => (answer, 0),
+                },
                 Ask::Validate(_) => panic!("nothing is validated here"),
             }
         }
@@ -254,7 +280,7 @@ mod tests {
     struct GoingDown(Cell<u32>);
 
     impl GuestRunner for GoingDown {
-        fn ask(&self, question: &Question) -> Answer {
+        fn ask(&self, question: &Question) -> (Answer, u64) {
             self.0.set(self.0.get() - 1);
             Function(|siblings: &[Version]| picked(greatest(siblings), 100)).ask(question)
         }

@@ -34,6 +34,25 @@ impl Dice {
         }
     }
 
+    /// The same with small numbers more likely.
+    pub(super) fn small(&mut self, bound: usize) -> usize {
+        let most = self.below(bound);
+        self.below(most + 1)
+    }
+
+    pub(super) fn one_in(&mut self, count: usize) -> bool {
+        self.below(count) == 0
+    }
+
+    pub(super) fn choose<'a, T>(&mut self, list: &'a [T]) -> Option<&'a T> {
+        list.get(self.below(list.len()))
+    }
+
+    /// An item of a list that is not empty.
+    pub(super) fn pick<T: Clone>(&mut self, list: &[T]) -> T {
+        list[self.below(list.len())].clone()
+    }
+
     pub(super) fn shuffle<T>(&mut self, list: &mut [T]) {
         for last in (1..list.len()).rev() {
             list.swap(last, self.below(last + 1));

@@ -4,7 +4,7 @@
 //!
 //! Invariant: a failure that another node might not have ends the check; it is never an outcome.
 
-use super::bounds::{CALL_WALL_MS, CHECK_WALL_MS};
+use super::bounds::CALL_OVERHEAD_FUEL;
 use super::outcome::TrialOutcome;
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, GuestLimits};
@@ -14,14 +14,12 @@ use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_core::reconcile::verdict::{Verdict, believe};
-use rejoin_system::running_time::RunningTime;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 /// Whoever runs plugins.
 pub trait GuestRunner {
-    /// Asks one, on this thread.
-    fn ask(&self, question: &Question) -> Answer;
+    /// Asks one, on this thread. Also returns the whole cost of the call in fuel, the start of the instance included.
+    fn ask(&self, question: &Question) -> (Answer, u64);
 
     /// Whether nothing more is to be asked: the node is going down.
     fn is_stopping(&self) -> bool {
@@ -50,8 +48,6 @@ pub enum CheckAbort {
     Spent,
     /// This node's fault.
     Host(GuestFailure),
-    /// The whole took too long here.
-    Late,
     /// The node is going down.
     Stopped,
 }
@@ -69,7 +65,7 @@ pub struct Examiner<'a> {
     pub charge: Candidate,
     calls_left: u64,
     fuel_left: u64,
-    time: RunningTime,
+    has_met_a_limit: bool,
     /// Fuel of each call that was answered.
     pub fuels: Vec<u64>,
     /// Answers to lists of the case at hand. A plugin that is asked twice answers the same, or breaks a law.
@@ -83,7 +79,7 @@ impl<'a> Examiner<'a> {
             charge,
             calls_left: 0,
             fuel_left: 0,
-            time: RunningTime::since(Instant::now(), Duration::from_millis(CALL_WALL_MS)),
+            has_met_a_limit: false,
             fuels: Vec::new(),
             known: BTreeMap::new(),
         }
@@ -102,6 +98,34 @@ impl<'a> Examiner<'a> {
     /// Another key and other params make other questions.
     pub fn forget(&mut self) {
         self.known.clear();
+        self.has_met_a_limit = false;
+    }
+
+    /// Whether a call on the current case ran out of fuel, memory, stack or room for its answer.
+    pub fn has_met_a_limit(&self) -> bool {
+        self.has_met_a_limit
+    }
+
+    /// Pays for one call, or for other work of the host, unless the check has to end.
+    pub fn spend(&mut self, fuel: u64) -> Result<(), CheckAbort> {
+        if self.calls_left == 0 || self.fuel_left == 0 {
+            return Err(CheckAbort::Spent);
+        }
+        if self.guests.is_stopping() {
+            return Err(CheckAbort::Stopped);
+        }
+        self.calls_left -= 1;
+        self.fuel_left = self.fuel_left.saturating_sub(CALL_OVERHEAD_FUEL + fuel);
+        Ok(())
+    }
+
+    /// The question that a node would ask about these siblings.
+    pub fn question(&self, frame: &Frame, siblings: Vec<Version>) -> Question {
+        Question {
+            key: key(&frame.key),
+            binding: self.binding(frame),
+            ask: Ask::Resolve(canonical(siblings)),
+        }
     }
 
     /// What the node makes of these siblings: canonical order, one alone stands for itself, none is a delete.
@@ -201,37 +225,31 @@ impl<'a> Examiner<'a> {
     }
 
     fn ask(&mut self, frame: &Frame, binding: Binding, ask: Ask) -> Result<Answer, CheckAbort> {
-        if self.calls_left == 0 || self.fuel_left == 0 {
-            return Err(CheckAbort::Spent);
-        }
-        if self.time.look(Instant::now()) >= Duration::from_millis(CHECK_WALL_MS) {
-            return Err(CheckAbort::Late);
-        }
-        if self.guests.is_stopping() {
-            return Err(CheckAbort::Stopped);
-        }
-        let granted = binding.fuel;
+        self.spend(0)?;
         let question = Question {
             key: key(&frame.key),
             binding,
             ask,
         };
-        let answer = self.guests.ask(&question);
-        let used = match &answer {
+        let (answer, cost) = self.guests.ask(&question);
+        match &answer {
             Answer::Failed(failure) if !failure.is_deterministic() => {
                 return Err(CheckAbort::Host(failure.clone()));
             }
-            // How much a trap took is not told; it counts as all.
-            Answer::Failed(_) => granted,
-            Answer::Resolved { fuel, .. } | Answer::Judged { fuel, .. } => {
-                self.fuels.push(*fuel);
-                *fuel
-            }
-        };
-        self.calls_left -= 1;
-        self.fuel_left = self.fuel_left.saturating_sub(used);
+            Answer::Failed(failure) => self.has_met_a_limit |= is_limit(failure),
+            Answer::Resolved { fuel, .. } | Answer::Judged { fuel, .. } => self.fuels.push(*fuel),
+        }
+        self.fuel_left = self.fuel_left.saturating_sub(cost);
         Ok(answer)
     }
+}
+
+/// Only the message tells these limits from other traps; `a_limit_on_a_large_case_is_no_fault` holds the wording.
+fn is_limit(failure: &GuestFailure) -> bool {
+    let message = failure.to_string();
+    let limits = ["refused more", "stack exhausted", "the limit here"];
+    matches!(failure, GuestFailure::OutOfFuel { .. })
+        || limits.iter().any(|limit| message.contains(limit))
 }
 
 /// A guest sees the key's bytes only; a sample without a usable key gets one.

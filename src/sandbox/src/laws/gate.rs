@@ -4,12 +4,16 @@
 //!
 //! Invariant: a plugin that is refused here has broken determinism, or has failed on a sample of its own author.
 
-use super::bounds::{CALL_WALL_MS, CHECK_WALL_MS, LIVE_CASES_MAX, MUTATED_CASES};
+use super::bounds::{
+    CALL_WALL_MS, INTERPRETER_BYTES, LIVE_CASES_MAX, MUTATED_CASES, SEARCH_FUEL,
+    SEARCH_INTERPRETER_FUEL,
+};
 use super::case::{Case, CaseOrigin};
-use super::check::check;
+use super::check::{check, confirm};
 use super::dice::Dice;
 use super::examiner::{Candidate, CheckAbort, GuestRunner};
 use super::report::LawReport;
+use super::search::{Search, SearchOptions};
 use super::{generic, mutation};
 use crate::guest::{ParamsError, Sample};
 use crate::library::{Admitted, Library};
@@ -18,6 +22,7 @@ use bytes::Bytes;
 use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{FUEL_DEFAULT, VALUE_BYTES_MAX};
+use rejoin_core::metadata::grade::Grade;
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::Question;
@@ -31,11 +36,16 @@ pub struct Terms {
     pub resolver: Binding,
     pub validator: Option<Binding>,
     pub value_bytes_max: usize,
+    /// The grade in the catalog, if there is one.
+    pub grade_at_upload: Option<Grade>,
 }
 
 impl GuestRunner for Library {
-    fn ask(&self, question: &Question) -> Answer {
-        self.answer_within(question, CALL_WALL_MS).answer
+    fn ask(&self, question: &Question) -> (Answer, u64) {
+        let report = self.answer_within(question, CALL_WALL_MS);
+        // Mapping and clearing the memory burns no fuel, and takes time.
+        let memory = report.memory_bytes as u64 / 32;
+        (report.answer, report.start_fuel + report.fuel + memory)
     }
 
     fn is_stopping(&self) -> bool {
@@ -43,9 +53,19 @@ impl GuestRunner for Library {
     }
 }
 
-/// Grades a plugin that has just been admitted, on its author's samples and on cases of ours. Takes up to
-/// `CHECK_WALL_MS` of this thread.
+/// Grades a plugin that has just been admitted, on its author's samples and on cases of ours.
+///
+/// Blocks for seconds, and panics if it is called from an asynchronous task.
 pub fn examine_upload(library: &Library, admitted: &Admitted) -> Result<LawReport, UploadError> {
+    examine_upload_with(library, admitted, &SearchOptions::default())
+}
+
+/// The same with only some parts of the search.
+pub fn examine_upload_with(
+    library: &Library,
+    admitted: &Admitted,
+    options: &SearchOptions,
+) -> Result<LawReport, UploadError> {
     let digest = admitted.digest;
     let samples = &admitted.description.samples;
     for (place, sample) in samples.iter().enumerate() {
@@ -56,7 +76,7 @@ pub fn examine_upload(library: &Library, admitted: &Admitted) -> Result<LawRepor
     }
     let own = sampled(samples, |sample| sample.params.clone().into());
     let params = params_for_generic(library, digest, samples)?;
-    let cases = all_cases(digest, own, Vec::new(), params);
+    let cases = all_cases(digest, own, Vec::new(), params.clone());
     let validator = admitted.roles.validator.then(|| Binding::new(digest));
     let charge = Candidate {
         digest,
@@ -66,11 +86,19 @@ pub fn examine_upload(library: &Library, admitted: &Admitted) -> Result<LawRepor
         is_resolver: admitted.roles.resolver,
         is_validator: admitted.roles.validator,
     };
-    judged(library, &charge, cases)
+    let report = check(library, &charge, cases).map_err(aborted)?;
+    let mut all_params = Vec::from_iter(params);
+    for sample in samples {
+        if all_params.len() < 3 && !all_params.iter().any(|known| *known == sample.params) {
+            all_params.push(sample.params.clone().into());
+        }
+    }
+    search(library, admitted, &charge, &all_params, options, report)
 }
 
-/// Grades a resolver under the terms of a bucket, also on siblings that stand there. Takes up to `CHECK_WALL_MS` of
-/// this thread.
+/// Grades a resolver under the terms of a bucket, also on siblings that stand there.
+///
+/// Blocks for seconds, and panics if it is called from an asynchronous task.
 pub fn examine_binding(
     library: &Library,
     terms: &Terms,
@@ -101,7 +129,18 @@ pub fn examine_binding(
         is_resolver: true,
         is_validator: false,
     };
-    judged(library, &charge, cases)
+    let report = check(library, &charge, cases).map_err(aborted)?;
+    if params.is_empty() && terms.grade_at_upload == Some(Grade::Lawful) {
+        return Ok(report); // The upload made this very search, and found nothing.
+    }
+    search(
+        library,
+        &admitted,
+        &charge,
+        &[params],
+        &SearchOptions::default(),
+        report,
+    )
 }
 
 fn sampled(samples: &[Sample], params: impl Fn(&Sample) -> Bytes) -> Vec<Case> {
@@ -150,23 +189,57 @@ fn refusal(
     match library.check_params(digest, params) {
         Ok(()) => Ok(None),
         Err(ParamsError::Refused { message, .. }) => Ok(Some(message)),
-        Err(ParamsError::Failed(failure)) if failure.is_deterministic() => {
-            Ok(Some(failure.to_string()))
-        }
+        Err(ParamsError::Failed(failure)) if failure.is_deterministic() => Ok(Some(format!(
+            "`check-params`, or the `realloc` before it, failed: {failure}"
+        ))),
         Err(ParamsError::Failed(failure)) => Err(unchecked(failure.to_string())),
     }
 }
 
-fn judged(
+/// Searches under each of these params, unless the fixed cases have settled that the resolver is not lawful.
+fn search(
     library: &Library,
+    admitted: &Admitted,
     charge: &Candidate,
-    cases: Vec<Case>,
+    all_params: &[Bytes],
+    options: &SearchOptions,
+    mut report: LawReport,
 ) -> Result<LawReport, UploadError> {
-    check(library, charge, cases).map_err(|halt| match halt {
-        CheckAbort::Host(failure) => unchecked(failure.to_string()),
-        CheckAbort::Late => unchecked(format!("the check took more than {CHECK_WALL_MS} ms")),
-        CheckAbort::Spent => unchecked("the budget was spent".to_owned()),
-        CheckAbort::Stopped => unchecked("the node is going down".to_owned()),
+    if !charge.is_resolver || all_params.is_empty() || report.grade() != Some(Grade::Lawful) {
+        return Ok(report);
+    }
+    let plugin = library
+        .instrumented(charge.digest)
+        .map_err(|error| unchecked(error.to_string()))?;
+    let mut fuel = match admitted.size_bytes < INTERPRETER_BYTES {
+        true => SEARCH_FUEL,
+        false => SEARCH_INTERPRETER_FUEL,
+    };
+    for params in all_params {
+        let samples = sampled(&admitted.description.samples, |_| params.clone());
+        let search = Search::new(library, &plugin, charge.digest, options);
+        let (coverage, suspects) = search
+            .run(samples, generic::cases(params), fuel)
+            .map_err(aborted)?;
+        report.cases_run += coverage.cases;
+        report.cases_total += coverage.cases;
+        report.coverage.get_or_insert(coverage);
+        for suspect in &suspects {
+            if let Some(found) = confirm(library, charge, suspect).map_err(aborted)? {
+                report.failures.push(found);
+                return Ok(report);
+            }
+        }
+        fuel /= 3; // A bucket that uses further params gets a full search when it is bound.
+    }
+    Ok(report)
+}
+
+fn aborted(abort: CheckAbort) -> UploadError {
+    unchecked(match abort {
+        CheckAbort::Host(failure) => failure.to_string(),
+        CheckAbort::Spent => "the budget was spent".to_owned(),
+        CheckAbort::Stopped => "the node is going down".to_owned(),
     })
 }
 

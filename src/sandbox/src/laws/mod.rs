@@ -1,7 +1,7 @@
 //! The law check: whether a resolver keeps what merging in any order, in groups and again takes for granted.
 //!
 //! Dynamo leaves merging to its clients (4.4, 6); here the code comes from them and runs on the nodes, so it is tried
-//! before it is believed. Made cases (`samples`, `mutation`, `generic`) are put to the guest (`examiner`) under each
+//! before it is believed. Made cases (`mutation`, `generic`, `search`) are put to the guest (`examiner`) under each
 //! `law`, what breaks is made small (`shrinking`) and kept as a file that anybody can replay (`evidence`). `gate` is
 //! what an upload and the command line both call. Knows no buckets, no network and no storage.
 //!
@@ -22,6 +22,7 @@ pub mod law;
 mod mutation;
 pub mod outcome;
 pub mod report;
+pub mod search;
 mod shrinking;
 mod trial;
 pub mod written;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: the grade follows from the failures and from what was checked; nobody sets it.
 
+use super::bounds::SHOWN_BYTES_MAX;
 use super::case::CaseOrigin;
 use super::examiner::{Candidate, Frame};
 use super::law::Law;
@@ -42,6 +43,34 @@ pub struct LawReport {
     pub is_too_dear: bool,
     /// Fuel of each call that was answered, in ascending order.
     pub fuels: Vec<u64>,
+    /// Of the first search; `None` if there was none.
+    pub coverage: Option<SearchCoverage>,
+}
+
+/// How much of a plugin a search has seen. The totals include code that `resolve` cannot reach, such as `describe`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize)]
+pub struct SearchCoverage {
+    pub cases: u64,
+    pub blocks_reached: usize,
+    /// Basic blocks of the plugin's largest module.
+    pub blocks: usize,
+    pub comparisons_reached: usize,
+    /// Its comparisons with a constant.
+    pub comparisons: usize,
+}
+
+impl std::fmt::Display for SearchCoverage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} generated cases", self.cases)?;
+        if self.blocks_reached == 0 {
+            return f.write_str(", without guidance by branches");
+        }
+        write!(
+            f,
+            " reached {} of {} blocks and {} of {} comparisons with constants",
+            self.blocks_reached, self.blocks, self.comparisons_reached, self.comparisons
+        )
+    }
 }
 
 /// Without one of these there is no second grade.
@@ -139,6 +168,14 @@ impl std::fmt::Display for Counterexample {
         match self.law {
             Law::Total => write!(f, "got: {got}")?,
             _ => write!(f, "expected: {expected}; got: {got}")?,
+        }
+        if self.origin == CaseOrigin::Generated {
+            let key = &self.frame.key;
+            write!(
+                f,
+                "; key: \"{}\"",
+                key[..key.len().min(SHOWN_BYTES_MAX)].escape_ascii()
+            )?;
         }
         if !self.frame.params.is_empty() {
             let params = String::from_utf8_lossy(&self.frame.params);

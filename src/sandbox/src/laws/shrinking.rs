@@ -20,6 +20,15 @@ pub(super) struct Broken {
     pub(super) got: TrialOutcome,
 }
 
+impl Broken {
+    /// Whether the plugin failed, as opposed to giving two different answers.
+    pub(super) fn is_failure(&self) -> bool {
+        [&self.expected, &self.got]
+            .iter()
+            .any(|outcome| matches!(outcome, TrialOutcome::Failed(_)))
+    }
+}
+
 /// The smallest list found that breaks the law. What it costs is not taken from the check.
 pub(super) fn shrink(
     examiner: &mut Examiner<'_>,
@@ -30,7 +39,7 @@ pub(super) fn shrink(
     let (calls, fuel) = examiner.left();
     examiner.grant(SHRINK_CALLS_MAX, SHRINK_FUEL_MAX);
     let shrunk = loop {
-        match smaller(examiner, law, frame, &found.siblings) {
+        match smaller(examiner, law, frame, &found) {
             Ok(Some(broken)) => found = broken,
             Ok(None) | Err(CheckAbort::Spent) => break Ok(found),
             Err(halt) => break Err(halt),
@@ -44,19 +53,24 @@ fn smaller(
     examiner: &mut Examiner<'_>,
     law: Law,
     frame: &Frame,
-    siblings: &[Version],
+    found: &Broken,
 ) -> Result<Option<Broken>, CheckAbort> {
+    let siblings = &found.siblings;
     let size = weight(siblings);
     for candidate in candidates(siblings, law.siblings_min()) {
         if weight(&candidate) >= size {
             continue;
         }
+        examiner.forget(); // Candidates can be large, and are not asked twice.
         if let Finding::Broken { expected, got } = try_law(examiner, law, frame, &candidate)? {
-            return Ok(Some(Broken {
+            let broken = Broken {
                 siblings: candidate,
                 expected,
                 got,
-            }));
+            };
+            if found.is_failure() || !broken.is_failure() {
+                return Ok(Some(broken));
+            }
         }
     }
     Ok(None)
@@ -89,7 +103,30 @@ fn candidates(siblings: &[Version], least: usize) -> impl Iterator<Item = Vec<Ve
             changed
         })
     });
-    fewer.chain(plain).chain(ranked).chain(changed)
+    let longest = siblings
+        .iter()
+        .filter_map(Version::bytes)
+        .map(Bytes::len)
+        .max()
+        .unwrap_or(0);
+    let cut = [longest / 2, longest * 7 / 8]
+        .into_iter()
+        .map(move |length| {
+            let cut = |sibling: &Version| Version {
+                content: Content::Value(
+                    sibling
+                        .bytes()
+                        .into_iter()
+                        .flatten()
+                        .take(length)
+                        .copied()
+                        .collect(),
+                ),
+                ..sibling.clone()
+            };
+            siblings.iter().map(cut).collect()
+        });
+    fewer.chain(plain).chain(ranked).chain(cut).chain(changed)
 }
 
 fn without(siblings: &[Version], place: usize) -> Vec<Version> {
@@ -130,7 +167,10 @@ fn variants(sibling: &Version) -> Vec<Version> {
         bytes.slice(half..),
         bytes.slice(quarter..),
     ];
-    values.extend(smaller_json(&bytes));
+    // There is one smaller document for each field, which is too much memory for a large one.
+    if bytes.len() <= 4 * 1024 {
+        values.extend(smaller_json(&bytes));
+    }
     if bytes.len() <= 32 {
         values.extend((0..bytes.len()).map(|place| {
             let mut fewer = bytes.to_vec();

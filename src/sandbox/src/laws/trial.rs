@@ -11,6 +11,7 @@ use super::law::Law;
 use super::outcome::{Finding, TrialOutcome};
 use rejoin_core::causality::version::Version;
 use rejoin_core::reconcile::question::canonical;
+use std::collections::BTreeSet;
 
 /// Tries a law. Short lists leave it unchecked.
 pub(super) fn try_law(
@@ -115,20 +116,39 @@ fn again(
     Ok(Finding::of(merged, got))
 }
 
-/// The first two in a group; other groups are other orders of the list.
+/// Groups the first two, the first half, both halves, and all but the last. Other groups are other orders of the list.
 fn associative(
     examiner: &mut Examiner<'_>,
     frame: &Frame,
     siblings: &[Version],
 ) -> Result<Finding, CheckAbort> {
     let expected = examiner.merge(frame, siblings.to_vec())?;
-    let TrialOutcome::One(pair) = examiner.merge(frame, siblings[..2].to_vec())? else {
-        return Ok(Finding::Unchecked);
-    };
-    let mut rest = siblings[2..].to_vec();
-    rest.push(pair);
-    let got = examiner.merge(frame, rest)?;
-    Ok(Finding::of(expected, got))
+    let mut finding = Finding::Unchecked;
+    if expected == TrialOutcome::Kept {
+        return Ok(finding);
+    }
+    for size in BTreeSet::from([2, siblings.len().div_ceil(2), siblings.len() - 1]) {
+        let (group, rest) = siblings.split_at(size);
+        let TrialOutcome::One(group) = examiner.merge(frame, group.to_vec())? else {
+            continue;
+        };
+        let mut rests = vec![rest.to_vec()];
+        if size == siblings.len().div_ceil(2)
+            && let TrialOutcome::One(merged) = examiner.merge(frame, rest.to_vec())?
+            && !(merged.is_tombstone() && group.is_tombstone())
+        {
+            rests.push(vec![merged]);
+        }
+        for mut rest in rests {
+            rest.push(group.clone());
+            match Finding::of(expected.clone(), examiner.merge(frame, rest)?) {
+                Finding::Unchecked => {}
+                Finding::Holds => finding = Finding::Holds,
+                broken => return Ok(broken),
+            }
+        }
+    }
+    Ok(finding)
 }
 
 fn acceptable(

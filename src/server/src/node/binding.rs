@@ -57,16 +57,18 @@ impl Node {
         let Policy::Resolver(resolver) = properties.policy.clone() else {
             return Ok(None);
         };
+        let catalog = self.membership.catalog();
+        let graded = catalog
+            .plugin(resolver.digest)
+            .and_then(|facts| facts.graded.as_ref());
         let terms = Terms {
+            grade_at_upload: graded.map(|graded| graded.grade),
             resolver,
             validator: properties.validator.clone(),
             value_bytes_max: properties.value_bytes_max,
         };
         // A bucket that is not there yet has no siblings, whatever a removed one of its name had.
-        let (store, bucket) = (
-            self.store.clone(),
-            self.membership.catalog().bucket_id(bucket),
-        );
+        let (store, bucket) = (self.store.clone(), catalog.bucket_id(bucket));
         let partitions = self.snapshot().placement.partitions();
         let wall_ms = self.clock.now().wall_ms;
         let live = move || {
