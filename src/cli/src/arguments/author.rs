@@ -1,4 +1,4 @@
-//! What authors of plugins type: `rejoin plugin new`, `build` and `test`.
+//! Arguments of the commands for plugin authors: `rejoin plugin new`, `build` and `test`.
 //!
 //! Invariant: none of them needs a server.
 
@@ -9,10 +9,10 @@ use std::path::PathBuf;
 pub struct NewPlugin {
     /// Name of the plugin, and of the folder: lower-case letters, digits and `-`.
     pub name: String,
-    /// What it is written in.
+    /// Language of the plugin.
     #[arg(long, value_enum)]
     pub lang: Language,
-    /// Where the folder is made [default: here].
+    /// Where to create the folder [default: the current folder].
     #[arg(long, value_name = "FOLDER")]
     pub into: Option<PathBuf>,
 }
@@ -20,7 +20,7 @@ pub struct NewPlugin {
 #[derive(Debug, Args)]
 #[command(after_help = TOOLS)]
 pub struct BuildPlugin {
-    /// Folder with a rejoin-plugin.toml, or a core module that is to be made a component.
+    /// Folder with a rejoin-plugin.toml, or a core module to convert into a component.
     #[arg(default_value = ".")]
     pub path: PathBuf,
     /// Where the component is written [default: build/NAME.wasm in the folder].
@@ -61,7 +61,7 @@ pub enum Language {
 }
 
 impl Language {
-    /// The word after `--lang`, which is also what `rejoin-plugin.toml` says.
+    /// The language's name in `--lang` and in `rejoin-plugin.toml`.
     pub fn word(self) -> &'static str {
         match self {
             Self::Rust => "rust",
@@ -76,13 +76,13 @@ impl Language {
         }
     }
 
-    /// The language of such a word.
+    /// The language with this name.
     pub fn of(word: &str) -> Option<Self> {
         Self::from_str(word, false).ok()
     }
 }
 
-/// What `rejoin plugin test` is asked.
+/// Arguments of `rejoin plugin test`.
 #[derive(Debug, Args)]
 pub struct TestPlugin {
     /// A .wasm file, or a folder with `rejoin-plugin.toml`.
@@ -90,16 +90,16 @@ pub struct TestPlugin {
     /// Folder of fixtures [default: `fixtures` beside the file].
     #[arg(long, value_name = "FOLDER")]
     pub fixtures: Option<PathBuf>,
-    /// File that a bucket would hand to the plugin with every call.
+    /// File passed to the plugin with every call, as a bucket's params would be.
     #[arg(long, value_name = "FILE")]
     pub params_file: Option<PathBuf>,
-    /// Fuel that a bucket would grant for one call [default: as a bucket does that does not say, by what the samples take].
+    /// Fuel limit per call [default: as in a bucket, derived from the fuel that the samples use].
     #[arg(long, value_name = "UNITS")]
     pub fuel: Option<u64>,
-    /// Where counterexamples are written to, one file for each law that is broken.
+    /// Folder for counterexamples, one file per broken law.
     #[arg(long, value_name = "FOLDER")]
     pub evidence: Option<PathBuf>,
-    /// The nodes' limit of an upload [default: 33554432].
+    /// Upload size limit of the nodes, in bytes [default: 33554432].
     #[arg(long, value_name = "BYTES")]
     pub plugin_bytes_max: Option<usize>,
 }

@@ -1,15 +1,15 @@
-//! What `rejoin backup` takes.
+//! Arguments of `rejoin backup`.
 //!
-//! Invariant: what could make a backup incomplete has to be asked for by name.
+//! Invariant: anything that could make a backup incomplete needs an explicit flag.
 
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub enum Backup {
-    /// Write everything that the cluster stores into a file, while it runs.
+    /// Write all data of a running cluster to a file.
     Create(Create),
-    /// Check a file from its first byte to its last, without a cluster.
+    /// Check a whole backup file, without a cluster.
     Verify { file: PathBuf },
     /// Merge a backup into a running cluster of any size. Safe to repeat.
     Restore { file: PathBuf },
@@ -17,19 +17,19 @@ pub enum Backup {
 
 #[derive(Debug, Args)]
 pub struct Create {
-    /// The file to write, or a folder to write one into. What an interrupted run has left is taken up.
+    /// The file to write, or a folder to create it in. An interrupted backup is resumed.
     #[arg(long, value_name = "FILE|FOLDER")]
     pub out: PathBuf,
     /// Only this bucket; may be given several times.
     #[arg(long = "bucket", value_name = "BUCKET")]
     pub buckets: Vec<String>,
-    /// Do without this node, which cannot be reached; may be given several times. What only it has is not in the backup.
+    /// Skip this unreachable node; may be given several times. Data that only this node holds is not backed up.
     #[arg(long = "without", value_name = "NODE")]
     pub without: Vec<String>,
-    /// Go on although partitions move. What moves at the wrong moment may be missing.
+    /// Continue even while partitions move. Keys that move during the backup may be missing.
     #[arg(long)]
     pub while_members_change: bool,
-    /// If partitions move, wait until none does, and then begin.
+    /// If partitions are moving, wait for them to finish before starting.
     #[arg(long, conflicts_with = "while_members_change")]
     pub wait: bool,
 }

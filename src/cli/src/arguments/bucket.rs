@@ -1,4 +1,4 @@
-//! What `rejoin bucket` takes.
+//! Arguments of `rejoin bucket`.
 //!
 //! Invariant: `create` and `set` take the same properties.
 
@@ -34,8 +34,8 @@ pub struct SetBucket {
     /// Unbind the validator.
     #[arg(long, conflicts_with = "validator")]
     pub unbind_validator: bool,
-    /// Set a property back to its default, named as `Properties` of buckets.proto names it, e.g. dw or validator_mode; may be
-    /// given several times.
+    /// Reset a property to its default; may be given several times. Use its name in `Properties` of buckets.proto, e.g.
+    /// dw or validator_mode.
     #[arg(long, value_name = "PROPERTY")]
     pub reset: Vec<String>,
 }
@@ -45,73 +45,73 @@ pub struct BucketProperties {
     /// Replicas of each key [default: 3].
     #[arg(long)]
     pub n: Option<u32>,
-    /// Answers that a get waits for [default: 2].
+    /// Replies that a get waits for [default: 2].
     #[arg(long)]
     pub r: Option<u32>,
     /// Acknowledgements that a put waits for [default: 2].
     #[arg(long)]
     pub w: Option<u32>,
-    /// Of a get's answers, how many must be among the key's N primaries [default: 0].
+    /// Replies to a get that must come from the key's N primaries [default: 0].
     #[arg(long)]
     pub pr: Option<u32>,
-    /// Of a put's acknowledgements, how many must be among the key's N primaries [default: 0].
+    /// Acknowledgements of a put that must come from the key's N primaries [default: 0].
     #[arg(long)]
     pub pw: Option<u32>,
-    /// When a replica says that it has a write [default: durable].
+    /// When a replica acknowledges a write [default: durable].
     #[arg(long)]
     pub ack: Option<AckChoice>,
-    /// Of a put's acknowledgements, how many must be from the disk [default: all or none, as --ack says].
+    /// Acknowledgements of a put that must be durable [default: all or none, depending on --ack].
     #[arg(long)]
     pub dw: Option<u32>,
     /// Plugin that resolves siblings: its name, or the first digits of its digest.
     #[arg(long, value_name = "PLUGIN", conflicts_with = "last_write_wins")]
     pub resolver: Option<String>,
-    /// File that is handed to the resolver with every call.
+    /// File passed to the resolver with every call.
     #[arg(long, value_name = "FILE")]
     pub resolver_params: Option<PathBuf>,
-    /// Fuel of one call of the resolver [default: 50 million].
+    /// Fuel limit per resolver call [default: the plugin's measured need, at least 50 million].
     #[arg(long, value_name = "UNITS")]
     pub resolver_fuel: Option<u64>,
-    /// Let the latest write time win, and drop the rest.
+    /// Keep the sibling with the latest write time, and drop the rest.
     #[arg(long)]
     pub last_write_wins: bool,
-    /// Plugin that judges values before they are stored: its name, or the first digits of its digest.
+    /// Plugin that validates values before they are stored: its name, or the first digits of its digest.
     #[arg(long, value_name = "PLUGIN")]
     pub validator: Option<String>,
-    /// File that is handed to the validator with every call.
+    /// File passed to the validator with every call.
     #[arg(long, value_name = "FILE")]
     pub validator_params: Option<PathBuf>,
-    /// Fuel of one call of the validator [default: 50 million].
+    /// Fuel limit per validator call [default: the plugin's measured need, at least 50 million].
     #[arg(long, value_name = "UNITS")]
     pub validator_fuel: Option<u64>,
-    /// Bounds of a call of the resolver: memory_bytes, wall_ms, output_bytes, log_lines, fuel_per_second; may be given several times.
+    /// Limit on resolver calls: memory_bytes, wall_ms, output_bytes, log_lines, fuel_per_second; may be given several times.
     #[arg(long = "resolver-limit", value_name = "NAME=NUMBER", value_parser = name_and_value)]
     pub resolver_limits: Vec<(String, String)>,
-    /// Bounds of a call of the validator; as those of the resolver.
+    /// Limit on validator calls; takes the same names as for the resolver.
     #[arg(long = "validator-limit", value_name = "NAME=NUMBER", value_parser = name_and_value)]
     pub validator_limits: Vec<(String, String)>,
-    /// Store what the validator refuses, and warn of it in the reply.
+    /// Store values that the validator refuses, with a warning in the reply.
     #[arg(long)]
     pub validator_warns: bool,
-    /// Whether a put stores what the policy makes of its value and the siblings that it did not see.
+    /// Whether a put merges its value with concurrent siblings by the bucket's policy, and stores the result.
     #[arg(long, value_name = "BOOL")]
     pub merge_on_put: Option<bool>,
-    /// Bytes of a value [default: 1048576, which is also the most].
+    /// Size limit of a value in bytes [default: 1048576, which is also the maximum].
     #[arg(long, value_name = "BYTES")]
     pub value_bytes_max: Option<u64>,
-    /// Bytes of a value above which its put warns [default: 0, never].
+    /// Value size in bytes above which a put returns a warning [default: 0, never].
     #[arg(long, value_name = "BYTES")]
     pub value_bytes_warn: Option<u64>,
-    /// How long values live, in milliseconds, unless their put says otherwise [default: 0, for good].
+    /// Time to live in milliseconds, unless the put sets its own [default: 0, no expiry].
     #[arg(long, value_name = "MS")]
     pub ttl_ms: Option<u64>,
-    /// Merges on put of each key whose inputs are kept, 1 to 64 [default: 4].
+    /// Number of merges on put per key whose inputs are kept, 1 to 64 [default: 4].
     #[arg(long, value_name = "COUNT")]
     pub retain_merges: Option<u32>,
-    /// For how long they are kept, in milliseconds [default: a day].
+    /// How long merge inputs are kept, in milliseconds [default: a day].
     #[arg(long, value_name = "MS")]
     pub retain_ms: Option<u64>,
-    /// How many bytes of them are kept for each key [default: 4194304].
+    /// Bytes of merge inputs kept per key [default: 4194304].
     #[arg(long, value_name = "BYTES")]
     pub retain_bytes: Option<u64>,
 }
@@ -119,7 +119,7 @@ pub struct BucketProperties {
 #[derive(Debug, Args)]
 pub struct Conflicts {
     pub bucket: String,
-    /// The most keys to print [default: all].
+    /// Maximum number of keys to print [default: all].
     #[arg(long, value_name = "COUNT")]
     pub limit: Option<u64>,
 }
@@ -130,13 +130,13 @@ pub struct Validate {
     /// The validator: its name, or the first digits of its digest. It need not be bound.
     #[arg(long)]
     pub plugin: String,
-    /// File that is handed to it with every call.
+    /// File passed to the validator with every call.
     #[arg(long, value_name = "FILE")]
     pub params: Option<PathBuf>,
-    /// Fuel of one call [default: 50 million].
+    /// Fuel limit per call [default: the plugin's measured need, at least 50 million].
     #[arg(long, value_name = "UNITS")]
     pub fuel: Option<u64>,
-    /// Keys to judge; they come in the order of their hashes.
+    /// Number of keys to validate, taken in hash order.
     #[arg(long, value_name = "COUNT", default_value_t = DRY_RUN_KEYS_DEFAULT as u64, value_parser = clap::value_parser!(u64).range(1..=DRY_RUN_KEYS_MAX as u64))]
     pub sample: u64,
 }

@@ -1,6 +1,6 @@
-//! What `rejoin cert` takes, and how a client secures its connection.
+//! Arguments of `rejoin cert`, and the TLS options of client commands.
 //!
-//! Invariant: no secret stands on a command line, only the names of files.
+//! Invariant: secrets are passed in files, never on the command line.
 
 use clap::{Args, Subcommand};
 use rejoin_core::limits::transport::{
@@ -8,59 +8,59 @@ use rejoin_core::limits::transport::{
 };
 use std::path::PathBuf;
 
-/// Whom a client believes, and what it shows.
+/// The authorities that a client trusts, and the certificate that it presents.
 #[derive(Debug, Default, Args)]
 pub struct TlsArgs {
     /// The authorities that sign the servers' certificates, for https addresses; PEM.
     #[arg(long = "ca", global = true, env = "REJOIN_CA", value_name = "FILE")]
     pub trusted_ca: Option<PathBuf>,
-    /// The certificate that this client shows; PEM.
+    /// The certificate that this client presents; PEM.
     #[arg(long = "cert", global = true, env = "REJOIN_CERT", value_name = "FILE")]
     pub shown_certificate: Option<PathBuf>,
-    /// Its private key; PEM, readable by its owner alone.
+    /// The client's private key; PEM, readable only by its owner.
     #[arg(long = "key", global = true, env = "REJOIN_KEY", value_name = "FILE")]
     pub shown_key: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum Certificate {
-    /// Make two authorities: one for clients and what nodes show them, one for nodes among themselves.
+    /// Create two certificate authorities: one for client-to-node connections, one for node-to-node connections.
     Authority {
-        /// Folder of the four files; its keys belong on no node.
+        /// Folder for the four files. Do not copy its keys to any node.
         #[arg(long, value_name = "FOLDER")]
         out: PathBuf,
-        /// How long they are valid.
+        /// Days for which the authorities are valid.
         #[arg(long, value_name = "DAYS", default_value_t = AUTHORITY_DAYS_DEFAULT, value_parser = days())]
         days: u32,
     },
-    /// Make the two certificates of a node.
+    /// Create the two certificates of a node.
     Node {
-        /// Its name, as in its configuration.
+        /// The node's name, as in its configuration.
         name: String,
-        /// A host name or address by which clients dial it; may be given several times.
+        /// A host name or address that clients use to reach the node; may be given several times.
         #[arg(long = "host", value_name = "HOST", required = true)]
         hosts: Vec<String>,
         #[command(flatten)]
         issue: Issue,
     },
-    /// Make the certificate of a client.
+    /// Create the certificate of a client.
     Client {
-        /// Its name, as in tokens and roles.
+        /// The client's name, as in tokens and roles.
         name: String,
         #[command(flatten)]
         issue: Issue,
     },
-    /// Take certificates back: nodes that are given the list refuse them.
+    /// Revoke certificates. Nodes refuse them once they have the revocation list.
     Revoke {
         #[command(flatten)]
         which: Which,
-        /// Folder that `rejoin cert authority` made; the lists are in it.
+        /// Folder created by `rejoin cert authority`; it holds the revocation lists.
         #[arg(long, value_name = "FOLDER")]
         authority: PathBuf,
     },
 }
 
-/// Which certificates are taken back.
+/// The certificates to revoke.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub struct Which {
@@ -70,24 +70,24 @@ pub struct Which {
     /// All certificates of this node, for clients and for nodes.
     #[arg(long, value_name = "NAME")]
     pub node: Option<String>,
-    /// The one in this file; PEM.
+    /// The certificate in this file; PEM.
     #[arg(long, value_name = "FILE")]
     pub certificate: Option<PathBuf>,
-    /// The one with this serial number, in hexadecimal digits.
+    /// The certificate with this serial number, in hexadecimal digits.
     #[arg(long, value_name = "DIGITS")]
     pub serial: Option<String>,
 }
 
-/// Who signs, where to, and for how long.
+/// The signing authority, the output folder and the validity period.
 #[derive(Debug, Args)]
 pub struct Issue {
-    /// Folder that `rejoin cert authority` made.
+    /// Folder created by `rejoin cert authority`.
     #[arg(long, value_name = "FOLDER")]
     pub authority: PathBuf,
-    /// Folder of the new files; nothing in it is replaced.
+    /// Folder for the new files; existing files are never overwritten.
     #[arg(long, value_name = "FOLDER")]
     pub out: PathBuf,
-    /// How long they are valid.
+    /// Days for which the certificates are valid.
     #[arg(long, value_name = "DAYS", default_value_t = CERTIFICATE_DAYS_DEFAULT, value_parser = days())]
     pub days: u32,
 }

@@ -1,6 +1,6 @@
-//! What `rejoin cluster` takes.
+//! Arguments of `rejoin cluster`.
 //!
-//! Invariant: what changes the cluster is only planned, unless it says that it is committed.
+//! Invariant: a change to the cluster is only planned, unless it is explicitly committed.
 
 use bytes::Bytes;
 use clap::{Args, Subcommand};
@@ -8,104 +8,106 @@ use rejoin_core::escape::unescape;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Who the asked node is, whom it reaches, which buckets have fewer owners than copies, what it has done.
+    /// Show the node's identity, its reachable peers, buckets with fewer owners than replicas, and its counters.
     Status,
-    /// Members, and how the partitions are shared among them.
+    /// Show the members, and how the partitions are shared among them.
     Ring,
-    /// The nodes of a key, in the order in which they are asked.
+    /// Show the preference list of a key: its nodes, in the order in which they are contacted.
     Preference {
         bucket: String,
         /// `\xHH` stands for a byte, `\\` for a backslash.
         #[arg(value_parser = unescape)]
         key: Bytes,
     },
-    /// The asked node's own record of a key.
+    /// Show the node's local record of a key.
     Record {
         bucket: String,
         /// `\xHH` stands for a byte, `\\` for a backslash.
         #[arg(value_parser = unescape)]
         key: Bytes,
     },
-    /// How the asked node's copies compare with those of others, and what was repaired. Example: `rejoin cluster repair --now`.
+    /// Show how the node's replicas compare with those of other nodes, and the repairs made. Example:
+    /// `rejoin cluster repair --now`.
     Repair(Round),
-    /// What the asked node holds that it left the cluster with, and the members do not have: count and keys. To merge it,
-    /// `rejoin backup create` at that node and `rejoin backup restore` at a member.
+    /// Count and list the keys that a departed node holds and the members lack. To merge them, run
+    /// `rejoin backup create` against that node and `rejoin backup restore` against a member.
     Departed {
-        /// A member to compare with; without it every record of the asked node is listed.
+        /// A member to compare with; without it every record of the departed node is listed.
         #[arg(long, value_name = "URL")]
         member: Option<String>,
-        /// Keys that are named.
+        /// Maximum number of keys to list.
         #[arg(long, default_value_t = 100)]
         keys: usize,
     },
-    /// What the asked node keeps for nodes that were away.
+    /// Show the hints that the node keeps for nodes that were unreachable.
     Hints,
-    /// What the asked node moves while the owners of partitions change.
+    /// Show the node's transfers while partitions change owners.
     Transfers,
-    /// How the removal of tombstones fares: a key goes once every node has vouched for it twice.
+    /// Show the progress of tombstone removal. A key is removed once every node has confirmed its tombstone twice.
     Reap(Round),
-    /// How the asked node's reading of all that it stores fares: what is corrupt is filled again by the others.
+    /// Show the progress of the scrub, which reads all of the node's data. Corrupt records are refilled from other
+    /// replicas.
     Scrub(Round),
-    /// Who is in the cluster and who wants to be, what was changed, and whom a change waits for.
+    /// Show the members, the nodes waiting to join, past changes, and the nodes that a change is waiting for.
     Members {
-        /// Wait until the change that is under way is over.
+        /// Wait until the change in progress has finished.
         #[arg(long)]
         wait: bool,
     },
-    /// Make nodes members that have shown the join token.
+    /// Admit nodes that have presented the join token as members.
     Join {
         #[arg(required = true)]
         nodes: Vec<String>,
         #[command(flatten)]
         commit: Commit,
     },
-    /// Let a member give away what it holds, and leave.
+    /// Make a member hand off its data and leave.
     Leave {
         node: String,
         #[command(flatten)]
         commit: Commit,
     },
-    /// Give up a member that will not come back; what it held is copied from the others.
+    /// Remove a member that will not come back. Its data is copied from the other replicas.
     Remove {
         node: String,
         #[command(flatten)]
         commit: Commit,
     },
-    /// Give up a member that will not come back, and let another node take its place: one that was started with `seeds` and
-    /// the join token. It may be joining already.
+    /// Replace a member that will not come back. The new node must have been started with `seeds` and the join token.
+    /// It may already be joining.
     Replace {
         gone: String,
         new: String,
         #[command(flatten)]
         commit: Commit,
     },
-    /// Give a member another weight or zone; what is not given stays.
+    /// Change a member's weight or zone. An omitted setting keeps its value.
     Resize {
         node: String,
         #[arg(long, required_unless_present = "zone")]
         weight: Option<u32>,
-        /// "" for none.
+        /// The new zone; "" for none.
         #[arg(long)]
         zone: Option<String>,
         #[command(flatten)]
         commit: Commit,
     },
-    /// Undo the change that is under way.
+    /// Undo the change in progress.
     Cancel {
         #[command(flatten)]
         commit: Commit,
     },
-    /// Show or set how the members change by themselves.
+    /// Show or set the policy for automatic membership changes.
     Policy(PolicyArgs),
 }
 
-/// Work that the asked node does in rounds by itself.
+/// Background work that the node does in rounds.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct Round {
-    /// Begin now with everything, and wait until that is done.
+    /// Start a full round now, and wait until it has finished.
     #[arg(long)]
     pub now: bool,
-    /// Wait until what is under way is done.
+    /// Wait until the work in progress has finished.
     #[arg(long)]
     pub wait: bool,
 }
@@ -116,27 +118,27 @@ pub struct Commit {
     /// Commit the plan with this number, if no other change has come first.
     #[arg(long, value_name = "PLAN")]
     pub commit: Option<u64>,
-    /// Wait until the change is over, and show how far it is.
+    /// Wait until the change has finished, and show its progress.
     #[arg(long, requires = "commit")]
     pub wait: bool,
-    /// Also if fewer members are left than some bucket keeps copies, or if less than a majority of the members answers.
-    /// Without a majority the others may be alive on the other side of a cut: if they change the members too, your change
-    /// may be undone, and if you give up a node that is alive, what was deleted meanwhile may come back with it. No
-    /// deleted key is reaped from then on, until each node that was given up is a member again or is removed once more,
-    /// which says that its disk is destroyed. Example: `rejoin cluster remove n4 --force --commit 7`.
+    /// Proceed even if fewer members remain than a bucket has replicas, or if no majority of the members responds.
+    /// Without a majority, the other members may be alive across a network partition. If they also change the
+    /// membership, your change may be undone. If you remove a node that is alive, keys deleted in the meantime may come
+    /// back with it. From then on no tombstone is reaped until each removed node has rejoined or is removed a second
+    /// time, which declares its disk destroyed. Example: `rejoin cluster remove n4 --force --commit 7`.
     #[arg(long)]
     pub force: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct PolicyArgs {
-    /// Whether nodes that show the token become members without a command.
+    /// Whether nodes that present the join token become members automatically.
     #[arg(long, value_name = "BOOL")]
     pub auto_join: Option<bool>,
-    /// Replace a member that several others have not reached for so many seconds; 0: never.
+    /// Replace a member that several others have not reached for this many seconds; 0: never.
     #[arg(long, value_name = "SECONDS")]
     pub replace_after: Option<u64>,
-    /// The stop button: nothing happens by itself, and nothing is moved.
+    /// Pause all automatic membership changes and all transfers.
     #[arg(long, value_name = "BOOL")]
     pub paused: Option<bool>,
 }

@@ -1,4 +1,4 @@
-//! What can be typed.
+//! The commands and arguments of the command line.
 
 pub mod author;
 pub mod backup;
@@ -35,7 +35,7 @@ pub struct Arguments {
     pub server: Server,
 }
 
-/// Which node is asked, and how the answer is printed.
+/// The node to contact, and the output format.
 #[derive(Debug, Args)]
 pub struct Server {
     /// Address of any node's client listener.
@@ -50,7 +50,7 @@ pub struct Server {
     /// How long to wait for the answer, in milliseconds.
     #[arg(long, global = true, default_value_t = 5000, value_parser = clap::value_parser!(u64).range(1..=60_000), value_name = "MS")]
     pub timeout_ms: u64,
-    /// Show on standard error what becomes of a get, put or delete, step by step.
+    /// Print the steps of a get, put or delete on standard error.
     #[arg(long, global = true)]
     pub trace: bool,
     /// Print JSON, for programs.
@@ -74,11 +74,11 @@ pub enum Command {
     Put(PutArgs),
     /// Delete a key.
     Delete(DeleteArgs),
-    /// Print the keys of a bucket as they change, at any node, until it is ended.
+    /// Print the keys of a bucket as they change on any node, until interrupted.
     Watch(WatchArgs),
     /// Print the keys of a bucket.
     Keys(KeysArgs),
-    /// Say why a key reads as it does: what each of its nodes has, and what the policy makes of it.
+    /// Explain the result of a get: the versions on each of the key's nodes, and how the policy resolves them.
     Explain {
         bucket: String,
         /// `\xHH` stands for a byte, `\\` for a backslash.
@@ -91,16 +91,16 @@ pub enum Command {
     /// Write, build, upload and show resolvers and validators.
     #[command(subcommand)]
     Plugin(PluginCommand),
-    /// Save all that a cluster stores, check what was saved, and bring it back.
+    /// Create, verify and restore backups of a cluster.
     #[command(subcommand)]
     Backup(Backup),
-    /// Look at nodes, the ring and single replicas.
+    /// Inspect nodes, the ring and individual replicas.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Make certificates for nodes and clients.
+    /// Create certificates for nodes and clients.
     #[command(subcommand)]
     Cert(Certificate),
-    /// Make tokens for callers, and check the file that says what they may do.
+    /// Create tokens for callers, and check an access file.
     #[command(subcommand)]
     Token(TokenCommand),
 }
@@ -108,22 +108,22 @@ pub enum Command {
 #[derive(Debug, Args)]
 pub struct GetArgs {
     pub bucket: String,
-    /// `\xHH` stands for a byte, `\\` for a backslash, as in what `rejoin keys` prints.
+    /// `\xHH` stands for a byte, `\\` for a backslash, as in the output of `rejoin keys`.
     #[arg(value_parser = unescape)]
     pub key: Bytes,
-    /// Replicas to wait for, in place of the bucket's R.
+    /// Replicas to wait for; overrides the bucket's R.
     #[arg(long)]
     pub r: Option<u32>,
-    /// Of those, how many must be among the key's N primaries.
+    /// Replies that must come from the key's N primaries.
     #[arg(long)]
     pub pr: Option<u32>,
-    /// Also show every stored version, before any policy.
+    /// Also show every stored version, before any policy is applied.
     #[arg(long)]
     pub siblings: bool,
-    /// Print the bytes of the value as they are also on a terminal; an error if several values stand.
+    /// Print the raw bytes of the value, even on a terminal. Fails if there are unresolved siblings.
     #[arg(long, conflicts_with = "json")]
     pub raw: bool,
-    /// Write the bytes of the value to this file; an error if several values stand.
+    /// Write the bytes of the value to this file. Fails if there are unresolved siblings.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["json", "raw"])]
     pub out: Option<PathBuf>,
 }
@@ -131,21 +131,21 @@ pub struct GetArgs {
 #[derive(Debug, Args)]
 pub struct PutArgs {
     pub bucket: String,
-    /// `\xHH` stands for a byte, `\\` for a backslash, as in what `rejoin keys` prints.
+    /// `\xHH` stands for a byte, `\\` for a backslash, as in the output of `rejoin keys`.
     #[arg(value_parser = unescape)]
     pub key: Bytes,
     /// The value; `-` reads it from standard input.
     pub value: String,
-    /// Context of the get or put before, as printed. Without it the value stands beside what is there.
+    /// Context printed by the previous get or put. Without it, the value becomes a sibling of the existing versions.
     #[arg(long, value_name = "HEX", conflicts_with = "replace")]
     pub context: Option<String>,
-    /// Get first, and replace what that get shows.
+    /// Do a get first, and replace the versions that it returns.
     #[arg(long)]
     pub replace: bool,
-    /// Store only if nothing is there. Best effort: two that do so at once may both succeed, as siblings.
+    /// Store only if the key has no value. Best effort: two concurrent puts may both succeed, as siblings.
     #[arg(long, conflicts_with_all = ["context", "replace", "if_context"])]
     pub if_absent: bool,
-    /// Store only if nothing is there that --context or --replace did not see. Best effort, as --if-absent.
+    /// Store only if --context or --replace covers all existing values. Best effort, like --if-absent.
     #[arg(long)]
     pub if_context: bool,
     #[arg(long, default_value = "", value_name = "TYPE")]
@@ -153,7 +153,7 @@ pub struct PutArgs {
     /// Metadata; may be given several times.
     #[arg(long = "meta", value_name = "NAME=VALUE", value_parser = name_and_value)]
     pub metadata: Vec<(String, String)>,
-    /// How long the value lives, in milliseconds; 0: for good [default: as the bucket says].
+    /// Time to live in milliseconds; 0: no expiry [default: the bucket's setting].
     #[arg(long, value_name = "MS")]
     pub ttl_ms: Option<u64>,
     #[command(flatten)]
@@ -163,10 +163,10 @@ pub struct PutArgs {
 #[derive(Debug, Args)]
 pub struct DeleteArgs {
     pub bucket: String,
-    /// `\xHH` stands for a byte, `\\` for a backslash, as in what `rejoin keys` prints.
+    /// `\xHH` stands for a byte, `\\` for a backslash, as in the output of `rejoin keys`.
     #[arg(value_parser = unescape)]
     pub key: Bytes,
-    /// Context of the get or put before, as printed. Without it: get first, and delete what that get shows.
+    /// Context printed by the previous get or put. Without it, do a get first and delete the versions that it returns.
     #[arg(long, value_name = "HEX")]
     pub context: Option<String>,
     #[command(flatten)]
@@ -176,7 +176,7 @@ pub struct DeleteArgs {
 #[derive(Debug, Args)]
 pub struct WatchArgs {
     pub bucket: String,
-    /// End after so many lines.
+    /// Exit after this many lines.
     #[arg(long, value_name = "COUNT")]
     pub limit: Option<u64>,
 }
@@ -184,10 +184,10 @@ pub struct WatchArgs {
 #[derive(Debug, Args)]
 pub struct KeysArgs {
     pub bucket: String,
-    /// Only keys that begin with it; `\xHH` stands for a byte, `\\` for a backslash.
+    /// Only keys with this prefix; `\xHH` stands for a byte, `\\` for a backslash.
     #[arg(long, default_value = "", value_name = "TEXT", value_parser = unescape)]
     pub prefix: Bytes,
-    /// The most keys to print [default: all].
+    /// Maximum number of keys to print [default: all].
     #[arg(long, value_name = "COUNT")]
     pub limit: Option<u64>,
 }
@@ -195,16 +195,16 @@ pub struct KeysArgs {
 /// How a write is acknowledged.
 #[derive(Debug, Args)]
 pub struct WriteArgs {
-    /// Acknowledgements to wait for, in place of the bucket's W.
+    /// Acknowledgements to wait for; overrides the bucket's W.
     #[arg(long)]
     pub w: Option<u32>,
-    /// Of those, how many must be among the key's N primaries.
+    /// Acknowledgements that must come from the key's N primaries.
     #[arg(long)]
     pub pw: Option<u32>,
-    /// When a replica says that it has the write, in place of the bucket's choice.
+    /// When a replica acknowledges the write; overrides the bucket's setting.
     #[arg(long)]
     pub ack: Option<AckChoice>,
-    /// Of the acknowledgements, how many must be from the disk, whatever --ack says.
+    /// Acknowledgements that must be durable, regardless of --ack.
     #[arg(long)]
     pub dw: Option<u32>,
 }
@@ -213,22 +213,22 @@ pub struct WriteArgs {
 pub enum BucketCommand {
     /// Create a bucket.
     Create(Box<CreateBucket>),
-    /// Change the properties of a bucket that are named, and print each as it was and is; all others stay.
+    /// Change only the given properties of a bucket, and print their old and new values.
     Set(Box<SetBucket>),
     /// Show the properties of a bucket.
     Describe { bucket: String },
     /// Show all buckets.
     List,
-    /// Remove a bucket and all that it holds, for good. The name can be used again at once.
+    /// Permanently remove a bucket and all its data. The name can be reused immediately.
     Remove {
         bucket: String,
-        /// Also if it still holds keys.
+        /// Remove the bucket even if it still holds keys.
         #[arg(long)]
         force: bool,
     },
-    /// Print the keys under which several values stand.
+    /// Print the keys that have several concurrent values.
     Conflicts(bucket::Conflicts),
-    /// Say which existing keys a validator would refuse, before it is bound. Changes nothing.
+    /// List the existing keys that a validator would refuse, before it is bound. Changes nothing.
     Validate(bucket::Validate),
 }
 
@@ -243,17 +243,17 @@ pub enum PluginCommand {
         /// `name@version`, the name if it has one version, or the first digits of the digest.
         plugin: String,
     },
-    /// Start a plugin: a small project that works as it is.
+    /// Create a small, working plugin project.
     New(NewPlugin),
     /// Build a plugin's project, and check it as a node would.
     Build(BuildPlugin),
-    /// What plugins cost on the asked node, and how their calls ended.
+    /// Show the resource use of plugins on the node, and the outcomes of their calls.
     Stats { bucket: Option<String> },
-    /// What a plugin has logged on the asked node, and why its calls failed.
+    /// Show a plugin's log on the node, and why its calls failed.
     Logs {
-        /// Its name, or the first digits of its digest.
+        /// The plugin's name, or the first digits of its digest.
         plugin: String,
-        /// The latest so many lines [default: all that the node has].
+        /// Number of latest lines to show [default: all that the node has].
         #[arg(
             long,
             value_name = "COUNT",
@@ -264,20 +264,21 @@ pub enum PluginCommand {
     },
     #[command(flatten)]
     Versions(Versions),
-    /// Say what an upload would say, without a server: form, samples, laws; and try the author's fixtures.
+    /// Run the upload checks (form, samples, laws) and the author's fixtures, without a server.
     Test(Box<TestPlugin>),
-    /// Try a counterexample of a law check again.
+    /// Replay a counterexample from a law check.
     Replay {
-        /// JSON file of `rejoin plugin test --evidence`, or of a node's `evidence` folder.
+        /// JSON file from `rejoin plugin test --evidence`, or from a node's `evidence` folder.
         evidence: PathBuf,
-        /// The plugin, or a mended one [default: the one with the digest of the evidence, beside it or in build].
+        /// The plugin, or a fixed version
+        /// [default: the plugin whose digest the evidence names, next to it or in build].
         #[arg(long, value_name = "FILE")]
         plugin: Option<PathBuf>,
         /// The bucket's validator, if the evidence names one.
         #[arg(long, value_name = "FILE")]
         validator: Option<PathBuf>,
     },
-    /// Show one plugin: a file, or a name or digest of the cluster's.
+    /// Show one plugin: a file, or the name or digest of an uploaded plugin.
     Inspect { plugin: String },
 }
 

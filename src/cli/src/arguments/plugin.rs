@@ -1,33 +1,33 @@
-//! What can be typed behind `rejoin plugin` about versions: activation, the way back, and what is tried.
+//! Arguments of the `rejoin plugin` commands for versions: activation, rollback and shadow resolvers.
 
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub enum Versions {
-    /// Bind a plugin to a bucket, once every member has it and finds the same on its samples.
+    /// Bind a plugin to a bucket, once every member has it and computes the same results on its samples.
     Activate(Box<Activate>),
-    /// Bind again what was bound before. What was merged meanwhile is undone by `unmerge`.
+    /// Restore an earlier binding. Use `unmerge` to undo the merges made since.
     Rollback {
         bucket: String,
-        /// Epoch to go back to, as `history` shows it [default: the one before].
+        /// Epoch to go back to, as `history` shows it [default: the previous epoch].
         #[arg(long, value_name = "EPOCH")]
         to: Option<u64>,
     },
-    /// Show what is bound to a bucket, and what was.
+    /// Show the current and past plugin bindings of a bucket.
     History { bucket: String },
-    /// Stop asking the resolver of a bucket: siblings are answered and kept.
+    /// Stop calling the resolver of a bucket: siblings are returned and kept.
     Pause { bucket: String },
-    /// Ask the resolver of a bucket again.
+    /// Resume calling the resolver of a bucket.
     Resume { bucket: String },
-    /// Undo what a resolver merged that is no longer bound: put its inputs back through the resolver of now.
+    /// Undo the merges of a resolver that is no longer bound: merge their inputs again with the current resolver.
     Unmerge(Unmerge),
-    /// Ask a resolver beside the bound one, and only compare.
+    /// Run a shadow resolver alongside the bound resolver, only to compare their results.
     Shadow(Box<ShadowArgs>),
-    /// Show how the resolver that is tried compares.
+    /// Show how the shadow resolver's results compare with the bound resolver's.
     ShadowReport {
         bucket: String,
-        /// Not what was compared so far: replay the siblings that stand in the bucket, and the inputs of merges that are kept.
+        /// Replay the bucket's stored siblings and kept merge inputs, instead of showing the comparisons so far.
         #[arg(long)]
         replay: bool,
     },
@@ -38,22 +38,22 @@ pub struct Activate {
     pub bucket: String,
     /// `name@version`, the name if it has one version, or the first digits of the digest.
     pub plugin: String,
-    /// As what it is bound [default: what it exports; a resolver if it is both].
+    /// Role to bind the plugin in [default: the role that it exports; resolver if it exports both].
     #[arg(long)]
     pub role: Option<RoleChoice>,
-    /// File that is handed to the plugin with every call [default: as it is].
+    /// File passed to the plugin with every call [default: the current params].
     #[arg(long, value_name = "FILE")]
     pub params_file: Option<PathBuf>,
-    /// Fuel of one call [default: as somebody chose it, or what the plugin was measured to need].
+    /// Fuel limit per call [default: the current limit if it was set explicitly, otherwise the plugin's measured need].
     #[arg(long, value_name = "UNITS")]
     pub fuel: Option<u64>,
-    /// Whether a put stores what the resolver makes of its value and the siblings that it did not see.
+    /// Whether a put merges its value with concurrent siblings through the resolver, and stores the result.
     #[arg(long, value_name = "BOOL")]
     pub merge_on_put: Option<bool>,
-    /// A member that need not have it now; it answers siblings until it has. May be given several times.
+    /// A member that need not have the plugin yet; it returns siblings until it does. May be given several times.
     #[arg(long, value_name = "NODE")]
     pub without: Vec<String>,
-    /// Only look whether all members are ready and agree.
+    /// Only check whether all members are ready and agree.
     #[arg(long)]
     pub dry_run: bool,
 }
@@ -68,13 +68,13 @@ pub enum RoleChoice {
 #[derive(Debug, Args)]
 pub struct Unmerge {
     pub bucket: String,
-    /// Epoch since which merges are undone, or the plugin whose [default: what was bound last].
+    /// Undo the merges since this epoch, or the merges by this plugin [default: the previously bound plugin].
     #[arg(long, value_name = "EPOCH|PLUGIN")]
     pub from: Option<String>,
-    /// Only count what would be done.
+    /// Only count the changes; do not make them.
     #[arg(long)]
     pub dry_run: bool,
-    /// Go on from here, as an unmerge that broke off has printed it.
+    /// Resume from this position, as printed by an interrupted unmerge.
     #[arg(long, value_name = "HEX")]
     pub token: Option<String>,
 }
@@ -82,19 +82,20 @@ pub struct Unmerge {
 #[derive(Debug, Args)]
 pub struct ShadowArgs {
     pub bucket: String,
-    /// As with `activate`.
+    /// The shadow resolver, named as in `activate`.
     #[arg(required_unless_present = "off")]
     pub plugin: Option<String>,
-    /// File that is handed to it with every call [default: the resolver's params].
+    /// File passed to the shadow resolver with every call [default: the resolver's params].
     #[arg(long, value_name = "FILE")]
     pub params_file: Option<PathBuf>,
-    /// Fuel of one call [default: the resolver's].
+    /// Fuel limit per call
+    /// [default: the resolver's limit if it was set explicitly, otherwise the plugin's measured need].
     #[arg(long, value_name = "UNITS")]
     pub fuel: Option<u64>,
-    /// Of a hundred questions, how many it is asked.
+    /// Percentage of resolver calls that also go to the shadow resolver.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u8).range(1..=100), value_name = "COUNT")]
     pub percent: u8,
-    /// No longer ask one.
+    /// Stop running the shadow resolver.
     #[arg(long, conflicts_with = "plugin")]
     pub off: bool,
 }

@@ -1,6 +1,6 @@
-//! What `rejoin serve` takes.
+//! Arguments of `rejoin serve`.
 //!
-//! Invariant: what is given here goes before the file, and what is not is left to it.
+//! Invariant: these arguments override the configuration file; omitted settings come from the file.
 
 use clap::Args;
 use std::net::SocketAddr;
@@ -11,13 +11,13 @@ pub struct Serve {
     /// TOML file; see docs/configuration.md.
     #[arg(long, env = "REJOIN_CONFIG", value_name = "FILE")]
     pub config: PathBuf,
-    /// This node's name, in place of the file's.
+    /// This node's name; overrides the configuration file.
     #[arg(long, env = "REJOIN_NODE", value_name = "NAME")]
     pub node: Option<String>,
-    /// Data folder, in place of the file's.
+    /// Data folder; overrides the configuration file.
     #[arg(long, env = "REJOIN_DATA", value_name = "FOLDER")]
     pub data: Option<PathBuf>,
-    /// Where to listen for clients, in place of the file's.
+    /// Where to listen for clients; overrides the configuration file.
     #[arg(
         long,
         alias = "bind-client",
@@ -25,16 +25,16 @@ pub struct Serve {
         value_name = "ADDRESS"
     )]
     pub client: Option<SocketAddr>,
-    /// Where to listen for other nodes, in place of the file's.
+    /// Where to listen for other nodes; overrides the configuration file.
     #[arg(long, alias = "bind-peer", env = "REJOIN_PEER", value_name = "ADDRESS")]
     pub peer: Option<SocketAddr>,
     /// Where to listen for `GET /metrics` and `GET /healthz`.
     #[arg(long, env = "REJOIN_METRICS", value_name = "ADDRESS")]
     pub metrics: Option<SocketAddr>,
-    /// Where clients find this node, if that is not where it listens.
+    /// Address at which clients reach this node, if it differs from the listen address.
     #[arg(long, env = "REJOIN_ADVERTISE_CLIENT", value_name = "HOST:PORT")]
     pub advertise_client: Option<String>,
-    /// Where other nodes find this node, if that is not where it listens.
+    /// Address at which other nodes reach this node, if it differs from the listen address.
     #[arg(long, env = "REJOIN_ADVERTISE_PEER", value_name = "HOST:PORT")]
     pub advertise_peer: Option<String>,
     /// Peer address of a member, for a node that joins; may be given several times.
@@ -43,14 +43,14 @@ pub struct Serve {
     /// File with the secret that admits nodes to the cluster.
     #[arg(long, env = "REJOIN_JOIN_TOKEN_FILE", value_name = "FILE")]
     pub join_token_file: Option<PathBuf>,
-    /// Go without certificates: plain text, on loopback only.
+    /// Run without certificates: plain text, on loopback only.
     #[arg(long)]
     pub insecure: bool,
-    /// Take the place of another process of this name that runs: the other nodes end their connections with it. They refuse
-    /// a second process without this.
+    /// Take over from a running process with the same node name: the other nodes disconnect from that process. Without
+    /// this flag, they refuse the second process.
     #[arg(long)]
     pub take_over: bool,
-    /// End when the process that started this one ends.
+    /// Exit when the parent process exits.
     #[arg(long, hide = true)]
     pub with_parent: bool,
 }

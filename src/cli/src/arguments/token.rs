@@ -1,34 +1,33 @@
-//! What `rejoin token` takes, and how a client says who it is.
+//! Arguments of `rejoin token`, and the token option of client commands.
 //!
-//! Invariant: no secret stands on a command line, only the name of the file that it is in.
+//! Invariant: the command line names the file that holds a secret, never the secret itself.
 
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use std::time::Duration;
 
 const DAY_S: u64 = 24 * 60 * 60;
-/// The longest that a token may be made for: ten years.
+/// The maximum lifetime of a token: ten years.
 const LIFE_DAYS_MAX: u64 = 3_650;
 
-/// By what the caller is known.
+/// The caller's credentials.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Credential {
-    /// File with the token that says who asks, readable by its owner alone; the variable REJOIN_TOKEN may hold the
-    /// token itself.
+    /// File with the caller's token, readable only by its owner. Alternatively, set REJOIN_TOKEN to the token itself.
     #[arg(long, global = true, env = "REJOIN_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Draw a token, and say what to put into the access file. It is shown once.
+    /// Generate a token, and print its entry for the access file. The token is shown only once.
     New {
-        /// Of whom it is; the access file says what he may do.
+        /// Name of the caller; the access file defines its grants.
         name: String,
-        /// How long it is taken: days (`90d`) or hours (`12h`) [default: until it is taken out of the file].
+        /// Lifetime of the token in days (`90d`) or hours (`12h`) [default: until it is removed from the access file].
         #[arg(long, value_name = "TIME", value_parser = life)]
         expires: Option<Duration>,
-        /// Write the token into this new file, readable by its owner alone, rather than show it.
+        /// Write the token to this new file, readable only by its owner, instead of printing it.
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
