@@ -1,6 +1,6 @@
 //! The requests of one bucket, with their options (Dynamo 4.1).
 //!
-//! Checks names before anything is sent. A session's bucket carries contexts along by itself.
+//! Checks names before anything is sent. A session's bucket passes contexts automatically.
 //!
 //! Invariant: a request that is never awaited sends nothing.
 
@@ -19,20 +19,20 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// What becomes of a request.
+/// The future result of a request.
 pub type RequestFuture<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
 
-/// A bucket of the cluster, and whose eyes it is seen with.
+/// A handle to a bucket, optionally tied to a session.
 #[derive(Debug, Clone)]
 pub struct Bucket {
     pub(super) name: String,
     pub(super) fresh: Arc<Fresh>,
     pub(super) deadline: Duration,
-    /// Of the session, if there is one. Guards the map; never held over an await.
+    /// The session's contexts, if there is a session. The lock is never held over an await.
     pub(super) remembered: Option<Arc<Mutex<SessionContexts>>>,
 }
 
-/// A get on its way; await it.
+/// A get request; await it to send it.
 #[derive(Debug)]
 #[must_use = "a get is sent when it is awaited"]
 pub struct Get {
@@ -41,7 +41,7 @@ pub struct Get {
     r: Option<u32>,
 }
 
-/// A put on its way; await it.
+/// A put request; await it to send it.
 #[derive(Debug)]
 #[must_use = "a put is sent when it is awaited"]
 pub struct Put {
@@ -50,7 +50,7 @@ pub struct Put {
     context: Option<OpaqueContext>,
 }
 
-/// A delete on its way; await it.
+/// A delete request; await it to send it.
 #[derive(Debug)]
 #[must_use = "a delete is sent when it is awaited"]
 pub struct Delete {
@@ -69,8 +69,8 @@ impl Bucket {
         }
     }
 
-    /// Stores a value. With a context it replaces what that has seen, without one it stands beside; in a
-    /// session the latest context of the key is passed unless another one is.
+    /// Stores a value. It replaces the versions that the context covers; without a context it becomes a sibling. In a
+    /// session, the default context is the key's latest.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Put {
         Put {
             bucket: self.clone(),
@@ -84,7 +84,7 @@ impl Bucket {
         }
     }
 
-    /// Deletes what the context has seen; without one, what the coordinator holds.
+    /// Deletes the versions that the context covers; without a context, all versions that the coordinator holds.
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Delete {
         Delete {
             bucket: self.clone(),
@@ -139,13 +139,13 @@ impl Bucket {
 }
 
 impl Get {
-    /// Replicas to wait for, in place of the bucket's R.
+    /// Replicas to wait for; overrides the bucket's R.
     pub fn r(mut self, r: u8) -> Self {
         self.r = Some(u32::from(r));
         self
     }
 
-    /// In place of the client's; 10 s at most.
+    /// Overrides the client's deadline; 10 s at most.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.bucket.deadline = deadline;
         self
@@ -181,19 +181,19 @@ impl IntoFuture for Get {
 }
 
 impl Put {
-    /// Of the get or put before.
+    /// The context from the previous get or put.
     pub fn context(mut self, context: OpaqueContext) -> Self {
         self.context = Some(context);
         self
     }
 
-    /// Acknowledgements to wait for, in place of the bucket's W.
+    /// Acknowledgements to wait for; overrides the bucket's W.
     pub fn w(mut self, w: u8) -> Self {
         self.asked.w = Some(u32::from(w));
         self
     }
 
-    /// When a replica says that it has the write, in place of the bucket's choice.
+    /// When a replica acknowledges the write; overrides the bucket's setting.
     pub fn ack(mut self, ack: Ack) -> Self {
         self.asked.ack = ack_choice(ack);
         self
@@ -210,7 +210,7 @@ impl Put {
         self
     }
 
-    /// In place of the client's; 10 s at most.
+    /// Overrides the client's deadline; 10 s at most.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.bucket.deadline = deadline;
         self
@@ -236,7 +236,7 @@ impl IntoFuture for Put {
 }
 
 impl Delete {
-    /// Of the get or put before.
+    /// The context from the previous get or put.
     pub fn context(mut self, context: OpaqueContext) -> Self {
         self.context = Some(context);
         self
@@ -248,13 +248,13 @@ impl Delete {
         self
     }
 
-    /// When a replica says that it has the delete, in place of the bucket's choice.
+    /// When a replica acknowledges the delete; overrides the bucket's setting.
     pub fn ack(mut self, ack: Ack) -> Self {
         self.asked.ack = ack_choice(ack);
         self
     }
 
-    /// In place of the client's; 10 s at most.
+    /// Overrides the client's deadline; 10 s at most.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.bucket.deadline = deadline;
         self

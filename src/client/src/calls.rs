@@ -1,8 +1,8 @@
-//! Gets and puts on their way: which node is asked, and which one next (Dynamo 5, 6.4).
+//! Sends gets and puts, trying one node after another (Dynamo 5, 6.4).
 //!
-//! What a failure means is for `retry` to say, who can be asked for `placement`.
+//! `retry` classifies failures, and `placement` lists the candidate nodes.
 //!
-//! Invariant: a call ends by its deadline, and a put is under way at one node at a time.
+//! Invariant: a call ends by its deadline, and a put is in flight at one node at a time.
 
 use crate::error::Error;
 use crate::membership::{Membership, within};
@@ -31,14 +31,14 @@ pub enum Write {
 struct Call<'a> {
     membership: &'a Membership,
     key: &'a Key,
-    /// Of the key's bucket: how many of the owners keep the key.
+    /// N of the key's bucket: the number of owners that store the key.
     n: u8,
     fastest: Option<NodeId>,
     deadline: Instant,
     attempts: u32,
 }
 
-/// Leave to send one request to one node.
+/// A permit to send one request to one node.
 struct Turn {
     line: Arc<NodeChannel>,
     /// How long the answer may take.
@@ -48,21 +48,21 @@ struct Turn {
 
 /// Why a node is not asked.
 enum NoTurn {
-    /// It has too many requests of this client under way, or no address.
+    /// The node has too many in-flight requests from this client, or no address.
     Skip,
     /// Attempts or time are used up.
     Over,
 }
 
-/// Which answer of a get is taken.
+/// The condition for accepting the reply to a get.
 pub struct ReadRequirement<F> {
-    /// The others are asked for again, elsewhere.
+    /// Whether a reply is acceptable; if not, another node is tried.
     pub fits: F,
-    /// One that does not fit will do where no node has one that does.
+    /// Accept a stale reply if no node has an acceptable one.
     pub may_be_behind: bool,
 }
 
-/// A get from any node that keeps the key, whose answer is the one that is wanted.
+/// Tries the key's nodes until a reply meets the requirement.
 pub async fn get(
     membership: &Membership,
     key: &Key,
@@ -77,7 +77,7 @@ pub async fn get(
     }
 }
 
-/// The last answer that did not fit is left in `behind`.
+/// Leaves the last stale reply in `behind`.
 async fn get_fitting(
     membership: &Membership,
     key: &Key,
@@ -117,7 +117,7 @@ async fn get_fitting(
     Err(last)
 }
 
-/// A put at a node that keeps the key, at first the one that its context names as the fastest.
+/// Sends a put to a replica of the key, starting with the node that its context names as the fastest.
 pub async fn put(
     membership: &Membership,
     key: &Key,
@@ -191,7 +191,7 @@ impl<'a> Call<'a> {
         placement.candidates(self.key, self.n, fastest, turn, |url| nodes.is_avoided(url))
     }
 
-    /// Waits for a place at a node, half of the time that is left at most.
+    /// Waits for a request slot at a node, for at most half of the remaining time.
     async fn turn(&mut self, target: &Target) -> Result<Turn, NoTurn> {
         if !self.may_try() {
             return Err(NoTurn::Over);
@@ -210,7 +210,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// What the user is told if nothing better comes, or at once if nothing may follow.
+    /// The error to return if no later attempt succeeds, or immediately if no retry is allowed.
     fn judge(&self, line: &NodeChannel, judged: Judged) -> Result<Error, Error> {
         match judged.is_node_unwell {
             true => {
@@ -240,7 +240,7 @@ impl Write {
     }
 }
 
-/// Who answered the get before this put fastest (5). What is no context is for a node to refuse.
+/// The node that answered the preceding get fastest (Dynamo 5). An invalid context is left for the node to refuse.
 fn fastest(key: &Key, bytes: &Bytes) -> Option<NodeId> {
     let context = context::Context::decode(bytes.clone(), key);
     context.ok().and_then(|context| context.fastest)

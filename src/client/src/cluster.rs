@@ -17,7 +17,7 @@
 //! # }
 //! ```
 //!
-//! Invariant: clones share connections and ring; the last one that goes ends the refreshing.
+//! Invariant: clones share the connections and the ring; dropping the last clone stops the ring refresh.
 
 use crate::bucket::Bucket;
 use crate::error::Error;
@@ -33,19 +33,19 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// What a client may be told besides where to begin.
+/// Client settings other than the seed addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
-    /// Where nodes are found, by name; wins over what their ring says. For clusters behind something that
-    /// translates addresses, or whose configuration does not tell them.
+    /// Node addresses by name, which override those in the ring. For clusters that are behind address translation or do
+    /// not advertise their addresses.
     pub addresses: BTreeMap<String, String>,
-    /// Of a request that has none of its own.
+    /// The default deadline of a request.
     pub deadline: Duration,
-    /// Between two downloads of the ring while nothing looks stale.
+    /// The interval between ring downloads while the ring does not appear stale.
     pub refresh_interval: Duration,
     /// How connections are secured; none: in plain text.
     pub tls: Option<Tls>,
-    /// Shown to every node with every request; for clusters that have to know who asks.
+    /// The token sent with every request, for clusters that require authentication.
     pub token: Option<BearerToken>,
 }
 
@@ -68,10 +68,10 @@ pub struct Client {
     deadline: Duration,
 }
 
-/// A client that remembers what it has seen of each key (the latest 1024): a put after a get needs no context, and
-/// a get never shows less than what the session has read or written before, of that which is older than 20 s if any node
-/// that answers still has it: nodes forget deletes. For one task at a time: of two that use
-/// the same key at once, one may replace what only the other has looked at.
+/// A client that remembers the contexts of its latest 1024 keys, so a put after a get needs no explicit context. A get
+/// never returns a state older than the session has read or written. After 20 s this holds only if a responding node
+/// still has that state, because nodes reap tombstones. Use a session from one task at a time: if two tasks use the
+/// same key concurrently, one may replace a version that only the other has read.
 #[derive(Debug, Clone)]
 pub struct Session {
     client: Client,
@@ -84,7 +84,7 @@ impl Client {
         Self::with_options(seeds, Options::default()).await
     }
 
-    /// As `connect`, to nodes that are found at these addresses, by name, whatever their ring says.
+    /// Like `connect`, with node addresses by name that override those in the ring.
     pub async fn with_addresses<N: Into<String>, A: Into<String>>(
         addresses: impl IntoIterator<Item = (N, A)>,
     ) -> Result<Self, Error> {
@@ -100,7 +100,7 @@ impl Client {
         Self::with_options(seeds, options).await
     }
 
-    /// As `connect`, with choices.
+    /// Like `connect`, with options.
     pub async fn with_options<S: AsRef<str>>(
         seeds: impl IntoIterator<Item = S>,
         options: Options,
@@ -126,7 +126,7 @@ impl Client {
         })
     }
 
-    /// A bucket, whether or not it exists: that is found out by the first request.
+    /// A handle to a bucket. Its existence is not checked until the first request.
     pub fn bucket(&self, name: impl Into<String>) -> Bucket {
         Bucket {
             name: name.into(),
@@ -149,7 +149,7 @@ impl Client {
         Watch::start(Arc::clone(&self.fresh), bucket.into()).await
     }
 
-    /// Of the ring that the client works by.
+    /// The hash of the client's current ring.
     pub fn ring_hash(&self) -> u64 {
         self.fresh.membership.placement().hash()
     }

@@ -1,6 +1,6 @@
-//! What a client is told when a request has no result.
+//! The errors of client requests.
 //!
-//! Invariant: every error says what may be stored: nothing, or nobody knows (law 8).
+//! Invariant: every error says either that nothing was stored or that the outcome is unknown (law 8).
 
 /// Why a request has no result.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -8,7 +8,7 @@ pub enum Error {
     /// The request itself is at fault. Nothing was stored; the same request will not succeed.
     #[error("{message} ({reason})")]
     Refused { reason: String, message: String },
-    /// No node took the put, and each said so or was not even reached. Nothing was stored; a retry is safe.
+    /// Every node tried either declined the put or was unreachable. Nothing was stored; a retry is safe.
     #[error("nothing was stored: {message} ({reason}); a retry is safe")]
     NotStored { reason: String, message: String },
     /// The put may be stored, now or later. Not retried: a second one would be a second write. Get the key first.
@@ -19,13 +19,13 @@ pub enum Error {
     /// No node answered the get in time. Nothing was changed; a retry is safe.
     #[error("no answer before the deadline: {message}; a retry is safe")]
     Unanswered { message: String },
-    /// The nodes that answered the get lack what this session has seen: those that have it could not be asked.
+    /// The responding nodes lack versions that this session has seen, and the nodes that have them were unreachable.
     /// Nothing was changed; a retry is safe.
     #[error(
         "the nodes that answered do not have what this session wrote or read before; retry, or raise r"
     )]
     Behind,
-    /// No node gave a ring that could be believed. Nothing was asked of the cluster; a retry is safe.
+    /// No node returned a valid ring. The request was not sent; a retry is safe.
     #[error("no node told the members of the cluster: {message}; check the addresses")]
     NoRing { message: String },
 }

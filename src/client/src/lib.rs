@@ -1,7 +1,7 @@
-//! A client that knows the ring and asks the right node at once (Dynamo 6.4).
+//! A ring-aware client that sends each request directly to a replica of its key (Dynamo 6.4).
 //!
 //! Downloads members and owners from any node, finds the partition of a key as the nodes do, sends puts
-//! straight to a node of the preference list and gets to any replica. Resolves nothing: that is the nodes'.
+//! straight to a node of the preference list and gets to any replica. Only the nodes resolve siblings.
 //!
 //! Invariant: a put is sent a second time only if it is certain that the first one stored nothing.
 

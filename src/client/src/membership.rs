@@ -1,9 +1,9 @@
-//! What a client knows of the cluster, and how it keeps that fresh (Dynamo 6.4).
+//! The client's view of the cluster, and its refresh (Dynamo 6.4).
 //!
-//! Pulls the ring from any node: at first, every ten seconds, and at once when a reply shows that it is old. Sends
-//! no gets and puts.
+//! Downloads the ring from any node: at startup, every ten seconds, and as soon as a reply shows that it is stale.
+//! Sends no gets or puts.
 //!
-//! Invariant: a ring that was not believed changes nothing; two downloads are at least a gap apart.
+//! Invariant: an invalid ring is ignored, and there is a minimum interval between two downloads.
 
 use crate::error::Error;
 use crate::nodes::{NodeChannel, Nodes};
@@ -30,16 +30,16 @@ use tonic::{Request, Status};
 pub struct Membership {
     pub nodes: Nodes,
     seeds: Vec<Arc<str>>,
-    /// By the names of nodes; they win over what the ring says.
+    /// Addresses by node name; they override those in the ring.
     addresses: BTreeMap<String, String>,
     placement: watch::Sender<Arc<RoutingTable>>,
-    /// Somebody has noticed that the ring is old.
+    /// Signals that the ring is stale.
     stale: Notify,
     /// N of the buckets that were used. Guards the map; never held over an await.
     replicas: Mutex<BTreeMap<BucketName, u8>>,
 }
 
-/// A membership that is kept fresh as long as somebody holds this.
+/// Keeps refreshing the membership until it is dropped.
 #[derive(Debug)]
 pub struct Fresh {
     pub membership: Arc<Membership>,
@@ -53,7 +53,7 @@ impl Drop for Fresh {
 }
 
 impl Fresh {
-    /// Asks the seeds for the ring, and goes on asking every `interval`.
+    /// Asks the seeds for the ring, and refreshes it every `interval`.
     pub async fn start(
         seeds: Vec<Arc<str>>,
         addresses: BTreeMap<String, String>,
@@ -83,19 +83,19 @@ impl Membership {
         Arc::clone(&self.placement.borrow())
     }
 
-    /// Told whenever the ring or an address changes.
+    /// A receiver that is notified whenever the ring or an address changes.
     pub fn watch(&self) -> watch::Receiver<Arc<RoutingTable>> {
         self.placement.subscribe()
     }
 
-    /// A node works by the ring with this hash; none from a node that does not say.
+    /// Handles the ring hash in a node's reply, if the node reported one.
     pub fn on_ring_hash(&self, hash: u64) {
         if hash != 0 && hash != self.placement.borrow().hash() {
             self.suspect();
         }
     }
 
-    /// The ring may be old: it is downloaded soon.
+    /// Schedules a download because the ring may be stale.
     pub fn suspect(&self) {
         self.stale.notify_one();
     }
@@ -239,7 +239,7 @@ async fn preference(
     within(timeout, cluster.preference_list(asked)).await
 }
 
-/// The first ring that a node tells and that can be believed.
+/// Downloads the first valid ring that a node returns.
 async fn download(
     nodes: &Nodes,
     urls: Vec<Arc<str>>,
@@ -279,7 +279,7 @@ async fn ring(line: &NodeChannel) -> Result<proto::RingResponse, Status> {
     within(timeout, cluster.ring(asked)).await
 }
 
-/// What the header asks of the node, kept here as well (law 12).
+/// Enforces the deadline from the request header on the client side too (law 12).
 pub(super) async fn within<T>(
     timeout: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
@@ -290,14 +290,14 @@ pub(super) async fn within<T>(
     }
 }
 
-/// Clients that were started together must not ask together.
+/// Adds jitter, so that clients started together do not refresh together.
 fn jittered(pause: Duration) -> Duration {
     pause.mul_f64(0.9 + 0.2 * rand::random::<f64>())
 }
 
 #[cfg(test)]
 impl Fresh {
-    /// Knows this ring, and asks nobody for another.
+    /// A membership with this ring and no refresh.
     pub fn knowing(placement: RoutingTable) -> Self {
         let membership = Arc::new(Membership {
             nodes: Nodes::default(),
@@ -317,7 +317,7 @@ impl Fresh {
 
 #[cfg(test)]
 impl Membership {
-    /// As if it had been downloaded.
+    /// Sets the ring as if it had been downloaded.
     pub fn knows(&self, placement: RoutingTable) {
         self.take(placement);
     }

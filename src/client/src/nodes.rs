@@ -2,8 +2,8 @@
 //!
 //! Knows addresses only. Connects when something is to be sent.
 //!
-//! Invariant: one connection for each address, with bounded requests on it; a node that fails is asked last
-//! until its time is up, not never.
+//! Invariant: each address has one connection, with a bounded number of requests. A failed node is tried last until its
+//! backoff ends, but is never excluded.
 
 use crate::tls::{AddressError, Tls, endpoint};
 use crate::token::{Bearer, BearerToken, Known};
@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
-/// A node that says nothing, not even to a ping, is gone.
+/// A node that does not even answer pings counts as down.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -26,7 +26,7 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub struct Nodes {
     bearer: Bearer,
-    /// Guards the list, and by what its connections are secured; never held over an await.
+    /// Guards the list, and the TLS settings; never held over an await.
     lines: Mutex<Lines>,
 }
 
@@ -40,7 +40,7 @@ struct Lines {
 #[derive(Debug)]
 pub struct NodeChannel {
     channel: Known,
-    /// A request holds one while it is under way.
+    /// Each in-flight request holds one permit.
     pub places: Arc<Semaphore>,
     /// Guards two numbers; never held over an await.
     health: Mutex<Health>,
@@ -48,13 +48,13 @@ pub struct NodeChannel {
 
 #[derive(Debug, Default)]
 struct Health {
-    /// One after the other, with no success between them.
+    /// The number of consecutive failures.
     failures: u32,
     avoided_until: Option<Instant>,
 }
 
 impl Nodes {
-    /// No connections yet; those to come are secured like this, and shown this token.
+    /// An empty pool whose connections will use these TLS settings and this token.
     pub fn secured(tls: Option<Tls>, token: Option<BearerToken>) -> Self {
         Self {
             bearer: Bearer::of(token),
@@ -65,9 +65,8 @@ impl Nodes {
         }
     }
 
-    /// Takes certificates whose files have changed, for all connections from now on; those that are open are closed once
-    /// the requests on them have ended. Files that cannot be used change nothing. Reads files: not for asynchronous
-    /// threads.
+    /// Reloads changed certificate files for new connections. Open connections close once their requests have finished.
+    /// Invalid files are ignored. Blocks on file I/O: do not call it on an async thread.
     pub fn look_again(&self) {
         let Some(before) = self.lines().tls.clone() else {
             return;
@@ -90,7 +89,7 @@ impl Nodes {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The line to `url`; opened, but not yet connected, if there is none.
+    /// The channel to `url`. A missing channel is created, but not yet connected.
     pub fn line(&self, url: &Arc<str>) -> Result<Arc<NodeChannel>, AddressError> {
         let mut lines = self.lines();
         if let Some(line) = lines.open.get(url) {
@@ -101,7 +100,7 @@ impl Nodes {
         Ok(line)
     }
 
-    /// Whether `url` has failed of late.
+    /// Whether `url` has failed recently.
     pub fn is_avoided(&self, url: &str) -> bool {
         self.lines()
             .open
@@ -109,7 +108,7 @@ impl Nodes {
             .is_some_and(|line| line.is_avoided())
     }
 
-    /// Closes the lines to everybody else, once the requests on them have ended.
+    /// Closes the channels to all other addresses, once their requests have finished.
     pub fn keep(&self, is_kept: impl Fn(&str) -> bool) {
         self.lines().open.retain(|url, _| is_kept(url));
     }
@@ -147,12 +146,13 @@ impl NodeChannel {
         until.is_some_and(|until| Instant::now() < until)
     }
 
-    /// It answered, whatever it said.
+    /// Records that the node replied, even if with an error.
     pub fn on_answer(&self) {
         *self.health() = Health::default();
     }
 
-    /// It did not answer: it is asked last for a while, longer each time. `dice` is drawn from 0 to 1.
+    /// Records that the node did not reply. It is tried last for a period that grows with each failure. `dice` is a
+    /// random number from 0 to 1.
     pub fn on_failure(&self, dice: f64) {
         let mut health = self.health();
         let longest = CLIENT_AVOID_MS << health.failures.min(16);

@@ -1,9 +1,9 @@
 //! The ring as a client has downloaded it: from a key to the nodes to ask, in order (Dynamo 4.3, 6.4).
 //!
-//! An immutable snapshot. Sends nothing; which nodes are well is told from outside.
+//! An immutable snapshot. Sends nothing; the caller supplies the health of the nodes.
 //!
-//! Invariant: a key falls into the same partition as at the nodes, for it is the same code; nobody is named
-//! twice, and everybody who may help is named.
+//! Invariant: the client and the nodes map a key to its partition with the same code. The candidates include every node
+//! that can serve the request, without duplicates.
 
 use crate::tls::is_secured;
 use rejoin_core::limits::MEMBERS_MAX;
@@ -27,11 +27,11 @@ pub struct RoutingTable {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
     pub url: Arc<str>,
-    /// Who is there; none if some node stands in for one whose address nobody knows.
+    /// The node at this address; none if another node is used because the intended node's address is unknown.
     pub node: Option<NodeId>,
 }
 
-/// Why a ring was not believed.
+/// Why a ring was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {
     #[error("its {0}")]
@@ -47,8 +47,8 @@ pub enum PlacementError {
 }
 
 impl RoutingTable {
-    /// Believes a ring that the node at `answered` told. `addresses` win over those that it knows; it stands in
-    /// itself for members without any.
+    /// Validates the ring returned by the node at `answered`. `addresses` override those in the ring. Requests for
+    /// members without an address go to that node.
     pub fn of(
         ring: proto::RingResponse,
         answered: &Arc<str>,
@@ -104,7 +104,7 @@ impl RoutingTable {
         })
     }
 
-    /// Equal to that of the nodes while nothing has changed.
+    /// The ring hash; equal to the nodes' hash while the ring is unchanged.
     pub fn hash(&self) -> u64 {
         self.hash
     }
@@ -119,14 +119,14 @@ impl RoutingTable {
         &owners[..owners.len().min(usize::from(n))]
     }
 
-    /// Every member, with where it is asked.
+    /// Every member, with the target for its requests.
     pub fn targets(&self) -> impl Iterator<Item = (&NodeId, &Target)> {
         self.targets.iter()
     }
 
-    /// All whom a request for `key` may be sent to, best first: `fastest` if it keeps the key (5), the other
-    /// primaries from place `turn` on, so that clients spread, and everybody else, who can pass it on. Whoever
-    /// `is_avoided` comes last.
+    /// The candidate nodes for `key`, best first: `fastest` if it stores the key (Dynamo 5); the other primaries,
+    /// starting at index `turn` to spread the load; then all other nodes, which can forward the request. Nodes for
+    /// which `is_avoided` is true come last.
     pub fn candidates(
         &self,
         key: &Key,
@@ -166,7 +166,7 @@ pub fn url(address: &str, scheme: &str) -> Arc<str> {
     }
 }
 
-/// A cluster speaks to its clients in one way: the way of the node that answered.
+/// The URL scheme of the responding node; all nodes of a cluster use the same scheme.
 pub fn scheme_of(url: &str) -> &'static str {
     match is_secured(url) {
         true => "https",
@@ -193,7 +193,7 @@ mod tests {
         Ring::new(partitions, (0..nodes).map(member).collect()).expect("a ring")
     }
 
-    /// As a node tells it; n0, who answers, knows the addresses of all but n1.
+    /// The ring as n0 returns it; n0 knows the addresses of all nodes except n1.
     fn told(ring: &Ring) -> proto::RingResponse {
         let member = |member: &Member| proto::Member {
             node: member.id.as_str().to_owned(),

@@ -1,9 +1,9 @@
-//! What a failed attempt means: whether another node may be asked, and what the user is told if not.
+//! Classifies a failed attempt: whether another node may be tried, and which error to return otherwise.
 //!
 //! Sends nothing and keeps no time.
 //!
-//! Invariant: a put may go on only if the node said `outcome: not-stored`, or HTTP/2 did that it was not processed, or the
-//! request never left this process because there was no connection to send it on.
+//! Invariant: a put is retried only if the node returned `outcome: not-stored`, HTTP/2 reported it as unprocessed, or
+//! the request never left this process because there was no connection.
 
 use crate::error::Error;
 use rejoin_core::limits::{CLIENT_BACKOFF_MS, CLIENT_BACKOFF_MS_MAX};
@@ -12,10 +12,10 @@ use std::time::Duration;
 use tonic::{Code, ConnectError, Status};
 use tonic_types::StatusExt as _;
 
-/// What is to be done about a failed attempt.
+/// The decision about a failed attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Judged {
-    /// What the user is told if nothing else succeeds.
+    /// The error to return if no other attempt succeeds.
     pub error: Error,
     /// Another attempt may follow.
     pub may_go_on: bool,
@@ -23,7 +23,7 @@ pub struct Judged {
     pub is_node_unwell: bool,
 }
 
-/// Why a node did not do what it was asked, in its own words.
+/// The error details that a node returned.
 struct Words {
     reason: String,
     is_not_stored: bool,
@@ -48,13 +48,13 @@ fn words(status: &Status) -> Option<Words> {
     })
 }
 
-/// Why nobody looked at a request.
+/// Why no node processed a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Unseen {
     /// There was no connection and none could be made, so not a byte of it went out.
     Unconnected,
-    /// The connection was about to end: the request was not put on it any more, or the node has told which was the last
-    /// stream that it took and this one is later (RFC 9113, 6.8 and 8.7), as a node does that stops.
+    /// The connection was closing. Either the request was not sent, or its stream is later than the last stream that
+    /// the node accepted (RFC 9113, 6.8 and 8.7). This happens when a node shuts down.
     TurnedBack,
 }
 
@@ -78,16 +78,16 @@ fn unseen(status: &Status) -> Option<Unseen> {
     None
 }
 
-/// A stream that the node took has another error, even if its connection ends right after the word that it will.
+/// A stream that the node accepted fails with a different error, even if the connection closes right after GOAWAY.
 fn is_turned_back(error: &h2::Error) -> bool {
     let is_refused = error.is_reset() && error.reason() == Some(h2::Reason::REFUSED_STREAM);
     error.is_remote() && (error.is_go_away() || is_refused)
 }
 
-/// The word of a node that does not know the bucket. Others may: it may just have started, or the bucket is new.
+/// The error reason for an unknown bucket. Other nodes may know it, if this node has just started or the bucket is new.
 pub const NO_SUCH_BUCKET: &str = "NO_SUCH_BUCKET";
 
-/// A get changes nothing, so it goes on unless the request is at fault.
+/// A get changes nothing, so it is retried unless the request is at fault.
 pub fn judge_get(status: &Status) -> Judged {
     let words = words(status);
     let is_unknown_there = words.as_ref().is_some_and(Words::is_of_no_bucket);
@@ -116,7 +116,7 @@ pub fn judge_get(status: &Status) -> Judged {
     }
 }
 
-/// A put at `node` goes on only with the proof that it stored nothing, and if another node may do better.
+/// A put at `node` is retried only with the proof that it stored nothing, and if another node may do better.
 pub fn judge_put(node: &str, status: &Status) -> Judged {
     let message = status.message().to_owned();
     if let Some(unseen) = unseen(status) {
@@ -156,7 +156,7 @@ pub fn judge_put(node: &str, status: &Status) -> Judged {
     }
 }
 
-/// The pause before attempt number `attempt`, counted from 1; `dice` is drawn from 0 to 1.
+/// The pause before attempt number `attempt`, counted from 1; `dice` is a random number from 0 to 1.
 pub fn backoff(attempt: u32, dice: f64) -> Duration {
     let longest = CLIENT_BACKOFF_MS << attempt.saturating_sub(1).min(16);
     let longest = longest.min(CLIENT_BACKOFF_MS_MAX) as f64;
@@ -208,7 +208,7 @@ mod tests {
         }
     }
 
-    /// What a put is told by a node that does this with its stream, the first of the connection.
+    /// The result of a put when the node sends these frames for its stream, the first of the connection.
     async fn told_after(frames: &'static [u8]) -> Status {
         use rejoin_wire::proto::v1::PutRequest;
         use rejoin_wire::proto::v1::kv_client::KvClient;

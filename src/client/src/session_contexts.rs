@@ -1,8 +1,8 @@
 //! The latest context of each key that a session has touched, so that its user need not carry them (Dynamo 4.1).
 //!
-//! Invariant: at most `CLIENT_CONTEXTS_MAX` keys; the one that was touched longest ago is forgotten first. A
-//! forgotten context makes a sibling, it loses nothing. What was seen longer ago than nodes remember deletes is no proof
-//! that an answer without it is behind.
+//! Invariant: holds at most `CLIENT_CONTEXTS_MAX` keys, and evicts the least recently used first. An evicted context
+//! causes a sibling, never data loss. A context older than the time for which nodes keep tombstones does not prove that
+//! a reply is stale.
 
 use bytes::Bytes;
 use rejoin_core::causality::context;
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 #[derive(Debug, Default)]
 pub struct SessionContexts {
     contexts: HashMap<Key, Known>,
-    /// By when they were touched.
+    /// The keys in order of last use.
     order: BTreeMap<u64, Key>,
     touches: u64,
 }
@@ -27,17 +27,17 @@ struct Known {
     context: Bytes,
 }
 
-/// What a session has seen of a key.
+/// The versions of a key that a session has seen.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// Empty if that is nothing, or forgotten.
+    /// Empty if the session has seen no version, or the context was evicted.
     pub context: Bytes,
-    /// Since then all nodes may have forgotten it: a delete by reaping, the bucket by its removal.
+    /// Whether all nodes may have dropped these versions since, by reaping a tombstone or removing the bucket.
     pub may_be_forgotten: bool,
 }
 
 impl SessionContexts {
-    /// What the session has seen of a key.
+    /// The versions of a key that the session has seen.
     pub fn get(&self, key: &Key, now: Instant) -> Seen {
         let Some(known) = self.contexts.get(key) else {
             return Seen::default();
@@ -49,7 +49,7 @@ impl SessionContexts {
         }
     }
 
-    /// The session has seen this now.
+    /// Records the latest context of a key.
     pub fn put(&mut self, key: &Key, context: Bytes, now: Instant) {
         if let Some(known) = self.contexts.remove(key) {
             self.order.remove(&known.touch);
@@ -73,11 +73,11 @@ impl SessionContexts {
     }
 }
 
-/// From here on a context may have been cut to fit its bound, and what it lacks shows nothing: the shortest one
-/// that is cut has five thousand bytes.
+/// From this size on, a context may have been truncated, so a missing entry proves nothing. The shortest truncated
+/// context has five thousand bytes.
 const COMPARED_BYTES_MAX: usize = CONTEXT_BYTES_MAX / 4;
 
-/// Whether `found` covers all that `seen` does. Bytes that are no contexts of `key` cover nothing.
+/// Whether `found` covers all that `seen` does. Bytes that are not a context of `key` cover nothing.
 pub fn covers(key: &Key, found: &Bytes, seen: &Bytes) -> bool {
     if found.len() > COMPARED_BYTES_MAX {
         return true;

@@ -1,7 +1,7 @@
-//! How a client secures its connections: whom it believes, and what it shows.
+//! The TLS settings of a client: trusted authorities and the client certificate.
 //!
-//! Certificates come as bytes in PEM form, or from files, which are then read again when they change. Nothing is believed
-//! that was not given: the authorities of the system are not asked.
+//! Certificates are given as PEM bytes, or as files that are reloaded when they change. Only the given authorities are
+//! trusted; the system's trust store is not used.
 //!
 //! Invariant: with certificates no connection is made in plain text, whatever the ring says, and none without an authority.
 
@@ -17,17 +17,17 @@ use std::path::{Path, PathBuf};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 use zeroize::Zeroizing;
 
-/// Whom a client believes, and what it shows.
+/// The authorities that a client trusts, and the certificate that it presents.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Tls {
     authorities: Vec<u8>,
     /// A certificate with its chain, and its key.
     shown: Option<(Vec<u8>, Zeroizing<Vec<u8>>)>,
-    /// Where all of it was read.
+    /// The files that these settings were read from.
     files: Option<TlsFiles>,
 }
 
-/// Where certificates and keys lie; PEM.
+/// The paths of the certificates and keys; PEM.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
     pub authorities: PathBuf,
@@ -35,7 +35,7 @@ pub struct TlsFiles {
     pub shown: Option<(PathBuf, PathBuf)>,
 }
 
-/// An address that no connection is made to, or certificates that cannot be used.
+/// An address or certificates that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     #[error("{0:?} is not an address like http://127.0.0.1:7001")]
@@ -55,7 +55,7 @@ pub enum AddressError {
 }
 
 impl Tls {
-    /// Believes servers whose certificates these authorities have signed; PEM, one or several.
+    /// Trusts servers whose certificates these authorities have signed; PEM, one or several.
     pub fn trusting(authorities: impl Into<Vec<u8>>) -> Result<Self, AddressError> {
         let authorities = authorities.into();
         let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&authorities).collect();
@@ -69,8 +69,8 @@ impl Tls {
         }
     }
 
-    /// As the files say, now and whenever they change: a client looks at them as often as at the ring. Connections that
-    /// are open go on with what they began with, until the requests on them have ended.
+    /// Loads the files. A client checks them for changes whenever it refreshes the ring. Open connections keep their
+    /// certificates until their requests have finished.
     pub fn from_files(files: TlsFiles) -> Result<Self, AddressError> {
         let tls = Self::trusting(read(&files.authorities)?)?;
         let tls = match &files.shown {
@@ -85,7 +85,7 @@ impl Tls {
         })
     }
 
-    /// What the files say now, if it is something else. Reads files: not for asynchronous threads.
+    /// The new settings, if the files have changed. Blocks on file I/O: do not call it on an async thread.
     pub(super) fn read_again(&self) -> Result<Option<Self>, AddressError> {
         let Some(files) = &self.files else {
             return Ok(None);
@@ -94,7 +94,7 @@ impl Tls {
         Ok((found != *self).then_some(found))
     }
 
-    /// And shows this certificate; PEM, with its chain.
+    /// Adds a client certificate; PEM, with its chain.
     pub fn showing(self, certificate: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Self {
         Self {
             shown: Some((certificate.into(), Zeroizing::new(key.into()))),
@@ -146,7 +146,7 @@ fn read_key(file: &Path) -> Result<Vec<u8>, AddressError> {
     }
 }
 
-/// Without the key.
+/// Omits the private key.
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shows = self.shown.is_some();
@@ -154,8 +154,8 @@ impl fmt::Debug for Tls {
     }
 }
 
-/// An address, secured as it says and as `tls` is able to, with windows in which a watch may wait for its reader without
-/// the connection being ended for its many small frames.
+/// The endpoint for an address, secured according to its scheme and `tls`. Its flow-control windows let a watch wait
+/// for its reader without the connection being closed for too many small frames.
 pub fn endpoint(url: &str, tls: Option<&Tls>) -> Result<Endpoint, AddressError> {
     let endpoint = Endpoint::from_shared(url.to_owned());
     let endpoint = endpoint

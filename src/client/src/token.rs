@@ -1,6 +1,6 @@
-//! The token by which a client is known, and its way into every request.
+//! The token that identifies a client, and the interceptor that adds it to every request.
 //!
-//! Draws no tokens and keeps none beyond the client.
+//! Generates no tokens, and keeps none after the client is dropped.
 //!
 //! Invariant: its text is in no `Debug` output, no error and no table of header compression.
 
@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 #[derive(Clone, PartialEq, Eq)]
 pub struct BearerToken(AsciiMetadataValue);
 
-/// A text that no token can be; it is not repeated here.
+/// The text is not a valid token. The error does not include the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this is no token: it has to be one line of printable characters, as `rejoin token new` shows it"
@@ -26,7 +26,7 @@ pub struct BearerToken(AsciiMetadataValue);
 pub struct TokenError;
 
 impl BearerToken {
-    /// From its text; white space around it is passed over.
+    /// Parses a token, ignoring surrounding white space.
     pub fn new(text: &str) -> Result<Self, TokenError> {
         let text = text.trim();
         let header = Zeroizing::new(format!("Bearer {text}").into_bytes());
@@ -48,7 +48,7 @@ impl fmt::Debug for BearerToken {
     }
 }
 
-/// A connection on which every request shows the token, if there is one.
+/// A connection on which every request carries the token, if there is one.
 pub type Known = InterceptedService<Channel, Bearer>;
 
 /// Puts the token into requests.

@@ -1,12 +1,12 @@
-//! What gets and puts give back, in plain types.
+//! The results of gets and puts, in plain types.
 //!
-//! Invariant: nothing that a node said about siblings is dropped on the way to the user.
+//! Invariant: all information that a node returns about siblings reaches the caller.
 
 use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
 
-/// What a client has seen of a key. Opaque; for the put or delete that follows, of the same key.
+/// The versions of a key that a client has seen. Opaque; pass it to the next put or delete of the same key.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OpaqueContext(pub Bytes);
 
@@ -20,13 +20,13 @@ pub struct Value {
     pub written_at_ms: u64,
 }
 
-/// What stands under a key.
+/// The values of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Found {
     Nothing,
-    /// The only value, or what the bucket's policy made of several.
+    /// The only value, or the result of resolving siblings by the bucket's policy.
     One(Value),
-    /// Values that nobody made one of, at least two, and why not.
+    /// Two or more unresolved values, and the reason why they were not resolved.
     Siblings {
         values: Vec<Value>,
         reason: String,
@@ -37,7 +37,7 @@ pub enum Found {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Read {
     pub found: Found,
-    /// Of all that was found, deletes included.
+    /// Covers all versions found, including tombstones.
     pub context: OpaqueContext,
     pub replicas_answered: u32,
     /// The address that was asked.
@@ -47,11 +47,11 @@ pub struct Read {
 /// The answer to a put or a delete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
-    /// Of this write and what the client had seen, never of siblings that it has not seen.
+    /// Covers this write and the versions that the client had seen, never siblings that it has not seen.
     pub context: OpaqueContext,
-    /// Live versions that stand under the key now.
+    /// The number of live versions that the key has now.
     pub siblings: u32,
-    /// What is stored in place of the value, if a merge on put made it.
+    /// The value stored instead, if a merge on put produced one.
     pub merged: Option<Value>,
     pub replicas_answered: u32,
     /// The node that made the write's dot.

@@ -1,9 +1,9 @@
 //! The changes of a bucket at all nodes, as one stream.
 //!
-//! Follows every member of the ring, each from where it was when a stream breaks. Tells keys, no values.
+//! Follows every member of the ring, and resumes a broken stream from its last position. Reports keys, not values.
 //!
-//! Invariant: a change of a copy at a node that is followed is told at least once, or `Resync` in its place;
-//! a change that all dots of were told is told once, as long as they are remembered.
+//! Invariant: each change of a replica on a followed node is reported at least once, or replaced by `Resync`. A change
+//! is not repeated if all its dots were reported and are still remembered.
 
 use crate::error::Error;
 use crate::membership::{Fresh, Membership, within};
@@ -22,35 +22,35 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-/// Two tries at a node that is silent.
+/// Long enough for two attempts at an unresponsive node.
 const START_TIMEOUT: Duration = Duration::from_millis(2 * CLIENT_RING_TIMEOUT_MS);
 
-/// What a watcher is told.
+/// An event of a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchEvent {
-    /// A copy of this key changed. The others follow; a get may not show it yet.
+    /// A replica of this key changed. The other replicas follow; a get may not show the change yet.
     Changed {
         key: Bytes,
-        /// The versions that stand in that copy now, deletes included; 64 of them at most.
+        /// The versions in that replica now, including tombstones; at most 64.
         dots: Vec<String>,
-        /// How many there are in all.
+        /// The total number of versions.
         standing: u32,
         /// Whether one of them holds a value.
         is_live: bool,
-        /// The wall-clock time from which on no value is shown although nothing is written; nobody tells when it has come.
+        /// The wall-clock time at which the key's last value expires. No event is sent at that time.
         live_until_ms: Option<u64>,
-        /// The address of the node that told it.
+        /// The address of the node that reported the change.
         told_by: String,
     },
-    /// Changes at this node were missed, or the bucket's resolver changed: list the keys of the bucket. What changes from
-    /// here on is told.
+    /// Changes at this node were missed, or the bucket's resolver changed: list the keys of the bucket. Later changes
+    /// are reported.
     Resync { told_by: String },
 }
 
 /// A stream of changes; dropping it ends it.
 #[derive(Debug)]
 pub struct Watch {
-    /// What was told before the last node was followed.
+    /// Events received before all nodes were followed.
     early: VecDeque<Heard>,
     heard: mpsc::Receiver<Heard>,
     told: Remembered,
@@ -59,11 +59,11 @@ pub struct Watch {
     fresh: Arc<Fresh>,
 }
 
-/// Which nodes serve the bucket, as far as they have said.
+/// The nodes that serve the bucket, according to their replies.
 #[derive(Debug, Default)]
 struct Known {
     serving: BTreeSet<Arc<str>>,
-    /// Their last word was that there is no such bucket.
+    /// The nodes whose latest reply was that the bucket does not exist.
     lacking: BTreeSet<Arc<str>>,
 }
 
@@ -82,15 +82,15 @@ struct Follower {
     bucket: String,
     url: Arc<str>,
     heard: mpsc::Sender<Heard>,
-    /// Of the last event; none before the first.
+    /// The position of the last event; none before the first.
     position: Bytes,
     /// Something may have been missed before the node was followed at all.
     is_late: bool,
-    /// Whether the watcher has been told that it watches.
+    /// Whether the start of the watch has been reported to the caller.
     has_begun: Arc<AtomicBool>,
 }
 
-/// Dots that were told, the latest of them.
+/// The most recently reported dots.
 #[derive(Debug, Default)]
 struct Remembered {
     dots: HashSet<String>,
@@ -99,7 +99,7 @@ struct Remembered {
 
 impl Watch {
     /// Resolves when each node is followed, has failed once or has left the ring, and after `START_TIMEOUT` at the latest;
-    /// the error is that of the last if none is followed.
+    /// if no node is followed, returns the last error.
     pub(super) async fn start(fresh: Arc<Fresh>, bucket: String) -> Result<Self, Error> {
         let (sender, mut heard) = mpsc::channel(CLIENT_EVENTS_MAX);
         let membership = Arc::clone(&fresh.membership);
@@ -239,13 +239,13 @@ fn is_of_no_bucket(error: &Error) -> bool {
     matches!(error, Error::Refused { reason, .. } if reason == NO_SUCH_BUCKET)
 }
 
-/// Whether no other node would say anything else.
+/// Whether every other node would return the same error.
 fn is_final(error: &Error) -> bool {
     matches!(error, Error::Refused { .. }) && !is_of_no_bucket(error)
 }
 
 impl Remembered {
-    /// Whether the change names a dot that was not told, or more dots than it can name. Remembers them.
+    /// Whether the change names a dot that was not reported, or more dots than it can name. Remembers them.
     fn is_news(&mut self, changed: &proto::Changed) -> bool {
         let mut is_news =
             changed.dots.len() != changed.standing as usize || changed.dots.is_empty();
@@ -312,7 +312,7 @@ async fn follow_all(
 }
 
 impl Follower {
-    /// Until the watcher is gone or the request is refused.
+    /// Runs until the watcher is dropped or the request is refused.
     async fn run(mut self) {
         let mut failures = 0;
         loop {
@@ -366,7 +366,7 @@ impl Follower {
         opened.map_err(|status| failure(&status))
     }
 
-    /// Passes on what the node tells. None: the watcher is gone, or the node ended the stream.
+    /// Forwards the node's events. None: the watcher is gone, or the node ended the stream.
     async fn listen(&mut self, mut stream: Streaming<proto::WatchResponse>) -> Option<Error> {
         loop {
             match stream.message().await {
