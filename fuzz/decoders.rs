@@ -23,7 +23,6 @@ mod sandbox {
     pub mod upload_error;
 
     pub mod laws {
-        pub mod base64;
         pub mod bounds;
         pub mod case;
         mod convergence;

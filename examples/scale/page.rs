@@ -9,8 +9,8 @@ use super::layouts::T;
 use super::rings::{Measured, Strategy};
 use super::spreading::{Idle, Spread, State, Whole};
 use super::town::Telling;
+use rejoin_security::rfc3339;
 use std::fmt::Display;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A token of strategy 1: 128 bits of position, and two bytes that name its node.
 const TOKEN_BYTES: usize = 18;
@@ -149,26 +149,8 @@ fn told(movers: usize, nodes: u16) -> u64 {
     4 * movers as u64 * u64::from(nodes - 1)
 }
 
-/// Days since 1970 as a date (Howard Hinnant's algorithm).
 fn date() -> String {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    let days = now.as_secs() / 86_400 + 719_468;
-    let (era, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let of_year = day - (365 * year + year / 4 - year / 100);
-    let shifted = (5 * of_year + 2) / 153;
-    let month = if shifted < 10 {
-        shifted + 3
-    } else {
-        shifted - 9
-    };
-    let year = era * 400 + year + u64::from(month <= 2);
-    format!(
-        "{year}-{month:02}-{:02}",
-        of_year - (153 * shifted + 2) / 5 + 1
-    )
+    rfc3339::written(rfc3339::now_ms())[.."YYYY-MM-DD".len()].to_owned()
 }
 
 impl Findings {

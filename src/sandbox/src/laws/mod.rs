@@ -8,7 +8,6 @@
 //! Invariant: the verdict depends on the plugin's bytes, its params, its fuel and the given cases only, so every node
 //! and every laptop comes to the same one; what depends on this machine is an error, never a verdict (law 7).
 
-pub mod base64;
 pub mod bounds;
 pub mod case;
 mod check;

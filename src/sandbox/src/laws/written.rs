@@ -4,7 +4,7 @@
 //!
 //! Invariant: what was written reads back as the same version.
 
-use super::base64;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 use serde::{Deserialize, Serialize};
@@ -42,7 +42,7 @@ impl JsonBytes {
         match std::str::from_utf8(bytes) {
             Ok(text) => Self::Text(text.to_owned()),
             Err(_) => Self::Binary(Base64 {
-                base64: base64::encode(bytes),
+                base64: BASE64_STANDARD.encode(bytes),
             }),
         }
     }
@@ -50,9 +50,9 @@ impl JsonBytes {
     pub fn bytes(&self) -> Result<Bytes, String> {
         match self {
             Self::Text(text) => Ok(Bytes::copy_from_slice(text.as_bytes())),
-            Self::Binary(Base64 { base64: text }) => match base64::decode(text) {
-                Some(bytes) => Ok(bytes.into()),
-                None => Err(format!("{text:?} is not base64")),
+            Self::Binary(Base64 { base64: text }) => match BASE64_STANDARD.decode(text) {
+                Ok(bytes) => Ok(bytes.into()),
+                Err(_) => Err(format!("{text:?} is not base64")),
             },
         }
     }

@@ -11,6 +11,7 @@ use crate::api::status;
 use crate::cluster::peer_client::client;
 use crate::node::peer_server::{encode_replayed, encode_report};
 use crate::node::server::Node;
+use crate::plugins::guests::meter::percentile;
 use bytes::Bytes;
 use rejoin_core::bucket::activation::Shadow;
 use rejoin_core::bucket::{Binding, Policy, Properties};
@@ -187,12 +188,8 @@ fn summed(
 }
 
 /// The 50th and the 99th; 0 of nothing.
-fn percentiles(mut readings: Vec<u64>) -> (u64, u64) {
-    readings.sort_unstable();
-    let at = |percent: usize| {
-        let place = (readings.len() * percent).div_ceil(100).saturating_sub(1);
-        readings.get(place).copied().unwrap_or(0)
-    };
+fn percentiles(readings: Vec<u64>) -> (u64, u64) {
+    let at = |percent| percentile(readings.iter().copied(), percent);
     (at(50), at(99))
 }
 

@@ -91,7 +91,8 @@ impl LaneMeter {
     }
 }
 
-fn percentile(values: impl Iterator<Item = u64>, percent: usize) -> u64 {
+/// The nearest-rank percentile; 0 of no values.
+pub(crate) fn percentile(values: impl Iterator<Item = u64>, percent: usize) -> u64 {
     let mut values: Vec<u64> = values.collect();
     values.sort_unstable();
     let place = (values.len() * percent).div_ceil(100).max(1) - 1;
