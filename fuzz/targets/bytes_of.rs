@@ -15,7 +15,7 @@ use rejoin_core::machine::message::{Message, ReplicaFailure};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts, Speaks};
 use rejoin_core::metadata::row::{Fact, PluginFacts, RemovedPlugin, Subject};
-use rejoin_core::names::{BucketName, Digest, Key, NodeId, Ticket};
+use rejoin_core::names::{BucketName, Digest, Key, NodeId, RequestId};
 use rejoin_core::repair::hash_tree::Tree;
 use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
 use rejoin_core::replica::key_range::{KeyFilter, KeyRange, Listed, ListedKey};
@@ -25,7 +25,7 @@ use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::{PartitionId, Partitions};
 use rejoin_wire::peer::encode;
 
-const TICKET: Ticket = Ticket { life: 7, count: 9 };
+const REQUEST_ID: RequestId = RequestId { life: 7, count: 9 };
 
 pub fn node(name: &str) -> NodeId {
     NodeId::new(name).expect("a good name")
@@ -179,7 +179,7 @@ pub fn catalog() -> Catalog {
 
 /// One message of each kind, with what it may carry.
 pub fn messages() -> Vec<Message> {
-    let ticket = TICKET;
+    let request_id = REQUEST_ID;
     let (hint_for, placement_version) = (Some(node("b")), 4);
     let request = PutRequest {
         key: key("k"),
@@ -223,18 +223,18 @@ pub fn messages() -> Vec<Message> {
     };
     let mut messages = vec![
         Message::Read {
-            ticket,
+            request_id,
             key: key("k"),
             hint_for: hint_for.clone(),
             placement_version,
         },
         Message::ReadReply {
-            ticket,
+            request_id,
             outcome: Ok(object()),
             standing: Standing::GaveAway,
         },
         Message::Write {
-            ticket,
+            request_id,
             key: key("k"),
             object: object(),
             replaced: vec![replaced(), plain_replaced()],
@@ -244,53 +244,53 @@ pub fn messages() -> Vec<Message> {
             is_new: true,
         },
         Message::WriteReply {
-            ticket,
+            request_id,
             outcome: Err(ReplicaFailure::Storage("it is full".to_owned())),
         },
         Message::Forward {
-            ticket,
+            request_id,
             request: Box::new(request),
             timeout_ms: 900,
-            stands_in: true,
+            is_fallback: true,
         },
         Message::ForwardReply {
-            ticket,
+            request_id,
             outcome: Ok(Box::new(reply)),
         },
         Message::ForwardReply {
-            ticket,
+            request_id,
             outcome: Err(PutError::Overloaded { limit: 4 }),
         },
         Message::WriteReply {
-            ticket,
+            request_id,
             outcome: Err(ReplicaFailure::Full),
         },
         Message::ForwardReply {
-            ticket,
+            request_id,
             outcome: Err(PutError::DiskFull("the disk of n1 is full".to_owned())),
         },
         Message::List {
-            ticket,
+            request_id,
             key_range,
             hint_for,
             placement_version,
         },
         Message::ListReply {
-            ticket,
+            request_id,
             outcome: Ok(listed),
             standing: Standing::GaveAway,
         },
-        Message::Ping { ticket },
-        Message::Pong { ticket },
+        Message::Ping { request_id },
+        Message::Pong { request_id },
     ];
     messages.extend(asks().into_iter().map(|ask| Message::Repair {
-        ticket,
+        request_id,
         partition: PartitionId(3),
         n: 3,
         ask: Box::new(ask),
     }));
     messages.extend(answers().into_iter().map(|answer| Message::Repaired {
-        ticket,
+        request_id,
         answer: Box::new(answer),
     }));
     messages
@@ -316,7 +316,7 @@ fn asks() -> Vec<TreeQuery> {
         },
         TreeQuery::Sync,
         TreeQuery::Doubt,
-        TreeQuery::Vouch {
+        TreeQuery::Attest {
             change: rejoin_core::ring::change::ChangeId(4),
             standing_ms: 30_000,
             expired_at_ms: 7,

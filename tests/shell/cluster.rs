@@ -16,7 +16,7 @@ use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, PutReque
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
-use rejoin_core::names::{BucketName, Digest, Key, NodeId, Ticket};
+use rejoin_core::names::{BucketName, Digest, Key, NodeId, RequestId};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution};
 use rejoin_core::reconcile::question::Question;
 use rejoin_core::repair::schedule::ShardShare;
@@ -415,7 +415,7 @@ impl ShellCluster {
         };
         object.event(actor, Version::value("late", 0));
         let message = Message::Write {
-            ticket: Ticket { life: 99, count: 1 },
+            request_id: RequestId { life: 99, count: 1 },
             key: key.clone(),
             object,
             replaced: Vec::new(),

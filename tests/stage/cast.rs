@@ -14,7 +14,7 @@ use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
-use rejoin_core::names::{BucketName, ClientId, Digest, Key, Millis, NodeId, Now, Ticket};
+use rejoin_core::names::{BucketName, ClientId, Digest, Key, Millis, NodeId, Now, RequestId};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::repair::settings::RepairSettings;
@@ -101,7 +101,7 @@ pub struct Cast<S> {
     on_the_way: VecDeque<(NodeId, NodeId, Message)>,
     held: Vec<(NodeId, NodeId, Message)>,
     guest: String,
-    asked: VecDeque<(NodeId, Ticket, Question)>,
+    asked: VecDeque<(NodeId, RequestId, Question)>,
     syncs_by_hand: bool,
     contexts: BTreeMap<String, Context>,
     requests: BTreeMap<ClientId, String>,
@@ -462,11 +462,13 @@ impl<S: Storage> Cast<S> {
             }
             Effect::SendOnceSynced { to, message } => self.send(id, to, message),
             Effect::Ask {
-                ticket, question, ..
+                request_id,
+                question,
+                ..
             } => {
                 let line = self.names.question(&question);
                 self.told.push(format!("{id} asks {line}"));
-                self.asked.push_back((id.clone(), ticket, question));
+                self.asked.push_back((id.clone(), request_id, question));
                 if self.guest != "silent" {
                     self.answer_all();
                 }
@@ -543,9 +545,9 @@ impl<S: Storage> Cast<S> {
     }
 
     fn answer_all(&mut self) {
-        while let Some((id, ticket, question)) = self.asked.pop_front() {
+        while let Some((id, request_id, question)) = self.asked.pop_front() {
             let answer = answer(&self.guest, &question);
-            self.step(&id, Event::Answered { ticket, answer });
+            self.step(&id, Event::Answered { request_id, answer });
         }
     }
 }

@@ -85,7 +85,7 @@ impl Names {
             }
             TreeQuery::Sync => "is it on your disk".to_owned(),
             TreeQuery::Doubt => "is your tree right".to_owned(),
-            TreeQuery::Vouch {
+            TreeQuery::Attest {
                 standing_ms, keys, ..
             } => {
                 let names: Vec<String> = keys.iter().map(|(key, _)| name(key)).collect();
@@ -153,11 +153,13 @@ impl Names {
                 Err(failure) => format!("failed: {failure}"),
             },
             Message::Forward {
-                request, stands_in, ..
+                request,
+                is_fallback,
+                ..
             } => {
                 let context = self.clock(&request.context);
                 let value = version(&request.version);
-                let role = match stands_in {
+                let role = match is_fallback {
                     true => " in the place of a primary",
                     false => "",
                 };

@@ -37,9 +37,9 @@ pub struct Now {
     pub wall_ms: u64,
 }
 
-/// Names one conversation; replies carry it back.
+/// Names one request; replies carry it back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ticket {
+pub struct RequestId {
     /// The incarnation of the shard that opened it: a late reply to an earlier process fits nowhere.
     pub life: u64,
     /// Counted by the shard.

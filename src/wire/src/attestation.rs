@@ -1,4 +1,4 @@
-//! Keys that somebody is to vouch for, or to let go of, in protobuf.
+//! Keys that somebody is to attest, or to let go of, in protobuf.
 //!
 //! Invariant: each key has a fingerprint, and there are no more of them than in a batch.
 

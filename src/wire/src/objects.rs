@@ -1,6 +1,6 @@
 //! Objects and versions as they leave the frame that they came in.
 //!
-//! Conversations keep them while others answer, and many messages share one frame. Knows nothing of what they are for.
+//! Requests keep them while others answer, and many messages share one frame. Knows nothing of what they are for.
 //!
 //! Invariant: what leaves here holds no bytes but its own.
 

@@ -18,11 +18,11 @@ use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{PutReply, PutRequest, Ttl, TtlError};
 use rejoin_core::limits::versions::RETAINED_MERGES_READ_MAX;
 use rejoin_core::machine::message::{Message, ReplicaFailure};
-use rejoin_core::names::{BucketName, Key, NameError, NodeId, Ticket};
+use rejoin_core::names::{BucketName, Key, NameError, NodeId, RequestId};
 use rejoin_core::replica::key_range::Listed;
 use rejoin_core::replica::record::MergeLogEntry;
 
-/// Why a peer's message was not believed. It is dropped; the conversation runs into its deadline.
+/// Why a peer's message was not believed. It is dropped; the request runs into its deadline.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerDecodeError {
     #[error("a message lacks its {0}")]
@@ -47,11 +47,11 @@ type Decoded<T> = Result<T, PeerDecodeError>;
 
 /// One message as it travels.
 pub fn encode(message: &Message) -> proto::Envelope {
-    let ticket = message.ticket();
+    let request_id = message.request_id();
     proto::Envelope {
-        ticket: Some(proto::Ticket {
-            life: ticket.life,
-            count: ticket.count,
+        request_id: Some(proto::RequestId {
+            life: request_id.life,
+            count: request_id.count,
         }),
         body: Some(encode_body(message)),
     }
@@ -59,44 +59,46 @@ pub fn encode(message: &Message) -> proto::Envelope {
 
 /// The message that a peer meant.
 pub fn decode(envelope: proto::Envelope) -> Decoded<Message> {
-    let ticket = envelope.ticket.ok_or(PeerDecodeError::Missing("ticket"))?;
-    let ticket = Ticket {
-        life: ticket.life,
-        count: ticket.count,
+    let request_id = envelope
+        .request_id
+        .ok_or(PeerDecodeError::Missing("ticket"))?;
+    let request_id = RequestId {
+        life: request_id.life,
+        count: request_id.count,
     };
     match envelope.body.ok_or(PeerDecodeError::Missing("body"))? {
         Body::Read(read) => Ok(Message::Read {
-            ticket,
+            request_id,
             key: Key::new(BucketName::stored(&read.bucket)?, read.key)?,
             hint_for: decode_home(&read.hint_for)?,
             placement_version: read.placement_version,
         }),
         Body::ReadReply(reply) => Ok(Message::ReadReply {
-            ticket,
+            request_id,
             outcome: match reply.failure {
                 Some(failure) => Err(decode_failure(failure)),
                 None => Ok(decode_object(reply.object)?),
             },
             standing: decode_standing(reply.standing),
         }),
-        Body::Write(write) => decode_write(ticket, write),
+        Body::Write(write) => decode_write(request_id, write),
         Body::WriteReply(reply) => Ok(Message::WriteReply {
-            ticket,
+            request_id,
             outcome: reply.failure.map(decode_failure).map_or(Ok(()), Err),
         }),
-        Body::Forward(forward) => decode_forward(ticket, forward),
-        Body::ForwardReply(reply) => decode_forward_reply(ticket, reply),
+        Body::Forward(forward) => decode_forward(request_id, forward),
+        Body::ForwardReply(reply) => decode_forward_reply(request_id, reply),
         Body::List(list) => Ok(Message::List {
-            ticket,
+            request_id,
             hint_for: decode_home(&list.hint_for)?,
             placement_version: list.placement_version,
             key_range: keys::decode_key_range(list)?,
         }),
-        Body::ListReply(reply) => decode_list_reply(ticket, reply),
-        Body::Repair(repair) => Ok(repair::decode_ask(ticket, repair)?),
-        Body::Repaired(repaired) => Ok(repair::decode_answer(ticket, repaired)?),
-        Body::Ping(_) => Ok(Message::Ping { ticket }),
-        Body::Pong(_) => Ok(Message::Pong { ticket }),
+        Body::ListReply(reply) => decode_list_reply(request_id, reply),
+        Body::Repair(repair) => Ok(repair::decode_ask(request_id, repair)?),
+        Body::Repaired(repaired) => Ok(repair::decode_answer(request_id, repaired)?),
+        Body::Ping(_) => Ok(Message::Ping { request_id }),
+        Body::Pong(_) => Ok(Message::Pong { request_id }),
     }
 }
 
@@ -144,10 +146,10 @@ fn encode_body(message: &Message) -> Body {
         Message::Forward {
             request,
             timeout_ms,
-            stands_in,
+            is_fallback,
             ..
         } => Body::Forward(proto::Forward {
-            stands_in: *stands_in,
+            is_fallback: *is_fallback,
             ..encode_forward(request, *timeout_ms)
         }),
         Message::List {
@@ -208,14 +210,14 @@ fn encode_list_reply(outcome: &Result<Listed, ReplicaFailure>) -> proto::ListRep
     }
 }
 
-fn decode_list_reply(ticket: Ticket, mut reply: proto::ListReply) -> Decoded<Message> {
+fn decode_list_reply(request_id: RequestId, mut reply: proto::ListReply) -> Decoded<Message> {
     let standing = decode_standing(reply.standing);
     let outcome = match reply.failure.take() {
         Some(failure) => Err(decode_failure(failure)),
         None => Ok(keys::decode_listed(reply)?),
     };
     Ok(Message::ListReply {
-        ticket,
+        request_id,
         outcome,
         standing,
     })
@@ -265,14 +267,14 @@ fn decode_failure(failure: proto::Failure) -> ReplicaFailure {
     }
 }
 
-fn decode_write(ticket: Ticket, write: proto::Write) -> Decoded<Message> {
+fn decode_write(request_id: RequestId, write: proto::Write) -> Decoded<Message> {
     if write.replaced.len() > RETAINED_MERGES_READ_MAX {
         return Err(PeerDecodeError::TooMany("merges"));
     }
     let replaced = write.replaced.into_iter().map(decode_replaced);
     let replaced = replaced.collect::<Result<Vec<MergeLogEntry>, DecodeError>>()?;
     Ok(Message::Write {
-        ticket,
+        request_id,
         key: decode_key(write.key)?,
         object: decode_object(write.object)?,
         replaced,
@@ -308,11 +310,11 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         },
         timeout_ms,
         ttl_ms: request.ttl.as_ms(),
-        stands_in: false,
+        is_fallback: false,
     }
 }
 
-fn decode_forward(ticket: Ticket, forward: proto::Forward) -> Decoded<Message> {
+fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Message> {
     let key = decode_key(forward.key)?;
     let version = decode_version(forward.version)?;
     let request = PutRequest {
@@ -330,10 +332,10 @@ fn decode_forward(ticket: Ticket, forward: proto::Forward) -> Decoded<Message> {
         ttl: Ttl::of(forward.ttl_ms)?,
     };
     Ok(Message::Forward {
-        ticket,
+        request_id,
         request: Box::new(request),
         timeout_ms: forward.timeout_ms,
-        stands_in: forward.stands_in,
+        is_fallback: forward.is_fallback,
     })
 }
 
@@ -377,7 +379,7 @@ fn decode_clock(bytes: Bytes) -> Decoded<Context> {
     Ok(Context::from_clock(clock.into_iter()))
 }
 
-fn decode_forward_reply(ticket: Ticket, reply: proto::ForwardReply) -> Decoded<Message> {
+fn decode_forward_reply(request_id: RequestId, reply: proto::ForwardReply) -> Decoded<Message> {
     use proto::forward_reply::Outcome;
     let outcome = match reply.outcome.ok_or(PeerDecodeError::Missing("outcome"))? {
         Outcome::Stored(stored) => Ok(Box::new(decode_stored(stored)?)),
@@ -386,7 +388,10 @@ fn decode_forward_reply(ticket: Ticket, reply: proto::ForwardReply) -> Decoded<M
             Err(put_error::decode(kind, error.disk_full)?)
         }
     };
-    Ok(Message::ForwardReply { ticket, outcome })
+    Ok(Message::ForwardReply {
+        request_id,
+        outcome,
+    })
 }
 
 fn decode_stored(stored: proto::Stored) -> Decoded<PutReply> {

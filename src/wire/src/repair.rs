@@ -16,7 +16,7 @@ use rejoin_core::codec::DecodeError;
 use rejoin_core::limits::versions::RETAINED_MERGES_READ_MAX;
 use rejoin_core::limits::{N_MAX, PARTITIONS_MAX, SLICE_CHUNK_ITEMS, SLICE_ITEMS_MAX, TREE_LEAVES};
 use rejoin_core::machine::message::Message;
-use rejoin_core::names::{Key, Ticket};
+use rejoin_core::names::{Key, RequestId};
 use rejoin_core::repair::hash_tree::{LeafSet, Leaves};
 use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
 use rejoin_core::replica::record::MergeLogEntry;
@@ -45,12 +45,12 @@ pub fn encode_ask(partition: PartitionId, n: u8, ask: &TreeQuery) -> proto::Repa
         } => Body::Give(encode_copy(Some(key), object, replaced)),
         TreeQuery::Sync => Body::Sync(proto::Nothing {}),
         TreeQuery::Doubt => Body::Doubt(proto::Nothing {}),
-        TreeQuery::Vouch {
+        TreeQuery::Attest {
             change,
             standing_ms,
             expired_at_ms,
             keys,
-        } => Body::Vouch(proto::VouchAsk {
+        } => Body::Attest(proto::AttestAsk {
             change: change.0,
             standing_ms: *standing_ms,
             expired_at_ms: *expired_at_ms,
@@ -65,7 +65,7 @@ pub fn encode_ask(partition: PartitionId, n: u8, ask: &TreeQuery) -> proto::Repa
     }
 }
 
-pub fn decode_ask(ticket: Ticket, repair: proto::Repair) -> Decoded<Message> {
+pub fn decode_ask(request_id: RequestId, repair: proto::Repair) -> Decoded<Message> {
     use proto::repair::Ask as Body;
     let ask = match repair.ask.ok_or(RepairDecodeError::Missing("question"))? {
         Body::Root(_) => TreeQuery::Root,
@@ -90,11 +90,11 @@ pub fn decode_ask(ticket: Ticket, repair: proto::Repair) -> Decoded<Message> {
         }
         Body::Sync(_) => TreeQuery::Sync,
         Body::Doubt(_) => TreeQuery::Doubt,
-        Body::Vouch(vouch) => TreeQuery::Vouch {
-            change: ChangeId(vouch.change),
-            standing_ms: vouch.standing_ms,
-            expired_at_ms: vouch.expired_at_ms,
-            keys: decode_meant(vouch.meant.unwrap_or_default())?,
+        Body::Attest(attest) => TreeQuery::Attest {
+            change: ChangeId(attest.change),
+            standing_ms: attest.standing_ms,
+            expired_at_ms: attest.expired_at_ms,
+            keys: decode_meant(attest.meant.unwrap_or_default())?,
         },
         Body::Reap(meant) => TreeQuery::Reap {
             keys: decode_meant(meant)?,
@@ -102,7 +102,7 @@ pub fn decode_ask(ticket: Ticket, repair: proto::Repair) -> Decoded<Message> {
     };
     let partition = bounded("partition", repair.partition, usize::from(PARTITIONS_MAX))?;
     Ok(Message::Repair {
-        ticket,
+        request_id,
         partition: PartitionId(partition as u16),
         n: bounded("number of copies", repair.n, usize::from(N_MAX))? as u8,
         ask: Box::new(ask),
@@ -132,7 +132,7 @@ pub fn encode_answer(answer: &TreeAnswer) -> proto::Repaired {
     proto::Repaired { answer: Some(body) }
 }
 
-pub fn decode_answer(ticket: Ticket, repaired: proto::Repaired) -> Decoded<Message> {
+pub fn decode_answer(request_id: RequestId, repaired: proto::Repaired) -> Decoded<Message> {
     use proto::repaired::Answer as Body;
     let answer = match repaired
         .answer
@@ -177,7 +177,7 @@ pub fn decode_answer(ticket: Ticket, repaired: proto::Repaired) -> Decoded<Messa
         Body::Refused(refusal) => TreeAnswer::Refused(decode_refusal(refusal)?),
     };
     let answer = Box::new(answer);
-    Ok(Message::Repaired { ticket, answer })
+    Ok(Message::Repaired { request_id, answer })
 }
 
 fn bounded(what: &'static str, found: u32, limit: usize) -> Decoded<usize> {
@@ -246,7 +246,7 @@ mod tests {
     use rejoin_core::names::BucketName;
     use rejoin_core::repair::hash_tree::Tree;
 
-    const TICKET: Ticket = Ticket { life: 7, count: 9 };
+    const REQUEST_ID: RequestId = RequestId { life: 7, count: 9 };
 
     fn key(name: &str) -> Key {
         let bucket = BucketName::new("carts").expect("a good name");
@@ -293,7 +293,7 @@ mod tests {
             },
             TreeQuery::Sync,
             TreeQuery::Doubt,
-            TreeQuery::Vouch {
+            TreeQuery::Attest {
                 change: ChangeId(4),
                 standing_ms: 30_000,
                 expired_at_ms: 1_700_000_000_000,
@@ -306,12 +306,12 @@ mod tests {
         for ask in asks {
             let sent = encode_ask(PartitionId(11), 3, &ask);
             let meant = Message::Repair {
-                ticket: TICKET,
+                request_id: REQUEST_ID,
                 partition: PartitionId(11),
                 n: 3,
                 ask: Box::new(ask),
             };
-            assert_eq!(decode_ask(TICKET, sent).expect("it is good"), meant);
+            assert_eq!(decode_ask(REQUEST_ID, sent).expect("it is good"), meant);
         }
     }
 
@@ -336,9 +336,9 @@ mod tests {
         for answer in answers {
             let sent = encode_answer(&answer);
             let answer = Box::new(answer);
-            let ticket = TICKET;
-            let meant = Message::Repaired { ticket, answer };
-            assert_eq!(decode_answer(TICKET, sent).expect("it is good"), meant);
+            let request_id = REQUEST_ID;
+            let meant = Message::Repaired { request_id, answer };
+            assert_eq!(decode_answer(REQUEST_ID, sent).expect("it is good"), meant);
         }
     }
 
@@ -351,9 +351,9 @@ mod tests {
                 covered: None,
             })),
         };
-        assert!(decode_answer(TICKET, reply(2, 2)).is_ok());
-        assert!(decode_answer(TICKET, reply(2, 1)).is_err());
+        assert!(decode_answer(REQUEST_ID, reply(2, 2)).is_ok());
+        assert!(decode_answer(REQUEST_ID, reply(2, 1)).is_err());
         let many = SLICE_ITEMS_MAX + SLICE_CHUNK_ITEMS + 1;
-        assert!(decode_answer(TICKET, reply(many, many)).is_err());
+        assert!(decode_answer(REQUEST_ID, reply(many, many)).is_err());
     }
 }

@@ -16,7 +16,7 @@ use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::NodeFacts;
 use rejoin_core::metadata::row::{Fact, Subject};
-use rejoin_core::names::{BucketName, Key, NodeId, Ticket};
+use rejoin_core::names::{BucketName, Key, NodeId, RequestId};
 use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
 use rejoin_core::replica::key_range::{KeyFilter, KeyRange};
 use rejoin_core::ring::partition::{PartitionId, Partitions, Token};
@@ -117,7 +117,7 @@ impl Speaker {
                     "{} was told that the node is there",
                     self.name
                 );
-                if message.ticket() == asked.ticket() {
+                if message.request_id() == asked.request_id() {
                     return message;
                 }
             }
@@ -150,7 +150,7 @@ impl Speaker {
     }
 
     fn requests(&self) -> Vec<Message> {
-        let ticket = |count| Ticket { life: 1, count };
+        let request_id = |count| RequestId { life: 1, count };
         let key = self.key();
         let partitions = Partitions::new(PARTITIONS as u16).expect("a good count");
         let partition: PartitionId = partitions.of(Token::of(&key));
@@ -163,13 +163,13 @@ impl Speaker {
         object.event(actor, version.clone());
         vec![
             Message::Read {
-                ticket: ticket(1),
+                request_id: request_id(1),
                 key: key.clone(),
                 hint_for: None,
                 placement_version: 0,
             },
             Message::Write {
-                ticket: ticket(2),
+                request_id: request_id(2),
                 key: key.clone(),
                 object,
                 replaced: Vec::new(),
@@ -179,7 +179,7 @@ impl Speaker {
                 is_new: false,
             },
             Message::Forward {
-                ticket: ticket(3),
+                request_id: request_id(3),
                 request: Box::new(PutRequest {
                     key,
                     context: Context::default(),
@@ -191,10 +191,10 @@ impl Speaker {
                     ttl: Ttl::Bucket,
                 }),
                 timeout_ms: 5_000,
-                stands_in: true,
+                is_fallback: true,
             },
             Message::List {
-                ticket: ticket(4),
+                request_id: request_id(4),
                 key_range: KeyRange {
                     bucket: bucket("notes"),
                     partition,
@@ -207,7 +207,7 @@ impl Speaker {
                 placement_version: 0,
             },
             Message::Repair {
-                ticket: ticket(5),
+                request_id: request_id(5),
                 partition,
                 n: 3,
                 ask: Box::new(TreeQuery::Root),
@@ -218,8 +218,8 @@ impl Speaker {
     /// Says everything that there is to say, and checks what comes of it.
     async fn says_everything(&mut self, stage: &Secured, plugin: &str) {
         let is_heard = self.is_heard();
-        let ping = Ticket { life: 1, count: 9 };
-        self.say(&Message::Ping { ticket: ping }).await;
+        let ping = RequestId { life: 1, count: 9 };
+        self.say(&Message::Ping { request_id: ping }).await;
         for asked in self.requests() {
             let answer = self.answer(&asked).await;
             assert_eq!(
@@ -428,8 +428,8 @@ async fn who_is_no_member_does_not_choose_how_much_is_logged() {
     let began = std::time::Instant::now();
     let mut frame = peer_proto::Frame::default();
     for count in 0..TIMES as u64 {
-        let ticket = Ticket { life: 1, count };
-        frame.envelopes.push(encode(&Message::Ping { ticket }));
+        let request_id = RequestId { life: 1, count };
+        frame.envelopes.push(encode(&Message::Ping { request_id }));
         frame.envelopes.push(peer_proto::Envelope::default()); // Cannot be read.
         frame.gossip.push(Bytes::from_static(b"nonsense"));
         let rows = Gossip::Rows {

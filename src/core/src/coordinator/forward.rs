@@ -16,7 +16,7 @@ pub enum ForwardStep {
     /// Pass the put on to this node.
     Send(Pass),
     /// No primary takes it, and none has stored anything: coordinate it here, in the place of one (4.6).
-    StandIn,
+    Fallback,
     Answer(Box<PutReply>),
     Fail(PutError),
 }
@@ -26,7 +26,7 @@ pub enum ForwardStep {
 pub struct Pass {
     pub to: NodeId,
     /// In the place of a primary.
-    pub stands_in: bool,
+    pub is_fallback: bool,
 }
 
 /// What is left when no primary takes a put.
@@ -84,11 +84,11 @@ impl Forward {
             Resort::Fallback | Resort::Others(_) => None,
         });
         match next {
-            Some((to, stands_in)) => {
+            Some((to, is_fallback)) => {
                 self.tried = Some(to.clone());
-                ForwardStep::Send(Pass { to, stands_in })
+                ForwardStep::Send(Pass { to, is_fallback })
             }
-            None if self.resort == Resort::Fallback => ForwardStep::StandIn,
+            None if self.resort == Resort::Fallback => ForwardStep::Fallback,
             None if self.lacks_room => ForwardStep::Fail(PutError::DiskFull(failure)),
             None => ForwardStep::Fail(PutError::NotStored(failure)),
         }
@@ -159,9 +159,9 @@ mod tests {
         Err(PutError::DiskFull("its disk is full".to_owned()))
     }
 
-    fn send(name: &str, stands_in: bool) -> ForwardStep {
+    fn send(name: &str, is_fallback: bool) -> ForwardStep {
         let to = node(name);
-        ForwardStep::Send(Pass { to, stands_in })
+        ForwardStep::Send(Pass { to, is_fallback })
     }
 
     #[test]

@@ -175,7 +175,7 @@ impl GetCoordinator {
                 let versions = self.merged.live(self.wall_ms).cloned().collect();
                 self.answer(versions, Resolved::Single)
             }
-            // Who is silent is waited for, for one spell: the client is told how many have answered.
+            // Who is silent is waited for, for one wait round: the client is told how many have answered.
             QuorumState::Impossible if !self.tracker.is_complete() => GetStep::Wait,
             other => self.on_verdict(other),
         }
@@ -281,7 +281,7 @@ impl GetCoordinator {
         }
     }
 
-    /// Time has passed: the client's, or only a spell of waiting.
+    /// Time has passed: the client's, or only a wait round.
     pub fn on_timer(&mut self, now: Millis) -> GetStep {
         if self.phase == Phase::Gathering && self.is_short() {
             return self.on_verdict(QuorumState::Impossible);

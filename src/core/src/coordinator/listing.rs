@@ -137,7 +137,7 @@ impl Listing {
         match verdict {
             QuorumState::Reached => ListStep::Answer(Box::new(self.unite())),
             QuorumState::Pending => ListStep::Wait,
-            // Who is silent is waited for, for one spell: the client is told how many have answered.
+            // Who is silent is waited for, for one wait round: the client is told how many have answered.
             QuorumState::Impossible if !self.tracker.is_complete() => ListStep::Wait,
             QuorumState::Impossible => self.end_short(),
         }
@@ -151,7 +151,7 @@ impl Listing {
         }
     }
 
-    /// Time has passed: the client's, or only a spell of waiting.
+    /// Time has passed: the client's, or only a wait round.
     pub fn on_timer(&mut self, now: Millis) -> ListStep {
         if self.is_short() {
             return self.end_short();

@@ -3,7 +3,7 @@
 //! A machine is told of answers and of time; it says what to do next. The router in `machine` carries it
 //! out. Knows nothing of storage, sockets or Wasm.
 //!
-//! Invariant: every conversation ends by its deadline (law 12), and one client put makes at most one dot.
+//! Invariant: every request ends by its deadline (law 12), and one client put makes at most one dot.
 
 pub mod durable;
 pub mod forward;

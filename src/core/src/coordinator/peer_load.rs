@@ -8,7 +8,7 @@
 
 use crate::limits::disk::FULL_REMEMBERED_MS;
 use crate::limits::{BUSY_MS, STAND_IN_AFTER_MS};
-use crate::names::{Millis, NodeId, Ticket};
+use crate::names::{Millis, NodeId, RequestId};
 use std::collections::BTreeMap;
 
 /// Unanswered puts by which one node has to be ahead of another before that is passed the next put: fewer are noise.
@@ -17,8 +17,8 @@ const PASSED_ON_CLASS: usize = 8;
 /// How one shard sees the others.
 #[derive(Debug, Default)]
 pub struct PeerLoad {
-    /// Puts that a node was passed and has not answered, since when. Tickets count up, so the first is the oldest.
-    passed: BTreeMap<NodeId, BTreeMap<Ticket, Millis>>,
+    /// Puts that a node was passed and has not answered, since when. Request ids count up, so the first is the oldest.
+    passed: BTreeMap<NodeId, BTreeMap<RequestId, Millis>>,
     /// Who has said that it has too much to do, and until when that is believed.
     busy: BTreeMap<NodeId, Millis>,
     /// Who has said that its disk is full, and until when that is believed.
@@ -26,14 +26,14 @@ pub struct PeerLoad {
 }
 
 impl PeerLoad {
-    pub fn on_passed(&mut self, to: NodeId, ticket: Ticket, now: Millis) {
-        self.passed.entry(to).or_default().insert(ticket, now);
+    pub fn on_passed(&mut self, to: NodeId, request_id: RequestId, now: Millis) {
+        self.passed.entry(to).or_default().insert(request_id, now);
     }
 
     /// The put was answered, or is not waited for any more.
-    pub fn on_over(&mut self, to: &NodeId, ticket: Ticket) {
+    pub fn on_over(&mut self, to: &NodeId, request_id: RequestId) {
         if let Some(open) = self.passed.get_mut(to) {
-            open.remove(&ticket);
+            open.remove(&request_id);
             if open.is_empty() {
                 self.passed.remove(to);
             }
@@ -90,8 +90,8 @@ mod tests {
         NodeId::new(name).expect("a good name")
     }
 
-    fn ticket(count: u64) -> Ticket {
-        Ticket { life: 1, count }
+    fn request_id(count: u64) -> RequestId {
+        RequestId { life: 1, count }
     }
 
     fn order(pressure: &PeerLoad, fastest: Option<&str>, now: u64) -> String {
@@ -112,10 +112,10 @@ mod tests {
     #[test]
     fn a_node_that_does_not_answer_comes_last_until_it_does() {
         let mut pressure = PeerLoad::default();
-        pressure.on_passed(node("a"), ticket(1), Millis(0));
+        pressure.on_passed(node("a"), request_id(1), Millis(0));
         assert_eq!(order(&pressure, Some("a"), STAND_IN_AFTER_MS - 1), "abc");
         assert_eq!(order(&pressure, Some("a"), STAND_IN_AFTER_MS), "bca");
-        pressure.on_over(&node("a"), ticket(1));
+        pressure.on_over(&node("a"), request_id(1));
         assert_eq!(order(&pressure, Some("a"), STAND_IN_AFTER_MS), "abc");
         assert!(pressure.passed.is_empty());
     }
@@ -126,7 +126,7 @@ mod tests {
         let mut firsts = BTreeMap::new();
         for count in 0..3 * PASSED_ON_CLASS as u64 {
             let first = order(&pressure, None, 0).remove(0).to_string();
-            pressure.on_passed(node(&first), ticket(count), Millis(0));
+            pressure.on_passed(node(&first), request_id(count), Millis(0));
             *firsts.entry(first).or_insert(0) += 1;
         }
         assert!(

@@ -38,7 +38,7 @@ pub(super) enum State {
 pub(super) struct Asked {
     pub(super) node: NodeId,
     pub(super) state: State,
-    /// Asked before the present spell of waiting began.
+    /// Asked before the present wait round began.
     pub(super) is_waited_for: bool,
 }
 

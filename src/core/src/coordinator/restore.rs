@@ -6,7 +6,7 @@
 //!
 //! Invariant: it is answered only when everybody who was asked has it, and no dot is made.
 
-use crate::limits::CONVERSATIONS_MAX;
+use crate::limits::IN_FLIGHT_MAX;
 use crate::names::{BucketName, ClientId, Key, NodeId};
 use crate::ring::placement::PreferenceList;
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ pub enum RestoreError {
     #[error("there is no bucket {0}; create it, or restore the backup that has it")]
     NoSuchBucket(BucketName),
     #[error(
-        "the node coordinates {CONVERSATIONS_MAX} requests already; retry after a pause, or at another node"
+        "the node coordinates {IN_FLIGHT_MAX} requests already; retry after a pause, or at another node"
     )]
     Overloaded,
     #[error(
@@ -56,7 +56,7 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// The conversation, and whom to send the record.
+    /// The request, and whom to send the record.
     pub fn start(
         client: ClientId,
         key: Key,

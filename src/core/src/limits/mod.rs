@@ -148,7 +148,7 @@ pub const PAGE_TOKEN_BYTES_MAX: usize = KEY_BYTES_MAX + 32;
 
 /// Requests of one batch that are under way at a time; the rest waits in the client's stream.
 pub const BATCH_ITEMS_MAX: usize = 64;
-/// Batches of one node at a time: together they fill a quarter of one shard's conversations.
+/// Batches of one node at a time: together they fill a quarter of one shard's requests.
 pub const BATCHES_MAX: usize = 64;
 /// How long a batch may wait for its client's next request.
 pub const BATCH_IDLE_MS: u64 = 30_000;
@@ -158,7 +158,7 @@ pub const PEER_MESSAGE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Messages waiting for one peer; beyond it the peer counts as unreachable.
 pub const PEER_QUEUE_MAX: usize = 8 * 1024;
 /// Bytes waiting for one peer; beyond it the peer counts as unreachable for requests, and is told that this node is
-/// overloaded in place of replies. All that a node's conversations hold fits, and one of the largest beyond it.
+/// overloaded in place of replies. All that a node's requests hold fits, and one of the largest beyond it.
 pub const PEER_QUEUE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Bytes waiting for all peers: those of two that stand still.
 pub const PEER_QUEUES_BYTES_MAX: usize = 2 * PEER_QUEUE_BYTES_MAX;
@@ -169,10 +169,10 @@ pub const INBOX_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How long a request to a peer is remembered that is not answered: twice as long as anybody waits.
 pub const ASKED_LIFE_MS: u64 = 2 * DEADLINE_MAX_MS;
 /// Requests that one shard coordinates at a time; beyond it clients get `RESOURCE_EXHAUSTED`.
-pub const CONVERSATIONS_MAX: usize = 16 * 1024;
+pub const IN_FLIGHT_MAX: usize = 16 * 1024;
 /// Memory that the requests under way at a node may hold, in objects of their keys; its shards share it. Who comes beyond it
 /// waits for his turn. Some twenty gets at a time of the largest value, each from three replicas.
-pub const CONVERSATION_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const IN_FLIGHT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes of messages that a shard makes before they are handed on: a turn of many reads may make many large replies.
 pub const SHARD_TURN_BYTES: usize = 8 * 1024 * 1024;
 
@@ -296,7 +296,7 @@ pub const MESSAGE_LIFE_MS_MAX: u64 = 10_000;
 pub const TOMBSTONE_HORIZON_MS_DEFAULT: u64 = 10 * 60 * 1_000;
 /// The shortest that an operator may choose: nothing may be under way that is older.
 pub const TOMBSTONE_HORIZON_MS_MIN: u64 = 30_000;
-/// The longest that an operator may choose; what everybody has vouched for takes memory all the while.
+/// The longest that an operator may choose; what everybody has attested takes memory all the while.
 pub const TOMBSTONE_HORIZON_MS_MAX: u64 = 60 * 60 * 1_000;
 /// Actors of one key from which those without a version are retired; a clock of so many is about 1 KiB.
 pub const ACTORS_RETIRE_FROM: usize = 64;
@@ -305,15 +305,15 @@ pub const REAP_BATCH_MAX: usize = 64;
 /// Keys of one shard that wait for the end of the horizon; with the defaults seven a second.
 pub const REAPS_PENDING_MAX: usize = 4 * 1024;
 /// How long an answer to such a question is waited for: a sync of a slow disk.
-pub const VOUCH_TIMEOUT_MS: u64 = 5_000;
-/// Keys of one shard that it has vouched for and watches; those of several stewards.
-pub const VOUCHES_MAX: usize = 16 * 1024;
-/// How long a vouch is remembered: a steward that failed once has time to ask again.
-pub const VOUCH_LIFE_MS: u64 = 2 * TOMBSTONE_HORIZON_MS_MAX;
+pub const ATTESTATION_TIMEOUT_MS: u64 = 5_000;
+/// Keys of one shard that it has attested and watches; those of several stewards.
+pub const ATTESTATIONS_MAX: usize = 16 * 1024;
+/// How long an attestation is remembered: a steward that failed once has time to ask again.
+pub const ATTESTATION_LIFE_MS: u64 = 2 * TOMBSTONE_HORIZON_MS_MAX;
 /// How often a shard that watches keys looks at its clocks.
-pub const VOUCH_PULSE_MS: u64 = 1_000;
+pub const ATTESTATION_PULSE_MS: u64 = 1_000;
 /// A shard that stood still for longer has messages before it of any age; above the pulse and a slow disk.
-pub const VOUCH_PAUSE_MS_MAX: u64 = 5_000;
+pub const ATTESTATION_PAUSE_MS_MAX: u64 = 5_000;
 /// Dots that a change tells a watcher; beyond it he learns how many there are.
 pub const CHANGE_DOTS_MAX: usize = 64;
 /// Changes that one shard holds for watchers who come back; a few seconds under full load.
@@ -399,12 +399,12 @@ pub const SCRUB_SLICE_ITEMS: usize = 64;
 
 const _: () = assert!(OBJECT_BYTES_MAX + 16 * VALUE_BYTES_MAX < PEER_MESSAGE_BYTES_MAX);
 const _: () = assert!(LIST_ITEMS_MAX * KEY_BYTES_MAX < PEER_MESSAGE_BYTES_MAX);
-const _: () = assert!(BATCHES_MAX * BATCH_ITEMS_MAX <= CONVERSATIONS_MAX / 4);
+const _: () = assert!(BATCHES_MAX * BATCH_ITEMS_MAX <= IN_FLIGHT_MAX / 4);
 const _: () = assert!(DEADLINE_MAX_MS < BATCH_IDLE_MS);
 const _: () = assert!(PAGE_KEYS_DEFAULT <= PAGE_KEYS_MAX);
 const _: () = assert!(OBJECT_BYTES_MAX / VERSION_OVERHEAD_BYTES < SIBLINGS_MAX);
 const _: () = assert!(PEER_MESSAGE_BYTES_MAX <= PEER_QUEUE_BYTES_MAX);
-const _: () = assert!(CONVERSATION_BYTES_MAX + OBJECT_BYTES_MAX < PEER_QUEUE_BYTES_MAX);
+const _: () = assert!(IN_FLIGHT_BYTES_MAX + OBJECT_BYTES_MAX < PEER_QUEUE_BYTES_MAX);
 const _: () = assert!(CATALOG_MERGED_TIMES * CATALOG_BYTES_MAX < PEER_MESSAGE_BYTES_MAX);
 const _: () = assert!(
     OBJECT_BYTES_MAX + EXCHANGE_RETAINED_BYTES_MAX + 16 * VALUE_BYTES_MAX < PEER_MESSAGE_BYTES_MAX
@@ -439,12 +439,12 @@ const _: () = assert!(HINTS_MAX as u64 <= HINTS_SET_MAX);
 const _: () = assert!(HINT_BYTES_MAX as u64 <= HINT_BYTES_SET_MAX);
 const _: () = assert!(
     TOMBSTONE_HORIZON_MS_MIN
-        > DEADLINE_MAX_MS + READ_REPAIR_WINDOW_MS + MESSAGE_LIFE_MS_MAX + VOUCH_PAUSE_MS_MAX,
+        > DEADLINE_MAX_MS + READ_REPAIR_WINDOW_MS + MESSAGE_LIFE_MS_MAX + ATTESTATION_PAUSE_MS_MAX,
     "a get that read a value before it was deleted may repair with it, and that write takes its time"
 );
 const _: () = assert!(TOMBSTONE_HORIZON_MS_MIN <= TOMBSTONE_HORIZON_MS_DEFAULT);
 const _: () = assert!(TOMBSTONE_HORIZON_MS_DEFAULT <= TOMBSTONE_HORIZON_MS_MAX);
-const _: () = assert!(TOMBSTONE_HORIZON_MS_MAX < VOUCH_LIFE_MS);
+const _: () = assert!(TOMBSTONE_HORIZON_MS_MAX < ATTESTATION_LIFE_MS);
 const _: () = assert!(REAP_INTERVAL_MS_DEFAULT <= REAP_INTERVAL_MS_MAX);
-const _: () = assert!(VOUCH_PULSE_MS < VOUCH_PAUSE_MS_MAX);
-const _: () = assert!(REAPS_PENDING_MAX < VOUCHES_MAX && SLICE_CHUNK_ITEMS <= REAP_BATCH_MAX);
+const _: () = assert!(ATTESTATION_PULSE_MS < ATTESTATION_PAUSE_MS_MAX);
+const _: () = assert!(REAPS_PENDING_MAX < ATTESTATIONS_MAX && SLICE_CHUNK_ITEMS <= REAP_BATCH_MAX);

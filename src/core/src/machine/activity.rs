@@ -42,6 +42,6 @@ pub struct Activity {
     /// Merges of cold keys that were stored, and tries that came to nothing.
     pub background_merges: u64,
     pub background_merges_failed: u64,
-    /// Keys of which nothing went, because somebody did not vouch for them.
+    /// Keys of which nothing went, because somebody did not attest them.
     pub reaps_refused: u64,
 }

@@ -5,7 +5,7 @@ use crate::coordinator::listing::LiveKeys;
 use crate::coordinator::request::{GetError, GetReply, PutError, PutReply};
 use crate::coordinator::restore::RestoreError;
 use crate::coordinator::unmerge::{UnmergeError, Unmerged};
-use crate::names::{ClientId, NodeId, Ticket};
+use crate::names::{ClientId, NodeId, RequestId};
 use crate::reconcile::question::Question;
 use crate::repair::backfill::Reported;
 use crate::repair::schedule::ShardShare;
@@ -23,7 +23,7 @@ pub enum Effect {
     SendOnceSynced { to: NodeId, message: Message },
     /// Ask a guest, for this long at most; hand the answer back as `Event::Answered`.
     Ask {
-        ticket: Ticket,
+        request_id: RequestId,
         question: Question,
         timeout_ms: u64,
     },

@@ -5,7 +5,7 @@ use crate::bucket::BucketTable;
 use crate::bucket::removed::RemovedBuckets;
 use crate::coordinator::request::{GetRequest, PutRequest};
 use crate::coordinator::unmerge::UnmergeRequest;
-use crate::names::{ClientId, NodeId, Ticket};
+use crate::names::{ClientId, NodeId, RequestId};
 use crate::reconcile::answer::Answer;
 use crate::repair::settings::RepairSettings;
 use crate::replica::backup_record::BackupRecord;
@@ -50,7 +50,7 @@ pub enum Event {
     },
     /// A guest answered, or failed to.
     Answered {
-        ticket: Ticket,
+        request_id: RequestId,
         answer: Answer,
     },
     /// The buckets are these from now on.

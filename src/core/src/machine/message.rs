@@ -3,13 +3,13 @@
 //! The encoding is `wire`'s. Requests to oneself take the same form (the local copy is asked like a remote
 //! one).
 //!
-//! Invariant: every request but a probe has a reply with its ticket, even if only that it got nowhere.
+//! Invariant: every request but a probe has a reply with its request id, even if only that it got nowhere.
 
 use crate::bucket::Ack;
 use crate::causality::object::Object;
 use crate::coordinator::replica_slot::Standing;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
-use crate::names::{Key, NodeId, Ticket};
+use crate::names::{Key, NodeId, RequestId};
 use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::record::MergeLogEntry;
@@ -19,7 +19,7 @@ use crate::ring::partition::PartitionId;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
     Read {
-        ticket: Ticket,
+        request_id: RequestId,
         key: Key,
         /// The receiver stands in for this node: it answers with all that it knows.
         hint_for: Option<NodeId>,
@@ -27,13 +27,13 @@ pub enum Message {
         placement_version: u64,
     },
     ReadReply {
-        ticket: Ticket,
+        request_id: RequestId,
         outcome: Result<Object, ReplicaFailure>,
         standing: Standing,
     },
     /// Merge this object into your copy: a replica write or a read repair.
     Write {
-        ticket: Ticket,
+        request_id: RequestId,
         key: Key,
         object: Object,
         /// What merges on put replaced under the key, as far as the receiver may lack it.
@@ -47,24 +47,24 @@ pub enum Message {
         is_new: bool,
     },
     WriteReply {
-        ticket: Ticket,
+        request_id: RequestId,
         outcome: Result<(), ReplicaFailure>,
     },
-    /// Coordinate this put; do not pass it on. In the place of a primary, if the receiver is none and `stands_in`.
+    /// Coordinate this put; do not pass it on. In the place of a primary, if the receiver is none and `is_fallback`.
     Forward {
-        ticket: Ticket,
+        request_id: RequestId,
         request: Box<PutRequest>,
         /// What is left of the client's deadline.
         timeout_ms: u64,
-        stands_in: bool,
+        is_fallback: bool,
     },
     ForwardReply {
-        ticket: Ticket,
+        request_id: RequestId,
         outcome: Result<Box<PutReply>, PutError>,
     },
     /// Name the keys that you hold of this key range.
     List {
-        ticket: Ticket,
+        request_id: RequestId,
         key_range: KeyRange,
         /// The receiver stands in for this node: it names all keys that it knows.
         hint_for: Option<NodeId>,
@@ -72,26 +72,26 @@ pub enum Message {
         placement_version: u64,
     },
     ListReply {
-        ticket: Ticket,
+        request_id: RequestId,
         outcome: Result<Listed, ReplicaFailure>,
         standing: Standing,
     },
     /// Are you there? (4.8.3)
     Ping {
-        ticket: Ticket,
+        request_id: RequestId,
     },
     Pong {
-        ticket: Ticket,
+        request_id: RequestId,
     },
     /// A question about a partition, in buckets that keep `n` copies: do our copies differ?
     Repair {
-        ticket: Ticket,
+        request_id: RequestId,
         partition: PartitionId,
         n: u8,
         ask: Box<TreeQuery>,
     },
     Repaired {
-        ticket: Ticket,
+        request_id: RequestId,
         answer: Box<TreeAnswer>,
     },
 }
@@ -142,14 +142,14 @@ impl Message {
         }
     }
 
-    pub fn ticket(&self) -> Ticket {
+    pub fn request_id(&self) -> RequestId {
         match self {
-            Self::Read { ticket, .. } | Self::ReadReply { ticket, .. } => *ticket,
-            Self::Write { ticket, .. } | Self::WriteReply { ticket, .. } => *ticket,
-            Self::Forward { ticket, .. } | Self::ForwardReply { ticket, .. } => *ticket,
-            Self::List { ticket, .. } | Self::ListReply { ticket, .. } => *ticket,
-            Self::Repair { ticket, .. } | Self::Repaired { ticket, .. } => *ticket,
-            Self::Ping { ticket } | Self::Pong { ticket } => *ticket,
+            Self::Read { request_id, .. } | Self::ReadReply { request_id, .. } => *request_id,
+            Self::Write { request_id, .. } | Self::WriteReply { request_id, .. } => *request_id,
+            Self::Forward { request_id, .. } | Self::ForwardReply { request_id, .. } => *request_id,
+            Self::List { request_id, .. } | Self::ListReply { request_id, .. } => *request_id,
+            Self::Repair { request_id, .. } | Self::Repaired { request_id, .. } => *request_id,
+            Self::Ping { request_id } | Self::Pong { request_id } => *request_id,
         }
     }
 
@@ -167,28 +167,28 @@ impl Message {
 
     /// What the sender is told if the request certainly never left this node.
     pub fn undelivered(&self) -> Option<Message> {
-        let ticket = self.ticket();
+        let request_id = self.request_id();
         match self {
             Self::Read { .. } => Some(Self::ReadReply {
-                ticket,
+                request_id,
                 outcome: Err(ReplicaFailure::Unreachable),
                 standing: Standing::Asked,
             }),
             Self::Write { .. } => Some(Self::WriteReply {
-                ticket,
+                request_id,
                 outcome: Err(ReplicaFailure::Unreachable),
             }),
             Self::Forward { .. } => Some(Self::ForwardReply {
-                ticket,
+                request_id,
                 outcome: Err(PutError::NotStored(ReplicaFailure::Unreachable.to_string())),
             }),
             Self::List { .. } => Some(Self::ListReply {
-                ticket,
+                request_id,
                 outcome: Err(ReplicaFailure::Unreachable),
                 standing: Standing::Asked,
             }),
             Self::Repair { .. } => Some(Self::Repaired {
-                ticket,
+                request_id,
                 answer: Box::new(TreeAnswer::Refused(TreeRefusal::Unreachable)),
             }),
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
@@ -201,20 +201,20 @@ impl Message {
     /// What the receiver is told in place of a reply that there is no room for; none for one that is small, or means
     /// something whoever hears it.
     pub fn withheld(&self) -> Option<Message> {
-        let (ticket, overloaded) = (self.ticket(), ReplicaFailure::Overloaded);
+        let (request_id, overloaded) = (self.request_id(), ReplicaFailure::Overloaded);
         match self {
             Self::ReadReply { standing, .. } => Some(Self::ReadReply {
-                ticket,
+                request_id,
                 outcome: Err(overloaded),
                 standing: *standing,
             }),
             Self::ListReply { standing, .. } => Some(Self::ListReply {
-                ticket,
+                request_id,
                 outcome: Err(overloaded),
                 standing: *standing,
             }),
             Self::Repaired { .. } => Some(Self::Repaired {
-                ticket,
+                request_id,
                 answer: Box::new(TreeAnswer::Refused(TreeRefusal::Storage(
                     overloaded.to_string(),
                 ))),

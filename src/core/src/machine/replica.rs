@@ -20,7 +20,7 @@ use crate::ring::partition::PartitionId;
 pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) {
     match message {
         Message::Read {
-            ticket,
+            request_id,
             key,
             hint_for,
             placement_version,
@@ -31,14 +31,14 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) {
             cx.outbox.send(
                 from,
                 Message::ReadReply {
-                    ticket,
+                    request_id,
                     outcome,
                     standing,
                 },
             );
         }
         Message::Write {
-            ticket,
+            request_id,
             key,
             object,
             replaced,
@@ -55,11 +55,17 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) {
             } else {
                 call.write(cx, &key, object, &replaced)
             };
-            cx.outbox
-                .acknowledge(from, Message::WriteReply { ticket, outcome }, ack);
+            cx.outbox.acknowledge(
+                from,
+                Message::WriteReply {
+                    request_id,
+                    outcome,
+                },
+                ack,
+            );
         }
         Message::List {
-            ticket,
+            request_id,
             key_range,
             hint_for,
             placement_version,
@@ -70,7 +76,7 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) {
             cx.outbox.send(
                 from,
                 Message::ListReply {
-                    ticket,
+                    request_id,
                     outcome,
                     standing,
                 },

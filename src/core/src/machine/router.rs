@@ -96,7 +96,7 @@ impl<S: Storage> Machine<S> {
     }
 
     /// The number of requests and hint deliveries in flight.
-    pub fn conversations(&self) -> usize {
+    pub fn in_flight(&self) -> usize {
         self.cx.in_flight.count()
     }
 
@@ -245,9 +245,10 @@ impl Router {
             Message::Read { .. } | Message::Write { .. } | Message::List { .. } => {
                 replica::serve(cx, from, message)
             }
-            Message::WriteReply { ticket, outcome } if hints.awaits(ticket) => {
-                hints.on_reply(cx, ticket, &from, outcome)
-            }
+            Message::WriteReply {
+                request_id,
+                outcome,
+            } if hints.awaits(request_id) => hints.on_reply(cx, request_id, &from, outcome),
             Message::ReadReply { .. }
             | Message::WriteReply { .. }
             | Message::ListReply { .. }
@@ -257,7 +258,7 @@ impl Router {
                 self.background
                     .on_message(cx, &mut self.requests, from, message)
             }
-            Message::Ping { ticket } => cx.outbox.send(from, Message::Pong { ticket }),
+            Message::Ping { request_id } => cx.outbox.send(from, Message::Pong { request_id }),
             Message::Pong { .. } => {}
         }
         self.background.take_notices(cx);
@@ -273,8 +274,8 @@ impl Router {
         }
         let detected = cx.peers.detector.on_time(now);
         for to in detected.probes {
-            let ticket = cx.in_flight.next_id();
-            cx.outbox.send(to, Message::Ping { ticket });
+            let request_id = cx.in_flight.next_id();
+            cx.outbox.send(to, Message::Ping { request_id });
         }
         for peer in detected.down {
             self.requests.on_peer_down(cx, &peer);
@@ -438,7 +439,7 @@ mod tests {
             for shard in shards.values() {
                 assert_eq!(shard.storage().point_reads.take(), 1);
                 assert_eq!(shard.activity().copies.storage_writes, puts);
-                assert_eq!(shard.conversations(), 0);
+                assert_eq!(shard.in_flight(), 0);
             }
         }
     }

@@ -39,9 +39,9 @@ pub enum Gossip {
     /// You do not become one.
     Refused { why: String },
     /// Is this the hash of your catalog, now? Then say so; else send me your rows.
-    Question { ticket: u64, hash: u64 },
-    /// When the question of this ticket arrived, my catalog was the one that it asked for.
-    Agreed { ticket: u64 },
+    Question { request_id: u64, hash: u64 },
+    /// When the question of this request id arrived, my catalog was the one that it asked for.
+    Agreed { request_id: u64 },
 }
 
 /// What the receiver of rows sends back.
@@ -100,14 +100,14 @@ impl Gossip {
                 writer.bytes(&facts.to_bytes());
                 writer.bytes(token);
             }
-            Self::Question { ticket, hash } => {
+            Self::Question { request_id, hash } => {
                 writer.byte(b'q');
-                writer.fixed(*ticket);
+                writer.fixed(*request_id);
                 writer.fixed(*hash);
             }
-            Self::Agreed { ticket } => {
+            Self::Agreed { request_id } => {
                 writer.byte(b'y');
-                writer.fixed(*ticket);
+                writer.fixed(*request_id);
             }
             Self::Refused { why } => {
                 writer.byte(b'n');
@@ -143,11 +143,11 @@ impl Gossip {
                 token: reader.bytes("a token", TOKEN_BYTES_MAX)?.into(),
             },
             b'q' => Self::Question {
-                ticket: reader.fixed()?,
+                request_id: reader.fixed()?,
                 hash: reader.fixed()?,
             },
             b'y' => Self::Agreed {
-                ticket: reader.fixed()?,
+                request_id: reader.fixed()?,
             },
             b'n' => Self::Refused {
                 why: reader.text("a reason", TEXT_BYTES_MAX)?,

@@ -302,7 +302,7 @@ impl MembershipNode {
         };
         for proposal in &self.proposals {
             let gossip = Gossip::Question {
-                ticket: proposal.id.0,
+                request_id: proposal.id.0,
                 hash: self.snapshot.hash,
             };
             let asked = electorate(last, &proposal.wish).into_iter();
@@ -315,9 +315,9 @@ impl MembershipNode {
     }
 
     /// A node has said that it knows nothing that this one does not.
-    fn on_agreed(&mut self, from: NodeId, ticket: u64) {
+    fn on_agreed(&mut self, from: NodeId, request_id: u64) {
         let proposals = self.proposals.iter_mut();
-        let mut asked = proposals.filter(|proposal| proposal.id.0 == ticket);
+        let mut asked = proposals.filter(|proposal| proposal.id.0 == request_id);
         if let Some(proposal) = asked.next() {
             proposal.agreeing.insert(from);
         }
@@ -580,15 +580,15 @@ impl MembershipNode {
                 }
             }
             Gossip::Rows { rows, hash, reply } => self.on_rows(from, rows, hash, reply, effects),
-            Gossip::Question { ticket, hash } => {
+            Gossip::Question { request_id, hash } => {
                 self.hear(&from, hash);
                 let gossip = match hash == self.snapshot.hash {
-                    true => Gossip::Agreed { ticket },
+                    true => Gossip::Agreed { request_id },
                     false => self.rows(None, Reply::Rows),
                 };
                 effects.push(MembershipEffect::Send { to: from, gossip });
             }
-            Gossip::Agreed { ticket } if is_known => self.on_agreed(from, ticket),
+            Gossip::Agreed { request_id } if is_known => self.on_agreed(from, request_id),
             Gossip::Agreed { .. } => {}
         }
         self.note_agreement(effects);

@@ -28,7 +28,7 @@ struct Second {
 pub enum WorkKind {
     Trees,
     Exchanges,
-    Strays,
+    Misplaced,
     Removal,
     Clearing,
     Merges,

@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 struct Open {
     bucket: BucketName,
     replicas: u8,
-    /// The tickets that had been drawn when it was first seen.
-    tickets: u64,
+    /// The request ids that had been drawn when it was first seen.
+    request_ids: u64,
     reported: Option<TransitionReport>,
     is_adopted_by_all: bool,
 }
@@ -55,9 +55,14 @@ pub struct Reported {
 }
 
 impl Backfill {
-    /// Takes up the transitions that are open now; so many tickets have been drawn. True: the owners are others, and what
+    /// Takes up the transitions that are open now; so many request ids have been drawn. True: the owners are others, and what
     /// runs serves no purpose any more.
-    pub fn look(&mut self, outlook: TransferView<'_>, buckets: &BucketTable, tickets: u64) -> bool {
+    pub fn look(
+        &mut self,
+        outlook: TransferView<'_>,
+        buckets: &BucketTable,
+        request_ids: u64,
+    ) -> bool {
         let mut known = std::mem::take(&mut self.open);
         let nodes = outlook.placement.nodes();
         for (bucket, properties) in buckets {
@@ -75,7 +80,7 @@ impl Backfill {
                 Open {
                     bucket: bucket.clone(),
                     replicas: properties.n,
-                    tickets: before.map_or(tickets, |before| before.tickets),
+                    request_ids: before.map_or(request_ids, |before| before.request_ids),
                     reported: reported.max(adopted),
                     is_adopted_by_all: open.is_adopted_by(nodes),
                 },
@@ -101,12 +106,12 @@ impl Backfill {
         self.open.values().any(|open| open.reported.is_none())
     }
 
-    /// The transitions that this shard has adopted; `oldest` is the first ticket of a write that is under way. Each is told
+    /// The transitions that this shard has adopted; `oldest` is the first request id of a write that is under way. Each is told
     /// once.
     pub fn take_adopted(&mut self, oldest: Option<u64>) -> Vec<Reported> {
         let mut adopted = Vec::new();
         for (transition, open) in &mut self.open {
-            let is_over = oldest.is_none_or(|oldest| oldest > open.tickets);
+            let is_over = oldest.is_none_or(|oldest| oldest > open.request_ids);
             if open.reported.is_none() && is_over {
                 open.reported = Some(TransitionReport::Adopted);
                 adopted.push(Reported {

@@ -1,4 +1,4 @@
-//! One conversation with one peer about one partition: from the roots down to the records that differ (Dynamo 4.7).
+//! One request with one peer about one partition: from the roots down to the records that differ (Dynamo 4.7).
 //!
 //! Knows what to ask next and what an answer means. Sends, reads and writes nothing. Only keys that differ move,
 //! so an exchange that was broken off is gone on with by starting it again.

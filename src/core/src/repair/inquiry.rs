@@ -37,7 +37,7 @@ pub enum TreeQuery {
     Doubt,
     /// Is all that you know of these keys the objects with these fingerprints, and has been for so long (law 9)? Where
     /// some time is asked for, answer once it is on your disk.
-    Vouch {
+    Attest {
         change: ChangeId,
         standing_ms: u64,
         /// When the last of what is to be forgotten because it expired did so, by the clock that set its time; 0:
@@ -71,7 +71,7 @@ pub enum TreeAnswer {
     Done {
         is_changed: bool,
     },
-    /// Which of the keys it vouches for, or has let go of, in the order of the question.
+    /// Which of the keys it attests, or has let go of, in the order of the question.
     Granted(Vec<bool>),
     Refused(TreeRefusal),
 }
@@ -102,7 +102,7 @@ impl TreeQuery {
                 let keys = after.iter().chain(upto);
                 keys.map(|key| key.bytes().len()).sum()
             }
-            Self::Vouch { keys, .. } | Self::Reap { keys } => {
+            Self::Attest { keys, .. } | Self::Reap { keys } => {
                 keys.iter().map(|(key, _)| key.bytes().len() + 64).sum()
             }
             Self::Root | Self::Leaves | Self::Sync | Self::Doubt => 0,

@@ -183,10 +183,10 @@ fn may_stray(outlook: TransferView<'_>, partition: PartitionId) -> bool {
         && outlook
             .counts
             .iter()
-            .any(|n| is_stray(outlook, partition, *n))
+            .any(|n| is_misplaced(outlook, partition, *n))
 }
 
 /// Whether this node does not keep what is stored for `n` copies of a partition.
-pub fn is_stray(outlook: TransferView<'_>, partition: PartitionId, n: u8) -> bool {
+pub fn is_misplaced(outlook: TransferView<'_>, partition: PartitionId, n: u8) -> bool {
     outlook.placement.is_switched(partition) && !outlook.placement.keeps(partition, n, outlook.me)
 }

@@ -5,10 +5,10 @@
 //! than anything that was said before the first answer can be on its way, and whoever answers watches the key in between,
 //! so after the second round nothing older is left anywhere. Knows nothing of disks.
 //!
-//! Invariant: a key is given free only after all nodes have vouched for it in both rounds, under one placement.
+//! Invariant: a key is given free only after all nodes have attested it in both rounds, under one placement.
 
-use crate::limits::{KEYS_KNOWN_BYTES_MAX, REAPS_PENDING_MAX, VOUCH_TIMEOUT_MS};
-use crate::names::{Key, Millis, NodeId, Ticket};
+use crate::limits::{ATTESTATION_TIMEOUT_MS, KEYS_KNOWN_BYTES_MAX, REAPS_PENDING_MAX};
+use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::replica::key_table::KeyTable;
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
@@ -23,9 +23,9 @@ pub struct Reaping {
     pub is_walking: bool,
     /// Keys that somebody is asked about, or that wait for the end of the horizon.
     pub pending: usize,
-    /// Keys that everybody vouched for twice.
+    /// Keys that everybody attested twice.
     pub granted: u64,
-    /// Keys that somebody did not vouch for, or did not let go of.
+    /// Keys that somebody did not attest, or did not let go of.
     pub refused: u64,
 }
 
@@ -76,7 +76,7 @@ pub struct Reaper {
     horizon_ms: u64,
     /// The change of the members that all this is under; none before the first look.
     change: Option<ChangeId>,
-    asked: BTreeMap<Ticket, Asked>,
+    asked: BTreeMap<RequestId, Asked>,
     /// Batches that wait for the end of the horizon, in the order of their times.
     resting: VecDeque<(Millis, ReapBatch)>,
     pending: KeyTable<()>,
@@ -176,17 +176,17 @@ impl Reaper {
         self.pending.contains(key)
     }
 
-    /// Somebody could not vouch for so many keys anyway.
+    /// Somebody could not attest so many keys anyway.
     pub fn refuse(&mut self, keys: usize) {
         self.status.refused += keys as u64;
     }
 
     /// Everybody is asked for the first time.
-    pub fn ask(&mut self, now: Millis, ticket: Ticket, batch: ReapBatch, nodes: &[NodeId]) {
+    pub fn ask(&mut self, now: Millis, request_id: RequestId, batch: ReapBatch, nodes: &[NodeId]) {
         for (key, _) in &batch.keys {
             self.pending.insert(key.clone(), ());
         }
-        self.open(now, ticket, Round::First, batch, nodes);
+        self.open(now, request_id, Round::First, batch, nodes);
     }
 
     /// A batch whose horizon has passed; everybody has to be asked `again`.
@@ -199,19 +199,31 @@ impl Reaper {
     }
 
     /// Everybody is asked for the second time.
-    pub fn again(&mut self, now: Millis, ticket: Ticket, batch: ReapBatch, nodes: &[NodeId]) {
-        self.open(now, ticket, Round::Second, batch, nodes);
+    pub fn again(
+        &mut self,
+        now: Millis,
+        request_id: RequestId,
+        batch: ReapBatch,
+        nodes: &[NodeId],
+    ) {
+        self.open(now, request_id, Round::Second, batch, nodes);
     }
 
     /// The owners are told to let go of a batch that `on_answer` gave free.
-    pub fn remove(&mut self, now: Millis, ticket: Ticket, batch: ReapBatch, nodes: &[NodeId]) {
-        self.open(now, ticket, Round::Removal, batch, nodes);
+    pub fn remove(
+        &mut self,
+        now: Millis,
+        request_id: RequestId,
+        batch: ReapBatch,
+        nodes: &[NodeId],
+    ) {
+        self.open(now, request_id, Round::Removal, batch, nodes);
     }
 
     fn open(
         &mut self,
         now: Millis,
-        ticket: Ticket,
+        request_id: RequestId,
         round: Round,
         batch: ReapBatch,
         nodes: &[NodeId],
@@ -221,25 +233,25 @@ impl Reaper {
             granted: vec![true; batch.keys.len()],
             batch,
             waiting: nodes.iter().cloned().collect(),
-            until: now.after(VOUCH_TIMEOUT_MS),
+            until: now.after(ATTESTATION_TIMEOUT_MS),
         };
-        self.asked.insert(ticket, asked);
+        self.asked.insert(request_id, asked);
     }
 
     /// Whether an answer is to one of these questions.
-    pub fn has_asked(&self, ticket: Ticket) -> bool {
-        self.asked.contains_key(&ticket)
+    pub fn has_asked(&self, request_id: RequestId) -> bool {
+        self.asked.contains_key(&request_id)
     }
 
     /// An answer, or none that could be used. Keys that are now free to go are returned.
     pub fn on_answer(
         &mut self,
         now: Millis,
-        ticket: Ticket,
+        request_id: RequestId,
         from: &NodeId,
         granted: Option<&[bool]>,
     ) -> Option<ReapBatch> {
-        let asked = self.asked.get_mut(&ticket)?;
+        let asked = self.asked.get_mut(&request_id)?;
         if !asked.waiting.remove(from) {
             return None;
         }
@@ -254,16 +266,16 @@ impl Reaper {
         if !asked.waiting.is_empty() && !is_lost {
             return None;
         }
-        let asked = self.asked.remove(&ticket)?;
+        let asked = self.asked.remove(&request_id)?;
         self.end(now, asked)
     }
 
     /// Questions that were not answered in time were answered with no.
     pub fn on_time(&mut self, now: Millis) {
         let late = self.asked.iter().filter(|(_, asked)| asked.until <= now);
-        let late: Vec<Ticket> = late.map(|(ticket, _)| *ticket).collect();
-        for ticket in late {
-            if let Some(mut asked) = self.asked.remove(&ticket) {
+        let late: Vec<RequestId> = late.map(|(request_id, _)| *request_id).collect();
+        for request_id in late {
+            if let Some(mut asked) = self.asked.remove(&request_id) {
                 asked.granted.fill(false);
                 self.end(now, asked);
             }

@@ -1,19 +1,20 @@
-//! What this node has vouched for: that all it knows of a key is one settled object, and since when (law 9).
+//! What this node has attested: that all it knows of a key is one settled object, and since when (law 9).
 //!
 //! Not in the paper, which is silent on deletes. A removal needs more than two looks at a key, because something may have
 //! come and gone between them; so whoever vouches watches the key from then on.
 //!
-//! Invariant: a vouch that stands has seen no write of its key, and no pause of this process, since it was given.
+//! Invariant: an attestation that stands has seen no write of its key, and no pause of this process, since it was given.
 
 use super::key_table::KeyTable;
 use crate::limits::{
-    KEYS_KNOWN_BYTES_MAX, VOUCH_LIFE_MS, VOUCH_PAUSE_MS_MAX, VOUCH_PULSE_MS, VOUCHES_MAX,
+    ATTESTATION_LIFE_MS, ATTESTATION_PAUSE_MS_MAX, ATTESTATION_PULSE_MS, ATTESTATIONS_MAX,
+    KEYS_KNOWN_BYTES_MAX,
 };
 use crate::names::{Key, Millis, Now};
 use crate::ring::change::ChangeId;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Vouch {
+struct Attest {
     fingerprint: u128,
     since: Millis,
 }
@@ -21,7 +22,7 @@ struct Vouch {
 /// The vouches of one shard. They die with its process.
 #[derive(Debug)]
 pub struct Attestations {
-    standing: KeyTable<Vouch>,
+    standing: KeyTable<Attest>,
     /// The change of the members under which they were given; none before the first.
     change: Option<ChangeId>,
     /// When time was last looked at, while anything stands.
@@ -32,7 +33,7 @@ pub struct Attestations {
 impl Default for Attestations {
     fn default() -> Self {
         Self {
-            standing: KeyTable::with_room(VOUCHES_MAX, KEYS_KNOWN_BYTES_MAX),
+            standing: KeyTable::with_room(ATTESTATIONS_MAX, KEYS_KNOWN_BYTES_MAX),
             change: None,
             looked_at: None,
             pulse_at: Millis(0),
@@ -42,19 +43,20 @@ impl Default for Attestations {
 
 impl Attestations {
     /// Time has passed. A process that stood still may have messages before it that are older than any bound on a
-    /// message's life, so nothing that it vouched for holds any longer. The wall clock is asked as well, since the
-    /// other one may have stood still with the machine; a clock that was set costs the vouches and nothing else.
+    /// message's life, so nothing that it attested holds any longer. The wall clock is asked as well, since the
+    /// other one may have stood still with the machine; a clock that was set costs the attestations and nothing else.
     pub fn on_time(&mut self, now: Now) {
         if let Some(last) = self.looked_at {
             let passed_ms = now.monotonic.since(last.monotonic);
             let shown_ms = now.wall_ms.abs_diff(last.wall_ms);
-            if passed_ms.max(shown_ms) > VOUCH_PAUSE_MS_MAX {
+            if passed_ms.max(shown_ms) > ATTESTATION_PAUSE_MS_MAX {
                 self.standing.clear();
             }
         }
         if now.monotonic >= self.pulse_at {
-            self.pulse_at = now.monotonic.after(VOUCH_PULSE_MS);
-            let is_young = |vouch: &Vouch| now.monotonic.since(vouch.since) < VOUCH_LIFE_MS;
+            self.pulse_at = now.monotonic.after(ATTESTATION_PULSE_MS);
+            let is_young =
+                |attest: &Attest| now.monotonic.since(attest.since) < ATTESTATION_LIFE_MS;
             self.standing.retain(is_young);
         }
         self.looked_at = (!self.standing.is_empty()).then_some(now);
@@ -76,7 +78,7 @@ impl Attestations {
 
     /// Vouches for a key, or goes on doing so. For how long it has, in milliseconds; none if there are too many.
     pub fn give(&mut self, key: &Key, fingerprint: u128, now: Now) -> Option<u64> {
-        let fresh = Vouch {
+        let fresh = Attest {
             fingerprint,
             since: now.monotonic,
         };
@@ -84,14 +86,14 @@ impl Attestations {
         if known.is_none() && self.standing.is_full() {
             return None;
         }
-        let vouch = known.filter(|known| known.fingerprint == fingerprint);
-        let vouch = vouch.unwrap_or(fresh);
-        self.standing.insert(key.clone(), vouch);
+        let attest = known.filter(|known| known.fingerprint == fingerprint);
+        let attest = attest.unwrap_or(fresh);
+        self.standing.insert(key.clone(), attest);
         if self.looked_at.is_none() {
             self.looked_at = Some(now);
-            self.pulse_at = now.monotonic.after(VOUCH_PULSE_MS);
+            self.pulse_at = now.monotonic.after(ATTESTATION_PULSE_MS);
         }
-        Some(now.monotonic.since(vouch.since))
+        Some(now.monotonic.since(attest.since))
     }
 
     /// Something of the key was written here, or is no longer what it has to be.
@@ -118,22 +120,22 @@ mod tests {
     }
 
     /// Lets time pass as a shard does that wakes when it is told to.
-    fn pass(vouches: &mut Attestations, from: u64, to: u64) {
+    fn pass(attestations: &mut Attestations, from: u64, to: u64) {
         for ms in from..to {
-            if vouches.wakes_at().is_some_and(|at| at.0 <= ms) {
-                vouches.on_time(at(ms));
+            if attestations.wakes_at().is_some_and(|at| at.0 <= ms) {
+                attestations.on_time(at(ms));
             }
         }
     }
 
     #[test]
     fn a_vouch_counts_from_the_first_time_it_was_given() {
-        let mut vouches = Attestations::default();
-        assert_eq!(vouches.give(&key("k"), 7, at(10)), Some(0));
-        pass(&mut vouches, 10, 9_010);
-        assert_eq!(vouches.give(&key("k"), 7, at(9_010)), Some(9_000));
+        let mut attestations = Attestations::default();
+        assert_eq!(attestations.give(&key("k"), 7, at(10)), Some(0));
+        pass(&mut attestations, 10, 9_010);
+        assert_eq!(attestations.give(&key("k"), 7, at(9_010)), Some(9_000));
         assert_eq!(
-            vouches.give(&key("k"), 8, at(9_020)),
+            attestations.give(&key("k"), 8, at(9_020)),
             Some(0),
             "another object"
         );
@@ -141,63 +143,66 @@ mod tests {
 
     #[test]
     fn a_write_of_the_key_ends_it_even_if_everything_is_as_it_was_afterwards() {
-        let mut vouches = Attestations::default();
-        vouches.give(&key("k"), 7, at(0));
-        vouches.give(&key("l"), 7, at(0));
-        vouches.strike(&key("k"));
-        pass(&mut vouches, 0, 3_000);
-        assert_eq!(vouches.give(&key("k"), 7, at(3_000)), Some(0));
-        assert_eq!(vouches.give(&key("l"), 7, at(3_000)), Some(3_000));
+        let mut attestations = Attestations::default();
+        attestations.give(&key("k"), 7, at(0));
+        attestations.give(&key("l"), 7, at(0));
+        attestations.strike(&key("k"));
+        pass(&mut attestations, 0, 3_000);
+        assert_eq!(attestations.give(&key("k"), 7, at(3_000)), Some(0));
+        assert_eq!(attestations.give(&key("l"), 7, at(3_000)), Some(3_000));
     }
 
     #[test]
     fn a_process_that_stood_still_starts_again() {
         let standstill = [
-            at(2_000 + VOUCH_PAUSE_MS_MAX),
+            at(2_000 + ATTESTATION_PAUSE_MS_MAX),
             Now {
                 wall_ms: 9_000_000,
                 ..at(2_000)
             },
         ];
         for woken in standstill {
-            let mut vouches = Attestations::default();
-            vouches.give(&key("k"), 7, at(0));
-            pass(&mut vouches, 0, 1_500);
-            vouches.on_time(woken);
-            assert_eq!(vouches.give(&key("k"), 7, woken), Some(0));
+            let mut attestations = Attestations::default();
+            attestations.give(&key("k"), 7, at(0));
+            pass(&mut attestations, 0, 1_500);
+            attestations.on_time(woken);
+            assert_eq!(attestations.give(&key("k"), 7, woken), Some(0));
         }
     }
 
     #[test]
     fn other_owners_start_again() {
-        let mut vouches = Attestations::default();
-        vouches.set_change(ChangeId(1));
-        vouches.give(&key("k"), 7, at(0));
-        vouches.set_change(ChangeId(1));
-        assert_eq!(vouches.give(&key("k"), 7, at(5)), Some(5));
-        vouches.set_change(ChangeId(2));
-        assert_eq!(vouches.give(&key("k"), 7, at(6)), Some(0));
+        let mut attestations = Attestations::default();
+        attestations.set_change(ChangeId(1));
+        attestations.give(&key("k"), 7, at(0));
+        attestations.set_change(ChangeId(1));
+        assert_eq!(attestations.give(&key("k"), 7, at(5)), Some(5));
+        attestations.set_change(ChangeId(2));
+        assert_eq!(attestations.give(&key("k"), 7, at(6)), Some(0));
     }
 
     #[test]
     fn nobody_wakes_for_nothing_and_nothing_stands_for_ever() {
-        let mut vouches = Attestations::default();
-        assert_eq!(vouches.wakes_at(), None);
-        vouches.give(&key("k"), 7, at(0));
-        for second in 0..=VOUCH_LIFE_MS / 1_000 {
-            vouches.on_time(at(second * 1_000));
+        let mut attestations = Attestations::default();
+        assert_eq!(attestations.wakes_at(), None);
+        attestations.give(&key("k"), 7, at(0));
+        for second in 0..=ATTESTATION_LIFE_MS / 1_000 {
+            attestations.on_time(at(second * 1_000));
         }
-        assert_eq!(vouches.wakes_at(), None);
+        assert_eq!(attestations.wakes_at(), None);
     }
 
     #[test]
     fn beyond_its_bound_nothing_more_is_vouched_for() {
-        let mut vouches = Attestations::default();
+        let mut attestations = Attestations::default();
         let bucket = BucketName::new("b").expect("a good name");
-        for number in 0..=VOUCHES_MAX {
+        for number in 0..=ATTESTATIONS_MAX {
             let name = number.to_string().into();
             let key = Key::new(bucket.clone(), name).expect("a good key");
-            assert_eq!(vouches.give(&key, 7, at(0)).is_some(), number < VOUCHES_MAX);
+            assert_eq!(
+                attestations.give(&key, 7, at(0)).is_some(),
+                number < ATTESTATIONS_MAX
+            );
         }
     }
 }

@@ -76,7 +76,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         if records > 0 {
             self.delete(batch)?;
         }
-        keys.iter().for_each(|key| self.vouches.strike(key));
+        keys.iter().for_each(|key| self.attestations.strike(key));
         self.counters.records_cleared += records;
         for (home, bytes) in entries {
             self.hint_index.enter(HintUpdate {

@@ -75,7 +75,7 @@ pub struct ReplicaStore<S: ?Sized> {
     /// For the hash trees; whoever drives the copies takes it at every turn.
     pub(super) noted: Vec<TreeUpdate>,
     /// Keys that nothing may be written of unnoticed.
-    pub(super) vouches: Attestations,
+    pub(super) attestations: Attestations,
     /// How much is kept of what merges replaced, where a bucket says so.
     pub(super) retentions: BTreeMap<BucketName, Retention>,
     /// Buckets of which this node takes no writes any more, by partition: it has given them away.
@@ -101,7 +101,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             changes: Vec::new(),
             hint_index: HintIndex::default(),
             noted: Vec::new(),
-            vouches: Attestations::default(),
+            attestations: Attestations::default(),
             frozen: BTreeMap::new(),
             removed: Arc::default(),
             retentions: BTreeMap::new(),
@@ -113,7 +113,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// Time has passed.
     pub fn on_time(&mut self, now: Now) {
         self.clock.on_time(now);
-        self.vouches.on_time(now);
+        self.attestations.on_time(now);
     }
 
     /// What has happened to the copies since this was last asked.
@@ -143,14 +143,14 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.counters
     }
 
-    /// What this node has vouched for.
-    pub fn vouches(&mut self) -> &mut Attestations {
-        &mut self.vouches
+    /// What this node has attested.
+    pub fn attestations(&mut self) -> &mut Attestations {
+        &mut self.attestations
     }
 
-    /// When time has to be told to the vouches.
+    /// When time has to be told to the attestations.
     pub fn wakes_at(&self) -> Option<Millis> {
-        self.vouches.wakes_at()
+        self.attestations.wakes_at()
     }
 
     pub fn storage(&self) -> &S {
@@ -374,7 +374,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         record: &Record,
         (replaced, arrival): (Vec<MergeLogEntry>, Arrival),
     ) -> Result<(), StorageError> {
-        self.vouches.strike(key);
+        self.attestations.strike(key);
         let bytes = record.encode();
         let hint = self.admit_hint(place, partition, key, bytes.len())?;
         let mut batch = Batch::default();

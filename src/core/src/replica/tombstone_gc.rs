@@ -4,7 +4,7 @@
 //! Not in the paper, which never says what becomes of a delete; its own truncation of clocks (4.4) is not
 //! followed, because a clock that was cut lies. Decides nothing about when: `repair::tombstone_gc` proves that it is time.
 //!
-//! Invariant: a record is removed only as the very object that was vouched for, and never a version that holds a value
+//! Invariant: a record is removed only as the very object that was attested, and never a version that holds a value
 //! unless its time has passed by the clock of every node.
 
 use super::fingerprint::{TreeUpdate, fingerprint};
@@ -35,7 +35,7 @@ pub struct Survey {
     pub next: Option<Bytes>,
 }
 
-/// What can go from an object. It follows from the object alone, so that all who vouch for it mean the same.
+/// What can go from an object. It follows from the object alone, so that all who attest it mean the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Removable {
     /// All of it: only tombstones are left.
@@ -127,7 +127,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     /// Whether all that this node has of a key is this object: its own copy, if it has to keep one, and no hint for
     /// anybody. From then on it watches the key. For how long it has, in milliseconds; none if it does not vouch.
-    pub fn vouch(
+    pub fn attest(
         &mut self,
         partition: PartitionId,
         (key, fingerprint): (&Key, u128),
@@ -135,10 +135,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         now: Now,
     ) -> Option<u64> {
         if !self.holds_only(partition, (key, fingerprint), is_primary, now) {
-            self.vouches.strike(key);
+            self.attestations.strike(key);
             return None;
         }
-        self.vouches.give(key, fingerprint, now)
+        self.attestations.give(key, fingerprint, now)
     }
 
     fn holds_only(
@@ -225,7 +225,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             record.header = record.header.filter(|actor| !gone.contains(actor));
             batch.put(place, record.encode());
         }
-        self.vouches.strike(key);
+        self.attestations.strike(key);
         if let Err(error) = self.delete(batch) {
             self.noted.push(TreeUpdate::Doubtful(partition));
             return Err(error);

@@ -174,7 +174,7 @@ impl Placement {
         self.leavers.draining.contains(node)
     }
 
-    /// Whether nobody holds anything beside those who take part, so that they can vouch for a removal.
+    /// Whether nobody holds anything beside those who take part, so that they can attest a removal.
     pub fn is_complete(&self) -> bool {
         self.is_settled() && self.leavers.draining.is_empty()
     }

@@ -27,7 +27,7 @@ pub enum Check {
     ReadWrote,
     /// (e) A request without a reply, with two, or with one after its deadline.
     Replies,
-    /// (e) A conversation that outlives its cause.
+    /// (e) A request that outlives its cause.
     Leaked,
     /// (f) More siblings than concurrent writers.
     Siblings,
@@ -52,7 +52,7 @@ pub enum Check {
     /// A change of the members that does not end.
     Unsettled,
     /// A copy that stays where it does not belong.
-    Strays,
+    Misplaced,
     /// A strict read that does not see what was acknowledged before it was asked.
     Missed,
     /// A cluster that nobody uses writes, or repairs.

@@ -489,7 +489,7 @@ fn a_change_that_does_not_end_is_caught() {
 
 #[test]
 fn copies_that_stay_where_they_do_not_belong_are_caught() {
-    assert_caught(Mutant::Hoards, with_members, &[Check::Strays]);
+    assert_caught(Mutant::Hoards, with_members, &[Check::Misplaced]);
 }
 
 #[test]

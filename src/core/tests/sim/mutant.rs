@@ -61,7 +61,7 @@ pub enum Mutant {
     WritesIdly,
     /// Nobody minds that a node has left for good: it is heard, and hands over what it has.
     HearsDeparted,
-    /// Everybody vouches for everything unasked, so that tombstones go by age alone.
+    /// Everybody attests everything unasked, so that tombstones go by age alone.
     ReapsUnasked,
     /// Nodes forget what has expired by a clock that is a day ahead.
     ForgetsByOneClock,

@@ -11,7 +11,7 @@ use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
-use rejoin_core::names::{Millis, NodeId, Now, Ticket};
+use rejoin_core::names::{Millis, NodeId, Now, RequestId};
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::ring::placement::Placement;
@@ -68,7 +68,7 @@ pub struct Node {
 #[derive(Debug, Default)]
 pub struct Process {
     /// The put that a guest's answer, or the answer of whom it was passed on to, belongs to.
-    pub asks: BTreeMap<Ticket, usize>,
+    pub asks: BTreeMap<RequestId, usize>,
     pub held: Vec<Held>,
     pub syncing: bool,
     /// Batches that the oracle has not been told to be durable.

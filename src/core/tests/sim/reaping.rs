@@ -59,10 +59,13 @@ impl World {
 
     /// Nobody is asked, and everybody is said to have vouched.
     pub fn vouch_unasked(&mut self, node: usize, to: &NodeId, message: &Message) {
-        let Message::Repair { ticket, ask, .. } = message else {
+        let Message::Repair {
+            request_id, ask, ..
+        } = message
+        else {
             return;
         };
-        let TreeQuery::Vouch { keys, .. } = &**ask else {
+        let TreeQuery::Attest { keys, .. } = &**ask else {
             return;
         };
         let granted = TreeAnswer::Granted(vec![true; keys.len()]);
@@ -70,7 +73,7 @@ impl World {
             from: self.stage.place(to),
             to: node,
             message: Message::Repaired {
-                ticket: *ticket,
+                request_id: *request_id,
                 answer: Box::new(granted),
             },
             life: Some(self.nodes[node].life),
@@ -116,7 +119,7 @@ impl World {
 
 pub fn is_vouch(message: &Message) -> bool {
     match message {
-        Message::Repair { ask, .. } => matches!(**ask, TreeQuery::Vouch { .. }),
+        Message::Repair { ask, .. } => matches!(**ask, TreeQuery::Attest { .. }),
         _ => false,
     }
 }

@@ -16,7 +16,7 @@ use rejoin_core::repair::hints::HintBacklog;
 
 /// Longer than any run takes: clients x requests x the longest timeout.
 const WORK_MS_MAX: u64 = 3_600_000;
-/// Longer than any conversation lives.
+/// Longer than any request lives.
 const SETTLE_MS: u64 = 30_000;
 /// Rounds of reads after which the replicas have to be equal.
 const ROUNDS_MAX: usize = 3;
@@ -116,7 +116,7 @@ impl World {
             .nodes
             .iter()
             .filter_map(|node| node.machine.as_ref())
-            .map(|machine| machine.conversations())
+            .map(|machine| machine.in_flight())
             .sum();
         if open > 0 || !self.is_idle() {
             let what = format!("{open} conversations are left after everything has settled");

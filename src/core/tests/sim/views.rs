@@ -170,7 +170,7 @@ impl World {
             }
         }
         let strays = self.strays();
-        (!strays.is_empty()).then(|| (Check::Strays, strays.join(", ")))
+        (!strays.is_empty()).then(|| (Check::Misplaced, strays.join(", ")))
     }
 
     /// Records where they do not belong.

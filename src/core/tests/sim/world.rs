@@ -27,7 +27,7 @@ use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::metadata::departure::DiskId;
-use rejoin_core::names::{NodeId, Ticket};
+use rejoin_core::names::{NodeId, RequestId};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::repair::convergence::Converged;
 use rejoin_core::repair::inquiry::TreeAnswer;
@@ -55,7 +55,7 @@ pub enum Happening {
     Answer {
         node: usize,
         life: u64,
-        ticket: Ticket,
+        request_id: RequestId,
         answer: Answer,
     },
     Synced {
@@ -343,7 +343,7 @@ impl World {
     /// Nothing is left but what nodes do by themselves.
     pub fn is_idle(&self) -> bool {
         let machines = self.nodes.iter().filter_map(|node| node.machine.as_ref());
-        let open: usize = machines.map(|machine| machine.conversations()).sum();
+        let open: usize = machines.map(|machine| machine.in_flight()).sum();
         open == 0 && self.queue.entries.values().all(Happening::is_background)
     }
 
@@ -373,11 +373,11 @@ impl World {
             Happening::Answer {
                 node,
                 life,
-                ticket,
+                request_id,
                 answer,
             } if life == self.nodes[node].life => {
-                let attempt = self.nodes[node].process.asks.get(&ticket).copied();
-                self.step(node, Event::Answered { ticket, answer }, attempt);
+                let attempt = self.nodes[node].process.asks.get(&request_id).copied();
+                self.step(node, Event::Answered { request_id, answer }, attempt);
             }
             Happening::Synced {
                 node,
@@ -411,28 +411,28 @@ impl World {
         let attempt = match &message {
             Message::Forward { request, .. } => named(&request.version),
             // A refusal makes the node go on with the put itself.
-            Message::ForwardReply { ticket, .. } => {
-                self.nodes[to].process.asks.get(ticket).copied()
+            Message::ForwardReply { request_id, .. } => {
+                self.nodes[to].process.asks.get(request_id).copied()
             }
             _ => None,
         };
         let again = match (&message, self.mutant) {
             (
                 Message::Forward {
-                    ticket,
+                    request_id,
                     request,
                     timeout_ms,
-                    stands_in,
+                    is_fallback,
                 },
                 Mutant::ForwardsTwice,
             ) => Some(Message::Forward {
-                ticket: Ticket {
-                    count: !ticket.count,
-                    ..*ticket
+                request_id: RequestId {
+                    count: !request_id.count,
+                    ..*request_id
                 },
                 request: request.clone(),
                 timeout_ms: *timeout_ms,
-                stands_in: *stands_in,
+                is_fallback: *is_fallback,
             }),
             _ => None,
         };
@@ -516,8 +516,8 @@ impl World {
         let before = before.and_then(|bytes| Record::decode(bytes).ok());
         let mut before = before.unwrap_or_default().object;
         let is_new = |(dot, _): (Dot, _)| !self.history.knows(key, dot);
-        let stands_in = self.hinted_key(place).is_some();
-        if stands_in && after.object.versions().any(is_new) {
+        let is_fallback = self.hinted_key(place).is_some();
+        if is_fallback && after.object.versions().any(is_new) {
             // Who stands in makes a dot from all that it knows.
             before.sync(self.known_elsewhere(node, key, place, later));
         }
@@ -624,13 +624,13 @@ impl World {
             }
             Effect::SendOnceSynced { to, message } => self.hold(node, to, message),
             Effect::Ask {
-                ticket,
+                request_id,
                 question,
                 timeout_ms,
             } => {
                 if let Some(attempt) = attempt {
                     let asks = &mut self.nodes[node].process.asks;
-                    asks.entry(ticket).or_insert(attempt);
+                    asks.entry(request_id).or_insert(attempt);
                 }
                 let answer = guests::answer(&question, timeout_ms, &mut self.dice);
                 if let Some((delay_ms, mut answer)) = answer {
@@ -641,7 +641,7 @@ impl World {
                     let answer = Happening::Answer {
                         node,
                         life,
-                        ticket,
+                        request_id,
                         answer,
                     };
                     self.queue.push(self.now_ms + delay_ms, answer);
@@ -665,7 +665,7 @@ impl World {
     /// A hint that is handed over is confirmed, and never arrives.
     fn confirm_unseen(&mut self, node: usize, to: &NodeId, message: Message) {
         let Message::Write {
-            ticket,
+            request_id,
             hint_for: None,
             ack: Ack::Durable,
             ..
@@ -677,7 +677,10 @@ impl World {
         let confirmation = Happening::Arrival {
             from: self.stage.place(to),
             to: node,
-            message: Message::WriteReply { ticket, outcome },
+            message: Message::WriteReply {
+                request_id,
+                outcome,
+            },
             life: Some(self.nodes[node].life),
         };
         self.queue.push(self.now_ms, confirmation);
@@ -688,11 +691,13 @@ impl World {
             format!("n{from} -> {to} {message:?}")
         });
         if let Message::Forward {
-            ticket, request, ..
+            request_id,
+            request,
+            ..
         } = &message
             && let Some(attempt) = named(&request.version)
         {
-            self.nodes[from].process.asks.insert(*ticket, attempt);
+            self.nodes[from].process.asks.insert(*request_id, attempt);
         }
         let to = self.stage.place(to);
         if to == from {
@@ -937,9 +942,9 @@ fn named(version: &Version) -> Option<usize> {
 
 /// What of a message goes into the trace's hash.
 fn feed(message: &Message) -> Vec<u8> {
-    let ticket = message.ticket();
-    let mut bytes = ticket.life.to_be_bytes().to_vec();
-    bytes.extend(ticket.count.to_be_bytes());
+    let request_id = message.request_id();
+    let mut bytes = request_id.life.to_be_bytes().to_vec();
+    bytes.extend(request_id.count.to_be_bytes());
     match message {
         Message::ReadReply {
             outcome: Ok(object),

@@ -80,12 +80,12 @@ mod tests {
     use rejoin_core::bucket::Ack;
     use rejoin_core::causality::object::Object;
     use rejoin_core::machine::message::ReplicaFailure;
-    use rejoin_core::names::{BucketName, Key, Ticket};
+    use rejoin_core::names::{BucketName, Key, RequestId};
 
     fn repair() -> Message {
         let bucket = BucketName::new("b").expect("a good name");
         Message::Write {
-            ticket: Ticket { life: 1, count: 2 },
+            request_id: RequestId { life: 1, count: 2 },
             key: Key::new(bucket, "k".into()).expect("a good key"),
             object: Object::default(),
             replaced: Vec::new(),
@@ -101,7 +101,7 @@ mod tests {
         let life = Duration::from_millis(MESSAGE_LIFE_MS_MAX);
         assert_eq!(refused(&repair(), life), None);
         let refused_as = Message::WriteReply {
-            ticket: Ticket { life: 1, count: 2 },
+            request_id: RequestId { life: 1, count: 2 },
             outcome: Err(ReplicaFailure::Unreachable),
         };
         let late = life + Duration::from_millis(1);

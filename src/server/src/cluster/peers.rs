@@ -23,7 +23,7 @@ use rejoin_core::limits::{NODES_KNOWN_MAX, PEER_QUEUE_MAX};
 use rejoin_core::machine::message::{Message, ReplicaFailure};
 use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::metadata::departure::DiskId;
-use rejoin_core::names::{NodeId, Ticket};
+use rejoin_core::names::{NodeId, RequestId};
 use rejoin_core::repair::inquiry::{TreeAnswer, TreeRefusal};
 use rejoin_security::rate_limit::RateLimit;
 use std::collections::BTreeMap;
@@ -250,13 +250,13 @@ impl PeerLink {
     fn send_request(&self, kind: Asked, message: Message) -> Result<(), Option<Box<Message>>> {
         let weight = self.load.take(message.size_bytes());
         let mut state = self.lock();
-        let ticket = message.ticket();
+        let request_id = message.request_id();
         let (Some(requests), Some(weight)) = (&state.requests, weight) else {
             return Err(message.undelivered().map(Box::new));
         };
         match requests.try_send(Queued::now(OutgoingMessage::Message(message), weight)) {
             Ok(()) => {
-                state.asked.insert(ticket, kind, Instant::now());
+                state.asked.insert(request_id, kind, Instant::now());
                 Ok(())
             }
             Err(error) => match error.into_inner().letter {
@@ -422,7 +422,7 @@ impl PeerLink {
     }
 
     pub fn on_answer(&self, message: &Message) {
-        self.lock().asked.remove(message.ticket());
+        self.lock().asked.remove(message.request_id());
     }
 
     /// The stream that this node dialled is gone: whatever was asked on it is answered with a failure.
@@ -435,8 +435,8 @@ impl PeerLink {
             state.asked.take()
         };
         shard_router.tell_of(peer, false).await;
-        for (ticket, kind) in asked {
-            shard_router.deliver(peer, broken(ticket, kind)).await;
+        for (request_id, kind) in asked {
+            shard_router.deliver(peer, broken(request_id, kind)).await;
         }
     }
 
@@ -527,29 +527,29 @@ fn asked(message: &Message) -> Option<Asked> {
 }
 
 /// A request whose stream broke may or may not have been served.
-fn broken(ticket: Ticket, kind: Asked) -> Message {
+fn broken(request_id: RequestId, kind: Asked) -> Message {
     let unreachable = ReplicaFailure::Unreachable;
     match kind {
         Asked::Read => Message::ReadReply {
-            ticket,
+            request_id,
             outcome: Err(unreachable),
             standing: Standing::Asked,
         },
         Asked::Write => Message::WriteReply {
-            ticket,
+            request_id,
             outcome: Err(unreachable),
         },
         Asked::List => Message::ListReply {
-            ticket,
+            request_id,
             outcome: Err(unreachable),
             standing: Standing::Asked,
         },
         Asked::Repair => Message::Repaired {
-            ticket,
+            request_id,
             answer: Box::new(TreeAnswer::Refused(TreeRefusal::Unreachable)),
         },
         Asked::Forward => Message::ForwardReply {
-            ticket,
+            request_id,
             outcome: Err(PutError::Unheard {
                 cause: UnknownCause::Shortage,
                 reason: "the connection to the coordinator broke".to_owned(),
@@ -584,8 +584,8 @@ mod tests {
     }
 
     fn pong(count: u64) -> Message {
-        let ticket = Ticket { life: 1, count };
-        Message::Pong { ticket }
+        let request_id = RequestId { life: 1, count };
+        Message::Pong { request_id }
     }
 
     #[test]
@@ -622,7 +622,7 @@ mod tests {
             };
             object.event(actor, Version::value(vec![0; PEER_QUEUE_BYTES_MAX / 2], 1));
             Message::ReadReply {
-                ticket: Ticket { life: 1, count },
+                request_id: RequestId { life: 1, count },
                 outcome: Ok(object),
                 standing: Standing::Asked,
             }

@@ -6,15 +6,15 @@
 //! Invariant: nothing is remembered for longer than two lives of a request while others follow.
 
 use rejoin_core::limits::ASKED_LIFE_MS;
-use rejoin_core::names::Ticket;
+use rejoin_core::names::RequestId;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-/// Questions by ticket, of whatever kind.
+/// Questions by request id, of whatever kind.
 #[derive(Debug)]
 pub struct Unanswered<K> {
     /// Of this life and of the one before; when it is over, the older ones go.
-    lives: [HashMap<Ticket, K>; 2],
+    lives: [HashMap<RequestId, K>; 2],
     since: Instant,
 }
 
@@ -28,18 +28,18 @@ impl<K> Default for Unanswered<K> {
 }
 
 impl<K> Unanswered<K> {
-    pub fn insert(&mut self, ticket: Ticket, kind: K, now: Instant) {
+    pub fn insert(&mut self, request_id: RequestId, kind: K, now: Instant) {
         let life = now.saturating_duration_since(self.since);
         if life >= Duration::from_millis(ASKED_LIFE_MS) {
             self.lives[1] = std::mem::take(&mut self.lives[0]);
             self.since = now;
         }
-        self.lives[0].insert(ticket, kind);
+        self.lives[0].insert(request_id, kind);
     }
 
-    pub fn remove(&mut self, ticket: Ticket) {
+    pub fn remove(&mut self, request_id: RequestId) {
         for life in &mut self.lives {
-            life.remove(&ticket);
+            life.remove(&request_id);
         }
     }
 
@@ -48,7 +48,7 @@ impl<K> Unanswered<K> {
     }
 
     /// All of them, which are forgotten.
-    pub fn take(&mut self) -> impl Iterator<Item = (Ticket, K)> + use<K> {
+    pub fn take(&mut self) -> impl Iterator<Item = (RequestId, K)> + use<K> {
         std::mem::take(&mut self.lives).into_iter().flatten()
     }
 }
@@ -57,8 +57,8 @@ impl<K> Unanswered<K> {
 mod tests {
     use super::*;
 
-    fn ticket(count: u64) -> Ticket {
-        Ticket { life: 1, count }
+    fn request_id(count: u64) -> RequestId {
+        RequestId { life: 1, count }
     }
 
     #[test]
@@ -67,11 +67,14 @@ mod tests {
         let start = Instant::now();
         let half = Duration::from_millis(ASKED_LIFE_MS / 2);
         for count in 0..1_000 {
-            asked.insert(ticket(count), (), start + half * count as u32);
+            asked.insert(request_id(count), (), start + half * count as u32);
         }
         assert!(asked.len() <= 5, "{} are remembered", asked.len());
-        asked.remove(ticket(999));
-        let left: Vec<u64> = asked.take().map(|(ticket, ())| ticket.count).collect();
+        asked.remove(request_id(999));
+        let left: Vec<u64> = asked
+            .take()
+            .map(|(request_id, ())| request_id.count)
+            .collect();
         assert!(left.contains(&998) && !left.contains(&999), "{left:?}");
         assert_eq!(asked.len(), 0);
     }

@@ -1,4 +1,4 @@
-//! A whole node: opens what is on disk, starts the shards and the conversations with peers, and ends them.
+//! A whole node: opens what is on disk, starts the shards and the requests with peers, and ends them.
 //!
 //! Everything is started in `Node::start` and ended in `Node::stop`, in the opposite order.
 //!

@@ -16,7 +16,7 @@ use rejoin_core::coordinator::unmerge::{UnmergeError, UnmergeRequest, Unmerged};
 use rejoin_core::machine::activity::Activity;
 use rejoin_core::machine::message::Message;
 use rejoin_core::membership::opinions::Suspicion;
-use rejoin_core::names::{BucketName, Key, NodeId, Ticket};
+use rejoin_core::names::{BucketName, Key, NodeId, RequestId};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::repair::backfill::Reported;
 use rejoin_core::repair::hints::HintBacklog;
@@ -106,7 +106,7 @@ pub enum Input {
         room: Option<OwnedSemaphorePermit>,
     },
     Answered {
-        ticket: Ticket,
+        request_id: RequestId,
         answer: Answer,
     },
     Buckets(Arc<BucketTable>),

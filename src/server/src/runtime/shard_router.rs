@@ -25,7 +25,7 @@ const ROOM_KIB: usize = INBOX_BYTES_MAX / 1024;
 /// How to reach one shard.
 pub struct ShardHandle {
     pub inbox: Inbox,
-    /// Stands in the tickets of its requests.
+    /// Stands in the request ids of its requests.
     pub life: u64,
 }
 
@@ -91,7 +91,7 @@ impl ShardRouter {
     }
 
     fn of_reply(&self, message: &Message) -> Option<&Inbox> {
-        let life = message.ticket().life;
+        let life = message.request_id().life;
         let line = self.shards.iter().find(|line| line.life == life)?;
         Some(&line.inbox)
     }
@@ -105,7 +105,7 @@ mod tests {
     use rejoin_core::causality::dot::{Actor, Incarnation};
     use rejoin_core::causality::object::Object;
     use rejoin_core::causality::version::Version;
-    use rejoin_core::names::{BucketName, Ticket};
+    use rejoin_core::names::{BucketName, RequestId};
     use tokio::sync::mpsc;
 
     fn write(bytes: usize) -> Message {
@@ -117,7 +117,7 @@ mod tests {
         object.event(actor, Version::value(vec![0; bytes], 1));
         let bucket = BucketName::new("b").expect("a good name");
         Message::Write {
-            ticket: Ticket { life: 2, count: 1 },
+            request_id: RequestId { life: 2, count: 1 },
             key: Key::new(bucket, "k".into()).expect("a good key"),
             object,
             replaced: Vec::new(),

@@ -44,7 +44,7 @@ pub struct Committing {
 
 #[derive(Default)]
 struct Queue {
-    /// Held to add or to take, never while syncing. Bounded by the conversations and peer queues that feed it.
+    /// Held to add or to take, never while syncing. Bounded by the requests and peer queues that feed it.
     waiting: Mutex<Waiting>,
     changed: Notify,
 }

@@ -23,7 +23,7 @@ use rejoin_core::limits::{SHARD_TURN_BYTES, SHARD_WAITING_MAX};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::router::Machine;
-use rejoin_core::names::{ClientId, Ticket};
+use rejoin_core::names::{ClientId, RequestId};
 use rejoin_core::reconcile::question::Question;
 use rejoin_system::supervisor::{Supervisor, breakable};
 use std::collections::{HashMap, VecDeque};
@@ -274,7 +274,9 @@ impl Shard {
                 Some(message) => self.effects.push(Effect::Send { to: from, message }),
                 None => self.step(Event::Message { from, message }),
             },
-            Input::Answered { ticket, answer } => self.step(Event::Answered { ticket, answer }),
+            Input::Answered { request_id, answer } => {
+                self.step(Event::Answered { request_id, answer })
+            }
             Input::Buckets(buckets) => {
                 self.io.shadows.learn(&buckets);
                 self.step(Event::Buckets(buckets));
@@ -336,10 +338,10 @@ impl Shard {
                 inbox: self.io.inbox.clone(),
             }),
             Effect::Ask {
-                ticket,
+                request_id,
                 question,
                 timeout_ms,
-            } => self.ask(ticket, question, timeout_ms),
+            } => self.ask(request_id, question, timeout_ms),
             Effect::Progress {
                 change,
                 partition,
@@ -392,7 +394,7 @@ impl Shard {
     }
 
     /// Waited for by nobody: the workers answer every question, and a shard that has stopped needs none.
-    fn ask(&self, ticket: Ticket, question: Question, timeout_ms: u64) {
+    fn ask(&self, request_id: RequestId, question: Question, timeout_ms: u64) {
         let guests = Arc::clone(&self.io.guests);
         let inbox = self.io.inbox.clone();
         let shadows = Arc::clone(&self.io.shadows);
@@ -400,7 +402,7 @@ impl Shard {
         drop(self.io.supervisor.job("asking a guest", async move {
             let answer = guests.ask(question, timeout_ms).await;
             let said = tried.is_some().then(|| answer.clone());
-            drop(inbox.send(Input::Answered { ticket, answer }).await);
+            drop(inbox.send(Input::Answered { request_id, answer }).await);
             // The client has its answer already.
             if let (Some(tried), Some(said)) = (tried, said) {
                 shadows.compare(tried, said, guests.workers()).await;

@@ -9,7 +9,7 @@ use rejoin_core::limits::operations::TRACE_STEPS_MAX;
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
-use rejoin_core::names::{ClientId, Key, NodeId, Ticket};
+use rejoin_core::names::{ClientId, Key, NodeId, RequestId};
 use rejoin_core::reconcile::answer::Answer;
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -66,7 +66,7 @@ impl Trace {
 #[derive(Debug, Default)]
 pub struct Traced {
     clients: HashMap<ClientId, Arc<Trace>>,
-    tickets: HashMap<Ticket, (ClientId, Arc<Trace>)>,
+    request_ids: HashMap<RequestId, (ClientId, Arc<Trace>)>,
     /// The request that the machine is taking in.
     fresh: Option<(ClientId, Key)>,
 }
@@ -92,14 +92,14 @@ impl Traced {
                 client, request, ..
             } => self.fresh = Some((*client, request.key.clone())),
             Event::Message { from, message } => {
-                if let Some((_, trace)) = self.tickets.get(&message.ticket())
+                if let Some((_, trace)) = self.request_ids.get(&message.request_id())
                     && let Some(what) = answered(from, message)
                 {
                     trace.note(what);
                 }
             }
-            Event::Answered { ticket, answer } => {
-                if let Some((_, trace)) = self.tickets.get(ticket) {
+            Event::Answered { request_id, answer } => {
+                if let Some((_, trace)) = self.request_ids.get(request_id) {
                     trace.note(judged(answer));
                 }
             }
@@ -115,20 +115,24 @@ impl Traced {
         for effect in effects {
             match effect {
                 Effect::Send { to, message } => {
-                    self.adopt(message.ticket(), message.key());
-                    self.note(message.ticket(), || sent(to, message));
+                    self.adopt(message.request_id(), message.key());
+                    self.note(message.request_id(), || sent(to, message));
                 }
                 Effect::SendOnceSynced { to, message } => {
-                    self.note(message.ticket(), || {
+                    self.note(message.request_id(), || {
                         Some(format!("{to} is answered when this disk is synced"))
                     });
                 }
                 Effect::Ask {
-                    ticket, question, ..
+                    request_id,
+                    question,
+                    ..
                 } => {
-                    self.adopt(*ticket, Some(&question.key));
+                    self.adopt(*request_id, Some(&question.key));
                     let digest = question.binding.digest;
-                    self.note(*ticket, || Some(format!("the plugin {digest} is asked")));
+                    self.note(*request_id, || {
+                        Some(format!("the plugin {digest} is asked"))
+                    });
                 }
                 Effect::ReplyGet { client, .. } | Effect::ReplyPut { client, .. } => {
                     self.end(*client);
@@ -139,8 +143,8 @@ impl Traced {
         self.fresh = None;
     }
 
-    /// A conversation that begins while a traced request is taken in, about its key, is that request's.
-    fn adopt(&mut self, ticket: Ticket, key: Option<&Key>) {
+    /// A request that begins while a traced request is taken in, about its key, is that request's.
+    fn adopt(&mut self, request_id: RequestId, key: Option<&Key>) {
         let Some((client, of)) = &self.fresh else {
             return;
         };
@@ -148,12 +152,12 @@ impl Traced {
             && let Some(trace) = self.clients.get(client)
         {
             let named = (*client, Arc::clone(trace));
-            self.tickets.entry(ticket).or_insert(named);
+            self.request_ids.entry(request_id).or_insert(named);
         }
     }
 
-    fn note(&self, ticket: Ticket, what: impl FnOnce() -> Option<String>) {
-        if let Some((_, trace)) = self.tickets.get(&ticket)
+    fn note(&self, request_id: RequestId, what: impl FnOnce() -> Option<String>) {
+        if let Some((_, trace)) = self.request_ids.get(&request_id)
             && let Some(what) = what()
         {
             trace.note(what);
@@ -163,7 +167,7 @@ impl Traced {
     fn end(&mut self, client: ClientId) {
         if let Some(trace) = self.clients.remove(&client) {
             trace.note("the client is answered");
-            self.tickets.retain(|_, (of, _)| *of != client);
+            self.request_ids.retain(|_, (of, _)| *of != client);
         }
     }
 }

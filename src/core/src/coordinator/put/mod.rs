@@ -23,7 +23,7 @@ use super::warning::Warning;
 use crate::bucket::{Ack, Policy, Properties};
 use crate::causality::context::Context;
 use crate::causality::object::Object;
-use crate::names::{ClientId, Key, Millis, NodeId, Ticket};
+use crate::names::{ClientId, Key, Millis, NodeId, RequestId};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::Question;
 use crate::replica::layout::ReplicaRole;
@@ -80,7 +80,7 @@ pub struct PutCoordinator {
     /// In which of its roles this node makes the dot.
     place: ReplicaRole,
     round: WaitRound,
-    /// Why the quorum cannot be reached any more. Who is silent is waited for all the same, for one spell: it may have the
+    /// Why the quorum cannot be reached any more. Who is silent is waited for all the same, for one wait round: it may have the
     /// write, and the client is told how many have.
     shortage: Option<&'static str>,
     /// Until when all replicas are waited for though W have it: others may read by fewer of them than W rests on.
@@ -117,7 +117,7 @@ pub enum PutOrigin {
     /// Passed on by a node that keeps no copy of the key; it is not passed on again.
     Forwarded {
         from: NodeId,
-        ticket: Ticket,
+        request_id: RequestId,
     },
     /// Nobody asked: this node makes one of the siblings that stand under the key.
     Background(Key),

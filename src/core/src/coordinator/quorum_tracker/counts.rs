@@ -22,9 +22,9 @@ impl QuorumTracker {
         !self.slots.iter().any(|slot| slot.has(State::Silent))
     }
 
-    /// Whether the end of a spell of waiting tells anything: who is late, or who could be asked instead.
+    /// Whether the end of a wait round tells anything: who is late, or who could be asked instead.
     pub fn is_worth_waking(&self) -> bool {
-        self.spells == 0 || !self.fallbacks.is_empty()
+        self.rounds == 0 || !self.fallbacks.is_empty()
     }
 
     /// Slots in which somebody has answered.

@@ -28,8 +28,8 @@ pub struct QuorumTracker {
     slots: Vec<ReplicaSlot>,
     /// Who may still stand in, best first.
     fallbacks: VecDeque<NodeId>,
-    /// Spells of waiting that are over.
-    spells: u32,
+    /// Wait rounds that are over.
+    rounds: u32,
     /// Answers by those who have too much to do.
     turned_away: usize,
     verdict: QuorumState,
@@ -58,16 +58,16 @@ impl QuorumTracker {
             durable: Durable::nothing(),
             slots: Vec::new(),
             fallbacks,
-            spells: 0,
+            rounds: 0,
             turned_away: 0,
             verdict: QuorumState::Pending,
         };
         for home in preference_list.primaries.iter().cloned() {
-            let stand_in = match is_down(&home) {
+            let fallback = match is_down(&home) {
                 true => tracker.fallbacks.pop_front(),
                 false => None,
             };
-            let node = stand_in.unwrap_or_else(|| home.clone());
+            let node = fallback.unwrap_or_else(|| home.clone());
             tracker.slots.push(ReplicaSlot {
                 asked: vec![asked(node, true)],
                 heirs: preference_list
@@ -160,7 +160,7 @@ impl QuorumTracker {
     }
 
     /// An answer; `knows` is whether it holds anything of the key. Only the first word of a node counts: what it
-    /// said last may be about another request of the same ticket.
+    /// said last may be about another request of the same request id.
     pub fn on_answer(&mut self, from: &NodeId, knows: bool) -> QuorumState {
         if let Some((counts, asked)) = self.find(from)
             && asked.state == State::Silent
@@ -204,9 +204,9 @@ impl QuorumTracker {
         self.on_failure(from)
     }
 
-    /// A spell of waiting is over: the slots that nobody has answered in get somebody else beside.
+    /// A wait round is over: the slots that nobody has answered in get somebody else beside.
     pub fn on_late(&mut self) -> Vec<ReplicaRequest> {
-        self.spells += 1;
+        self.rounds += 1;
         let late: Vec<usize> = (0..self.slots.len())
             .filter(|slot| {
                 let slot = &self.slots[*slot];

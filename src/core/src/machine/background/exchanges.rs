@@ -11,7 +11,7 @@ use crate::limits::TRANSFERS_MAX;
 use crate::machine::context::ShardContext;
 use crate::machine::effect::Effect;
 use crate::machine::message::Message;
-use crate::names::{Key, Millis, NodeId, Ticket};
+use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::repair::admission::WorkKind;
 use crate::repair::difference::KeyRepair;
 use crate::repair::exchange::{Exchange, ExchangeError, ExchangeStep, Job};
@@ -57,7 +57,7 @@ pub struct Exchanges {
 struct RunningExchange {
     exchange: Exchange,
     purpose: ExchangePurpose,
-    queries: BTreeMap<Ticket, OpenQuery>,
+    queries: BTreeMap<RequestId, OpenQuery>,
     is_throttled: bool,
 }
 
@@ -153,7 +153,7 @@ impl Exchanges {
         progress
     }
 
-    pub fn awaits(&self, id: Ticket) -> bool {
+    pub fn awaits(&self, id: RequestId) -> bool {
         self.running
             .values()
             .any(|running| running.queries.contains_key(&id))
@@ -163,7 +163,7 @@ impl Exchanges {
         &mut self,
         cx: &mut ShardContext,
         from: &NodeId,
-        id: Ticket,
+        id: RequestId,
         answer: TreeAnswer,
     ) {
         cx.update_trees();
@@ -195,9 +195,9 @@ impl RunningExchange {
             ExchangeStep::Grow => return ExchangeProgress::NeedsTree(partition),
             ExchangeStep::Ask(ask) => self.ask(cx, OpenQuery::Stage, ask),
             ExchangeStep::SyncSelf => {
-                let ticket = self.open(cx, OpenQuery::Sync);
+                let request_id = self.open(cx, OpenQuery::Sync);
                 let answer = Box::new(TreeAnswer::Done { is_changed: false });
-                let message = Message::Repaired { ticket, answer };
+                let message = Message::Repaired { request_id, answer };
                 cx.outbox
                     .acknowledge(cx.view.me().clone(), message, Ack::Durable);
             }
@@ -232,7 +232,7 @@ impl RunningExchange {
         }
     }
 
-    fn open(&mut self, cx: &mut ShardContext, query: OpenQuery) -> Ticket {
+    fn open(&mut self, cx: &mut ShardContext, query: OpenQuery) -> RequestId {
         let id = cx.in_flight.next_id();
         self.queries.insert(id, query);
         id
@@ -241,7 +241,7 @@ impl RunningExchange {
     fn ask(&mut self, cx: &mut ShardContext, query: OpenQuery, ask: TreeQuery) {
         let Job { partition, n, .. } = self.exchange.job;
         let message = Message::Repair {
-            ticket: self.open(cx, query),
+            request_id: self.open(cx, query),
             partition,
             n,
             ask: Box::new(ask),

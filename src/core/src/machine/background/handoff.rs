@@ -11,7 +11,7 @@ use crate::machine::context::ShardContext;
 use crate::machine::effect::Effect;
 use crate::names::Millis;
 use crate::repair::admission::WorkKind;
-use crate::repair::misplaced::is_stray;
+use crate::repair::misplaced::is_misplaced;
 use crate::repair::misplaced::{Drop, MisplacedReplicas, MisplacedStep};
 use crate::repair::schedule::Rounds;
 use crate::repair::transfer::{TransferStage, Transfers};
@@ -229,8 +229,9 @@ impl Handoff {
     /// Starts with the first N under which the partition has misplaced replicas, or passes it.
     fn examine(&mut self, cx: &ShardContext, partition: PartitionId) {
         let view = cx.view.for_transfers();
-        let is_misplaced = |n: &u8| has_records(cx, partition, *n) && is_stray(view, partition, *n);
-        match view.counts.iter().copied().find(is_misplaced) {
+        let has_misplaced =
+            |n: &u8| has_records(cx, partition, *n) && is_misplaced(view, partition, *n);
+        match view.counts.iter().copied().find(has_misplaced) {
             None => self.misplaced.pass(),
             Some(n) => self
                 .misplaced
@@ -244,7 +245,7 @@ impl Handoff {
         if cx.hash_trees.mark(partition, n) != drop.mark {
             return None;
         }
-        if !cx.permit(WorkKind::Strays) {
+        if !cx.permit(WorkKind::Misplaced) {
             return Some(TurnOutcome::Throttled);
         }
         let slice = cx.store.slice(partition, drop.after.as_ref(), None).ok()?;

@@ -10,7 +10,7 @@ use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::context::view::ShardView;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{Millis, NodeId, Ticket};
+use crate::names::{Millis, NodeId, RequestId};
 use crate::repair::admission::WorkKind;
 use crate::repair::hints::{Delivery, HintBacklog, Offers};
 use crate::replica::hints::Hint;
@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub struct HintDelivery {
     offers: Offers,
-    deliveries: BTreeMap<Ticket, Delivery>,
+    deliveries: BTreeMap<RequestId, Delivery>,
     /// Where the indexing of stored hints continues after a storage error.
     index_cursor: Option<Bytes>,
     is_indexed: bool,
@@ -98,14 +98,14 @@ impl HintDelivery {
             .retain(|home| cx.store.hint_index().of(home).count > 0);
     }
 
-    pub fn awaits(&self, id: Ticket) -> bool {
+    pub fn awaits(&self, id: RequestId) -> bool {
         self.deliveries.contains_key(&id)
     }
 
     pub fn on_reply(
         &mut self,
         cx: &mut ShardContext,
-        id: Ticket,
+        id: RequestId,
         from: &NodeId,
         outcome: Result<(), ReplicaFailure>,
     ) {
@@ -130,7 +130,7 @@ impl HintDelivery {
         }
     }
 
-    pub fn on_timer(&mut self, cx: &mut ShardContext, id: Ticket) {
+    pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
         if let Some(delivery) = self.close(cx, id) {
             cx.on_silence(delivery.missing());
             self.on_failed(cx, &delivery.hint);
@@ -160,11 +160,11 @@ impl HintDelivery {
         let Ok(replaced) = cx.store.retained_with(&hint) else {
             return self.on_failed(cx, &hint);
         };
-        let ticket = cx
+        let request_id = cx
             .in_flight
             .open(InFlightKind::HintDelivery, cx.deadline(HINT_DELIVERY_MS));
         let message = Message::Write {
-            ticket,
+            request_id,
             key: hint.key.clone(),
             object: hint.object.clone(),
             replaced,
@@ -178,7 +178,7 @@ impl HintDelivery {
             cx.outbox.send(to.clone(), message.clone());
         }
         self.deliveries
-            .insert(ticket, Delivery::new(hint, recipients));
+            .insert(request_id, Delivery::new(hint, recipients));
     }
 
     fn on_failed(&mut self, cx: &ShardContext, hint: &Hint) {
@@ -186,7 +186,7 @@ impl HintDelivery {
             .on_failed(hint, cx.now.monotonic, cx.view.settings().hint_retry_ms);
     }
 
-    fn close(&mut self, cx: &mut ShardContext, id: Ticket) -> Option<Delivery> {
+    fn close(&mut self, cx: &mut ShardContext, id: RequestId) -> Option<Delivery> {
         self.deliveries
             .remove(&id)
             .inspect(|_| cx.in_flight.close(id))

@@ -124,7 +124,7 @@ impl Background {
     ) {
         match message {
             Message::Repair {
-                ticket,
+                request_id,
                 partition,
                 n,
                 ask,
@@ -143,13 +143,13 @@ impl Background {
                     *ask,
                 ));
                 cx.outbox
-                    .acknowledge(from, Message::Repaired { ticket, answer }, ack);
+                    .acknowledge(from, Message::Repaired { request_id, answer }, ack);
             }
-            Message::Repaired { ticket, answer } if self.tombstones.awaits(ticket) => {
-                self.tombstones.on_answer(cx, &from, ticket, &answer)
+            Message::Repaired { request_id, answer } if self.tombstones.awaits(request_id) => {
+                self.tombstones.on_answer(cx, &from, request_id, &answer)
             }
-            Message::Repaired { ticket, answer } if self.exchanges.awaits(ticket) => {
-                self.exchanges.on_answer(cx, &from, ticket, *answer)
+            Message::Repaired { request_id, answer } if self.exchanges.awaits(request_id) => {
+                self.exchanges.on_answer(cx, &from, request_id, *answer)
             }
             _ => return,
         }

@@ -10,7 +10,7 @@ use super::turn::TurnOutcome;
 use crate::machine::context::ShardContext;
 use crate::machine::message::Message;
 use crate::machine::requests::ClientRequests;
-use crate::names::{Key, Millis, NodeId, Ticket};
+use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::repair::admission::WorkKind;
 use crate::repair::inquiry::{TreeAnswer, TreeQuery};
 use crate::repair::settings::RepairSettings;
@@ -67,7 +67,7 @@ impl TombstoneGc {
     /// Starts the second round of the batches whose horizon has passed, and scans one slice.
     pub fn turn(&mut self, cx: &mut ShardContext) -> TurnOutcome {
         let (now, change) = (cx.now.monotonic, cx.view.placement().change());
-        cx.store.vouches().set_change(change);
+        cx.store.attestations().set_change(change);
         self.reaper.set_change(change);
         self.reaper.on_time(now);
         while let Some(batch) = self.reaper.rested(now) {
@@ -79,7 +79,7 @@ impl TombstoneGc {
         self.scan(cx)
     }
 
-    pub fn awaits(&self, id: Ticket) -> bool {
+    pub fn awaits(&self, id: RequestId) -> bool {
         self.reaper.has_asked(id)
     }
 
@@ -87,7 +87,7 @@ impl TombstoneGc {
         &mut self,
         cx: &mut ShardContext,
         from: &NodeId,
-        id: Ticket,
+        id: RequestId,
         answer: &TreeAnswer,
     ) {
         let granted = match answer {
@@ -150,7 +150,7 @@ impl TombstoneGc {
     /// Asks all nodes whether they have attested these keys for `standing_ms`, which is 0 in the first round.
     fn request_attestations(&mut self, cx: &mut ShardContext, batch: ReapBatch, standing_ms: u64) {
         let nodes = cx.view.placement().nodes().to_vec();
-        let query = TreeQuery::Vouch {
+        let query = TreeQuery::Attest {
             change: cx.view.placement().change(),
             standing_ms,
             expired_at_ms: batch.expired_at_ms,
@@ -167,7 +167,7 @@ impl TombstoneGc {
 /// Whether this node has completed the same ring change as the node that asks. Discards attestations of other changes.
 pub fn agrees_on(cx: &mut ShardContext, change: ChangeId) -> bool {
     let placement = cx.view.placement();
-    cx.store.vouches().set_change(placement.change());
+    cx.store.attestations().set_change(placement.change());
     change == placement.change() && is_stable(placement)
 }
 
@@ -183,13 +183,13 @@ pub fn attest(
     let granted = keys.iter().map(|(key, fingerprint)| {
         let is_eligible = cx.view.partition_of(key) == partition && !being_put.contains(key);
         let Some(n) = cx.view.n_of(key).filter(|_| is_eligible) else {
-            cx.store.vouches().strike(key);
+            cx.store.attestations().strike(key);
             return false;
         };
         let is_primary = cx.view.is_primary(partition, n);
         let age_ms = cx
             .store
-            .vouch(partition, (key, *fingerprint), is_primary, cx.now);
+            .attest(partition, (key, *fingerprint), is_primary, cx.now);
         age_ms.is_some_and(|age_ms| age_ms >= standing_ms)
     });
     granted.collect()
@@ -217,10 +217,10 @@ fn broadcast(
     nodes: &[NodeId],
     partition: PartitionId,
     query: TreeQuery,
-) -> Ticket {
-    let ticket = cx.in_flight.next_id();
+) -> RequestId {
+    let request_id = cx.in_flight.next_id();
     let message = Message::Repair {
-        ticket,
+        request_id,
         partition,
         n: ANY_N,
         ask: Box::new(query),
@@ -228,5 +228,5 @@ fn broadcast(
     for node in nodes {
         cx.outbox.send(node.clone(), message.clone());
     }
-    ticket
+    request_id
 }

@@ -26,7 +26,7 @@ pub fn ack_of(query: &TreeQuery) -> Ack {
         // An attestation must survive a crash, or a lost tail of the disk could bring an older record back.
         TreeQuery::Give { .. }
         | TreeQuery::Sync
-        | TreeQuery::Vouch {
+        | TreeQuery::Attest {
             standing_ms: 1.., ..
         } => Ack::Durable,
         _ => Ack::Buffered,
@@ -91,7 +91,7 @@ pub fn answer(
             replaced,
         } => accept(cx, n, &key, object, &replaced),
         TreeQuery::Sync => Ok(TreeAnswer::Done { is_changed: false }),
-        TreeQuery::Vouch {
+        TreeQuery::Attest {
             change,
             standing_ms,
             expired_at_ms,

@@ -7,8 +7,8 @@
 
 use crate::causality::dot::Incarnation;
 use crate::coordinator::request::{GetRequest, PutRequest};
-use crate::limits::{CONVERSATION_BYTES_MAX, CONVERSATIONS_MAX, SHARD_WAITING_MAX};
-use crate::names::{ClientId, Millis, Ticket};
+use crate::limits::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_MAX, SHARD_WAITING_MAX};
+use crate::names::{ClientId, Millis, RequestId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The component that a request belongs to.
@@ -48,14 +48,14 @@ struct OpenRequest {
 /// The open requests of one shard.
 #[derive(Debug)]
 pub struct RequestTable {
-    last_id: Ticket,
-    open: BTreeMap<Ticket, OpenRequest>,
-    timers: BTreeSet<(Millis, Ticket)>,
+    last_id: RequestId,
+    open: BTreeMap<RequestId, OpenRequest>,
+    timers: BTreeSet<(Millis, RequestId)>,
     held_bytes: usize,
     held_bytes_max: usize,
     /// Requests that hold memory although their clients are answered. They can be cut short.
-    answered: BTreeSet<Ticket>,
-    queue: BTreeMap<Ticket, QueuedRequest>,
+    answered: BTreeSet<RequestId>,
+    queue: BTreeMap<RequestId, QueuedRequest>,
     /// Inputs in the shard's inbox, as the shell last reported.
     backlog: usize,
 }
@@ -63,14 +63,14 @@ pub struct RequestTable {
 impl RequestTable {
     pub fn new(incarnation: Incarnation) -> Self {
         Self {
-            last_id: Ticket {
+            last_id: RequestId {
                 life: incarnation.0,
                 count: 0,
             },
             open: BTreeMap::new(),
             timers: BTreeSet::new(),
             held_bytes: 0,
-            held_bytes_max: CONVERSATION_BYTES_MAX,
+            held_bytes_max: IN_FLIGHT_BYTES_MAX,
             answered: BTreeSet::new(),
             queue: BTreeMap::new(),
             backlog: 0,
@@ -79,7 +79,7 @@ impl RequestTable {
 
     /// Divides the node's memory for requests among its shards.
     pub fn set_shards(&mut self, shards: u16) {
-        self.held_bytes_max = CONVERSATION_BYTES_MAX / usize::from(shards.max(1));
+        self.held_bytes_max = IN_FLIGHT_BYTES_MAX / usize::from(shards.max(1));
     }
 
     pub fn set_backlog(&mut self, inputs: usize) {
@@ -87,16 +87,16 @@ impl RequestTable {
     }
 
     /// A fresh id, also for messages that belong to no open request.
-    pub fn next_id(&mut self) -> Ticket {
+    pub fn next_id(&mut self) -> RequestId {
         self.last_id.count += 1;
         self.last_id
     }
 
-    pub fn last_id(&self) -> Ticket {
+    pub fn last_id(&self) -> RequestId {
         self.last_id
     }
 
-    pub fn open(&mut self, kind: InFlightKind, timer: Millis) -> Ticket {
+    pub fn open(&mut self, kind: InFlightKind, timer: Millis) -> RequestId {
         let id = self.next_id();
         self.open.insert(
             id,
@@ -110,7 +110,7 @@ impl RequestTable {
         id
     }
 
-    pub fn close(&mut self, id: Ticket) {
+    pub fn close(&mut self, id: RequestId) {
         if let Some(request) = self.open.remove(&id) {
             self.timers.remove(&(request.timer, id));
             self.held_bytes -= request.held_bytes.unwrap_or(0);
@@ -118,12 +118,12 @@ impl RequestTable {
         }
     }
 
-    pub fn kind(&self, id: Ticket) -> Option<InFlightKind> {
+    pub fn kind(&self, id: RequestId) -> Option<InFlightKind> {
         self.open.get(&id).map(|request| request.kind)
     }
 
     /// The open requests, oldest first.
-    pub fn iter(&self) -> impl Iterator<Item = (Ticket, InFlightKind)> {
+    pub fn iter(&self) -> impl Iterator<Item = (RequestId, InFlightKind)> {
         self.open.iter().map(|(id, request)| (*id, request.kind))
     }
 
@@ -131,7 +131,7 @@ impl RequestTable {
         self.open.len()
     }
 
-    pub fn set_timer(&mut self, id: Ticket, at: Millis) {
+    pub fn set_timer(&mut self, id: RequestId, at: Millis) {
         if let Some(request) = self.open.get_mut(&id)
             && request.timer != at
         {
@@ -146,13 +146,13 @@ impl RequestTable {
     }
 
     /// The first request whose timer has fired. Its component must close it or set a later timer.
-    pub fn due(&self, now: Millis) -> Option<Ticket> {
+    pub fn due(&self, now: Millis) -> Option<RequestId> {
         let (at, id) = *self.timers.first()?;
         (at <= now).then_some(id)
     }
 
     pub fn is_full(&self) -> bool {
-        self.count() >= CONVERSATIONS_MAX
+        self.count() >= IN_FLIGHT_MAX
     }
 
     pub fn is_backlogged(&self) -> bool {
@@ -162,7 +162,7 @@ impl RequestTable {
     /// The limit that makes the shard refuse new requests, if it has reached one.
     pub fn overload(&self) -> Option<usize> {
         let backlog = self.is_backlogged().then_some(SHARD_WAITING_MAX);
-        self.is_full().then_some(CONVERSATIONS_MAX).or(backlog)
+        self.is_full().then_some(IN_FLIGHT_MAX).or(backlog)
     }
 
     /// Whether another request may start. It may need more than is left: one request is always served, whatever its size.
@@ -171,32 +171,32 @@ impl RequestTable {
     }
 
     /// Whether a request holds memory already, or there is some left.
-    pub fn may_hold(&self, id: Ticket) -> bool {
+    pub fn may_hold(&self, id: RequestId) -> bool {
         self.has_memory() || self.holds_memory(id)
     }
 
-    fn holds_memory(&self, id: Ticket) -> bool {
+    fn holds_memory(&self, id: RequestId) -> bool {
         self.open
             .get(&id)
             .is_some_and(|request| request.held_bytes.is_some())
     }
 
     /// Sets the bytes that a request holds.
-    pub fn hold(&mut self, id: Ticket, bytes: usize) {
+    pub fn hold(&mut self, id: RequestId, bytes: usize) {
         if let Some(request) = self.open.get_mut(&id) {
             self.held_bytes += bytes;
             self.held_bytes -= request.held_bytes.replace(bytes).unwrap_or(0);
         }
     }
 
-    pub fn on_answered(&mut self, id: Ticket) {
+    pub fn on_answered(&mut self, id: RequestId) {
         if self.holds_memory(id) {
             self.answered.insert(id);
         }
     }
 
     /// The oldest request that can be cut short to free memory.
-    pub fn next_answered(&mut self) -> Option<Ticket> {
+    pub fn next_answered(&mut self) -> Option<RequestId> {
         self.answered.pop_first()
     }
 
@@ -205,12 +205,12 @@ impl RequestTable {
         self.queue.insert(id, request);
     }
 
-    pub fn first_queued(&self) -> Option<Ticket> {
+    pub fn first_queued(&self) -> Option<RequestId> {
         self.queue.keys().next().copied()
     }
 
     /// Takes a request out of the queue, with its deadline.
-    pub fn dequeue(&mut self, id: Ticket) -> Option<(QueuedRequest, Millis)> {
+    pub fn dequeue(&mut self, id: RequestId) -> Option<(QueuedRequest, Millis)> {
         let dequeued = (self.queue.remove(&id)?, self.open.get(&id)?.timer);
         self.close(id);
         Some(dequeued)

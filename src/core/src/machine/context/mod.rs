@@ -15,7 +15,7 @@ use crate::causality::dot::Incarnation;
 use crate::causality::object::Object;
 use crate::coordinator::quorum::WaitRound;
 use crate::limits::DEADLINE_MAX_MS;
-use crate::names::{Key, Millis, NodeId, Now, Ticket};
+use crate::names::{Key, Millis, NodeId, Now, RequestId};
 use crate::reconcile::question::Question;
 use crate::repair::admission::{Admission, WorkKind};
 use crate::repair::hash_trees::HashTrees;
@@ -113,11 +113,11 @@ impl ShardContext {
     }
 
     /// Asks a guest, which has until `deadline` to answer.
-    pub fn ask_guest(&mut self, ticket: Ticket, question: Question, deadline: Millis) {
+    pub fn ask_guest(&mut self, request_id: RequestId, question: Question, deadline: Millis) {
         self.activity.guest_calls += 1;
         let timeout_ms = deadline.since(self.now.monotonic);
         self.outbox.push(Effect::Ask {
-            ticket,
+            request_id,
             question,
             timeout_ms,
         });

@@ -92,14 +92,17 @@ impl Outbox {
 mod tests {
     use super::*;
     use crate::machine::message::ReplicaFailure;
-    use crate::names::Ticket;
+    use crate::names::RequestId;
 
     #[test]
     fn a_durable_acknowledgement_waits_for_the_disk_even_within_the_node() {
         let me = NodeId::new("a").unwrap();
         let mut outbox = Outbox::new(me.clone());
-        let ticket = Ticket { life: 1, count: 1 };
-        let reply = |outcome| Message::WriteReply { ticket, outcome };
+        let request_id = RequestId { life: 1, count: 1 };
+        let reply = |outcome| Message::WriteReply {
+            request_id,
+            outcome,
+        };
         outbox.acknowledge(me.clone(), reply(Ok(())), Ack::Durable);
         outbox.acknowledge(me.clone(), reply(Err(ReplicaFailure::Full)), Ack::Durable);
         assert_eq!(

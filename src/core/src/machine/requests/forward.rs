@@ -8,13 +8,13 @@ use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::effect::Effect;
 use crate::machine::message::Message;
-use crate::names::{NodeId, Ticket};
+use crate::names::{NodeId, RequestId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The puts that a shard has forwarded. Each method returns the put if no primary took it: this node then coordinates it.
 #[derive(Debug, Default)]
 pub struct Forwards {
-    open: BTreeMap<Ticket, Box<Forward>>,
+    open: BTreeMap<RequestId, Box<Forward>>,
 }
 
 impl Forwards {
@@ -31,7 +31,7 @@ impl Forwards {
         self.step(cx, id, |forward| forward.next(failure))
     }
 
-    pub fn on_timer(&mut self, cx: &mut ShardContext, id: Ticket) -> Option<Box<Forward>> {
+    pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) -> Option<Box<Forward>> {
         cx.on_silence(self.open.get(&id)?.tried());
         self.step(cx, id, |forward| forward.on_deadline())
     }
@@ -39,41 +39,41 @@ impl Forwards {
     pub fn step(
         &mut self,
         cx: &mut ShardContext,
-        ticket: Ticket,
+        request_id: RequestId,
         input: impl FnOnce(&mut Forward) -> ForwardStep,
     ) -> Option<Box<Forward>> {
-        let forward = self.open.get_mut(&ticket)?;
+        let forward = self.open.get_mut(&request_id)?;
         let tried = forward.tried().cloned();
         let step = input(forward);
         if let Some(node) = tried
             && step != ForwardStep::Wait
         {
-            cx.peers.load.on_over(&node, ticket);
+            cx.peers.load.on_over(&node, request_id);
         }
         let outcome = match step {
             ForwardStep::Wait => return None,
-            ForwardStep::Send(Pass { to, stands_in }) => {
+            ForwardStep::Send(Pass { to, is_fallback }) => {
                 let now = cx.now.monotonic;
-                cx.peers.load.on_passed(to.clone(), ticket, now);
+                cx.peers.load.on_passed(to.clone(), request_id, now);
                 let message = Message::Forward {
-                    ticket,
+                    request_id,
                     request: Box::new(forward.request.clone()),
                     timeout_ms: forward.deadline.since(now),
-                    stands_in,
+                    is_fallback,
                 };
                 cx.outbox.send(to, message);
                 return None;
             }
-            ForwardStep::StandIn => return self.close(cx, ticket),
+            ForwardStep::Fallback => return self.close(cx, request_id),
             ForwardStep::Answer(reply) => Ok(reply),
             ForwardStep::Fail(error) => Err(error),
         };
-        let client = self.close(cx, ticket)?.client;
+        let client = self.close(cx, request_id)?.client;
         cx.outbox.push(Effect::ReplyPut { client, outcome });
         None
     }
 
-    fn close(&mut self, cx: &mut ShardContext, id: Ticket) -> Option<Box<Forward>> {
+    fn close(&mut self, cx: &mut ShardContext, id: RequestId) -> Option<Box<Forward>> {
         self.open.remove(&id).inspect(|_| cx.in_flight.close(id))
     }
 }
@@ -83,13 +83,13 @@ impl Forwards {
 /// Not persistent, because the connections on which a duplicate could arrive end with the process.
 #[derive(Debug, Default)]
 pub struct ForwardDedup {
-    known: BTreeSet<(NodeId, Ticket)>,
-    oldest_first: VecDeque<(NodeId, Ticket)>,
+    known: BTreeSet<(NodeId, RequestId)>,
+    oldest_first: VecDeque<(NodeId, RequestId)>,
 }
 
 impl ForwardDedup {
     /// Records a put. Returns false for a duplicate.
-    pub fn insert(&mut self, from: &NodeId, id: Ticket) -> bool {
+    pub fn insert(&mut self, from: &NodeId, id: RequestId) -> bool {
         if !self.known.insert((from.clone(), id)) {
             return false;
         }
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn the_latest_forwards_are_remembered() {
         let (mut dedup, from) = (ForwardDedup::default(), NodeId::new("a").unwrap());
-        let mut is_new = |count| dedup.insert(&from, Ticket { life: 1, count });
+        let mut is_new = |count| dedup.insert(&from, RequestId { life: 1, count });
         assert!((0..=FORWARDS_REMEMBERED_MAX as u64).all(&mut is_new));
         assert!(!is_new(1));
         assert!(is_new(0));

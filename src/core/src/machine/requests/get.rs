@@ -13,14 +13,14 @@ use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{ClientId, Millis, NodeId, Ticket};
+use crate::names::{ClientId, Millis, NodeId, RequestId};
 use crate::replica::merge_log::as_much_as_fits;
 use std::collections::BTreeMap;
 
 /// The open gets of a shard.
 #[derive(Debug, Default)]
 pub struct Gets {
-    open: BTreeMap<Ticket, Box<GetCoordinator>>,
+    open: BTreeMap<RequestId, Box<GetCoordinator>>,
 }
 
 impl Gets {
@@ -51,7 +51,7 @@ impl Gets {
     pub fn on_reply(
         &mut self,
         cx: &mut ShardContext,
-        id: Ticket,
+        id: RequestId,
         from: NodeId,
         outcome: Result<Object, ReplicaFailure>,
         standing: Standing,
@@ -66,7 +66,7 @@ impl Gets {
     }
 
     /// The end of a wait round, the deadline, or the end of the wait for stragglers.
-    pub fn on_timer(&mut self, cx: &mut ShardContext, id: Ticket) {
+    pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
         let Some(get) = self.open.get(&id) else {
             return;
         };
@@ -78,7 +78,10 @@ impl Gets {
         }
     }
 
-    pub fn matching(&self, test: impl Fn(&GetCoordinator) -> bool) -> impl Iterator<Item = Ticket> {
+    pub fn matching(
+        &self,
+        test: impl Fn(&GetCoordinator) -> bool,
+    ) -> impl Iterator<Item = RequestId> {
         self.open
             .iter()
             .filter_map(move |(id, get)| test(get).then_some(*id))
@@ -88,7 +91,7 @@ impl Gets {
     pub fn step(
         &mut self,
         cx: &mut ShardContext,
-        id: Ticket,
+        id: RequestId,
         input: impl FnOnce(&mut GetCoordinator) -> GetStep,
     ) {
         let Some(get) = self.open.get_mut(&id) else {
@@ -126,8 +129,8 @@ impl Gets {
     }
 
     /// Ends an answered get with read repair.
-    pub fn finish(&mut self, cx: &mut ShardContext, ticket: Ticket) {
-        let Some(get) = self.close(cx, ticket) else {
+    pub fn finish(&mut self, cx: &mut ShardContext, request_id: RequestId) {
+        let Some(get) = self.close(cx, request_id) else {
             return;
         };
         let (stale, object) = get.stale();
@@ -137,7 +140,7 @@ impl Gets {
         // Replicas compare their merge logs too, so this node's entries go along.
         let retained = cx.store.retained(cx.view.partition_of(&get.key), &get.key);
         let message = Message::Write {
-            ticket,
+            request_id,
             key: get.key.clone(),
             object: object.clone(),
             replaced: as_much_as_fits(retained.unwrap_or_default()),
@@ -153,7 +156,7 @@ impl Gets {
     }
 
     /// The get needs memory that other requests hold. It starts again when they are done.
-    fn requeue(&mut self, cx: &mut ShardContext, id: Ticket) {
+    fn requeue(&mut self, cx: &mut ShardContext, id: RequestId) {
         if let Some(get) = self.close(cx, id) {
             let queued = QueuedRequest::Get {
                 client: get.client,
@@ -164,7 +167,7 @@ impl Gets {
         }
     }
 
-    fn close(&mut self, cx: &mut ShardContext, id: Ticket) -> Option<Box<GetCoordinator>> {
+    fn close(&mut self, cx: &mut ShardContext, id: RequestId) -> Option<Box<GetCoordinator>> {
         self.open.remove(&id).inspect(|_| cx.in_flight.close(id))
     }
 }
@@ -200,11 +203,11 @@ fn admit(
     ))
 }
 
-fn send_reads(cx: &mut ShardContext, ticket: Ticket, get: &mut GetCoordinator) {
+fn send_reads(cx: &mut ShardContext, request_id: RequestId, get: &mut GetCoordinator) {
     for ReplicaRequest { to, hint_for } in get.take_replica_requests() {
         cx.activity.stand_ins += u64::from(hint_for.is_some());
         let message = Message::Read {
-            ticket,
+            request_id,
             key: get.key.clone(),
             hint_for,
             placement_version: cx.view.placement().precedence(),

@@ -11,14 +11,14 @@ use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{ClientId, NodeId, Ticket};
+use crate::names::{ClientId, NodeId, RequestId};
 use crate::replica::key_range::{KeyRange, Listed};
 use std::collections::BTreeMap;
 
 /// The open listings of a shard.
 #[derive(Debug, Default)]
 pub struct Listings {
-    open: BTreeMap<Ticket, Listing>,
+    open: BTreeMap<RequestId, Listing>,
 }
 
 impl Listings {
@@ -49,7 +49,7 @@ impl Listings {
     pub fn on_reply(
         &mut self,
         cx: &mut ShardContext,
-        id: Ticket,
+        id: RequestId,
         from: &NodeId,
         outcome: Result<Listed, ReplicaFailure>,
         standing: Standing,
@@ -64,7 +64,7 @@ impl Listings {
     }
 
     /// The end of a wait round, or the deadline.
-    pub fn on_timer(&mut self, cx: &mut ShardContext, id: Ticket) {
+    pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
         if let Some(listing) = self.open.get(&id) {
             cx.on_silence(&listing.silent());
         }
@@ -72,7 +72,7 @@ impl Listings {
         self.step(cx, id, |listing| listing.on_timer(now));
     }
 
-    pub fn matching(&self, test: impl Fn(&Listing) -> bool) -> impl Iterator<Item = Ticket> {
+    pub fn matching(&self, test: impl Fn(&Listing) -> bool) -> impl Iterator<Item = RequestId> {
         self.open
             .iter()
             .filter_map(move |(id, listing)| test(listing).then_some(*id))
@@ -82,7 +82,7 @@ impl Listings {
     pub fn step(
         &mut self,
         cx: &mut ShardContext,
-        id: Ticket,
+        id: RequestId,
         input: impl FnOnce(&mut Listing) -> ListStep,
     ) {
         let Some(listing) = self.open.get_mut(&id) else {
@@ -115,11 +115,11 @@ fn admit(cx: &ShardContext, range: &KeyRange) -> Result<QuorumTracker, GetError>
     Ok(cx.peers.read_tracker(&list, properties, needed))
 }
 
-fn send_lists(cx: &mut ShardContext, ticket: Ticket, listing: &mut Listing) {
+fn send_lists(cx: &mut ShardContext, request_id: RequestId, listing: &mut Listing) {
     for ReplicaRequest { to, hint_for } in listing.take_replica_requests() {
         cx.activity.stand_ins += u64::from(hint_for.is_some());
         let message = Message::List {
-            ticket,
+            request_id,
             key_range: listing.key_range.clone(),
             hint_for,
             placement_version: cx.view.placement().precedence(),

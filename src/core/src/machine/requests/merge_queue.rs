@@ -5,19 +5,19 @@
 //!
 //! Invariant: one put at a time merges under a key, in the order of arrival.
 
-use crate::names::{Key, Ticket};
+use crate::names::{Key, RequestId};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The put that merges under each key, and those that wait for it.
 #[derive(Debug, Default)]
 pub struct MergeQueue {
-    merging: BTreeMap<Ticket, Key>,
-    waiting: BTreeMap<Key, VecDeque<Ticket>>,
+    merging: BTreeMap<RequestId, Key>,
+    waiting: BTreeMap<Key, VecDeque<RequestId>>,
 }
 
 impl MergeQueue {
     /// Returns whether the put may merge now. If not, it is queued.
-    pub fn enter(&mut self, key: &Key, id: Ticket) -> bool {
+    pub fn enter(&mut self, key: &Key, id: RequestId) -> bool {
         if self.merging.contains_key(&id) {
             return true;
         }
@@ -31,7 +31,7 @@ impl MergeQueue {
     }
 
     /// Ends a put's turn, if it has it. Returns the put whose turn it is now.
-    pub fn leave(&mut self, id: Ticket) -> Option<Ticket> {
+    pub fn leave(&mut self, id: RequestId) -> Option<RequestId> {
         let key = self.merging.remove(&id)?;
         let Some(next) = self.waiting.get_mut(&key)?.pop_front() else {
             self.waiting.remove(&key);
@@ -51,7 +51,7 @@ mod tests {
     #[test]
     fn puts_of_one_key_merge_in_their_order_and_leave_nothing_behind() {
         let key = Key::new(BucketName::new("b").unwrap(), Bytes::from("k")).unwrap();
-        let ids = [1, 2, 3].map(|count| Ticket { life: 1, count });
+        let ids = [1, 2, 3].map(|count| RequestId { life: 1, count });
         let mut queue = MergeQueue::default();
         assert_eq!(ids.map(|id| queue.enter(&key, id)), [true, false, false]);
         assert_eq!(queue.leave(ids[1]), None);

@@ -20,7 +20,7 @@ use super::event::Event;
 use super::message::{Message, ReplicaFailure};
 use crate::coordinator::put::PutStep;
 use crate::coordinator::request::{GetError, PutError};
-use crate::names::{Key, Millis, NodeId, Ticket};
+use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::reconcile::answer::Answer;
 use get::Gets;
 use list::Listings;
@@ -84,13 +84,13 @@ impl ClientRequests {
                 request,
                 timeout_ms,
             } => unmerge::start(cx, &mut self.puts, client, *request, timeout_ms),
-            Event::Answered { ticket, answer } => {
+            Event::Answered { request_id, answer } => {
                 cx.activity.guest_failures += u64::from(matches!(answer, Answer::Failed(_)));
-                match cx.in_flight.kind(ticket) {
-                    Some(InFlightKind::Get) => {
-                        self.gets.step(cx, ticket, |get| get.on_resolved(answer))
-                    }
-                    _ => self.puts.step(cx, ticket, |put| put.on_answer(answer)),
+                match cx.in_flight.kind(request_id) {
+                    Some(InFlightKind::Get) => self
+                        .gets
+                        .step(cx, request_id, |get| get.on_resolved(answer)),
+                    _ => self.puts.step(cx, request_id, |put| put.on_answer(answer)),
                 }
             }
             _ => {}
@@ -99,7 +99,7 @@ impl ClientRequests {
 
     /// Takes a forwarded put, or a reply. Ignores other messages, and replies to requests that have ended.
     pub fn on_message(&mut self, cx: &mut ShardContext, from: NodeId, message: Message) {
-        let id = message.ticket();
+        let id = message.request_id();
         match message {
             Message::ReadReply {
                 outcome, standing, ..
@@ -115,7 +115,7 @@ impl ClientRequests {
         }
     }
 
-    pub fn on_timer(&mut self, cx: &mut ShardContext, id: Ticket) {
+    pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
         match cx.in_flight.kind(id) {
             Some(InFlightKind::Get) => self.gets.on_timer(cx, id),
             Some(InFlightKind::Put) => self.puts.on_timer(cx, id),
@@ -169,7 +169,7 @@ impl ClientRequests {
         }
     }
 
-    fn reads_of(&self, peer: &NodeId) -> BTreeSet<Ticket> {
+    fn reads_of(&self, peer: &NodeId) -> BTreeSet<RequestId> {
         let listings = self.listings.matching(|listing| listing.is_about(peer));
         self.gets
             .matching(|get| get.is_about(peer))

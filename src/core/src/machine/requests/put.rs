@@ -19,7 +19,7 @@ use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::context::outbox::Notice;
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{ClientId, Key, Millis, NodeId, Now, Ticket};
+use crate::names::{ClientId, Key, Millis, NodeId, Now, RequestId};
 use crate::replica::layout::ReplicaRole;
 use crate::replica::record::Record;
 use crate::replica::storage::StorageError;
@@ -32,7 +32,7 @@ type PutOutcome = Result<Box<PutReply>, PutError>;
 /// The open puts of a shard.
 #[derive(Debug, Default)]
 pub struct Puts {
-    open: BTreeMap<Ticket, Box<PutCoordinator>>,
+    open: BTreeMap<RequestId, Box<PutCoordinator>>,
     merge_queue: MergeQueue,
     forwards: Forwards,
     dedup: ForwardDedup,
@@ -82,12 +82,12 @@ impl Puts {
     pub fn on_forward_message(&mut self, cx: &mut ShardContext, from: NodeId, message: Message) {
         match message {
             Message::Forward {
-                ticket,
+                request_id,
                 request,
                 timeout_ms,
-                stands_in,
-            } if self.dedup.insert(&from, ticket) => {
-                let origin = PutOrigin::Forwarded { from, ticket };
+                is_fallback,
+            } if self.dedup.insert(&from, request_id) => {
+                let origin = PutOrigin::Forwarded { from, request_id };
                 let route = PutPlan::admit(cx, &request).and_then(|plan| {
                     if !cx.in_flight.has_memory() {
                         // Not queued: another primary may have memory now.
@@ -96,7 +96,7 @@ impl Puts {
                         })
                     } else if let Some(why) = plan.lack_of_space() {
                         Err(PutError::DiskFull(why))
-                    } else if plan.is_primary() || stands_in {
+                    } else if plan.is_primary() || is_fallback {
                         plan.checked_route(&origin)
                     } else {
                         let me = cx.view.me();
@@ -108,18 +108,21 @@ impl Puts {
                 let deadline = cx.deadline(timeout_ms);
                 self.coordinate(cx, origin, *request, route, deadline);
             }
-            Message::ForwardReply { ticket, outcome } => {
+            Message::ForwardReply {
+                request_id,
+                outcome,
+            } => {
                 let outcome = outcome.map(|reply| *reply);
                 let refused = self
                     .forwards
-                    .step(cx, ticket, |forward| forward.on_reply(&from, outcome));
+                    .step(cx, request_id, |forward| forward.on_reply(&from, outcome));
                 self.take_back(cx, refused);
             }
             _ => {}
         }
     }
 
-    pub fn on_forward_timer(&mut self, cx: &mut ShardContext, id: Ticket) {
+    pub fn on_forward_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
         let refused = self.forwards.on_timer(cx, id);
         self.take_back(cx, refused);
     }
@@ -127,7 +130,7 @@ impl Puts {
     pub fn on_reply(
         &mut self,
         cx: &mut ShardContext,
-        id: Ticket,
+        id: RequestId,
         from: &NodeId,
         outcome: Result<(), ReplicaFailure>,
     ) {
@@ -139,7 +142,7 @@ impl Puts {
         });
     }
 
-    pub fn on_timer(&mut self, cx: &mut ShardContext, id: Ticket) {
+    pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
         if let Some(put) = self.open.get(&id) {
             cx.on_silence(&put.silent());
         }
@@ -147,7 +150,7 @@ impl Puts {
         self.step(cx, id, |put| put.on_timer(now));
     }
 
-    pub fn waiting_for(&self, peer: &NodeId) -> impl Iterator<Item = Ticket> {
+    pub fn waiting_for(&self, peer: &NodeId) -> impl Iterator<Item = RequestId> {
         self.open
             .iter()
             .filter_map(|(id, put)| put.asks(peer).then_some(*id))
@@ -165,7 +168,7 @@ impl Puts {
         mut request: PutRequest,
         route: PutRoute,
         deadline: Millis,
-    ) -> Ticket {
+    ) -> RequestId {
         let Now { monotonic, wall_ms } = cx.now;
         request.version.written_at_ms = wall_ms;
         request.version.expires_at_ms = match request.version.is_tombstone() {
@@ -183,7 +186,7 @@ impl Puts {
     pub fn step(
         &mut self,
         cx: &mut ShardContext,
-        id: Ticket,
+        id: RequestId,
         input: impl FnOnce(&mut PutCoordinator) -> PutStep,
     ) {
         if let Some(put) = self.open.get_mut(&id) {
@@ -230,7 +233,7 @@ impl Puts {
     }
 
     /// Executes steps until the put has to wait, or has ended.
-    fn execute(&mut self, cx: &mut ShardContext, id: Ticket, mut step: PutStep) {
+    fn execute(&mut self, cx: &mut ShardContext, id: RequestId, mut step: PutStep) {
         let now = cx.now.monotonic;
         // Valid for this call only: while the put waits for a guest, the record can change.
         let mut record = None;
@@ -266,7 +269,7 @@ impl Puts {
     }
 
     /// Lets the next puts of a key merge, once this one does not merge any more.
-    fn advance_merge_queue(&mut self, cx: &mut ShardContext, mut id: Ticket) {
+    fn advance_merge_queue(&mut self, cx: &mut ShardContext, mut id: RequestId) {
         while !self.open.get(&id).is_some_and(|put| put.is_merging())
             && let Some(next) = self.merge_queue.leave(id)
         {
@@ -279,7 +282,7 @@ impl Puts {
     }
 
     /// Ends a put, and stores a hint for each primary that lacks the write.
-    fn finish(&mut self, cx: &mut ShardContext, id: Ticket) {
+    fn finish(&mut self, cx: &mut ShardContext, id: RequestId) {
         let Some(put) = self.close(cx, id) else {
             return;
         };
@@ -300,7 +303,7 @@ impl Puts {
     }
 
     /// This node cannot store the put, and has stored nothing. Another node may (law 2).
-    fn leave_to_others(&mut self, cx: &mut ShardContext, id: Ticket, failure: String) {
+    fn leave_to_others(&mut self, cx: &mut ShardContext, id: RequestId, failure: String) {
         let Some(put) = self.close(cx, id) else {
             return;
         };
@@ -317,7 +320,7 @@ impl Puts {
         self.forward(cx, forward, failure);
     }
 
-    fn close(&mut self, cx: &mut ShardContext, id: Ticket) -> Option<Box<PutCoordinator>> {
+    fn close(&mut self, cx: &mut ShardContext, id: RequestId) -> Option<Box<PutCoordinator>> {
         self.open.remove(&id).inspect(|_| cx.in_flight.close(id))
     }
 }
@@ -340,7 +343,7 @@ fn read_local(
 /// Stores the version locally and replicates it. After an error nothing is stored, and another node may try.
 fn store(
     cx: &mut ShardContext,
-    id: Ticket,
+    id: RequestId,
     put: &mut PutCoordinator,
     write: PendingWrite,
     record: Option<Record>,
@@ -398,8 +401,13 @@ fn reroute(cx: &ShardContext, put: &mut PutCoordinator) -> Result<Option<PutErro
 }
 
 /// Sends the stored object to the replicas and to the pending owners. The local replica acknowledges like a remote one.
-fn replicate(cx: &mut ShardContext, ticket: Ticket, put: &mut PutCoordinator, stored: Coordinated) {
-    cx.in_flight.hold(ticket, stored.object.size_bytes());
+fn replicate(
+    cx: &mut ShardContext,
+    request_id: RequestId,
+    put: &mut PutCoordinator,
+    stored: Coordinated,
+) {
+    cx.in_flight.hold(request_id, stored.object.size_bytes());
     let me = cx.view.me().clone();
     let ack = put.ack_of(&me);
     put.on_stored(stored, cx.wait_round());
@@ -412,7 +420,7 @@ fn replicate(cx: &mut ShardContext, ticket: Ticket, put: &mut PutCoordinator, st
         .view
         .preference_list(partition, properties.map_or(0, |known| known.n));
     let replicas = put.take_replica_requests();
-    send_writes(cx, ticket, put, replicas);
+    send_writes(cx, request_id, put, replicas);
     // A pending owner may be a fallback as well. Its own copy goes under an id of no request, so that it does not count for W.
     let uncounted = cx.in_flight.next_id();
     let pending = list
@@ -422,13 +430,19 @@ fn replicate(cx: &mut ShardContext, ticket: Ticket, put: &mut PutCoordinator, st
         .map(|to| ReplicaRequest { to, hint_for: None });
     send_writes(cx, uncounted, put, pending);
     let outcome = Ok(());
-    cx.outbox
-        .acknowledge(me, Message::WriteReply { ticket, outcome }, ack);
+    cx.outbox.acknowledge(
+        me,
+        Message::WriteReply {
+            request_id,
+            outcome,
+        },
+        ack,
+    );
 }
 
 fn send_writes(
     cx: &mut ShardContext,
-    ticket: Ticket,
+    request_id: RequestId,
     put: &PutCoordinator,
     replicas: impl IntoIterator<Item = ReplicaRequest>,
 ) {
@@ -441,7 +455,7 @@ fn send_writes(
         }
         cx.activity.stand_ins += u64::from(hint_for.is_some());
         let message = Message::Write {
-            ticket,
+            request_id,
             key: put.request.key.clone(),
             object: stored.object.clone(),
             replaced: stored.replaced.as_slice().to_vec(),
@@ -457,7 +471,7 @@ fn send_writes(
 /// Reports the outcome. A put that was stored then waits a little for the remaining replicas.
 fn answer(
     cx: &mut ShardContext,
-    id: Ticket,
+    id: RequestId,
     put: &mut PutCoordinator,
     outcome: PutOutcome,
 ) -> PutStep {
@@ -476,9 +490,13 @@ fn answer(
 fn reply(cx: &mut ShardContext, origin: PutOrigin, outcome: PutOutcome) {
     match origin {
         PutOrigin::Client(client) => cx.outbox.push(Effect::ReplyPut { client, outcome }),
-        PutOrigin::Forwarded { from, ticket } => cx
-            .outbox
-            .send(from, Message::ForwardReply { ticket, outcome }),
+        PutOrigin::Forwarded { from, request_id } => cx.outbox.send(
+            from,
+            Message::ForwardReply {
+                request_id,
+                outcome,
+            },
+        ),
         PutOrigin::Background(key) => {
             cx.update_trees();
             if outcome.is_err() {

@@ -8,7 +8,7 @@ use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{ClientId, Key, NodeId, Ticket};
+use crate::names::{ClientId, Key, NodeId, RequestId};
 use crate::replica::backup_record::BackupRecord;
 use crate::ring::placement::PreferenceList;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// The records that a shard is restoring.
 #[derive(Debug, Default)]
 pub struct Restores {
-    open: BTreeMap<Ticket, Restore>,
+    open: BTreeMap<RequestId, Restore>,
 }
 
 impl Restores {
@@ -37,12 +37,12 @@ impl Restores {
                 return cx.outbox.push(Effect::ReplyRestore { client, outcome });
             }
         };
-        let ticket = cx
+        let request_id = cx
             .in_flight
             .open(InFlightKind::Restore, cx.deadline(timeout_ms));
-        self.open.insert(ticket, restore);
+        self.open.insert(request_id, restore);
         let message = Message::Write {
-            ticket,
+            request_id,
             key,
             object: record.object,
             replaced: record.replaced,
@@ -59,7 +59,7 @@ impl Restores {
     pub fn on_reply(
         &mut self,
         cx: &mut ShardContext,
-        id: Ticket,
+        id: RequestId,
         from: &NodeId,
         outcome: Result<(), ReplicaFailure>,
     ) {
@@ -69,12 +69,12 @@ impl Restores {
         });
     }
 
-    pub fn on_timer(&mut self, cx: &mut ShardContext, id: Ticket) {
+    pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
         cx.on_silence(self.open.get(&id).into_iter().flat_map(Restore::missing));
         self.step(cx, id, |restore| restore.on_deadline());
     }
 
-    pub fn waiting_for(&self, peer: &NodeId) -> impl Iterator<Item = Ticket> {
+    pub fn waiting_for(&self, peer: &NodeId) -> impl Iterator<Item = RequestId> {
         self.open.iter().filter_map(move |(id, restore)| {
             restore.missing().any(|node| node == peer).then_some(*id)
         })
@@ -83,7 +83,7 @@ impl Restores {
     fn step(
         &mut self,
         cx: &mut ShardContext,
-        id: Ticket,
+        id: RequestId,
         input: impl FnOnce(&mut Restore) -> RestoreStep,
     ) {
         let Some(restore) = self.open.get_mut(&id) else {

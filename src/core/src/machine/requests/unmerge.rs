@@ -11,7 +11,7 @@ use crate::causality::version::Version;
 use crate::coordinator::put::PutOrigin;
 use crate::coordinator::request::{PutError, PutRequest, Ttl};
 use crate::coordinator::unmerge::{Effort, UnmergeError, UnmergePlan, UnmergeRequest, Unmerged};
-use crate::limits::CONVERSATIONS_MAX;
+use crate::limits::IN_FLIGHT_MAX;
 use crate::machine::context::ShardContext;
 use crate::machine::effect::Effect;
 use crate::names::{ClientId, Key};
@@ -90,7 +90,7 @@ fn deferral(cx: &mut ShardContext, key: &Key) -> Result<Option<Unmerged>, Unmerg
     }
     if cx.in_flight.is_full() {
         return Err(PutError::Overloaded {
-            limit: CONVERSATIONS_MAX,
+            limit: IN_FLIGHT_MAX,
         });
     }
     if cx.permit(WorkKind::Merges) {

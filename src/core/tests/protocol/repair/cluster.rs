@@ -18,7 +18,7 @@ use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
-use rejoin_core::names::{BucketName, ClientId, Key, Millis, NodeId, Now, Ticket};
+use rejoin_core::names::{BucketName, ClientId, Key, Millis, NodeId, Now, RequestId};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::Question;
 use rejoin_core::repair::backfill::Reported;
@@ -77,10 +77,10 @@ pub struct Cluster {
     /// Puts that were answered well.
     pub acknowledged: u64,
     /// What guests were asked, by whom.
-    pub asked: Vec<(NodeId, Ticket, Question)>,
+    pub asked: Vec<(NodeId, RequestId, Question)>,
     /// What answers them; nobody does without it.
     pub guest: Option<fn(&Question) -> Answer>,
-    answers: VecDeque<(NodeId, Ticket, Answer)>,
+    answers: VecDeque<(NodeId, RequestId, Answer)>,
     /// Gets and puts that were turned away because there is too much to do.
     pub turned_away: u64,
     /// What puts ask for instead of their bucket's W.
@@ -475,13 +475,15 @@ impl Cluster {
                 }
                 Effect::ReplyRestore { .. } | Effect::ReplyUnmerge { .. } => self.replies += 1,
                 Effect::Ask {
-                    ticket, question, ..
+                    request_id,
+                    question,
+                    ..
                 } => {
                     if let Some(guest) = self.guest {
                         let answer = guest(&question);
-                        self.answers.push_back((id.clone(), ticket, answer));
+                        self.answers.push_back((id.clone(), request_id, answer));
                     }
-                    self.asked.push((id.clone(), ticket, question));
+                    self.asked.push((id.clone(), request_id, question));
                 }
                 Effect::Reported { reported, .. } => self.on_reported(id, &reported),
                 Effect::Changed(_) => {}
@@ -507,8 +509,8 @@ impl Cluster {
 
     pub fn deliver(&mut self) {
         loop {
-            if let Some((id, ticket, answer)) = self.answers.pop_front() {
-                self.step(&id, Event::Answered { ticket, answer });
+            if let Some((id, request_id, answer)) = self.answers.pop_front() {
+                self.step(&id, Event::Answered { request_id, answer });
             } else if let Some((from, to, message)) = self.queue.pop_front() {
                 self.step(&to, Event::Message { from, message });
             } else {

@@ -116,8 +116,8 @@ impl Newcomer {
                 _ => continue,
             };
             let answer = match (&message, met.contains(&to)) {
-                (Message::Read { ticket, .. }, true) => Some(Message::ReadReply {
-                    ticket: *ticket,
+                (Message::Read { request_id, .. }, true) => Some(Message::ReadReply {
+                    request_id: *request_id,
                     outcome: Ok(Object::default()),
                     standing: Standing::Asked,
                 }),
@@ -158,8 +158,8 @@ impl Newcomer {
 #[test]
 fn f_stand_ins_that_know_nothing_are_no_answer_before_the_primaries_were_met() {
     let mut newcomer = Newcomer::start();
-    let stand_in = newcomer.stand_ins().pop().expect("another one");
-    newcomer.step(connection(&stand_in, true));
+    let fallback = newcomer.stand_ins().pop().expect("another one");
+    newcomer.step(connection(&fallback, true));
     assert_eq!(newcomer.get(), [], "nobody who could know was asked");
     let mut met = newcomer.stand_ins();
     let primaries = newcomer.primaries.clone();
@@ -178,8 +178,8 @@ fn f_stand_ins_that_know_nothing_are_no_answer_before_the_primaries_were_met() {
 #[test]
 fn f_a_primary_that_is_not_met_in_time_is_waited_for_no_longer() {
     let mut newcomer = Newcomer::start();
-    let stand_in = newcomer.stand_ins().pop().expect("another one");
-    newcomer.step(connection(&stand_in, true));
+    let fallback = newcomer.stand_ins().pop().expect("another one");
+    newcomer.step(connection(&fallback, true));
     assert_eq!(newcomer.get(), []);
     newcomer.now_ms = 5_000;
     assert!(newcomer.machine.next_deadline() <= Some(Millis(5_000)));

@@ -234,11 +234,11 @@ fn u17_a_client_that_writes_meanwhile_keeps_its_value_and_meets_no_new_sibling()
     cluster.guest = None; // The guest is slow.
     cluster.rule(buckets(merging));
     cluster.run_until(|cluster| !cluster.asked.is_empty());
-    let (owner, ticket, question) = cluster.asked.remove(0);
+    let (owner, request_id, question) = cluster.asked.remove(0);
     // A client that has seen both values writes, and only then the guest answers.
     cluster.put_over(owner.as_str(), &keys[0], "chosen");
     let answer = union(&question);
-    cluster.step(&owner, Event::Answered { ticket, answer });
+    cluster.step(&owner, Event::Answered { request_id, answer });
     cluster.run(10_000);
     let object = cluster.object(&owner, &keys[0]);
     assert_eq!(values(&object), ["chosen"]);

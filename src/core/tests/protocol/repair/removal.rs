@@ -10,7 +10,7 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::limits::ACTORS_RETIRE_FROM;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
-use rejoin_core::names::{Key, NodeId, Ticket};
+use rejoin_core::names::{Key, NodeId, RequestId};
 use rejoin_core::repair::settings::RepairSettings;
 
 /// A walk of every steward, the horizon, and the second round.
@@ -29,7 +29,7 @@ fn holders(cluster: &Cluster, key: &Key) -> Vec<NodeId> {
 /// A write from a peer, as it would come late.
 fn arrive(cluster: &mut Cluster, to: &str, key: &Key, object: &Object) {
     let message = Message::Write {
-        ticket: Ticket { life: 0, count: 1 },
+        request_id: RequestId { life: 0, count: 1 },
         key: key.clone(),
         object: object.clone(),
         replaced: Vec::new(),

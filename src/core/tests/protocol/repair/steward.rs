@@ -3,8 +3,8 @@
 //! Invariant: time passes only where a test says so.
 
 use bytes::Bytes;
-use rejoin_core::limits::VOUCH_TIMEOUT_MS;
-use rejoin_core::names::{BucketName, Key, Millis, NodeId, Ticket};
+use rejoin_core::limits::ATTESTATION_TIMEOUT_MS;
+use rejoin_core::names::{BucketName, Key, Millis, NodeId, RequestId};
 use rejoin_core::repair::tombstone_gc::{ReapBatch, Reaper};
 use rejoin_core::ring::partition::PartitionId;
 
@@ -29,8 +29,8 @@ fn batch(keys: &[&'static str]) -> ReapBatch {
     }
 }
 
-fn ticket(count: u64) -> Ticket {
-    Ticket { life: 1, count }
+fn request_id(count: u64) -> RequestId {
+    RequestId { life: 1, count }
 }
 
 fn reaper() -> Reaper {
@@ -48,14 +48,14 @@ fn answer(
 ) -> Option<ReapBatch> {
     let answers = nodes().into_iter();
     let freed =
-        answers.filter_map(|node| reaper.on_answer(Millis(now), ticket(count), &node, granted));
+        answers.filter_map(|node| reaper.on_answer(Millis(now), request_id(count), &node, granted));
     freed.last()
 }
 
 /// Where the first round has ended well.
 fn asked_once(keys: &[&'static str]) -> Reaper {
     let mut reaper = reaper();
-    reaper.ask(Millis(0), ticket(1), batch(keys), &nodes());
+    reaper.ask(Millis(0), request_id(1), batch(keys), &nodes());
     let granted = vec![true; keys.len()];
     assert_eq!(answer(&mut reaper, 10, 1, Some(&granted)), None);
     reaper
@@ -68,10 +68,10 @@ fn a_key_is_free_after_two_unanimous_rounds_a_horizon_apart() {
     let at = reaper.wakes_at(Millis(20)).expect("it rests");
     assert!(at.0 > 10 + HORIZON_MS, "{at:?}");
     let rested = reaper.rested(at).expect("its time has come");
-    reaper.again(at, ticket(2), rested, &nodes());
+    reaper.again(at, request_id(2), rested, &nodes());
     let freed = answer(&mut reaper, at.0, 2, Some(&[true, true]));
     assert_eq!(freed, Some(batch(&["k", "l"])));
-    reaper.remove(at, ticket(3), batch(&["k", "l"]), &nodes());
+    reaper.remove(at, request_id(3), batch(&["k", "l"]), &nodes());
     assert_eq!(reaper.status().pending, 2);
     answer(&mut reaper, at.0, 3, Some(&[true, true]));
     assert_eq!(reaper.status().pending, 0);
@@ -81,24 +81,24 @@ fn a_key_is_free_after_two_unanimous_rounds_a_horizon_apart() {
 #[test]
 fn one_no_in_either_round_keeps_the_key_and_no_other() {
     let mut reaper = reaper();
-    reaper.ask(Millis(0), ticket(1), batch(&["k", "l", "m"]), &nodes());
+    reaper.ask(Millis(0), request_id(1), batch(&["k", "l", "m"]), &nodes());
     let nodes = nodes();
     for (node, granted) in
         nodes
             .iter()
             .zip([[true, true, true], [false, true, true], [true, true, true]])
     {
-        reaper.on_answer(Millis(0), ticket(1), node, Some(&granted));
+        reaper.on_answer(Millis(0), request_id(1), node, Some(&granted));
     }
     let at = reaper.wakes_at(Millis(0)).expect("two are left");
     let rested = reaper.rested(at).expect("its time has come");
     assert_eq!(rested, batch(&["l", "m"]));
-    reaper.again(at, ticket(2), rested, &nodes);
+    reaper.again(at, request_id(2), rested, &nodes);
     for (node, granted) in nodes
         .iter()
         .zip([[true, true], [true, true], [true, false]])
     {
-        let freed = reaper.on_answer(at, ticket(2), node, Some(&granted));
+        let freed = reaper.on_answer(at, request_id(2), node, Some(&granted));
         assert_eq!(freed.is_some(), node.as_str() == "c");
     }
     assert_eq!((reaper.status().pending, reaper.status().refused), (1, 2));
@@ -118,15 +118,21 @@ fn a_node_that_is_silent_or_refuses_keeps_everything() {
                     Reaper::again
                 }
             };
-            open(&mut reaper, now, ticket(5), batch(&["k"]), &nodes());
+            open(&mut reaper, now, request_id(5), batch(&["k"]), &nodes());
             for node in &nodes()[..2] {
-                assert_eq!(reaper.on_answer(now, ticket(5), node, Some(&[true])), None);
+                assert_eq!(
+                    reaper.on_answer(now, request_id(5), node, Some(&[true])),
+                    None
+                );
             }
             match says_no {
-                true => assert_eq!(reaper.on_answer(now, ticket(5), &nodes()[2], None), None),
+                true => assert_eq!(
+                    reaper.on_answer(now, request_id(5), &nodes()[2], None),
+                    None
+                ),
                 false => {
                     let until = reaper.wakes_at(now).expect("it waits");
-                    assert_eq!(until, now.after(VOUCH_TIMEOUT_MS));
+                    assert_eq!(until, now.after(ATTESTATION_TIMEOUT_MS));
                     reaper.on_time(until);
                 }
             }
@@ -139,9 +145,9 @@ fn a_node_that_is_silent_or_refuses_keeps_everything() {
 #[test]
 fn one_node_that_answers_often_is_not_everybody() {
     let mut reaper = reaper();
-    reaper.ask(Millis(0), ticket(1), batch(&["k"]), &nodes());
+    reaper.ask(Millis(0), request_id(1), batch(&["k"]), &nodes());
     for _ in 0..5 {
-        reaper.on_answer(Millis(0), ticket(1), &nodes()[0], Some(&[true]));
+        reaper.on_answer(Millis(0), request_id(1), &nodes()[0], Some(&[true]));
     }
     assert_eq!(reaper.rested(Millis(10 * HORIZON_MS)), None);
 }
@@ -149,8 +155,8 @@ fn one_node_that_answers_often_is_not_everybody() {
 #[test]
 fn an_answer_that_does_not_fit_its_question_is_a_no() {
     let mut reaper = reaper();
-    reaper.ask(Millis(0), ticket(1), batch(&["k"]), &nodes());
-    reaper.on_answer(Millis(0), ticket(1), &nodes()[0], Some(&[true, true]));
+    reaper.ask(Millis(0), request_id(1), batch(&["k"]), &nodes());
+    reaper.on_answer(Millis(0), request_id(1), &nodes()[0], Some(&[true, true]));
     assert_eq!(reaper.status().refused, 1);
 }
 

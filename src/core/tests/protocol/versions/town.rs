@@ -456,7 +456,9 @@ impl Town {
                 }
             }
             Effect::Ask {
-                ticket, question, ..
+                request_id,
+                question,
+                ..
             } => {
                 self.asked += 1;
                 let digest = question.binding.digest;
@@ -464,7 +466,7 @@ impl Town {
                     true => Answer::Failed(GuestFailure::Missing { digest }),
                     false => answer(&question),
                 };
-                self.step(node, Event::Answered { ticket, answer });
+                self.step(node, Event::Answered { request_id, answer });
             }
             Effect::ReplyGet { client, outcome } => drop(self.gets.insert(client, outcome)),
             Effect::ReplyPut { client, outcome } => drop(self.puts.insert(client, outcome)),
