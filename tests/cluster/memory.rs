@@ -263,8 +263,12 @@ async fn many_gets_of_a_large_key_take_turns_and_do_not_fill_the_node() {
         highest.iter().all(|kib| *kib <= HIGHEST_KIB_MAX),
         "{highest:?}"
     );
-    let reply = nodes[0].get("notes", "large").await;
-    assert_eq!(reply.values.len(), SIBLINGS, "it stays readable");
+    // Answers to the gets that timed out may still be on their way, and count against the connection.
+    until("it stays readable", async || {
+        let reply = nodes[0].try_get(getting("notes", "large")).await;
+        reply.is_ok_and(|reply| reply.values.len() == SIBLINGS)
+    })
+    .await;
     until("what was counted of requests is given back", async || {
         let arriving = "rejoin_arriving_request_bytes{listener=\"clients\"}";
         sample(&stage, 0, arriving).await == 0.0

@@ -18,11 +18,14 @@ use std::time::Duration;
 const LISTING_PAUSE: Duration = Duration::from_millis(10);
 const LISTING_ATTEMPTS: usize = 3_000;
 
+/// sled counts a cached page by its size in the log. In memory, a page of small records takes about this many times as much.
+const PAGE_INFLATION: u64 = 2;
+
 /// How sled is opened in `folder`.
 pub fn config(folder: &Path, cache_bytes: u64) -> sled::Config {
     sled::Config::new()
         .path(folder)
-        .cache_capacity(cache_bytes)
+        .cache_capacity(cache_bytes / PAGE_INFLATION)
         .segment_size(SEGMENT_BYTES)
         .flush_every_ms(None)
 }
