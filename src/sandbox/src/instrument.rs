@@ -204,6 +204,10 @@ impl CodeMap {
                             .i64_store(in_trace(slot));
                         ConstantUse::Compared(slot)
                     }
+                    // A range check adds the negated lower bound.
+                    Operator::I32Const { value: ..-64 } if matches!(next, Operator::I32Add) => {
+                        ConstantUse::Arithmetic
+                    }
                     Operator::I32Const { .. } if is_reduction(next) => ConstantUse::Arithmetic,
                     Operator::I64Const { .. }
                     | Operator::F32Const { .. }

@@ -343,7 +343,14 @@ impl<'a> CaseEditor<'a> {
                 self.constant(least..i64::MAX, &[12, 60, 100, 1_000]).into()
             }
         };
-        match self.dice.below(6) {
+        match self.dice.below(7) {
+            // One number at each of several thresholds.
+            6 => (0..3)
+                .map(|_| {
+                    i128::from(self.constant(2..i64::MAX, &[1, 100, 1_000_000]))
+                        - self.dice.below(2) as i128
+                })
+                .collect(),
             5 => (0..5)
                 .map(|_| i128::from(self.dice.number()) % (4 * limit))
                 .collect(),
@@ -434,6 +441,9 @@ impl<'a> CaseEditor<'a> {
     fn attributes(&mut self) {
         let text = |word: Vec<u8>| String::from_utf8_lossy(&word).into_owned();
         let [name, word, other] = self.material.dictionary.words(self.dice).map(text);
+        if self.dice.one_in(2) {
+            self.dice.shuffle(&mut self.values);
+        }
         let mut names: Vec<String> = self.case.siblings[0].metadata.keys().cloned().collect();
         names.push(name);
         let (name, kind) = (self.dice.pick(&names), self.dice.pick(&[0, 1, 1, 1, 2, 3]));
@@ -442,7 +452,10 @@ impl<'a> CaseEditor<'a> {
             let sibling = &mut self.case.siblings[index];
             match kind {
                 0 => sibling.content_type = word,
-                1 => drop(sibling.metadata.insert(name.clone(), word)),
+                // Either word may be the name that the plugin looks for.
+                1 => sibling
+                    .metadata
+                    .extend([(word.clone(), name.clone()), (name.clone(), word)]),
                 2 => drop(
                     sibling
                         .metadata
