@@ -148,6 +148,13 @@ fn strings_at(code: &CodeMap, constant: i64, lengths: impl Iterator<Item = i64>)
         printable(&narrowed(data), i64::MAX),
         slice(constant),
     ];
+    // A comparison of suffixes starts at the end of the string.
+    let earlier =
+        (1..=WORD_BYTES_MAX as i64).map(|back| data_at(code, constant.saturating_sub(back)));
+    let start = earlier
+        .take_while(|rest| rest.first().is_some_and(u8::is_ascii_graphic))
+        .last();
+    strings.extend(start.map(|start| printable(start, i64::MAX)));
     strings.extend(lengths.map(|length| printable(data, length)));
     // A loop over a table may start at the length of its first entry.
     for table in [data, data_at(code, constant.saturating_sub(4))] {
