@@ -1,4 +1,4 @@
-//! The byte language of the core: variable-length integers and length-prefixed bytes.
+//! The binary encoding of the core: variable-length integers and length-prefixed bytes.
 //!
 //! Canonical: a value has one encoding, so equal states have equal bytes (hash trees and the
 //! simulator compare them). Knows nothing of disk envelopes or protobuf.
@@ -9,7 +9,7 @@ use crate::limits::NODE_NAME_BYTES_MAX;
 use crate::names::{Digest, NodeId};
 use bytes::{Buf as _, Bytes};
 
-/// Why bytes were not believed.
+/// Why decoding failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     #[error("ends after {0} bytes, in the middle of a field")]
@@ -68,7 +68,7 @@ impl Writer {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Bytes behind their length.
+    /// Length-prefixed bytes.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as u64);
         self.raw(bytes);
@@ -78,7 +78,7 @@ impl Writer {
         self.bytes(node.as_str().as_bytes());
     }
 
-    /// What was written, without the room that was left: it may be kept.
+    /// The written bytes, without spare capacity, because the caller may keep them.
     pub fn finish(self) -> Bytes {
         Bytes::from(self.buffer.into_boxed_slice())
     }
@@ -166,7 +166,7 @@ impl Reader {
         self.raw(length)
     }
 
-    /// All that was not taken, which a later release may understand.
+    /// The remaining bytes, which a later release may understand.
     pub fn bytes_left(&mut self, limit: usize) -> Result<Bytes, DecodeError> {
         let found = self.remaining();
         match found > limit {

@@ -1,11 +1,11 @@
 //! The escaping syntax in which keys and values are shown and typed, and text that is safe to show on a terminal.
 //!
-//! Not of the paper. Writes to nothing: who shows a text calls it.
+//! Not in the paper. Produces no output itself: code that displays text calls it.
 //!
 //! `\xHH` is one byte, `\\` is a backslash. Everything else stands for itself, in UTF-8. Control characters, bytes that
 //! are not UTF-8 and characters that change the direction of text are printed as `\xHH`.
 //!
-//! Invariant: `unescape(escape(bytes))` is `bytes`, and no output contains a character that a terminal obeys.
+//! Invariant: `unescape(escape(bytes))` is `bytes`, and no output contains a character that a terminal interprets.
 
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -53,12 +53,12 @@ pub fn unescape(text: &str) -> Result<Bytes, String> {
     Ok(bytes.into())
 }
 
-/// Text of others in one line: line feeds and tabs are escaped as well, backslashes are not.
+/// Untrusted text in one line: line feeds and tabs are escaped as well, backslashes are not.
 pub fn one_line(text: &str) -> Cow<'_, str> {
     replaced(text, is_obeyed)
 }
 
-/// Text of one or several lines: only what a terminal obeys is escaped.
+/// Text of one or several lines: only what a terminal interprets is escaped.
 pub fn printable(text: &str) -> Cow<'_, str> {
     replaced(text, |character| {
         !matches!(character, '\n' | '\t') && is_obeyed(character)
@@ -77,7 +77,7 @@ pub fn printable_bytes(bytes: &[u8]) -> String {
     text
 }
 
-/// JSON in which the same characters are escaped, as JSON does it. They stand in strings only.
+/// JSON in which the same characters are escaped, as JSON does it. They occur in strings only.
 pub fn printable_json(json: &str) -> Cow<'_, str> {
     if !json.contains(is_obeyed) {
         return Cow::Borrowed(json);

@@ -1,4 +1,4 @@
-//! The Dynamo paper, pure: no clock, no dice, no lock, no input or output, no Wasm.
+//! The Dynamo paper as pure logic: no clock, no randomness, no lock, no input or output, no Wasm.
 //!
 //! Time and randomness are arguments, timers and user code are values that go out and come back. So one
 //! seed replays a whole cluster, and everything in here can be tested without a file or a socket.

@@ -1,4 +1,4 @@
-//! The names by which the core calls things, each a type of its own so that none is taken for another.
+//! The identifiers of the core, each with its own type so that they cannot be confused.
 //!
 //! Holds no behaviour beyond checking that a name is well formed.
 //!
@@ -13,7 +13,7 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// Milliseconds of a clock that never goes back; deadlines are told in it.
+/// Milliseconds of a clock that never goes back; used for deadlines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Millis(pub u64);
 
@@ -22,13 +22,13 @@ impl Millis {
         Self(self.0.saturating_add(ms))
     }
 
-    /// Milliseconds from `earlier` to here, none if it lies ahead.
+    /// Milliseconds from `earlier` to here, zero if it lies ahead.
     pub fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 }
 
-/// What the shell tells the core of time.
+/// The current time, as the shell passes it to the core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
     /// Decides deadlines.
@@ -40,7 +40,7 @@ pub struct Now {
 /// Names one request; replies carry it back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId {
-    /// The incarnation of the shard that opened it: a late reply to an earlier process fits nowhere.
+    /// The incarnation of the shard that opened it: a late reply to an earlier process matches no request.
     pub life: u64,
     /// Counted by the shard.
     pub count: u64,
@@ -118,17 +118,17 @@ impl fmt::Debug for NodeId {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BucketName(Arc<str>);
 
-/// Stands between a name and its generation; no client can give it.
+/// Separates a name from its generation; not allowed in a client's bucket name.
 const GENERATION_MARK: char = '~';
 
 impl BucketName {
-    /// As clients give it.
+    /// Parses a name given by a client.
     pub fn new(name: &str) -> Result<Self, NameError> {
         check_name("the bucket name", name, BUCKET_BYTES_MAX)?;
         Ok(Self(name.into()))
     }
 
-    /// As disks and peers have it: of any generation.
+    /// Parses a name from a disk or a peer, which may include a generation.
     pub fn stored(name: &str) -> Result<Self, NameError> {
         let Some((plain, generation)) = name.split_once(GENERATION_MARK) else {
             return Self::new(name);
@@ -140,7 +140,7 @@ impl BucketName {
         }
     }
 
-    /// The bucket of this name that has been created after so many others were removed.
+    /// The bucket with this name and the given generation.
     pub fn of(&self, generation: u64) -> Self {
         match generation {
             0 => Self(self.plain().into()),
@@ -170,7 +170,7 @@ impl BucketName {
     }
 }
 
-/// For people.
+/// For display.
 impl fmt::Display for BucketName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.plain())
@@ -183,8 +183,8 @@ impl fmt::Debug for BucketName {
     }
 }
 
-/// A bucket of one generation of its name. What reads a disk or keeps a report names its bucket so: a name alone may mean
-/// a bucket that was removed.
+/// A bucket of one generation of its name. Code that reads a disk or keeps a report uses this type: a name alone may mean a
+/// bucket that was removed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BucketId(BucketName);
 
@@ -209,15 +209,14 @@ impl BucketId {
     }
 }
 
-/// For people.
+/// For display.
 impl fmt::Display for BucketId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
 }
 
-/// What an object is stored under: a bucket, and the client's bytes within it. Many are kept for long, so each has bytes of
-/// its own.
+/// What an object is stored under: a bucket, and the client's bytes within it. Keys are often long-lived, so each owns its bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     bucket: BucketName,
@@ -264,7 +263,7 @@ impl Key {
         self.bytes.shared()
     }
 
-    /// Bytes of memory that it takes beside itself; the keys of a bucket share its name.
+    /// The heap bytes of the key; the keys of a bucket share its name.
     pub fn held_bytes(&self) -> usize {
         self.bytes.held_bytes()
     }
@@ -307,7 +306,7 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// The secret that admits nodes to the cluster. Compared in `membership`, shown to nobody.
+/// The secret that admits nodes to the cluster. Compared in `membership`, never displayed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken(OwnedBytes);
 

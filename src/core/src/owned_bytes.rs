@@ -1,7 +1,7 @@
 //! Bytes that are kept for longer than the message or the page that they came in.
 //!
-//! A slice of `Bytes` keeps the whole buffer that it was cut from: a key of ten bytes a request of a megabyte. What is kept
-//! is of this type, and this type is made by copying alone, so that nobody keeps a slice by mistake.
+//! A slice of `Bytes` keeps the whole buffer that it was cut from: a key of ten bytes can keep a request of a megabyte.
+//! Long-lived bytes use this type, which can only be made by copying, so that no slice is kept by mistake.
 //!
 //! Invariant: it holds no memory but its own bytes.
 
@@ -10,10 +10,10 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::ops::Deref;
 
-/// What an allocation costs beside its bytes: the allocator's own word, the rounding up, and the count of those who share it.
+/// What an allocation costs beside its bytes: the allocator's own word, the rounding up, and the reference count.
 pub const ALLOCATION_BYTES: usize = 48;
 
-/// Bytes of their own; clones share them.
+/// Bytes in their own allocation; clones share them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct OwnedBytes(Bytes);
 
@@ -22,7 +22,7 @@ impl OwnedBytes {
         Self(Bytes::copy_from_slice(bytes))
     }
 
-    /// For whoever sends them on.
+    /// The shared bytes, for sending.
     pub fn shared(&self) -> &Bytes {
         &self.0
     }

@@ -1,9 +1,8 @@
-//! Which plugins a bucket had before, which one is tried beside them, and how long what they merged is kept.
+//! A bucket's earlier bindings, its shadow resolver, and the retention of its merge log.
 //!
 //! Dynamo 4.4, 6. Part of a bucket's row, so it spreads and merges with it. Asks no plugin and stores nothing.
 //!
-//! Invariant: every change of what is bound has an epoch of its own and leaves behind what was bound before; the
-//! past is bounded.
+//! Invariant: every binding change has its own epoch and records the previous binding; the history is bounded.
 
 use super::binding::{Binding, Policy, decode_flag};
 use super::guests::{Granted, GuestLimits};
@@ -16,23 +15,23 @@ use crate::limits::{FUEL_MAX, RETAINED_AGE_MS_MAX, RETAINED_MERGES_MAX};
 use crate::names::Digest;
 use std::collections::BTreeSet;
 
-/// What a reader of a bucket is told whose resolver is paused.
+/// The message that readers get while the bucket's resolver is paused.
 pub const PAUSED: &str = "paused by operator; go on with `rejoin plugin resume`";
 
 /// The plugins of a bucket over time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Activation {
-    /// Counts the changes of what is bound.
+    /// Counts the binding changes.
     pub epoch: u64,
-    /// The resolver is not asked; siblings are answered and kept.
+    /// The resolver is not called; siblings are returned and kept.
     pub is_paused: bool,
-    /// A resolver that is asked beside the bound one, and never believed.
+    /// A resolver that runs beside the bound one; its results are only compared.
     pub shadow: Option<Shadow>,
-    /// What was bound before, the latest first.
+    /// Earlier bindings, the latest first.
     pub past: Vec<Past>,
 }
 
-/// What was bound in an epoch that is over.
+/// The bindings of a past epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Past {
     pub epoch: u64,
@@ -41,20 +40,20 @@ pub struct Past {
     pub validator: Option<Binding>,
 }
 
-/// A resolver that is tried.
+/// A shadow resolver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shadow {
     pub binding: Binding,
-    /// Of a hundred questions, how many it is asked.
+    /// The percentage of resolver calls that also go to the shadow.
     pub percent: u8,
 }
 
-/// How much of what merges on put replaced is kept, for each key.
+/// The limits of each key's merge log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Retention {
     pub merges: usize,
     pub age_ms: u64,
-    /// The last merge is kept whatever it weighs.
+    /// The last merge is kept whatever its size.
     pub bytes: usize,
 }
 
@@ -77,7 +76,7 @@ pub struct Blame {
 }
 
 impl Blame {
-    /// Whether a version was merged so; the epoch is unknown where the merge is not retained.
+    /// Whether a version comes from one of these merges; the epoch is unknown where the merge is not retained.
     pub fn covers(&self, merged_by: Option<Digest>, epoch: Option<u64>) -> bool {
         let is_named = merged_by.is_some_and(|digest| self.digests.contains(&digest));
         let within = |epoch| self.epochs.is_empty() || self.epochs.contains(&epoch);
@@ -85,7 +84,7 @@ impl Blame {
     }
 }
 
-/// Why so much cannot be kept, or so little.
+/// The retention settings are out of range.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{} merges, {} ms and {} bytes are to be kept of a key; give 1 to {RETAINED_MERGES_SET_MAX} merges, up to {RETAINED_AGE_MS_SET_MAX} ms and {RETAINED_BYTES_SET_MAX} bytes",
@@ -130,7 +129,7 @@ fn check_fuel(binding: &Binding) -> Result<(), DecodeError> {
 }
 
 impl Activation {
-    /// What was bound until now belongs to the past, of which the oldest goes beyond the bounds.
+    /// Adds the outgoing binding to the history, and drops the oldest entries beyond the bounds.
     pub(super) fn leave(&mut self, past: Past) {
         self.past.insert(0, past);
         self.past.truncate(BINDINGS_REMEMBERED_MAX);
@@ -142,7 +141,7 @@ impl Activation {
             fits
         };
         let kept = self.past.iter().take_while(fits).count();
-        self.past.truncate(kept.max(1)); // The way back stays.
+        self.past.truncate(kept.max(1)); // A rollback stays possible.
         self.epoch = self.epoch.saturating_add(1);
     }
 

@@ -1,6 +1,6 @@
 //! A plugin as one bucket uses it, and what a bucket can do with siblings.
 //!
-//! Dynamo 4.4. Data only; `reconcile` says what is believed of a plugin.
+//! Dynamo 4.4. Data only; `reconcile` checks a plugin's answers.
 //!
 //! Invariant: a binding that was decoded has params within their bound.
 
@@ -15,7 +15,7 @@ use bytes::Bytes;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Binding {
     pub digest: Digest,
-    /// Handed to every call, unread by us.
+    /// Passed to every call; opaque to the node.
     pub params: Bytes,
     /// Units of Wasm fuel per call; the same on every node, since it decides the outcome (law 7).
     pub fuel: u64,
@@ -48,7 +48,7 @@ impl Binding {
     }
 }
 
-/// What becomes of siblings.
+/// How siblings are handled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Policy {
     /// The client sees them all.
@@ -69,14 +69,14 @@ impl Binding {
     pub(super) fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
         Ok(Self {
             digest: reader.digest()?,
-            // Kept for as long as the bucket, and what it is read from is large.
+            // Copied, because the params live as long as the bucket and the source buffer is large.
             params: OwnedBytes::from(reader.bytes("params", PARAMS_BYTES_MAX)?).into(),
             fuel: reader.number()?,
             limits: GuestLimits::default(),
         })
     }
 
-    /// One that may be missing, behind a flag.
+    /// Encodes a presence flag, then the binding if there is one.
     pub(super) fn encode_optional(binding: Option<&Self>, writer: &mut Writer) {
         writer.byte(u8::from(binding.is_some()));
         if let Some(binding) = binding {

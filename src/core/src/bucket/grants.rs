@@ -1,6 +1,6 @@
-//! What a bucket grants, put together from its bindings and taken apart into them.
+//! Collects a bucket's guest limits from its bindings, and applies them to the bindings.
 //!
-//! Invariant: limits of a guest that is not bound are nobody's, and are not stored.
+//! Invariant: the limits of an unbound guest are not stored.
 
 use super::guests::{Granted, ValidatorMode};
 use super::{Binding, Policy, Properties};

@@ -1,6 +1,6 @@
-//! What a bucket grants the guests that it is bound to, and what a refusal of its validator means.
+//! The resource limits of a bucket's guests, and the effect of a refusal by its validator.
 //!
-//! Not in the paper. Fuel stands in `Binding`; what is here came later and is stored behind everything older.
+//! Not in the paper. Fuel is in `Binding`; these fields were added later and are encoded after the older ones.
 //!
 //! Invariant: limits that were checked lie within the bounds of `limits`.
 
@@ -49,10 +49,10 @@ pub struct GuestLimitError {
     pub max: u64,
 }
 
-/// What becomes of a value that the validator refuses.
+/// What happens to a value that the validator refuses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ValidatorMode {
-    /// It is stored nowhere.
+    /// The value is not stored.
     #[default]
     Enforce,
     /// It is stored, and its writer is warned.
@@ -111,7 +111,7 @@ const RESOLVER: u8 = 1;
 const VALIDATOR: u8 = 2;
 const WARNS: u8 = 4;
 
-/// What of a bucket's properties is stored here; only what is not the default takes room.
+/// The bucket properties that this module stores; only non-default values take space.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Granted {
     pub(super) resolver: GuestLimits,

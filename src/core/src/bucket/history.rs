@@ -1,14 +1,14 @@
 //! How a bucket goes from one binding to the next, and back.
 //!
-//! Dynamo 4.4. Changes a copy of the properties; whoever asked stores them.
+//! Dynamo 4.4. Changes a copy of the properties; the caller stores them.
 //!
-//! Invariant: every change of what is bound leaves behind what was bound before, under its own epoch.
+//! Invariant: every binding change records the previous binding under its own epoch.
 
 use super::activation::{Blame, PAUSED, Past};
 use super::{Binding, Properties};
 use crate::names::Digest;
 
-/// Why there is no going back. Nothing was changed.
+/// Why a rollback failed. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RollbackError {
     #[error("nothing was bound before; there is nothing to go back to")]
@@ -18,7 +18,7 @@ pub enum RollbackError {
 }
 
 impl Properties {
-    /// These properties in the place of `before`: what was bound is remembered if it is another now.
+    /// These properties as the successor of `before`; records the previous binding if it changed.
     pub fn after(mut self, before: &Properties) -> Self {
         self.activation = before.activation.clone();
         let same = |a: &Properties, b: &Properties| {
@@ -31,7 +31,7 @@ impl Properties {
         activation.leave(before.as_past());
         activation.is_paused = false;
         let bound = self.policy.resolver();
-        // What is bound now is no longer tried, and beside nothing nothing is tried.
+        // Drop the shadow if it is now the bound resolver, or if no resolver is bound.
         let is_of_use = |tried: &Binding| bound.is_some_and(|bound| bound != tried);
         let shadow = activation.shadow.take();
         activation.shadow = shadow.filter(|shadow| is_of_use(&shadow.binding));
@@ -47,7 +47,7 @@ impl Properties {
         }
     }
 
-    /// What was bound in an earlier epoch, bound again in a new one; without an epoch, what was bound last.
+    /// Restores the binding of an earlier epoch under a new epoch; without an epoch, the previous binding.
     pub fn rolled_back(&self, to: Option<u64>) -> Result<Properties, RollbackError> {
         let past = &self.activation.past;
         let wanted = match to {
@@ -70,8 +70,7 @@ impl Properties {
         Ok(back.after(self))
     }
 
-    /// The merges of what was bound since an epoch, or by one digest, and is not bound now; without either, of what was
-    /// bound last.
+    /// Selects the merges of resolvers that are no longer bound: since an epoch, by digest, or else of the previous binding.
     pub fn blame(&self, since: Option<u64>, by: Option<Digest>) -> Blame {
         let mut past: Vec<&Past> = self.activation.past.iter().collect();
         match (since, by) {
@@ -88,7 +87,7 @@ impl Properties {
                 blame.epochs.insert(past.epoch);
             }
         }
-        // Bound longer ago than is remembered: all that it merged.
+        // The binding is older than the history: select all its merges.
         blame.digests.extend(by);
         blame
     }

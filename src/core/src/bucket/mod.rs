@@ -1,4 +1,4 @@
-//! The properties of a bucket: how many replicas, how many answers, who resolves and who validates.
+//! The properties of a bucket: the number of replicas, the quorums, the resolver and the validator.
 //!
 //! Dynamo 4.5 (N, R, W per instance) and 6 (the usage patterns). Knows nothing of where its rows come
 //! from; `metadata` spreads them.
@@ -46,15 +46,15 @@ pub struct Properties {
     pub r: u8,
     /// Acknowledgements that a write waits for.
     pub w: u8,
-    /// Of the R answers, those that must be of primaries; 0: anybody's will do (4.6).
+    /// How many of the R answers must come from primaries; 0: fallbacks suffice (4.6).
     pub pr: u8,
-    /// Of the W acknowledgements, those that must be of primaries.
+    /// How many of the W acknowledgements must come from primaries.
     pub pw: u8,
     pub ack: Ack,
-    /// Of the W acknowledgements, those that must be durable; none: all or none of them, as `ack` says (5).
+    /// How many of the W acknowledgements must be durable; none: all or none of them, as `ack` says (5).
     pub dw: Option<u8>,
     pub policy: Policy,
-    /// Whether a put stores what the policy makes of its value and the siblings it did not cover.
+    /// Whether a put stores the policy's merge of its value with the siblings it did not cover.
     pub merge_on_put: bool,
     pub validator: Option<Binding>,
     /// What a refusal of the validator means.
@@ -63,15 +63,15 @@ pub struct Properties {
     pub value_bytes_max: usize,
     /// Bytes of a value from which on a put's reply warns.
     pub value_bytes_warn: Option<usize>,
-    /// How long a value lives whose put does not say so; none: for good.
+    /// The time to live for puts that set none; none: no expiry.
     pub ttl_ms: Option<u64>,
-    /// How many buckets of this name were removed before this one. The catalog counts them; nobody asks for it.
+    /// How many buckets of this name were removed before this one. Set by the catalog, not by the caller.
     pub generation: u64,
-    /// How much of what merges on put replaced is kept.
+    /// The limits of each key's merge log.
     pub retention: Retention,
-    /// Which plugins were bound before, and what is tried.
+    /// The bucket's earlier bindings and its shadow resolver.
     pub activation: Box<Activation>,
-    /// How the replicas get from an earlier N, R or W to these. The catalog begins it with an edit; nobody asks for it.
+    /// The transition from earlier N, R or W. The catalog starts it on an edit; the caller does not set it.
     pub transition: Option<Box<Transition>>,
 }
 
@@ -142,7 +142,7 @@ pub enum PropertiesError {
     Retention(#[from] RetentionError),
 }
 
-/// Bits of the byte that held the acknowledgement alone; what a bit announces stands at the end. None is left.
+/// Flags in the byte that once held only the acknowledgement mode; flagged fields are encoded at the end. All bits are used.
 const TAG_DURABLE: u8 = 1;
 const TAG_WARNS: u8 = 2;
 const TAG_EXPIRES: u8 = 4;
@@ -254,7 +254,7 @@ impl Properties {
         }
     }
 
-    /// What was added behind them since rows have lengths. Nothing at all if there is nothing to say.
+    /// Encodes the fields added since rows have lengths. Writes nothing if they are all unset.
     pub fn encode_more(&self, writer: &mut Writer) {
         if let Some(transition) = &self.transition {
             transition.encode(writer);

@@ -1,16 +1,17 @@
-//! What an edit of N, R and W means for what was acknowledged before it (Dynamo 4.5).
+//! How an edit of N, R and W affects writes that were acknowledged before it (Dynamo 4.5).
 //!
-//! Says when a `Transition` begins, and by which N a node works until it is over.
+//! Says when a `Transition` begins, and which N a node uses until it is over.
 //!
-//! Invariant: if no transition is open, R answers meet every write that W replicas acknowledged, or nobody was promised so.
+//! Invariant: if no transition is open, R answers overlap every write that W replicas acknowledged, unless the settings never
+//! guaranteed that.
 
 use super::Properties;
 use super::transition::Transition;
 use crate::names::NodeId;
 
 impl Properties {
-    /// What an edit of these properties begins, or goes on with; none if reads by either settings meet every write by the
-    /// other ones, or never met them.
+    /// The transition that an edit starts or continues; none if reads under either setting overlap all writes under the other, or
+    /// never did.
     pub fn transition_to(&self, after: &Self, id: u64) -> Option<Box<Transition>> {
         let settings = |p: &Self| (p.n, p.r, p.w);
         if settings(self) == settings(after) {
@@ -33,7 +34,7 @@ impl Properties {
         Some(Box::new(Transition::new(id, replicas, written, after.n)))
     }
 
-    /// The transition that is under way, if one is.
+    /// The transition that is in progress, if one is.
     pub fn open_transition(&self) -> Option<&Transition> {
         self.transition.as_deref().filter(|open| !open.is_over())
     }
@@ -45,8 +46,7 @@ impl Properties {
         open.is_some_and(|open| open.kept < open.replicas || !open.is_adopted_by(nodes))
     }
 
-    /// The properties by which shards work: until a transition is over, every replica is kept that may hold an
-    /// acknowledged write.
+    /// The properties that shards use: until a transition is over, every replica is kept that may hold an acknowledged write.
     pub fn in_force(mut self) -> Self {
         match self.open_transition().map(|open| open.replicas) {
             Some(replicas) => self.n = self.n.max(replicas),
@@ -62,7 +62,7 @@ impl Properties {
         last.is_some_and(|last| last.kept < last.replicas)
     }
 
-    /// Whether an operator has set both alike, however far the nodes are with it.
+    /// Whether both have the same operator settings, ignoring the progress of a transition.
     pub fn is_set_like(&self, other: &Self) -> bool {
         let bare = |properties: &Self| Self {
             transition: None,
@@ -125,7 +125,7 @@ mod tests {
         assert_eq!(read(&edited(&set(3, 1, 1), set(3, 2, 2), 1)), (3, 3));
         assert_eq!(read(&edited(&set(3, 2, 2), set(3, 1, 3), 1)), (3, 2));
         assert_eq!(read(&edited(&set(3, 2, 2), set(3, 1, 1), 1)), (3, 2));
-        // A node that has not heard of the edit reads by fewer than a new write rests on.
+        // A node that has not seen the edit reads too few replicas to overlap a new write.
         for (before, after) in [
             (set(3, 2, 2), set(3, 3, 1)),
             (set(3, 1, 3), set(3, 2, 2)),

@@ -1,14 +1,14 @@
-//! What of a bucket decides what its readers see, besides the versions that are stored.
+//! The bucket properties that decide what its readers see, besides the versions that are stored.
 //!
-//! Not in the paper. For those who watch: a change of it changes the answers to gets although no record changes.
+//! Not in the paper. Used for watchers: a change of it changes the answers to gets although no record changes.
 //!
-//! Invariant: two buckets of one name and of equal readings answer equal siblings alike.
+//! Invariant: two buckets with the same name and equal read policies return the same result for equal siblings.
 
 use super::Properties;
 use crate::codec::Writer;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The generation of a bucket, and what becomes of its siblings.
+/// The generation of a bucket, and its sibling policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadPolicy {
     pub generation: u64,

@@ -1,4 +1,4 @@
-//! The buckets that are no more, as shards are told of them.
+//! The removed buckets, as passed to the shards.
 //!
 //! Not in the paper. Says nothing of what is still stored of them.
 //!
@@ -8,12 +8,12 @@ use crate::names::BucketName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Of each name, how many generations are over.
+/// The number of removed generations of each name.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RemovedBuckets(BTreeMap<Arc<str>, u64>);
 
 impl RemovedBuckets {
-    /// All generations of this name before this one are over.
+    /// Marks all earlier generations of this name as removed.
     pub fn note(&mut self, bucket: &BucketName, generation: u64) {
         if generation > 0 {
             self.0.insert(bucket.plain().into(), generation);

@@ -1,8 +1,8 @@
-//! A bucket between two settings of N, R and W: which nodes may hold what was acknowledged before, and how far they are.
+//! A bucket between two settings of N, R and W: which nodes may hold earlier acknowledged writes, and their progress.
 //!
-//! Not in the paper, whose (N, R, W) are chosen once (4.5, 6). An edit of these settings is a change of owners: added
-//! replicas hold nothing yet, those that are given up may hold what the others lack. Until every node has said that it
-//! has everything, reads ask so many replicas that they meet each acknowledged write (decision 0028). Copies nothing.
+//! Not in the paper, whose (N, R, W) are chosen once (4.5, 6). An edit of these settings is a change of owners: added replicas
+//! hold nothing yet, removed replicas may hold what the others lack. Until every node has said that it has everything, reads ask
+//! enough replicas to overlap each acknowledged write (decision 0028). Copies nothing.
 //!
 //! Invariant: each write that was acknowledged before is on `written` or more of the first `replicas` nodes of the
 //! preference list of its key, also while the members change.
@@ -15,14 +15,14 @@ use std::collections::BTreeMap;
 /// How far a node is with a transition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransitionReport {
-    /// It works by the new settings, and nothing that it coordinated by earlier ones is under way any more.
+    /// The node uses the new settings, and no request that it coordinated under earlier ones is in flight.
     Adopted,
-    /// It has copied all that the other replicas had when everybody had adopted the settings. The owners were those of
-    /// the change of the members with this precedence.
+    /// It has copied all that the other replicas had when every node had adopted the settings. The owners were those of the
+    /// membership change with this precedence.
     Complete(u64),
 }
 
-/// The way from one setting of N, R and W to the next.
+/// The transition from one setting of N, R and W to the next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transition {
     /// Names the edit that began it.
@@ -53,7 +53,7 @@ impl Transition {
         self.is_over
     }
 
-    /// The answers of `replicas` that meet each acknowledged write.
+    /// How many answers of `replicas` are needed to overlap each acknowledged write.
     pub fn answers(&self, replicas: usize) -> u8 {
         let replicas = replicas.min(usize::from(N_MAX)) as u8;
         replicas + 1 - self.written.min(replicas).max(1)
@@ -63,12 +63,12 @@ impl Transition {
         self.reports.get(node).copied()
     }
 
-    /// Whether all of these work by the new settings.
+    /// Whether all of these use the new settings.
     pub fn is_adopted_by(&self, nodes: &[NodeId]) -> bool {
         self.is_over || nodes.iter().all(|node| self.reports.contains_key(node))
     }
 
-    /// How many of these have everything, by the owners of this change of the members or a later one.
+    /// How many of these have everything, by the owners of this membership change or a later one.
     pub fn complete(&self, nodes: &[NodeId], precedence: u64) -> usize {
         let is_complete = |node: &&NodeId| match self.report_of(node) {
             Some(TransitionReport::Complete(under)) => under >= precedence,
@@ -77,7 +77,7 @@ impl Transition {
         nodes.iter().filter(is_complete).count()
     }
 
-    /// A node says how far it is. Whether that is news.
+    /// Records a node's progress in a transition. Returns whether it was new.
     pub fn note(&mut self, node: &NodeId, report: TransitionReport) -> bool {
         if self.is_over || self.report_of(node) >= Some(report) {
             return false;
@@ -92,7 +92,7 @@ impl Transition {
         self.reports.clear();
     }
 
-    /// Takes over what another copy of the same transition says.
+    /// Merges another copy of the same transition.
     pub fn unite(&mut self, other: &Self) {
         if other.id != self.id || self.is_over {
             return;
@@ -107,7 +107,7 @@ impl Transition {
         }
     }
 
-    /// The further it is, the greater are its bytes: nodes of an earlier release keep the greater of two rows.
+    /// More progress encodes to greater bytes: nodes of an earlier release keep the greater of two rows.
     pub fn encode(&self, writer: &mut Writer) {
         writer.fixed(self.id);
         for number in [self.replicas, self.written, self.kept] {

@@ -1,4 +1,4 @@
-//! Actors and dots: who wrote, and which of its writes it was (Dynamo 4.4, the pair of node and counter).
+//! Actors and dots: the writer and the number of its write (Dynamo 4.4, the pair of node and counter).
 //!
 //! Draws no randomness itself: the shell hands in an incarnation for every start of a shard.
 //!
@@ -7,7 +7,7 @@
 use crate::codec::{DecodeError, Reader, Writer};
 use std::fmt;
 
-/// 64 random bits, drawn each time a shard starts. Nothing that a crash loses can bring one back.
+/// 64 random bits, drawn each time a shard starts. Data loss in a crash cannot cause one to be reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u64);
 
@@ -87,7 +87,7 @@ impl ActorSource {
         self.incarnation
     }
 
-    /// An actor that nobody has used.
+    /// Returns an unused actor.
     pub fn fresh(&mut self) -> Actor {
         self.epochs_used += 1;
         Actor {

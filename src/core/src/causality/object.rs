@@ -134,8 +134,8 @@ impl Object {
         }
     }
 
-    /// A context that covers what some actors wrote and had expired at `wall_ms`: of each the oldest versions, for
-    /// covering one covers all before it.
+    /// A context that covers the selected actors' versions that had expired at `wall_ms`. Only each actor's oldest versions
+    /// qualify, because covering a version covers all earlier ones.
     pub fn expired(&self, wall_ms: u64, is_meant: impl Fn(Actor) -> bool) -> Context {
         let meant = self.entries.iter().filter(|(actor, _)| is_meant(**actor));
         Context::from_clock(meant.map(|(actor, entry)| {
@@ -170,13 +170,13 @@ impl Object {
         self.entries.len()
     }
 
-    /// Whether there is an actor of whom no version stands.
+    /// Whether the clock has an actor without a version.
     pub fn has_idle_actors(&self) -> bool {
         self.entries.values().any(|entry| entry.versions.is_empty())
     }
 
-    /// Forgets the actors of whom no version stands. Only with proof that none of their versions is left anywhere:
-    /// one that came back would look like a new write.
+    /// Forgets the actors that have no version. Only with proof that none of their versions is left anywhere: one that came back
+    /// would look like a new write.
     pub fn retire_idle_actors(&mut self) -> BTreeSet<Actor> {
         let idle = self.entries.iter();
         let idle = idle.filter(|(_, entry)| entry.versions.is_empty());
@@ -219,7 +219,7 @@ impl Object {
             .filter(move |version| version.is_live(wall_ms))
     }
 
-    /// More than one live version: somebody has to choose or merge.
+    /// More than one live version: a policy or client has to choose or merge.
     pub fn has_siblings(&self, wall_ms: u64) -> bool {
         self.live(wall_ms).nth(1).is_some()
     }

@@ -1,10 +1,10 @@
-//! One write of one client: a value or a tombstone, with what the client said of it.
+//! One write of one client: a value or a tombstone, with the client's metadata.
 //!
 //! Dynamo 4.4: each write is a new, immutable version. The paper has no delete; a tombstone is a
 //! version like any other. Knows nothing of its dot: the object that holds it does.
 //!
-//! A version whose time has passed is hidden by whoever reads it and stays stored: expiry writes nothing, so
-//! replicas that hold the same bytes go on holding the same bytes (law 6).
+//! An expired version is hidden on read and stays stored: expiry writes nothing, so replicas that hold the same bytes go on
+//! holding the same bytes (law 6).
 //!
 //! Invariant: the write time is data for policies and plugins, never an argument about causality (law 3).
 
@@ -17,7 +17,7 @@ use crate::names::Digest;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// What a version says is stored.
+/// The content of a version.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Content {
     Value(Bytes),
@@ -38,7 +38,7 @@ pub struct Version {
     pub expires_at_ms: Option<u64>,
 }
 
-/// Why a version was refused at the door.
+/// Why a client's version was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
     #[error("the value has {found} bytes, the limit is {limit}; split it, or store a reference")]
@@ -79,12 +79,12 @@ impl Version {
         self.content == Content::Tombstone
     }
 
-    /// Whether its time has passed, by the wall clock of whoever asks.
+    /// Whether the version has expired at the given wall-clock time.
     pub fn is_expired(&self, wall_ms: u64) -> bool {
         self.expires_at_ms.is_some_and(|at| at <= wall_ms)
     }
 
-    /// Whether a reader at this wall-clock time is shown it.
+    /// Whether the version is visible at this wall-clock time.
     pub fn is_live(&self, wall_ms: u64) -> bool {
         !self.is_tombstone() && !self.is_expired(wall_ms)
     }

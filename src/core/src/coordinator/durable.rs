@@ -1,9 +1,9 @@
-//! How many acknowledgements of a put must be durable, and who is asked for one (Dynamo 5).
+//! How many acknowledgements of a put must be durable, and which replicas are asked for one (Dynamo 5).
 //!
 //! The paper has the coordinator choose one of the N replicas for a durable write, so that a crash of all loses nothing
 //! and no client waits for every disk. Knows nothing of disks: a replica says "durable" when its own has synced.
 //!
-//! Invariant: no more is needed than is asked for, so a put that everybody acknowledges is never short of durable ones.
+//! Invariant: the put needs no more durable acknowledgements than it requests, so it has enough if all replicas acknowledge.
 
 use crate::bucket::{Ack, Properties};
 use crate::names::NodeId;

@@ -1,9 +1,9 @@
-//! A put at a node that keeps no copy of the key: passed on to one that does (Dynamo 4.5, 4.6).
+//! Forwards a put from a node that is not a replica of the key to a node that is (Dynamo 4.5, 4.6).
 //!
 //! The next node is tried only when the one before says for certain that it stored nothing; an answer
 //! that never came is an unknown outcome, because a second try could make a second dot.
 //!
-//! Invariant: a put is passed on at most once per try, and one client put makes at most one dot.
+//! Invariant: a put is forwarded at most once per try, and one client put makes at most one dot.
 
 use super::request::{PutError, PutReply, PutRequest, UnknownCause};
 use crate::names::{ClientId, Millis, NodeId};
@@ -13,28 +13,28 @@ use std::collections::VecDeque;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ForwardStep {
     Wait,
-    /// Pass the put on to this node.
+    /// Forward the put to this node.
     Send(Pass),
-    /// No primary takes it, and none has stored anything: coordinate it here, in the place of one (4.6).
+    /// No primary takes it, and none has stored anything: coordinate it here, as a fallback (4.6).
     Fallback,
     Answer(Box<PutReply>),
     Fail(PutError),
 }
 
-/// To whom a put is passed.
+/// The target of a forwarded put.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pass {
     pub to: NodeId,
-    /// In the place of a primary.
+    /// The target coordinates as a fallback.
     pub is_fallback: bool,
 }
 
-/// What is left when no primary takes a put.
+/// The last resort when no primary takes a put.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Resort {
-    /// This node, in the place of one.
+    /// This node coordinates as a fallback.
     Fallback,
-    /// This node cannot store it either: others in the place of one, in this order (4.6).
+    /// This node cannot store it either: try these fallbacks, in this order (4.6).
     Others(Vec<NodeId>),
 }
 
@@ -106,13 +106,13 @@ impl Forward {
                 self.next(format!("{from}: {reason}"))
             }
             Err(PutError::Overloaded { .. }) => self.next(format!("{from} is overloaded")),
-            // Whoever passes a put on knows its bucket: the other has an empty disk, and has not heard of it yet.
+            // The forwarding node knows the bucket, so the target has an empty disk and has not learned of it yet.
             Err(PutError::NoSuchBucket(_)) => self.next(format!("{from} has no such bucket yet")),
             Err(error) => ForwardStep::Fail(error),
         }
     }
 
-    /// Who has the put now.
+    /// The node that currently has the put.
     pub fn tried(&self) -> Option<&NodeId> {
         self.tried.as_ref()
     }

@@ -1,4 +1,4 @@
-//! One get: ask the first N healthy nodes, wait for R, merge, let the policy choose, answer, repair the stale.
+//! One get: ask the first N healthy nodes, wait for R, merge, let the policy choose, answer, repair stale replicas.
 //!
 //! Dynamo 4.5, 4.6 and 5 (the state machine of a read, read repair). Stores nothing but what a replica lacks.
 //!
@@ -43,13 +43,13 @@ enum Phase {
     Answered,
 }
 
-/// A get on its way.
+/// A get in flight.
 #[derive(Debug)]
 pub struct GetCoordinator {
     pub client: ClientId,
     pub key: Key,
     pub deadline: Millis,
-    /// When it began: what had expired then is not shown, and last-write-wins believes no time that lies far ahead.
+    /// When it began: what had expired then is not shown, and last-write-wins trusts no time that lies far ahead.
     wall_ms: u64,
     properties: Properties,
     tracker: QuorumTracker,
@@ -66,7 +66,7 @@ pub struct GetCoordinator {
 }
 
 impl GetCoordinator {
-    /// A get that asks a quorum tracker, and after each so many milliseconds of silence one more node.
+    /// Starts the request with a quorum tracker; each wait round without an answer adds one more node.
     pub fn start(
         client: ClientId,
         key: Key,
@@ -93,17 +93,17 @@ impl GetCoordinator {
         }
     }
 
-    /// Whom the router has to ask, each once.
+    /// The replicas that the router must send requests to, without duplicates.
     pub fn take_replica_requests(&mut self) -> Vec<ReplicaRequest> {
         std::mem::take(&mut self.replica_requests)
     }
 
-    /// Bytes that it will hold when all have answered, as far as anybody has; 0: nobody has.
+    /// The estimated bytes of all replies, based on those received; 0: no reply yet.
     pub fn expected_bytes(&self) -> usize {
         self.largest * self.tracker.slots().max(self.replies.len())
     }
 
-    /// What was asked, to be asked again.
+    /// The original request, for a retry.
     pub fn request(&self) -> GetRequest {
         let Needed {
             answers, primaries, ..
@@ -134,7 +134,7 @@ impl GetCoordinator {
         self.advance(verdict)
     }
 
-    /// Somebody keeps the key no more. What it has of it still is taken in.
+    /// A replica no longer owns the key. Any data that it returns is still merged.
     pub fn on_released(
         &mut self,
         from: &NodeId,
@@ -158,7 +158,7 @@ impl GetCoordinator {
         self.advance(verdict)
     }
 
-    /// Somebody has too much to do.
+    /// A replica is overloaded.
     pub fn on_overloaded(&mut self, from: &NodeId) -> GetStep {
         let (verdict, replica_request) = self.tracker.on_overloaded(from);
         self.replica_requests.extend(replica_request);
@@ -175,7 +175,7 @@ impl GetCoordinator {
                 let versions = self.merged.live(self.wall_ms).cloned().collect();
                 self.answer(versions, Resolved::Single)
             }
-            // Who is silent is waited for, for one wait round: the client is told how many have answered.
+            // Wait one round for silent replicas, because the error tells the client how many have answered.
             QuorumState::Impossible if !self.tracker.is_complete() => GetStep::Wait,
             other => self.on_verdict(other),
         }
@@ -253,7 +253,7 @@ impl GetCoordinator {
         }
     }
 
-    /// The resolver was asked; says until when it is waited for.
+    /// The resolver was asked; returns its deadline.
     pub fn on_asked(&mut self, now: Millis) -> Millis {
         let deadline = self.deadline;
         let Some(binding) = self.properties.policy.resolver() else {
@@ -281,7 +281,7 @@ impl GetCoordinator {
         }
     }
 
-    /// Time has passed: the client's, or only a wait round.
+    /// Handles the client's deadline or the end of a wait round.
     pub fn on_timer(&mut self, now: Millis) -> GetStep {
         if self.phase == Phase::Gathering && self.is_short() {
             return self.on_verdict(QuorumState::Impossible);
@@ -299,13 +299,13 @@ impl GetCoordinator {
         self.tracker.verdict() == QuorumState::Impossible
     }
 
-    /// A peer that was awaited was met.
+    /// Handles the first contact with an awaited peer.
     pub fn on_met(&mut self, peer: &NodeId) -> GetStep {
         self.replica_requests.extend(self.tracker.on_met(peer));
         GetStep::Wait
     }
 
-    /// A peer that was awaited is awaited no longer.
+    /// Stops waiting for the first contact with a peer.
     pub fn on_given_up(&mut self, peer: &NodeId) -> GetStep {
         let verdict = self.tracker.on_given_up(peer);
         self.advance(verdict)
@@ -316,7 +316,7 @@ impl GetCoordinator {
         self.tracker.is_primary(node)
     }
 
-    /// Who has been waited for in vain.
+    /// The nodes that did not answer in time.
     pub fn silent(&self) -> Vec<NodeId> {
         self.tracker.silent()
     }
@@ -325,7 +325,7 @@ impl GetCoordinator {
         self.tracker.asks(node)
     }
 
-    /// The client's time is over, or the resolver's: siblings without its word are still an answer.
+    /// Handles the client's or the resolver's deadline; unresolved siblings are still a valid answer.
     fn on_deadline(&mut self) -> GetStep {
         match &self.phase {
             Phase::Gathering => GetStep::Fail(GetError::deadline(&self.tracker)),
@@ -369,14 +369,14 @@ impl GetCoordinator {
         self.phase == Phase::Answered
     }
 
-    /// Everyone has spoken: nothing is gained by waiting longer.
+    /// Whether all contacted nodes have responded.
     pub fn is_complete(&self) -> bool {
         self.phase == Phase::Answered && self.tracker.is_complete()
     }
 
-    /// The primaries that lack something of what was gathered, and the object that they lack it of.
+    /// The stale primaries, and the merged object to repair them with.
     ///
-    /// A repair is a merge like any other write: to an equal state it is none (5, read repair).
+    /// A repair is a merge like any other write: on an equal state it changes nothing (5, read repair).
     pub fn stale(&self) -> (Vec<NodeId>, Object) {
         if self.replies.values().all(|held| *held == self.merged) {
             return (Vec::new(), Object::default()); // By far the most common case.
@@ -385,7 +385,7 @@ impl GetCoordinator {
         for held in self.replies.values() {
             gathered.sync(held.clone());
         }
-        // Who stands in keeps nothing for itself.
+        // A fallback has no replica of its own to repair.
         let lacks =
             |(node, held): &(&NodeId, &Object)| self.tracker.is_primary(node) && **held != gathered;
         let stale = self

@@ -1,26 +1,26 @@
-//! The slice of a request's deadline that a guest may take (Dynamo 2.2: what counts is the 99.9th percentile).
+//! The share of a request's deadline that a guest may take (Dynamo 2.2: what counts is the 99.9th percentile).
 //!
 //! Knows nothing of what is asked. The time in a queue counts like the time of the call.
 //!
-//! Invariant: after the slice there is time left for what the request has still to do.
+//! Invariant: after the guest deadline there is time left for the rest of the request.
 
 use crate::bucket::Binding;
 use crate::limits::GUEST_DEADLINE_PARTS;
 use crate::names::Millis;
 use crate::reconcile::answer::GuestFailure;
 
-/// Until when a resolver is waited for: its own limit, and never more than its part of what is left.
+/// The resolver's deadline: its own time limit, capped by its share of the remaining time.
 pub fn resolve_by(now: Millis, deadline: Millis, binding: &Binding) -> Millis {
     let part_ms = deadline.since(now) / GUEST_DEADLINE_PARTS;
     now.after(part_ms.min(binding.wall_ms()))
 }
 
-/// Until when a validator is waited for: it may queue for longer, since without its word nothing is stored.
+/// The validator's deadline. It may queue for longer, because nothing is stored without its verdict.
 pub fn judge_by(now: Millis, deadline: Millis) -> Millis {
     now.after(deadline.since(now) / GUEST_DEADLINE_PARTS)
 }
 
-/// What is said of a guest that had no answer when its slice was over: the slice itself, not how late that was noticed.
+/// The failure of a guest that missed its deadline. Reports the time allowed, not how late the timeout was noticed.
 pub fn out_of_time(binding: &Binding, (asked_at, until): (Millis, Millis)) -> GuestFailure {
     GuestFailure::OutOfTime {
         digest: binding.digest,

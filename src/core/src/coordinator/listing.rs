@@ -1,11 +1,11 @@
 //! One step of a listing: ask the first N healthy nodes of a partition for a range of keys, wait for R, unite.
 //!
-//! Not in the paper, but for who is asked (4.6). A key is listed if one of the R shows a value under it, so with R + W > N
-//! no acknowledged key is missing; a key that was deleted moments ago may still show, and a get tells. Who stands in
-//! knows only what came while its primary was away, so it counts when nobody is left who could know more. Repairs
+//! Not in the paper, except for the choice of nodes (4.6). A key is listed if one of the R shows a value under it, so with
+//! R + W > N no acknowledged key is missing; a key that was deleted moments ago may still show, which a get reveals. A fallback
+//! has only the writes made while its primary was away, so it counts only when no better-informed node can answer. Repairs
 //! nothing and asks no resolver.
 //!
-//! Invariant: what a step names as its end was reached by each of the R replicas, so no key before it is left out.
+//! Invariant: each of the R replicas reached the end that a step reports, so no earlier key is left out.
 
 use super::quorum::QuorumState;
 use super::quorum::WaitRound;
@@ -34,7 +34,7 @@ pub enum ListStep {
     Fail(GetError),
 }
 
-/// A step of a listing on its way.
+/// A listing step in flight.
 #[derive(Debug)]
 pub struct Listing {
     pub client: ClientId,
@@ -47,7 +47,7 @@ pub struct Listing {
 }
 
 impl Listing {
-    /// A step that asks a quorum tracker, and after each so many milliseconds of silence one more node.
+    /// Starts the request with a quorum tracker; each wait round without an answer adds one more node.
     pub fn start(
         client: ClientId,
         key_range: KeyRange,
@@ -66,7 +66,7 @@ impl Listing {
         }
     }
 
-    /// Whom the router has to ask, each once.
+    /// The replicas that the router must send requests to, without duplicates.
     pub fn take_replica_requests(&mut self) -> Vec<ReplicaRequest> {
         std::mem::take(&mut self.replica_requests)
     }
@@ -101,7 +101,7 @@ impl Listing {
         self.advance(verdict)
     }
 
-    /// Somebody keeps the partition no more. What it lists still is united with the rest.
+    /// A replica no longer owns the partition. The keys that it lists are still merged with the rest.
     pub fn on_released(
         &mut self,
         from: &NodeId,
@@ -126,7 +126,7 @@ impl Listing {
         self.advance(verdict)
     }
 
-    /// Somebody has too much to do.
+    /// A replica is overloaded.
     pub fn on_overloaded(&mut self, from: &NodeId) -> ListStep {
         let (verdict, replica_request) = self.tracker.on_overloaded(from);
         self.replica_requests.extend(replica_request);
@@ -137,7 +137,7 @@ impl Listing {
         match verdict {
             QuorumState::Reached => ListStep::Answer(Box::new(self.unite())),
             QuorumState::Pending => ListStep::Wait,
-            // Who is silent is waited for, for one wait round: the client is told how many have answered.
+            // Wait one round for silent replicas, because the error tells the client how many have answered.
             QuorumState::Impossible if !self.tracker.is_complete() => ListStep::Wait,
             QuorumState::Impossible => self.end_short(),
         }
@@ -151,7 +151,7 @@ impl Listing {
         }
     }
 
-    /// Time has passed: the client's, or only a wait round.
+    /// Handles the client's deadline or the end of a wait round.
     pub fn on_timer(&mut self, now: Millis) -> ListStep {
         if self.is_short() {
             return self.end_short();
@@ -164,13 +164,13 @@ impl Listing {
         ListStep::Wait
     }
 
-    /// A peer that was awaited was met.
+    /// Handles the first contact with an awaited peer.
     pub fn on_met(&mut self, peer: &NodeId) -> ListStep {
         self.replica_requests.extend(self.tracker.on_met(peer));
         ListStep::Wait
     }
 
-    /// A peer that was awaited is awaited no longer.
+    /// Stops waiting for the first contact with a peer.
     pub fn on_given_up(&mut self, peer: &NodeId) -> ListStep {
         let verdict = self.tracker.on_given_up(peer);
         self.advance(verdict)
@@ -181,7 +181,7 @@ impl Listing {
         self.tracker.is_primary(node)
     }
 
-    /// Who has been waited for in vain.
+    /// The nodes that did not answer in time.
     pub fn silent(&self) -> Vec<NodeId> {
         self.tracker.silent()
     }
@@ -299,7 +299,7 @@ mod tests {
     fn a_step_ends_where_the_first_replica_stopped() {
         let after_c = Some(Bytes::from("c"));
         assert_eq!(united(["b c ...", "b d e f ..."]), (keys("b c"), after_c));
-        // What a replica that stopped does not name may still be there behind its end.
+        // A replica that stopped early may have more keys after its last one.
         let after_b = Some(Bytes::from("b"));
         assert_eq!(united(["-b ...", "c d"]), (keys(""), after_b));
     }

@@ -27,12 +27,12 @@ pub struct Merge {
     covered: Context,
     /// Wall clock of the coordinator.
     wall_ms: u64,
-    /// Who coordinates it, and in which epoch of the bucket.
+    /// The coordinator, and the bucket's epoch.
     origin: Option<(NodeId, u64)>,
 }
 
 impl Merge {
-    /// Of a client's version with what its context does not cover of the local object.
+    /// Merges a client's version with the local versions that its context does not cover.
     pub fn of(version: Version, context: &Context, local: &Object, uncovered: &Object) -> Self {
         let mut covered = context.clone();
         covered.join(&local.context());
@@ -43,7 +43,7 @@ impl Merge {
         Self::again(inputs, covered, wall_ms)
     }
 
-    /// Of versions that stood before, or still do, in the place of all that `covered` covers.
+    /// Merges earlier or current versions again, replacing all that `covered` covers.
     pub fn again(inputs: Vec<(Version, Option<Dot>)>, covered: Context, wall_ms: u64) -> Self {
         let (mut siblings, hidden): (Vec<_>, Vec<_>) = inputs
             .into_iter()
@@ -58,7 +58,7 @@ impl Merge {
         }
     }
 
-    /// Of the siblings that stand under a key; none if they say only one thing.
+    /// Merges the stored siblings of a key; none if there is only one distinct value.
     pub fn within(local: &Object, policy: &Policy, wall_ms: u64) -> Option<Self> {
         if distinct(local, policy, wall_ms).len() < 2 {
             return None;
@@ -108,7 +108,7 @@ impl Merge {
         }
     }
 
-    /// The one version that there is; none if there are several, which somebody has to resolve.
+    /// The only version; none if there are several that need resolving.
     pub fn alone(&self) -> Option<PendingWrite> {
         match self.siblings.as_slice() {
             [(version, _)] => Some(self.clone().into_store(version.clone(), None, 0)),

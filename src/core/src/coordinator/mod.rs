@@ -1,7 +1,7 @@
-//! One small machine per client request: get, put, and a put that is passed on (Dynamo 4.5, 5).
+//! One small machine per client request: get, put, and a forwarded put (Dynamo 4.5, 5).
 //!
-//! A machine is told of answers and of time; it says what to do next. The router in `machine` carries it
-//! out. Knows nothing of storage, sockets or Wasm.
+//! A machine receives replies and timer events, and returns what to do next. The router in `machine` carries it out. Knows
+//! nothing of storage, sockets or Wasm.
 //!
 //! Invariant: every request ends by its deadline (law 12), and one client put makes at most one dot.
 

@@ -1,27 +1,26 @@
-//! What a shard has seen of how busy the others are, and whom it therefore passes a put on to.
+//! A shard's estimate of the load on its peers, used to choose where to forward a put.
 //!
-//! Dynamo 5: any of the first N nodes may coordinate a put, so that load is shared; one that read the key just now comes
-//! first. Nothing is measured for it: a node that is slow, for whatever reason, has puts of ours that it has not answered, and
-//! one that has too much to do says so.
+//! Dynamo 5: any of the first N nodes may coordinate a put, so that load is shared; one that read the key just now comes first.
+//! No extra measurement is needed: a slow node has unanswered forwarded puts, and an overloaded node reports it.
 //!
-//! Invariant: every node of the list stays in it; pressure decides the order alone.
+//! Invariant: every node of the list stays in it; load affects only the order.
 
 use crate::limits::disk::FULL_REMEMBERED_MS;
 use crate::limits::{BUSY_MS, STAND_IN_AFTER_MS};
 use crate::names::{Millis, NodeId, RequestId};
 use std::collections::BTreeMap;
 
-/// Unanswered puts by which one node has to be ahead of another before that is passed the next put: fewer are noise.
+/// The difference in unanswered puts at which the less loaded node gets the next put; smaller differences are noise.
 const PASSED_ON_CLASS: usize = 8;
 
 /// How one shard sees the others.
 #[derive(Debug, Default)]
 pub struct PeerLoad {
-    /// Puts that a node was passed and has not answered, since when. Request ids count up, so the first is the oldest.
+    /// Each node's unanswered forwarded puts, with their start times. Request ids count up, so the first is the oldest.
     passed: BTreeMap<NodeId, BTreeMap<RequestId, Millis>>,
-    /// Who has said that it has too much to do, and until when that is believed.
+    /// The nodes that reported overload, and when each report expires.
     busy: BTreeMap<NodeId, Millis>,
-    /// Who has said that its disk is full, and until when that is believed.
+    /// The nodes that reported a full disk, and when each report expires.
     full: BTreeMap<NodeId, Millis>,
 }
 
@@ -40,7 +39,7 @@ impl PeerLoad {
         }
     }
 
-    /// A node has turned something away. Believed for a moment only, so that it is asked again.
+    /// Records that a node is overloaded. The entry expires soon, so that the node is tried again.
     pub fn on_busy(&mut self, node: NodeId, now: Millis) {
         self.busy.retain(|_, until| *until > now);
         self.busy.insert(node, now.after(BUSY_MS));
@@ -50,7 +49,7 @@ impl PeerLoad {
         self.busy.get(node).is_some_and(|until| *until > now)
     }
 
-    /// A node has no room. Believed for a moment only, so that it is asked again.
+    /// Records that a node's disk is full. The entry expires soon, so that the node is tried again.
     pub fn on_full(&mut self, node: NodeId, now: Millis) {
         self.full.retain(|_, until| *until > now);
         self.full.insert(node, now.after(FULL_REMEMBERED_MS));
@@ -60,7 +59,7 @@ impl PeerLoad {
         self.full.get(node).is_some_and(|until| *until > now)
     }
 
-    /// The same nodes, those that will answer soonest first. Among equals `fastest` comes first, then who came first.
+    /// The same nodes, those that will answer soonest first. Among equals `fastest` comes first, then the input order.
     pub fn order(
         &self,
         mut nodes: Vec<NodeId>,

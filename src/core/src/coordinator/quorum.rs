@@ -1,10 +1,10 @@
-//! What a request needs of its replicas, and where it stands (Dynamo 4.5, 4.6). `quorum_tracker` does the counting.
+//! The quorum that a request needs, and its state (Dynamo 4.5, 4.6). `quorum_tracker` does the counting.
 
 use crate::bucket::Properties;
 use crate::limits::N_MAX;
 use crate::names::Millis;
 
-/// Where a quorum stands.
+/// The state of a quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum QuorumState {
     Pending,
@@ -18,7 +18,7 @@ pub enum QuorumState {
 pub struct Needed {
     pub answers: u8,
     pub primaries: u8,
-    /// Only so many primaries, from the top of the preference list, count for `primaries`.
+    /// Only this many primaries, from the top of the preference list, count for `primaries`.
     pub among: u8,
 }
 
@@ -32,8 +32,8 @@ impl Needed {
         }
     }
 
-    /// Of a write while N is being lowered: a node that has seen the end of the transition reads only the replicas that
-    /// stay, so only those count for PW.
+    /// The quorum of a write while N is being lowered: a node that has seen the end of the transition reads only the replicas
+    /// that stay, so only those count for PW.
     pub fn narrowed(self, properties: &Properties) -> Self {
         match properties.open_transition() {
             Some(open) if self.primaries > 0 => Self {
@@ -44,8 +44,8 @@ impl Needed {
         }
     }
 
-    /// Of a read that is to meet every acknowledged write, also while N, R or W of its bucket change: added replicas hold
-    /// nothing of before, so R of them prove nothing.
+    /// The quorum of a read that must overlap every acknowledged write, also while N, R or W of its bucket change: added replicas
+    /// hold no earlier writes, so R of them prove nothing.
     pub fn widened(self, properties: &Properties, replicas: usize) -> Self {
         let open = properties.open_transition();
         let answers = open.map_or(0, |open| open.answers(replicas));

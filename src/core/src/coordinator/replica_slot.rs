@@ -1,10 +1,10 @@
-//! The slot of one primary: it, and whoever was asked in its place (Dynamo 4.6).
+//! The slot of one primary: the primary and its fallbacks (Dynamo 4.6).
 //!
 //! Invariant: the nodes of a slot are distinct.
 
 use crate::names::NodeId;
 
-/// Somebody to be asked, and for whom it stands in.
+/// A node to send a request to and, for a fallback, the primary that it replaces.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaRequest {
     pub to: NodeId,
@@ -17,9 +17,9 @@ pub enum Standing {
     /// The one in which it was asked.
     #[default]
     Asked,
-    /// It has given the partition away under the change that the question named: its heirs hold all that it had.
+    /// The node has handed off the partition under the change that the request named: its heirs hold all its data.
     GaveAway,
-    /// It keeps no copy as far as it knows, and cannot say who does.
+    /// It keeps no copy as far as it knows, and cannot say which node does.
     Outsider,
 }
 
@@ -27,9 +27,9 @@ pub enum Standing {
 pub(super) enum State {
     Silent,
     Answered,
-    /// It keeps the key no more. What it left behind was taken in, and may be older than what its heirs hold.
+    /// The node no longer owns the key. Its remaining data was merged, and may be older than that of its heirs.
     Former,
-    /// It stands in and knows nothing of the key.
+    /// The node is a fallback and has no data for the key.
     Empty,
     Failed,
 }
@@ -46,13 +46,13 @@ pub(super) struct Asked {
 pub(super) struct ReplicaSlot {
     pub(super) home: NodeId,
     pub(super) asked: Vec<Asked>,
-    /// Who will hold what the home holds, while the owners change.
+    /// The nodes that take over the home's data while the owners change.
     pub(super) heirs: Vec<NodeId>,
-    /// Somebody in it has said that it keeps the key no more.
+    /// A node in this slot has reported that it no longer owns the key.
     pub(super) is_given_away: bool,
     /// The heirs hold all that the home had: it has said so itself.
     pub(super) is_inherited: bool,
-    /// This process has not met the home yet, so that its silence says nothing.
+    /// This process has had no contact with the home yet, so its silence proves nothing.
     pub(super) is_awaited: bool,
 }
 

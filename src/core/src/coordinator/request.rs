@@ -1,4 +1,4 @@
-//! What clients ask of a coordinator, and what they are told (Dynamo 4.1).
+//! Client requests to a coordinator, and their replies (Dynamo 4.1).
 //!
 //! Invariant: an error says whether the write may have been stored: `NotStored` means it was not, `Unknown`
 //! means that it may be, now or later (law 8).
@@ -33,9 +33,9 @@ pub struct PutRequest {
     pub w: Option<u8>,
     /// Of those, acknowledgements of primaries, in place of the bucket's PW.
     pub pw: Option<u8>,
-    /// In place of the bucket's.
+    /// Overrides the bucket's acknowledgement mode.
     pub ack: Option<Ack>,
-    /// Of the acknowledgements, those that must be durable, whatever `ack` says.
+    /// How many of the acknowledgements must be durable, whatever `ack` says.
     pub dw: Option<u8>,
     pub ttl: Ttl,
 }
@@ -51,14 +51,14 @@ pub enum Ttl {
     /// As long as the bucket says.
     #[default]
     Bucket,
-    /// For good, whatever the bucket says.
+    /// No expiry, whatever the bucket says.
     Never,
     /// Milliseconds from the coordinator's acceptance on.
     Of(u64),
 }
 
 impl Ttl {
-    /// As it is said on the wire: nothing is the bucket's, 0 is for good.
+    /// Parses the wire form: none is the bucket's setting, 0 is no expiry.
     pub fn of(ttl_ms: Option<u64>) -> Result<Self, TtlError> {
         match ttl_ms {
             None => Ok(Self::Bucket),
@@ -68,7 +68,7 @@ impl Ttl {
         }
     }
 
-    /// What `of` makes the same of.
+    /// The inverse of `of`.
     pub fn as_ms(self) -> Option<u64> {
         match self {
             Self::Bucket => None,
@@ -93,7 +93,7 @@ impl Ttl {
 pub enum Resolved {
     /// There was at most one live version.
     Single,
-    /// The bucket's policy made one of several; no digest for the built-in one.
+    /// The bucket's policy merged several versions into one; no digest for the built-in one.
     Merged { by: Option<Digest>, fuel: u64 },
     /// There are several, for this reason.
     Siblings { reason: String },
@@ -113,25 +113,25 @@ pub struct GetReply {
     pub primaries_answered: usize,
 }
 
-/// What became of a put.
+/// The result of a put.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutReply {
     pub dot: Dot,
-    /// Covers what the client had seen, and this write where it stands alone or follows what the client
-    /// had seen. Never a sibling that the client was not shown, nor what a merge took in.
+    /// Covers what the client had seen, and this write if it is the only version or follows what the client had seen. Never a
+    /// sibling that the client was not shown, nor what a merge took in.
     pub context: Context,
-    /// Live versions that now stand under the key at the coordinator.
+    /// The number of the key's live versions at the coordinator.
     pub siblings: usize,
     /// How the stored value came about.
     pub resolved: Resolved,
-    /// What is stored in place of the client's value, if a merge on put made it.
+    /// The value stored in place of the client's value, if a merge on put made it.
     pub merged: Option<Version>,
     pub replicas_answered: usize,
     pub primaries_answered: usize,
     /// Acknowledgements that were durable.
     pub durable_answered: usize,
     pub coordinator: NodeId,
-    /// What its writer should look into, though the write stands.
+    /// Warnings for the client; the write is stored regardless.
     pub warnings: Vec<Warning>,
 }
 
@@ -160,7 +160,7 @@ pub enum GetError {
         "{answered} of {needed} needed replicas answered before the deadline; retry, or lower r"
     )]
     Deadline { answered: usize, needed: usize },
-    /// The deadline passed, and nobody has counted the answers.
+    /// The deadline passed, and the answers were not counted.
     #[error("the node did not answer before the deadline; retry, or allow more time")]
     NoAnswer,
     #[error(
@@ -172,7 +172,7 @@ pub enum GetError {
 }
 
 impl GetError {
-    /// Too few of a quorum tracker answered, or too few of its primaries.
+    /// Too few replicas, or too few primaries, answered.
     pub(super) fn too_few(tracker: &QuorumTracker) -> Self {
         if tracker.was_turned_away() {
             let limit = SHARD_WAITING_MAX;
@@ -195,7 +195,7 @@ impl GetError {
         }
     }
 
-    /// The time was over before enough of a quorum tracker answered.
+    /// The deadline passed before enough replicas answered.
     pub(super) fn deadline(tracker: &QuorumTracker) -> Self {
         Self::Deadline {
             answered: tracker.answered(),
@@ -239,7 +239,7 @@ pub enum PutError {
         "this node, or too many of the key's replicas, have {limit} requests before them already, and nothing was stored; retry after a pause, or at another node"
     )]
     Overloaded { limit: usize },
-    /// Nothing was stored, for want of room; a retry is safe.
+    /// Nothing was stored because a disk is full; a retry is safe.
     #[error("nothing was stored: {0}; free some space there, or retry once there is some")]
     DiskFull(String),
     /// It may be stored, now or later.
@@ -252,7 +252,7 @@ pub enum PutError {
         cause: UnknownCause,
         reason: String,
     },
-    /// It may be stored, now or later, and the coordinator that counts the acknowledgements was not heard.
+    /// It may be stored, now or later, and the coordinator that counts the acknowledgements did not reply.
     #[error(
         "the outcome is unknown: {reason}; the write may be stored: get the key before writing it again"
     )]

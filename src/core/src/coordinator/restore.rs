@@ -1,10 +1,9 @@
-//! Brings one record of a backup back to everybody who keeps its key.
+//! Restores one backup record to all owners of its key.
 //!
-//! Not in the paper. A replica write of the whole object to all N primaries (4.5), which merge it like any other (law 5),
-//! and to those who will keep the key once the members have changed. Nobody stands in: a record that is said to be
-//! restored is on the disks of its owners.
+//! Not in the paper. A replica write of the whole object to all N primaries (4.5), which merge it like any other (law 5), and to
+//! the pending owners. Uses no fallbacks: a record reported as restored is on the disks of its owners.
 //!
-//! Invariant: it is answered only when everybody who was asked has it, and no dot is made.
+//! Invariant: the restore is acknowledged only when all recipients have the record, and no dot is made.
 
 use crate::limits::IN_FLIGHT_MAX;
 use crate::names::{BucketName, ClientId, Key, NodeId};
@@ -24,7 +23,7 @@ pub enum RestoreError {
         "{key} was not taken by {node}: {why}; restore again once all owners of the key can be reached"
     )]
     Refused { key: Key, node: NodeId, why: String },
-    /// Nothing was sent to anybody.
+    /// Nothing was sent to any node.
     #[error(
         "{key} was not restored: {node} keeps it and cannot be reached; restore again once all owners of the key can be reached"
     )]
@@ -47,7 +46,7 @@ pub enum RestoreStep {
     Fail(RestoreError),
 }
 
-/// One record on its way.
+/// The restore of one record.
 #[derive(Debug)]
 pub struct Restore {
     pub client: ClientId,
@@ -56,7 +55,7 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// The request, and whom to send the record.
+    /// Starts the restore and returns the recipients of the record.
     pub fn start(
         client: ClientId,
         key: Key,
@@ -102,7 +101,7 @@ impl Restore {
         })
     }
 
-    /// Whom it waits for.
+    /// The nodes that have not acknowledged yet.
     pub fn missing(&self) -> impl Iterator<Item = &NodeId> {
         self.missing.iter()
     }

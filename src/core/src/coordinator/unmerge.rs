@@ -1,9 +1,9 @@
-//! Undoing a bad resolver's merge of one key: back to what went in, and through the resolver of now (Dynamo 4.4).
+//! Undoes a bad resolver's merge of one key: the current resolver merges the original inputs again (Dynamo 4.4).
 //!
 //! Decides what is put back. The put that stores it is a put like any other: one new dot that covers the bad one.
 //!
-//! Invariant: what is put back covers exactly what stands here, and holds all of it or what it was merged of, so
-//! nothing is lost that the bad resolver had not lost (law 1); where its inputs are not retained, a version stays.
+//! Invariant: the new version covers exactly the local versions, and includes each of them or its merge inputs, so nothing is
+//! lost that the bad resolver had not lost (law 1); where its inputs are not retained, a version stays.
 
 use super::merge::Merge;
 use super::request::PutError;
@@ -30,30 +30,30 @@ pub enum Effort {
     Look,
     /// Puts back only what is retained here down to the last input: another replica may have more.
     Whole,
-    /// Puts back what is retained, and keeps bad versions whose inputs are not among what goes in.
+    /// Restores the retained inputs, and keeps bad versions whose inputs are missing.
     Best,
 }
 
-/// What became of a key.
+/// The result for one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Unmerged {
-    /// Nothing that stands here was merged so.
+    /// No local version comes from a bad merge.
     Unchanged,
     /// This node has nothing of the key.
     Absent,
-    /// Its inputs stand under a new dot; some of them may be bad merges themselves, whose inputs are not retained.
+    /// Its inputs are stored under a new dot; some of them may be bad merges themselves, whose inputs are not retained.
     Rewritten { dot: Dot, is_whole: bool },
     /// `Look`: that is what would be done.
     WouldRewrite { is_whole: bool },
-    /// Something bad stands here, and what went into it is not retained, or not all of it.
+    /// A local version comes from a bad merge whose inputs are not all retained.
     NotRetained,
     /// This node does not keep the key.
     Elsewhere,
-    /// Clients come first; ask again after so many milliseconds.
+    /// Clients come first; ask again after this many milliseconds.
     Later { ms: u64 },
 }
 
-/// Why bad merges of a key were not undone; it is as it was, but for `PutError::Unknown`.
+/// Why bad merges of a key were not undone; the key is unchanged, except after `PutError::Unknown`.
 pub type UnmergeError = PutError;
 
 /// What there is to put back.
@@ -65,7 +65,7 @@ pub enum UnmergePlan {
     Rewrite { merge: Box<Merge>, is_whole: bool },
 }
 
-/// Walks from what stands back to what went in, through bad merges of bad merges.
+/// Walks from the current versions back to their inputs, through nested bad merges.
 struct Walk<'a> {
     retained: &'a [MergeLogEntry],
     blame: &'a Blame,

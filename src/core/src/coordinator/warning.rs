@@ -1,5 +1,4 @@
-//! What a put that was stored should make its writer look into: a large value, many siblings, a refusal
-//! that is not enforced.
+//! Warnings about a stored put: a large value, many siblings, a refusal that is not enforced.
 //!
 //! Not in the paper, whose objects are "usually less than 1 MB" (3). Refuses nothing: limits do.
 //!
@@ -9,7 +8,7 @@ use crate::bucket::Properties;
 use crate::limits::SIBLINGS_WARN;
 use std::fmt;
 
-/// One thing to look into.
+/// One warning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Warning {
     /// The stored value has more bytes than the bucket wants.
@@ -18,12 +17,12 @@ pub enum Warning {
     ManySiblings { found: u64 },
     /// The bucket's validator refused the value, and only warns.
     Refused { code: String, message: String },
-    /// The bucket's validator, which only warns, gave no usable word.
+    /// The bucket's validator, which only warns, gave no usable verdict.
     Unjudged { reason: String },
 }
 
 impl Warning {
-    /// What there is to say of a value of so many bytes that stands among so many live siblings.
+    /// The warnings for a value of this size with this many live siblings.
     pub fn of(properties: &Properties, value_bytes: usize, siblings: usize) -> Vec<Self> {
         let large = properties
             .value_bytes_warn

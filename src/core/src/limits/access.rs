@@ -1,8 +1,8 @@
-//! The bounds of who may do what: the access file, tokens, and the audit log.
+//! The bounds of access control: the access file, tokens, and the audit log.
 //!
 //! Part of `limits`; changes nothing by itself.
 //!
-//! Invariant: the relations between bounds are checked by the compiler, at the foot of the file.
+//! Invariant: the relations between bounds are checked by the compiler, at the end of the file.
 
 use super::BUCKET_BYTES_MAX;
 
@@ -20,25 +20,25 @@ pub const GRANTS_PER_CALLER_MAX: usize = 64;
 pub const TOKEN_RANDOM_BYTES: usize = 32;
 /// Bytes of an `authorization` header that is looked at; a token of ours has 71.
 pub const CREDENTIAL_BYTES_MAX: usize = 512;
-/// Between two looks at the access file: how long a revoked token may go on being taken.
+/// The interval between checks of the access file: how long a revoked token may still be accepted.
 pub const ACCESS_LOOK_MS: u64 = 2_000;
-/// Bytes of the audit log before it is set aside and another one begun.
+/// Bytes of the audit log before it is rotated.
 pub const AUDIT_FILE_BYTES_MAX: u64 = 32 * 1024 * 1024;
-/// Audit logs that were set aside and are kept; the oldest goes.
+/// Rotated audit logs that are kept; the oldest is deleted.
 pub const AUDIT_FILES_MAX: usize = 16;
-/// Lines that wait to be written. Beyond it what needs a line is refused, and a refusal has none.
+/// Lines that wait to be written. Beyond it, requests that need an audit line are refused, and refusals are not logged.
 pub const AUDIT_QUEUE_MAX: usize = 4_096;
-/// Refusals of strangers, in one second, that have a line of their own in the audit log; the others are counted in the
-/// next line.
+/// Refusals of unauthenticated callers, in one second, that have a line of their own in the audit log; the others are counted in
+/// the next line.
 pub const AUDIT_REFUSALS_PER_SECOND_MAX: u32 = 20;
-/// The same of callers who are known. More: somebody has to answer for each; bounded all the same, because a program
-/// that has lost a role goes on asking.
+/// The same for known callers. Higher, because each refusal is attributable; still bounded, because a program that has lost a
+/// role keeps retrying.
 pub const AUDIT_KNOWN_REFUSALS_PER_SECOND_MAX: u32 = 200;
-/// Connections of strangers, in one second, that have a line of their own in the log of the node.
+/// Rejected connections, in one second, that have a line of their own in the log of the node.
 pub const STRANGERS_PER_SECOND_MAX: u32 = 10;
 /// Bytes of a text in an audit line that a caller has chosen; the rest is cut off.
 pub const AUDIT_TEXT_BYTES_MAX: usize = 256;
-/// Names of callers whose change of roles one audit line tells.
+/// Callers with changed roles that one audit line names.
 pub const AUDIT_NAMES_MAX: usize = 32;
 
 const _: () = assert!(AUDIT_REFUSALS_PER_SECOND_MAX <= AUDIT_KNOWN_REFUSALS_PER_SECOND_MAX);

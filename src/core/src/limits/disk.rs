@@ -1,21 +1,21 @@
-//! The bounds of a node whose disk runs full: how often it looks, how long others believe it, how long it waits.
+//! The bounds for a full disk: how often a node checks, how long peers remember its report, and how long it waits.
 //!
-//! How full is full stands with the verdict, in `storage::space`.
+//! The thresholds are in `storage::space`.
 //!
-//! Invariant: as of `limits`.
+//! Invariant: the same as in `limits`.
 
-/// How long a node that said that its disk is full is passed over; then one put asks it again, so that it is back soon.
+/// How long a node that said that its disk is full is skipped; then one put asks it again, so that it is back soon.
 pub const FULL_REMEMBERED_MS: u64 = 1_000;
-/// How often a disk with plenty of room is looked at; with a sync that does not end, how fine that is measured.
+/// How often a disk with plenty of space is checked; also the resolution at which a stuck sync is timed.
 pub const DISK_LOOK_MS: u64 = 1_000;
-/// How often one that is nearly full is looked at; a look costs microseconds. At 300 MB/s less than the critical mark is
-/// written between two looks.
+/// How often a nearly full disk is checked; a check costs microseconds. At 300 MB/s less than the critical mark is written
+/// between two checks.
 pub const DISK_LOOK_NEAR_MS: u64 = 50;
-/// Between two lines of the log that say how much room a waiting node lacks.
+/// The interval between two lines of the log that say how much room a waiting node lacks.
 pub const ROOM_TOLD_MS: u64 = 10_000;
-/// How often a waiting node looks whether there is room.
+/// How often a waiting node checks for free space.
 pub const ROOM_LOOK_MS: u64 = 500;
-/// Before a node starts over although there was room by the numbers: a quota shows in no number, and opening costs.
+/// The delay before a restart if the disk reported free space: a quota does not show there, and reopening is expensive.
 pub const ROOM_DOUBT_MS: u64 = 10_000;
 /// A sync that takes longer will not end, as a rule: the engine's own thread has died, or the disk has.
 pub const SYNC_TIMEOUT_MS: u64 = 30_000;

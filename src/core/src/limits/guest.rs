@@ -4,11 +4,11 @@
 
 /// Fuel of one guest call, refilled after instantiation; the same number on every node (law 7).
 pub const FUEL_DEFAULT: u64 = 50_000_000;
-/// A bucket that does not say how much fuel it grants gives a plugin so many times what the dearest call of its law check
-/// took, if that is more than the default. Values there have some kilobytes at most: JavaScript was measured to take 44
-/// million for them, 162 million for two lists of 15 KB and 655 million for two of 60 KB; no other language took a tenth.
+/// A bucket without a fuel setting grants a plugin this multiple of what the most expensive call of its law check took, if that
+/// is more than the default. Values there have some kilobytes at most: JavaScript was measured to take 44 million for them, 162
+/// million for two lists of 15 KB and 655 million for two of 60 KB; no other language took a tenth.
 pub const FUEL_TIMES_MOST: u64 = 20;
-/// The most that is granted so: what a core burns in the longest time that a call may take.
+/// The most fuel granted that way: what a core burns in the longest time that a call may take.
 pub const FUEL_GRANTED_MAX: u64 = 2_000_000_000;
 /// The most fuel that a bucket may grant.
 pub const FUEL_MAX: u64 = 10_000_000_000;

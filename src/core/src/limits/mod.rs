@@ -1,9 +1,9 @@
 //! Every bound of the system, with its unit in the name and the reason for the number.
 //!
-//! Law 11: whatever comes from outside is bounded before it is believed. What an operator may choose
-//! is in the configuration; what is here is chosen by us and the same on every node of a release.
+//! Law 11: all external input is bounded before it is used. What an operator may choose is in the configuration; what is here is
+//! chosen by us and the same on every node of a release.
 //!
-//! Invariant: the relations between bounds are checked by the compiler, at the foot of the file.
+//! Invariant: the relations between bounds are checked by the compiler, at the end of the file.
 
 pub mod access;
 pub mod disk;
@@ -18,11 +18,11 @@ pub use running::*;
 
 /// A key is an index entry on every replica; Dynamo's keys are short (4.1).
 pub const KEY_BYTES_MAX: usize = 4 * 1024;
-/// Bucket names stand in metric labels and storage keys.
+/// Bucket names appear in metric labels and storage keys.
 pub const BUCKET_BYTES_MAX: usize = 64;
-/// The same as disks and peers have it: with a mark and its generation, the longest number there is.
+/// A bucket name as stored and sent to peers: with a separator and the longest possible generation number.
 pub const BUCKET_STORED_BYTES_MAX: usize = BUCKET_BYTES_MAX + 21;
-/// Node names stand in contexts, rings and log lines.
+/// Node names appear in contexts, rings and log lines.
 pub const NODE_NAME_BYTES_MAX: usize = 64;
 /// The paper's objects are "usually less than 1 MB" (3, 4.1).
 pub const VALUE_BYTES_MAX: usize = 1024 * 1024;
@@ -36,12 +36,12 @@ pub const METADATA_BYTES_MAX: usize = 4 * 1024;
 pub const CONTEXT_BYTES_MAX: usize = 16 * 1024;
 /// Actors in one object. Each process that ever coordinated a write of the key adds one.
 pub const ACTORS_MAX: usize = 16 * 1024;
-/// Versions in one object; a bound of the decoder. `OBJECT_BYTES_MAX` strikes first: no write is refused for
-/// its siblings, and nothing is stored that could not be read again.
+/// Versions in one object; a bound of the decoder. `OBJECT_BYTES_MAX` is reached first: no write is refused for its siblings, and
+/// nothing is stored that could not be read again.
 pub const SIBLINGS_MAX: usize = 512 * 1024;
-/// What a version weighs in memory beside its bytes.
+/// The memory overhead of a version.
 pub const VERSION_OVERHEAD_BYTES: usize = 128;
-/// From here on a put that shrinks nothing is refused, for its bytes, never for its siblings.
+/// Above this size a put that does not shrink the object is refused; the number of siblings never causes a refusal.
 pub const OBJECT_BYTES_MAX: usize = 48 * 1024 * 1024;
 /// The reply to a get: all siblings of the largest object twice, resolved or not and as they are stored.
 pub const GET_BYTES_MAX: usize = 2 * OBJECT_BYTES_MAX + 16 * 1024 * 1024;
@@ -52,7 +52,7 @@ pub const SIBLINGS_WARN: usize = 16;
 /// ago a value must have expired to be forgotten by the next write of its key.
 pub const CLOCK_SKEW_MS_MAX: u64 = 5 * 60 * 1_000;
 
-/// The longest time to live. Ten years: what is meant to be kept for longer is kept for good.
+/// The longest time to live. Ten years: what is meant to be kept for longer is kept permanently.
 pub const TTL_MS_MAX: u64 = 10 * 365 * 24 * 60 * 60 * 1_000;
 
 /// Replicas of a key. More copies than this are a backup, not a quorum.
@@ -71,58 +71,57 @@ pub const ZONE_BYTES_MAX: usize = 64;
 pub const NODES_KNOWN_MAX: usize = 2 * MEMBERS_MAX;
 /// `host:port`; host names have 253 bytes at most.
 pub const ADDRESS_BYTES_MAX: usize = 264;
-/// A member is not replaced sooner than this, whatever the policy says: a restart is no death.
+/// A member is not replaced sooner than this, whatever the policy says: a restart is not a permanent failure.
 pub const REPLACE_AFTER_MS_MIN: u64 = 5_000;
 /// Disks of nodes that have left, which a cluster never takes back: a few per node that it may know.
 pub const DEPARTURES_MAX: usize = 4 * MEMBERS_MAX;
-/// Of those, how many a node that takes no part may name as its own: it started over as often at most.
+/// Departed disks that a non-participating node may report as its own: the most times that it can have started over.
 pub const DEPARTURES_OF_OUTSIDER_MAX: usize = 8;
-/// A node that has left and hands over the rest is given up when most members have not heard of it for so long.
+/// A node that has left and hands over the rest is given up when most members have not heard of it for this long.
 pub const DRAINING_SILENCE_MS: u64 = 15_000;
-/// Changes of the members that are remembered, for people.
+/// Membership changes that are remembered, for people.
 pub const CHANGES_REMEMBERED_MAX: usize = 64;
-/// Changes that were interrupted one by the next, and that still say where partitions are; each takes tens of kilobytes
-/// with large rings. Whoever interrupts more than this waits for a moment in which all nodes have heard.
-/// Half of them are reserved for giving up dead nodes, which would never hear.
+/// Changes that were interrupted one by the next, and that still say where partitions are; each takes tens of kilobytes with
+/// large rings. A further interruption must wait until all nodes know of the changes. Half of this limit is reserved for giving
+/// up dead nodes, which would never learn of the changes.
 pub const CHANGES_INTERRUPTED_MAX: usize = 8;
-/// Changes that lost against others and are remembered until their nodes have handed over what they hold; each takes a cut
-/// on both sides of which the members were changed.
+/// Changes that lost against others and are remembered until their nodes have handed over what they hold; each requires a network
+/// partition on both sides of which the members were changed.
 pub const CHANGES_OVERRULED_MAX: usize = 16;
-/// A majority that is there answers within two rounds of gossip; who is asked for longer than this waits for a node that
-/// is gone.
+/// A reachable majority answers within two rounds of gossip; a longer wait would be for a node that is gone.
 pub const MAJORITY_TIMEOUT_MS: u64 = 3_000;
-/// Changes of the members that wait for a majority at a time on one node; all but one are refused in the end.
+/// Membership changes that wait for a majority at a time on one node; all but one are refused in the end.
 pub const PROPOSALS_MAX: usize = 8;
-/// Why a change was made, in the words of whoever made it.
+/// The reason for a change, as given by its author.
 pub const CHANGE_TEXT_BYTES_MAX: usize = 256;
-/// An opinion of who cannot be reached counts for so long; ten rounds of gossip, so that a few may be lost.
+/// How long a report of unreachable nodes is valid; ten rounds of gossip, so that a few may be lost.
 pub const OPINION_LIFE_MS: u64 = 10_000;
 /// Nodes that one node says it does not reach.
 pub const SUSPECTS_MAX: usize = MEMBERS_MAX;
 /// A secret that admits nodes to the cluster.
 pub const TOKEN_BYTES_MAX: usize = 256;
-/// One sentence of one node to another.
+/// A short text from one node to another.
 pub const TEXT_BYTES_MAX: usize = 1024;
 /// The paper's interval of gossip (4.8.1).
 pub const GOSSIP_INTERVAL_MS: u64 = 1_000;
-/// How long a put waits for all replicas while nodes work by different settings of N, R and W; a round of gossip.
+/// How long a put waits for all replicas while nodes use different settings of N, R and W; a round of gossip.
 pub const TRANSITION_HOLD_MS: u64 = 1_000;
-/// How long a node collects what it has moved before it tells the others.
+/// How long a node collects transfer progress before it gossips it.
 pub const PROGRESS_INTERVAL_MS: u64 = 200;
-/// How often a node looks whether a policy wants something done.
+/// How often a node checks whether the policy requires a change.
 pub const POLICY_INTERVAL_MS: u64 = 1_000;
-/// A newcomer waits so long for others, so that nodes that are started together join in one change.
+/// A newcomer waits this long for others, so that nodes that are started together join in one change.
 pub const JOIN_DELAY_MS: u64 = 2_000;
 /// Buckets of a cluster: each is a row of the metadata that every node holds.
 pub const BUCKETS_MAX: usize = 4096;
 /// Plugins of a cluster: each holds compiled code on every node.
 pub const PLUGINS_MAX: usize = 256;
-/// How far a counter in a row of another node may be ahead of the same one here: edits of a row, generations of a bucket's
-/// name, changes of the members. More than a cluster makes while a node is away; and so few that whoever forges rows needs as
-/// many again, each of them stored and synced, to drive a counter to its end.
+/// How far a counter in a row of another node may be ahead of the same one here: edits of a row, generations of a bucket's name,
+/// membership changes. More than a cluster makes while a node is away; and so few that a forger of rows needs as many again, each
+/// of them stored and synced, to drive a counter to its end.
 pub const ROW_STEPS_MAX: u64 = 1 << 32;
-/// Removed plugins of which a cluster remembers what they were. A node that was away for more removals than this brings
-/// back what it still has, unused, to be removed again.
+/// Removed plugins that a cluster remembers. A node that was away for more removals than this brings back what it still has,
+/// unused, to be removed again.
 pub const PLUGINS_REMOVED_MAX: usize = 256;
 /// Plugins on the disk of a node: those of two sides that were merged, as their catalogs are.
 pub const PLUGINS_STORED_MAX: usize = CATALOG_MERGED_TIMES * PLUGINS_MAX;
@@ -130,14 +129,15 @@ pub const PLUGINS_STORED_MAX: usize = CATALOG_MERGED_TIMES * PLUGINS_MAX;
 pub const CATALOG_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Up to here a catalog is stored as a whole with each edit; of a larger one the rows that have changed are.
 pub const CATALOG_WHOLE_BYTES_MAX: usize = 32 * 1024;
-/// How often a merged catalog may fill the bounds of edits: two sides that were cut off from each other may both have.
+/// The factor by which a merged catalog may exceed the bounds of edits: two sides that were cut off from each other may both have
+/// reached them.
 pub const CATALOG_MERGED_TIMES: usize = 2;
 /// Params of a bound plugin.
 pub const PARAMS_BYTES_MAX: usize = 64 * 1024;
 
 /// Keys that a replica looks at for one message of a listing: the others wait for its shard meanwhile.
 pub const LIST_ITEMS_MAX: usize = 256;
-/// Partitions that one page of a listing is asked of at a time; enough to hide the way to the replicas.
+/// Partitions queried concurrently for one page of a listing; enough to hide the latency to the replicas.
 pub const LIST_PARTITIONS_MAX: usize = 16;
 /// Keys of one page; of the longest keys they make 4 MiB.
 pub const PAGE_KEYS_MAX: usize = 1_000;
@@ -146,7 +146,7 @@ pub const PAGE_KEYS_DEFAULT: usize = 100;
 /// A page token holds a key and little more.
 pub const PAGE_TOKEN_BYTES_MAX: usize = KEY_BYTES_MAX + 32;
 
-/// Requests of one batch that are under way at a time; the rest waits in the client's stream.
+/// Requests of one batch that are in progress at a time; the rest waits in the client's stream.
 pub const BATCH_ITEMS_MAX: usize = 64;
 /// Batches of one node at a time: together they fill a quarter of one shard's requests.
 pub const BATCHES_MAX: usize = 64;
@@ -160,18 +160,18 @@ pub const PEER_QUEUE_MAX: usize = 8 * 1024;
 /// Bytes waiting for one peer; beyond it the peer counts as unreachable for requests, and is told that this node is
 /// overloaded in place of replies. All that a node's requests hold fits, and one of the largest beyond it.
 pub const PEER_QUEUE_BYTES_MAX: usize = 128 * 1024 * 1024;
-/// Bytes waiting for all peers: those of two that stand still.
+/// Bytes waiting for all peers: those of two stalled peers.
 pub const PEER_QUEUES_BYTES_MAX: usize = 2 * PEER_QUEUE_BYTES_MAX;
 /// Messages up to this size are bounded by their number alone, so that acknowledgements pass behind large values.
 pub const PEER_LETTER_SMALL_BYTES: usize = 4 * 1024;
 /// Bytes of peers' messages that wait for the shards of a node; beyond it their streams wait.
 pub const INBOX_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// How long a request to a peer is remembered that is not answered: twice as long as anybody waits.
+/// How long an unanswered request to a peer is remembered: twice the longest deadline.
 pub const ASKED_LIFE_MS: u64 = 2 * DEADLINE_MAX_MS;
 /// Requests that one shard coordinates at a time; beyond it clients get `RESOURCE_EXHAUSTED`.
 pub const IN_FLIGHT_MAX: usize = 16 * 1024;
-/// Memory that the requests under way at a node may hold, in objects of their keys; its shards share it. Who comes beyond it
-/// waits for his turn. Some twenty gets at a time of the largest value, each from three replicas.
+/// Memory that the requests in progress at a node may hold, in objects of their keys; its shards share it. Further requests wait
+/// in a queue. Some twenty gets at a time of the largest value, each from three replicas.
 pub const IN_FLIGHT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes of messages that a shard makes before they are handed on: a turn of many reads may make many large replies.
 pub const SHARD_TURN_BYTES: usize = 8 * 1024 * 1024;
@@ -179,9 +179,9 @@ pub const SHARD_TURN_BYTES: usize = 8 * 1024 * 1024;
 /// Inputs that may wait for a shard; beyond it clients get `RESOURCE_EXHAUSTED` and coordinators turn to other nodes. A
 /// shard takes some ten thousand a second.
 pub const SHARD_WAITING_MAX: usize = 4 * 1024;
-/// How long a node that turned something away is asked last: a shard that is full works off its queue in less.
+/// How long an overloaded node is asked last: a shard that is full works off its queue in less.
 pub const BUSY_MS: u64 = 1_000;
-/// Puts passed on by others of which a shard remembers that it took them, should a second copy arrive.
+/// Forwarded puts that a shard remembers for de-duplication.
 pub const FORWARDS_REMEMBERED_MAX: usize = 16 * 1024;
 
 /// A request without a deadline of its own.
@@ -191,9 +191,9 @@ pub const DEADLINE_MAX_MS: u64 = 10_000;
 /// How long a read waits for stragglers after its answer, to repair them (5).
 pub const READ_REPAIR_WINDOW_MS: u64 = 1_000;
 
-/// What a merge on put replaced: merges kept per key.
+/// Merge log entries kept per key.
 pub const RETAINED_MERGES_MAX: usize = 4;
-/// What a merge on put replaced: age at which it may be dropped.
+/// The age at which a merge log entry may be dropped.
 pub const RETAINED_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 
 /// Leaves of a hash tree (4.7): 4 KiB a tree, and one in 256 keys is listed for each key that differs.
@@ -202,36 +202,36 @@ pub const TREE_LEAVES: usize = 256;
 pub const SLICE_ITEMS_MAX: usize = 256;
 /// Bytes of records after which a slice ends early.
 pub const SLICE_BYTES: usize = 1024 * 1024;
-/// Records read from the engine at a time; they are in memory together, whatever they weigh.
+/// Records read from the engine at a time; they are in memory together, whatever their size.
 pub const SLICE_CHUNK_ITEMS: usize = 8;
-/// Buckets of a partition that are passed in one go on the way to what is left of removed ones; each is a look at the disk.
+/// Buckets of a partition that one step of bucket garbage collection skips; each costs a disk read.
 pub const BUCKETS_PASSED_MAX: usize = 64;
-/// After so long a hash tree is built anew from what is stored, so that no drift lasts.
+/// After this time a hash tree is built anew from what is stored, so that no drift lasts.
 pub const TREE_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
-/// Keys of one exchange that are on their way at a time, so that they share a sync of the disk.
+/// Keys of one exchange that are in flight at a time, so that they share a sync of the disk.
 pub const EXCHANGE_WINDOW: usize = 8;
 /// Bytes of one exchange on their way, beyond which no further key is started.
 pub const EXCHANGE_WINDOW_BYTES: usize = 16 * 1024 * 1024;
-/// An exchange that has made no progress for so long is given up; the next round starts where it was.
+/// An exchange that has made no progress for this long is given up; the next round starts where it was.
 pub const EXCHANGE_STALL_MS: u64 = 10_000;
 /// How long a peer that builds its hash tree is left alone before it is asked again.
 pub const TREE_WAIT_MS: u64 = 100;
-/// A tree that was changed this recently may differ from a peer's because of a write on its way.
+/// A tree that was changed this recently may differ from a peer's because of a write in flight.
 pub const TREE_QUIET_MS: u64 = 10_000;
-/// What merges replaced, in one message of an exchange.
+/// Bytes of merge log entries in one message of an exchange.
 pub const EXCHANGE_RETAINED_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Between two rounds of anti-entropy, unless the operator chooses otherwise.
+/// The interval between two rounds of anti-entropy, unless the operator chooses otherwise.
 pub const ANTI_ENTROPY_INTERVAL_MS_DEFAULT: u64 = 60_000;
 /// The longest that an operator may choose: a week, as others rebuild their trees.
 pub const ANTI_ENTROPY_INTERVAL_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
 /// Exchanges with new owners that a shard has at a time.
 pub const TRANSFERS_MAX: usize = 2;
-/// How long a transfer or a sweep that failed is left alone.
+/// The delay before a failed transfer or handoff of misplaced replicas is retried.
 pub const TRANSFER_RETRY_MS: u64 = 1_000;
 
-/// Background items a second in one shard when no client is hurt.
+/// Background items a second in one shard when client latency is normal.
 pub const BACKGROUND_RATE_MAX: u64 = 4_096;
-/// Background items a second that are done whatever clients see: work that stops never ends.
+/// Background items per second regardless of client latency, so that the work always finishes.
 pub const BACKGROUND_RATE_MIN: u64 = 8;
 /// What a background merge costs in such items: a guest runs, and all replicas write durably.
 pub const CONVERGE_ITEMS: i64 = 16;
@@ -239,34 +239,33 @@ pub const CONVERGE_ITEMS: i64 = 16;
 pub const FOREGROUND_P99_MS_DEFAULT: u64 = 50;
 /// Seconds over which the percentile is taken (6.5).
 pub const FOREGROUND_WINDOW_S: usize = 60;
-/// How long a replica may be silent before another node stands in for it: above a slow disk's sync, far
-/// below any deadline.
+/// How long a replica may be silent before a fallback is asked: above a slow disk's sync, far below any deadline.
 pub const STAND_IN_AFTER_MS: u64 = 250;
 /// How long a suspected peer has to answer a probe before it counts as down: several slow round trips, and short
 /// enough that clients notice it for no longer than 3 s.
 pub const SUSPECT_MS: u64 = 1_500;
-/// Between two probes of a peer that is down.
+/// The interval between two probes of a peer that is down.
 pub const PROBE_MS: u64 = 1_000;
-/// A timer that is seen so much too late belongs to a process that stood still: nobody was silent towards it meanwhile.
+/// A timer that fires this late means that the process was paused; the pause does not count as silence of its peers.
 pub const STANDSTILL_MS: u64 = 1_000;
 /// The shortest that an operator may choose: a round trip, and a pause of the scheduler.
 pub const SUSPECT_MS_MIN: u64 = 100;
-/// The longest that an operator may choose, for probes too: a minute of a dead peer that everybody waits for.
+/// The longest that an operator may choose, for probes too: a minute of a dead peer that every node waits for.
 pub const SUSPECT_MS_MAX: u64 = 60_000;
-/// How long a process that has started awaits peers that it has not met: longer than it takes to dial one and to be
+/// How long a process that has started waits for first contact with its peers: longer than it takes to connect to one and to be
 /// answered (3 s), and than the nodes of a cluster that is started at once take one after the other.
 pub const FIRST_CONTACT_MS: u64 = 5_000;
 /// Probes are small, but there is one for each shard.
 pub const PROBE_MS_MIN: u64 = 50;
-/// Below a round trip everybody would stand in for everybody.
+/// Below one round trip, every request would use fallbacks.
 pub const STAND_IN_AFTER_MS_MIN: u64 = 10;
 /// How long a put waits for stragglers after its answer, before what they miss becomes a hint.
 pub const PUT_STRAGGLERS_MS: u64 = 1_000;
 /// Hints that one shard keeps for others; each is a record of its own and an entry of a scan.
 pub const HINTS_MAX: usize = 1_000_000;
-/// Bytes of all hints of one shard; beyond it a node does not stand in for others.
+/// Bytes of all hints of one shard; beyond it a node does not act as a fallback.
 pub const HINT_BYTES_MAX: usize = 4 * 1024 * 1024 * 1024;
-/// Before a hint that was not taken is offered again; doubled with each failure.
+/// The delay before a hint that was not taken is offered again; doubled with each failure.
 pub const HINT_RETRY_MS: u64 = 2_000;
 /// The shortest that an operator may choose: an offer reads the disk.
 pub const HINT_RETRY_MS_MIN: u64 = 100;
@@ -284,39 +283,39 @@ pub const HINT_WINDOW: usize = 16;
 pub const HINT_DELIVERY_MS: u64 = 5_000;
 /// Hints that are read from the disk in one go: values may be large, and clients wait meanwhile.
 pub const HINT_SLICE_ITEMS: usize = 16;
-/// Between two walks in which a node looks for tombstones that can go, unless the operator chooses otherwise.
+/// The interval between scans for collectable tombstones, unless the operator chooses otherwise.
 pub const REAP_INTERVAL_MS_DEFAULT: u64 = 10 * 60 * 1_000;
 /// The longest that an operator may choose between two walks.
 pub const REAP_INTERVAL_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
-/// The longest that a request is on its way: one that has waited for longer, in the queue to its peer, behind what that
-/// peer was busy with and in the inbox of its shard, is refused (`cluster::message_age`). A connection that does not answer is cut
-/// after two seconds.
+/// The longest that a request is in flight: one that has waited for longer, in the queue to its peer, behind what that peer was
+/// busy with and in the inbox of its shard, is refused (`cluster::message_age`). A connection that does not answer is cut after
+/// two seconds.
 pub const MESSAGE_LIFE_MS_MAX: u64 = 10_000;
-/// How long everybody has to know of nothing but the tombstone before it goes, unless the operator chooses otherwise.
+/// How long all nodes must hold only the tombstone before it is removed, unless the operator chooses otherwise.
 pub const TOMBSTONE_HORIZON_MS_DEFAULT: u64 = 10 * 60 * 1_000;
-/// The shortest that an operator may choose: nothing may be under way that is older.
+/// The shortest that an operator may choose: no message in flight may be older.
 pub const TOMBSTONE_HORIZON_MS_MIN: u64 = 30_000;
-/// The longest that an operator may choose; what everybody has attested takes memory all the while.
+/// The longest that an operator may choose; attestations use memory for that whole time.
 pub const TOMBSTONE_HORIZON_MS_MAX: u64 = 60 * 60 * 1_000;
-/// Actors of one key from which those without a version are retired; a clock of so many is about 1 KiB.
+/// Actors of one key from which those without a version are retired; a clock of this many is about 1 KiB.
 pub const ACTORS_RETIRE_FROM: usize = 64;
-/// Keys that everybody is asked about in one message.
+/// Keys in one attestation request.
 pub const REAP_BATCH_MAX: usize = 64;
 /// Keys of one shard that wait for the end of the horizon; with the defaults seven a second.
 pub const REAPS_PENDING_MAX: usize = 4 * 1024;
-/// How long an answer to such a question is waited for: a sync of a slow disk.
+/// The timeout of an attestation request: a sync of a slow disk.
 pub const ATTESTATION_TIMEOUT_MS: u64 = 5_000;
-/// Keys of one shard that it has attested and watches; those of several stewards.
+/// Keys of one shard that it has attested and watches; enough for several collecting nodes.
 pub const ATTESTATIONS_MAX: usize = 16 * 1024;
-/// How long an attestation is remembered: a steward that failed once has time to ask again.
+/// How long an attestation is remembered: a collecting node that failed once has time to ask again.
 pub const ATTESTATION_LIFE_MS: u64 = 2 * TOMBSTONE_HORIZON_MS_MAX;
 /// How often a shard that watches keys looks at its clocks.
 pub const ATTESTATION_PULSE_MS: u64 = 1_000;
-/// A shard that stood still for longer has messages before it of any age; above the pulse and a slow disk.
+/// After a longer pause a shard may have queued messages of any age; longer than the clock check interval and a slow disk.
 pub const ATTESTATION_PAUSE_MS_MAX: u64 = 5_000;
-/// Dots that a change tells a watcher; beyond it he learns how many there are.
+/// Dots in one change event; beyond it the watcher gets only their number.
 pub const CHANGE_DOTS_MAX: usize = 64;
-/// Changes that one shard holds for watchers who come back; a few seconds under full load.
+/// Changes that one shard holds for watchers that reconnect; a few seconds under full load.
 pub const WATCH_EVENTS_MAX: usize = 16 * 1024;
 /// Bytes of them: keys may be long.
 pub const WATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -327,10 +326,10 @@ pub const WATCH_POSITION_BYTES_MAX: usize = 2 * 1024;
 
 /// How often a client asks for the ring; the paper's interval (6.4).
 pub const CLIENT_REFRESH_MS: u64 = 10_000;
-/// Between two downloads of the ring, however stale it looks: nodes may disagree while members change.
+/// The interval between two downloads of the ring, however stale it looks: nodes may disagree while members change.
 pub const CLIENT_REFRESH_GAP_MS: u64 = 500;
-/// How long the answers of nodes have to show what a session has seen: nodes may forget a delete after their horizon, and
-/// what they have forgotten they cannot show. A get that took long is counted from its end, so there is time between.
+/// How long replies must reflect what a client session has seen: nodes may forget a delete after their horizon, and what they
+/// have forgotten they cannot show. A get that took long is counted from its end, hence the margin.
 pub const CLIENT_SEEN_MS: u64 = TOMBSTONE_HORIZON_MS_MIN - DEADLINE_MAX_MS;
 /// How long a client waits for a ring.
 pub const CLIENT_RING_TIMEOUT_MS: u64 = 2_000;
@@ -344,17 +343,17 @@ pub const CLIENT_AVOID_MS: u64 = 1_000;
 pub const CLIENT_AVOID_MS_MAX: u64 = 16_000;
 /// Nodes that one request is sent to, one after the other.
 pub const CLIENT_ATTEMPTS_MAX: u32 = 16;
-/// The first pause between two attempts; it doubles, and dice cut it short.
+/// The first pause between two attempts; it doubles, and random jitter shortens it.
 pub const CLIENT_BACKOFF_MS: u64 = 10;
 /// The longest pause between two attempts.
 pub const CLIENT_BACKOFF_MS_MAX: u64 = 500;
-/// Requests of one client that are under way at one node; the node takes 64 on a connection.
+/// Requests of one client that are in progress at one node; the node takes 64 on a connection.
 pub const CLIENT_REQUESTS_PER_NODE_MAX: usize = 48;
 /// Buckets whose number of replicas a client remembers.
 pub const CLIENT_BUCKETS_MAX: usize = 256;
 /// Keys whose context a session remembers; 16 MiB if each is as long as a context can be.
 pub const CLIENT_CONTEXTS_MAX: usize = 1024;
-/// Dots by which a watcher of all nodes tells what it was told already.
+/// Dots that a watcher of all nodes remembers, to drop duplicate events.
 pub const CLIENT_DOTS_MAX: usize = 64 * 1024;
 /// Events of all nodes that wait for their watcher; beyond it the nodes wait.
 pub const CLIENT_EVENTS_MAX: usize = 256;
@@ -374,7 +373,7 @@ pub const PLUGIN_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const DESCRIPTION_BYTES_MAX: usize = 256 * 1024;
 /// Samples that are looked at; each costs the law check several calls.
 pub const DESCRIPTION_SAMPLES_MAX: usize = 32;
-/// A plugin's name and version stand in listings and log lines.
+/// A plugin's name and version appear in listings and log lines.
 pub const PLUGIN_NAME_BYTES_MAX: usize = 64;
 /// Native code of one plugin; about five times its Wasm.
 pub const ARTEFACT_BYTES_MAX: usize = 512 * 1024 * 1024;
@@ -387,12 +386,12 @@ pub const COMPILE_MEMORY_BYTES: u64 = 1024 * 1024 * 1024;
 pub const COMPILE_WALL_MS: u64 = 20_000;
 /// A resolver may answer with this much more than four times what it was given.
 pub const RESOLVED_SLACK_BYTES: usize = 64 * 1024;
-/// A guest's own words (reasons, refusals, panics) that are shown to people.
+/// Bytes of a guest's messages (reasons, refusals, panics) that are shown to people.
 pub const GUEST_TEXT_BYTES_MAX: usize = 1024;
 /// Applied bytes that an engine gathers before it asks for a sync; a second of a busy node.
 pub const STORAGE_BUFFER_BYTES: usize = 32 * 1024 * 1024;
-/// Applied bytes from which on whoever applies more has to wait for the disk, so that memory is bounded. What is being written
-/// has as many again.
+/// Applied bytes above which writers have to wait for the disk, so that memory is bounded. What is being written has as many
+/// again.
 pub const STORAGE_BUFFER_BYTES_MAX: usize = 4 * STORAGE_BUFFER_BYTES;
 /// Items that a scrub reads before it rests; some of them may be as large as an object.
 pub const SCRUB_SLICE_ITEMS: usize = 64;

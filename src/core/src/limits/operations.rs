@@ -2,14 +2,14 @@
 //!
 //! Apart from the others because nothing else needs them.
 //!
-//! Invariant: as of `limits`.
+//! Invariant: the same as in `limits`.
 
 use super::{
     EXCHANGE_RETAINED_BYTES_MAX, KEY_BYTES_MAX, OBJECT_BYTES_MAX, PEER_MESSAGE_BYTES_MAX,
     PLUGIN_BYTES_MAX, VALUE_BYTES_MAX,
 };
 
-/// One record of a backup, encoded: the largest object that replicas exchange, and what merges replaced in it.
+/// One record of a backup, encoded: the largest object that replicas exchange, and its merge log entries.
 pub const SAVED_BYTES_MAX: usize = PEER_MESSAGE_BYTES_MAX;
 /// Bytes of one message of a backup; a longer record is sent in pieces.
 pub const BACKUP_PIECE_BYTES: usize = 1024 * 1024;
@@ -24,14 +24,14 @@ pub const RESTORE_WINDOW_BYTES: usize = 32 * 1024 * 1024;
 pub const RESTORE_RECORDS_MAX: usize = 512;
 /// Bytes of one block of a backup file: a record or a plugin, and its frame.
 pub const BACKUP_BLOCK_BYTES_MAX: usize = SAVED_BYTES_MAX + 1024;
-/// Records are gathered in one block of a backup file until they have so many bytes.
+/// Records are gathered in one block of a backup file until they have this many bytes.
 pub const BACKUP_BLOCK_BYTES: usize = 256 * 1024;
 /// Buckets that one backup may be limited to by name.
 pub const BACKUP_BUCKETS_MAX: usize = 256;
 
 /// Rows of a later release that a node keeps and passes on.
 pub const UNKNOWN_ROWS_MAX: usize = 4096;
-/// Bytes of a row that a later release says and this one does not know.
+/// Bytes of an unknown row from a later release.
 pub const UNKNOWN_ROW_BYTES_MAX: usize = 128 * 1024;
 /// Steps of one traced request; with their names they fit into the headers of a reply.
 pub const TRACE_STEPS_MAX: usize = 48;

@@ -1,15 +1,15 @@
-//! Bounds of guests at work: their share of a deadline, of the threads, of memory and of what is remembered of them.
+//! Bounds of running guests: their share of a deadline, of the threads and of memory, and the state kept about them.
 //!
-//! Knows nothing of uploads; those bounds stand in `limits`.
+//! Knows nothing of uploads; those bounds are in `limits`.
 //!
-//! Invariant: what decides an outcome (memory, output) is a bucket's setting and so the same on every node (law 7); what
-//! only this node bounds (wall clock, queues, rates) yields errors that nobody stores.
+//! Invariant: what decides an outcome (memory, output) is a bucket's setting and so the same on every node (law 7); what only
+//! this node bounds (wall clock, queues, rates) yields errors that are never stored.
 
-/// The longest wall-clock backstop that a bucket may choose: a reader who waits for more has a deadline to keep.
+/// The longest wall-clock backstop that a bucket may choose: the waiting reader has a deadline.
 pub const GUEST_WALL_MS_MAX: u64 = 2_000;
 /// The shortest: a tick of the guests' clock, and a pause of the scheduler.
 pub const GUEST_WALL_MS_MIN: u64 = 20;
-/// Of what is left of a request's deadline a guest gets one part in so many; the rest is for what comes after it.
+/// A guest gets the request's remaining time divided by this number; the rest is for the later steps.
 pub const GUEST_DEADLINE_PARTS: u64 = 2;
 /// The least memory that a bucket may grant: what an allocator and a small stack want to start with.
 pub const GUEST_MEMORY_BYTES_MIN: usize = 1024 * 1024;
@@ -31,7 +31,7 @@ pub const BREAKER_REST_MS: u64 = 30_000;
 pub const MEMO_ENTRIES_MAX: usize = 4_096;
 /// Bytes of their results.
 pub const MEMO_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Siblings that are read for the name of a merge; beyond it the merge is made anew, which costs little more.
+/// Bytes of siblings that are hashed for a memo key; beyond it the merge is made anew, which costs little more.
 pub const MEMO_QUESTION_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The latest calls whose fuel and time are remembered exactly, per bucket and plugin.
 pub const METER_WINDOW: usize = 512;
@@ -57,11 +57,11 @@ pub const KEYS_KNOWN_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const CONVERGE_QUIET_MS_DEFAULT: u64 = 10_000;
 /// The longest that an operator may choose.
 pub const CONVERGE_QUIET_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
-/// Background merges of one shard that are under way.
+/// Background merges of one shard that are in progress.
 pub const CONVERGE_WINDOW: usize = 8;
 /// How long one of them may take.
 pub const CONVERGE_TIMEOUT_MS: u64 = 5_000;
-/// Before a background merge that came to nothing is tried again; doubled with each failure.
+/// The delay before a background merge that stored nothing is tried again; doubled with each failure.
 pub const CONVERGE_RETRY_MS: u64 = 5_000;
 /// The longest pause between two tries.
 pub const CONVERGE_RETRY_MS_MAX: u64 = 10 * 60 * 1_000;
@@ -69,7 +69,7 @@ pub const CONVERGE_RETRY_MS_MAX: u64 = 10 * 60 * 1_000;
 pub const CONFLICTS_PAGE_MAX: usize = 1_000;
 /// Keys that one dry run of a validator judges.
 pub const DRY_RUN_KEYS_MAX: usize = 10_000;
-/// Keys of a dry run whose sample nobody chose.
+/// Keys of a dry run if no sample size is given.
 pub const DRY_RUN_KEYS_DEFAULT: usize = 1_000;
 /// Refusals that a dry run shows.
 pub const DRY_RUN_SHOWN_MAX: usize = 20;

@@ -1,8 +1,8 @@
 //! The bounds of connections: their handshakes, certificates, how often key files are looked at, and what they leave unread.
 //!
-//! Apart from the others because only listeners, dialling nodes and `rejoin cert` need them.
+//! Apart from the others because only listeners, peer clients and `rejoin cert` need them.
 //!
-//! Invariant: as of `limits`.
+//! Invariant: the same as in `limits`.
 
 use super::{
     BATCHES_MAX, GET_BYTES_MAX, MEMBERS_MAX, NODE_NAME_BYTES_MAX, PEER_MESSAGE_BYTES_MAX,
@@ -11,12 +11,12 @@ use super::{
 
 /// From the first packet to the head of the first HTTP/2 frame. Some hundred times what a busy machine needs.
 pub const OPENING_TIMEOUT_MS: u64 = 5_000;
-/// Connections of clients that have shown who they are.
+/// Connections of authenticated clients.
 pub const CLIENT_CONNECTIONS_MAX: usize = 1024;
 /// Connections of other members.
 pub const PEER_CONNECTIONS_MAX: usize = 256;
-/// Connections of one listener that have not shown who they are, those that are being opened among them; the one that was used
-/// longest ago makes room for the next, so that silent ones stop nobody.
+/// Unauthenticated connections of one listener, including those in the handshake. The least recently used one is closed for the
+/// next, so that idle connections block no client.
 pub const NEW_CONNECTIONS_MAX: usize = 256;
 /// Files that a node opens itself and no connection may take from it: its database, what it writes, compilers of plugins, and
 /// the connections to a hundred other nodes.
@@ -29,7 +29,7 @@ pub const DESCRIPTORS_WANTED: usize = DESCRIPTORS_RESERVED
     + PEER_CONNECTIONS_MAX
     + 2 * NEW_CONNECTIONS_MAX
     + MEMBERS_MAX;
-/// Between two looks at the files of certificates and keys; a rotation need not wait for long, and they are small.
+/// The interval between checks of the files of certificates and keys; a rotation need not wait for long, and they are small.
 pub const KEYS_INTERVAL_MS: u64 = 5_000;
 /// Bytes of one such file: a chain, or a bundle of authorities, of some hundred certificates.
 pub const KEY_FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -41,20 +41,20 @@ pub const AUTHORITY_DAYS_DEFAULT: u32 = 3_650;
 pub const ISSUED_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// The longest validity of either.
 pub const CERTIFICATE_DAYS_MAX: u32 = 36_500;
-/// After which a list of revoked certificates says that it should be replaced. Nodes go on with an older one: what was
-/// revoked stays so, and nobody is locked out because a list was not renewed.
+/// The age at which a list of revoked certificates says that it should be replaced. Nodes go on with an older one: what was
+/// revoked stays so, and no caller is locked out because a list was not renewed.
 pub const REVOCATION_DAYS: u32 = 3_650;
 /// A certificate is valid from so long before it was made: clocks differ.
 pub const CERTIFICATE_SKEW_S: u64 = 60 * 60;
 /// The names and addresses of one node.
 pub const CERTIFICATE_HOSTS_MAX: usize = 64;
-/// A client's name stands in log lines and policies, as a node's does.
+/// A client's name appears in log lines and policies, as a node's does.
 pub const CLIENT_NAME_BYTES_MAX: usize = NODE_NAME_BYTES_MAX;
 
-/// Requests of one connection that are under way, streams included. Its client is told by HTTP/2's settings and waits.
+/// Requests of one connection that are in progress, streams included. Its client is told by HTTP/2's settings and waits.
 pub const REQUESTS_PER_CONNECTION_MAX: usize = 64;
-/// What HTTP/2 counts for a frame of data that waits to be read, beside what the frame brings; it counts none for frames of
-/// so many bytes.
+/// What HTTP/2 counts for a frame of data that waits to be read, beside what the frame brings; it counts none for frames of this
+/// many bytes.
 const FRAME_BYTES: usize = 256;
 /// The bytes of requests that one stream of a client may have waiting at a node. A batch of small puts fills it with as
 /// many small frames, so it decides what the next number has to be.
@@ -64,29 +64,29 @@ pub const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
 pub const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 /// The bytes of frames that one stream of another node may have waiting.
 pub const PEER_STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// The same for a connection, large for the same reason: a node that stood still finds what was sent meanwhile.
+/// The same for a connection, large for the same reason: a node that was paused finds what was sent meanwhile.
 pub const PEER_CONNECTION_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
 /// The bytes of one answer that may wait at a client of ours until it is read.
 pub const CLIENT_STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
 /// The same for a connection: room for the small frames of watches whose readers are busy elsewhere.
 pub const CLIENT_CONNECTION_WINDOW_BYTES: u32 = 256 * 1024 * 1024;
-/// Requests of one connection that were given up before the node has seen them. A client that asks with short deadlines
-/// while the node stands still gives up all that it may have under way, many times over.
+/// Requests of one connection that were given up before the node has seen them. A client that asks with short deadlines while the
+/// node is paused gives up all that it may have in progress, many times over.
 pub const RESETS_PENDING_MAX: usize = 16 * REQUESTS_PER_CONNECTION_MAX;
 /// Bytes of a status's message: it is sent twice, escaped, in headers of which other libraries take 8 KiB.
 pub const STATUS_MESSAGE_BYTES_MAX: usize = 2 * 1024;
-/// Bytes of answers that a client's connection may leave unread before its further requests are turned away: what a
-/// gigabit carries in a tenth of a second, so that one who reads is not held up.
+/// Bytes of answers that a client's connection may leave unread before its further requests are rejected: what a gigabit carries
+/// in a tenth of a second, so that a client that reads is not held up.
 pub const UNREAD_BYTES: usize = 16 * 1024 * 1024;
-/// What a request under way counts for until its answer is known: a full load of them fits on a connection that has read
-/// everything, and no more on one that has not.
+/// The bytes reserved for a request until its answer is known: a full load of them fits on a connection that has read everything,
+/// and no more on one that has not.
 pub const UNREAD_PROMISED_BYTES: usize = UNREAD_BYTES / REQUESTS_PER_CONNECTION_MAX;
-/// Bytes that the answers to requests which were let in together may come to; beyond it a reading one is turned away
-/// with its answer made. Room for a largest value each. A single answer has no bound but its own.
+/// Bytes that the answers to requests which were let in together may come to; beyond it a read is rejected even though its answer
+/// is ready. Room for a largest value each. A single answer has no bound but its own.
 pub const UNREAD_BYTES_MAX: usize = REQUESTS_PER_CONNECTION_MAX * VALUE_BYTES_MAX;
 /// Unread bytes of all clients of a node beyond which a connection gets its share of what is left and no more.
 pub const UNREAD_NODE_BYTES: usize = 256 * 1024 * 1024;
-/// Unread bytes of all clients of a node beyond which nobody gets an answer to read: four of the largest.
+/// Unread bytes of all clients of a node beyond which no client gets an answer to read: four of the largest.
 pub const UNREAD_NODE_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Bytes of the requests of one connection that are on their way in or not answered yet: a full load of largest values.
 pub const ARRIVING_BYTES_MAX: usize =
@@ -99,21 +99,21 @@ pub const ARRIVING_NODE_BYTES_MAX: usize = 256 * 1024 * 1024;
 pub const PEER_ARRIVING_BYTES_MAX: usize = 2 * PEER_MESSAGE_BYTES_MAX;
 /// Unread bytes of another node's connection: as many as may wait to be sent to it.
 pub const PEER_UNREAD_BYTES: usize = PEER_QUEUE_BYTES_MAX;
-/// Unread bytes of the connections of all other nodes; those of four that stand still.
+/// Unread bytes of the connections of all other nodes; those of four stalled peers.
 pub const PEER_UNREAD_NODE_BYTES: usize = 4 * PEER_UNREAD_BYTES;
-/// An answer is written in pieces of so many bytes; whoever takes one has read something. Two of HTTP/2's frames.
+/// An answer is written in chunks of this size; taking one counts as progress by the reader. Two of HTTP/2's frames.
 pub const ANSWER_PIECE_BYTES: usize = 32 * 1024;
-/// Bytes of the replies to the requests of one batch that are under way, as far as its largest reply so far can tell: all
+/// Bytes of the replies to the requests of one batch that are in progress, as far as its largest reply so far can tell: all
 /// batches of a node together have what all connections may leave unread.
 pub const BATCH_WINDOW_BYTES: usize = UNREAD_NODE_BYTES / BATCHES_MAX;
-/// Requests of a batch that are under way before its first reply: of the largest value each, twice the window.
+/// Requests of a batch that are in progress before its first reply: of the largest value each, twice the window.
 pub const BATCH_ITEMS_FIRST: usize = 8;
-/// How often a connection with unread bytes is looked at. Looks are counted, not time, so that a node that stood still
-/// itself does not blame its clients.
+/// How often a connection with unread bytes is checked. Checks are counted, not time, so that a node that was paused itself does
+/// not blame its clients.
 pub const UNREAD_LOOK_MS: u64 = 5_000;
-/// Looks without a piece taken after which a client's connection is closed: 30 s, as long as keep-alive waits.
+/// Checks without a chunk read after which a client's connection is closed: 30 s, as long as keep-alive waits.
 pub const UNREAD_LOOKS_MAX: u32 = 6;
-/// The same for another node's connection: a minute, longer than keep-alive has patience with one that stands still.
+/// The same for another node's connection: a minute, longer than keep-alive waits for a stalled peer.
 pub const PEER_UNREAD_LOOKS_MAX: u32 = 12;
 
 const _: () = assert!(AUTHORITY_DAYS_DEFAULT <= CERTIFICATE_DAYS_MAX);
@@ -123,7 +123,7 @@ const _: () = assert!(ARRIVING_BYTES_MAX < ARRIVING_NODE_BYTES);
 const _: () = assert!(ARRIVING_NODE_BYTES < ARRIVING_NODE_BYTES_MAX);
 const _: () = assert!(BATCH_ITEMS_FIRST * VALUE_BYTES_MAX == 2 * BATCH_WINDOW_BYTES);
 const _: () = assert!(UNREAD_NODE_BYTES + GET_BYTES_MAX < UNREAD_NODE_BYTES_MAX);
-/// Whether so many streams full of frames of so many bytes leave a connection with this window open.
+/// Whether this many streams full of frames of this many bytes leave a connection with this window open.
 const fn are_small_frames_borne(window: u32, streams: usize, stream: u32, frame: usize) -> bool {
     let frames = streams * stream as usize / frame;
     frames * (FRAME_BYTES - frame) <= window as usize / 2

@@ -2,7 +2,7 @@
 //!
 //! Part of `limits`; changes nothing by itself.
 //!
-//! Invariant: the relations between bounds are checked by the compiler, at the foot of the file.
+//! Invariant: the relations between bounds are checked by the compiler, at the end of the file.
 
 use super::{EXCHANGE_RETAINED_BYTES_MAX, RETAINED_AGE_MS_MAX, RETAINED_MERGES_MAX};
 
@@ -16,17 +16,17 @@ pub const RETAINED_MERGES_SET_MAX: usize = 64;
 pub const RETAINED_MERGES_READ_MAX: usize = 2 * RETAINED_MERGES_SET_MAX;
 /// The longest that an operator may have them kept: a month.
 pub const RETAINED_AGE_MS_SET_MAX: u64 = 30 * 24 * 60 * 60 * 1_000;
-/// Bytes of the kept merges of a key; the last one is kept whatever it weighs.
+/// Bytes of the kept merges of a key; the last one is kept whatever its size.
 pub const RETAINED_BYTES_DEFAULT: usize = 4 * 1024 * 1024;
 /// The most bytes that an operator may have kept of a key: what one message of an exchange carries.
 pub const RETAINED_BYTES_SET_MAX: usize = EXCHANGE_RETAINED_BYTES_MAX;
 /// Keys that are looked at in one step of an unmerge.
 pub const UNMERGE_KEYS_MAX: usize = 64;
-/// Keys of one step that are on their way at a time, on one node.
+/// Keys of one step that are in flight at a time, on one node.
 pub const UNMERGE_WINDOW: usize = 8;
-/// What an operator is told of the keys that could not be put back.
+/// Errors reported to the operator for keys that could not be unmerged.
 pub const UNMERGE_REASONS_MAX: usize = 16;
-/// Questions of a hundred that a shadow is asked, unless the operator chooses otherwise.
+/// The percentage of resolver calls that also go to a shadow, unless the operator chooses otherwise.
 pub const SHADOW_PERCENT_DEFAULT: u8 = 100;
 /// Questions that wait for a shadow's answer on one node; beyond it they are dropped and counted.
 pub const SHADOW_WAITING_MAX: usize = 4;
@@ -36,15 +36,15 @@ pub const SHADOW_KEYS_MAX: usize = 100;
 pub const SHADOW_READINGS_MAX: usize = 1024;
 /// Buckets of which a node keeps a report.
 pub const SHADOW_REPORTS_MAX: usize = 64;
-/// Recorded sets of siblings that one node replays through a resolver that is tried.
+/// Recorded sets of siblings that one node replays through a shadow resolver.
 pub const REPLAY_SETS_MAX: usize = 5_000;
-/// How long it takes for that at most: less than a request may take.
+/// The maximum duration of a replay: less than a request may take.
 pub const REPLAY_MS_MAX: u64 = 20_000;
 /// The least length of a digest's prefix that names a plugin.
 pub const DIGEST_PREFIX_MIN: usize = 6;
-/// How long a node may take to fetch, compile and rehearse a plugin before it counts as not staged.
+/// How long a node may take to fetch and compile a plugin and run its samples before it counts as not staged.
 pub const STAGE_TIMEOUT_MS: u64 = 30_000;
-/// Uploads that one node has under way; each holds its bytes, up to 64 MiB, and they are compiled one after the other.
+/// Uploads that one node has in progress; each holds its bytes, up to 64 MiB, and they are compiled one after the other.
 pub const UPLOADS_MAX: usize = 4;
 /// How long an upload waits for the other nodes: longer than the largest plugin may be compiled for.
 pub const UPLOAD_STAGE_MS_MAX: u64 = 600_000;

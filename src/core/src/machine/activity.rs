@@ -1,6 +1,6 @@
-//! What a shard has done since it started, for whoever counts.
+//! Counters of a shard's activity since it started.
 //!
-//! Invariant: a field only grows, but for those that say `now`.
+//! Invariant: a field only grows, except for those that say `now`.
 
 use crate::replica::counters::ReplicaCounters;
 
@@ -14,9 +14,9 @@ pub struct Activity {
     pub read_repairs: u64,
     /// Steps of listings that were coordinated.
     pub lists: u64,
-    /// Puts that were passed on to a node that keeps the key.
+    /// Puts that were forwarded to a node that keeps the key.
     pub forwards: u64,
-    /// Questions put to guests.
+    /// Calls to guests.
     pub guest_calls: u64,
     /// Guests that gave no usable answer.
     pub guest_failures: u64,
@@ -24,24 +24,24 @@ pub struct Activity {
     pub put_warnings: u64,
     /// Keys in which anti-entropy changed something on either side.
     pub anti_entropy_repairs: u64,
-    /// Keys that changed something where a change of the owners took them.
+    /// Keys whose transfer to a new owner changed the receiving replica.
     pub keys_transferred: u64,
-    /// Copies that went to their owners, and away from here.
+    /// Misplaced replicas that were handed off to their owners and dropped here.
     pub strays_handed_over: u64,
     /// Background items that are admitted in a second, as of now.
     pub background_rate: u64,
-    /// Nodes that were asked in the place of a primary.
+    /// Fallbacks that were asked.
     pub stand_ins: u64,
-    /// Hints that are kept now, for whomever, and their bytes.
+    /// Hints that are kept now, for all nodes, and their bytes.
     pub hints_pending: u64,
     pub hint_bytes: u64,
     /// Hints that have reached their home.
     pub hints_delivered: u64,
     /// Keys in conflict in this node's own copies, as far as they are known.
     pub conflicts_open: u64,
-    /// Merges of cold keys that were stored, and tries that came to nothing.
+    /// Merges of cold keys that were stored, and attempts that stored nothing.
     pub background_merges: u64,
     pub background_merges_failed: u64,
-    /// Keys of which nothing went, because somebody did not attest them.
+    /// Keys that were not collected because a node did not attest them.
     pub reaps_refused: u64,
 }

@@ -1,4 +1,4 @@
-//! What a shard wants done.
+//! The effects that a shard asks the shell to perform.
 
 use super::message::Message;
 use crate::coordinator::listing::LiveKeys;
@@ -14,12 +14,12 @@ use crate::replica::change::KeyChange;
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
 
-/// One thing that the shell does for a shard, in the order in which it is told.
+/// One action that the shell performs for a shard, in the order given.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     /// Send it. If it certainly cannot leave, hand `Message::undelivered` back as an event.
     Send { to: NodeId, message: Message },
-    /// Send it after everything applied so far is synced. May be addressed to this very node.
+    /// Send it after everything applied so far is synced. May be addressed to this node itself.
     SendOnceSynced { to: NodeId, message: Message },
     /// Ask a guest, for this long at most; hand the answer back as `Event::Answered`.
     Ask {
@@ -39,7 +39,7 @@ pub enum Effect {
         client: ClientId,
         outcome: Result<Box<LiveKeys>, GetError>,
     },
-    /// A record of a backup is with its owners, or is not.
+    /// The result of restoring a backup record to its owners.
     ReplyRestore {
         client: ClientId,
         outcome: Result<(), RestoreError>,
@@ -48,17 +48,17 @@ pub enum Effect {
         client: ClientId,
         outcome: Result<Unmerged, UnmergeError>,
     },
-    /// This shard has come so far with a partition of a change of the owners; the others have to know.
+    /// This shard's progress with a partition whose owners change, to be gossiped to the other nodes.
     Progress {
         change: ChangeId,
         partition: PartitionId,
         stage: TransferStage,
     },
-    /// This shard has come so far with a bucket whose N, R or W changed; the others have to know.
+    /// This shard's progress with a bucket whose N, R or W changed, to be gossiped to the other nodes.
     Reported {
         reported: Reported,
         share: ShardShare,
     },
-    /// Tell whoever watches; nothing waits for it.
+    /// Notify the watchers; nothing waits for it.
     Changed(KeyChange),
 }

@@ -1,4 +1,4 @@
-//! What happens to a shard.
+//! The input events of a shard.
 
 use super::message::Message;
 use crate::bucket::BucketTable;
@@ -14,7 +14,7 @@ use crate::replica::key_range::KeyRange;
 use crate::ring::placement::Placement;
 use std::sync::Arc;
 
-/// One thing that a shard is told.
+/// One input to a shard.
 #[derive(Debug, Clone)]
 pub enum Event {
     Get {
@@ -53,15 +53,15 @@ pub enum Event {
         request_id: RequestId,
         answer: Answer,
     },
-    /// The buckets are these from now on.
+    /// Replaces the bucket table.
     Buckets(Arc<BucketTable>),
-    /// These buckets are no more; before the buckets that there are.
+    /// The removed buckets; sent before the bucket table.
     Removed(Arc<RemovedBuckets>),
-    /// The partitions are here from now on.
+    /// Replaces the placement.
     Placement(Arc<Placement>),
-    /// Compare all copies with everybody's, now.
+    /// Start anti-entropy with all other replicas now.
     ExchangeNow,
-    /// Look for tombstones that can go, now.
+    /// Start a scan for collectable tombstones now.
     ReapNow,
     /// Stop moving partitions to other owners, or go on with it.
     Pause(bool),
@@ -70,11 +70,11 @@ pub enum Event {
         node: NodeId,
         is_connected: bool,
     },
-    /// The shard's share, times and bounds are these from now on; before anything else to be of use.
+    /// Sets the shard's share, times and bounds; must precede other events to be useful.
     Settings(RepairSettings),
-    /// The disk has so much room from now on.
+    /// The disk space level has changed.
     Room(DiskSpace),
-    /// So many inputs wait for this shard.
+    /// The number of inputs queued for this shard.
     Waiting(usize),
     /// Time has passed: `Machine::next_deadline` has come.
     Tick,

@@ -1,9 +1,9 @@
-//! What nodes say to each other about keys.
+//! The messages that nodes exchange about keys.
 //!
 //! The encoding is `wire`'s. Requests to oneself take the same form (the local copy is asked like a remote
 //! one).
 //!
-//! Invariant: every request but a probe has a reply with its request id, even if only that it got nowhere.
+//! Invariant: every request but a probe has a reply with its request id, even if it only reports a failed delivery.
 
 use crate::bucket::Ack;
 use crate::causality::object::Object;
@@ -21,9 +21,9 @@ pub enum Message {
     Read {
         request_id: RequestId,
         key: Key,
-        /// The receiver stands in for this node: it answers with all that it knows.
+        /// The receiver is a fallback for the named node: it answers with all that it knows.
         hint_for: Option<NodeId>,
-        /// By which the sender knows who keeps the key.
+        /// The precedence of the placement that the sender used to find the replicas.
         placement_version: u64,
     },
     ReadReply {
@@ -31,26 +31,26 @@ pub enum Message {
         outcome: Result<Object, ReplicaFailure>,
         standing: Standing,
     },
-    /// Merge this object into your copy: a replica write or a read repair.
+    /// Merge this object into the receiver's replica: a replica write or a read repair.
     Write {
         request_id: RequestId,
         key: Key,
         object: Object,
-        /// What merges on put replaced under the key, as far as the receiver may lack it.
+        /// The key's merge log entries that the receiver may lack.
         replaced: Vec<MergeLogEntry>,
         ack: Ack,
-        /// The receiver keeps it for this node (4.6).
+        /// The receiver keeps it as a hint for the named node (4.6).
         hint_for: Option<NodeId>,
-        /// By which the sender knows who keeps the key.
+        /// The precedence of the placement that the sender used to find the replicas.
         placement_version: u64,
-        /// A client's value, new in the cluster: a receiver whose disk is nearly full leaves it to another.
+        /// The write carries a new client value. A receiver whose disk is nearly full refuses it, so that another node takes it.
         is_new: bool,
     },
     WriteReply {
         request_id: RequestId,
         outcome: Result<(), ReplicaFailure>,
     },
-    /// Coordinate this put; do not pass it on. In the place of a primary, if the receiver is none and `is_fallback`.
+    /// Coordinate this put; do not forward it. With `is_fallback`, a receiver that is not a primary coordinates as a fallback.
     Forward {
         request_id: RequestId,
         request: Box<PutRequest>,
@@ -62,13 +62,13 @@ pub enum Message {
         request_id: RequestId,
         outcome: Result<Box<PutReply>, PutError>,
     },
-    /// Name the keys that you hold of this key range.
+    /// Requests the receiver's keys in this key range.
     List {
         request_id: RequestId,
         key_range: KeyRange,
-        /// The receiver stands in for this node: it names all keys that it knows.
+        /// The receiver is a fallback for the named node: it names all keys that it knows.
         hint_for: Option<NodeId>,
-        /// By which the sender knows who keeps the partition.
+        /// The precedence of the placement that the sender used to find the replicas.
         placement_version: u64,
     },
     ListReply {
@@ -76,14 +76,14 @@ pub enum Message {
         outcome: Result<Listed, ReplicaFailure>,
         standing: Standing,
     },
-    /// Are you there? (4.8.3)
+    /// A probe of the failure detector (4.8.3).
     Ping {
         request_id: RequestId,
     },
     Pong {
         request_id: RequestId,
     },
-    /// A question about a partition, in buckets that keep `n` copies: do our copies differ?
+    /// A query to compare the replicas of a partition, for buckets that keep `n` copies.
     Repair {
         request_id: RequestId,
         partition: PartitionId,
@@ -112,10 +112,10 @@ pub enum ReplicaFailure {
     Storage(String),
     #[error("it keeps no copy of this key")]
     NotKept,
-    /// It has too much to do and has done nothing about it; another node may.
+    /// The replica is overloaded and did not process the request; another node may.
     #[error("it is overloaded")]
     Overloaded,
-    /// It has no room for it and has done nothing about it; another node may.
+    /// The replica's disk is full and it did not process the request; another node may.
     #[error("its disk is full")]
     Full,
 }
@@ -153,7 +153,7 @@ impl Message {
         }
     }
 
-    /// Whether it only says that a request came to nothing.
+    /// Whether it only says that a request failed.
     pub fn is_failure(&self) -> bool {
         match self {
             Self::ReadReply { outcome, .. } => outcome.is_err(),
@@ -198,8 +198,7 @@ impl Message {
         }
     }
 
-    /// What the receiver is told in place of a reply that there is no room for; none for one that is small, or means
-    /// something whoever hears it.
+    /// The substitute for a reply that does not fit in the queue; none if the reply is small or matters to any receiver.
     pub fn withheld(&self) -> Option<Message> {
         let (request_id, overloaded) = (self.request_id(), ReplicaFailure::Overloaded);
         match self {

@@ -1,10 +1,10 @@
-//! Leaving the cluster to its end: who has left and is heard no more, and how a node that left starts over (4.8.1, law 9).
+//! Completes departures: which nodes have left and are ignored, and how a node that left starts over (4.8.1, law 9).
 //!
-//! A node that leaves alive hands over what is left with it (copies that are not its own, hints), says that it is done, and
-//! its folder gets another name: only then tombstones are removed again, and the node may join anew. One that stays silent
-//! is given up by most of the members. One that was removed or replaced has departed as soon as its change is over.
+//! A node that leaves alive hands over its remaining data (misplaced replicas, hints), says that it is done, and its folder gets
+//! a new disk id: only then does tombstone collection resume, and the node may join again. A node that stays silent is given up
+//! by most of the members. A node that was removed or replaced has departed as soon as its change is over.
 //!
-//! Invariant: a departed disk is told who the members are, and nothing of it is believed.
+//! Invariant: a node with a departed disk is sent the member list, and nothing that it sends is accepted.
 
 use super::gossip::Reply;
 use super::node::MembershipNode;
@@ -34,7 +34,7 @@ impl MembershipNode {
         self.has_left() && departure.is_some_and(|departure| !departure.is_complete)
     }
 
-    /// This node has left, and holds neither copies nor hints: its folder starts over under another name.
+    /// This node has left, and holds neither copies nor hints: its folder starts over with a new disk id.
     pub fn on_empty(&mut self, now: Now, effects: &mut Vec<MembershipEffect>) {
         if !self.has_left() {
             return;
@@ -73,7 +73,7 @@ impl MembershipNode {
             "this node has left the cluster and holds nothing of it any more; it can join anew"
                 .to_owned(),
         ));
-        // One that was given up, and whose folder was empty when it came back, was started to join.
+        // A node that was given up, and whose folder was empty when it came back, was started to join.
         self.is_done = was_draining && !wants_to_join;
     }
 
@@ -105,7 +105,7 @@ impl MembershipNode {
         }
     }
 
-    /// A departed disk has spoken: it is told what has become of it, and nothing that it says is heard.
+    /// Handles gossip from a departed disk: informs the sender of its departure and ignores the message.
     pub fn on_departed(
         &mut self,
         now: Now,
@@ -130,7 +130,7 @@ impl MembershipNode {
             Subject::Change,
             Subject::Overruled,
             Subject::Departure(from.clone(), disk),
-            // A member on an earlier folder must learn that its seat belongs to a later one (`Catalog::departed`).
+            // A member on an earlier folder must learn that its membership belongs to a later one (`Catalog::departed`).
             Subject::Node(from.clone()),
         ]);
         let gossip = self.rows(Some(&subjects), Reply::Nothing);
@@ -147,7 +147,7 @@ impl MembershipNode {
         }
     }
 
-    /// Who has left by a change that is over; and this node, if others have seen it leave with an earlier disk.
+    /// Records the nodes that left by a completed change, and this node if others saw it leave with an earlier disk.
     pub(super) fn note_departures(&mut self, catalog: &mut Catalog, placement: &Placement) -> bool {
         let mut is_changed = catalog.note_departures(placement);
         let (me, disk) = (self.identity.me.clone(), self.identity.facts.disk);
@@ -155,7 +155,7 @@ impl MembershipNode {
             self.member_under = catalog.change().map(|change| change.version);
             return is_changed;
         }
-        // It left after it took part with this disk; a member by a change that lost has left by none.
+        // The node left after it took part with this disk; a member of an overruled change has not left by any change.
         let later = |departure: &Departure| {
             self.member_under
                 .is_some_and(|version| departure.version > version)
@@ -211,7 +211,7 @@ impl MembershipNode {
             .collect()
     }
 
-    /// Whoever left and is missed by most of the members will hand over nothing more.
+    /// Gives up departing nodes that most members cannot reach; they will hand off nothing more.
     pub(super) fn give_up_silent_leavers(&mut self, effects: &mut Vec<MembershipEffect>) {
         let silent = self.silent_leavers();
         let me = self.identity.me.clone();

@@ -1,9 +1,9 @@
-//! What nodes tell each other of the cluster (Dynamo 4.8.1): hashes first, rows only where those differ.
+//! Gossip messages about the cluster (Dynamo 4.8.1): hashes first, rows only where those differ.
 //!
 //! Whole catalogs are reconciled by merging, so it does not matter what is lost, repeated or out of order.
 //! Decides nothing: `node` does.
 //!
-//! Invariant: what is answered asks for less than what it answers, so two nodes that differ do not talk for ever.
+//! Invariant: each reply asks for less than the message that it answers, so an exchange between two differing nodes ends.
 
 use super::opinions::Suspicion;
 use crate::codec::{DecodeError, Reader, Writer};
@@ -20,27 +20,27 @@ const FORMAT: u8 = 1;
 /// One message between two membership nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Gossip {
-    /// My catalog has this hash, and these I do not reach.
+    /// The hash of the sender's catalog, and the nodes that the sender cannot reach.
     Digest {
         hash: u64,
         suspects: Vec<Suspicion>,
         /// Nothing is to be sent back.
         is_answer: bool,
     },
-    /// Merge these rows: all of mine, or those that just changed.
+    /// Merge these rows: all of the sender's, or those that just changed.
     Rows {
         rows: Bytes,
-        /// Of my whole catalog.
+        /// The hash of the sender's whole catalog.
         hash: u64,
         reply: Reply,
     },
-    /// I want to become a member of the cluster to which this token admits.
+    /// A request to join the cluster with this token.
     Knock { facts: NodeFacts, token: JoinToken },
-    /// You do not become one.
+    /// The join request is refused.
     Refused { why: String },
-    /// Is this the hash of your catalog, now? Then say so; else send me your rows.
+    /// Asks the receiver to confirm that its catalog has this hash now, or else to send its rows.
     Question { request_id: u64, hash: u64 },
-    /// When the question of this request id arrived, my catalog was the one that it asked for.
+    /// Confirms that the sender's catalog had the requested hash when this request arrived.
     Agreed { request_id: u64 },
 }
 

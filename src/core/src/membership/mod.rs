@@ -1,9 +1,9 @@
-//! Who is in the cluster, and how that changes (Dynamo 4.8, 4.9): one machine per node, beside its shards.
+//! Cluster membership and its changes (Dynamo 4.8, 4.9): one machine per node, beside its shards.
 //!
-//! Reconciles the catalogs of the nodes by gossip, plans and commits changes of the members, and follows the
-//! policies. Like the shards it is told of time and messages and says what is to be done.
+//! Reconciles the catalogs of the nodes by gossip, plans and commits membership changes, and follows the policies. Like the
+//! shards it receives time and messages, and returns effects.
 //!
-//! Invariant: whatever a node does about the members follows from its catalog; nobody is in charge.
+//! Invariant: every membership action of a node follows from its catalog; there is no leader.
 
 mod departures;
 pub mod gossip;

@@ -1,7 +1,7 @@
-//! The membership node of one node: keeps its catalog, gossips, commits changes of the members, follows the policy.
+//! The membership state machine of one node: keeps its catalog, gossips, commits membership changes, follows the policy.
 //!
-//! Dynamo 4.8. One per node, beside the shards; told of time and messages, it says what is to be sent and stored.
-//! Moves no data: the shards do, and tell it how far they are.
+//! Dynamo 4.8. One per node, beside the shards; it receives time and messages, and returns what is to be sent and stored. Moves
+//! no data: the shards do, and report their progress to it.
 //!
 //! Invariant: a catalog is stored before it is published, and published before the others hear of it.
 
@@ -28,7 +28,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The membership node of one node.
+/// The membership state machine of one node.
 #[derive(Debug)]
 pub struct MembershipNode {
     pub(super) identity: NodeIdentity,
@@ -37,27 +37,27 @@ pub struct MembershipNode {
     pub(super) now: Now,
     pub(super) opinions: Opinions,
     pub(super) suspects: BTreeMap<NodeId, u64>,
-    /// What the others last said their catalog was, and when.
+    /// The catalog hash that each peer last reported, and when.
     pub(super) heard: BTreeMap<NodeId, (u64, Millis)>,
     /// When a node that wants to join was first heard of.
     pub(super) knocked: BTreeMap<NodeId, Millis>,
     pub(super) seeds: BTreeSet<NodeId>,
     /// Known nodes that have not heard of this one: they have lost their disks, or the news of it.
     pub(super) forgetful: BTreeSet<NodeId>,
-    /// What the shards have told of the change that is under way, for as long as the process lives.
+    /// The shards' progress reports for the current change, kept for the life of the process.
     pub(super) moved: Vec<(ChangeId, PartitionId, PartitionStage)>,
-    /// What the shards have told of buckets whose N, R or W changed, and which of them have.
+    /// The shards' reports on buckets whose N, R or W changed, and which shards sent each.
     pub(super) reported: BTreeMap<BucketReport, BTreeSet<u16>>,
-    /// What all of them have told of transitions that are not over.
+    /// Reports on open transitions that all shards have sent.
     pub(super) reports: Vec<BucketReport>,
     pub(super) timers: Timers,
     pub(super) dice: u64,
-    /// Changes that wait for the word of a majority.
+    /// Changes that wait for confirmation by a majority.
     pub(super) proposals: Vec<Proposal>,
     proposed: u64,
     /// The last change under which this node took part with the disk that it has.
     pub(super) member_under: Option<u64>,
-    /// Who was told of as departed and back, and when each was last answered.
+    /// Departed disks that were reported as having returned, and when each was last answered.
     pub(super) returned: BTreeMap<(NodeId, DiskId), Millis>,
     /// When the process started.
     pub(super) since: Millis,
@@ -68,7 +68,7 @@ pub struct MembershipNode {
 /// How far a node is with a transition of a bucket.
 pub type BucketReport = (BucketName, u64, TransitionReport);
 
-/// A change that somebody wants, and who has been heard since it was asked for.
+/// A proposed change, and the nodes that have responded since it was proposed.
 #[derive(Debug)]
 pub(super) struct Proposal {
     id: ProposalId,
@@ -76,7 +76,7 @@ pub(super) struct Proposal {
     expected: Option<u64>,
     force: bool,
     until: Millis,
-    /// They know nothing that this node does not.
+    /// The nodes that confirmed that they know nothing that this node does not.
     agreeing: BTreeSet<NodeId>,
 }
 
@@ -93,7 +93,7 @@ impl MembershipNode {
         Self::with_journal(identity, (CatalogJournal::default(), catalog), seed, now)
     }
 
-    /// The same, where it is known how the catalog lies on the disk.
+    /// The same, with the known layout of the catalog on disk.
     pub fn with_journal(
         identity: NodeIdentity,
         (journal, catalog): (CatalogJournal, Catalog),
@@ -125,7 +125,7 @@ impl MembershipNode {
             timers: Timers {
                 gossip: now.monotonic.after(seed % GOSSIP_INTERVAL_MS),
                 policy: now.monotonic.after(POLICY_INTERVAL_MS),
-                progress: Some(now.monotonic.after(PROGRESS_INTERVAL_MS)), // Something may be unsaid since before.
+                progress: Some(now.monotonic.after(PROGRESS_INTERVAL_MS)), // Earlier progress may be unreported.
             },
             dice: seed,
             proposals: Vec::new(),
@@ -137,7 +137,7 @@ impl MembershipNode {
         &self.snapshot
     }
 
-    /// What is to be stored at an orderly end, so that an earlier release finds all of it.
+    /// The items to store at a clean shutdown, so that an earlier release finds the whole catalog.
     pub fn last_items(&mut self) -> Vec<StoredItem> {
         match self.journal.has_rows() {
             true => self.journal.write_whole(&self.snapshot.catalog),
@@ -145,7 +145,7 @@ impl MembershipNode {
         }
     }
 
-    /// Whether the node has been told of a cluster, be it as one of its members or not.
+    /// Whether the node knows a cluster, as a member or not.
     pub fn has_cluster(&self) -> bool {
         self.snapshot.catalog.change().is_some()
     }
@@ -158,7 +158,7 @@ impl MembershipNode {
         self.timers.progress.map_or(due, |at| due.min(at))
     }
 
-    /// Nodes whose catalog was equal to this one's when they last spoke, this one included. Who takes no part does not count.
+    /// Participating nodes whose last reported catalog equals this node's, this node included.
     pub fn agreeing(&self) -> usize {
         let Snapshot { hash, .. } = &*self.snapshot;
         let heard = self.heard.iter();
@@ -166,7 +166,7 @@ impl MembershipNode {
         1 + agreeing.count()
     }
 
-    /// Makes known where this node is found now, if the catalog says otherwise.
+    /// Publishes this node's current address if the catalog has a different one.
     pub fn introduce(
         &mut self,
         now: Now,
@@ -214,8 +214,8 @@ impl MembershipNode {
         }
     }
 
-    /// Whether the members take over what this node writes. Where they do not, nothing may be promised to whoever asks
-    /// for a change: it would be in force here alone, and for good (law 13).
+    /// Checks that the members accept this node's edits. Otherwise no change may be acknowledged: it would apply only on this
+    /// node, permanently (law 13).
     pub fn check_heard(&self) -> Result<(), CommitError> {
         let me = &self.identity.me;
         match self.snapshot.is_heard(me) {
@@ -224,7 +224,7 @@ impl MembershipNode {
         }
     }
 
-    /// Edits rows here and tells everybody.
+    /// Edits rows locally and sends them to all nodes.
     pub fn edit(
         &mut self,
         now: Now,
@@ -237,7 +237,7 @@ impl MembershipNode {
         for (subject, fact) in rows {
             catalog.edit(subject.clone(), fact, self.identity.me.clone())?;
             if subject == Subject::Policy {
-                subjects.push(Subject::Pause); // Its edit may be one of both.
+                subjects.push(Subject::Pause); // The edit may affect both rows.
             }
             subjects.push(subject);
         }
@@ -246,7 +246,7 @@ impl MembershipNode {
         Ok(())
     }
 
-    /// What a change would be, and cost.
+    /// Plans a change and computes its cost.
     pub fn plan(&self, wish: &Wish, asked: Requester) -> Result<ChangePlan, PlanError> {
         let Snapshot {
             catalog, placement, ..
@@ -255,7 +255,7 @@ impl MembershipNode {
     }
 
     /// Asks a majority whether it knows of anything that this node does not, and commits the change when it does not:
-    /// `MembershipEffect::Decided` tells. A change that is forced is committed without it in the end.
+    /// `MembershipEffect::Decided` reports the result. A change that is forced is committed without a majority in the end.
     pub fn propose(
         &mut self,
         now: Now,
@@ -290,8 +290,8 @@ impl MembershipNode {
         self.proposals.iter().any(|proposal| proposal.wish == *wish)
     }
 
-    /// Asks those who have not agreed yet, or one of them, whether their catalog is this one. What was lost, or found a
-    /// difference, is asked again with each round.
+    /// Asks the nodes that have not agreed yet, or one of them, whether their catalog equals this one. Requests that were lost or
+    /// found a difference are repeated each round.
     pub(super) fn ask_electorates(
         &self,
         only: Option<&NodeId>,
@@ -357,8 +357,8 @@ impl MembershipNode {
         }
     }
 
-    /// Commits without asking anybody. `force`: the caller has not found a majority; else it answers for having done so.
-    /// `expected` is the version that a plan was looked at for; none: whatever it is.
+    /// Commits without asking other nodes. `force`: the caller has no majority; otherwise it guarantees that it has one.
+    /// `expected` is the version of the reviewed plan; none: any version.
     pub fn commit(
         &mut self,
         now: Now,
@@ -407,7 +407,7 @@ impl MembershipNode {
         asked: Requester,
         effects: &mut Vec<MembershipEffect>,
     ) -> Result<ChangePlan, CommitError> {
-        self.tell_progress(effects); // What has moved here is part of where everything is.
+        self.tell_progress(effects); // Local transfer progress is part of the placement.
         let plan = self.check(wish, expected, asked)?;
         let change = Box::new(plan.change.clone());
         let mut rows = vec![(Subject::Change, Fact::Change(change))];
@@ -428,7 +428,7 @@ impl MembershipNode {
         snapshot.placement.nodes().contains(me) && !is_dead
     }
 
-    /// Who has left does not come back by itself, and what was stopped does not start again.
+    /// Extra edits, so that a node that left does not rejoin automatically and a stopped change does not restart.
     fn consequences(&self, wish: &Wish) -> Vec<(Subject, Fact)> {
         let catalog = &self.snapshot.catalog;
         let mut rows = Vec::new();
@@ -460,7 +460,7 @@ impl MembershipNode {
         }
     }
 
-    /// A shard has moved a partition that far, for this change.
+    /// Records a shard's progress with a partition in this change.
     pub fn on_moved(
         &mut self,
         now: Now,
@@ -478,7 +478,7 @@ impl MembershipNode {
         self.timers.progress.get_or_insert(at);
     }
 
-    /// One of the shards is that far with a bucket whose N, R or W changed.
+    /// Records a shard's progress with a bucket whose N, R or W changed.
     pub fn on_reported(&mut self, now: Now, report: BucketReport, (shard, shards): (u16, u16)) {
         self.now = now;
         let said = self.reported.entry(report.clone()).or_default();
@@ -493,7 +493,7 @@ impl MembershipNode {
         }
     }
 
-    /// Whom the shards of this node do not reach, in place of what they said before.
+    /// Replaces the list of peers that this node's shards cannot reach.
     pub fn on_suspects(&mut self, now: Now, suspects: Vec<Suspicion>) {
         self.now = now;
         let me = self.identity.me.clone();
@@ -501,12 +501,12 @@ impl MembershipNode {
         self.suspects = suspects.into_iter().collect();
     }
 
-    /// Whom the nodes do not reach: by name, who says so, and for how many milliseconds.
+    /// The suspected nodes by name, each with its observers and the milliseconds without contact.
     pub fn suspected(&self, now: Now) -> BTreeMap<NodeId, Vec<Suspicion>> {
         self.opinions.all(now.monotonic)
     }
 
-    /// A node that the configuration names as a seed can be spoken to (4.8.2).
+    /// A node that the configuration names as a seed is reachable (4.8.2).
     pub fn on_seed(&mut self, now: Now, seed: NodeId, effects: &mut Vec<MembershipEffect>) {
         self.now = now;
         self.seeds.insert(seed.clone());
@@ -515,7 +515,7 @@ impl MembershipNode {
         }
     }
 
-    /// A node can be spoken to: it is asked for news at once, so that one that has just started need not wait for a round.
+    /// A node is reachable: it is asked for news at once, so that one that has just started need not wait for a round.
     pub fn on_met(&mut self, now: Now, node: NodeId, effects: &mut Vec<MembershipEffect>) {
         self.now = now;
         if self.has_cluster() && self.knows(&node) {
@@ -530,7 +530,7 @@ impl MembershipNode {
             return;
         };
         let facts = match self.snapshot.catalog.node(&self.identity.me) {
-            // Whoever has left does not ask to be let in again.
+            // A node that has left does not ask to join again.
             Some(known) => known.clone(),
             None => NodeFacts {
                 wants_to_join: true,
@@ -557,7 +557,7 @@ impl MembershipNode {
                     "{from} does not let this node in: {why}"
                 )));
                 if self.has_cluster() && is_known {
-                    self.forgetful.insert(from); // Knocked at in the next round, so that two do not refuse each other without end.
+                    self.forgetful.insert(from); // Retried next round, so that two nodes do not refuse each other endlessly.
                 }
             }
             _ if !is_known && !self.has_knocked(&from) => {
@@ -596,7 +596,7 @@ impl MembershipNode {
         self.tell_end(effects);
     }
 
-    /// A newcomer believes the seeds that it was given; everybody else believes those who take part.
+    /// A new node trusts its configured seeds; any other node trusts the participating nodes.
     fn knows(&self, node: &NodeId) -> bool {
         match self.has_cluster() {
             true => self.snapshot.is_heard(node),
@@ -604,17 +604,16 @@ impl MembershipNode {
         }
     }
 
-    /// Whether a node has shown the token, or was a member: it is told how the cluster is, so that it can join.
+    /// Whether a node has shown the token, or was a member: it is sent the cluster's state, so that it can join.
     fn has_knocked(&self, node: &NodeId) -> bool {
         self.has_cluster() && self.snapshot.catalog.node(node).is_some()
     }
 
-    /// What is taken over of the rows of a node that takes no part: what it says of itself.
+    /// The rows accepted from a non-participating node: normally only its rows about itself.
     ///
-    /// All of them where this node may be the one that has missed something: by the rows the other one is a member under a
-    /// later change. It has shown the token. That is believed where the token alone makes it a member anyway, or where none
-    /// of those whom this node knows has spoken for a while. One that has left by what is known here is never believed to be
-    /// back: the members will say so.
+    /// All rows are accepted if this node may be the outdated one: they show the sender, which has presented the token, as a
+    /// member under a later change. That claim is trusted if the token alone would make it a member, or if all known nodes have
+    /// been silent for a while. A node known here to have left is never trusted to be back: the members will report that.
     fn rows_of_outsider(&self, from: &NodeId, incoming: Catalog) -> Catalog {
         let Snapshot {
             catalog, placement, ..
@@ -635,8 +634,8 @@ impl MembershipNode {
         }
     }
 
-    /// The catalog of a member in place of the one here, where nobody takes over what this node writes: of its own it keeps
-    /// what it says of itself. Merged rows would differ for ever by what the members do not believe. None: it is merged.
+    /// If the members do not accept this node's edits: a member's catalog to replace the local one, keeping only this node's rows
+    /// about itself. Merged catalogs would differ for ever in the rows that the members reject. None: merge as usual.
     fn yielded(&self, from: &NodeId, incoming: &Catalog, theirs: u64) -> Option<Catalog> {
         let Snapshot {
             catalog, placement, ..
@@ -646,9 +645,9 @@ impl MembershipNode {
         if self.snapshot.is_heard(me) || !is_of_member {
             return None;
         }
-        // An earlier change is taken where this node stays outside by it too: disks may have lost the later one, and the
-        // members take it from none but themselves. A catalog by which it takes part, under an earlier
-        // change or with less progress of the same one, may be out of date.
+        // An earlier change is accepted if this node is outside the cluster under it too: disks may have lost the later one, and
+        // the members accept it only from each other. A catalog in which this node takes part, under an earlier change or with
+        // less progress of the same one, may be out of date.
         if !incoming.has_later_change(catalog) && self.would_be_heard(incoming) {
             return None;
         }
@@ -658,14 +657,14 @@ impl MembershipNode {
         (is_whole && is_merged).then_some(yielded)
     }
 
-    /// Whether this node is heard by a catalog that it does not work by.
+    /// Whether this node's messages would be accepted under another catalog.
     fn would_be_heard(&self, catalog: &Catalog) -> bool {
         let placement = Arc::new(placement_of(catalog, &self.identity, None));
         let snapshot = Snapshot::of(catalog.clone(), placement, self.identity.facts.disk);
         snapshot.is_heard(&self.identity.me)
     }
 
-    /// Whether none of the others who take part has been heard for as long as an opinion counts.
+    /// Whether all other participating nodes have been silent for the lifetime of an opinion.
     fn is_cut_off(&self) -> bool {
         let now = self.now.monotonic;
         let is_lately = |at: Millis| now.since(at) <= OPINION_LIFE_MS;
@@ -738,7 +737,7 @@ impl MembershipNode {
             }
             self.adopt(catalog, effects);
             if !self.moved.is_empty() || !self.reports.is_empty() {
-                // A row of an earlier life of this node may have taken the place of what it has told since.
+                // A row from an earlier process of this node may have replaced the progress reported since.
                 let at = self.now.monotonic.after(PROGRESS_INTERVAL_MS);
                 self.timers.progress.get_or_insert(at);
             }
@@ -792,7 +791,7 @@ impl MembershipNode {
     }
 }
 
-/// Takes equally long wherever two secrets differ.
+/// Compares two secrets in a time that does not depend on where they differ.
 fn is_equal(ours: &[u8], theirs: &[u8]) -> bool {
     let differing = ours.iter().zip(theirs).fold(0, |sum, (a, b)| sum | (a ^ b));
     ours.len() == theirs.len() && differing == 0

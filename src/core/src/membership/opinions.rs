@@ -1,4 +1,4 @@
-//! Whom the nodes do not reach, each in its own opinion (Dynamo 4.8.3: there is no global view of failures).
+//! Each node's opinion of which peers are unreachable (Dynamo 4.8.3: there is no global view of failures).
 //!
 //! Opinions are exchanged with the gossip. Nothing about requests follows from them; only the policy that
 //! replaces a dead member asks whether several observers agree.
@@ -9,10 +9,10 @@ use crate::limits::{OPINION_LIFE_MS, SUSPECTS_MAX};
 use crate::names::{Millis, NodeId};
 use std::collections::BTreeMap;
 
-/// A node that somebody has not reached for so long, in milliseconds.
+/// A node that an observer cannot reach, and for how many milliseconds.
 pub type Suspicion = (NodeId, u64);
 
-/// What every node last said of the others.
+/// Each node's latest report of unreachable peers.
 #[derive(Debug, Default)]
 pub struct Opinions {
     by_observer: BTreeMap<NodeId, Opinion>,
@@ -25,7 +25,7 @@ struct Opinion {
 }
 
 impl Opinions {
-    /// Takes over what an observer says now in place of what it said before.
+    /// Replaces an observer's previous report.
     pub fn note(&mut self, observer: NodeId, mut suspects: Vec<Suspicion>, now: Millis) {
         suspects.truncate(SUSPECTS_MAX);
         let heard_at = now;
@@ -33,14 +33,14 @@ impl Opinions {
             .insert(observer, Opinion { heard_at, suspects });
     }
 
-    /// This process stood still for so long: what was said before is no older for it.
+    /// Handles a pause of this process: the pause does not age the reports.
     pub fn on_standstill(&mut self, late_ms: u64, now: Millis) {
         for opinion in self.by_observer.values_mut() {
             opinion.heard_at = opinion.heard_at.after(late_ms).min(now);
         }
     }
 
-    /// Who has not reached `node` for at least `window_ms`, as far as they still say so.
+    /// The observers that currently report `node` as unreachable for at least `window_ms`.
     pub fn observers(&self, node: &NodeId, window_ms: u64, now: Millis) -> Vec<&NodeId> {
         let agrees = |opinion: &Opinion| {
             let heard_ms = now.since(opinion.heard_at);
@@ -53,7 +53,7 @@ impl Opinions {
         agreeing.map(|(observer, _)| observer).collect()
     }
 
-    /// Everybody whom somebody still says not to reach: by whom, and for how many milliseconds by now.
+    /// All currently suspected nodes, each with its observers and the milliseconds without contact.
     pub fn all(&self, now: Millis) -> BTreeMap<NodeId, Vec<Suspicion>> {
         let mut all: BTreeMap<NodeId, Vec<Suspicion>> = BTreeMap::new();
         for (observer, opinion) in &self.by_observer {

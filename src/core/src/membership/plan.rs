@@ -1,8 +1,8 @@
-//! From a wish to a change: what the members would be, and what would have to move (Dynamo 4.8.1, 4.9).
+//! Plans a requested membership change: what the members would be, and what would have to move (Dynamo 4.8.1, 4.9).
 //!
-//! A plan is a pure function of the catalog, so it can be looked at before it is committed, on any node.
-//! Commits nothing. A plan over partitions that move names the change that it interrupts: what its maker had not heard of
-//! that one counts nevertheless (decision 0020).
+//! A plan is a pure function of the catalog, so it can be reviewed before it is committed, on any node. Commits nothing. A plan
+//! over partitions that move names the change that it interrupts: progress of that change counts even if the planner had not seen
+//! it (decision 0020).
 //!
 //! Invariant: one change at a time. While partitions move, only a change that helps them to end is planned:
 //! to cancel, or to give up a node that will not come back.
@@ -17,28 +17,28 @@ use crate::ring::member::{Member, MembersError, check_members};
 use crate::ring::placement::Placement;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What somebody wants done about the members.
+/// A requested membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wish {
     /// These nodes, which the cluster has heard of, become members.
     Join(BTreeSet<NodeId>),
-    /// A member gives away all that it holds, and then is none any more.
+    /// A member hands off all its data and then leaves the cluster.
     Leave(NodeId),
     /// A member is gone and will not come back: what it held is copied from the others.
     Remove(NodeId),
-    /// The same, and another node takes its place: one that has shown the token, or is on its way in already.
+    /// The same, and another node takes its place: one that has shown the token, or is already joining.
     Replace { gone: NodeId, new: NodeId },
-    /// A member takes another share, or stands in another zone; what is not named stays.
+    /// Changes a member's weight or zone. Unset fields stay unchanged.
     Resize {
         node: NodeId,
         weight: Option<u16>,
         zone: Option<String>,
     },
-    /// What has moved moves back, and the rest stays.
+    /// Moved partitions move back; the others stay.
     Cancel,
 }
 
-/// Why there is no such plan. Nothing was changed.
+/// Why planning failed. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
     #[error(
@@ -110,11 +110,11 @@ pub struct ChangePlan {
 pub struct NodeShare {
     pub before: usize,
     pub after: usize,
-    /// Of those after, the ones that it does not hold yet.
+    /// The replicas that the node holds after the change and does not hold yet.
     pub gained: usize,
 }
 
-/// Who asks, and when.
+/// The origin and time of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Requester {
     pub by: NodeId,
@@ -122,12 +122,12 @@ pub struct Requester {
     pub at_ms: u64,
     /// Fewer members than some bucket has copies are accepted.
     pub force: bool,
-    /// Whether a majority of those that `electorate` names has just been found to know nothing that the planner does not.
+    /// Whether a majority of the nodes that `electorate` names has just been found to know nothing that the planner does not.
     pub has_majority: bool,
 }
 
-/// Of whom a majority has to be asked before a wish is committed: the members before it, and those that were given up
-/// without one. A cancelled change goes back to the members before that.
+/// The nodes of which a majority must confirm a change: the members before it, and those that were given up without a majority. A
+/// cancelled change goes back to the members before that.
 pub fn electorate(last: &RingChange, wish: &Wish) -> BTreeSet<NodeId> {
     let members = match wish {
         Wish::Cancel => &last.members_before,
@@ -137,7 +137,7 @@ pub fn electorate(last: &RingChange, wish: &Wish) -> BTreeSet<NodeId> {
     members.chain(last.unproven.iter().cloned()).collect()
 }
 
-/// The plan that fulfils a wish, from where every partition is now.
+/// Plans the requested change, starting from the current placement.
 pub fn plan(
     catalog: &Catalog,
     placement: &Placement,
@@ -168,12 +168,12 @@ pub fn plan(
     }
     let mut unproven = last.unproven.clone();
     if let Wish::Remove(gone) | Wish::Replace { gone, .. } = wish
-        && !unproven.remove(gone) // Said a second time, it is the operator's word that its disk is gone.
+        && !unproven.remove(gone) // By a second removal the operator confirms that the disk is gone.
         && !asked.has_majority
     {
         unproven.insert(gone.clone());
     }
-    // Whoever is a member again is waited for again.
+    // A node that is a member again is waited for again.
     let is_out = |node: &NodeId| !members.iter().any(|member| member.id == *node);
     dead.retain(is_out);
     unproven.retain(is_out);
@@ -232,7 +232,7 @@ fn members_after(
     };
     let joining: Vec<&NodeId> = match wish {
         Wish::Join(nodes) => nodes.iter().collect(),
-        // It died on its way out: its share is copied from the others.
+        // The node died while leaving: its share is copied from the others.
         Wish::Remove(node) if has_left(node) && is_leaving(node) => Vec::new(),
         // It was given up without a majority, and the operator says so again.
         Wish::Remove(node) if has_left(node) && last.unproven.contains(node) => Vec::new(),
@@ -244,7 +244,7 @@ fn members_after(
             take(gone)?;
             match last.members.iter().any(|member| member.id == *new) {
                 true if new == gone => vec![new],
-                // It waits for the one that is gone, and takes over what that one would have given it from the others.
+                // The joining node waits for the dead one, and copies that node's data from the others instead.
                 true if last.is_joining(new) && !placement.is_settled() => Vec::new(),
                 true => {
                     let (gone, new) = (gone.clone(), new.clone());

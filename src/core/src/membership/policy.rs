@@ -1,10 +1,9 @@
-//! What happens to the members without a command, and who does it (Dynamo 4.8.1; assisted membership).
+//! Automatic membership changes, and the node that makes them (Dynamo 4.8.1; assisted membership).
 //!
-//! One node acts at a time: the first member by name that the others do not miss. Should two act at once,
-//! their catalogs merge and one change wins. Commits nothing itself.
+//! One node acts at a time: the first member by name that the others do not suspect. Should two act at once, their catalogs merge
+//! and one change wins. Commits nothing itself.
 //!
-//! Invariant: nothing happens while the policy is paused; nobody is given up by fewer than two observers, nor by
-//! a minority.
+//! Invariant: nothing happens while the policy is paused; no node is given up by fewer than two observers, nor by a minority.
 
 use super::opinions::Opinions;
 use super::plan::Wish;
@@ -19,15 +18,15 @@ use std::collections::BTreeSet;
 /// Fewer observers than this prove nothing: it may be their own link.
 const OBSERVERS_MIN: usize = 2;
 
-/// What a node knows when it looks whether something is to be done.
+/// The inputs of a policy decision.
 pub struct PolicyView<'a> {
     pub me: &'a NodeId,
     pub catalog: &'a Catalog,
     pub placement: &'a Placement,
     pub opinions: &'a Opinions,
-    /// Whom this node does not reach.
+    /// The peers that this node cannot reach.
     pub suspects: &'a BTreeSet<NodeId>,
-    /// Nodes that want to join and have been heard of for long enough, and lately.
+    /// Nodes that want to join, have been known for long enough, and were in contact recently.
     pub ready: &'a BTreeSet<NodeId>,
     pub now: Millis,
 }
@@ -54,7 +53,7 @@ impl PolicyView<'_> {
     }
 
     fn given_up(&self, change: &RingChange, policy: &MembershipPolicy) -> Option<NodeId> {
-        // A row may say less than an operator is allowed to.
+        // A row may hold a value below the minimum that an operator may set.
         let window_ms = policy.replace_after_ms?.max(REPLACE_AFTER_MS_MIN);
         let members = &change.members;
         let is_member = |id: &NodeId| members.iter().any(|member| member.id == *id);

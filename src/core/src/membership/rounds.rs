@@ -1,6 +1,6 @@
-//! What a membership node does by itself: rounds of gossip, the policy, the news of what has moved (Dynamo 4.8.1, 4.8.2).
+//! The periodic work of a membership node: gossip rounds, the policy, and progress reports (Dynamo 4.8.1, 4.8.2).
 //!
-//! Invariant: a tick sets every timer that has come to a later time.
+//! Invariant: a tick sets every timer that is due to a later time.
 
 use super::gossip::{Gossip, Reply};
 use super::node::MembershipNode;
@@ -31,7 +31,7 @@ impl MembershipNode {
         if self.timers.progress.is_some_and(|due| due <= at) {
             self.timers.progress = None;
             self.forget_closed_reports();
-            // Nobody takes it over from a node that takes no part; what lets it in sets the timer again.
+            // Edits of a non-participating node are not accepted; its admission sets the timer again.
             if self.check_heard().is_ok() {
                 self.tell_progress(effects);
                 self.tell_reports(effects);
@@ -50,7 +50,7 @@ impl MembershipNode {
         self.decide_proposals(effects);
     }
 
-    /// This process stood still for so long, and perhaps the whole cluster: whoever it has not heard meanwhile was not silent.
+    /// Handles a pause of this process, or perhaps of the whole cluster: the pause does not count as silence of its peers.
     fn on_standstill(&mut self, late_ms: u64) {
         let now = self.now.monotonic;
         self.opinions.on_standstill(late_ms, now);
@@ -92,7 +92,7 @@ impl MembershipNode {
         }
     }
 
-    /// Everybody worth talking to: who takes part, and who wants to.
+    /// The gossip targets: participating nodes and nodes that want to join.
     pub(super) fn others(&self) -> Vec<NodeId> {
         let Snapshot {
             catalog, placement, ..
@@ -136,7 +136,7 @@ impl MembershipNode {
         Gossip::Rows { rows, hash, reply }
     }
 
-    /// What has just been edited here goes to everybody at once; what gets lost comes with the next rounds.
+    /// Sends local edits to all nodes immediately; later rounds make up for lost messages.
     pub(super) fn tell_everybody(&self, subjects: &[Subject], effects: &mut Vec<MembershipEffect>) {
         let gossip = self.rows(Some(subjects), Reply::Difference); // Its bytes are shared by all copies.
         for to in self.others() {
@@ -145,7 +145,7 @@ impl MembershipNode {
         }
     }
 
-    /// Works by another catalog from now on.
+    /// Switches to another catalog.
     pub(super) fn adopt(&mut self, mut catalog: Catalog, effects: &mut Vec<MembershipEffect>) {
         let last = Arc::clone(&self.snapshot);
         let last = Some(&*last);
@@ -169,8 +169,8 @@ impl MembershipNode {
         }
     }
 
-    /// Whether this node works by a change that interrupts others, and has not said so yet. Until everybody has, it is
-    /// not certain where those have brought the partitions.
+    /// Whether this node has adopted a change that interrupts others, and has not reported that yet. Until all nodes have, it is
+    /// not certain where the interrupted changes left the partitions.
     pub(super) fn has_gone_on_unsaid(&self) -> bool {
         let Snapshot {
             catalog, placement, ..
@@ -186,7 +186,7 @@ impl MembershipNode {
         placement.undecided() > 0 && placement.nodes().contains(me) && !is_said
     }
 
-    /// Publishes it once everybody who takes part works by the placement of this node. Nobody goes back from there.
+    /// Publishes the agreement once all participating nodes use this node's placement. No node goes back to an earlier one.
     pub(super) fn note_agreement(&mut self, effects: &mut Vec<MembershipEffect>) {
         let Snapshot {
             placement, hash, ..
@@ -229,7 +229,7 @@ impl MembershipNode {
         };
         let mut drained = PartitionSet::none(partitions);
         let mut rows = Vec::new();
-        // What was moved for a change that has been overtaken is nothing to tell.
+        // Progress of a superseded change is not reported.
         self.moved.retain(|(moved_for, ..)| *moved_for == id);
         for (_, partition, stage) in self.moved.iter().copied() {
             is_news |= match stage {
@@ -259,7 +259,7 @@ impl MembershipNode {
         }
     }
 
-    /// What was told of transitions that are over is of no use any more.
+    /// Drops the reports of finished transitions.
     fn forget_closed_reports(&mut self) {
         let catalog = &self.snapshot.catalog;
         self.reports.retain(|(bucket, transition, _)| {
@@ -268,8 +268,8 @@ impl MembershipNode {
         });
     }
 
-    /// Says how far this node is with buckets whose N, R or W changed. No edit: it takes the place of none. What is said
-    /// is kept until the transition is over: rows of a member may have taken the place of those that said it.
+    /// Reports this node's progress with buckets whose N, R or W changed. A report is not an edit and overrides none. It is kept
+    /// until the transition ends, because a member's rows may replace the rows that carried it.
     fn tell_reports(&mut self, effects: &mut Vec<MembershipEffect>) {
         let mut catalog = Catalog::clone(&self.snapshot.catalog);
         let me = &self.identity.me;
@@ -314,7 +314,7 @@ impl MembershipNode {
         }
     }
 
-    /// Nodes that want to join, have been heard of for a while, and lately.
+    /// Nodes that want to join, have been known for long enough, and were in contact recently.
     fn ready(&mut self) -> BTreeSet<NodeId> {
         let now = self.now.monotonic;
         let catalog = &self.snapshot.catalog;

@@ -1,4 +1,4 @@
-//! What a membership node works by, what it answers, and what it wants done.
+//! The snapshots, results and effects of a membership node.
 //!
 //! Invariant: a placement follows from its catalog alone.
 
@@ -14,12 +14,12 @@ use crate::ring::placement::{Leavers, Placement};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What is to be done, in this order.
+/// An action for the shell; actions are performed in order.
 #[derive(Debug, Clone)]
 pub enum MembershipEffect {
     /// Store it, and sync, before what follows.
     Store(Vec<StoredItem>),
-    /// Services and shards work by this from now on.
+    /// Services and shards use this from now on.
     Publish(Arc<Snapshot>),
     /// Store, and sync, that the data folder is called this from now on: it is empty and starts over.
     Rename(DiskId),
@@ -29,15 +29,14 @@ pub enum MembershipEffect {
     },
     /// Something happened that an operator wants to know.
     Tell(String),
-    /// Another node, which may be nobody's member, said something that is not believed. It may say it as often as it likes,
-    /// so this is told at a bounded pace.
+    /// Input from another node, possibly not a member, was rejected. The node can repeat it at will, so logging is rate-limited.
     Stranger(String),
     /// A proposed change was committed, or not.
     Decided {
         id: ProposalId,
         outcome: Result<Box<ChangePlan>, CommitError>,
     },
-    /// The same, and somebody has to do something about it.
+    /// An event that requires action by an operator.
     Warn(String),
     /// An edit that was made here was overruled by one made at the same time elsewhere.
     Overruled(String),
@@ -45,7 +44,7 @@ pub enum MembershipEffect {
     Left,
 }
 
-/// Names a proposed change to who proposed it.
+/// Identifies a proposed change to its proposer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProposalId(pub u64);
 
@@ -54,7 +53,7 @@ pub struct ProposalId(pub u64);
 pub struct Snapshot {
     pub catalog: Arc<Catalog>,
     pub placement: Arc<Placement>,
-    /// Of the catalog.
+    /// The hash of the catalog.
     pub hash: u64,
     /// The data folder of this node.
     pub disk: DiskId,
@@ -84,14 +83,14 @@ pub struct TooEarly {
 }
 
 impl Snapshot {
-    /// The version of the protocol between nodes that everybody speaks who takes part: by it the cluster works.
+    /// The peer protocol version that all participating nodes support, and that the cluster uses.
     pub fn cluster_version(&self) -> u32 {
         let nodes = self.placement.nodes().iter();
         let versions = nodes.map(|node| self.speaks(node).max);
         versions.min().unwrap_or(PROTOCOL_MIN)
     }
 
-    /// The nodes that the change under way waits for, and how many partitions wait for each of them.
+    /// The nodes that the change in progress waits for, and how many partitions wait for each of them.
     pub fn awaited(&self) -> BTreeMap<&NodeId, usize> {
         let Self {
             catalog, placement, ..
@@ -100,7 +99,7 @@ impl Snapshot {
         for partition in placement.unsettled() {
             let nodes = match placement.is_decided(partition) {
                 true => placement.awaited(partition),
-                // Everybody has to say first how far the interrupted change had come with it.
+                // Every node must first report its progress in the interrupted change.
                 false => {
                     let has_said = |node: &NodeId| catalog.has_said(node, placement.change());
                     let nodes = placement.nodes().iter();
@@ -114,14 +113,14 @@ impl Snapshot {
         awaited
     }
 
-    /// How this node has left the cluster, if it has and still holds data of then.
+    /// How this node has left the cluster, if it has and still holds its old data.
     pub fn departed(&self, me: &NodeId) -> Option<&Departure> {
         self.catalog.departed(me, self.disk)
     }
 
-    /// Whether a node is heard in all that it says: it takes part in the cluster, or the last change of the members gave it
-    /// up and has not come to its end, or it has left and hands over what it holds. Neither a certificate nor the token nor
-    /// a row about it makes a node one of these; every other node is heard for joining alone (law 13).
+    /// Whether all messages of a node are accepted: it takes part in the cluster, or the last membership change gave it up and
+    /// has not come to its end, or it has left and hands over what it holds. Neither a certificate nor the token nor a row about
+    /// it makes a node one of these; every other node may only ask to join (law 13).
     pub fn is_heard(&self, node: &NodeId) -> bool {
         let placement = &self.placement;
         if placement.nodes().binary_search(node).is_ok() || placement.is_draining(node) {
@@ -136,13 +135,13 @@ impl Snapshot {
         !placement.has_departed(node) && named.any(|named| named == node)
     }
 
-    /// What a node has said that it speaks.
+    /// The protocol versions that a node has reported.
     pub fn speaks(&self, node: &NodeId) -> Speaks {
         let facts = self.catalog.node(node);
         facts.map_or_else(Speaks::default, |facts| facts.speaks)
     }
 
-    /// Whether everybody who takes part speaks a version; the error names who does not.
+    /// Checks that all participating nodes support a version; the error names those that do not.
     pub fn require(&self, what: &'static str, needed: u32) -> Result<(), TooEarly> {
         let nodes = self.placement.nodes().iter();
         let lacking = nodes.filter(|node| self.speaks(node).max < needed);
@@ -158,12 +157,12 @@ impl Snapshot {
     }
 }
 
-/// Who this node is, and how it gets in.
+/// This node's identity and its means of joining.
 #[derive(Debug, Clone)]
 pub struct NodeIdentity {
     pub me: NodeId,
     pub facts: NodeFacts,
-    /// The secret that admits nodes; none: nobody joins by itself here.
+    /// The secret that admits nodes; none: no node joins automatically here.
     pub token: Option<JoinToken>,
     pub partitions: Partitions,
 }
@@ -173,7 +172,7 @@ pub struct NodeIdentity {
 pub enum PartitionStage {
     Copied,
     Released,
-    /// Nothing is left of it that other nodes keep.
+    /// The shard has no misplaced replicas of it left.
     Drained,
 }
 
@@ -188,13 +187,13 @@ pub enum CommitError {
         "the next plan has the number {found}, not {expected}: look at it without `--commit`, and commit it by its number"
     )]
     Overtaken { expected: u64, found: u64 },
-    /// Nobody waits until a node that takes no part knows what has moved: its change could name an owner that has given
-    /// its copies away.
+    /// Members do not wait until a non-participating node knows what has moved: its change could name an owner that has given its
+    /// copies away.
     #[error(
         "{0} is not a member of the cluster, and may not know where everything is; ask a member"
     )]
     Outsider(NodeId),
-    /// The rest may be on the other side of a cut, and change the members there.
+    /// The rest may be on the other side of a network partition, and change the members there.
     #[error(
         "only {agreeing} of {of} nodes have confirmed that they know nothing newer, and {needed} are needed; bring the others back, or commit it with `force`: then deletes may come back, and no deleted key is reaped until the nodes that were given up are members again or are removed once more"
     )]
@@ -207,7 +206,7 @@ pub enum CommitError {
     Busy(usize),
 }
 
-/// Where everything is by a catalog; a newcomer without one holds everything, alone, and serves nothing.
+/// The placement that follows from a catalog; a newcomer without one holds everything, alone, and serves nothing.
 pub(super) fn placement_of(
     catalog: &Catalog,
     identity: &NodeIdentity,
@@ -228,7 +227,7 @@ pub(super) fn placement_of(
         true => placement,
         false => placement.owed_by(owing),
     };
-    // Whoever a change waits for is heard until it is over: it may have left by an earlier one that was taken back.
+    // A node that a change waits for is accepted until the change ends: it may have left by an earlier, cancelled change.
     let mut departed = leavers_of(catalog, identity);
     if !placement.is_settled() {
         departed.retain(|node| !placement.nodes().contains(node));
@@ -237,7 +236,7 @@ pub(super) fn placement_of(
     placement.with_leavers(Leavers { departed, draining })
 }
 
-/// Those whose messages are dropped by everybody; and this node, if its disk has departed.
+/// The nodes whose messages all nodes drop, including this node if its disk has departed.
 fn leavers_of(catalog: &Catalog, identity: &NodeIdentity) -> BTreeSet<NodeId> {
     let mut departed = catalog.departed_nodes();
     let (me, disk) = (&identity.me, identity.facts.disk);

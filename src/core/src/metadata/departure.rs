@@ -1,8 +1,8 @@
 //! Which disks have left the cluster: a node that left, was removed or was replaced is known by the disk that it had (4.8.1).
 //!
-//! Tombstones are removed once all members have vouched (law 9). A disk that took no part in that may hold what was deleted,
-//! so it must not bring anything in, whatever its node is called and whatever certificate it shows. Which disks those are,
-//! the catalog says (`catalog::departures`).
+//! Tombstones are removed once all members have attested them (law 9). A disk that took no part in that may hold what was
+//! deleted, so it must not bring anything in, whatever its node is called and whatever certificate it shows. The catalog lists
+//! those disks (`catalog::departures`).
 //!
 //! Invariant: a departure that is complete stays so.
 
@@ -10,7 +10,7 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::CHANGE_TEXT_BYTES_MAX;
 use std::fmt;
 
-/// Names the content of a data folder: drawn when the folder is created, and again when an empty one starts over.
+/// Identifies the content of a data folder: chosen at random when the folder is created, and again when an empty one starts over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct DiskId(pub u64);
 
@@ -23,13 +23,13 @@ impl fmt::Display for DiskId {
 /// How a disk left the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Departure {
-    /// It has handed over everything, or was given up; before, it is still heard, and no tombstone is removed.
+    /// It has handed over everything, or was given up; until then its messages are accepted, and no tombstone is removed.
     pub is_complete: bool,
     /// The change by which its node left.
     pub version: u64,
-    /// Wall clock of the node that committed it, milliseconds since 1970; for people.
+    /// Wall clock of the node that committed it, milliseconds since 1970; for display.
     pub at_ms: u64,
-    /// The change in words.
+    /// A description of the change.
     pub what: String,
 }
 

@@ -1,4 +1,4 @@
-//! What rows say of nodes: where they are found, and by which policy the members change.
+//! The catalog's facts about nodes: their addresses, and the membership policy.
 //!
 //! Invariant: facts that were decoded are within their bounds.
 
@@ -7,7 +7,7 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{ADDRESS_BYTES_MAX, REPLACE_AFTER_MS_MIN, WEIGHT_MAX, ZONE_BYTES_MAX};
 use bytes::Bytes;
 
-/// The versions of the protocol between nodes that a node speaks.
+/// The peer protocol versions that the node supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Speaks {
     pub min: u32,
@@ -23,7 +23,7 @@ pub const PROTOCOL_MAX: u32 = 4;
 pub const INSPECT_SINCE: u32 = 4;
 
 impl Default for Speaks {
-    /// Of a node that does not say.
+    /// The versions assumed for a node that reports none.
     fn default() -> Self {
         Self {
             min: PROTOCOL_MIN,
@@ -54,29 +54,29 @@ pub struct NodeFacts {
     pub peer_address: String,
     /// Where clients find it: `host:port`; empty if it does not say.
     pub client_address: String,
-    /// What it brings when it joins.
+    /// The weight with which it joins.
     pub weight: u16,
     pub zone: String,
     /// It has shown the token and waits to become a member.
     pub wants_to_join: bool,
     pub speaks: Speaks,
-    /// What its data folder is called; 0 if it does not say.
+    /// The id of the node's data folder; 0 if not reported.
     pub disk: DiskId,
 }
 
-/// How the members change by themselves.
+/// The policy for automatic membership changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembershipPolicy {
     /// Nodes that have shown the token become members without a command.
     pub auto_join: bool,
-    /// A member that several others have not reached for so long is replaced; none: never.
+    /// A member is replaced after several others have not reached it for this long; none: never.
     pub replace_after_ms: Option<u64>,
-    /// The stop button: nothing happens by itself, and nothing is moved.
+    /// Stops all automatic membership changes and all transfers.
     pub paused: bool,
 }
 
 impl Default for MembershipPolicy {
-    /// Whoever was given the token may join; nobody is replaced without a command (4.8.1: outages are transient).
+    /// Any node with the token may join; no member is replaced without a command (4.8.1: outages are transient).
     fn default() -> Self {
         Self {
             auto_join: true,
@@ -100,12 +100,12 @@ pub enum PolicyError {
 pub struct PolicyChange {
     pub auto_join: Option<bool>,
     pub paused: Option<bool>,
-    /// 0: nobody is replaced without a command.
+    /// 0: no member is replaced without a command.
     pub replace_after_ms: Option<u64>,
 }
 
 impl PolicyChange {
-    /// Whether a policy is as the change wants it.
+    /// Whether a policy already has the values of this change.
     pub fn is_in(&self, policy: &MembershipPolicy) -> bool {
         self.onto(policy) == *policy
     }
@@ -162,7 +162,7 @@ impl MembershipPolicy {
 }
 
 impl NodeFacts {
-    /// As they are told outside a row: what a later release says behind them is passed over.
+    /// Decodes facts sent outside a row, ignoring fields that a later release appends.
     pub fn decode_whole(bytes: Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let mut facts = Self::decode(&mut reader)?;
@@ -189,7 +189,7 @@ impl NodeFacts {
         }
     }
 
-    /// What was not said yet when rows had no lengths.
+    /// Decodes the fields added since rows have lengths.
     pub fn complete(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
         let mut version = || reader.number_max("a version of the protocol", u32::MAX as usize);
         let (min, max) = (version()? as u32, version()? as u32);

@@ -7,7 +7,7 @@
 
 use crate::codec::{DecodeError, Reader, Writer};
 
-/// What was found of a resolver, from the least to the most.
+/// The grade of a resolver, from lowest to highest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Grade {
     /// 0: the same question gets the same answer.
@@ -21,11 +21,11 @@ pub enum Grade {
 /// What a resolver may be used for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// A get shows what it makes of the siblings; nothing is stored.
+    /// A get shows its merge of the siblings; nothing is stored.
     View,
-    /// A put stores what it makes of the siblings.
+    /// A put stores its merge of the siblings.
     MergeOnPut,
-    /// Siblings are merged although nobody writes.
+    /// Siblings are merged without a client write.
     MergeInBackground,
 }
 
@@ -51,7 +51,7 @@ impl Grade {
         all.into_iter().find(|grade| grade.number() == number)
     }
 
-    /// What people call it.
+    /// The display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Deterministic => "deterministic",
@@ -67,14 +67,14 @@ pub struct Graded {
     pub grade: Grade,
     /// Lists of siblings that it was tried on.
     pub cases: u64,
-    /// Units of fuel of the call in the middle, and of the dearest.
+    /// The fuel of the median call and of the most expensive call.
     pub fuel_median: u64,
     pub fuel_most: u64,
     /// Why the grade is not higher, with the smallest counterexample; empty for the highest.
     pub finding: String,
 }
 
-/// Of a finding, so much is kept in the catalog; the whole of it is in the evidence.
+/// The bytes of a finding that the catalog keeps; the evidence has the full text.
 pub const FINDING_BYTES_MAX: usize = 1024;
 
 impl Graded {

@@ -1,10 +1,10 @@
-//! How a catalog lies on a disk: as a whole, and beside it the rows that were written since.
+//! The disk layout of a catalog: a full copy, and the rows written since.
 //!
-//! A small one is written as a whole with each edit. Of a large one only the rows that have changed are written, until they
-//! take as much as the whole; so what an edit writes does not grow with the catalog. Writes nothing itself.
+//! A small catalog is written as a whole with each edit. For a large one only the rows that have changed are written, until they
+//! are as large as the full copy; so what an edit writes does not grow with the catalog. Writes nothing itself.
 //!
-//! Invariant: the whole, merged with the rows beside it, is the catalog that was stored last. A row that was left behind by an
-//! earlier whole changes nothing: it has lost against the one in there, or is the same.
+//! Invariant: the full copy, merged with the separate rows, is the catalog that was stored last. A row left over from an earlier
+//! full copy changes nothing: it loses to the row in the current one, or equals it.
 
 use super::catalog::Catalog;
 use crate::codec::DecodeError;
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// Where the whole is.
+/// The key of the full copy.
 pub const WHOLE_KEY: &[u8] = b"m/catalog";
 /// Before the subject of each row.
 const ROW_PREFIX: &[u8] = b"m/row/";
@@ -23,22 +23,22 @@ const ROWS_END: &[u8] = b"m/row0";
 /// What is to be done under a key: a value to put there, or none to delete it.
 pub type StoredItem = (Bytes, Option<Bytes>);
 
-/// What lies on the disk, as far as it was written since the process started.
+/// The state on disk, as far as it was written since the process started.
 #[derive(Debug, Default)]
 pub struct CatalogJournal {
     whole_bytes: usize,
-    /// Keys of the rows beside the whole.
+    /// The keys of the separate rows.
     rows: BTreeSet<Bytes>,
     row_bytes: usize,
 }
 
 impl CatalogJournal {
-    /// Where rows may lie.
+    /// The key range of the separate rows.
     pub fn range() -> Range<Bytes> {
         Bytes::from_static(ROW_PREFIX)..Bytes::from_static(ROWS_END)
     }
 
-    /// The catalog that a disk holds: its whole, and the rows beside it.
+    /// Reads the catalog from its full copy and its separate rows.
     pub fn read(
         whole: Bytes,
         rows: impl IntoIterator<Item = (Bytes, Bytes)>,
@@ -53,12 +53,12 @@ impl CatalogJournal {
             journal.note(key, row.len());
             beside.add(&Catalog::decode(row)?);
         }
-        // What is too much together was never stored.
+        // A catalog that exceeds the bounds was never stored.
         let _ = catalog.merge(beside);
         Ok((journal, catalog))
     }
 
-    /// What has to be written where the catalog was `before`, and is `now`.
+    /// The writes that change the stored catalog from `before` to `now`.
     pub fn write(&mut self, before: &Catalog, now: &Catalog) -> Vec<StoredItem> {
         let written = now.written_since(before);
         let row_bytes = self.row_bytes + written.size_bytes();
@@ -79,12 +79,12 @@ impl CatalogJournal {
         items.map(|(key, row)| (key, Some(row))).collect()
     }
 
-    /// The next write is of the whole: rows have gone back, and those beside it would win over them.
+    /// Makes the next write a full copy: rows were reverted, and the stored separate rows would win over them.
     pub fn start_over(&mut self) {
         self.whole_bytes = 0;
     }
 
-    /// The same without any rows beside the whole, as earlier releases read it.
+    /// Writes a full copy without separate rows, the form that earlier releases read.
     pub fn write_whole(&mut self, now: &Catalog) -> Vec<StoredItem> {
         let whole = now.encode();
         self.whole_bytes = whole.len();
@@ -163,7 +163,7 @@ mod tests {
             catalog = next;
         }
         assert_eq!(disk.read().1, catalog);
-        // Small ones are written as a whole: so many bytes at most, whatever comes after.
+        // Small ones are written as a whole: this many bytes at most, whatever comes after.
         let large = written.split_off(catalog.buckets().count() / 2);
         let bytes: usize = large.iter().sum();
         let whole = catalog.size_bytes();

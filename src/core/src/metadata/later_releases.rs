@@ -1,8 +1,8 @@
-//! What becomes of rows that a later release wrote, and of those that an earlier one did: tests alone.
+//! Tests of rows written by later and earlier releases.
 //!
 //! Writes the bytes of other releases by hand.
 //!
-//! Invariant: nothing that this release does not know is changed by it.
+//! Invariant: this release does not change data that it does not understand.
 
 use super::catalog::Catalog;
 use super::departure::DiskId;

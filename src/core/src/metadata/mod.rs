@@ -1,7 +1,7 @@
-//! What every node knows of the whole cluster: its buckets, plugins, nodes, and the change of members that is
-//! under way (Dynamo 4.8.1).
+//! What every node knows of the whole cluster: its buckets, plugins, nodes, and the membership change that is in progress (Dynamo
+//! 4.8.1).
 //!
-//! Held by every node, merged with whatever a peer holds, with nobody in charge. Does not talk to anyone.
+//! Held by every node, merged with whatever a peer holds, without a leader. Does not send messages.
 //!
 //! Invariant: merging is commutative, associative and idempotent, so all nodes end with the same rows.
 

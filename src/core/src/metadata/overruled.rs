@@ -1,9 +1,8 @@
-//! Changes of the members that lost against others, and which of their nodes still hold what nobody else may have.
+//! Overruled membership changes, and which of their nodes may still hold the only copy of some data.
 //!
-//! Two sides of a cut may each change the members, and one of the changes wins (decision 0008). Whoever took part in the
-//! other one may hold acknowledged writes of its side alone, as a member or as a stranger: it hands them over before
-//! anything is called settled (law 13, decision 0020). Says nothing of nodes that have left by a change that came to its
-//! end.
+//! Two sides of a network partition may each change the members, and one of the changes wins (decision 0008). A node of the
+//! losing change, still a member or not, may hold writes that only its side acknowledged: it hands them over before anything is
+//! called settled (law 13, decision 0020). Says nothing of nodes that have left by a change that came to its end.
 //!
 //! Invariant: merging is commutative, associative and idempotent; what is handed over stays so.
 
@@ -13,18 +12,18 @@ use crate::names::NodeId;
 use crate::ring::change::{ChangeId, RingChange};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The latest changes that lost, by how many there were before them: whether each node has handed over all that it held.
+/// The latest changes that lost, by version: whether each node has handed over all that it held.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Overruled {
     changes: BTreeMap<(u64, ChangeId), BTreeMap<NodeId, bool>>,
 }
 
-/// A change names each node twice at most: as one that held something, and as one that was to.
+/// A change names each node twice at most: as an old owner and as a new owner.
 const NODES_MAX: usize = 2 * MEMBERS_MAX;
 
 impl Overruled {
-    /// Notes that one change lost against another. Nothing to do if the other one goes on from it, or knew better from
-    /// the start: the founding change has moved nothing.
+    /// Notes that one change lost against another. Does nothing if the winner descends from it, or if it is the first change: the
+    /// founding change has moved nothing.
     pub fn note(&mut self, lost: &RingChange, kept: &RingChange) {
         let id = lost.id();
         if lost.version <= 1 || id == kept.id() || goes_on_from(kept, lost.version, id) {
@@ -33,7 +32,7 @@ impl Overruled {
         let is_kept = |node: &NodeId| kept.members.iter().any(|member| member.id == *node);
         let had_been = |node: &NodeId| lost.members_before.iter().any(|m| m.id == *node);
         let members = lost.members.iter().map(|member| &member.id);
-        // Whoever was a member before and is none now has left, or was given up, by the change that is kept.
+        // A former member has left, or was given up, by the change that is kept.
         let nodes = members.filter(|node| is_kept(node) || !had_been(node));
         let nodes = nodes.filter(|node| !kept.dead.contains(*node));
         let known = self.changes.entry((lost.version, id)).or_default();
@@ -120,8 +119,8 @@ impl Overruled {
     }
 }
 
-/// Whether a change was made by somebody who knew the other one. Of one that is too long ago nothing is known, and it is
-/// taken for one that was gone on from, as it is in a cluster that never was cut in two.
+/// Whether a change descends from another. A change too old to be remembered is assumed to be an ancestor, as it is in a cluster
+/// that never had a network partition.
 fn goes_on_from(kept: &RingChange, version: u64, id: ChangeId) -> bool {
     if kept.ancestors.contains(&id) {
         return true;

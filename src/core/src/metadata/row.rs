@@ -1,9 +1,9 @@
-//! One row of the metadata: what it is about, which edit it is, and what it says.
+//! One row of the metadata: its subject, its edit and its fact.
 //!
-//! A later release may have rows that this one does not know, and may say more in those that it knows: both are kept as
-//! they are and passed on, so that nodes of two releases hold the same catalog.
+//! A later release may have rows that this one does not know, and may add fields in those that it knows: both are kept as they
+//! are and passed on, so that nodes of two releases hold the same catalog.
 //!
-//! Invariant: of two edits of one row every node keeps the same one; no clock is asked (law 3).
+//! Invariant: of two edits of one row every node keeps the same one; no clock is used (law 3).
 
 use super::departure::{Departure, DiskId};
 use super::facts::{MembershipPolicy, NodeFacts};
@@ -26,18 +26,18 @@ pub enum Subject {
     Bucket(BucketName),
     Plugin(Digest),
     Node(NodeId),
-    /// The change of members that is under way, or was the last.
+    /// The membership change that is in progress, or was the last.
     Change,
     /// How far a node is with its part of it.
     Progress(NodeId),
     Policy,
-    /// The changes of members that lost against others.
+    /// The membership changes that lost against others.
     Overruled,
-    /// The stop button; a row of its own, so that no edit of the policy made at the same time takes it back.
+    /// The pause flag; a row of its own, so that no edit of the policy made at the same time takes it back.
     Pause,
     /// A disk whose node has left the cluster.
     Departure(NodeId, DiskId),
-    /// Of a later release, in its bytes.
+    /// Raw bytes from a later release.
     Unknown(OwnedBytes),
 }
 
@@ -50,7 +50,7 @@ pub enum Fact {
         generation: u64,
     },
     Plugin(PluginFacts),
-    /// The plugin is removed, unless a bucket uses it all the same.
+    /// The plugin is removed, unless a bucket uses it anyway.
     RemovedPlugin(RemovedPlugin),
     Node(NodeFacts),
     Change(Box<RingChange>),
@@ -59,7 +59,7 @@ pub enum Fact {
     Overruled(Overruled),
     Pause(bool),
     Departure(Departure),
-    /// Of a later release, in its bytes.
+    /// Raw bytes from a later release.
     Unknown(OwnedBytes),
 }
 
@@ -73,9 +73,9 @@ pub struct PluginFacts {
     pub is_validator: bool,
     /// Laws that the author claims.
     pub laws: Vec<String>,
-    /// What the law check found; none for what only validates, and for what was uploaded before there was one.
+    /// The result of the law check; none for a plugin that only validates or was uploaded before law checks existed.
     pub graded: Option<Graded>,
-    /// Fuel of a call in a bucket that does not say how much it grants: by what calls took when it was uploaded.
+    /// The fuel of a call in a bucket without a fuel setting, based on the calls measured at upload.
     pub fuel: u64,
 }
 
@@ -83,7 +83,7 @@ pub struct PluginFacts {
 /// name, and a bucket that another node bound it to at the same time still has it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemovedPlugin {
-    /// Counts the removals of the cluster. The catalog does; nobody asks for it.
+    /// Counts the removals of the cluster. Set by the catalog, not by the caller.
     pub number: u64,
     pub facts: PluginFacts,
 }
@@ -100,14 +100,14 @@ pub struct Edit {
 pub struct Row {
     pub edit: Edit,
     pub fact: Fact,
-    /// What a later release says behind the fact.
+    /// Fields that a later release appends to the fact.
     pub more: OwnedBytes,
 }
 
 const TEXT_BYTES_MAX: usize = 256;
 const LAWS_MAX: usize = 16;
 
-/// Bits of the byte that held a plugin's roles alone; what a bit announces stands at the end.
+/// Flags in the byte that once held only a plugin's roles; flagged fields are encoded at the end.
 const TAG_RESOLVER: u8 = 1;
 const TAG_VALIDATOR: u8 = 2;
 const TAG_GRADED: u8 = 4;
@@ -118,19 +118,18 @@ impl Row {
         Self { edit, fact, more }
     }
 
-    /// Whether every node prefers this row to `other`. What was removed stays removed, whoever edits it elsewhere
-    /// meanwhile; only the next generation of its name takes its place.
+    /// Whether every node prefers this row to `other`. A removal wins over any concurrent edit; only the next generation of its
+    /// name takes its place.
     pub fn wins_over(&self, other: &Row) -> bool {
         let rank = |row: &Row| {
             let Edit { count, by } = row.edit.clone();
-            let holds = row.fact == Fact::Pause(true); // Of two edits at once the one that stops wins.
+            let holds = row.fact == Fact::Pause(true); // Of two concurrent edits, the pause wins.
             (row.fact.life(), count, holds, by, row.encode_fact())
         };
         rank(self) > rank(other)
     }
 
-    /// What every node makes of two rows of one subject: the one that wins, and of what only grows also what only the
-    /// other one says.
+    /// Merges two rows of one subject: the winning row, plus the grow-only data of the other.
     pub(super) fn united(&self, other: &Row) -> Row {
         let (mut winner, loser) = match other.wins_over(self) {
             true => (other.clone(), self),
@@ -157,7 +156,7 @@ impl Row {
         writer.finish()
     }
 
-    /// Each part behind its length, so that whoever does not know it can keep it.
+    /// Each part is length-prefixed, so that a release that does not know it can keep it.
     pub fn encode(&self, writer: &mut Writer) {
         writer.number(self.edit.count);
         writer.node(&self.edit.by);
@@ -268,7 +267,7 @@ impl Subject {
         writer.finish()
     }
 
-    /// What the bytes of one subject mean, be it to a later release.
+    /// Decodes a subject, including an unknown one from a later release.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes.clone());
         let subject = match Self::decode(&mut reader) {
@@ -302,8 +301,9 @@ impl Subject {
 }
 
 impl Fact {
-    /// Which generation it is about, and whether that is over. A change of the members counts those that a majority made:
-    /// what a minority made beside them is overruled, however often it was edited. A departure that is complete stays so.
+    /// The generation of the fact, and whether it has ended. For a membership change it is the number of changes committed by a
+    /// majority, so a minority's concurrent change is overruled, however often it was edited. A departure that is complete stays
+    /// so.
     fn life(&self) -> (u64, bool) {
         match self {
             Self::Change(change) => (change.mandates, false),
@@ -348,7 +348,7 @@ impl Fact {
                 facts.encode_more(writer);
             }
             Self::RemovedPlugin(removed) => {
-                writer.byte(b'x'); // A release before keeps it as it is, and has no such plugin.
+                writer.byte(b'x'); // An earlier release keeps it as it is, and has no such plugin.
                 writer.number(removed.number);
                 removed.facts.encode(writer);
                 removed.facts.encode_more(writer);
@@ -387,7 +387,7 @@ impl Fact {
         }
     }
 
-    /// What was added behind a fact since there are lengths.
+    /// Decodes the fields added since rows have lengths.
     fn complete(self, reader: &mut Reader) -> Result<Self, DecodeError> {
         match self {
             Self::Bucket(mut properties) => {
@@ -492,7 +492,7 @@ impl PluginFacts {
         })
     }
 
-    /// Of a plugin that does with the default the bytes are those of the releases before.
+    /// A plugin with the default fuel is encoded as in earlier releases.
     fn encode_more(&self, writer: &mut Writer) {
         if self.fuel != FUEL_DEFAULT {
             writer.number(self.fuel);

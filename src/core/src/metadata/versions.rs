@@ -1,6 +1,6 @@
-//! Finds a plugin by what people call it: `name@version`, a name, or the beginning of its digest.
+//! Finds a plugin by `name@version`, a name, or the beginning of its digest.
 //!
-//! Invariant: an answer is the only plugin that the words fit; of several, all are named.
+//! Invariant: a result is the only plugin that matches; if several match, the error names them all.
 
 use super::catalog::Catalog;
 use super::row::PluginFacts;
@@ -19,13 +19,12 @@ pub enum FindError {
 }
 
 impl Catalog {
-    /// The plugin that people call so.
+    /// Finds the plugin that matches a reference.
     pub fn find_plugin(&self, wanted: &str) -> Result<Digest, FindError> {
         find(wanted, self.plugins())
     }
 
-    /// The plugin that people call so and that may have merged something: also one that was removed since. To undo its
-    /// merges its code is not needed.
+    /// Finds a plugin that may have made merges, including a removed one. Undoing its merges does not need its code.
     pub fn find_merger(&self, wanted: &str) -> Result<Digest, FindError> {
         let removed = || {
             self.removals()

@@ -7,17 +7,17 @@ use crate::limits::GUEST_TEXT_BYTES_MAX;
 use crate::names::Digest;
 use bytes::Bytes;
 
-/// A resolver's word, not yet believed.
+/// A resolver's answer, not yet checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Resolution {
     Merged(Bytes),
     Deleted,
-    /// Place in the list of siblings that it was given.
+    /// Index in the list of siblings that it was given.
     Pick(u32),
     KeepSiblings(String),
 }
 
-/// A validator's word.
+/// A validator's verdict.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Judgement {
     Accepted,
@@ -32,7 +32,7 @@ pub enum Answer {
     Failed(GuestFailure),
 }
 
-/// Why a guest gave no usable answer. The siblings stay; the message goes to whoever asked.
+/// Why a guest gave no usable answer. The siblings stay; the message goes to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GuestFailure {
     #[error(
@@ -108,7 +108,7 @@ impl GuestFailure {
     }
 }
 
-/// A guest's own words, cut to what is shown to people.
+/// A guest's message, truncated for display.
 pub fn shown(text: &str) -> String {
     let mut end = text.len().min(GUEST_TEXT_BYTES_MAX);
     while !text.is_char_boundary(end) {

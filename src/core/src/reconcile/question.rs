@@ -25,7 +25,7 @@ pub enum Ask {
     Validate(Version),
 }
 
-/// What is live at this time, in canonical order: by value, content type, metadata, write time.
+/// The versions that are live at this time, in canonical order: by value, content type, metadata, write time.
 pub fn canonical_siblings(object: &Object, wall_ms: u64) -> Vec<Version> {
     canonical(object.live(wall_ms).cloned().collect())
 }
@@ -38,7 +38,7 @@ pub fn canonical(mut siblings: Vec<Version>) -> Vec<Version> {
     siblings
 }
 
-/// What a policy has to choose from: to one that only chooses, equal values are one.
+/// The candidates for a policy; if the policy only picks one, equal values count once.
 ///
 /// Where one is left nothing is to be merged, so that two owners that merge at once end with two equal dots and stop.
 pub fn distinct(object: &Object, policy: &Policy, wall_ms: u64) -> Vec<Version> {

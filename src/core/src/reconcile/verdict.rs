@@ -1,4 +1,4 @@
-//! What is believed of a resolver's answer, and the built-in policy.
+//! Checks a resolver's answer, and implements the built-in policy.
 //!
 //! Dynamo 4.4 and 6 (semantic reconciliation, timestamp-based reconciliation). Pure: runs no guest.
 //!
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// What a reader is shown, or a merge on put stores, for a list of siblings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// One version stands for all.
+    /// One version represents all siblings.
     One { version: Version, fuel: u64 },
     /// The siblings stay, for this reason.
     Siblings { reason: String },
@@ -23,8 +23,8 @@ pub enum Verdict {
 
 /// The latest write time wins; equal times go to the greatest in canonical order.
 ///
-/// A time that lies more than `CLOCK_SKEW_MS_MAX` ahead of `wall_ms` is not believed: it loses to every time
-/// that is, so that one node's wrong clock does not decide for hours (law 3).
+/// A time that lies more than `CLOCK_SKEW_MS_MAX` ahead of `wall_ms` is not trusted: it loses to every trusted time, so that one
+/// node's wrong clock does not decide for hours (law 3).
 pub fn last_write_wins(siblings: &[Version], wall_ms: u64) -> Option<Version> {
     let rank = |version: &Version| {
         let is_believed = version.written_at_ms <= wall_ms.saturating_add(CLOCK_SKEW_MS_MAX);
@@ -85,7 +85,7 @@ pub fn believe(
     Verdict::One { version, fuel }
 }
 
-/// What a resolver may answer with: the bucket's limit, and not much more than it was given.
+/// The maximum size of a resolver's answer: the bucket's limit, and not much more than it was given.
 pub fn output_bytes_max(siblings: &[Version], value_bytes_max: usize) -> usize {
     let given: usize = siblings
         .iter()

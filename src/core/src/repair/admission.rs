@@ -1,14 +1,14 @@
-//! How much background work there may be, told by how long clients wait (Dynamo 6.5).
+//! Adapts the rate of background work to the latency of client requests (Dynamo 6.5).
 //!
-//! As in the paper: the 99th percentile of the last 60 seconds against a threshold. Beside it stands the last full
-//! second, since a closed loop of slow requests weighs little in a minute of fast ones. Above the threshold the
-//! rate is halved each second, below it grows by a sixteenth of its ceiling. A second in which nobody asks is a good
-//! one whatever was before: nobody is hurt by what is done in it.
+//! As in the paper: the 99th percentile of the last 60 seconds against a threshold. The last full second is also checked, since a
+//! closed loop of slow requests weighs little in a minute of fast ones. Above the threshold the rate is halved each second, below
+//! it grows by a sixteenth of its ceiling. A second without requests always counts as good, since work done in it delays no
+//! client.
 //!
 //! Every kind of work gets its share: a kind that was refused comes before those that ask later.
 //!
-//! Invariant: the rate stays between its floor and its ceiling, so work goes on, however bad things are, and no kind
-//! of it waits for more than one item of each other kind.
+//! Invariant: the rate stays between its floor and its ceiling, so work goes on, under any load, and no kind of it waits for more
+//! than one item of each other kind.
 
 use crate::limits::{
     BACKGROUND_RATE_MAX, BACKGROUND_RATE_MIN, FOREGROUND_P99_MS_DEFAULT, FOREGROUND_WINDOW_S,
@@ -77,12 +77,12 @@ impl Second {
 }
 
 impl Admission {
-    /// Clients whose wait exceeds this are hurt.
+    /// Sets the latency above which a request counts as slow.
     pub fn set_threshold_ms(&mut self, threshold_ms: u64) {
         self.threshold_ms = threshold_ms;
     }
 
-    /// A client was answered after so long.
+    /// Records the latency of a client request.
     pub fn on_latency(&mut self, now: Millis, latency_ms: u64) {
         self.advance(now);
         self.current.requests += 1;
@@ -94,12 +94,12 @@ impl Admission {
         self.permit_heavy(now, work, 1)
     }
 
-    /// The same for one thing that costs as much as so many items: what comes after it waits the longer, but never for
-    /// more than a sixteenth of a second's work, or at the floor the light would wait for the heavy.
+    /// The same for work that costs several items. Later work waits longer, but at most for a sixteenth of a second's work;
+    /// otherwise light work would wait for heavy work at the minimum rate.
     pub fn permit_heavy(&mut self, now: Millis, work: WorkKind, items: i64) -> bool {
         self.advance(now);
         let place = self.turns.iter().position(|(waiting, _)| *waiting == work);
-        // Those whose turn is before get theirs as well.
+        // Kinds that are earlier in the queue get their items too.
         let before = place.unwrap_or(self.turns.len());
         let needed = 1_000 * (1 + i64::try_from(before).unwrap_or(i64::MAX / 1_000 - 1));
         let is_permitted = self.saved >= needed;
@@ -126,8 +126,8 @@ impl Admission {
         i64::try_from((self.rate * 1_000 / 16).max(1_000)).unwrap_or(i64::MAX)
     }
 
-    /// When an item will be permitted, if nothing changes. Where there is one, and it is kept for another kind of work,
-    /// when that has had its turn.
+    /// When an item will be permitted, if nothing changes. If one is available but reserved for another kind of work: after that
+    /// kind's turn.
     pub fn next_permit_at(&mut self, now: Millis) -> Millis {
         self.advance(now);
         let missing = u64::try_from(1_000 - self.saved).unwrap_or(0);

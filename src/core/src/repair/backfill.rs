@@ -1,10 +1,10 @@
-//! What this node copies because N, R or W of a bucket changed, and what it says of that (Dynamo 4.7; decision 0028).
+//! Copies data to this node after N, R or W of a bucket changed, and reports the progress (Dynamo 4.7; decision 0028).
 //!
-//! First it says that it works by the new settings, once nothing is under way that it coordinated by earlier ones. When
-//! everybody has said so, all that was acknowledged before is on disks that can be asked for it, and this node takes from
-//! each other replica what it lacks. Begins again where the owners change meanwhile.
+//! First the node reports that it uses the new settings, once nothing that it coordinated under earlier ones is in flight. When
+//! all nodes have reported that, all earlier acknowledged writes are on disks that can be queried, and this node fetches what it
+//! lacks from each other replica. Restarts if the owners change meanwhile.
 //!
-//! Invariant: "complete" is said only after a pass over all replicas that began when everybody had adopted the settings.
+//! Invariant: "complete" is reported only after a pass over all replicas that began when every node had adopted the settings.
 
 use super::difference::Mode;
 use super::exchange::Job;
@@ -27,7 +27,7 @@ struct Open {
     is_adopted_by_all: bool,
 }
 
-/// One comparison with everybody.
+/// One comparison with every other replica.
 #[derive(Debug)]
 struct Pass {
     change: ChangeId,
@@ -46,7 +46,7 @@ pub struct Backfill {
     is_paused: bool,
 }
 
-/// What a shard says of a transition.
+/// A shard's report on a transition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reported {
     pub bucket: BucketName,
@@ -55,8 +55,8 @@ pub struct Reported {
 }
 
 impl Backfill {
-    /// Takes up the transitions that are open now; so many request ids have been drawn. True: the owners are others, and what
-    /// runs serves no purpose any more.
+    /// Updates the open transitions, given the number of request ids issued. True: the owners changed, so running work is
+    /// obsolete.
     pub fn look(
         &mut self,
         outlook: TransferView<'_>,
@@ -106,8 +106,8 @@ impl Backfill {
         self.open.values().any(|open| open.reported.is_none())
     }
 
-    /// The transitions that this shard has adopted; `oldest` is the first request id of a write that is under way. Each is told
-    /// once.
+    /// The transitions that this shard has adopted; `oldest` is the first request id of a write that is in progress. Each is
+    /// returned once.
     pub fn take_adopted(&mut self, oldest: Option<u64>) -> Vec<Reported> {
         let mut adopted = Vec::new();
         for (transition, open) in &mut self.open {
@@ -124,7 +124,7 @@ impl Backfill {
         adopted
     }
 
-    /// Begins a pass if there is something to copy and everybody stands still.
+    /// Begins a pass if there is something to copy and the placement is settled.
     pub fn begin(&mut self, outlook: TransferView<'_>) {
         if self.open.is_empty() || self.pass.is_some() || !outlook.placement.is_settled() {
             return;
@@ -170,7 +170,7 @@ impl Backfill {
         }
     }
 
-    /// What is complete with the end of a pass. Each is told once.
+    /// What is complete with the end of a pass. Each is returned once.
     pub fn take_complete(&mut self) -> Vec<Reported> {
         let is_over = |pass: &mut Pass| pass.jobs.is_empty() && pass.running == 0;
         let Some(pass) = self.pass.take_if(is_over) else {

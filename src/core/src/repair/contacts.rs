@@ -1,8 +1,8 @@
-//! Which peers this shard has a connection to, as far as it was told, and which it has not met since it started.
+//! Tracks which peers this shard is connected to, and which it has had no contact with since it started.
 //!
-//! Dynamo 4.8.3. A process that has just started has met nobody, so that a peer does not answer yet says nothing about
-//! the peer. Until a peer is met, or has been waited for long enough, a node that stands in for it and knows nothing of a
-//! key is no evidence that the key does not exist. Knows nothing of keys, and asks nobody: the shell dials.
+//! Dynamo 4.8.3. Just after the start, a peer's silence says nothing about the peer. Until the first contact or a timeout, an
+//! empty answer from its fallback is no evidence that a key does not exist. Knows nothing of keys and sends nothing: the shell
+//! connects.
 //!
 //! Invariant: a peer is awaited once in the life of a process, and for no longer than `await_ms`.
 
@@ -12,18 +12,17 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The peers that are not simply connected.
 #[derive(Debug, Default)]
 pub struct Contacts {
-    /// 0: nobody is awaited.
+    /// 0: no peer is awaited.
     await_ms: u64,
-    /// Everybody who was ever named.
+    /// All peers that were ever listed.
     named: BTreeSet<NodeId>,
-    /// Not met yet; until when each is awaited.
+    /// Peers without contact so far, and until when each is awaited.
     awaited: BTreeMap<NodeId, Millis>,
     /// Their connection broke, or could not be made.
     unconnected: BTreeSet<NodeId>,
-    /// Whoever has a connection, whether it takes part yet or not: a node that joins is connected before it is named. As many
-    /// as the shell has links.
+    /// All connected peers, participating or not: a joining node connects before it is listed. Bounded by the shell's links.
     connected: BTreeSet<NodeId>,
-    /// Met since this was last asked for.
+    /// Peers first contacted since this list was last taken.
     newly_met: Vec<NodeId>,
 }
 
@@ -33,7 +32,7 @@ impl Contacts {
         self.await_ms = await_ms;
     }
 
-    /// These nodes take part; who did and does not any more is forgotten.
+    /// Sets the participating nodes, and forgets former ones.
     pub fn on_nodes(&mut self, me: &NodeId, nodes: &[NodeId], now: Millis) {
         self.named.retain(|node| nodes.contains(node));
         self.awaited.retain(|node, _| nodes.contains(node));
@@ -89,7 +88,7 @@ impl Contacts {
         self.awaited.values().min().copied()
     }
 
-    /// Whether this process has not met a peer yet, and still waits for it.
+    /// Whether this process still waits for its first contact with a peer.
     pub fn is_awaited(&self, peer: &NodeId) -> bool {
         self.awaited.contains_key(peer)
     }

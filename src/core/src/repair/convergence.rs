@@ -1,9 +1,9 @@
-//! Which keys are in conflict here, and which of them is merged next although nobody reads it (Dynamo 4.4, 6.5).
+//! Tracks the local keys in conflict, and schedules their background merges (Dynamo 4.4, 6.5).
 //!
-//! Fed by every write of this node's copies, and once after the start by a walk over what is stored. Merges nothing and
-//! knows no policy: whoever carries it out says what came of a key.
+//! Fed by every write of this node's copies, and once after the start by a walk over what is stored. Merges nothing and knows no
+//! policy: the caller reports the result for each key.
 //!
-//! Invariant: a key that nobody writes is tried ever more rarely, and one that is no conflict any more not at all.
+//! Invariant: a key without writes is retried at growing intervals, and a key that is no longer in conflict is not retried.
 
 use crate::limits::{
     CONFLICTS_KNOWN_MAX, CONVERGE_QUIET_MS_DEFAULT, CONVERGE_RETRY_MS, CONVERGE_RETRY_MS_MAX,
@@ -15,23 +15,23 @@ use crate::replica::key_table::KeyTable;
 use crate::ring::partition::PartitionId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// How background merges have fared since the process started.
+/// Statistics of background merges since the process started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Converged {
-    /// Keys of this node's copies in which several values stand, as far as they are known.
+    /// The known local keys that have several values.
     pub open: u64,
     /// Merges that were stored.
     pub merged: u64,
-    /// Tries that came to nothing: the plugin failed or kept the siblings, or the key had changed.
+    /// Attempts that stored nothing: the plugin failed or kept the siblings, or the key had changed.
     pub failed: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// To be looked at then.
+    /// To be checked at this time.
     Due(Millis),
     UnderWay,
-    /// Its bucket merges nothing: until the buckets are others.
+    /// Its bucket does not merge; parked until the bucket table changes.
     Parked,
 }
 
@@ -49,7 +49,7 @@ pub struct Convergence {
     known: KeyTable<Conflict>,
     due: BTreeSet<(Millis, Key)>,
     under_way: usize,
-    /// Partitions that the walk has still to come by, and how far it is in the first.
+    /// Partitions still to be scanned, and the position in the first.
     walk: VecDeque<PartitionId>,
     after: Option<Key>,
     /// More conflicts than there is room for: another walk finds the rest.
@@ -101,7 +101,7 @@ impl Convergence {
         counts
     }
 
-    /// A copy has changed, and so many values stand in it now.
+    /// Records the number of values in a replica that changed.
     pub fn note(&mut self, now: Millis, key: &Key, values: usize) {
         if values < 2 {
             if !self.known.is_empty() {
@@ -116,7 +116,7 @@ impl Convergence {
         self.put(key.clone(), now.after(self.quiet_ms), 0);
     }
 
-    /// The buckets, or the rules, are others: everything is looked at again.
+    /// Reschedules all keys after the buckets or the rules have changed.
     pub fn rearm(&mut self, now: Millis) {
         let at = now.after(self.quiet_ms);
         let waiting = self.known.iter_mut();
@@ -151,7 +151,7 @@ impl Convergence {
         self.held_until = until;
     }
 
-    /// A key whose time has come, which is under way from now on.
+    /// Returns a key that is due, and marks it as in progress.
     pub fn next(&mut self, now: Millis) -> Option<Key> {
         if self.wakes_at()? > now {
             return None;
@@ -164,7 +164,7 @@ impl Convergence {
         Some(key)
     }
 
-    /// Somebody else is to merge it, as things are: it is looked at again later.
+    /// Another node is currently responsible for the merge; the key is checked again later.
     pub fn leave(&mut self, now: Millis, key: &Key) {
         if self.forget(key) {
             let pause_ms = self.quiet_ms.max(CONVERGE_RETRY_MS);
@@ -181,17 +181,17 @@ impl Convergence {
         }
     }
 
-    /// It is no conflict: what stands there says one thing.
+    /// Drops a key that has only one distinct value.
     pub fn drop(&mut self, key: &Key) {
         self.forget(key);
     }
 
-    /// A merge was stored. `note` says what stands there now.
+    /// A merge was stored. `note` reports the new state.
     pub fn on_merged(&mut self) {
         self.merged += 1;
     }
 
-    /// It came to nothing; the next try is further away.
+    /// The merge stored nothing; the retry delay grows.
     pub fn on_failed(&mut self, now: Millis, key: &Key) {
         let is_under_way = |conflict: &Conflict| conflict.state == State::UnderWay;
         let Some(conflict) = self.known.get(key).copied().filter(is_under_way) else {
@@ -211,7 +211,7 @@ impl Convergence {
         self.is_overfull = false;
     }
 
-    /// Whether there is room again for conflicts that were passed over.
+    /// Whether there is room again for conflicts that were skipped.
     pub fn wants_walk(&self) -> bool {
         self.is_overfull && self.walk.is_empty() && self.known.is_half_empty()
     }
@@ -222,7 +222,7 @@ impl Convergence {
         Some((partition, self.after.clone()))
     }
 
-    /// What the walk has found where `place` said.
+    /// Handles the scan result for the position that `place` returned.
     pub fn on_walked(&mut self, now: Millis, found: ConflictPage) {
         for key in found.keys {
             if self.known.is_full() {
@@ -239,7 +239,7 @@ impl Convergence {
         }
     }
 
-    /// When a key is due; none as long as enough are under way.
+    /// When a key is due; none as long as enough are in progress.
     pub fn wakes_at(&self) -> Option<Millis> {
         match self.quiet_ms == 0 || self.under_way >= CONVERGE_WINDOW {
             true => None,

@@ -1,8 +1,8 @@
-//! Who can be reached, in this shard's own opinion (Dynamo 4.8.3).
+//! The failure detector: this shard's local view of which peers are reachable (Dynamo 4.8.3).
 //!
-//! Purely local and driven by traffic: while everybody answers, nobody is asked. What is not answered makes a
-//! peer suspected, a suspected one is probed, and one that shows nothing for a while is down until it answers
-//! a probe. Tells nobody: joins and leaves are explicit, so no common view is needed.
+//! Purely local and driven by traffic: while all peers answer, none is probed. An unanswered request makes a peer suspected, a
+//! suspected peer is probed, and one that stays silent is down until it answers a probe. Notifies no other node: joins and leaves
+//! are explicit, so no common view is needed.
 //!
 //! Invariant: a peer is up again only after a full round trip, so a link that works one way does not flap.
 
@@ -10,7 +10,7 @@ use crate::limits::STANDSTILL_MS;
 use crate::names::{Millis, NodeId};
 use std::collections::BTreeMap;
 
-/// One peer that is not simply up.
+/// A peer that is suspected or down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Doubt {
     /// Since when nothing came back.
@@ -20,7 +20,7 @@ struct Doubt {
     probed_at: Option<Millis>,
 }
 
-/// What the passing of time leads to.
+/// The result of a timer tick.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Turn {
     /// To be probed now.
@@ -46,19 +46,19 @@ impl Detector {
         }
     }
 
-    /// New times, from the next doubt on.
+    /// Sets the timeouts, effective from the next suspicion.
     pub fn set(&mut self, suspect_ms: u64, probe_ms: u64) {
         self.suspect_ms = suspect_ms;
         self.probe_ms = probe_ms;
     }
 
-    /// A peer answered something that was asked of it. Says whether it was down until now.
+    /// A peer answered something that was asked of it. Returns whether it was down until now.
     pub fn on_answer(&mut self, peer: &NodeId) -> bool {
         let doubt = self.doubts.remove(peer);
         doubt.is_some_and(|doubt| doubt.is_down)
     }
 
-    /// Something that was asked of a peer got nowhere, or was not answered in time.
+    /// A request to a peer was undeliverable or timed out.
     pub fn on_silence(&mut self, peer: &NodeId, now: Millis) {
         self.doubts.entry(peer.clone()).or_insert(Doubt {
             since: now,
@@ -109,7 +109,7 @@ impl Detector {
         times.min()
     }
 
-    /// Time has passed. While this process stood still nobody was silent towards it, so that time is nobody's.
+    /// Handles a timer tick. A pause of this process does not count as silence of its peers.
     pub fn on_time(&mut self, now: Millis) -> Turn {
         let late_ms = self.next_at().map_or(0, |due| now.since(due));
         if late_ms > STANDSTILL_MS {

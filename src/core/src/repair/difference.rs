@@ -1,6 +1,6 @@
 //! Two lists of keys and fingerprints, and what has to move between them (Dynamo 4.7).
 //!
-//! Invariant: a key that both sides hold alike is not named.
+//! Invariant: a key that is equal on both sides is not listed.
 
 use crate::names::Key;
 use crate::replica::layout::order;

@@ -1,9 +1,9 @@
-//! One request with one peer about one partition: from the roots down to the records that differ (Dynamo 4.7).
+//! One exchange with one peer about one partition: from the roots down to the records that differ (Dynamo 4.7).
 //!
-//! Knows what to ask next and what an answer means. Sends, reads and writes nothing. Only keys that differ move,
-//! so an exchange that was broken off is gone on with by starting it again.
+//! Knows what to ask next and what an answer means. Sends, reads and writes nothing. Only keys that differ move, so an
+//! interrupted exchange resumes by starting again.
 //!
-//! Invariant: it ends: every answer brings it on, and without one for `EXCHANGE_STALL_MS` it has failed (law 12).
+//! Invariant: an exchange ends: every answer advances it, and without one for `EXCHANGE_STALL_MS` it has failed (law 12).
 
 use super::difference::{KeyRepair, Mode, differences, up_to};
 use super::hash_tree::{LeafSet, Tree};
@@ -14,7 +14,7 @@ use crate::replica::listing::Slice;
 use crate::ring::partition::PartitionId;
 use std::collections::VecDeque;
 
-/// Whom to compare with, about what, and which way records move.
+/// The peer to compare with, the data to compare, and the direction in which records move.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Job {
     pub partition: PartitionId,
@@ -32,7 +32,7 @@ pub enum ExchangeStep {
     Grow,
     /// Put this question to the peer; the answer goes to `on_answer`.
     Ask(TreeQuery),
-    /// List the own keys behind this one; they go to `on_slice`.
+    /// List the local keys after this one; they go to `on_slice`.
     List(Option<Key>),
     /// Move this key, if background work may; then `on_begun`, or `put_back`.
     Move(Key, KeyRepair),
@@ -41,7 +41,7 @@ pub enum ExchangeStep {
     End(Result<(), ExchangeError>),
 }
 
-/// Why an exchange ended before it was through.
+/// Why an exchange ended early.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ExchangeError {
     #[error("the peer cannot be reached")]
@@ -60,9 +60,9 @@ pub enum ExchangeError {
 enum Stage {
     Root,
     Leaves,
-    /// Lists the own keys behind this one.
+    /// Lists the local keys after this one.
     List(Option<Key>),
-    /// Compares them with the peer's; behind `after`, up to `upto`, where nothing is the end of the partition.
+    /// Compares them with the peer's; after `after`, up to `upto`, where none means the end of the partition.
     Keys {
         mine: Vec<(Key, u128)>,
         after: Option<Key>,
@@ -80,7 +80,7 @@ enum Stage {
 pub struct Exchange {
     pub job: Job,
     stage: Stage,
-    /// A question of the stage is on its way.
+    /// A question of the stage is in flight.
     is_waiting: bool,
     not_before: Millis,
     deadline: Millis,
@@ -210,7 +210,7 @@ impl Exchange {
         }
     }
 
-    /// All keys are through; a new owner's disk has the last word.
+    /// All keys are done; a new owner must still confirm that they are on its disk.
     fn finish(&mut self) {
         if self.failed > 0 {
             let (failed, reason) = (self.failed, self.reason.clone());
@@ -242,7 +242,7 @@ impl Exchange {
             return self.end(Err(refused(refusal)));
         }
         match &answer {
-            // A peer that does not get on with its tree is one that does not answer.
+            // A peer that makes no progress on its tree counts as not answering.
             TreeAnswer::Building { records } if *records <= self.peer_records => {}
             _ => self.on_progress(now),
         }
@@ -283,7 +283,7 @@ impl Exchange {
         }
     }
 
-    /// The own keys behind `after`; only those of the job's number of copies.
+    /// The local keys after `after`; only those of the job's number of copies.
     pub fn on_slice(
         &mut self,
         now: Millis,
@@ -306,14 +306,14 @@ impl Exchange {
         self.end(Err(ExchangeError::Storage(reason)));
     }
 
-    /// A key is on its way, with so many bytes.
+    /// A key is in flight, with this many bytes.
     pub fn on_begun(&mut self, now: Millis, bytes: usize) {
         self.on_progress(now);
         self.in_flight += 1;
         self.bytes_in_flight += bytes;
     }
 
-    /// It is this node that holds back; the peer is not to blame, unless it has something to answer.
+    /// This node is throttled; the delay counts against the peer only if a reply is outstanding.
     pub fn on_held(&mut self, now: Millis) {
         if self.in_flight == 0 {
             self.on_progress(now);
@@ -326,7 +326,7 @@ impl Exchange {
         self.todo.push_front((key, need));
     }
 
-    /// A key that was on its way is through.
+    /// The transfer of a key has finished.
     pub fn on_moved(&mut self, now: Millis, bytes: usize, is_changed: bool) {
         self.on_progress(now);
         self.in_flight = self.in_flight.saturating_sub(1);
@@ -334,7 +334,7 @@ impl Exchange {
         self.repaired += u64::from(is_changed);
     }
 
-    /// A key that was on its way could not be moved.
+    /// The transfer of a key has failed.
     pub fn on_not_moved(&mut self, bytes: usize, refusal: TreeRefusal) {
         self.in_flight = self.in_flight.saturating_sub(1);
         self.bytes_in_flight = self.bytes_in_flight.saturating_sub(bytes);

@@ -1,8 +1,8 @@
 //! A hash tree over the records of one partition, in buckets that keep the same number of copies (Dynamo 4.7).
 //!
-//! Two levels: a root over 256 leaves, each the sum of its records' fingerprints. A sum can be kept with each
-//! write, in any order, without looking at the other records. Two nodes that keep a partition share exactly the
-//! buckets of equal N, hence a tree for each N.
+//! Two levels: a root over 256 leaves, each the sum of its records' fingerprints. A sum can be updated with each write, in any
+//! order, without looking at the other records. Two nodes that keep a partition share exactly the buckets of equal N, hence a
+//! tree for each N.
 //!
 //! Invariant: the tree depends on the records alone, never on the order in which they came.
 
@@ -20,7 +20,7 @@ pub type Leaves = [u128; TREE_LEAVES];
 pub struct Tree {
     leaves: Box<Leaves>,
     records: u64,
-    /// As of the last write, once somebody has asked: idle nodes compare little else.
+    /// Computed on demand and cached until the next write: idle nodes compare little else.
     root: Cell<Option<u128>>,
 }
 

@@ -1,4 +1,4 @@
-//! The hash trees of a shard: built by looking at what is stored, then kept with each write (Dynamo 4.7).
+//! The hash trees of a shard: built by scanning the storage, then updated with each write (Dynamo 4.7).
 //!
 //! Kept in memory only. A tree that may be wrong is dropped and built anew before it is compared. Reads no
 //! storage: it is handed slices, and says where the next one begins.
@@ -33,9 +33,9 @@ struct Plot {
 
 #[derive(Debug, Clone)]
 enum Growth {
-    /// Everything up to this key is in; nothing is if there is none.
+    /// All records up to this key are included; none: no record yet.
     Upto(Option<Key>),
-    /// Everything is in since then.
+    /// Complete since this time.
     Done(Millis),
 }
 
@@ -43,9 +43,9 @@ enum Growth {
 #[derive(Debug, Default)]
 pub struct HashTrees {
     bucket_ranges: BTreeMap<PartitionId, Plot>,
-    /// Buckets that were met in records and are in no tree, because nobody has said how many copies they keep.
+    /// Buckets that have records but are in no tree, because their number of copies is unknown.
     strangers: BTreeSet<BucketName>,
-    /// Of these nothing is compared, and nothing waits for them.
+    /// Removed buckets: they are not compared or waited for.
     removed: Arc<RemovedBuckets>,
     marks: u64,
     empty: Tree,
@@ -66,14 +66,14 @@ impl HashTrees {
         bucket_range.is_some_and(|bucket_range| matches!(bucket_range.growth, Growth::Done(_)))
     }
 
-    /// Records that a build has come by.
+    /// Records that a build has scanned.
     pub fn records(&self, partition: PartitionId) -> u64 {
         self.bucket_ranges
             .get(&partition)
             .map_or(0, |bucket_range| bucket_range.records)
     }
 
-    /// Begins to build what is not there, or too old to be believed.
+    /// Starts building trees that are missing or too old to be trusted.
     pub fn want(&mut self, partition: PartitionId, now: Millis) {
         let too_old = |bucket_range: &Plot| match bucket_range.growth {
             Growth::Done(at) => now.since(at) > TREE_AGE_MS_MAX,
@@ -95,7 +95,7 @@ impl HashTrees {
         });
     }
 
-    /// Some partition that is being built, and behind which key the next slice begins.
+    /// Some partition that is being built, and after which key the next slice begins.
     pub fn next_slice(&self) -> Option<(PartitionId, Option<Key>)> {
         let mut partitions = self.bucket_ranges.keys();
         partitions.find_map(|partition| self.slice_of(*partition))
@@ -140,7 +140,7 @@ impl HashTrees {
         };
     }
 
-    /// Keeps the trees as the copies change.
+    /// Updates the trees as the copies change.
     pub fn note(&mut self, noted: Vec<TreeUpdate>, buckets: &BucketTable, now: Millis) {
         for noted in noted {
             match noted {
@@ -173,7 +173,7 @@ impl HashTrees {
             bucket_range.marks.insert(properties.n, self.marks);
         }
         if !bucket_range.has_passed(key) {
-            return; // The build will come by.
+            return; // The build will reach this key.
         }
         match buckets.get(key.bucket()) {
             Some(properties) => {
@@ -188,21 +188,20 @@ impl HashTrees {
         }
     }
 
-    /// These buckets are no more: what was counted of them, or was waited for, is not to be believed.
+    /// Handles removed buckets: trees that counted or waited for them are invalid.
     pub fn on_removed(&mut self, removed: Arc<RemovedBuckets>) {
         self.removed = removed;
         self.bucket_ranges.clear();
         self.strangers.clear();
     }
 
-    /// Whether a partition has records of which nobody has said how many copies they keep.
+    /// Whether a partition has records whose number of copies is unknown.
     pub fn has_strangers(&self, partition: PartitionId) -> bool {
         let bucket_range = self.bucket_ranges.get(&partition);
         bucket_range.is_some_and(|bucket_range| bucket_range.has_strangers)
     }
 
-    /// The numbers of copies, or of merges that are kept, are others: what was counted under the old ones is not to be
-    /// believed.
+    /// Handles a change in the number of copies or of retained merges: trees built under the old settings are invalid.
     pub fn on_buckets(&mut self, before: &BucketTable, after: &BucketTable) {
         let moved = after
             .iter()
@@ -234,8 +233,8 @@ impl HashTrees {
         self.bucket_ranges.remove(&partition);
     }
 
-    /// Somebody found no difference in the records where the trees show one. A write on its way explains it, if
-    /// there was one lately; otherwise the tree is wrong.
+    /// An exchange found no difference in the records where the trees show one. A write in flight explains it, if there was one
+    /// lately; otherwise the tree is wrong.
     pub fn doubt(&mut self, partition: PartitionId, now: Millis) {
         let is_quiet = |bucket_range: &Plot| now.since(bucket_range.changed_at) > TREE_QUIET_MS;
         if self.bucket_ranges.get(&partition).is_some_and(is_quiet) {

@@ -1,9 +1,9 @@
-//! When what is kept for another node is offered to it, and one hint on its way (Dynamo 4.6).
+//! Schedules the delivery of hints, and tracks each delivery in flight (Dynamo 4.6).
 //!
-//! Each node has a turn of its own: a few hints at a time, more as soon as some have arrived, a pause after a
-//! failure. The hints themselves are `replica`'s.
+//! Each node has its own schedule: a few hints at a time, more as soon as some have arrived, a pause after a failure. The hints
+//! themselves are `replica`'s.
 //!
-//! Invariant: a hint is done with only when everybody whom it was sent to has it on disk.
+//! Invariant: a delivery is complete only when all recipients have the hint on disk.
 
 use crate::limits::HINT_RETRY_MS_MAX;
 use crate::names::{Millis, NodeId};
@@ -18,7 +18,7 @@ pub struct HintBacklog {
     pub home: NodeId,
     pub count: usize,
     pub bytes: usize,
-    /// For how long there have been some without a break.
+    /// How long hints have been pending without a break.
     pub waiting_ms: u64,
 }
 
@@ -29,7 +29,7 @@ struct Turn {
     /// None: an answer is waited for.
     next_at: Option<Millis>,
     failures: u32,
-    /// The hint that was sent last; the next one stands behind it.
+    /// The hint that was sent last; the next one follows it.
     after: Option<Bytes>,
     on_the_way: BTreeSet<Bytes>,
 }
@@ -41,7 +41,7 @@ pub struct Offers {
 }
 
 impl Offers {
-    /// There are hints for a node. The first of them waits a little: it may only have been slow.
+    /// There are hints for a node. The first of them waits a little: the node may only have been slow.
     pub fn note(&mut self, home: &NodeId, now: Millis, retry_ms: u64) {
         self.turns.entry(home.clone()).or_insert(Turn {
             since: now,
@@ -74,7 +74,7 @@ impl Offers {
             .collect()
     }
 
-    /// Where the next hints for a node begin, and how many may go, with so many on the way at a time.
+    /// The position of a node's next hints, and how many may be sent within this window.
     pub fn room(&self, home: &NodeId, window: usize) -> (Option<Bytes>, usize) {
         match self.turns.get(home) {
             Some(turn) => (
@@ -85,7 +85,7 @@ impl Offers {
         }
     }
 
-    /// Notes what is sent. False: it is on its way already.
+    /// Notes what is sent. False: it is in flight already.
     pub fn on_sent(&mut self, hint: &Hint) -> bool {
         let place = place(hint);
         self.turns.get_mut(&hint.home).is_some_and(|turn| {
@@ -95,14 +95,14 @@ impl Offers {
         })
     }
 
-    /// Clients have to wait: the next one goes later, from where this turn has come to.
+    /// Postpones the next hint because clients are waiting; delivery resumes from the current position.
     pub fn hold(&mut self, home: &NodeId, until: Millis) {
         if let Some(turn) = self.turns.get_mut(home) {
             turn.next_at = Some(until);
         }
     }
 
-    /// There is nothing more behind the last one that was sent.
+    /// There is nothing more after the last one that was sent.
     pub fn on_end(&mut self, home: &NodeId, now: Millis, retry_ms: u64) {
         if let Some(turn) = self.turns.get_mut(home) {
             turn.after = None;
@@ -121,7 +121,7 @@ impl Offers {
         }
     }
 
-    /// It was not taken, or nobody answered: all over again, after a pause that grows.
+    /// The hint was refused or not answered: restarts from the beginning, with backoff.
     pub fn on_failed(&mut self, hint: &Hint, now: Millis, retry_ms: u64) {
         if let Some(turn) = self.turns.get_mut(&hint.home) {
             turn.on_the_way.remove(&place(hint));
@@ -150,7 +150,7 @@ fn place(hint: &Hint) -> Bytes {
     hint_key(&hint.home, hint.partition, &hint.key)
 }
 
-/// One hint on its way to its home, or, if that keeps the partition no more, to all who do.
+/// One hint in flight to its home, or to all owners if the home no longer keeps the partition.
 #[derive(Debug)]
 pub struct Delivery {
     pub hint: Hint,
@@ -163,13 +163,13 @@ impl Delivery {
         Self { hint, missing }
     }
 
-    /// Somebody has it on disk. True: everybody has.
+    /// A recipient has the hint on disk. True: all recipients have.
     pub fn on_stored(&mut self, by: &NodeId) -> bool {
         self.missing.remove(by);
         self.missing.is_empty()
     }
 
-    /// Who has not said so yet.
+    /// The nodes that have not acknowledged yet.
     pub fn missing(&self) -> &BTreeSet<NodeId> {
         &self.missing
     }

@@ -1,6 +1,6 @@
-//! What two nodes ask each other to find out in which records of a partition they differ (Dynamo 4.7, 4.9).
+//! The queries with which two nodes find the records of a partition that differ (Dynamo 4.7, 4.9).
 //!
-//! The one who asks keeps the thread; whoever is asked answers each question by itself and remembers nothing.
+//! The initiator holds the state; the responder answers each query independently and keeps none.
 //!
 //! Invariant: every question and every answer has a bound of its own.
 
@@ -13,39 +13,39 @@ use crate::ring::change::ChangeId;
 /// A question about one partition and one number of copies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TreeQuery {
-    /// The root of your tree.
+    /// The root of the receiver's tree.
     Root,
-    /// The leaves of your tree.
+    /// The leaves of the receiver's tree.
     Leaves,
-    /// Your keys in these leaves, with their fingerprints: those behind `after` and up to `upto`.
+    /// The receiver's keys in these leaves, with their fingerprints: those after `after` and up to `upto`.
     Keys {
         leaves: LeafSet,
         after: Option<Key>,
         upto: Option<Key>,
     },
-    /// Your copy of this key.
+    /// The receiver's copy of this key.
     Copy { key: Key },
-    /// Merge this into your copy, and answer once it is on your disk.
+    /// Merge this into the receiver's copy, and answer once it is on disk.
     Give {
         key: Key,
         object: Object,
         replaced: Vec<MergeLogEntry>,
     },
-    /// Answer once all that you hold is on your disk.
+    /// Answer once all the receiver's data is on disk.
     Sync,
-    /// Our trees differ and our records do not: look whether yours is right.
+    /// The trees differ but the records do not: the receiver should check its tree.
     Doubt,
-    /// Is all that you know of these keys the objects with these fingerprints, and has been for so long (law 9)? Where
-    /// some time is asked for, answer once it is on your disk.
+    /// Asks the receiver to attest that it holds only the objects with these fingerprints for these keys, and has for the given
+    /// time (law 9). If that time is not zero, it answers once the data is on its disk.
     Attest {
         change: ChangeId,
         standing_ms: u64,
-        /// When the last of what is to be forgotten because it expired did so, by the clock that set its time; 0:
-        /// nothing is. Whoever vouches agrees, by its own clock, that this is over.
+        /// The latest expiry time of the expired values to remove, by the clock that set it; 0: there are none. An attesting node
+        /// confirms by its own clock that this time has passed.
         expired_at_ms: u64,
         keys: Vec<(Key, u128)>,
     },
-    /// Everybody has vouched: let go of what can go from these keys.
+    /// All nodes have attested these keys: the receiver removes their collectable data.
     Reap { keys: Vec<(Key, u128)> },
 }
 
@@ -53,7 +53,7 @@ pub enum TreeQuery {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TreeAnswer {
     Root(u128),
-    /// The tree is not there yet; so many records have been looked at.
+    /// The tree is still being built; this many records have been scanned.
     Building {
         records: u64,
     },
@@ -67,16 +67,16 @@ pub enum TreeAnswer {
         object: Object,
         replaced: Vec<MergeLogEntry>,
     },
-    /// It is there. Says whether the copy changed.
+    /// The data is stored. Says whether the copy changed.
     Done {
         is_changed: bool,
     },
-    /// Which of the keys it attests, or has let go of, in the order of the question.
+    /// Which of the keys it attests, or has removed, in the order of the question.
     Granted(Vec<bool>),
     Refused(TreeRefusal),
 }
 
-/// Why a question has no other answer.
+/// Why a query was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TreeRefusal {
     #[error("the node cannot be reached")]
@@ -123,7 +123,7 @@ impl TreeAnswer {
     }
 }
 
-/// What the inputs of merges weigh.
+/// The size of merge log entries in bytes.
 pub fn retained_bytes(replaced: &[MergeLogEntry]) -> usize {
     let inputs = replaced.iter().flat_map(|replaced| &replaced.inputs);
     inputs.map(|version| version.size_bytes()).sum()

@@ -1,4 +1,4 @@
-//! Copies that this node holds and does not keep: they go to the owners, and only then away (Dynamo 4.9).
+//! Hands off misplaced replicas, which this node holds but does not own, to their owners and then drops them (Dynamo 4.9).
 //!
 //! One partition at a time, after each start, each change of the owners and each late write. A partition whose owners are
 //! changing is left to its transfer.
@@ -14,12 +14,12 @@ use crate::names::{Key, Millis};
 use crate::ring::partition::PartitionId;
 use std::collections::VecDeque;
 
-/// What is done about the copies of one partition and one number of copies.
+/// The handoff of one partition, for one number of copies.
 #[derive(Debug)]
 struct Sweep {
     partition: PartitionId,
     n: u8,
-    /// Of the tree, before any owner was asked.
+    /// The mark of the tree, before any owner was asked.
     mark: Option<u64>,
     /// Records up to here are dropped.
     dropped: Option<Key>,
@@ -27,7 +27,7 @@ struct Sweep {
     is_running: bool,
 }
 
-/// The sweeps of one shard.
+/// The handoffs of one shard's misplaced replicas.
 #[derive(Debug, Default)]
 pub struct MisplacedReplicas {
     /// Partitions that are still to be looked at.
@@ -49,7 +49,7 @@ pub enum MisplacedStep {
     Drop(Drop),
 }
 
-/// Records that may go if the mark of their tree is still this one; those behind `after`.
+/// The records after `after`, which may be dropped if their tree still has this mark.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Drop {
     pub partition: PartitionId,
@@ -59,7 +59,7 @@ pub struct Drop {
 }
 
 impl MisplacedReplicas {
-    /// Looks at everything again: the owners are others, or it is the start.
+    /// Checks all partitions again, at the start or after a change of owners.
     pub fn restart(&mut self, outlook: TransferView<'_>) {
         let partitions = outlook.placement.partitions().all();
         let partitions = partitions.filter(|partition| outlook.share.holds(*partition));
@@ -67,7 +67,7 @@ impl MisplacedReplicas {
         self.sweep = None;
     }
 
-    /// A record was written to a partition that this node does not keep, perhaps after the sweep had passed it.
+    /// A record was written to a partition that this node does not keep, perhaps after the scan had passed it.
     pub fn look_again(&mut self, partition: PartitionId) {
         if !self.todo.contains(&partition) {
             self.todo.push_back(partition);
@@ -148,7 +148,7 @@ impl MisplacedReplicas {
         self.sweep = None;
     }
 
-    /// So many records up to `dropped` went, and the mark of their tree is this one now.
+    /// Records that this many records up to `dropped` were deleted, and the new mark of their tree.
     pub fn on_handed_over(&mut self, records: u64, dropped: Option<Key>, mark: Option<u64>) {
         self.handed_over += records;
         if let Some(sweep) = &mut self.sweep {
@@ -157,12 +157,12 @@ impl MisplacedReplicas {
         }
     }
 
-    /// Whether no copy is left here that other nodes keep, as far as the owners were settled when it was looked for.
+    /// Whether no misplaced replica is left in the partitions whose owners were settled when they were checked.
     pub fn is_over(&self) -> bool {
         self.todo.is_empty() && self.sweep.is_none()
     }
 
-    /// Records that went to their owners and away since the process started.
+    /// Records handed off to their owners and dropped since the process started.
     pub fn handed_over(&self) -> u64 {
         self.handed_over
     }
@@ -177,7 +177,7 @@ impl MisplacedReplicas {
     }
 }
 
-/// Whether what is stored for a partition may have to go elsewhere.
+/// Whether a partition may have misplaced replicas here.
 fn may_stray(outlook: TransferView<'_>, partition: PartitionId) -> bool {
     outlook.placement.is_switched(partition)
         && outlook

@@ -1,7 +1,7 @@
-//! What a node does beside its clients' requests so that copies become and stay equal (Dynamo 4.6 to 4.9, 6.5).
+//! The background work that makes replicas converge (Dynamo 4.6 to 4.9, 6.5).
 //!
-//! Who can be reached; what is kept for others, and handed over; hash trees and exchanges between owners; transfers
-//! to new ones. Plans and compares; the machine sends, reads and writes. Knows nothing of single requests.
+//! Failure detection; hinted handoff; hash trees and exchanges between owners; transfers to new ones. Plans and compares; the
+//! machine sends, reads and writes. Knows nothing of single requests.
 //!
 //! Invariant: comparing equal replicas moves no record and writes nothing (law 6).
 

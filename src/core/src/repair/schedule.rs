@@ -1,8 +1,8 @@
 //! When this node compares its copies with which other primary: rounds of anti-entropy (Dynamo 4.7).
 //!
-//! In a round each pair of primaries of each partition is compared once: by the lower-named of the two in even
-//! partitions, by the higher-named in odd ones, so that the work is shared. A round on command compares this
-//! node's copies with everybody's.
+//! In a round each pair of primaries of each partition is compared once: by the lower-named of the two in even partitions, by the
+//! higher-named in odd ones, so that the work is shared. A round on command compares this node's copies with those of all other
+//! primaries.
 //!
 //! Invariant: a pair is compared at most once in a round of one node, and a round ends.
 
@@ -15,14 +15,14 @@ use crate::ring::placement::Placement;
 use std::collections::{BTreeSet, VecDeque};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The partitions of one shard: every so-manieth.
+/// The partitions of one shard: every n-th partition, for n shards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShardShare {
     pub shard: u16,
     pub shards: u16,
 }
 
-/// How anti-entropy has fared since the process started.
+/// Statistics of anti-entropy since the process started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct AntiEntropy {
     pub rounds_finished: u64,
@@ -34,7 +34,7 @@ pub struct AntiEntropy {
     pub exchanges: u64,
     pub exchanges_failed: u64,
     pub is_in_progress: bool,
-    /// Of the round under way, not begun yet.
+    /// Exchanges of the current round that have not started.
     pub exchanges_left: u64,
 }
 
@@ -65,7 +65,7 @@ impl ShardShare {
 }
 
 impl Rounds {
-    /// Rounds that begin apart on shards with different seeds.
+    /// Rounds start at different times on shards with different seeds.
     pub fn new(seed: u64) -> Self {
         Self {
             interval_ms: ANTI_ENTROPY_INTERVAL_MS_DEFAULT,
@@ -85,7 +85,7 @@ impl Rounds {
         self.arm(now);
     }
 
-    /// Sets the time of the next round if there is none: the second half of the interval is left to chance.
+    /// Sets the time of the next round if there is none, at random in the second half of the interval.
     pub fn arm(&mut self, now: Millis) {
         if self.next_at.is_none() && self.interval_ms > 0 {
             let half = self.interval_ms.div_ceil(2);
@@ -105,7 +105,7 @@ impl Rounds {
         self.status.is_in_progress
     }
 
-    /// When the next round begins; none while one is under way.
+    /// When the next round begins; none while one is in progress.
     pub fn wakes_at(&self) -> Option<Millis> {
         match self.status.is_in_progress {
             true => None,
@@ -128,7 +128,7 @@ impl Rounds {
         self.fill(me, placement, counts, share, initiates);
     }
 
-    /// Begins a round over all copies of this node, even if one is under way.
+    /// Begins a round over all copies of this node, even if one is in progress.
     pub fn begin_all(
         &mut self,
         me: &NodeId,
@@ -198,12 +198,12 @@ impl Rounds {
         self.status.exchanges_failed += u64::from(!is_well);
     }
 
-    /// Leaves a peer alone for the rest of the round.
+    /// Skips a peer for the rest of the round.
     pub fn skip(&mut self, peer: NodeId) {
         self.skipped.insert(peer);
     }
 
-    /// The partitions are elsewhere: what is left of the round compares with the wrong nodes.
+    /// The placement changed: what is left of the round compares with the wrong nodes.
     pub fn on_placement(&mut self) {
         self.queue.clear();
     }

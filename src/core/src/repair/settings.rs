@@ -1,8 +1,8 @@
-//! What may be set of the work beside the requests; the defaults are in `limits`.
+//! The settings of background work; the defaults are in `limits`.
 //!
-//! Says nothing of what is done with it.
+//! Data only.
 //!
-//! Invariant: a shard is told of its share and of all its times here, and nowhere else.
+//! Invariant: a shard receives its share and all its times here, and nowhere else.
 
 use super::schedule::ShardShare;
 use crate::limits::{
@@ -18,27 +18,27 @@ pub struct RepairSettings {
     pub share: ShardShare,
     /// How long a suspected peer has to show that it can be reached.
     pub suspect_ms: u64,
-    /// Between two probes of a peer that is down.
+    /// The interval between two probes of a peer that is down.
     pub probe_ms: u64,
-    /// How long a replica may be silent before another node stands in for it.
+    /// How long a replica may be silent before a fallback is asked.
     pub stand_in_after_ms: u64,
-    /// How long a peer that this process has not met yet is awaited; 0: not at all.
+    /// How long a process waits for its first contact with a peer; 0: not at all.
     pub first_contact_ms: u64,
     /// Hints that are kept.
     pub hints_max: usize,
     /// Bytes of all hints that are kept.
     pub hint_bytes_max: usize,
-    /// Before a hint is offered to its home again.
+    /// The delay before a hint is offered to its home again.
     pub hint_retry_ms: u64,
     /// Hints that are on their way to one node at a time.
     pub hint_window: usize,
-    /// Between two rounds of anti-entropy; 0: only on command.
+    /// The interval between two rounds of anti-entropy; 0: only on command.
     pub anti_entropy_interval_ms: u64,
     /// Background work backs off when the 99th percentile of requests takes longer.
     pub foreground_p99_ms: u64,
-    /// Between two walks in search of tombstones that can go; 0: only on command.
+    /// The interval between scans for collectable tombstones; 0: only on command.
     pub reap_interval_ms: u64,
-    /// How long everybody has to know of nothing but the tombstone before it goes.
+    /// How long all nodes must hold only the tombstone before it is removed.
     pub tombstone_horizon_ms: u64,
     /// How long a key in conflict has to be left alone before it is merged in the background; 0: never.
     pub converge_quiet_ms: u64,

@@ -1,11 +1,11 @@
-//! The steward of a partition proves that something can go: a tombstone, or actors that nobody needs any more (law 9).
+//! Tombstone garbage collection: proves that a tombstone or an unused actor can be removed (law 9).
 //!
-//! Not in the paper. The first primary of a partition walks over its records. It asks every node of the cluster
-//! twice, at least a horizon apart, whether all that it knows of a key is one and the same object. The horizon is longer
-//! than anything that was said before the first answer can be on its way, and whoever answers watches the key in between,
-//! so after the second round nothing older is left anywhere. Knows nothing of disks.
+//! Not in the paper. The first primary of a partition walks over its records. It asks every node of the cluster twice, at least a
+//! horizon apart, whether all that it knows of a key is one and the same object. The horizon is longer than any message sent
+//! before the first answer can be in flight, and each attesting node watches the key in between, so after the second round
+//! nothing older is left anywhere. Knows nothing of disks.
 //!
-//! Invariant: a key is given free only after all nodes have attested it in both rounds, under one placement.
+//! Invariant: a key is released for removal only after all nodes have attested it in both rounds, under one placement.
 
 use crate::limits::{ATTESTATION_TIMEOUT_MS, KEYS_KNOWN_BYTES_MAX, REAPS_PENDING_MAX};
 use crate::names::{Key, Millis, NodeId, RequestId};
@@ -16,24 +16,24 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// How removal has fared since the process started.
+/// Statistics of tombstone garbage collection since the process started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Reaping {
     pub walks_finished: u64,
     pub is_walking: bool,
-    /// Keys that somebody is asked about, or that wait for the end of the horizon.
+    /// Keys that are being attested, or that wait for the end of the horizon.
     pub pending: usize,
-    /// Keys that everybody attested twice.
+    /// Keys that every node attested twice.
     pub granted: u64,
-    /// Keys that somebody did not attest, or did not let go of.
+    /// Keys that a node did not attest or did not remove.
     pub refused: u64,
 }
 
-/// Keys of one partition on their way through the rounds.
+/// Keys of one partition that pass through the rounds together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReapBatch {
     pub partition: PartitionId,
-    /// When the last of what expires in these keys expired; 0: nothing in them does.
+    /// The latest expiry time in these keys; 0: none of their values expires.
     pub expired_at_ms: u64,
     pub keys: Vec<(Key, u128)>,
 }
@@ -45,36 +45,36 @@ enum Round {
     Removal,
 }
 
-/// A round that is under way.
+/// A round that is in progress.
 #[derive(Debug)]
 struct Asked {
     round: Round,
     batch: ReapBatch,
-    /// By key, whether everybody has vouched so far.
+    /// For each key, whether all answers so far have attested it.
     granted: Vec<bool>,
     waiting: BTreeSet<NodeId>,
     until: Millis,
 }
 
-/// The way over the partitions.
+/// The scan over the partitions.
 #[derive(Debug, Default)]
 struct Walk {
     /// 0: only on command.
     interval_ms: u64,
     next_at: Option<Millis>,
     todo: VecDeque<PartitionId>,
-    /// Where to go on in the first of them.
+    /// Where to continue in the first of them.
     from: Option<Bytes>,
     seed: u64,
     begun: u64,
 }
 
-/// The removals of which one shard is the steward.
+/// The tombstone garbage collection that one shard coordinates.
 #[derive(Debug)]
 pub struct Reaper {
     walk: Walk,
     horizon_ms: u64,
-    /// The change of the members that all this is under; none before the first look.
+    /// The membership change that the attestations belong to; none before the first check.
     change: Option<ChangeId>,
     asked: BTreeMap<RequestId, Asked>,
     /// Batches that wait for the end of the horizon, in the order of their times.
@@ -84,7 +84,7 @@ pub struct Reaper {
 }
 
 impl Reaper {
-    /// Walks begin apart on shards with different seeds.
+    /// Scans start at different times on shards with different seeds.
     pub fn new(seed: u64) -> Self {
         Self {
             walk: Walk {
@@ -100,7 +100,7 @@ impl Reaper {
         }
     }
 
-    /// Milliseconds between two walks, 0 for none but those on command, and between two rounds.
+    /// Sets the milliseconds between two scans (0: only on command) and between the two attestation rounds.
     pub fn set(&mut self, now: Millis, interval_ms: u64, horizon_ms: u64) {
         self.walk.interval_ms = interval_ms;
         self.walk.next_at = None;
@@ -120,7 +120,7 @@ impl Reaper {
         }
     }
 
-    /// Under which change keys are stewarded. What was asked under another one is void, also if both count alike.
+    /// Sets the current membership change. Requests made under another one are void, even if both have the same version.
     pub fn set_change(&mut self, change: ChangeId) {
         if self.change != Some(change) {
             self.change = Some(change);
@@ -132,7 +132,7 @@ impl Reaper {
         }
     }
 
-    /// When the next walk begins; none while one is under way.
+    /// When the next walk begins; none while one is in progress.
     pub fn next_walk_at(&self) -> Option<Millis> {
         let is_over = self.walk.todo.is_empty();
         self.walk.next_at.filter(|_| is_over)
@@ -162,7 +162,7 @@ impl Reaper {
         has_room.then(|| (*partition, self.walk.from.clone()))
     }
 
-    /// The place was looked at; the partition goes on at `next`.
+    /// Advances the scan of the partition to `next`.
     pub fn on_looked(&mut self, next: Option<Bytes>) {
         if next.is_none() {
             self.walk.todo.pop_front();
@@ -171,17 +171,17 @@ impl Reaper {
         self.walk.from = next;
     }
 
-    /// Whether a key is on its way already.
+    /// Whether a key is already being collected.
     pub fn is_pending(&self, key: &Key) -> bool {
         self.pending.contains(key)
     }
 
-    /// Somebody could not attest so many keys anyway.
+    /// Counts keys that some node could not attest in any case.
     pub fn refuse(&mut self, keys: usize) {
         self.status.refused += keys as u64;
     }
 
-    /// Everybody is asked for the first time.
+    /// Starts the first attestation round on all nodes.
     pub fn ask(&mut self, now: Millis, request_id: RequestId, batch: ReapBatch, nodes: &[NodeId]) {
         for (key, _) in &batch.keys {
             self.pending.insert(key.clone(), ());
@@ -189,7 +189,7 @@ impl Reaper {
         self.open(now, request_id, Round::First, batch, nodes);
     }
 
-    /// A batch whose horizon has passed; everybody has to be asked `again`.
+    /// A batch whose horizon has passed; every node has to be asked `again`.
     pub fn rested(&mut self, now: Millis) -> Option<ReapBatch> {
         let (at, _) = self.resting.front()?;
         match *at <= now {
@@ -198,7 +198,7 @@ impl Reaper {
         }
     }
 
-    /// Everybody is asked for the second time.
+    /// Starts the second attestation round on all nodes.
     pub fn again(
         &mut self,
         now: Millis,
@@ -209,7 +209,7 @@ impl Reaper {
         self.open(now, request_id, Round::Second, batch, nodes);
     }
 
-    /// The owners are told to let go of a batch that `on_answer` gave free.
+    /// The owners are told to remove a batch that `on_answer` released.
     pub fn remove(
         &mut self,
         now: Millis,
@@ -243,7 +243,7 @@ impl Reaper {
         self.asked.contains_key(&request_id)
     }
 
-    /// An answer, or none that could be used. Keys that are now free to go are returned.
+    /// Handles an answer or a failure. Returns the keys that can now be removed.
     pub fn on_answer(
         &mut self,
         now: Millis,
@@ -270,7 +270,7 @@ impl Reaper {
         self.end(now, asked)
     }
 
-    /// Questions that were not answered in time were answered with no.
+    /// Treats requests that timed out as refused.
     pub fn on_time(&mut self, now: Millis) {
         let late = self.asked.iter().filter(|(_, asked)| asked.until <= now);
         let late: Vec<RequestId> = late.map(|(request_id, _)| *request_id).collect();
@@ -305,7 +305,7 @@ impl Reaper {
         }
         match round {
             Round::First => {
-                // Whoever vouched measures the horizon as well, by a clock that may be a little slower.
+                // An attesting node measures the horizon as well, by a clock that may be a little slower.
                 let rest_ms = self.horizon_ms + self.horizon_ms / 256 + 1;
                 self.resting.push_back((now.after(rest_ms), batch));
                 None
@@ -336,7 +336,7 @@ impl Reaper {
 }
 
 impl Walk {
-    /// Sets the time of the next walk if there is none: the second half of the interval is left to chance.
+    /// Sets the time of the next walk if there is none, at random in the second half of the interval.
     fn arm(&mut self, now: Millis) {
         if self.next_at.is_none() && self.interval_ms > 0 {
             let half = self.interval_ms.div_ceil(2);

@@ -1,11 +1,11 @@
-//! What this node has to move while the owners change, and how far it is with each partition (Dynamo 4.9, 6.2).
+//! This node's transfers while the owners change, and its progress with each partition (Dynamo 4.9, 6.2).
 //!
-//! Twice over: once while the old owners serve, which takes as long as it takes, and once more when everybody has
-//! done so and this node takes no writes any more, which takes a moment. Forgets everything when the change is
-//! another, and finds everything again by comparing. Whom to give to and take from is the placement's to say.
+//! There are two passes: one of any length while the old owners serve, and a short one after all nodes have finished the first
+//! and this node has stopped accepting writes. A new change discards all state, which comparison then recovers. The placement
+//! determines the sources and targets.
 //!
-//! Invariant: "released" is said only after a pass that began when this node took no more writes of what it gives
-//! away, and that ended on the disks of its heirs.
+//! Invariant: "released" is reported only after a pass that began when this node took no more writes of what it gives away, and
+//! that ended on the disks of its heirs.
 
 use super::difference::Mode;
 use super::exchange::Job;
@@ -21,24 +21,24 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// How far this node is with a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransferStage {
-    /// Moves what there is, while everything goes on.
+    /// The node copies the existing data while requests continue.
     Copying,
-    /// Has moved it once, and waits for the others.
+    /// The node has finished the first pass and waits for the other nodes.
     Copied,
-    /// Moves the rest, and takes no writes of what it gives away.
+    /// The node copies the rest and refuses writes to the data that it hands off.
     Releasing,
-    /// All that it had has arrived.
+    /// All the node's data has reached the new owners.
     Released,
-    /// Nothing is left here of what other nodes keep. Told only by a node of a change that lost against another one.
+    /// No misplaced replica is left here. Reported only by a node of an overruled change.
     Drained,
 }
 
-/// One partition on its way, for operators.
+/// The transfer of one partition, for operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transfer {
     pub partition: PartitionId,
     pub stage: TransferStage,
-    /// Keys that changed anything where they went.
+    /// Keys that changed the receiving replica.
     pub keys_moved: u64,
     /// Comparisons that ended well in this stage, and those that are left.
     pub done: usize,
@@ -50,7 +50,7 @@ pub struct Transfer {
     retry_at: Millis,
 }
 
-/// The moves of one shard.
+/// The transfers of one shard.
 #[derive(Debug, Default)]
 pub struct Transfers {
     change: Option<ChangeId>,
@@ -70,7 +70,7 @@ pub struct TransferView<'a> {
 }
 
 impl TransferView<'_> {
-    /// What this node has to compare with whom, in one partition.
+    /// The exchanges that this node must run for one partition.
     fn jobs(self, partition: PartitionId) -> VecDeque<Job> {
         let mut jobs = VecDeque::new();
         for n in self.counts {
@@ -99,7 +99,7 @@ impl TransferView<'_> {
 }
 
 impl Transfers {
-    /// Takes up what is to be moved now. True: exchanges of before serve no purpose any more.
+    /// Updates the transfers for a new placement. True: earlier exchanges are obsolete.
     pub fn on_placement(&mut self, outlook: TransferView<'_>) -> bool {
         let (me, placement) = (outlook.me, outlook.placement);
         let is_other = self.change != Some(placement.change());
@@ -149,7 +149,7 @@ impl Transfers {
         }
     }
 
-    /// Stops all moving, or goes on with it.
+    /// Pauses or resumes all transfers.
     pub fn pause(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
     }
@@ -189,7 +189,7 @@ impl Transfers {
         }
     }
 
-    /// An exchange of `next` was broken off by the operator: it is the first to go on.
+    /// An exchange of `next` was interrupted by the operator: it resumes first.
     pub fn on_cancelled(&mut self, job: Job) {
         if let Some(transfer) = self.moving.get_mut(&job.partition) {
             transfer.running = transfer.running.saturating_sub(1);
@@ -197,7 +197,7 @@ impl Transfers {
         }
     }
 
-    /// Keys that changed anything where they went, since the process started.
+    /// Keys that changed the receiving replica, since the process started.
     pub fn keys_moved(&self) -> u64 {
         self.keys_moved
     }
@@ -209,7 +209,7 @@ impl Transfers {
         }
     }
 
-    /// The partitions whose stage is over, with the stage that they reached. Each is told once.
+    /// The partitions whose stage is over, with the stage that they reached. Each is returned once.
     pub fn take_reached(&mut self) -> Vec<(PartitionId, TransferStage)> {
         if self.is_paused {
             return Vec::new();

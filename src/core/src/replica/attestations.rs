@@ -1,9 +1,9 @@
 //! What this node has attested: that all it knows of a key is one settled object, and since when (law 9).
 //!
-//! Not in the paper, which is silent on deletes. A removal needs more than two looks at a key, because something may have
-//! come and gone between them; so whoever vouches watches the key from then on.
+//! Not in the paper, which is silent on deletes. A removal needs more than two checks of a key, because something may have come
+//! and gone between them; so an attesting node watches the key from then on.
 //!
-//! Invariant: an attestation that stands has seen no write of its key, and no pause of this process, since it was given.
+//! Invariant: a valid attestation has seen no write of its key, and no pause of this process, since it was given.
 
 use super::key_table::KeyTable;
 use crate::limits::{
@@ -19,13 +19,13 @@ struct Attest {
     since: Millis,
 }
 
-/// The vouches of one shard. They die with its process.
+/// The attestations of one shard. They are lost when the process ends.
 #[derive(Debug)]
 pub struct Attestations {
     standing: KeyTable<Attest>,
-    /// The change of the members under which they were given; none before the first.
+    /// The membership change under which they were given; none before the first.
     change: Option<ChangeId>,
-    /// When time was last looked at, while anything stands.
+    /// The time of the last clock check, while any attestation is valid.
     looked_at: Option<Now>,
     pulse_at: Millis,
 }
@@ -42,9 +42,9 @@ impl Default for Attestations {
 }
 
 impl Attestations {
-    /// Time has passed. A process that stood still may have messages before it that are older than any bound on a
-    /// message's life, so nothing that it attested holds any longer. The wall clock is asked as well, since the
-    /// other one may have stood still with the machine; a clock that was set costs the attestations and nothing else.
+    /// Checks the clocks. A paused process may have queued messages older than any bound on a message's life, so a pause voids
+    /// all attestations. The wall clock is checked too, since the monotonic clock may stop with the machine; a clock adjustment
+    /// costs only the attestations.
     pub fn on_time(&mut self, now: Now) {
         if let Some(last) = self.looked_at {
             let passed_ms = now.monotonic.since(last.monotonic);
@@ -62,13 +62,12 @@ impl Attestations {
         self.looked_at = (!self.standing.is_empty()).then_some(now);
     }
 
-    /// When time has to be looked at again.
+    /// When the attestations need their next clock check.
     pub fn wakes_at(&self) -> Option<Millis> {
         self.looked_at.map(|_| self.pulse_at)
     }
 
-    /// Under which change of the owners vouches are given from now on. Those given under another one fall, also if both
-    /// count alike.
+    /// Sets the current membership change. Attestations given under another one are void, even if both have the same version.
     pub fn set_change(&mut self, change: ChangeId) {
         if self.change != Some(change) {
             self.change = Some(change);
@@ -76,7 +75,7 @@ impl Attestations {
         }
     }
 
-    /// Vouches for a key, or goes on doing so. For how long it has, in milliseconds; none if there are too many.
+    /// Attests a key, or continues to. Returns the attestation's age in milliseconds; none if there are too many.
     pub fn give(&mut self, key: &Key, fingerprint: u128, now: Now) -> Option<u64> {
         let fresh = Attest {
             fingerprint,
@@ -96,7 +95,7 @@ impl Attestations {
         Some(now.monotonic.since(attest.since))
     }
 
-    /// Something of the key was written here, or is no longer what it has to be.
+    /// Voids a key's attestation, because the key was written or no longer qualifies.
     pub fn strike(&mut self, key: &Key) {
         self.standing.remove(key);
     }
@@ -119,7 +118,7 @@ mod tests {
         }
     }
 
-    /// Lets time pass as a shard does that wakes when it is told to.
+    /// Advances time like a shard that wakes at each of its deadlines.
     fn pass(attestations: &mut Attestations, from: u64, to: u64) {
         for ms in from..to {
             if attestations.wakes_at().is_some_and(|at| at.0 <= ms) {

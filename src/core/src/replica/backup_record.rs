@@ -1,11 +1,11 @@
-//! A record as a backup holds it: the object under its key, with its siblings, its clock and its tombstones, and what
-//! merges on put replaced in it.
+//! A record as a backup holds it: the object under its key, with its siblings, its clock and its tombstones, and its merge log
+//! entries.
 //!
-//! Not in the paper. Read page by page from what one node stores, its own copies and what it keeps for others (4.6);
-//! brought back by a replica write like any other (law 5). Leaves the header behind: it names an actor of the process
-//! that wrote the record, and no other process may use it (law 4).
+//! Not in the paper. Read page by page from what one node stores, its own copies and its hints (4.6); brought back by a replica
+//! write like any other (law 5). Omits the header: it names an actor of the process that wrote the record, and no other process
+//! may use it (law 4).
 //!
-//! Invariant: two saved records of one key unite by `sync`, in any order.
+//! Invariant: two backup records of one key unite by `sync`, in any order.
 
 use super::layout::{decode_hint_key, hint_key, hints_range, object_at, object_key, object_range};
 use super::listing::{behind, walk};
@@ -35,12 +35,12 @@ pub struct BackupRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct BackupPage {
     pub items: Vec<BackupRecord>,
-    /// Where to go on; none at the end.
+    /// Where to continue; none at the end.
     pub next: Option<Bytes>,
 }
 
 impl BackupRecord {
-    /// Takes over what another copy of the same key knows.
+    /// Merges another copy of the same key.
     pub fn unite(&mut self, other: BackupRecord) {
         self.object.sync(other.object);
         for merge in other.replaced {
@@ -90,7 +90,7 @@ impl BackupRecord {
     }
 }
 
-/// The copies of one partition behind a key, as far as a page goes.
+/// One page of a partition's records after a key.
 pub fn copies_page(
     storage: &impl Storage,
     partition: PartitionId,
@@ -103,7 +103,7 @@ pub fn copies_page(
     page(storage, range, |place| Some((partition, object_at(place)?)))
 }
 
-/// What is kept of one key for these nodes.
+/// The hints of one key for these nodes.
 pub fn hints_of<'a>(
     storage: &impl Storage,
     homes: impl Iterator<Item = &'a NodeId>,
@@ -112,7 +112,7 @@ pub fn hints_of<'a>(
 ) -> Vec<(NodeId, Object)> {
     let mut hints = Vec::new();
     for home in homes {
-        // One that cannot be believed is none, as for a reader.
+        // A corrupt hint counts as missing, as on a read.
         if let Ok(Some(bytes)) = storage.get(&hint_key(home, partition, key))
             && let Ok(record) = Record::decode(bytes)
         {
@@ -122,12 +122,12 @@ pub fn hints_of<'a>(
     hints
 }
 
-/// The place from which the copies behind a key are read.
+/// The storage key from which the records after a key are read.
 pub fn behind_key(partition: PartitionId, key: &Key) -> Bytes {
     behind(&object_key(partition, key))
 }
 
-/// What is kept for other nodes, whichever they are, from a place on.
+/// One page of the hints for all nodes, from a storage key on.
 pub fn hints_page(storage: &impl Storage, from: Option<Bytes>) -> Result<BackupPage, StorageError> {
     let mut range = hints_range();
     if let Some(from) = from {
@@ -148,7 +148,7 @@ fn page(
     let mut found = Vec::new();
     let is_last = walk(storage, range, SLICE_ITEMS_MAX, |place, value| {
         next = behind(&place);
-        // A record that cannot be believed is a missing one; the other replicas have it.
+        // A corrupt record counts as missing; the other replicas have it.
         if let (Some(named), Ok(record)) = (name(&place), Record::decode(value))
             && !record.object.is_empty()
         {

@@ -1,9 +1,9 @@
-//! Takes away what is stored of removed buckets: copies, hints, and what merges replaced.
+//! Bucket garbage collection: deletes the replicas, hints and merge log entries of removed buckets.
 //!
-//! Not in the paper. Goes from bucket to bucket over everything that is stored, without looking at the records of those
-//! that are not removed, so it needs no list of what there may be. Decides nothing about when.
+//! Not in the paper. Goes from bucket to bucket over everything that is stored, without looking at the records of those that are
+//! not removed, so it needs no list of what there may be. Does not decide when.
 //!
-//! Invariant: one call looks at a bounded number of buckets and takes a bounded number of records.
+//! Invariant: one call looks at a bounded number of buckets and deletes a bounded number of records.
 
 use super::hint_index::HintUpdate;
 use super::layout::{
@@ -17,8 +17,8 @@ use crate::ring::partition::PartitionId;
 use bytes::Bytes;
 
 impl<S: Storage + ?Sized> ReplicaStore<S> {
-    /// Takes some of the records of removed buckets away, from `from` on, in partitions that are this shard's. Says where
-    /// to go on; none at the end. The hints have to be counted.
+    /// Deletes some records of removed buckets in this shard's partitions, starting at `from`. Returns where to continue; none at
+    /// the end. The hints must be indexed first.
     pub fn clear_some(
         &mut self,
         from: &Bytes,
@@ -30,7 +30,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 return Ok(None);
             };
             from = match bucket_range_at(&place) {
-                None => behind(&place), // Nothing that this release can have put there.
+                None => behind(&place), // This release writes no such key.
                 Some(bucket_range) if !is_mine(bucket_range.partition) => {
                     after_partition(&bucket_range)
                 }
@@ -56,7 +56,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(None)
     }
 
-    /// Takes a slice of a removed bucket away. No hash tree knows of it, so none is told.
+    /// Deletes a slice of a removed bucket. No hash tree includes it, so none is updated.
     fn clear(&mut self, bucket_range: BucketRange) -> Result<Bytes, StorageError> {
         let (mut batch, mut keys, mut entries) = (Batch::default(), Vec::new(), Vec::new());
         let mut next = bucket_range.range.start.clone();

@@ -1,6 +1,6 @@
-//! What a watcher is told of a record that changed: which versions stand under the key now.
+//! The change event that a watcher receives: the current versions of a key.
 //!
-//! Not in the paper. Carries no values and decides nothing; nobody's write waits for it.
+//! Not in the paper. Carries no values and decides nothing; no write waits for it.
 //!
 //! Invariant: a change names at most `CHANGE_DOTS_MAX` dots, however many siblings there are.
 
@@ -10,20 +10,20 @@ use crate::limits::CHANGE_DOTS_MAX;
 use crate::names::Key;
 use crate::owned_bytes::ALLOCATION_BYTES;
 
-/// A record of this node's copy as it stands after a change.
+/// The state of a local record after a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyChange {
     pub key: Key,
-    /// The first of the versions that stand, tombstones included.
+    /// The dots of the first versions, tombstones included.
     pub dots: Vec<Dot>,
-    /// How many versions stand in all.
+    /// The total number of versions.
     pub standing: usize,
     /// Until when one of them holds a value that is shown; 0: none does.
     pub live_until_ms: u64,
 }
 
 impl KeyChange {
-    /// What to tell of `object`, which now stands under `key`.
+    /// The change event for `object`, which is now stored under `key`.
     pub fn of(key: &Key, object: &Object) -> Self {
         let expiries = object
             .values()
@@ -44,7 +44,7 @@ impl KeyChange {
         wall_ms < self.live_until_ms
     }
 
-    /// From when on no value is shown any more although nothing changes; none: there is no such time.
+    /// The time at which the last visible value expires; none: there is no such time.
     pub fn expires_at_ms(&self) -> Option<u64> {
         (1..u64::MAX)
             .contains(&self.live_until_ms)

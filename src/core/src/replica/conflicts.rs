@@ -1,4 +1,4 @@
-//! The keys of a partition under which several values stand, found by looking at what is stored.
+//! Scans a partition for keys that have several values.
 //!
 //! Dynamo 4.4. Decides nothing; a value that has expired still counts, since only a clock can tell.
 //!
@@ -17,12 +17,12 @@ use crate::ring::partition::PartitionId;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ConflictPage {
     pub keys: Vec<Key>,
-    /// Behind which key the next step goes on; none: the partition has no more.
+    /// The key after which the next step continues; none: the partition has no more.
     pub next: Option<Key>,
 }
 
 impl<S: Storage + ?Sized> ReplicaStore<S> {
-    /// The keys in conflict behind `after`, as far as one step goes.
+    /// The keys in conflict after `after`, as far as one step goes.
     pub fn conflicts(
         &self,
         partition: PartitionId,
@@ -35,10 +35,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let (mut found, mut last) = (ConflictPage::default(), None);
         let is_last = self.walk(range, SLICE_ITEMS_MAX, |place, value| {
             let Some(key) = object_at(&place) else {
-                return; // Nothing that anybody could have put.
+                return; // No put can have written this key.
             };
             last = Some(key.clone());
-            // A record that cannot be believed is none here; the other replicas have it.
+            // A corrupt record counts as missing; the other replicas have it.
             if Record::decode(value).is_ok_and(|record| record.object.values().nth(1).is_some()) {
                 found.keys.push(key);
             }

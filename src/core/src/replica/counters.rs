@@ -1,4 +1,4 @@
-//! What a node counts of its copies.
+//! Counters of a node's replica store.
 //!
 //! Invariant: a counter goes up only; `siblings_max` is the greatest ever seen.
 
@@ -17,12 +17,12 @@ pub struct ReplicaCounters {
     pub siblings_warnings: u64,
     /// Merges whose inputs were kept.
     pub merges_retained: u64,
-    /// Hints that were turned away because there are too many.
+    /// Hints that were rejected because there are too many.
     pub hints_dropped: u64,
-    /// Records of deleted keys that went, after everybody had vouched.
+    /// Records of deleted keys that were removed after all nodes had attested them.
     pub tombstones_reaped: u64,
-    /// Actors that went from a clock, after everybody had vouched.
+    /// Actors that were removed from a clock after attestation by all nodes.
     pub actors_retired: u64,
-    /// Records of removed buckets that went, in whatever role they were kept.
+    /// Records of removed buckets that were deleted, in whatever role they were kept.
     pub records_cleared: u64,
 }

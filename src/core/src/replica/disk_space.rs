@@ -1,18 +1,18 @@
-//! How much of this node's disk may still be written (Dynamo 4.6: a node that cannot take a write is stood in for).
+//! How much of this node's disk may still be written (Dynamo 4.6: a fallback replaces a node that cannot take a write).
 //!
 //! Measures nothing: the shell looks at the disk, and tells the shards what it found.
 //!
-//! Invariant: less room never allows more.
+//! Invariant: less space never allows more writes.
 
-/// What there is room for.
+/// Which writes the free disk space allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum DiskSpace {
     /// Everything.
     #[default]
     Ok,
-    /// Deletes, and what makes copies equal; no client's value.
+    /// Deletes and repairs, but no client values.
     Low,
-    /// Nothing at all: what the engine writes next could be what it has no room for.
+    /// No writes: the engine's next write could run out of space.
     Exhausted,
 }
 

@@ -1,11 +1,11 @@
 //! What hash trees know of a record: one number for a key, its object and the merges that are kept under it, and how
 //! that number changed (4.7).
 //!
-//! The header of a record is this node's own and is left out, so that equal replicas have equal numbers. Not
-//! a defence against forgers: whoever can write to a bucket can make two of its keys look alike at some cost,
-//! and a get still tells them apart.
+//! The header of a record is this node's own and is left out, so that equal replicas have equal numbers. Not a defence against
+//! forgers: a client that can write to a bucket can make two of its keys look alike at some cost, and a get still tells them
+//! apart.
 //!
-//! Invariant: no object, no number: 0.
+//! Invariant: the fingerprint of a missing object is 0.
 
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
@@ -21,10 +21,10 @@ pub enum TreeUpdate {
         key: Key,
         before: u128,
         after: u128,
-        /// Values that stand there now; deletes are none.
+        /// The number of values now stored, without tombstones.
         values: usize,
     },
-    /// A record could not be read, or nobody knows whether it was written: what is stored has to be looked at again.
+    /// A record was unreadable, or the outcome of its write is unknown: the partition must be scanned again.
     Doubtful(PartitionId),
 }
 

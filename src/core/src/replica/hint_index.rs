@@ -1,20 +1,20 @@
-//! How many hints a shard keeps for whom, without asking the disk, and whether it may keep more (Dynamo 4.6).
+//! An in-memory count of a shard's hints per node, and their quota (Dynamo 4.6).
 //!
-//! Invariant: the sum never exceeds the quota by anything but what was found on the disk at the start.
+//! Invariant: only hints found on disk at the start can make the total exceed the quota.
 
 use crate::limits::{HINT_BYTES_MAX, HINTS_MAX};
 use crate::names::NodeId;
 use crate::ring::partition::PartitionId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Some hints.
+/// A count of hints and their bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Tally {
     pub count: usize,
     pub bytes: usize,
 }
 
-/// A change of one hint: for whom, where, and the bytes that it has and had; none if there is none.
+/// A change of one hint: its home, its partition, and its size before and after; none if it does not exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HintUpdate {
     pub home: NodeId,
@@ -27,7 +27,7 @@ pub struct HintUpdate {
 #[derive(Debug)]
 pub struct HintIndex {
     homes: BTreeMap<NodeId, BTreeMap<PartitionId, Tally>>,
-    /// For whom a write failed: a hint may be there all the same, uncounted until the next start.
+    /// The nodes for which a write failed: a hint may be there anyway, uncounted until the next start.
     doubted: BTreeSet<NodeId>,
     total: Tally,
     max: Tally,
@@ -96,12 +96,12 @@ impl HintIndex {
         self.doubted.insert(home);
     }
 
-    /// Whom hints may be kept for, as far as anybody can know.
+    /// The nodes for which hints may exist.
     pub fn possible_homes(&self) -> BTreeSet<NodeId> {
         self.homes.keys().chain(&self.doubted).cloned().collect()
     }
 
-    /// Whom hints are kept for.
+    /// The nodes for which hints are kept.
     pub fn homes(&self) -> impl Iterator<Item = &NodeId> {
         self.homes.keys()
     }

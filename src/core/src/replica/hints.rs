@@ -1,8 +1,8 @@
-//! What a node keeps for others: counting it, finding it again, letting go of it (Dynamo 4.6).
+//! Counts, finds and deletes the hints that a node keeps for other nodes (Dynamo 4.6).
 //!
-//! A hint is a record like a copy, in a range of its own. Decides nothing about when it is handed over.
+//! A hint is a record like a copy, in a range of its own. Does not decide when it is handed over.
 //!
-//! Invariant: a hint goes only as the record that it was when it was sent; one that has changed since stays.
+//! Invariant: a hint is deleted only if it has not changed since it was sent.
 
 use super::hint_index::{HintIndex, HintUpdate};
 use super::layout::{
@@ -39,7 +39,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.hint_index.set_max(count, bytes);
     }
 
-    /// Everything that this node knows of a key: its own copy, and what it keeps for others.
+    /// Everything that this node knows of a key: its own copy, and its hints.
     pub fn known(&mut self, partition: PartitionId, key: &Key) -> Result<Object, StorageError> {
         let mut object = self.record(partition, key)?.object;
         for home in self.hint_index.possible_homes() {
@@ -49,7 +49,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(object)
     }
 
-    /// What a hint of so many bytes does to the hint index; refused beyond the quota.
+    /// The hint index update for a hint of this size; refused beyond the quota.
     pub(super) fn admit_hint(
         &mut self,
         place: &ReplicaRole,
@@ -86,7 +86,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         }
     }
 
-    /// Counts some of the hints that an earlier process left, from `from` on. Returns where to go on.
+    /// Counts some of the hints that an earlier process left, from `from` on. Returns where to continue.
     pub fn count_hints(
         &mut self,
         from: Option<Bytes>,
@@ -117,7 +117,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(next.filter(|_| !is_last))
     }
 
-    /// The next hints for a node, from `from` on; an empty answer means that there are no more behind it.
+    /// The next hints for a node, from `from` on; an empty answer means that there are no more after it.
     pub fn hints_for(
         &mut self,
         home: &NodeId,
@@ -150,7 +150,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(hints)
     }
 
-    /// Lets go of a hint that its home has, unless it has changed since. Says whether it is gone.
+    /// Deletes a hint that its home has, unless it has changed since. Returns whether it is gone.
     pub fn forget_hint(&mut self, hint: &Hint) -> Result<bool, StorageError> {
         let Hint {
             home,
@@ -182,7 +182,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(true)
     }
 
-    /// Whether anything else of the key is kept here, so that what merges replaced has to stay.
+    /// Whether anything else of the key is kept here, so that its merge log has to stay.
     fn keeps_besides(&mut self, hint: &Hint) -> Result<bool, StorageError> {
         let (partition, key) = (hint.partition, &hint.key);
         let homes: BTreeSet<NodeId> = self.hint_index.possible_homes();
@@ -199,13 +199,13 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(false)
     }
 
-    /// What merges on put replaced under the key of a hint, for its home.
+    /// The merge log entries of a hint's key, for its home.
     pub fn retained_with(&mut self, hint: &Hint) -> Result<Vec<MergeLogEntry>, StorageError> {
         self.retained(hint.partition, &hint.key)
     }
 }
 
-/// The place right behind another.
+/// The first storage key after this one.
 fn after(place: &Bytes) -> Bytes {
     let mut next = place.to_vec();
     next.push(0);

@@ -1,7 +1,6 @@
-//! The keys that one node's copies of a partition hold of a bucket, a bounded key range at a time.
+//! Lists a node's keys of one bucket and partition, one bounded key range at a time.
 //!
-//! Not in the paper, whose keys are known to whoever asks for them. Follows the order on the disk, so it needs
-//! no index, and writes nothing.
+//! Not in the paper, whose clients know their keys. Follows the order on the disk, so it needs no index, and writes nothing.
 //!
 //! Invariant: neither the keys looked at nor the bytes read for one answer grow with what is stored.
 
@@ -33,10 +32,10 @@ pub struct KeyRange {
 /// Which of the keys of a key range are listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum KeyFilter {
-    /// Those that show a value.
+    /// Keys with a live value.
     #[default]
     Live,
-    /// Those that show several.
+    /// Keys with several live values.
     InConflict,
 }
 
@@ -69,7 +68,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     pub fn list(&self, key_range: &KeyRange, wall_ms: u64) -> Result<Listed, StorageError> {
         let mut keys = Vec::new();
         let is_last = self.walk_key_range(key_range, &ReplicaRole::Home, |key, record| {
-            // A record that cannot be believed is none here; the other replicas have it.
+            // A corrupt record counts as missing; the other replicas have it.
             let is_live = Record::decode(record)
                 .is_ok_and(|kept| key_range.wanted.is_met(&kept.object, wall_ms));
             keys.push(ListedKey { key, is_live });
@@ -80,7 +79,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         })
     }
 
-    /// The keys of a key range of which this node knows anything: by its own copy, or by what it keeps for others (4.6).
+    /// The keys of a key range of which this node knows anything: by its own copy, or by its hints (4.6).
     pub fn list_known(
         &mut self,
         key_range: &KeyRange,
@@ -92,7 +91,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             .chain(homes.map(ReplicaRole::Hint))
             .collect();
         let mut found = BTreeSet::new();
-        // Behind the first end of a part that goes on, the others may name keys that it did not come to.
+        // Stop at the earliest end of an incomplete part: after it, other parts may list keys that it did not reach.
         let mut end: Option<Bytes> = None;
         for place in places {
             let mut last = None;
@@ -108,7 +107,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         let mut keys = Vec::new();
         for bytes in found {
             let Ok(key) = Key::new(key_range.bucket.clone(), bytes.clone()) else {
-                continue; // Nothing that anybody could have put.
+                continue; // No put can have written this key.
             };
             let object = self.known(key_range.partition, &key)?;
             keys.push(ListedKey {
@@ -122,7 +121,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         })
     }
 
-    /// Shows the keys that stand in one place of a key range, each with its record. Says whether that was the last.
+    /// Visits the keys and records of a key range in one replica role. Returns whether it reached the end.
     fn walk_key_range(
         &self,
         key_range: &KeyRange,

@@ -1,13 +1,13 @@
-//! What a shard remembers of single keys, as long as there is room.
+//! A bounded table of a shard's per-key state.
 //!
-//! Not in the paper. Knows nothing of what is remembered, and forgets nothing by itself.
+//! Not in the paper. The values are opaque, and nothing is evicted automatically.
 //!
-//! Invariant: what was counted for a key is given back when the key is forgotten, whatever became of it meanwhile.
+//! Invariant: the memory counted for a key is released when the key is removed, even if its value has changed.
 
 use crate::names::Key;
 use std::collections::BTreeMap;
 
-/// What is remembered, by key.
+/// Per-key state.
 #[derive(Debug)]
 pub struct KeyTable<V> {
     entries: BTreeMap<Key, V>,
@@ -31,12 +31,12 @@ impl<V> KeyTable<V> {
         }
     }
 
-    /// Whether nothing is to be remembered of further keys.
+    /// Whether the table should take no more keys.
     pub fn is_full(&self) -> bool {
         self.entries.len() >= self.count_max || self.held_bytes >= self.bytes_max
     }
 
-    /// Whether it is worth looking for what there was no room for.
+    /// Whether there is enough space to scan for keys that did not fit.
     pub fn is_half_empty(&self) -> bool {
         self.entries.len() < self.count_max / 2 && self.held_bytes < self.bytes_max / 2
     }
@@ -69,8 +69,7 @@ impl<V> KeyTable<V> {
         self.entries.iter_mut()
     }
 
-    /// Remembers something of a key, in place of what was remembered of it. Whoever has a choice asks first whether there
-    /// is room.
+    /// Inserts or replaces a key's value. Callers that can skip the insert check for space first.
     pub fn insert(&mut self, key: Key, value: V) {
         let bytes = held_bytes::<V>(&key);
         if self.entries.insert(key, value).is_none() {

@@ -1,4 +1,4 @@
-//! Where records stand in the ordered storage: by kind, then partition, then bucket and key.
+//! The layout of records in the ordered storage: by kind, then partition, then bucket and key.
 //!
 //! A partition's records are one contiguous range, so it can be hashed, listed and handed over as a unit
 //! (6.2, strategy 3).
@@ -21,7 +21,7 @@ const KIND_HINT: u8 = b'h';
 pub enum ReplicaRole {
     /// Its own copy.
     Home,
-    /// What it keeps for this node until that can be reached (4.6).
+    /// A hint, kept until the named node is reachable (4.6).
     Hint(NodeId),
 }
 
@@ -33,7 +33,7 @@ impl ReplicaRole {
         }
     }
 
-    /// What the places of a bucket's keys in a partition begin with; behind it stands the key.
+    /// The storage key prefix of a bucket in a partition; the key follows it.
     pub fn head(&self, partition: PartitionId, bucket: &BucketName) -> Bytes {
         match self {
             Self::Home => place(KIND_OBJECT, partition, bucket, 0).into(),
@@ -61,7 +61,7 @@ pub fn object_key(partition: PartitionId, key: &Key) -> Bytes {
     place.into()
 }
 
-/// Where the keys behind a head are stored that begin with `prefix` and come after `after`.
+/// The storage range of the keys under a head that begin with `prefix` and come after `after`.
 pub fn keys_range(head: &[u8], prefix: &[u8], after: &[u8]) -> Range<Bytes> {
     let mut start = head.to_vec();
     if !after.is_empty() && after >= prefix {
@@ -99,7 +99,7 @@ pub fn object_range(partition: PartitionId) -> Range<Bytes> {
     edge(start)..edge(start + 1)
 }
 
-/// The key whose object is stored here; none if this is no place of an object.
+/// The key whose object is stored here; none if this is not an object's storage key.
 pub fn object_at(place: &Bytes) -> Option<Key> {
     let [KIND_OBJECT, _, _, length, rest @ ..] = place.as_ref() else {
         return None;
@@ -114,7 +114,7 @@ pub fn object_at(place: &Bytes) -> Option<Key> {
 pub struct BucketRange {
     pub partition: PartitionId,
     pub bucket: BucketName,
-    /// For whom it is kept, if it is kept for another.
+    /// The home node, if the records are hints.
     pub home: Option<NodeId>,
     pub range: Range<Bytes>,
 }
@@ -127,7 +127,7 @@ pub fn kinds() -> [Range<Bytes>; 3] {
     })
 }
 
-/// The part of its bucket in which something stands; none if this is no place of a record.
+/// The bucket range that contains a storage key; none if it is not a record's key.
 pub fn bucket_range_at(stored: &Bytes) -> Option<BucketRange> {
     let (home, partition, bucket) = match *stored.first()? {
         KIND_HINT => {
@@ -156,7 +156,7 @@ pub fn bucket_range_at(stored: &Bytes) -> Option<BucketRange> {
     })
 }
 
-/// Where the first record of the next partition stands, behind this part of one.
+/// The start of the next partition after this bucket range.
 pub fn after_partition(bucket_range: &BucketRange) -> Bytes {
     match &bucket_range.home {
         Some(home) => hints_after(home, bucket_range.partition),
@@ -205,7 +205,7 @@ pub fn hint_range(home: &NodeId, partition: PartitionId) -> Range<Bytes> {
     hint_prefix(home, partition).into()..hints_after(home, partition)
 }
 
-/// Where the hints behind those for one node in one partition begin.
+/// Where the hints after those for one node in one partition begin.
 pub fn hints_after(home: &NodeId, partition: PartitionId) -> Bytes {
     let mut end = hint_prefix(home, partition);
     while let Some(last) = end.pop() {
@@ -222,7 +222,7 @@ pub fn hints_range() -> Range<Bytes> {
     Bytes::from_static(&[KIND_HINT])..Bytes::from_static(&[KIND_HINT + 1])
 }
 
-/// For whom, and of what, a hint is that is stored here.
+/// The home, partition and key of the hint stored here.
 pub fn decode_hint_key(place: &Bytes) -> Result<(NodeId, PartitionId, Key), DecodeError> {
     let malformed = || DecodeError::Malformed("the place of a hint");
     let mut reader = Reader::new(place.clone());
@@ -255,13 +255,13 @@ pub fn retained_key(partition: PartitionId, key: &Key, dot: Dot) -> Bytes {
     place.into()
 }
 
-/// All that is retained of the keys of a bucket in a partition.
+/// The merge log range of a bucket in a partition.
 pub fn retained_of_bucket(partition: PartitionId, bucket: &BucketName) -> Range<Bytes> {
     let head = place(KIND_RETAINED, partition, bucket, 0);
     keys_range(&head, b"", b"")
 }
 
-/// All that is retained of a key.
+/// The merge log range of a key.
 pub fn retained_range(partition: PartitionId, key: &Key) -> Range<Bytes> {
     let start = retained_prefix(partition, key);
     let mut end = start.clone();

@@ -1,8 +1,8 @@
-//! The copies of a partition as a list, a slice at a time, and how one is dropped that belongs elsewhere.
+//! Lists a partition's records one slice at a time, and drops misplaced replicas.
 //!
-//! Dynamo 4.7, 4.9. Decides nothing: whoever drops a record has made sure that its owners have it.
+//! Dynamo 4.7, 4.9. Decides nothing: a caller that drops a record has made sure that its owners have it.
 //!
-//! Invariant: a slice is bounded in items and, but for its last chunk, in bytes.
+//! Invariant: a slice is bounded in items and, except for its last chunk, in bytes.
 
 use super::fingerprint::{TreeUpdate, fingerprint};
 use super::layout::{object_at, object_key, object_range, retained_of_bucket};
@@ -20,12 +20,12 @@ use std::ops::Range;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Slice {
     pub items: Vec<(Key, u128)>,
-    /// Nothing comes behind the last item.
+    /// Nothing comes after the last item.
     pub is_last: bool,
 }
 
 impl<S: Storage + ?Sized> ReplicaStore<S> {
-    /// The keys behind `after`, as far as `upto` or the bounds of a slice.
+    /// The keys after `after`, as far as `upto` or the bounds of a slice.
     pub fn slice(
         &self,
         partition: PartitionId,
@@ -46,7 +46,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             let mut found = Vec::new();
             slice.is_last = self.walk(range.clone(), SLICE_ITEMS_MAX, |place, value| {
                 next = behind(&place);
-                // A record that cannot be read is passed over: it counts as missing.
+                // A record that cannot be read is skipped: it counts as missing.
                 if let (Some(key), Ok(record)) = (object_at(&place), Record::decode(value)) {
                     let fingerprint = fingerprint(&key, &record.object);
                     found.push((key, fingerprint, record.object));
@@ -64,7 +64,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(slice)
     }
 
-    /// Whether anything is kept of what merges replaced in the bucket of a key; `known` is what was found of others.
+    /// Whether the key's bucket has merge log entries; `known` caches earlier results.
     fn has_merges(
         &self,
         partition: PartitionId,
@@ -80,8 +80,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(has_merges)
     }
 
-    /// Shows the records of a range in their order: at least one if there is one, at most so many, and fewer if they
-    /// are large. Says whether nothing comes behind the last.
+    /// Visits the records of a range in their order: at least one if there is one, at most this many, and fewer if they are
+    /// large. Returns whether nothing comes after the last.
     pub(super) fn walk(
         &self,
         range: Range<Bytes>,
@@ -97,7 +97,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(!found.is_empty())
     }
 
-    /// Deletes a record, and what merges replaced under its key.
+    /// Deletes a record and its merge log entries.
     pub fn forget(&mut self, partition: PartitionId, key: &Key) -> Result<(), StorageError> {
         self.check_room()?;
         let object = self.record(partition, key)?.object;
@@ -122,7 +122,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     }
 }
 
-/// As `ReplicaStore::walk`, for whoever has the storage and no copies.
+/// As `ReplicaStore::walk`, for callers that have the storage but no replica store.
 pub(super) fn walk(
     storage: &(impl Storage + ?Sized),
     mut range: Range<Bytes>,
@@ -150,7 +150,7 @@ pub(super) fn walk(
     Ok(true)
 }
 
-/// The first place behind this one.
+/// The first storage key after this one.
 pub(super) fn behind(place: &Bytes) -> Bytes {
     [place.as_ref(), &[0]].concat().into()
 }

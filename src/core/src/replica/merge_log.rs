@@ -1,10 +1,10 @@
-//! What merges on put replaced, kept beside a record so that a wrong resolver can be undone (Dynamo 4.4).
+//! The merge log: the inputs of merges on put, kept beside a record so that a wrong resolver can be undone (Dynamo 4.4).
 //!
-//! Replicas end with the same merges: those of all of them, the latest by the time and the dot of the merge, as many as
-//! the bucket keeps. How old they are has no say there, because clocks differ; age ends a merge when another one
-//! comes.
+//! Replicas converge on the same entries: the latest of their union, by merge time and dot, up to the bucket's limit. Age does
+//! not affect that choice, because clocks differ; an old entry is dropped when a new one arrives.
 //!
-//! Invariant: what comes with a put or a hint is kept, whatever its clock says; only older merges give way to it (law 1).
+//! Invariant: an entry that arrives with a put or a hint is kept, whatever its timestamp; only older merges give way to it (law
+//! 1).
 
 use super::fingerprint::tree_number;
 use super::layout::{retained_key, retained_range};
@@ -22,20 +22,20 @@ use crate::names::Key;
 use crate::ring::partition::PartitionId;
 
 impl<S: Storage + ?Sized> ReplicaStore<S> {
-    /// From now on so much is kept in these buckets.
+    /// Sets the merge log retention of these buckets.
     pub fn keep_merges(&mut self, buckets: &BucketTable) {
         let retentions = buckets.iter();
         let retentions = retentions.map(|(name, known)| (name.clone(), known.retention));
         self.retentions = retentions.collect();
     }
 
-    /// How much is kept of a key; of a bucket that is not known yet, what is usual.
+    /// The retention of a key; the default if its bucket is not known yet.
     pub(super) fn retention_of(&self, key: &Key) -> Retention {
         let retention = self.retentions.get(key.bucket());
         retention.copied().unwrap_or_default()
     }
 
-    /// Those whose inputs are not kept yet, and would be.
+    /// The entries that are not stored yet and would be kept.
     pub(super) fn not_retained(
         &mut self,
         partition: PartitionId,
@@ -57,7 +57,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(new)
     }
 
-    /// What the trees count for a key under which this object stands.
+    /// The hash tree value of a key with this object.
     pub(super) fn tree_number(
         &self,
         partition: PartitionId,
@@ -72,7 +72,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(tree_number(key, object, dots))
     }
 
-    /// Keeps what a comparison has brought: of all merges the latest, whichever replica had them.
+    /// Stores entries from anti-entropy, keeping the latest of both replicas.
     fn retain_compared(
         &mut self,
         partition: PartitionId,
@@ -97,8 +97,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(())
     }
 
-    /// Keeps the inputs of merges, and drops the oldest beyond the bucket's bounds in number, age or bytes. The
-    /// latest of what comes is always kept, whatever its clock says: nobody else may have it.
+    /// Keeps the inputs of merges, and drops the oldest beyond the bucket's bounds in number, age or bytes. The latest incoming
+    /// entry is always kept, whatever its timestamp: it may be the only copy.
     pub(super) fn retain(
         &mut self,
         partition: PartitionId,
@@ -121,7 +121,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         replaced.sort_by_key(latest_first);
         replaced.truncate(merges);
         let latest_ms = replaced.first().map_or(0, |merge| merge.merged_at_ms);
-        // Both the clock of whoever merged and the own one have to say that the time of a merge is over.
+        // An entry must have expired by both the merging node's clock and the local clock.
         let now_ms = self.clock.shown_ms().map_or(0, |own| own.min(latest_ms));
         let mut left = bytes;
         let mut fits = |merge: &MergeLogEntry| {
@@ -145,7 +145,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(())
     }
 
-    /// What merges on put replaced under a key, as far as it is still kept.
+    /// The merge log entries of a key.
     pub fn retained(
         &self,
         partition: PartitionId,
@@ -160,7 +160,7 @@ fn latest_first(merge: &MergeLogEntry) -> (std::cmp::Reverse<u64>, Dot) {
     (std::cmp::Reverse(merge.merged_at_ms), merge.dot)
 }
 
-/// Of these merges those that a bucket keeps, the latest first. The first is kept whatever it weighs.
+/// The merges that a bucket keeps, the latest first. The first is kept whatever its size.
 fn chosen(mut merges: Vec<MergeLogEntry>, retention: Retention) -> Vec<MergeLogEntry> {
     merges.sort_by_key(latest_first);
     merges.truncate(retention.merges);
@@ -174,7 +174,7 @@ fn chosen(mut merges: Vec<MergeLogEntry>, retention: Retention) -> Vec<MergeLogE
     merges
 }
 
-/// As `ReplicaStore::retained`, for whoever has the storage and no copies.
+/// As `ReplicaStore::retained`, for callers that have the storage but no replica store.
 pub fn retained_in(
     storage: &(impl Storage + ?Sized),
     partition: PartitionId,
@@ -188,7 +188,7 @@ pub fn retained_in(
         .collect())
 }
 
-/// The latest merges, as far as a message or a saved record takes them.
+/// The latest merges, as far as a message or a backup record takes them.
 pub fn as_much_as_fits(mut replaced: Vec<MergeLogEntry>) -> Vec<MergeLogEntry> {
     replaced.sort_by_key(latest_first);
     let mut left = EXCHANGE_RETAINED_BYTES_MAX;

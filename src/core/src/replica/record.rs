@@ -1,4 +1,4 @@
-//! What is stored for a key: the object, under which name this node writes to it, and what merges took in.
+//! What is stored for a key: the object, the actor that this node writes under, and the merge log.
 //!
 //! The envelope with the checksum is the engine's; here is the content.
 //!
@@ -15,7 +15,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
 
 const FORMAT: u8 = 1;
-/// Of a merge, as releases wrote it that did not note how it came about, and as this one does.
+/// The formats of a merge log entry: without provenance, as earlier releases wrote it, and with it.
 const FORMAT_PLAIN: u8 = 1;
 const FORMAT_NOTED: u8 = 2;
 
@@ -62,8 +62,7 @@ pub struct MergeLogEntry {
     pub merged_by: Option<Digest>,
     /// Wall clock of the coordinator, milliseconds since 1970.
     pub merged_at_ms: u64,
-    /// The siblings and the client's own value, in the order in which the resolver saw them, and the
-    /// tombstones that stood beside them.
+    /// The siblings and the client's own value, in the order in which the resolver saw them, and the concurrent tombstones.
     pub inputs: Vec<Version>,
     /// None: an older release kept it.
     pub provenance: Option<Provenance>,
@@ -72,30 +71,30 @@ pub struct MergeLogEntry {
 /// How merges come to a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Arrival {
-    /// With a put, a hint or a repair: the latest of them is always kept, for nobody else may have it.
+    /// With a put, a hint or a repair: the latest of them is always kept, because it may be the only copy.
     Sent,
-    /// From a replica that has been compared with: both end with the same.
+    /// From anti-entropy: both replicas end with the same entries.
     Compared,
 }
 
 /// How a merge came about.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Provenance {
-    /// Under which dot each input stood; none for the client's own value, which never had one.
+    /// The dot of each input; none for the client's own value, which never had one.
     pub dots: Vec<Option<Dot>>,
-    /// Of the inputs, how many the resolver saw: the first ones.
+    /// The number of inputs, from the first, that the resolver saw.
     pub shown: usize,
-    /// Of the bucket's bindings, as the coordinator knew them: it tells params and fuel limit.
+    /// The binding epoch that the coordinator knew; it identifies the params and the fuel limit.
     pub epoch: u64,
     /// Wasm fuel that the resolver used.
     pub fuel: u64,
     /// The coordinator.
     pub node: NodeId,
-    /// Of the merged version; see `fingerprint`.
+    /// The hash of the merged version; see `fingerprint`.
     pub result: u128,
 }
 
-/// By which the result of a merge is known again: XXH3 of its canonical bytes.
+/// Identifies the result of a merge: XXH3 of its canonical bytes.
 pub fn fingerprint(version: &Version) -> u128 {
     let mut writer = Writer::default();
     version.encode(&mut writer);

@@ -1,23 +1,23 @@
-//! Why a copy does not take a write.
+//! Why a replica refuses a write.
 //!
-//! Invariant: every refusal but `MaybeStored` means that the copy is what it was.
+//! Invariant: every refusal but `MaybeStored` means that the copy is unchanged.
 
 use super::storage::StorageError;
 use crate::limits::{ACTORS_MAX, OBJECT_BYTES_MAX, SIBLINGS_MAX};
 
-/// Why an object that arrived was not merged. The copy is what it was.
+/// Why an object that arrived was not merged. The copy is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// What no decoder would read again must not be stored.
+    /// An object that could not be decoded again must not be stored.
     #[error(
         "the object would have {actors} actors and {siblings} siblings, the limits are {ACTORS_MAX} and {SIBLINGS_MAX}; get the key and put with its context"
     )]
     Unreadable { actors: usize, siblings: usize },
 }
 
-/// Why a coordinated write was not made. Nothing was stored, but for `MaybeStored`.
+/// Why a coordinated write was not made. Nothing was stored, except for `MaybeStored`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CoordinateError {
     /// Another replica may do better.

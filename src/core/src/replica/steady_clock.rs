@@ -1,16 +1,16 @@
-//! A wall clock that follows no step ahead: what one clock says alone may hide data, and destroys none (law 3).
+//! A wall clock that ignores forward jumps: a single clock may hide data, but never destroys it (law 3).
 //!
-//! Not in the paper. The process's own wall clock as far as the monotonic clock bears it out. Read only where
-//! something is forgotten; what is shown and what is written takes the wall clock as it is.
+//! Not in the paper. The process's own wall clock as far as the monotonic clock confirms it. Used only to decide on deleting
+//! data; reads and writes use the unmodified wall clock.
 //!
-//! Invariant: it is never ahead of the wall clock, nor of what that would show if nobody had set it ahead.
+//! Invariant: it is never ahead of the wall clock, nor of what that would show without forward jumps.
 
 use crate::names::Now;
 
-/// The wall clock of this process, less every step ahead since the process started.
+/// The wall clock of this process, minus all forward jumps since the process started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SteadyClock {
-    /// The time that was told last, and the least that the wall clock was ahead of the monotonic one.
+    /// The last time received, and the smallest offset of the wall clock from the monotonic clock.
     told: Option<(Now, i128)>,
 }
 
@@ -21,12 +21,12 @@ impl SteadyClock {
         self.told = Some((now, least));
     }
 
-    /// What the wall clock itself shows; none before anybody has told the time.
+    /// What the wall clock itself shows; none before the first time update.
     pub fn shown_ms(&self) -> Option<u64> {
         self.told.map(|(now, _)| now.wall_ms)
     }
 
-    /// Milliseconds since 1970; none before anybody has told the time.
+    /// Milliseconds since 1970; none before the first time update.
     pub fn wall_ms(&self) -> Option<u64> {
         let (now, least) = self.told?;
         let wall_ms = i128::from(now.monotonic.0) + least;

@@ -27,7 +27,7 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// Whether nobody knows if the batch is on the disk, now or after a restart.
+    /// Whether it is unknown if the batch is on the disk, now or after a restart.
     pub fn is_in_doubt(&self) -> bool {
         matches!(self, Self::Full(_) | Self::Failed(_))
     }
@@ -63,14 +63,14 @@ pub type Item = (Bytes, Bytes);
 pub trait Storage: 'static {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError>;
 
-    /// The first `items_max` items of `range`, in ascending order of the keys. A corrupt item is
-    /// passed over and counted by the engine; `get` tells of it.
+    /// The first `items_max` items of `range`, in ascending order of the keys. A corrupt item is skipped and counted by the
+    /// engine; `get` reports it.
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError>;
 
     /// All changes or none, also over a crash. Not durable before the next `sync`.
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError>;
 
-    /// Makes every applied batch durable. May block; the shell calls it away from the shards, once
-    /// for all who wait (group commit).
+    /// Makes every applied batch durable. May block; the shell calls it away from the shards, once for all waiting writes (group
+    /// commit).
     fn sync(&mut self) -> Result<(), StorageError>;
 }

@@ -1,7 +1,7 @@
 //! One node's copy of the keys: reads, merges what arrives, and makes the dots of coordinated writes.
 //!
-//! Dynamo 4.4, 4.5. Does not talk to anyone and does not wait for the disk: the caller holds
-//! acknowledgements back until the storage has synced.
+//! Dynamo 4.4, 4.5. Does not send messages and does not wait for the disk: the caller holds acknowledgements back until the
+//! storage has synced.
 //!
 //! Invariant: a dot is made only under an actor that this process drew for this life of the record (law 4).
 
@@ -28,12 +28,12 @@ use crate::ring::partition::PartitionId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A coordinated write as it now stands in the local copy.
+/// A coordinated write as stored in the local copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Coordinated {
     pub dot: Dot,
     pub object: Object,
-    /// For the other replicas: what a merge replaced.
+    /// The merge log entry, for the other replicas.
     pub replaced: Option<MergeLogEntry>,
 }
 
@@ -55,7 +55,7 @@ pub struct MergeInputs {
     pub provenance: Option<Provenance>,
 }
 
-/// What stood under a key before a write, as trees and watchers see it.
+/// The state of a key before a write, as trees and watchers see it.
 struct Counted {
     /// By the trees.
     before: u128,
@@ -72,17 +72,17 @@ pub struct ReplicaStore<S: ?Sized> {
     actors: ActorSource,
     pub(super) counters: ReplicaCounters,
     pub(super) hint_index: HintIndex,
-    /// For the hash trees; whoever drives the copies takes it at every turn.
+    /// Updates for the hash trees; the store's owner takes them at every turn.
     pub(super) noted: Vec<TreeUpdate>,
-    /// Keys that nothing may be written of unnoticed.
+    /// Attested keys, whose writes must be noticed.
     pub(super) attestations: Attestations,
-    /// How much is kept of what merges replaced, where a bucket says so.
+    /// The merge log retention of the buckets that set one.
     pub(super) retentions: BTreeMap<BucketName, Retention>,
     /// Buckets of which this node takes no writes any more, by partition: it has given them away.
     pub(super) frozen: BTreeMap<PartitionId, BTreeSet<BucketName>>,
-    /// Of these nothing is taken, in whatever role.
+    /// Removed buckets, whose writes are refused in every role.
     pub(super) removed: Arc<RemovedBuckets>,
-    /// What changed since somebody asked; the machine asks after every step.
+    /// Changes not yet taken; the machine takes them after every step.
     changes: Vec<KeyChange>,
     pub(super) room: DiskSpace,
     pub(super) clock: SteadyClock,
@@ -116,17 +116,17 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.attestations.on_time(now);
     }
 
-    /// What has happened to the copies since this was last asked.
+    /// The tree updates since the last call.
     pub fn take_noted(&mut self) -> Vec<TreeUpdate> {
         std::mem::take(&mut self.noted)
     }
 
-    /// From now on no write is taken of these buckets in these partitions.
+    /// Refuses further writes to these buckets in these partitions.
     pub fn freeze(&mut self, frozen: BTreeMap<PartitionId, BTreeSet<BucketName>>) {
         self.frozen = frozen;
     }
 
-    /// From now on nothing is taken of these buckets.
+    /// Refuses further writes to these buckets.
     pub fn set_removed(&mut self, removed: Arc<RemovedBuckets>) {
         self.removed = removed;
     }
@@ -148,7 +148,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         &mut self.attestations
     }
 
-    /// When time has to be told to the attestations.
+    /// When the attestations need their next clock check.
     pub fn wakes_at(&self) -> Option<Millis> {
         self.attestations.wakes_at()
     }
@@ -162,7 +162,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         std::mem::take(&mut self.changes)
     }
 
-    /// This node's own record of a key; empty if there is none or it cannot be believed.
+    /// This node's own record of a key; empty if there is none or it is corrupt.
     pub fn record(&mut self, partition: PartitionId, key: &Key) -> Result<Record, StorageError> {
         self.record_at(&ReplicaRole::Home, partition, key)
     }
@@ -184,14 +184,14 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         }
     }
 
-    /// A record that cannot be believed is a missing one; the other replicas have it.
+    /// A corrupt record counts as missing; the other replicas have it.
     fn corrupt(&mut self, partition: PartitionId) -> Record {
         self.counters.checksum_errors += 1;
         self.noted.push(TreeUpdate::Doubtful(partition));
         Record::default()
     }
 
-    /// Merges an object that arrived by any path. Says whether anything changed.
+    /// Merges an object that arrived by any path. Returns whether anything changed.
     pub fn write(
         &mut self,
         place: &ReplicaRole,
@@ -203,7 +203,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.merge(place, (partition, key), incoming, replaced, Arrival::Sent)
     }
 
-    /// The same with what a replica holds that this one was compared with: both end with the same merges.
+    /// The same for an object from anti-entropy: both replicas end with the same merge log.
     pub fn write_compared(
         &mut self,
         partition: PartitionId,
@@ -249,7 +249,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     /// Makes the next dot for a client's version: `event(discard(local, context), actor, version)`.
     ///
-    /// A node that stands in starts from all that it knows, and writes for the node whose place it takes.
+    /// A fallback starts from all that it knows, and writes a hint for the primary that it replaces.
     pub fn coordinate(
         &mut self,
         place: &ReplicaRole,
@@ -333,9 +333,9 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         })
     }
 
-    /// Forgets what this process wrote and has expired: its own clock said until when, and the same clock, which has not
-    /// been set since, says that it is over. What others wrote is hidden and stays: their clocks may differ, so it goes
-    /// once all nodes vouch that it has expired (`tombstone_gc`).
+    /// Drops expired versions that this process wrote: the same clock, not adjusted since, set the expiry and shows that it has
+    /// passed. Versions of other writers are only hidden: their clocks may differ, so they are removed once all nodes attest the
+    /// expiry (`tombstone_gc`).
     fn forget_own_expired(&self, object: &mut Object) {
         let Some(steady_ms) = self.clock.wall_ms() else {
             return;
@@ -345,7 +345,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         object.discard(&object.expired(forgotten_ms, |actor| actor.incarnation == own));
     }
 
-    /// Somebody knows of writes under our name that we do not: our record is not what it was.
+    /// Drops the header if another clock has dots by its actor that this replica has not seen: the record has lost writes.
     fn forget_overtaken_header(&mut self, record: &mut Record, named: impl Fn(Actor) -> u64) {
         let Some(actor) = record.header else { return };
         if self.actors.owns(actor) && named(actor) > record.object.count_of(actor) {
@@ -394,8 +394,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         applied
     }
 
-    /// After a failure nobody knows which dots are on the disk, so none of their actors is used again:
-    /// what a restart brings back could else be another value under the same dot (law 4).
+    /// After a failure it is unknown which dots are on the disk, so none of their actors is used again: what a restart brings
+    /// back could otherwise be another value under the same dot (law 4).
     fn apply(&mut self, batch: Batch, record: &Record) -> Result<(), StorageError> {
         if let Err(error) = self.storage.apply(batch) {
             if error.is_in_doubt() {
@@ -440,7 +440,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         }))
     }
 
-    /// For the hash trees and for those who watch: both are about this node's own copies.
+    /// Records a change for the hash trees and the watchers; both cover only this node's own copies.
     fn note(
         &mut self,
         counted: Option<Counted>,
@@ -473,7 +473,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         });
     }
 
-    /// Takes away what is not needed any more.
+    /// Deletes records that are no longer needed.
     pub(super) fn delete(&mut self, batch: Batch) -> Result<(), StorageError> {
         self.check_room()?;
         if let Err(error) = self.storage.apply(batch) {
@@ -492,7 +492,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     }
 }
 
-/// Law 11 binds us too: a record beyond the decoder's bounds would be taken for a corrupt one, and lost.
+/// Law 11 also applies to local writes: a record beyond the decoder's bounds would be taken for a corrupt one, and lost.
 fn check_readable(object: &Object) -> Result<(), WriteError> {
     let (actors, siblings) = (object.actors(), object.versions().count());
     if actors > ACTORS_MAX || siblings > SIBLINGS_MAX {

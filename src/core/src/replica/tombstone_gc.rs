@@ -1,10 +1,9 @@
-//! What can go from a copy once everybody knows of it: tombstones, what has expired, and the names of actors without
-//! versions.
+//! Removes data from a replica once all nodes have attested it: tombstones, expired values, and actors without versions.
 //!
-//! Not in the paper, which never says what becomes of a delete; its own truncation of clocks (4.4) is not
-//! followed, because a clock that was cut lies. Decides nothing about when: `repair::tombstone_gc` proves that it is time.
+//! Not in the paper, which never says what becomes of a delete; its own truncation of clocks (4.4) is not followed, because a
+//! truncated clock misstates causality. Does not decide when: `repair::tombstone_gc` proves that it is time.
 //!
-//! Invariant: a record is removed only as the very object that was attested, and never a version that holds a value
+//! Invariant: a record is removed only if it is exactly the object that was attested, and never a version that holds a value
 //! unless its time has passed by the clock of every node.
 
 use super::fingerprint::{TreeUpdate, fingerprint};
@@ -22,25 +21,25 @@ use crate::names::{Key, Now};
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
 
-/// What a walk over some records of a partition came to.
+/// The result of scanning some records of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Survey {
-    /// Keys from which something can go whatever a clock says, with the fingerprints of their objects.
+    /// Keys with data that is removable regardless of time, with the fingerprints of their objects.
     pub found: Vec<(Key, u128)>,
-    /// Keys of which all has expired, by this node's clock.
+    /// Keys whose values have all expired, by this node's clock.
     pub expired: Vec<(Key, u128)>,
     /// When the last of those expired.
     pub expired_at_ms: u64,
-    /// Where to go on; none at the end of the partition.
+    /// Where to continue; none at the end of the partition.
     pub next: Option<Bytes>,
 }
 
-/// What can go from an object. It follows from the object alone, so that all who attest it mean the same.
+/// The removable part of an object. It depends only on the object, so all attesting nodes agree on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Removable {
     /// All of it: only tombstones are left.
     Deleted,
-    /// Actors without a version, of which there are more than may be.
+    /// Actors without a version, when there are too many.
     IdleActors,
     /// All of it, once this time has passed: no value lasts for longer.
     Expiring(u64),
@@ -61,8 +60,7 @@ impl Removable {
     }
 }
 
-/// Whether a node at this wall clock agrees that what expired then can be forgotten: no clock that it may have to do
-/// with still shows it.
+/// Whether a value expired long enough before this wall-clock time that no clock within the allowed skew still shows it.
 pub fn is_long_expired(expired_at_ms: u64, wall_ms: u64) -> bool {
     expired_at_ms <= wall_ms.saturating_sub(CLOCK_SKEW_MS_MAX)
 }
@@ -90,7 +88,7 @@ impl Survey {
 }
 
 impl<S: Storage + ?Sized> ReplicaStore<S> {
-    /// Looks for what can go, in a bounded number of records from `from` on.
+    /// Looks for removable data, in a bounded number of records from `from` on.
     pub fn survey(
         &self,
         partition: PartitionId,
@@ -125,8 +123,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         Ok(survey)
     }
 
-    /// Whether all that this node has of a key is this object: its own copy, if it has to keep one, and no hint for
-    /// anybody. From then on it watches the key. For how long it has, in milliseconds; none if it does not vouch.
+    /// Attests that this node has only this object for a key: its own copy, if it must keep one, and no hint. The node then
+    /// watches the key. Returns the attestation's age in milliseconds; none if it does not attest.
     pub fn attest(
         &mut self,
         partition: PartitionId,
@@ -150,7 +148,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     ) -> bool {
         let is_hinted = |home| {
             let hint = self.storage.get(&hint_key(home, partition, key));
-            !matches!(hint, Ok(None)) // What cannot be read may be one.
+            !matches!(hint, Ok(None)) // An unreadable item may be a hint.
         };
         // A hint of a write in doubt is not counted, and may be there.
         if wanted == 0 || self.hint_index.possible_homes().iter().any(is_hinted) {
@@ -174,7 +172,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         may_go && fingerprint(key, &object) == wanted
     }
 
-    /// What merges replaced can still be asked for until its time is over.
+    /// Merge log entries stay available until their retention ends.
     fn is_past_retention(&self, partition: PartitionId, key: &Key, now: Now) -> bool {
         let age_ms = self.retention_of(key).age_ms;
         let is_over =
@@ -185,7 +183,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         }
     }
 
-    /// Removes what can go from the record of a key, if it is still this object. Says whether it did.
+    /// Removes the collectable data from the record of a key, if it is still this object. Returns whether it did.
     pub fn reap(
         &mut self,
         partition: PartitionId,
@@ -221,7 +219,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             if retired == 0 {
                 return Ok(false);
             }
-            // Nothing is written under a name that others have forgotten.
+            // Never write under an actor that other nodes have retired.
             record.header = record.header.filter(|actor| !gone.contains(actor));
             batch.put(place, record.encode());
         }
@@ -230,7 +228,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             self.noted.push(TreeUpdate::Doubtful(partition));
             return Err(error);
         }
-        // What merges replaced stays where the record does.
+        // The merge log stays if the record stays.
         let after = match is_whole {
             true => 0,
             false => before

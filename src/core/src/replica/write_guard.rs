@@ -1,8 +1,8 @@
-//! Of what a node takes no writes: partitions that it has given away, buckets that are no more, a disk without room.
+//! Refuses writes to partitions that were handed off, to removed buckets, and to a full disk.
 //!
-//! Decides none of it: it is told.
+//! The caller sets these conditions.
 //!
-//! Invariant: what is refused here is written nowhere.
+//! Invariant: a refused write stores nothing.
 
 use super::disk_space::DiskSpace;
 use super::layout::ReplicaRole;
@@ -12,7 +12,7 @@ use crate::names::Key;
 use crate::ring::partition::PartitionId;
 
 impl<S: Storage + ?Sized> ReplicaStore<S> {
-    /// From now on the disk has so much room.
+    /// Sets the disk space level.
     pub fn set_room(&mut self, room: DiskSpace) {
         self.room = room;
     }
@@ -21,7 +21,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.room
     }
 
-    /// Whoever writes asks first: a batch that is refused here is nowhere.
+    /// Every writer calls this first: a batch that is refused here is not stored.
     pub(super) fn check_room(&self) -> Result<(), StorageError> {
         match self.room {
             DiskSpace::Exhausted => Err(StorageError::ReadOnly(

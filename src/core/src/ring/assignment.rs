@@ -1,9 +1,8 @@
 //! Which nodes hold which partition: a pure function of the members (Dynamo 6.2, strategy 3).
 //!
-//! Rendezvous hashing with bounded loads: every member ranks every partition by a hash of both names and
-//! its weight; a partition takes the members that rank it highest, past those that are full, first from
-//! zones that it does not have yet. So a change of one member moves little more than that member's share.
-//! Moving data is not done here.
+//! Rendezvous hashing with bounded loads: every member ranks every partition by a hash of both names and its weight; a partition
+//! takes the members that rank it highest, skipping those that are full, first from zones that it does not have yet. So a change
+//! of one member moves little more than that member's share. Moving data is not done here.
 //!
 //! Invariant: the owners of a partition are distinct nodes, in every assignment.
 
@@ -16,15 +15,15 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// among 4 to 30 nodes moved up to 1.69 / nodes of the copies with 8, 1.63 with 12, 1.44 with 16.
 const SLACK_PERCENT: usize = 20;
 
-/// Members that a partition ranks to begin with; to rank a thousand for each of 4096 took most of the time. More
-/// are asked for only where so many are full, or in no zone that is new.
+/// Members that a partition ranks to begin with; to rank a thousand for each of 4096 took most of the time. More are ranked only
+/// if all of these are full or add no new zone.
 const WISHES_FIRST: usize = 64;
 
 /// By how much two hashes have to differ, of 2^53, so that their scores differ: far more than the rounding of the
 /// logarithm comes to.
 const HASH_MARGIN: u64 = 1 << 20;
 
-/// Places in the list of members, per partition: owners first, by rank.
+/// Indexes in the list of members, per partition: owners first, by rank.
 pub type Owners = Vec<Vec<u16>>;
 
 /// Assigns every partition to as many members as there may be replicas.
@@ -38,7 +37,7 @@ pub fn assign(partitions: Partitions, members: &[Member]) -> Owners {
     board.owners
 }
 
-/// The state of dealing: who has how much, and who wants what.
+/// The state of an assignment: each member's load and each partition's ranking.
 struct Board<'a> {
     members: &'a [Member],
     /// Per partition, its first members by falling score, or all.
@@ -61,7 +60,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// Gives every partition its next owner. Full members are passed over while others have room.
+    /// Gives every partition its next owner. Full members are skipped while others have room.
     fn deal(&mut self, round: usize) {
         for partition in 0..self.owners.len() {
             let chosen = self.choose(partition, round);

@@ -1,11 +1,11 @@
-//! A committed change of the members: where each partition was, and among whom it is shared from now on.
+//! A committed membership change: where each partition was, and which members own it from now on.
 //!
-//! Dynamo 4.8.1, 4.9 (explicit joins and leaves), 6.2 (strategy 3: a change needs coordination). One change is
-//! under way at a time. Says nothing of how far it is: every node tells its own part in a `ChangeProgress`. A change that is
-//! committed while partitions still move names the change that it interrupts, so that where a partition is follows from
-//! what all nodes have told of that one, and not from what the committer had heard (decision 0020).
+//! Dynamo 4.8.1, 4.9 (explicit joins and leaves), 6.2 (strategy 3: a change needs coordination). One change is in progress at a
+//! time. Holds no progress: every node reports its own in a `ChangeProgress`. A change that is committed while partitions still
+//! move names the change that it interrupts, so that where a partition is follows from what all nodes have reported of that one,
+//! and not from what the committer had heard (decision 0020).
 //!
-//! Invariant: owners are told by name, so that a change means the same on a node that has never seen the one before.
+//! Invariant: owners are identified by name, so that a change means the same on a node that has never seen the one before.
 
 use super::member::{Member, MembersError, check_members};
 use super::partition::{PartitionId, Partitions};
@@ -20,15 +20,15 @@ use crate::names::NodeId;
 use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Who holds each partition, best first.
+/// The nodes that hold each partition, best first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Holders {
     nodes: Vec<NodeId>,
-    /// By partition, places in `nodes`.
+    /// By partition, indexes in `nodes`.
     ranks: Vec<Vec<u16>>,
 }
 
-/// A change of the members, and of the owners with them.
+/// A membership change, and of the owners with them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RingChange {
     /// Counts the changes of the cluster, from 1.
@@ -47,15 +47,15 @@ pub struct RingChange {
     pub ancestors: Vec<ChangeId>,
     /// The parent, if partitions still moved when this change was committed.
     pub interrupted: Option<Box<Interrupted>>,
-    /// Of this change and those before it, how many were committed by a majority. Of two changes made apart the one with
-    /// more of them is kept.
+    /// Of this change and those before it, how many were committed by a majority. Of two concurrent changes the one with more of
+    /// them is kept.
     pub mandates: u64,
-    /// Nodes that were given up without a majority, here or before. They may still be members in the eyes of others, with
-    /// all that they hold, so no tombstone goes.
+    /// Nodes that were given up without a majority, here or before. Other nodes may still count them as members, with all their
+    /// data, so no tombstone is removed.
     pub unproven: BTreeSet<NodeId>,
 }
 
-/// A change that another one was committed over. Where a partition is follows from the progress of both.
+/// A change that a later commit interrupted. Where a partition is follows from the progress of both.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Interrupted {
     pub id: ChangeId,
@@ -69,10 +69,10 @@ pub struct Interrupted {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeLogEntry {
     pub version: u64,
-    /// Wall clock of the node that committed it, milliseconds since 1970; for people.
+    /// Wall clock of the node that committed it, milliseconds since 1970; for display.
     pub issued_at_ms: u64,
     pub by: NodeId,
-    /// What was done, in words.
+    /// A description of the change.
     pub what: String,
 }
 
@@ -107,7 +107,7 @@ pub enum ChangeError {
 }
 
 impl Holders {
-    /// As the ring of a member set shares them out.
+    /// The holders that a ring assigns.
     pub fn of(ring: &Ring) -> Self {
         let partitions = ring.partitions();
         Self::gather(partitions, |partition| {
@@ -135,7 +135,7 @@ impl Holders {
         ranks.map(|place| &self.nodes[usize::from(*place)])
     }
 
-    /// Everybody who holds something.
+    /// All nodes that hold a partition.
     pub fn nodes(&self) -> &[NodeId] {
         &self.nodes
     }
@@ -198,7 +198,7 @@ impl RingChange {
         is_among(&self.members) && !is_among(&self.members_before)
     }
 
-    /// The first of a cluster: these members, and nothing to move.
+    /// The first change of a cluster: these members, and nothing to move.
     pub fn first(partitions: Partitions, members: Vec<Member>) -> Result<Self, ChangeError> {
         let ring = Ring::new(partitions, members)?;
         Ok(Self {
@@ -221,8 +221,8 @@ impl RingChange {
         std::iter::successors(first, |last| last.change.interrupted.as_deref())
     }
 
-    /// What tells it from every other change, also from one that was committed at the same time elsewhere. What later
-    /// releases added does not count: nodes of two releases name a change alike.
+    /// Distinguishes this change from all others, including concurrent ones. Ignores fields added by later releases, so that all
+    /// releases compute the same id.
     pub fn id(&self) -> ChangeId {
         let mut writer = Writer::default();
         self.encode(&mut writer);
@@ -272,7 +272,7 @@ impl RingChange {
         Ok(change)
     }
 
-    /// What was added behind a change since rows have lengths. Nothing at all if there is nothing to say.
+    /// Encodes the fields added since rows have lengths. Writes nothing if they are all unset.
     pub fn encode_more(&self, writer: &mut Writer) {
         let is_old = self.ancestors.is_empty() && self.interrupted.is_none();
         if is_old && self.mandates == 0 && self.unproven.is_empty() {
@@ -409,7 +409,7 @@ impl ChangeProgress {
         }
     }
 
-    /// The row of a node that goes on with another change, which goes on from those of `chain`.
+    /// The row of a node that moves on to another change, which continues those of `chain`.
     pub fn next(&self, change: ChangeId, partitions: Partitions, chain: &[ChangeId]) -> Self {
         let known = |id: &ChangeId| Some((*id, self.released_under(*id)?.clone()));
         Self {
@@ -418,7 +418,7 @@ impl ChangeProgress {
         }
     }
 
-    /// Takes over all that another row of the same node says: what was done stays done, whichever row is heard first.
+    /// Merges another row of the same node: progress is never lost, whichever row arrives first.
     pub fn unite(&mut self, other: &Self) {
         if other.change == self.change {
             self.copied.unite(&other.copied);
@@ -441,7 +441,7 @@ impl ChangeProgress {
         }
     }
 
-    /// Forgets all changes but these, which the change under way goes on from.
+    /// Forgets all changes but these, which the change in progress goes on from.
     pub fn keep(&mut self, chain: &[ChangeId]) {
         let place = |id: &ChangeId| chain.iter().position(|known| known == id);
         let current = self.change;
@@ -456,7 +456,7 @@ impl ChangeProgress {
         self.released.encode(writer);
     }
 
-    /// What was added behind it since rows have lengths. Nothing at all if there is nothing to say.
+    /// Encodes the fields added since rows have lengths. Writes nothing if they are all unset.
     pub fn encode_more(&self, writer: &mut Writer) {
         if self.past.is_empty() {
             return;

@@ -1,4 +1,4 @@
-//! A member: a node as the cluster knows it, with its capacity and where it stands (Dynamo 4.2, 4.6).
+//! A member: a node as the cluster knows it, with its capacity and its zone (Dynamo 4.2, 4.6).
 //!
 //! Does not say whether the node can be reached; that is every node's own opinion (4.8.3).
 
@@ -13,11 +13,11 @@ pub struct Member {
     pub id: NodeId,
     /// Capacity relative to the other members: a weight of 2 takes twice the partitions of 1 (2.3).
     pub weight: u16,
-    /// Where it may fail together with others; copies are spread over zones. Empty: nowhere special.
+    /// The failure domain; copies are spread over zones. Empty: no zone.
     pub zone: String,
 }
 
-/// Why a list of members makes no cluster.
+/// Why a list of members is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
     #[error("there are {found} members; a ring takes 1 to {MEMBERS_MAX}")]

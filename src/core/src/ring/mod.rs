@@ -2,7 +2,7 @@
 //!
 //! Knows nothing of which nodes can be reached.
 //!
-//! Invariant: nodes that know the same members compute the same ring, with nobody in charge.
+//! Invariant: nodes that know the same members compute the same ring, without a leader.
 
 pub mod assignment;
 pub mod change;

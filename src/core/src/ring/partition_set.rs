@@ -1,4 +1,4 @@
-//! A set of partitions, as a node tells the others which ones it is done with.
+//! A set of partitions, with which a node reports the ones that it has finished.
 //!
 //! Invariant: it names no partition beyond the ring's number, so two equal sets have equal bytes.
 
@@ -40,7 +40,7 @@ impl PartitionSet {
         is_new
     }
 
-    /// Takes over what another set names. One of another size adds what lies within this one.
+    /// Adds the partitions of another set, ignoring those beyond this set's size.
     pub fn unite(&mut self, other: &Self) {
         let both = self.bits.iter_mut().zip(&other.bits);
         both.for_each(|(mine, theirs)| *mine |= theirs);

@@ -1,13 +1,12 @@
-//! Who keeps a partition right now, also while the owners change (Dynamo 4.3, 4.9).
+//! The current owners of each partition, also while the owners change (Dynamo 4.3, 4.9).
 //!
-//! An immutable snapshot of one change and of how far every node is with it. A partition is with its old
-//! owners until everyone who has to move something of it has said that all of it has arrived; then, at once,
-//! with its new ones. Until then the new ones are pending: they are sent every write, count for nothing, and
-//! are not read. Knows nothing of which nodes can be reached.
+//! An immutable snapshot of one change and of how far every node is with it. A partition is with its old owners until every node
+//! that must move some of its data has reported that all of it has arrived; then, at once, with its new ones. Until then the new
+//! ones are pending: they are sent every write, count for no quorum, and are not read. Knows nothing of which nodes can be
+//! reached.
 //!
-//! A change that interrupts another one begins, in each partition, with the owners that anybody has seen there. Until it
-//! is certain that nobody has seen later ones, the partition is undecided: it is served, and nothing of it moves
-//! (decision 0020).
+//! A change that interrupts another one begins, in each partition, with the owners that any node has seen there. Until it is
+//! certain that no node has seen later ones, the partition is undecided: it is served, and nothing of it moves (decision 0020).
 //!
 //! Invariant: the primaries of a partition are distinct nodes at every moment of a change, and each write that W of them
 //! acknowledged is on W of the primaries after it.
@@ -27,14 +26,14 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The nodes of one partition, for buckets that keep some number of copies.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PreferenceList {
-    /// They keep the copies, best first.
+    /// The nodes that keep the copies, best first.
     pub primaries: Vec<NodeId>,
-    /// They will keep them: sent every write, never counted, and read only in the place of an owner that has given them
-    /// all that it had.
+    /// The future owners. They receive every write, are never counted, and are read only in place of an owner that has handed off
+    /// all its data to them.
     pub pending: Vec<NodeId>,
-    /// By owner that will leave, who will hold all that it holds.
+    /// For each outgoing owner, the nodes that take over its data.
     pub heirs: BTreeMap<NodeId, Vec<NodeId>>,
-    /// The rest of the preference list, in the order in which they stand in.
+    /// The rest of the preference list, in the order in which they are used as fallbacks.
     pub fallbacks: Vec<NodeId>,
 }
 
@@ -43,29 +42,29 @@ pub struct PreferenceList {
 pub enum Duty {
     /// Give all that it holds to each of these.
     Give(Vec<NodeId>),
-    /// Take all that these hold; whoever should have given it is dead, or there is nobody.
+    /// Fetch all that these nodes hold; the node that should have sent it is dead or does not exist.
     Take(Vec<NodeId>),
 }
 
-/// Who has left, whatever the change.
+/// The nodes that have left, by any change.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Leavers {
     /// They take no part any more: what they send is dropped, and they hand over nothing.
     pub departed: BTreeSet<NodeId>,
-    /// They hand over what is left with them, and nothing is removed for good before they have.
+    /// They hand over their remaining data, and nothing is removed permanently before they have.
     pub draining: BTreeSet<NodeId>,
 }
 
-/// Where partitions are that a change found on their way.
+/// The location of partitions that were still moving when a change began.
 #[derive(Debug, Clone)]
 struct Origin {
-    /// The interrupted change, as far as anybody had come with it.
+    /// The interrupted change, with all known progress.
     placement: Placement,
-    /// Partitions that whoever interrupted it knew to be with its new owners.
+    /// Partitions that the interrupting node knew to be with its new owners.
     switched: PartitionSet,
 }
 
-/// What the nodes have said, and the changes after the one that is looked at.
+/// The nodes' progress reports, and the changes after the one being examined.
 #[derive(Clone, Copy)]
 struct Said<'a> {
     rows: &'a BTreeMap<NodeId, ChangeProgress>,
@@ -73,7 +72,7 @@ struct Said<'a> {
 }
 
 impl Said<'_> {
-    /// Whether a node has left this change for a later one, so that what it has said of this one is all there is.
+    /// Whether a node has left this change for a later one, so that its reported progress in this one is final.
     fn has_gone_on(&self, node: &NodeId) -> bool {
         let row = self.rows.get(node);
         row.is_some_and(|row| self.later.contains(&row.change))
@@ -88,30 +87,30 @@ pub struct Placement {
     change: ChangeId,
     before: Holders,
     origin: Option<Box<Origin>>,
-    /// By partition: nobody can have seen later owners than `before` names.
+    /// By partition: no node can have seen later owners than `before` names.
     decided: Vec<bool>,
     after: Arc<Ring>,
     dead: BTreeSet<NodeId>,
     released: BTreeMap<NodeId, PartitionSet>,
     copied: BTreeMap<NodeId, PartitionSet>,
-    /// Everybody who takes part is known to work by this very placement.
+    /// All participating nodes are known to use exactly this placement.
     is_agreed: bool,
-    /// Somebody was given up without a majority.
+    /// A node was given up without a majority.
     is_unproven: bool,
-    /// Nodes of a change that lost against this one. They may alone hold what was acknowledged on their side.
+    /// Nodes of a change that lost against this one. They may hold the only copies of writes acknowledged on their side.
     owing: BTreeSet<NodeId>,
-    /// By partition, everybody who has a duty in it.
+    /// By partition, the nodes that have a duty in it.
     movers: Arc<Vec<BTreeSet<NodeId>>>,
     /// By partition: it is with its new owners.
     switched: Vec<bool>,
-    /// Everybody who holds or will hold something, without the dead.
+    /// All current and future owners, without dead nodes.
     nodes: Vec<NodeId>,
     hash: u64,
     leavers: Arc<Leavers>,
 }
 
 impl Placement {
-    /// A change as far as it has come. Progress counts for it, and for the changes that it interrupts.
+    /// The placement of a change at its current progress. Progress counts for it, and for the changes that it interrupts.
     pub fn new(
         change: &RingChange,
         progress: BTreeMap<NodeId, ChangeProgress>,
@@ -156,7 +155,7 @@ impl Placement {
         Ok(placement)
     }
 
-    /// The same, with others who have left.
+    /// The same placement with another set of nodes that have left.
     pub fn with_leavers(self, leavers: Leavers) -> Self {
         Self {
             leavers: Arc::new(leavers),
@@ -164,7 +163,7 @@ impl Placement {
         }
     }
 
-    /// Whether a node has left for good, and neither brings nor takes anything any more.
+    /// Whether a node has left permanently, and neither brings nor takes anything any more.
     pub fn has_departed(&self, node: &NodeId) -> bool {
         self.leavers.departed.contains(node)
     }
@@ -174,12 +173,12 @@ impl Placement {
         self.leavers.draining.contains(node)
     }
 
-    /// Whether nobody holds anything beside those who take part, so that they can attest a removal.
+    /// Whether only participating nodes hold data, so that they can attest a removal.
     pub fn is_complete(&self) -> bool {
         self.is_settled() && self.leavers.draining.is_empty()
     }
 
-    /// The same change, further on.
+    /// The same change with more progress.
     pub fn advanced(&self, progress: BTreeMap<NodeId, ChangeProgress>) -> Self {
         let mut placement = self.clone();
         placement.advance(Said {
@@ -190,7 +189,7 @@ impl Placement {
         placement
     }
 
-    /// The same moment, while these nodes hand over what they hold from a change that lost.
+    /// The same placement, while these nodes hand over what they hold from a change that lost.
     pub fn owed_by(&self, mut owing: BTreeSet<NodeId>) -> Self {
         owing.retain(|node| !self.dead.contains(node));
         let mut placement = self.clone();
@@ -206,13 +205,13 @@ impl Placement {
         &self.owing
     }
 
-    /// Whether tombstones may go by it: nothing moves, and nobody was given up who may be a member for others, and come
-    /// back with what was deleted since.
+    /// Whether tombstones may be removed: nothing moves, and no node was given up that others may still count as a member and
+    /// that could bring deleted data back.
     pub fn may_reap(&self) -> bool {
         self.is_settled() && !self.is_unproven
     }
 
-    /// The same moment, when everybody who takes part is known to work by it.
+    /// The same placement, marked as used by all participating nodes.
     pub fn agreed(&self) -> Self {
         Self {
             is_agreed: true,
@@ -220,8 +219,7 @@ impl Placement {
         }
     }
 
-    /// Whether everybody who takes part is known to work by this very placement, so that whoever sees himself as no
-    /// owner is seen as none by all.
+    /// Whether all participating nodes are known to use exactly this placement, so that they agree when a node is not an owner.
     pub fn is_agreed(&self) -> bool {
         self.is_agreed
     }
@@ -270,7 +268,7 @@ impl Placement {
         self.movers = Arc::new(all.map(|p| self.find_movers(p)).collect());
     }
 
-    /// Everybody who may have acted on this change or those that it interrupts: held something, or was to.
+    /// All nodes that may have acted on this change or those that it interrupts: their old and new owners.
     fn everybody(&self) -> BTreeSet<NodeId> {
         let members = self.after.members().iter().map(|member| member.id.clone());
         let before = self.before.nodes().iter().cloned();
@@ -301,8 +299,8 @@ impl Placement {
         set
     }
 
-    /// What the next change has to name of `last`, the change that this is a moment of; none if nothing of it moves.
-    /// Where it is certain what it found, what it had interrupted itself does not matter any more.
+    /// What the next change must record of `last`, this placement's change; none if nothing of it moves. Once its starting owners
+    /// are certain, the changes that it interrupted no longer matter.
     pub fn interrupted(&self, last: &RingChange) -> Option<Box<Interrupted>> {
         if self.is_switched_everywhere() {
             return None;
@@ -327,7 +325,7 @@ impl Placement {
         &self.before
     }
 
-    /// Who has left is no longer asked once nothing of it is needed.
+    /// A node that has left is no longer asked once none of its data is needed.
     fn taking_part(&self) -> Vec<NodeId> {
         let members = self.after.members().iter().map(|member| member.id.clone());
         let leaving = match self.is_settled() {
@@ -340,7 +338,7 @@ impl Placement {
         nodes.difference(&self.dead).cloned().collect()
     }
 
-    /// Of a node that belongs to no cluster yet: older than every change there is.
+    /// The placement of a node that belongs to no cluster yet: older than every change there is.
     pub fn alone(partitions: Partitions, me: NodeId) -> Self {
         let ring = Ring::new(partitions, vec![Member::new(me)]);
         let placement = Self::still(ring.expect("one member is a ring"));
@@ -363,14 +361,14 @@ impl Placement {
         self.version
     }
 
-    /// Orders placements as the catalog orders their changes: of two, every node ends with the greater one, so who has the
+    /// Orders placements as the catalog orders their changes: of two, every node ends with the greater one, so a node with the
     /// smaller one has not heard of a change yet. The number of a change alone does not say so.
     pub fn precedence(&self) -> u64 {
         let version = self.version.min(u64::from(u32::MAX));
         self.mandates.min(u64::from(u32::MAX)) << 32 | version
     }
 
-    /// The change that this is a moment of.
+    /// The change that this placement belongs to.
     pub fn change(&self) -> ChangeId {
         self.change
     }
@@ -388,12 +386,12 @@ impl Placement {
         self.after.members()
     }
 
-    /// Everybody who takes part, leaving nodes included, in ascending order.
+    /// All participating nodes, leaving nodes included, in ascending order.
     pub fn nodes(&self) -> &[NodeId] {
         &self.nodes
     }
 
-    /// Whether every partition is with its new owners, and nobody else may hold what they lack.
+    /// Whether every partition is with its new owners, and no other node may hold what they lack.
     pub fn is_settled(&self) -> bool {
         self.is_switched_everywhere() && self.owing.is_empty()
     }
@@ -475,7 +473,7 @@ impl Placement {
             && !self.after.is_primary(partition, n, node)
             && !self.is_switched(partition);
         if is_leaver_done {
-            return false; // It has given everything away, and must not take what would stay behind.
+            return false; // It has handed off everything; a new write would be left behind.
         }
         self.after.is_primary(partition, n, node)
             || (!self.is_switched(partition)
@@ -538,7 +536,7 @@ impl Placement {
         duties
     }
 
-    /// Everybody who has a duty in a partition, whatever the number of copies.
+    /// The nodes that have a duty in a partition, whatever the number of copies.
     pub fn movers(&self, partition: PartitionId) -> &BTreeSet<NodeId> {
         &self.movers[usize::from(partition.0)]
     }
@@ -555,7 +553,7 @@ impl Placement {
         movers.filter(|node| !is_done(node)).collect()
     }
 
-    /// Nobody while it is undecided: who has to give would be another one with other owners before.
+    /// Empty while the partition is undecided: the senders depend on the previous owners.
     fn find_movers(&self, partition: PartitionId) -> BTreeSet<NodeId> {
         if !self.is_decided(partition) {
             return BTreeSet::new();
@@ -573,7 +571,7 @@ impl Placement {
         self.is_decided(partition) && movers.all(|node| self.has_released(node, partition))
     }
 
-    /// Whether everybody with a duty in a partition has fulfilled it once, so that releasing it takes but a moment.
+    /// Whether every node with a duty in a partition has fulfilled it once, so that releasing it takes little time.
     pub fn is_copied(&self, partition: PartitionId) -> bool {
         let mut movers = self.movers(partition).iter();
         self.is_decided(partition) && movers.all(|node| self.has_copied(node, partition))
@@ -619,7 +617,7 @@ impl Origin {
         self.switched.contains(partition) || self.placement.is_switched(partition)
     }
 
-    /// The latest owners that anybody is known to have seen.
+    /// The latest owners that any node is known to have seen.
     fn holders(&self, partition: PartitionId) -> Vec<NodeId> {
         match self.is_switched(partition) {
             true => self.placement.goal(partition, N_MAX),
@@ -627,8 +625,8 @@ impl Origin {
         }
     }
 
-    /// Whether nobody can have seen later owners than are known, although not everybody has gone on to a later change:
-    /// it is enough that one has of those whose word the switch needed, and without having given it.
+    /// Whether no node can have seen later owners than the known ones. Not all nodes need to have moved on to a later change: it
+    /// is enough that one node whose release the switch needed has moved on without releasing.
     fn is_decided(&self, partition: PartitionId, said: Said<'_>) -> bool {
         if self.is_switched(partition) {
             return true;

@@ -17,7 +17,7 @@ pub struct Ring {
     partitions: Partitions,
     members: Vec<Member>,
     owners: Owners,
-    /// Stands in every reply to a client, so it is computed once.
+    /// Appears in every reply to a client, so it is computed once.
     hash: u64,
 }
 
@@ -57,14 +57,14 @@ impl Ring {
             .map(|place| &self.members[usize::from(*place)].id)
     }
 
-    /// Nobody, for a partition beyond the ring.
+    /// Empty for a partition beyond the ring.
     fn owners_of(&self, partition: PartitionId) -> &[u16] {
         let owners = self.owners.get(usize::from(partition.0));
         owners.map_or(&[], Vec::as_slice)
     }
 
-    /// Every node in the order in which it is asked: the owners by rank, then the others by name,
-    /// starting behind the last owner so that fallbacks differ between partitions.
+    /// Every node in the order in which it is asked: the owners by rank, then the others by name, starting after the last owner
+    /// so that fallbacks differ between partitions.
     pub fn preference_list(&self, partition: PartitionId) -> impl Iterator<Item = &NodeId> {
         let owners = self.owners_of(partition);
         let start = owners.last().map_or(0, |place| usize::from(*place) + 1);

@@ -1,8 +1,8 @@
-//! A put that nobody asked for: one owner makes one of the siblings that stand under a cold key (Dynamo 4.4, 6.5).
+//! A background put: one owner merges the siblings of a cold key (Dynamo 4.4, 6.5).
 //!
-//! Who may do so, and when, is decided elsewhere.
+//! Which node may do so, and when, is decided elsewhere.
 //!
-//! Invariant: it stores a merge of what this node holds, or nothing; it never stores what nobody has merged.
+//! Invariant: it stores a merge of what this node holds, or nothing; it never stores an unmerged value.
 
 use super::{Phase, PutCoordinator, PutOrigin, PutStep};
 use crate::bucket::Policy;
@@ -14,7 +14,7 @@ use crate::coordinator::request::{PutError, PutRequest, Ttl};
 use crate::names::Key;
 
 impl PutRequest {
-    /// What stands for a client's request when nobody has asked. The version is never stored.
+    /// The placeholder request of a background merge. The version is never stored.
     pub fn background(key: Key, wall_ms: u64) -> Self {
         Self {
             key,
@@ -30,7 +30,7 @@ impl PutRequest {
 }
 
 impl PutCoordinator {
-    /// Whether nobody waits for it.
+    /// Whether this is a background merge, for which no client waits.
     pub fn is_background(&self) -> bool {
         matches!(self.origin, PutOrigin::Background(_))
     }

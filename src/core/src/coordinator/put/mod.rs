@@ -1,12 +1,12 @@
 //! One put or delete, at the node that makes its dot: validate, merge if asked to, store, replicate.
 //!
-//! Dynamo 4.5, 4.6 (the coordinator writes locally, sends to the others, succeeds after W). After its answer it
-//! waits a little for the stragglers, so that what they miss can be kept for them. The local write is
-//! the router's; this machine says when and what.
+//! Dynamo 4.5, 4.6 (the coordinator writes locally, sends to the others, succeeds after W). After its answer it waits a little
+//! for the stragglers, so that missed writes can be stored as hints. The local write is the router's; this machine says when and
+//! what.
 //!
-//! Invariant: before `PutStep::Store` nothing was stored and every error says so; after it every error is
-//! `Unknown` (law 8). A plugin that fails costs the merge, never the write (law 1): a guest has a slice of the
-//! client's time, so that what is left is enough to store and replicate without it.
+//! Invariant: before `PutStep::Store` nothing was stored and every error says so; after it every error is `Unknown` (law 8). A
+//! plugin that fails costs the merge, never the write (law 1): a guest has a share of the client's time, so that what is left is
+//! enough to store and replicate without it.
 
 mod convergence;
 mod replication;
@@ -42,7 +42,7 @@ pub enum PutStep {
     Store(Box<PendingWrite>),
     Answer(Box<PutReply>),
     Fail(PutError),
-    /// Nobody is waited for any more.
+    /// The put waits for no more replies.
     Close,
 }
 
@@ -50,7 +50,7 @@ pub enum PutStep {
 enum Phase {
     Validating,
     ReadingLocal,
-    /// Another put of this node merges under the key; what it makes is waited for.
+    /// In the merge queue: waits for the result of another put on this node that merges the same key.
     InLine,
     Merging(Merge),
     /// The merged version waits for the bucket's validator.
@@ -63,10 +63,10 @@ enum Phase {
     Done,
 }
 
-/// A put on its way.
+/// A put in flight.
 #[derive(Debug)]
 pub struct PutCoordinator {
-    /// Who waits for the outcome.
+    /// The recipient of the outcome.
     pub origin: PutOrigin,
     pub request: PutRequest,
     pub deadline: Millis,
@@ -80,16 +80,16 @@ pub struct PutCoordinator {
     /// In which of its roles this node makes the dot.
     place: ReplicaRole,
     round: WaitRound,
-    /// Why the quorum cannot be reached any more. Who is silent is waited for all the same, for one wait round: it may have the
-    /// write, and the client is told how many have.
+    /// Why the quorum cannot be reached any more. Silent replicas still get one wait round: they may have the write, and the
+    /// client is told how many have it.
     shortage: Option<&'static str>,
-    /// Until when all replicas are waited for though W have it: others may read by fewer of them than W rests on.
+    /// Until when the put waits for all replicas after W acknowledgements: other nodes may read too few replicas to overlap W.
     held_until: Option<Millis>,
     /// The client has its answer; until when stragglers are waited for.
     closes_at: Option<Millis>,
     phase: Phase,
     resolved: Resolved,
-    /// What a validator that may only warn has said.
+    /// The warning from a validator in warn mode.
     refused: Option<Warning>,
 }
 
@@ -114,12 +114,12 @@ pub struct OwnersVersion {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PutOrigin {
     Client(ClientId),
-    /// Passed on by a node that keeps no copy of the key; it is not passed on again.
+    /// Forwarded by a node that keeps no copy of the key; it is not forwarded again.
     Forwarded {
         from: NodeId,
         request_id: RequestId,
     },
-    /// Nobody asked: this node makes one of the siblings that stand under the key.
+    /// A background merge of the key's siblings by this node.
     Background(Key),
     /// The undoing of bad merges: it is stored merged, or not at all.
     Unmerge {
@@ -163,7 +163,7 @@ impl PutCoordinator {
         self.request.w.unwrap_or(self.properties.w)
     }
 
-    /// How a replica has to have the write before it says so.
+    /// The acknowledgement mode required of a replica.
     pub fn ack_of(&self, node: &NodeId) -> Ack {
         self.tracker.ack_of(node)
     }
@@ -181,7 +181,7 @@ impl PutCoordinator {
         }
     }
 
-    /// Whose acknowledgements it waits for.
+    /// The acknowledgements that the put needs.
     pub fn needed(&self) -> Needed {
         self.tracker.needed()
     }
@@ -280,7 +280,7 @@ impl PutCoordinator {
     /// The write is kept beside the siblings that it could not be merged with.
     fn keep_siblings(&mut self, reason: String) -> PutStep {
         if self.is_background() || matches!(self.origin, PutOrigin::Unmerge { .. }) {
-            return self.fail(PutError::NotStored(reason)); // What stands stays.
+            return self.fail(PutError::NotStored(reason)); // The stored versions stay.
         }
         self.resolved = Resolved::Siblings { reason };
         self.store_plain(self.request.context.clone())
@@ -302,7 +302,7 @@ impl PutCoordinator {
         PutStep::Store(Box::new(store))
     }
 
-    /// Whether it brings a client's value, rather than a delete or a merge of what stands there.
+    /// Whether it brings a client's value, rather than a delete or a merge of stored versions.
     pub fn is_new_value(&self) -> bool {
         let is_asked = matches!(
             self.origin,
@@ -315,7 +315,7 @@ impl PutCoordinator {
         self.owners
     }
 
-    /// The owners have changed while nobody had been sent anything.
+    /// Handles a change of owners before any replica request was sent.
     pub fn reroute(&mut self, tracker: QuorumTracker, owners: OwnersVersion) {
         (self.tracker, self.owners) = (tracker, owners);
     }
@@ -348,8 +348,8 @@ impl PutCoordinator {
         }
     }
 
-    /// Time is up. A guest that is late costs the merge; replicas that are late are given somebody beside
-    /// them, and in the end leave the outcome open.
+    /// Handles a timeout. A late guest cancels the merge; late replicas get fallbacks, and at the deadline the outcome is
+    /// unknown.
     pub fn on_timer(&mut self, now: Millis) -> PutStep {
         match &self.phase {
             Phase::Validating | Phase::Merging(_) | Phase::ValidatingMerged { .. } => {

@@ -1,6 +1,6 @@
-//! A put once its coordinator has stored it: who is sent it, who has it, and what the client is told (Dynamo 4.5, 4.6).
+//! Replicates a locally stored put, counts the acknowledgements and answers the client (Dynamo 4.5, 4.6).
 //!
-//! Invariant: the client is told once; what comes later only says who still lacks the write.
+//! Invariant: the client gets one reply; later responses only show which replicas still lack the write.
 
 use super::{Phase, PutCoordinator, PutStep};
 use crate::causality::context::Context;
@@ -14,15 +14,15 @@ use crate::replica::store::Coordinated;
 use bytes::Bytes;
 
 impl PutCoordinator {
-    /// The local copy has the write; the replica requests say who is sent it.
+    /// The local copy has the write; the replica requests name its recipients.
     pub fn on_stored(&mut self, coordinated: Coordinated, round: WaitRound) {
         self.round = round;
         self.replica_requests = self.tracker.replica_requests();
         self.phase = Phase::Replicating(Box::new(coordinated));
     }
 
-    /// W acknowledgements are answered only when all replicas have spoken, or after so long. A sloppy put keeps half of
-    /// its time for the answer (law 2); a put with PW would rather miss its deadline than be missed by a read.
+    /// Delays the reply after W acknowledgements until all replicas have responded or the hold time ends. A sloppy put keeps half
+    /// of its time for the answer (law 2); a put with PW would rather miss its deadline than be missed by a read.
     pub fn hold(&mut self, now: Millis, hold_ms: u64) {
         let hold_ms = match self.needed().primaries {
             0 => hold_ms.min(self.deadline.since(now) / 2),
@@ -48,7 +48,7 @@ impl PutCoordinator {
         }
     }
 
-    /// Whom the router has to send the write, each once.
+    /// The replicas that the router must send requests to, without duplicates.
     pub fn take_replica_requests(&mut self) -> Vec<ReplicaRequest> {
         std::mem::take(&mut self.replica_requests)
     }
@@ -66,13 +66,13 @@ impl PutCoordinator {
         self.on_lost(failed)
     }
 
-    /// Somebody has too much to do.
+    /// A replica is overloaded.
     pub fn on_overloaded(&mut self, from: &NodeId) -> PutStep {
         let failed = self.tracker.on_overloaded(from);
         self.on_lost(failed)
     }
 
-    /// Somebody has no room for it.
+    /// A replica's disk is full.
     pub fn on_full(&mut self, from: &NodeId) -> PutStep {
         let failed = self.tracker.on_failure(from);
         self.on_short(failed, "the disks of others are full")
@@ -94,7 +94,7 @@ impl PutCoordinator {
         self.end_if_short()
     }
 
-    /// Ends a put that is short of acknowledgements, or was held, once everybody who was sent it has spoken.
+    /// Ends a put that is short of acknowledgements, or was held, once all contacted replicas have responded.
     fn end_if_short(&mut self) -> PutStep {
         match self.is_open() && self.tracker.is_complete() {
             true if self.held_until.is_some() && self.tracker.verdict() == QuorumState::Reached => {
@@ -122,17 +122,17 @@ impl PutCoordinator {
         self.closes_at = Some(closes_at);
     }
 
-    /// The client has its answer, and everybody who was asked has spoken.
+    /// The client has its answer, and all contacted replicas have responded.
     pub fn is_over(&self) -> bool {
         self.closes_at.is_some() && self.tracker.is_complete()
     }
 
-    /// The primaries that have not got the write, nor anybody in their place.
+    /// The primaries for which neither the primary nor a fallback has the write.
     pub fn missing(&self) -> Vec<NodeId> {
         self.tracker.missing()
     }
 
-    /// Who has been waited for in vain.
+    /// The nodes that did not answer in time.
     pub fn silent(&self) -> Vec<NodeId> {
         match self.phase {
             Phase::Replicating(_) => self.tracker.silent(),
@@ -177,8 +177,8 @@ impl PutCoordinator {
 
     /// What the client has now seen: what it had seen before, and its own write where a clock can say so.
     ///
-    /// Neither the siblings that remain nor what a merge took in: a client that builds its next value on its
-    /// last one, without looking at the reply, would drop them with the next put.
+    /// Excludes the remaining siblings and the inputs of a merge: a client that builds its next value on its last one, without
+    /// looking at the reply, would drop them with the next put.
     fn seen(&self, coordinated: &Coordinated) -> Context {
         let Coordinated { dot, object, .. } = coordinated;
         let mut context = self.request.context.clone();

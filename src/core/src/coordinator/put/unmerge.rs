@@ -1,4 +1,4 @@
-//! A put that undoes bad merges: what went into them, through what the bucket does with siblings now (Dynamo 4.4).
+//! A put that undoes bad merges: applies the bucket's current policy to their inputs (Dynamo 4.4).
 //!
 //! Begins with a merge that `unmerge` has planned; from the answer on it is a put like any other.
 //!

@@ -1,8 +1,8 @@
-//! A put and its guests: how long one is waited for, and what a validator's word is worth (Dynamo 4.4).
+//! The guest calls of a put: their deadlines, and the handling of a validator's verdict (Dynamo 4.4).
 //!
 //! Validators judge what a client writes and what a merge made of it, here at the coordinator and nowhere else (law 10).
 //!
-//! Invariant: without a usable word of the validator nothing is stored, unless the bucket wants to be warned only.
+//! Invariant: without a usable verdict from the validator nothing is stored, unless the bucket is in warn mode.
 
 use super::{Phase, PutCoordinator, PutStep};
 use crate::bucket::{Binding, ValidatorMode};
@@ -16,7 +16,7 @@ use crate::reconcile::question::{Ask, Question};
 use crate::replica::store::PendingWrite;
 
 impl PutCoordinator {
-    /// A guest was asked; says until when it is waited for.
+    /// A guest was asked; returns its deadline.
     pub fn on_asked(&mut self, now: Millis, question: &Question) -> Millis {
         let until = match &question.ask {
             Ask::Resolve(_) => resolve_by(now, self.deadline, &question.binding),
@@ -26,7 +26,7 @@ impl PutCoordinator {
         until
     }
 
-    /// Whether it may ask a resolver about what stands there.
+    /// Whether the put may call a resolver on the stored versions.
     pub fn may_merge(&self) -> bool {
         let is_plain = self.request.version.is_tombstone() || !self.properties.merge_on_put;
         self.properties.policy.resolver().is_some()
@@ -34,7 +34,7 @@ impl PutCoordinator {
             && !is_plain
     }
 
-    /// Whether it does, and others wait for what comes of it.
+    /// Whether the put is merging, so that other puts wait for its result.
     pub fn is_merging(&self) -> bool {
         matches!(
             self.phase,
@@ -42,7 +42,7 @@ impl PutCoordinator {
         )
     }
 
-    /// It waits for another put's merge, as long as for one of its own.
+    /// Queues the put behind another put's merge, with the same timeout as for its own merge.
     pub fn on_line(&mut self, now: Millis) {
         if let Some(binding) = self.properties.policy.resolver() {
             self.slice = (now, resolve_by(now, self.deadline, binding));
@@ -54,7 +54,7 @@ impl PutCoordinator {
         self.phase == Phase::InLine
     }
 
-    /// The guest's time is over: it costs the merge; of a client's own value it is no word.
+    /// Handles a guest timeout: a merge is skipped; the validation of a client's value ends without a verdict.
     pub(super) fn on_late_guest(&mut self) -> PutStep {
         let late = |binding: Option<&Binding>| {
             let late = binding.map(|binding| out_of_time(binding, self.slice));
@@ -131,7 +131,7 @@ fn warning(error: PutError) -> Warning {
     }
 }
 
-/// A validator that says nothing usable refuses: the bucket fails closed.
+/// An unusable answer counts as a refusal: the bucket fails closed.
 fn refusal(answer: Answer) -> Result<(), PutError> {
     match answer {
         Answer::Judged {

@@ -1,6 +1,6 @@
-//! Who of a quorum tracker has answered, who may, and who has not (Dynamo 4.5, 4.6).
+//! Counts the nodes of a quorum tracker that have answered, may still answer, or have not answered (Dynamo 4.5, 4.6).
 //!
-//! Invariant: a slot counts once, whoever answers in it.
+//! Invariant: a slot counts once, whichever node answers in it.
 
 use super::QuorumTracker;
 use crate::bucket::Ack;
@@ -8,7 +8,7 @@ use crate::coordinator::replica_slot::{Asked, ReplicaSlot, State};
 use crate::names::NodeId;
 
 impl QuorumTracker {
-    /// Who has been waited for and has said nothing.
+    /// The nodes that did not answer in time.
     pub fn silent(&self) -> Vec<NodeId> {
         let asked = self.slots.iter().flat_map(|slot| &slot.asked);
         asked
@@ -17,21 +17,21 @@ impl QuorumTracker {
             .collect()
     }
 
-    /// Nobody who was asked is still silent.
+    /// Whether all contacted nodes have responded.
     pub fn is_complete(&self) -> bool {
         !self.slots.iter().any(|slot| slot.has(State::Silent))
     }
 
-    /// Whether the end of a wait round tells anything: who is late, or who could be asked instead.
+    /// Whether the end of a wait round matters: a node may be late, or a fallback could be asked.
     pub fn is_worth_waking(&self) -> bool {
         self.rounds == 0 || !self.fallbacks.is_empty()
     }
 
-    /// Slots in which somebody has answered.
+    /// Slots in which a node has answered.
     pub fn answered(&self) -> usize {
-        // Who has turned the question away may know better, and says so when it has less to do.
+        // An overloaded node may have newer data, and can answer when its load drops.
         let is_over = self.is_complete() && !self.was_turned_away();
-        // A primary that this process has not met yet may know better, in whichever slot somebody knows nothing.
+        // A primary not yet contacted may have the data, whichever slot gave the empty answer.
         let is_news = is_over && !self.is_lost() && !self.is_awaiting();
         let counts = |slot: &&ReplicaSlot| {
             slot.has(State::Answered)
@@ -41,7 +41,7 @@ impl QuorumTracker {
         self.slots.iter().filter(counts).count()
     }
 
-    /// Whether a primary that was not met yet may still answer in a slot in which nobody has.
+    /// Whether a primary not yet contacted may still answer in an unanswered slot.
     fn is_awaiting(&self) -> bool {
         let awaited = |slot: &ReplicaSlot| {
             slot.is_awaited && !slot.has(State::Answered) && !slot.has(State::Former)
@@ -49,12 +49,12 @@ impl QuorumTracker {
         self.slots.iter().any(awaited)
     }
 
-    /// Slots in which somebody has answered durably.
+    /// Slots in which a node has answered durably.
     pub fn durable_answered(&self) -> usize {
         self.durable_slots(|state| state == State::Answered)
     }
 
-    /// Those, and slots in which somebody may.
+    /// Slots that have a durable answer or may still get one.
     pub(super) fn durable_possible(&self) -> usize {
         self.durable_slots(|state| state != State::Failed)
     }
@@ -91,12 +91,12 @@ impl QuorumTracker {
         self.primary_slots().filter(may).count()
     }
 
-    /// Whether a node keeps the key, rather than standing in for somebody.
+    /// Whether a node is a primary of the key, rather than a fallback.
     pub fn is_primary(&self, node: &NodeId) -> bool {
         self.slots.iter().any(|slot| slot.home == *node)
     }
 
-    /// The primaries in whose slots nobody has answered.
+    /// The primaries in whose slots no node has answered.
     pub fn missing(&self) -> Vec<NodeId> {
         let empty = self.slots.iter().filter(|slot| !slot.has(State::Answered));
         empty.map(|slot| slot.home.clone()).collect()
@@ -111,7 +111,7 @@ impl QuorumTracker {
         self.slots.len()
     }
 
-    /// Whether anybody had too much to do.
+    /// Whether any node was overloaded.
     pub fn was_turned_away(&self) -> bool {
         self.turned_away > 0
     }

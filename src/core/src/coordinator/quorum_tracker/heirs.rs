@@ -1,8 +1,8 @@
-//! A read of a key whose owners change: who has given it away, and who has it from them (Dynamo 4.9).
+//! Reads of a key whose owners change: the old owners that handed it off, and the new owners, their heirs (Dynamo 4.9).
 //!
-//! Writes do not come here: a fallback keeps a hint for whoever refuses them. Sends nothing.
+//! Writes do not come here: a fallback keeps a hint for a node that refuses them. Sends nothing.
 //!
-//! Invariant: an heir that knows nothing counts only for an owner that has said itself that it gave everything away.
+//! Invariant: an heir's empty answer counts only if the old owner itself has reported a complete handoff.
 
 use super::QuorumTracker;
 use crate::coordinator::quorum::QuorumState;
@@ -12,8 +12,7 @@ use crate::coordinator::replica_slot::{
 use crate::names::NodeId;
 
 impl QuorumTracker {
-    /// A node says that it keeps the key no more; `knows` is whether it holds anything of it all the same. Its heirs are
-    /// asked first.
+    /// A node reports that it no longer owns the key; `knows` is whether it still has data for it. Its heirs are asked first.
     pub fn on_released(
         &mut self,
         from: &NodeId,
@@ -46,8 +45,8 @@ impl QuorumTracker {
         (self.decide(), replica_request)
     }
 
-    /// Asks the first heir of a slot that has none in it yet, or else whoever is next in the list. An heir that stands in
-    /// elsewhere comes over, and its place there is filled.
+    /// Asks the first heir of a slot that has none in it yet, or else the next node in the list. An heir that is a fallback in
+    /// another slot moves here, and that slot is refilled.
     pub(super) fn call_heir(&mut self, place: usize) -> Option<ReplicaRequest> {
         let slot = &self.slots[place];
         let mut heirs = slot.heirs.iter().filter(|_| slot.is_inherited);
@@ -79,7 +78,7 @@ impl QuorumTracker {
         }
     }
 
-    /// Somebody more for a slot in which nobody has answered or may.
+    /// Adds a node to a slot that has no answer and no pending request.
     fn fill_open(&mut self, place: usize) -> Option<ReplicaRequest> {
         let slot = &self.slots[place];
         match slot.has(State::Answered) || slot.has(State::Silent) {
@@ -94,8 +93,7 @@ impl QuorumTracker {
         of_node.any(|asked| asked.state == State::Failed)
     }
 
-    /// Whether somebody has given the key away and nobody who has it from there has answered: then what others do not know
-    /// tells nothing.
+    /// Whether an owner has handed off the key and none of its heirs has answered; empty answers then prove nothing.
     pub(super) fn is_lost(&self) -> bool {
         let answered = |node: &NodeId| {
             let asked = self.slots.iter().flat_map(|slot| &slot.asked);

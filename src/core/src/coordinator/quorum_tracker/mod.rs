@@ -1,14 +1,14 @@
-//! The nodes that are asked for the N copies of a key, who stands in for whom, and what has come back.
+//! Tracks the nodes that are asked for the N copies of a key, their fallbacks, and their replies.
 //!
 //! Dynamo 4.5, 4.6 (sloppy quorum: the first N healthy nodes). Knows nothing of time or network: the
 //! coordinator reports answers, failures and silence.
 //!
-//! Each primary has a slot. If it is down, fails or is late, the next node of the preference list takes the
-//! slot beside it. A slot counts once, whoever answers in it, so W answers lead to W copies.
+//! Each primary has a slot. If it is down, fails or is late, the next node of the preference list takes the slot beside it. A
+//! slot counts once, whichever node answers in it, so W answers lead to W copies.
 //!
-//! Invariant: once decided, later answers never change the verdict. A fallback that knows nothing of the key counts
-//! only when nobody is left who could know better, and never beside a node that has given the key away and whose heirs
-//! have not answered: its silence must not hide an acknowledged write.
+//! Invariant: once decided, later answers never change the verdict. A fallback that knows nothing of the key counts only when no
+//! better-informed node can still answer, and never beside a node that has handed off the key and whose heirs have not answered:
+//! its silence must not hide an acknowledged write.
 
 mod counts;
 mod heirs;
@@ -26,17 +26,17 @@ pub struct QuorumTracker {
     needed: Needed,
     durable: Durable,
     slots: Vec<ReplicaSlot>,
-    /// Who may still stand in, best first.
+    /// The unused fallbacks, best first.
     fallbacks: VecDeque<NodeId>,
     /// Wait rounds that are over.
     rounds: u32,
-    /// Answers by those who have too much to do.
+    /// The number of overload replies.
     turned_away: usize,
     verdict: QuorumState,
 }
 
 impl QuorumTracker {
-    /// Asks the primaries, and for those that are down whoever is next in the list, if there is one.
+    /// Asks the primaries, and for those that are down the next node in the list, if there is one.
     pub fn new(
         preference_list: &PreferenceList,
         is_down: impl Fn(&NodeId) -> bool,
@@ -47,7 +47,7 @@ impl QuorumTracker {
             .iter()
             .cloned()
             .partition(|node| !is_down(node));
-        // Who will keep the key is sent it anyway, and is the last to keep it for somebody else.
+        // Pending owners receive the write anyway, so they are the last choice as fallbacks.
         let (last, first): (VecDeque<_>, VecDeque<_>) = fallbacks
             .into_iter()
             .partition(|node| preference_list.pending.contains(node));
@@ -86,14 +86,14 @@ impl QuorumTracker {
         tracker
     }
 
-    /// The same, with so many durable answers among those that are needed.
+    /// The same, with this many durable answers among those that are needed.
     pub fn with_durable(mut self, durable: Durable) -> Self {
         self.durable = durable;
         self
     }
 
-    /// The same, for a read by a process that has not met these nodes yet: who stands in for one of them and knows nothing
-    /// does not count before it is met, or given up.
+    /// For a read before first contact with these nodes: a fallback's empty answer for one of them counts only after contact is
+    /// made or the wait ends.
     pub fn awaiting(mut self, is_awaited: impl Fn(&NodeId) -> bool) -> Self {
         for slot in &mut self.slots {
             slot.is_awaited = is_awaited(&slot.home);
@@ -101,7 +101,7 @@ impl QuorumTracker {
         self
     }
 
-    /// A node that was awaited was met: it is asked again if it could not be asked before.
+    /// Handles the first contact with an awaited node: it is asked again if it could not be asked before.
     pub fn on_met(&mut self, node: &NodeId) -> Option<ReplicaRequest> {
         let slot = self.slots.iter_mut().find(|slot| slot.home == *node)?;
         if !std::mem::take(&mut slot.is_awaited) || self.verdict != QuorumState::Pending {
@@ -115,7 +115,7 @@ impl QuorumTracker {
         Some(replica_request(node, node))
     }
 
-    /// A node that was awaited is awaited no longer.
+    /// Stops waiting for the first contact with a peer.
     pub fn on_given_up(&mut self, node: &NodeId) -> QuorumState {
         for slot in &mut self.slots {
             slot.is_awaited &= slot.home != *node;
@@ -149,7 +149,7 @@ impl QuorumTracker {
         self
     }
 
-    /// Everyone who is asked so far.
+    /// The requests to all nodes asked so far.
     pub fn replica_requests(&self) -> Vec<ReplicaRequest> {
         let replica_requests = self.slots.iter().flat_map(|slot| {
             slot.asked
@@ -159,8 +159,8 @@ impl QuorumTracker {
         replica_requests.collect()
     }
 
-    /// An answer; `knows` is whether it holds anything of the key. Only the first word of a node counts: what it
-    /// said last may be about another request of the same request id.
+    /// An answer; `knows` is whether it holds anything of the key. Only the first reply of a node counts: a later one may be
+    /// about another request of the same request id.
     pub fn on_answer(&mut self, from: &NodeId, knows: bool) -> QuorumState {
         if let Some((counts, asked)) = self.find(from)
             && asked.state == State::Silent
@@ -173,7 +173,7 @@ impl QuorumTracker {
         self.decide()
     }
 
-    /// Somebody will not answer. Another may be asked instead, as long as nothing is decided.
+    /// A node will not answer. Another may be asked instead, as long as nothing is decided.
     pub fn on_failure(&mut self, from: &NodeId) -> (QuorumState, Option<ReplicaRequest>) {
         let Some((_, asked)) = self.find(from) else {
             return (self.verdict, None);
@@ -194,8 +194,8 @@ impl QuorumTracker {
         (self.decide(), replica_request)
     }
 
-    /// Somebody has too much to do. Another is asked instead, but no more than one for each slot in all: where everybody
-    /// has too much to do, asking everybody would only make it worse.
+    /// A node is overloaded. Another is asked instead, but at most one per slot in total: if all nodes are overloaded, more
+    /// requests would make it worse.
     pub fn on_overloaded(&mut self, from: &NodeId) -> (QuorumState, Option<ReplicaRequest>) {
         self.turned_away += 1;
         if self.turned_away > self.slots.len() {
@@ -204,7 +204,7 @@ impl QuorumTracker {
         self.on_failure(from)
     }
 
-    /// A wait round is over: the slots that nobody has answered in get somebody else beside.
+    /// Ends a wait round: each unanswered slot gets an additional node.
     pub fn on_late(&mut self) -> Vec<ReplicaRequest> {
         self.rounds += 1;
         let late: Vec<usize> = (0..self.slots.len())
@@ -227,7 +227,7 @@ impl QuorumTracker {
 
     fn fill(&mut self, slot: usize) -> Option<ReplicaRequest> {
         let slot = &mut self.slots[slot];
-        // Who counts as down is asked when there is nobody else.
+        // Nodes that are considered down are asked only if no other node is left.
         let last =
             Some(slot.home.clone()).filter(|home| slot.asked.iter().all(|a| a.node != *home));
         let node = self.fallbacks.pop_front().or(last)?;
@@ -502,7 +502,7 @@ mod tests {
             tracker.on_answer(&node("e"), false),
             QuorumState::Impossible
         );
-        // What it left behind counts where nobody is left who could know better.
+        // The old owner's data counts when no better-informed node can answer.
         left.on_failure(&node("d"));
         let mut former = QuorumTracker::new(
             &inherited(&["a"], &[("a", "d")], &["c", "d"]),
@@ -560,7 +560,7 @@ mod tests {
         let again = told(tracker.on_met(&node("b")).into_iter().collect());
         assert_eq!(again, ["b"]);
         assert_eq!(tracker.on_answer(&node("b"), true), QuorumState::Reached);
-        // Nobody is left who could know better than who stands in for a.
+        // No remaining node could know more than the fallback for a.
         assert_eq!((tracker.answered(), tracker.primaries_answered()), (2, 1));
     }
 

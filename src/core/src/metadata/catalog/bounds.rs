@@ -1,8 +1,8 @@
-//! How much a catalog takes: by an edit, and by merging with another one.
+//! The size limits of a catalog, for edits and for merges.
 //!
 //! Bounds hold for edits. Two sides that could not talk may each have filled theirs, and neither may be lost.
 //!
-//! Invariant: whatever an edit or a merge makes of a catalog can be read again.
+//! Invariant: every catalog that an edit or a merge produces can be decoded again.
 
 use super::rows::Rows;
 use super::{Catalog, EditError, ROWS_READ_MAX};
@@ -26,8 +26,8 @@ pub struct MergeError {
 const BYTES_READ_MAX: usize = CATALOG_MERGED_TIMES * CATALOG_BYTES_MAX;
 
 impl Catalog {
-    /// An edit that adds nothing is taken where two sides that were merged exceed the bounds: otherwise nobody could
-    /// remove anything, and no change of the members would ever end.
+    /// An edit that adds nothing is accepted even if two sides that were merged exceed the bounds: otherwise nothing could be
+    /// removed, and no membership change would ever end.
     pub(super) fn check(&self, subject: &Subject, row: &Row) -> Result<(), EditError> {
         let (limit, error) = match subject {
             Subject::Bucket(_) => (BUCKETS_MAX, EditError::Buckets),
@@ -35,7 +35,7 @@ impl Catalog {
             Subject::Node(_) => (NODES_KNOWN_MAX, EditError::Nodes),
             _ => return Ok(()),
         };
-        // A removed plugin takes no place, and one that comes back does.
+        // A removed plugin does not count towards the limit; a restored one does.
         let counts = |row: &Row| !matches!(row.fact, Fact::RemovedPlugin(_));
         if counts(row) && !self.rows.get(subject).is_some_and(counts) {
             let kind = std::mem::discriminant(subject);
@@ -58,8 +58,7 @@ impl Catalog {
         }
     }
 
-    /// Takes over the rows of another node that win, and of progress all that either says. Says whether anything
-    /// changed.
+    /// Adopts the winning rows of another node, and unites the progress of both. Returns whether anything changed.
     pub fn merge(&mut self, other: Catalog) -> Result<bool, MergeError> {
         let merged = self.merged(&other)?;
         let is_changed = merged.is_some();
@@ -84,7 +83,7 @@ impl Catalog {
                     united => Some(united),
                 },
             };
-            // Of what a later release says only so much is kept.
+            // Only a bounded number of unknown rows from a later release is kept.
             if united.is_none() && matches!(row.fact, Fact::Unknown(_)) {
                 if unknown >= UNKNOWN_ROWS_MAX {
                     continue;
@@ -115,8 +114,8 @@ impl Catalog {
         Ok(Some(merged))
     }
 
-    /// Of two changes that were made apart one is kept; the nodes of the other one have to hand over what they hold.
-    /// What is to be known of that; none if it is known.
+    /// Of two concurrent changes one is kept; the nodes of the other one have to hand over what they hold. Returns the row that
+    /// records this; none if it is recorded already.
     fn overruled_with(&self, other: &Catalog) -> Option<Row> {
         let mine = self.rows.get(&Subject::Change)?;
         let theirs = other.rows.get(&Subject::Change)?;
@@ -137,8 +136,8 @@ impl Catalog {
         Some(Row::new(edit, Fact::Overruled(overruled)))
     }
 
-    /// Forgets what was released under changes that the one under way does not go on from. What a node released under
-    /// the one under way is kept although it is ahead: its row may come before the change that it has heard of.
+    /// Forgets releases under changes that the current one does not continue. A node's releases under its own current change are
+    /// kept even if the node is ahead: its row may arrive before that change.
     pub(super) fn keep_needed_progress(&mut self) {
         let chain: Vec<ChangeId> = match self.change() {
             Some(change) => std::iter::once(change.id())

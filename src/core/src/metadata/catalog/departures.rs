@@ -1,7 +1,7 @@
 //! The departures that a catalog knows: one row per node and disk (4.8.1, law 9).
 //!
-//! Rows of two sides merge by union, and none is ever removed. Says nothing of nodes that a change made strangers which
-//! lost against another: no row names them, and they hand over all that they have.
+//! Rows of two sides merge by union, and none is ever removed. Does not cover nodes that are not members because their change was
+//! overruled: no row names them, and they hand over all that they have.
 //!
 //! Invariant: once a disk has departed, no merge makes it a disk of the cluster again.
 
@@ -43,10 +43,10 @@ impl Catalog {
         of_node.map(|(_, disk, departure)| (disk, departure))
     }
 
-    /// The departure of a disk that brings nothing into the cluster any more; none while it may.
+    /// The departure that bars a disk from bringing data into the cluster; none if it is not barred.
     ///
-    /// Two sides that were forced apart may each have given the other up. Where that names most of the members, the members
-    /// are believed: otherwise nobody would be left to serve what was acknowledged.
+    /// Two sides that were forced apart may each have given the other up. Where that names most of the members, the member list
+    /// wins: otherwise no node would be left to serve what was acknowledged.
     pub fn departed(&self, node: &NodeId, disk: DiskId) -> Option<&Departure> {
         let departure = self.departure(node, disk)?;
         if !departure.is_complete {
@@ -67,7 +67,7 @@ impl Catalog {
         Some(departure)
     }
 
-    /// What a node says of itself here, and of so many of its disks that have left.
+    /// A node's rows about itself, with up to this many of its departed disks.
     pub fn said_by(&self, node: &NodeId, disks: usize) -> Self {
         let left = self.departures_of(node);
         let left = left.map(|(disk, _)| Subject::Departure(node.clone(), disk));
@@ -100,7 +100,7 @@ impl Catalog {
         departed.difference(&draining).cloned().collect()
     }
 
-    /// Nodes that have left and still hand over what is not theirs.
+    /// Nodes that have left and still hand over their remaining data.
     pub fn draining_nodes(&self) -> BTreeSet<NodeId> {
         let change = self.change();
         let members = change.map_or(&[][..], |change| &change.members);
@@ -110,12 +110,12 @@ impl Catalog {
         draining.map(|(node, ..)| node.clone()).collect()
     }
 
-    /// Whether so many more nodes can leave.
+    /// Whether this many more nodes can leave.
     pub fn has_room_for_departures(&self, more: usize) -> bool {
         self.departures().count() + more <= DEPARTURES_MAX
     }
 
-    /// Notes who has left by a change that has come to its end. All nodes write the same rows.
+    /// Records the nodes that left by a completed change. All nodes write the same rows.
     pub fn note_departures(&mut self, placement: &Placement) -> bool {
         let Some(change) = self.change().filter(|_| placement.is_settled()) else {
             return false;
@@ -147,13 +147,13 @@ impl Catalog {
         is_changed
     }
 
-    /// What a node has to say of the disk that it was known by, when it has another one now: what was lost and is found
-    /// again, or put back, is of the past. Only the node itself knows which of two disks came later.
+    /// The departure of a node's previous disk, if it now has another: a lost disk that is found or restored is outdated. Only
+    /// the node itself knows which of two disks came later.
     pub fn replaced_disk(&self, node: &NodeId, now: DiskId) -> Option<(Subject, Fact)> {
         let known = self.disk(node);
         let is_named = known != DiskId::default() && now != DiskId::default();
         let is_news = is_named && known != now && self.departure(node, known).is_none();
-        // The rest is for those who leave.
+        // The remaining capacity is reserved for nodes that leave.
         if !is_news || !self.has_room_for_departures(1) {
             return None;
         }
@@ -167,7 +167,7 @@ impl Catalog {
         Some((subject, Fact::Departure(departure)))
     }
 
-    /// Written the same by everybody who writes it, so that no two nodes overrule each other.
+    /// Every node writes an identical row, so that no two nodes overrule each other.
     pub fn note_departure(&mut self, node: NodeId, disk: DiskId, departure: Departure) {
         let (count, by) = (1, node.clone());
         let row = Row::new(Edit { count, by }, Fact::Departure(departure));

@@ -67,8 +67,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// Makes an edit that wins over everything known here. Of which generation a bucket is, and what its replicas may lack
-    /// after the edit, the catalog says.
+    /// Makes an edit that wins over everything known here. The catalog sets a bucket's generation and its transition.
     pub fn edit(&mut self, subject: Subject, mut fact: Fact, by: NodeId) -> Result<(), EditError> {
         if let Fact::Policy(policy) = &mut fact {
             let has_row = self.rows.contains_key(&Subject::Pause);
@@ -78,10 +77,10 @@ impl Catalog {
                 let pause = Fact::Pause(policy.paused);
                 self.edit(Subject::Pause, pause, by.clone())?;
             }
-            policy.paused = false; // A row of its own says so.
+            policy.paused = false; // The pause has its own row.
             let paused = false;
             if is_pressed && *policy == (MembershipPolicy { paused, ..known }) {
-                return Ok(()); // An edit of all the rest would take back what somebody else edits at the same time.
+                return Ok(()); // Editing the other fields would undo a concurrent edit.
             }
         }
         let known = self.generation(&subject);
@@ -103,7 +102,7 @@ impl Catalog {
         let is_removal = matches!(row.fact, Fact::RemovedPlugin(_));
         self.rows.insert(subject, row);
         if is_of_change {
-            self.keep_needed_progress(); // As everybody does who hears of it.
+            self.keep_needed_progress(); // As does every node that receives the edit.
         }
         if is_removal {
             self.keep_latest_removals(); // Likewise.
@@ -111,7 +110,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Of the bucket of this name, or, where it is removed, of the next one.
+    /// The generation of the bucket with this name, or the next generation if it is removed.
     fn generation(&self, subject: &Subject) -> u64 {
         match self.rows.get(subject).map(|row| &row.fact) {
             Some(Fact::Bucket(properties)) => properties.generation,
@@ -129,7 +128,7 @@ impl Catalog {
             })
     }
 
-    /// The snapshot that shards work by.
+    /// The snapshot that shards use.
     pub fn bucket_table(&self) -> BucketTable {
         let row = |(name, properties): (&BucketName, &Properties)| {
             let bucket = name.of(properties.generation);
@@ -138,7 +137,7 @@ impl Catalog {
         self.buckets().map(row).collect()
     }
 
-    /// What shards let go of.
+    /// The removed buckets, whose data the shards delete.
     pub fn removed_buckets(&self) -> RemovedBuckets {
         let mut removed = RemovedBuckets::default();
         for (subject, _) in self.rows.iter() {
@@ -189,7 +188,7 @@ impl Catalog {
         }
     }
 
-    /// The change of members that is under way, or was the last; none before the cluster was created.
+    /// The membership change that is in progress, or was the last; none before the cluster was created.
     pub fn change(&self) -> Option<&RingChange> {
         match &self.rows.get(&Subject::Change)?.fact {
             Fact::Change(change) => Some(change),
@@ -197,13 +196,13 @@ impl Catalog {
         }
     }
 
-    /// Whether its change of the members wins over the one of another catalog.
+    /// Whether its membership change wins over the one of another catalog.
     pub fn has_later_change(&self, other: &Self) -> bool {
         let [mine, theirs] = [self, other].map(|catalog| catalog.rows.get(&Subject::Change));
         mine.is_some_and(|mine| theirs.is_none_or(|theirs| mine.wins_over(theirs)))
     }
 
-    /// How far every node is with the change, as far as it has said.
+    /// Every node's reported progress in the change.
     pub fn progress(&self) -> BTreeMap<NodeId, ChangeProgress> {
         let progress = self
             .rows
@@ -217,7 +216,7 @@ impl Catalog {
         progress.collect()
     }
 
-    /// The changes of members that lost against others, and what their nodes still have to hand over.
+    /// The membership changes that lost against others, and what their nodes still have to hand over.
     pub fn overruled(&self) -> Overruled {
         match self.rows.get(&Subject::Overruled).map(|row| &row.fact) {
             Some(Fact::Overruled(overruled)) => overruled.clone(),
@@ -237,7 +236,7 @@ impl Catalog {
             _ => MembershipPolicy::default(),
         };
         if let Some(Fact::Pause(is_paused)) = self.rows.get(&Subject::Pause).map(|row| &row.fact) {
-            policy.paused = *is_paused; // A release before kept it in the row of the policy.
+            policy.paused = *is_paused; // An earlier release kept it in the row of the policy.
         }
         policy
     }
@@ -254,8 +253,7 @@ impl Catalog {
         self.rows.insert(subject, row);
     }
 
-    /// The rows of this catalog that an edit by `by` made and another edit of the same count takes the place of: nobody who
-    /// asked for them would be told.
+    /// The rows edited by `by` that lose to an incoming edit with the same count; their authors would otherwise not be told.
     pub fn overruled_edits(&self, incoming: &Self, by: &NodeId) -> Vec<(Subject, NodeId)> {
         let is_asked_for = |subject: &Subject| {
             matches!(
@@ -277,14 +275,14 @@ impl Catalog {
             .collect()
     }
 
-    /// These rows alone, to be told to others.
+    /// Only these rows, to be sent to other nodes.
     pub fn only(&self, subjects: &[Subject]) -> Self {
         Self {
             rows: self.rows.only(subjects.iter()),
         }
     }
 
-    /// What was written since the catalog was `before`, by nobody who knew less.
+    /// The rows written since the catalog was `before`, an earlier state of it.
     pub fn written_since(&self, before: &Self) -> Self {
         Self {
             rows: self.rows.written_since(&before.rows),
@@ -313,7 +311,7 @@ impl Catalog {
         self.only(&subjects)
     }
 
-    /// Of the encoded catalog.
+    /// The hash of the encoded catalog.
     pub fn hash(&self) -> u64 {
         let mut hasher = Xxh3Default::new();
         hasher.update(&self.head());
@@ -323,7 +321,7 @@ impl Catalog {
         hasher.digest()
     }
 
-    /// What stands before the rows.
+    /// The header before the rows.
     fn head(&self) -> Bytes {
         let mut writer = Writer::default();
         writer.byte(FORMAT);
@@ -331,12 +329,12 @@ impl Catalog {
         writer.finish()
     }
 
-    /// What it takes when it is encoded.
+    /// The encoded size.
     pub fn size_bytes(&self) -> usize {
         self.head().len() + self.rows.size_bytes()
     }
 
-    /// In the order of the subjects' bytes, which is the same for whoever does not know all of them.
+    /// In the order of the subjects' bytes, which is the same for a release that does not know all subjects.
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(self.size_bytes());
         writer.raw(&self.head());
@@ -509,7 +507,7 @@ mod tests {
     fn of_a_stop_and_a_go_made_at_once_the_stop_is_in_force() {
         let start = with_policy(Catalog::default(), policy(true, true), "a");
         for (by, other) in [("a", "b"), ("b", "a")] {
-            // One says go and stop again, the other go and stop and go: as many edits as that.
+            // One side resumes and pauses; the other resumes, pauses and resumes. Each step is an edit.
             let go = with_policy(start.clone(), policy(false, true), by);
             let stop = with_policy(go.clone(), policy(true, true), other);
             let again = with_policy(go.clone(), policy(true, true), by);

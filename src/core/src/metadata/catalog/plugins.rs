@@ -1,8 +1,8 @@
-//! The plugins of a cluster: which there are, who uses them, and which were removed.
+//! The plugins of a cluster: which there are, which buckets use them, and which were removed.
 //!
 //! Not in the paper. Knows nothing of their bytes.
 //!
-//! Invariant: a plugin that a bucket uses is there, also if it was removed at a node that had not heard of the use.
+//! Invariant: a plugin that a bucket uses exists, even if a node that did not know of that use removed it.
 
 use super::Catalog;
 use crate::bucket::{Binding, Properties};
@@ -46,7 +46,7 @@ impl fmt::Display for PluginUse {
     }
 }
 
-/// All that the properties of a bucket name, and for what.
+/// All plugins that a bucket's properties name, each with its purpose.
 fn needed(properties: &Properties) -> impl Iterator<Item = (Digest, Purpose)> {
     let bound = properties.policy.resolver().map(|b| (b, Purpose::Resolver));
     let validator = properties.validator.iter();
@@ -93,8 +93,7 @@ impl Catalog {
         }
     }
 
-    /// Fuel of a call where nobody chooses it: what the plugin was measured to need. In the place of another binding whose
-    /// fuel somebody has chosen that stays.
+    /// The default fuel of a call: what the plugin was measured to need. Fuel set explicitly in the replaced binding is kept.
     pub fn fuel_for(&self, digest: Digest, before: Option<&Binding>) -> u64 {
         let measured = |digest| self.plugin(digest).map_or(FUEL_DEFAULT, |facts| facts.fuel);
         match before {
@@ -103,13 +102,13 @@ impl Catalog {
         }
     }
 
-    /// Whether the plugin was removed, and nobody uses it.
+    /// Whether the plugin was removed, and no bucket uses it.
     pub fn has_removed_plugin(&self, digest: Digest) -> bool {
         let fact = self.fact(&Subject::Plugin(digest));
         matches!(fact, Some(Fact::RemovedPlugin(_))) && self.plugin(digest).is_none()
     }
 
-    /// The buckets that need a plugin, each with what for.
+    /// The buckets that need a plugin, each with its purpose.
     pub fn uses_of(&self, digest: Digest) -> Vec<PluginUse> {
         let mut uses = Vec::new();
         for (bucket, properties) in self.buckets() {
@@ -143,8 +142,8 @@ impl Catalog {
         numbers.max().unwrap_or(0).saturating_add(1)
     }
 
-    /// Forgets the oldest removals beyond the bound. The rows alone decide which, so all nodes forget the same; where a
-    /// node comes back that still has such a plugin, it is there again and harms nobody.
+    /// Forgets the oldest removals beyond the bound. The rows alone decide which, so all nodes forget the same; where a node
+    /// comes back that still has such a plugin, the plugin reappears, which is harmless.
     pub(super) fn keep_latest_removals(&mut self) {
         if self.removals().count() <= PLUGINS_REMOVED_MAX {
             return;

@@ -1,7 +1,7 @@
 //! How far the rows of another node may be ahead of what is known here.
 //!
-//! Of two edits the one with the higher counters wins, on every node and for good. A row that claims the highest that there
-//! is could never be edited again: a bucket of that name could not be created any more, nor the members changed.
+//! Of two edits the one with the higher counters wins, on every node and permanently. A row that claims the highest that there is
+//! could never be edited again: a bucket of that name could not be created any more, nor the members changed.
 //!
 //! Invariant: whatever another node says, each row can be edited again.
 
@@ -10,8 +10,8 @@ use crate::limits::ROW_STEPS_MAX;
 use crate::metadata::row::{Fact, Row, Subject};
 
 impl Catalog {
-    /// These rows without those that no cluster gets to from what is known here, and what those were about. A node that knows
-    /// no cluster yet has nothing to compare with.
+    /// Removes the rows that are implausibly far ahead of the known ones, and returns their subjects too. A node that knows no
+    /// cluster yet has nothing to compare with.
     pub fn within_reach_of(mut self, known: &Self) -> (Self, Vec<Subject>) {
         let Some(change) = known.change() else {
             return (self, Vec::new());
@@ -20,7 +20,7 @@ impl Catalog {
         let is_beyond = |subject: &Subject, row: &Row| {
             let mine = known.row(subject).map_or([0; 3], counters);
             let mine = match subject {
-                // They name changes of the members.
+                // They name membership changes.
                 Subject::Departure(..) | Subject::Overruled => [mine[0], 0, change.version],
                 _ => mine,
             };
@@ -46,7 +46,7 @@ impl Catalog {
     }
 }
 
-/// All that only grows in a row: its edits, what it counts before those, and the rest.
+/// The monotonic counters of a row: its edit count, the counter that outranks it, and the rest.
 fn counters(row: &Row) -> [u64; 3] {
     let (life, other) = match &row.fact {
         Fact::Bucket(properties) => (properties.generation, properties.activation.epoch),
@@ -120,7 +120,7 @@ mod tests {
                 }
                 let known = here.bucket(&BucketName::new("carts").expect("a good name"));
                 let known = known.expect("it was created again").clone();
-                // And whoever has only heard of the forged row prefers it.
+                // A node that has only seen the forged row prefers it.
                 let later = here.rows.get(&carts()).expect("a row");
                 let before = Fact::Removed {
                     generation: known.generation - 1,

@@ -3,7 +3,7 @@
 //! A row is encoded when it is written, once: to store, send or hash a catalog of thousands of rows costs no more than to copy
 //! them, and two catalogs share the rows that are the same in both.
 //!
-//! Invariant: the bytes of a row are those of its subject and of what it says.
+//! Invariant: the bytes of a row are those of its subject and its content.
 
 use crate::codec::Writer;
 use crate::metadata::row::{Row, Subject};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Rows {
     rows: BTreeMap<Subject, Arc<EncodedRow>>,
-    /// Of all of them.
+    /// The total of all rows.
     bytes: usize,
 }
 
@@ -68,7 +68,7 @@ impl Rows {
         self.rows.len()
     }
 
-    /// What all rows take when they are encoded.
+    /// The encoded size of all rows.
     pub(super) fn size_bytes(&self) -> usize {
         self.bytes
     }
@@ -97,7 +97,7 @@ impl Rows {
         }
     }
 
-    /// What all rows would take with this one.
+    /// The encoded size of all rows with this one.
     pub(super) fn size_with(&self, subject: &Subject, row: &Row) -> usize {
         let before = self.rows.get(subject);
         let before = before.map_or(0, |encoded| encoded.bytes.len());
@@ -125,7 +125,7 @@ impl Rows {
         some
     }
 
-    /// What has been written since these rows were others. Rows are never removed from a catalog.
+    /// The rows written since an earlier state. Rows are never removed from a catalog.
     pub(super) fn written_since(&self, before: &Self) -> Self {
         let is_written = |(subject, encoded): &(&Subject, &Arc<EncodedRow>)| {
             let before = before.rows.get(subject);
@@ -138,7 +138,7 @@ impl Rows {
         written
     }
 
-    /// The bytes of all rows, in the order of the subjects' bytes: it is the same for whoever does not know all of them.
+    /// The bytes of all rows, in the order of the subjects' bytes: it is the same for a release that does not know all subjects.
     pub(super) fn encoded(&self) -> impl Iterator<Item = &Bytes> {
         let mut rows: Vec<&Arc<EncodedRow>> = self.rows.values().collect();
         rows.sort_by(|a, b| a.subject().cmp(b.subject())); // Nearly in order.

@@ -1,6 +1,6 @@
-//! Buckets whose N, R or W changed: what an edit begins, what nodes say of it, and when it is over (decision 0028).
+//! Buckets whose N, R or W changed: the start, progress reports and end of their transitions (decision 0028).
 //!
-//! Invariant: a transition ends only by the word of everybody who takes part, all under one change of the members.
+//! Invariant: a transition ends only when all participating nodes report completion under the same membership change.
 
 use super::Catalog;
 use crate::bucket::Properties;
@@ -29,7 +29,7 @@ impl Catalog {
         before.transition_to(after, xxh3_64(&writer.finish()))
     }
 
-    /// A node says how far it is with a transition. Whether that is news.
+    /// Records a node's progress in a transition. Returns whether it was new.
     pub fn report(
         &mut self,
         bucket: &BucketName,
@@ -52,9 +52,9 @@ impl Catalog {
         is_news
     }
 
-    /// Ends the transitions of which everybody who takes part has said that it has everything.
+    /// Ends the transitions that all participating nodes have reported as complete.
     pub fn end_transitions(&mut self, placement: &Placement) {
-        // Who was given up without a majority may hold what nobody has copied.
+        // A node that was given up without a majority may hold data that no other node has copied.
         if self.change().is_none() || !placement.may_reap() {
             return;
         }
