@@ -1,9 +1,9 @@
-//! Who is let in to a node and what for, by an access file that is read again while the node runs.
+//! Authentication and authorization for a node, based on an access file that is reloaded while the node runs.
 //!
-//! Without an access file everybody may do everything; the configuration allows that on loopback only.
+//! Without an access file every request is allowed; the configuration permits that on loopback only.
 //!
-//! Invariant: a file that is wrong changes nothing, and one that is right is in force for the next request, also on
-//! connections and streams that are open.
+//! Invariant: an invalid file changes nothing, and a valid file applies from the next request, also on open connections and
+//! streams.
 
 use crate::access_list::{AccessChanges, AccessList, AccessListError};
 use crate::audit::{Audit, AuditError, AuditEvent, AuditLine, shown};
@@ -41,7 +41,7 @@ pub enum AccessError {
     Audit { file: PathBuf, why: String },
 }
 
-/// What was seen at a look at the file.
+/// The result of one check of the access file.
 #[derive(Debug)]
 pub enum Look {
     Same,
@@ -49,13 +49,13 @@ pub enum Look {
     Broken(AccessError),
 }
 
-/// The doors of a node.
+/// The access control of a node.
 #[derive(Debug)]
 pub struct Access {
     watched: Option<Watched>,
     pub audit: Option<Audit>,
     pub strangers: RejectedConnections,
-    /// By the places of `AccessRefusal::REASONS`.
+    /// Indexed like `AccessRefusal::REASONS`.
     denied: [AtomicU64; AccessRefusal::REASONS.len()],
     looks_failed: AtomicU64,
 }
@@ -66,30 +66,30 @@ struct Watched {
     /// Guards one pointer; never held over an await or a read of the disk.
     access_list: RwLock<Arc<AccessList>>,
     is_broken: AtomicBool,
-    /// Guards what was seen last; held while the file is read, by one thread that may wait.
+    /// Guards the result of the last check; held while the file is read, by one thread that may block.
     seen: Mutex<Seen>,
 }
 
 #[derive(Debug, Default)]
 struct Seen {
-    /// Of the bytes or, of a file that could not be read, of the error.
+    /// The hash of the file's bytes, or of the error if it could not be read.
     sum: Vec<u8>,
-    /// Told when the log can be written again.
+    /// Lines to write when the audit log is writable again.
     untold: Vec<AuditLine>,
 }
 
 impl Access {
-    /// Somebody who is no node of this cluster came to the listener of the nodes.
+    /// Records a connection to the peer listener that did not come from a node of this cluster.
     pub fn refused_peer(&self, remote: Option<SocketAddr>, why: &str) {
         self.strangers.peer(remote, why, self.audit.as_ref());
     }
 
-    /// Somebody came to the listener of clients and was not let in.
+    /// Records a connection that the client listener rejected.
     pub fn refused_client(&self, remote: Option<SocketAddr>, why: &str) {
         self.strangers.client(remote, why, self.audit.as_ref());
     }
 
-    /// Reads the access file and begins the audit log.
+    /// Reads the access file and starts the audit log.
     pub fn open(
         file: Option<&Path>,
         audit: Option<&Path>,
@@ -114,7 +114,7 @@ impl Access {
         Ok(access)
     }
 
-    /// Everybody may do everything, and nobody writes it down.
+    /// Allows every request and keeps no audit log.
     pub fn for_everybody() -> Self {
         Self {
             watched: None,
@@ -125,14 +125,13 @@ impl Access {
         }
     }
 
-    /// Whether callers have to say who they are.
+    /// Whether callers must authenticate.
     pub fn is_guarded(&self) -> bool {
         self.watched.is_some()
     }
 
-    /// Who sends a request, by its `authorization` header or the certificate of its connection. A header that is
-    /// there decides: a wrong token does not pass because the certificate is right. Of two headers nobody knows which one
-    /// somebody on the way has looked at, or added.
+    /// Identifies the caller by the `authorization` header or the connection's certificate. The header takes precedence: a wrong
+    /// token fails even with a valid certificate. Two headers are ambiguous: a proxy may have checked or added either one.
     pub fn identify<'a>(
         &self,
         connection: &ConnectionInfo,
@@ -165,7 +164,7 @@ impl Access {
         }
     }
 
-    /// Judges by what a caller may do now; an error if he is no longer known.
+    /// Decides with the caller's current rights; fails if the caller is no longer known.
     pub fn judge<T>(
         &self,
         caller: &Caller,
@@ -181,14 +180,14 @@ impl Access {
             Proof::Token(hash) => match access_list.holder(hash, rfc3339::now_ms())? == caller.name
             {
                 true => AccessRefusal::UnknownToken,
-                // It was given to somebody else meanwhile.
+                // The token now belongs to another caller.
                 false => return Err(AccessRefusal::UnknownToken),
             },
         };
         access_list.rights(&caller.name).map(judge).ok_or(unknown)
     }
 
-    /// Counts and notes a request that is turned away.
+    /// Counts and logs a refused request.
     pub fn on_refusal(&self, refusal: &AccessRefusal, attempt: Attempt<'_>) {
         let mut reasons = AccessRefusal::REASONS.iter();
         if let Some(place) = reasons.position(|reason| *reason == refusal.reason()) {
@@ -199,7 +198,7 @@ impl Access {
         }
     }
 
-    /// How many requests were turned away, by reason.
+    /// The number of refused requests, by reason.
     pub fn denied(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let counts = self
             .denied
@@ -208,7 +207,7 @@ impl Access {
         AccessRefusal::REASONS.into_iter().zip(counts)
     }
 
-    /// How many callers are known, whether the file that is there now is not in force, and how often one was not.
+    /// The number of known callers, whether the current file was rejected, and how often a file was rejected.
     pub fn file_state(&self) -> Option<(usize, bool, u64)> {
         let watched = self.watched.as_ref()?;
         let is_broken = watched.is_broken.load(Ordering::Relaxed);
@@ -216,8 +215,8 @@ impl Access {
         Some((watched.access_list().callers(), is_broken, failed))
     }
 
-    /// Reads the access file again. Waits for the disk. What the log could not be told is told at the next look: a
-    /// revoked token does not go on being taken because a disk is full.
+    /// Reloads the access file; blocks on the disk. Audit lines that cannot be written are retried at the next check, so that a
+    /// full disk does not keep a revoked token valid.
     pub fn look(&self) -> Look {
         let Some(watched) = &self.watched else {
             return Look::Same;
@@ -339,7 +338,7 @@ fn of_audit(path: &Path, why: &impl ToString) -> AccessError {
     }
 }
 
-/// The bytes of the file, one more than there may be at most; an error of its own if others may write it.
+/// Reads the file, up to one byte over the size limit. Returns a distinct error if other users may write it.
 fn read(path: &Path) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     if file.metadata()?.mode() & 0o022 != 0 {
@@ -382,7 +381,7 @@ fn bearer(header: &[u8]) -> Option<TokenHash> {
     is_bearer.then(|| TokenHash::of(token.trim_ascii()))
 }
 
-/// Whether these rights are enough for a request to `bucket`, if it is to one.
+/// Checks that these rights allow a request, in `bucket` if it names one.
 pub fn check(
     need: Requirement,
     rights: &Rights,
@@ -397,7 +396,7 @@ pub fn check(
         }),
     };
     match (need, bucket) {
-        // The elements of the stream are of buckets, not the stream.
+        // The elements of the stream name buckets; the stream itself does not.
         (Requirement::Nothing | Requirement::Known, _) | (Requirement::InEach(_), None) => Ok(()),
         (Requirement::In(role) | Requirement::InEach(role), _) => in_bucket(role),
         (Requirement::AnyRole, Some(bucket)) if rights.may_see(bucket) => Ok(()),

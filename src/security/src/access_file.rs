@@ -1,6 +1,6 @@
-//! The tables of an access file as they are written, and what is wrong with one.
+//! The tables of an access file as they are written, and their validation.
 //!
-//! Knows one table at a time; `access_list` holds them against each other.
+//! Validates one table at a time; `access_list` checks them against each other.
 //!
 //! Invariant: an error says what has to be written instead, and repeats no token.
 
@@ -12,7 +12,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use toml::Spanned;
 
-/// All of it.
+/// The whole file.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AccessFile {
@@ -32,7 +32,7 @@ pub struct CallerTable {
     pub grants: Vec<Spanned<GrantTable>>,
 }
 
-/// One of its tokens.
+/// One token of a caller.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TokenTable {
@@ -49,7 +49,7 @@ pub struct GrantTable {
 }
 
 impl TokenTable {
-    /// The hash, and when it is no longer taken.
+    /// Returns the hash and the expiry time.
     pub fn check(self) -> Result<(TokenHash, Option<u64>), String> {
         let hash = TokenHash::parse(&self.sha256).ok_or(
             "`sha256` has to be the 64 hexadecimal digits that `rejoin token new` shows, not the token itself",
@@ -89,7 +89,7 @@ fn role_of(name: &str) -> Result<Role, String> {
     })
 }
 
-/// Letters, digits and what stands in the names of hosts, people and services.
+/// Accepts letters, digits and the punctuation used in the names of hosts, people and services.
 pub fn check_name(name: &str) -> Result<(), String> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "-_.@:/+".contains(c);
     match name.len() {

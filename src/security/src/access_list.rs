@@ -1,4 +1,4 @@
-//! What an access file says, checked as a whole: callers, the hashes of their tokens, and what each may do.
+//! The content of an access file, validated as a whole: callers, the hashes of their tokens, and their rights.
 //!
 //! ```toml
 //! [callers.shop]
@@ -6,9 +6,9 @@
 //! grants = [{ bucket = "carts", may = ["read", "write"] }]
 //! ```
 //!
-//! Reads no file and keeps no time.
+//! Reads no file and no clock.
 //!
-//! Invariant: a token belongs to one caller, and whoever does not stand in the access list may do nothing.
+//! Invariant: a token belongs to one caller, and a caller that is not in the access list has no rights.
 
 pub use crate::access_file::check_name;
 use crate::access_file::{AccessFile, CallerTable};
@@ -25,7 +25,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub struct AccessList {
     callers: BTreeMap<Arc<str>, Entry>,
-    /// By the beginnings of their hashes; only a whole hash, compared in constant time, is believed.
+    /// Keyed by hash prefix; a match requires the whole hash, compared in constant time.
     tokens: BTreeMap<u64, Vec<Known>>,
 }
 
@@ -43,7 +43,7 @@ struct Known {
     expires_ms: Option<u64>,
 }
 
-/// Why an access file is not taken.
+/// Why an access file is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AccessListError {
     #[error(
@@ -63,7 +63,7 @@ pub struct AccessChanges {
 }
 
 impl AccessList {
-    /// Reads what stands in an access file.
+    /// Parses the content of an access file.
     pub fn parse(bytes: &[u8]) -> Result<Self, AccessListError> {
         if bytes.len() > ACCESS_FILE_BYTES_MAX {
             let found = bytes.len();
@@ -75,7 +75,7 @@ impl AccessList {
         })?;
         let file: AccessFile = toml::from_str(text).map_err(|error| AccessListError::Wrong {
             line: error.span().map_or(1, |span| line_of(bytes, span.start)),
-            // The parser may quote what stands there, which may be a token by mistake.
+            // The parser may quote the file, which may contain a token by mistake.
             what: without_tokens(error.message()).replace('\n', " "),
         })?;
         let mut access_list = Self::default();
@@ -148,7 +148,7 @@ impl AccessList {
         Ok(())
     }
 
-    /// Whose token this is.
+    /// The name of the caller that owns this token.
     pub fn holder(&self, hash: &TokenHash, now_ms: u64) -> Result<Arc<str>, AccessRefusal> {
         let shelf = self.tokens.get(&hash.shelf());
         let known = shelf.and_then(|shelf| shelf.iter().find(|known| known.hash == *hash));
@@ -159,7 +159,7 @@ impl AccessList {
         }
     }
 
-    /// What a caller may do; none if nobody of this name is known.
+    /// The rights of a caller; `None` if the name is unknown.
     pub fn rights(&self, name: &str) -> Option<&Rights> {
         self.callers.get(name).map(|entry| &entry.rights)
     }
@@ -169,7 +169,7 @@ impl AccessList {
         self.callers.len()
     }
 
-    /// What is different from an earlier access list.
+    /// The differences from an earlier access list.
     pub fn changes_since(&self, before: &Self) -> AccessChanges {
         let names = |here: &Self, is_wanted: &dyn Fn(&Arc<str>, &Entry) -> bool| {
             let wanted = here

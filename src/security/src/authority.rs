@@ -1,9 +1,9 @@
-//! Makes certificates: two authorities, and what each of them signs.
+//! Issues certificates: two authorities, and the certificates that each of them signs.
 //!
 //! For `rejoin cert`; nodes only read. Writes no file. An authority that another tool made cannot be used here, but its
 //! certificates can: all that counts is the names and usages (`docs/security.md`).
 //!
-//! Invariant: what an authority signed here is believed by whoever trusts its certificate; it was tried.
+//! Invariant: a certificate signed here is accepted by any party that trusts its authority; issuing verifies this.
 
 use crate::cryptography::provider;
 use crate::names::{PEER_HOST, client_uri, node_uri};
@@ -28,14 +28,14 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Whose certificates an authority signs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Realm {
-    /// Clients, and what nodes show to them.
+    /// Client certificates, and the certificates that nodes present to clients.
     Clients,
-    /// Nodes among themselves.
+    /// Certificates for connections between nodes.
     Peers,
 }
 
 impl Realm {
-    /// Two authorities never have the same subject, so that a stranger's certificate is told to be one, and not to be forged.
+    /// Subjects are unique, so that another authority's certificate is reported as unknown, not as forged.
     fn subject(self, key: &KeyPair) -> String {
         let whose = match self {
             Self::Clients => "client",
@@ -109,7 +109,7 @@ fn valid_for(days: u32, subject: &str) -> CertificateParams {
 }
 
 impl Authority {
-    /// One that `found` made, from its files.
+    /// Loads an authority that `found` created, from its files.
     pub fn load(realm: Realm, certificate: &[u8], key: &str) -> Result<Self, IssueError> {
         let certificate = CertificateDer::from_pem_slice(certificate);
         let key = KeyPair::from_pem(key)?;
@@ -120,7 +120,7 @@ impl Authority {
         })
     }
 
-    /// What a node shows to clients that dial it by one of these names.
+    /// Issues the certificate that a node presents to clients that dial one of these names.
     pub fn for_server(
         &self,
         node: &NodeId,
@@ -135,7 +135,7 @@ impl Authority {
         self.issue(node.as_str(), names, &[Usage::Server], days)
     }
 
-    /// What a node shows to other nodes, whoever dials.
+    /// Issues the certificate that a node presents to its peers, in both directions.
     pub fn for_peer(&self, node: &NodeId, days: u32) -> Result<Issued, IssueError> {
         let names = vec![
             SanType::URI(node_uri(node).try_into()?),
@@ -144,7 +144,7 @@ impl Authority {
         self.issue(node.as_str(), names, &[Usage::Server, Usage::Client], days)
     }
 
-    /// What a client shows.
+    /// Issues a client certificate.
     pub fn for_client(&self, name: &str, days: u32) -> Result<Issued, IssueError> {
         let names = vec![SanType::URI(client_uri(name).try_into()?)];
         self.issue(name, names, &[Usage::Client], days)
@@ -174,12 +174,12 @@ impl Authority {
         })
     }
 
-    /// Whether a certificate says that it is of this authority.
+    /// Whether a certificate names this authority as its issuer.
     pub fn has_issued(&self, shown: &Shown) -> bool {
         shown.is_of(&self.certificate)
     }
 
-    /// A list of revoked certificates, in PEM: what was on the list before, and these serial numbers.
+    /// A revocation list in PEM, with the entries of the previous list and these serial numbers.
     pub fn revoke(&self, before: Option<&[u8]>, serials: &[&[u8]]) -> Result<String, IssueError> {
         let now = SystemTime::now();
         let age = now.duration_since(SystemTime::UNIX_EPOCH);

@@ -1,23 +1,23 @@
-//! Whoever sends a request, and why one is turned away.
+//! The caller of a request, and the reasons to refuse a request.
 //!
-//! Invariant: a caller with a name has proven it; one without a name may do what nobody has to be known for.
+//! Invariant: a caller with a name has proven it; a caller without a name may do only what needs no authentication.
 
 use crate::roles::Role;
 use crate::tokens::TokenHash;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// By what a caller is known.
+/// How a caller was authenticated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Proof {
-    /// This node asks nobody who he is.
+    /// This node does not authenticate callers.
     Nothing,
     Token(TokenHash),
     Certificate,
 }
 
 impl Proof {
-    /// As the audit log has it.
+    /// The name used in the audit log.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Nothing => "nothing",
@@ -27,27 +27,27 @@ impl Proof {
     }
 }
 
-/// Whoever sends a request.
+/// The sender of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caller {
-    /// Empty: nobody was asked.
+    /// Empty if no authentication was required.
     pub name: Arc<str>,
     pub proof: Proof,
     pub remote: Option<SocketAddr>,
 }
 
-/// A request that is turned away, as far as is known.
+/// The known details of a refused request.
 #[derive(Debug, Clone, Copy)]
 pub struct Attempt<'a> {
-    /// None: nobody knows who sent it.
+    /// `None`: the sender is unknown.
     pub caller: Option<&'a Caller>,
     pub remote: Option<SocketAddr>,
     pub rpc: &'a str,
-    /// By which its sender and the log name it.
+    /// The request id, shared by the client and the logs.
     pub request: &'a str,
 }
 
-/// Why a request is turned away.
+/// Why a request is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AccessRefusal {
     #[error(
@@ -90,7 +90,7 @@ fn of_bucket(bucket: &Option<String>) -> String {
 }
 
 impl AccessRefusal {
-    /// As programs, metrics and the audit log have it.
+    /// The reason code for programs, metrics and the audit log.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::NoCredential => "NO_CREDENTIAL",
@@ -120,7 +120,7 @@ impl AccessRefusal {
         }
     }
 
-    /// The bucket in which it is missing.
+    /// The bucket in which the role is missing.
     pub fn bucket(&self) -> Option<&str> {
         match self {
             Self::NoRole { bucket, .. } => bucket.as_deref(),

@@ -10,6 +10,6 @@ use std::net::SocketAddr;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ConnectionInfo {
     pub remote: Option<SocketAddr>,
-    /// The name in the client's certificate; none where it showed no certificate.
+    /// The name in the client's certificate; `None` if it presented no certificate.
     pub certificate: Option<String>,
 }

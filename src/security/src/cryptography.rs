@@ -1,6 +1,6 @@
 //! The one implementation of cryptography that certificates and connections use.
 //!
-//! Invariant: nobody asks the process for a default: that could be another one.
+//! Invariant: no code uses the default provider of the process, which could be a different one.
 
 use rustls::crypto::{CryptoProvider, ring};
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! Certificates and keys as they lie in their files.
+//! Reads certificates and keys from their files.
 //!
-//! PEM only. Reads; what fits together is for `tls` to say.
+//! PEM only. `tls` checks that they match.
 //!
-//! Invariant: a private key that others than its owner may read is not used, and no key stands in a message.
+//! Invariant: a private key that other users may read is not used, and no message contains a key.
 
 use crate::secret::Secret;
 use rejoin_core::limits::transport::KEY_FILE_BYTES_MAX;
@@ -50,7 +50,7 @@ pub fn read_secret(file: &Path) -> Result<Secret, PemError> {
     watched(file)
 }
 
-/// The bytes of any of these files, as they are looked at for changes: it may be a private key.
+/// Reads any of these files to detect changes. The bytes are secret because the file may be a private key.
 pub fn watched(file: &Path) -> Result<Secret, PemError> {
     let open = std::fs::File::open(file);
     let read = open.and_then(|open| Secret::read(open, KEY_FILE_BYTES_MAX as usize));

@@ -1,8 +1,8 @@
-//! Who is at the other end of a connection, and what they may do.
+//! Authenticates the other end of a connection and authorizes its requests.
 //!
 //! Certificates, tokens, roles and the audit log; not what a request does. Knows nothing of nodes.
 //!
-//! Invariant: a name that stands here was proven by a certificate or a token, never only claimed.
+//! Invariant: every name here was proven by a certificate or a token, never only claimed.
 
 pub mod access;
 mod access_file;

@@ -1,22 +1,22 @@
-//! What a certificate calls its holder: one URI among the subject's alternative names.
+//! The name of a certificate's holder: one URI among the subject's alternative names.
 //!
-//! `rejoin://node/NAME` and `rejoin://client/NAME`. A URI takes every name of a node as it is, where a DNS name takes
-//! neither empty labels nor labels of 64 bytes. Checks no signature.
+//! `rejoin://node/NAME` and `rejoin://client/NAME`. A URI can hold any node name unchanged, whereas a DNS name allows neither
+//! empty labels nor labels of 64 bytes. Checks no signature.
 //!
-//! Invariant: two names never share a URI, and a certificate with two such URIs names nobody.
+//! Invariant: two names never share a URI, and a certificate with two such URIs has no valid name.
 
 use rejoin_core::limits::transport::CLIENT_NAME_BYTES_MAX;
 use rejoin_core::names::NodeId;
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
-/// The DNS name in every peer's certificate: who dials a seed does not know its name yet.
+/// The DNS name in every peer's certificate: a node that dials a seed does not know the seed's name yet.
 pub const PEER_HOST: &str = "node.rejoin";
 
 const NODE_URI: &str = "rejoin://node/";
 const CLIENT_URI: &str = "rejoin://client/";
 
-/// Why a certificate names nobody.
+/// Why a certificate has no valid name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NamingError {
     #[error("the certificate cannot be read: {0}")]
@@ -34,12 +34,12 @@ pub enum NamingError {
     Bad { name: String, why: String },
 }
 
-/// What the certificate of a node's peer connections calls it.
+/// The URI that names a node in its peer certificate.
 pub fn node_uri(node: &NodeId) -> String {
     format!("{NODE_URI}{node}")
 }
 
-/// What the certificate of a client calls it.
+/// The URI that names a client in its certificate.
 pub fn client_uri(client: &str) -> String {
     format!("{CLIENT_URI}{client}")
 }
@@ -62,7 +62,7 @@ pub fn client_of(certificate: &CertificateDer<'_>) -> Result<String, NamingError
     }
 }
 
-/// Whether a client may be called so, or why not.
+/// Validates a client name.
 pub fn check_client(name: &str) -> Result<(), String> {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.".contains(c);
     match name.chars().find(|c| !is_allowed(*c)) {

@@ -1,6 +1,6 @@
-//! What each request needs, in one table.
+//! The rights that each request needs, in one table.
 //!
-//! A request that does not stand here is refused. Where its bucket is found is for `api::access` to say.
+//! A request that is not listed here is refused. `api::access` finds the bucket of a request.
 //!
 //! Invariant: the table is sorted by name and has every request of the client listener once.
 
@@ -8,26 +8,26 @@ use crate::audit::shown;
 use crate::caller::AccessRefusal;
 use crate::roles::{Rights, Role};
 
-/// What a request needs.
+/// The rights that a request needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Requirement {
     /// Nothing: a load balancer has no token.
     Nothing,
-    /// To be known; what the caller may not see is left out of the answer.
+    /// An authenticated caller; the response omits what the caller may not see.
     Known,
     /// Any role in the request's bucket.
     AnyRole,
     /// A role in the request's bucket.
     In(Role),
-    /// A role in the bucket of each element of a stream, which is asked for as it is taken up.
+    /// A role in the bucket of each element of a stream, checked when the element is processed.
     InEach(Role),
-    /// A role in any bucket: the request is of none yet.
+    /// A role in any bucket: the request does not belong to a bucket yet.
     Somewhere(Role),
     Admin,
 }
 
 impl Requirement {
-    /// Whether these rights are enough for a request to `bucket`, if it is to one.
+    /// Checks that these rights allow a request, in `bucket` if it names one.
     pub fn check(self, rights: &Rights, bucket: Option<&str>) -> Result<(), AccessRefusal> {
         let named = || bucket.map(shown);
         let in_bucket = |role: Role| match bucket {
@@ -38,7 +38,7 @@ impl Requirement {
             }),
         };
         match (self, bucket) {
-            // The elements of the stream are of buckets, not the stream.
+            // The elements of the stream name buckets; the stream itself does not.
             (Requirement::Nothing | Requirement::Known, _) | (Requirement::InEach(_), None) => {
                 Ok(())
             }
@@ -55,17 +55,17 @@ impl Requirement {
     }
 }
 
-/// Whether the audit log hears of it before and after.
+/// Whether the audit log records the start and the end of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AuditLevel {
     Yes,
     No,
 }
 
-/// What one request needs.
+/// The access rule of one method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rule {
-    /// As HTTP/2 has it: `/package.Service/Method`.
+    /// The HTTP/2 path: `/package.Service/Method`.
     pub path: &'static str,
     pub need: Requirement,
     pub noted: AuditLevel,
@@ -79,7 +79,7 @@ use AuditLevel::{No, Yes};
 use Requirement::{Admin, AnyRole, In, InEach, Known, Nothing, Somewhere};
 use Role::{Plugin, Read, Write};
 
-/// Every request that there is.
+/// The rules of all methods.
 pub const POLICY: &[Rule] = &[
     of("/grpc.health.v1.Health/Check", Nothing, No),
     of("/grpc.health.v1.Health/Watch", Nothing, No),
@@ -93,15 +93,15 @@ pub const POLICY: &[Rule] = &[
         Known,
         No,
     ),
-    // All that is stored, whatever its bucket.
+    // Covers all stored data, in every bucket.
     of("/rejoin.v1.Backups/Outline", Admin, Yes),
     of("/rejoin.v1.Backups/Read", Admin, Yes),
     of("/rejoin.v1.Backups/ReadPlugin", Admin, Yes),
     of("/rejoin.v1.Backups/Restore", Admin, Yes),
-    // N, R, W and plugins of a bucket decide what its cluster has to carry.
+    // N, R, W and the plugins of a bucket determine the load on the cluster.
     of("/rejoin.v1.Buckets/Create", Admin, Yes),
     of("/rejoin.v1.Buckets/Describe", AnyRole, No),
-    // Tries a plugin that is not bound on every value.
+    // Runs an unbound plugin on every value.
     of("/rejoin.v1.Buckets/DryRun", In(Plugin), Yes),
     of("/rejoin.v1.Buckets/List", Known, No),
     of("/rejoin.v1.Buckets/ListConflicts", In(Read), No),
@@ -126,16 +126,16 @@ pub const POLICY: &[Rule] = &[
     of("/rejoin.v1.Kv/Delete", In(Write), No),
     of("/rejoin.v1.Kv/Get", In(Read), No),
     of("/rejoin.v1.Kv/ListKeys", In(Read), No),
-    // A conditional put also needs `read`: whether it fails says what is there.
+    // A conditional put also needs `read`: its outcome reveals what is stored.
     of("/rejoin.v1.Kv/Put", In(Write), No),
     of("/rejoin.v1.Kv/Watch", In(Read), No),
     of("/rejoin.v1.Plugins/Activate", In(Plugin), Yes),
     of("/rejoin.v1.Plugins/List", Known, No),
     of("/rejoin.v1.Plugins/Logs", Known, No),
     of("/rejoin.v1.Plugins/Pause", In(Plugin), Yes),
-    // What is pushed is of no bucket until it is activated in one.
+    // A pushed plugin belongs to no bucket until it is activated in one.
     of("/rejoin.v1.Plugins/Push", Somewhere(Plugin), Yes),
-    // A plugin is the cluster's, whoever pushed it, and a refusal names the buckets that need it.
+    // A plugin belongs to the cluster, not to its uploader, and a refusal names the buckets that need it.
     of("/rejoin.v1.Plugins/Remove", Admin, Yes),
     of("/rejoin.v1.Plugins/Rollback", In(Plugin), Yes),
     of("/rejoin.v1.Plugins/Shadow", In(Plugin), Yes),
@@ -145,7 +145,7 @@ pub const POLICY: &[Rule] = &[
     of("/rejoin.v1.Plugins/Upload", Somewhere(Plugin), Yes),
 ];
 
-/// The rule of a request; none means that nobody may send it.
+/// The rule of a request; `None` means that it is always refused.
 pub fn rule(path: &str) -> Option<&'static Rule> {
     let found = POLICY.binary_search_by(|rule| rule.path.cmp(path));
     found.ok().map(|place| &POLICY[place])

@@ -1,15 +1,15 @@
-//! So many lines a second, and a count of those that were left out.
+//! Limits log lines per second, and counts the suppressed lines.
 //!
-//! Whoever is turned away does not choose how much is written about it.
+//! A rejected client cannot control how much is logged about it.
 //!
-//! Invariant: each line that was asked for is either allowed or counted in the next one that is.
+//! Invariant: each requested line is either allowed, or counted in the next allowed line.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// How fast lines may come.
+/// A rate limit for log lines.
 #[derive(Debug)]
 pub struct RateLimit {
     most: u32,
@@ -17,7 +17,7 @@ pub struct RateLimit {
     second: Mutex<Second>,
 }
 
-/// The second that passes.
+/// The current second.
 #[derive(Debug)]
 struct Second {
     began: Instant,
@@ -26,7 +26,7 @@ struct Second {
 }
 
 impl RateLimit {
-    /// At most so many lines in any one second.
+    /// Allows at most `most` lines in any one second.
     pub fn of(most: u32) -> Self {
         Self {
             most,
@@ -38,7 +38,7 @@ impl RateLimit {
         }
     }
 
-    /// Whether there may be a line now, and how many were left out before it.
+    /// If a line is allowed now, returns the number of lines suppressed before it.
     pub fn take(&self) -> Option<u64> {
         self.take_at(Instant::now())
     }

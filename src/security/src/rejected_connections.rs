@@ -1,8 +1,8 @@
-//! Who came to a listener and was turned away before his first request: told in the log and the audit log, and counted.
+//! Connections that a listener rejected before their first request: written to the log and the audit log, and counted.
 //!
-//! A scanner comes as often as he likes, so lines are limited and the count is not.
+//! A scanner can connect at any rate, so lines are rate-limited and the count is not.
 //!
-//! Invariant: all are counted, whether they have a line or not.
+//! Invariant: every rejected connection is counted, with or without a line.
 
 use crate::audit::{Audit, AuditEvent, AuditLine};
 use crate::authority::Realm;
@@ -11,7 +11,7 @@ use rejoin_core::limits::access::STRANGERS_PER_SECOND_MAX;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Who was turned away at the listeners of one node.
+/// The connections that the listeners of one node rejected.
 #[derive(Debug)]
 pub struct RejectedConnections {
     pace: RateLimit,
@@ -32,7 +32,7 @@ impl Default for RejectedConnections {
 }
 
 impl RejectedConnections {
-    /// Somebody came to the listener of clients.
+    /// Records a connection that the client listener rejected.
     pub(super) fn client(&self, remote: Option<SocketAddr>, why: &str, audit: Option<&Audit>) {
         self.clients.fetch_add(1, Ordering::Relaxed);
         self.tell(
@@ -43,7 +43,7 @@ impl RejectedConnections {
         );
     }
 
-    /// Somebody who is no node of this cluster came to the listener of the nodes.
+    /// Records a connection to the peer listener that did not come from a node of this cluster.
     pub(super) fn peer(&self, remote: Option<SocketAddr>, why: &str, audit: Option<&Audit>) {
         self.peers.fetch_add(1, Ordering::Relaxed);
         self.tell(
@@ -77,13 +77,13 @@ impl RejectedConnections {
         paced
     }
 
-    /// How many were turned away, by listener.
+    /// The number of rejected connections, by listener.
     pub fn counts(&self) -> [(Realm, u64); 2] {
         [(Realm::Clients, &self.clients), (Realm::Peers, &self.peers)]
             .map(|(listener, count)| (listener, count.load(Ordering::Relaxed)))
     }
 
-    /// How many of them have no line in the log.
+    /// The number of rejected connections without a line in the log.
     pub fn without_line(&self) -> u64 {
         self.without_line.load(Ordering::Relaxed)
     }

@@ -1,8 +1,8 @@
 //! A list of revoked certificates, and the certificates that it may name.
 //!
-//! RFC 5280, section 5. Says what is in a list; who is believed is `trust`'s, who is refused is rustls'.
+//! RFC 5280, section 5. Only reads lists: `trust` decides which authorities are trusted, and rustls refuses certificates.
 //!
-//! Invariant: a certificate is the serial number and the authority that gave it, never the number alone.
+//! Invariant: a certificate is identified by its serial number and its issuer, never by the number alone.
 
 use crate::cryptography::provider;
 use rustls::pki_types::pem::PemObject as _;
@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use std::collections::BTreeMap;
 use webpki::{BorrowedCertRevocationList, EndEntityCert, OwnedCertRevocationList};
 
-/// Which certificate somebody showed.
+/// The identity of a presented certificate.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Shown {
     issuer: Vec<u8>,
@@ -18,7 +18,7 @@ pub struct Shown {
 }
 
 impl Shown {
-    /// None of bytes that are no certificate.
+    /// `None` if the bytes are not a certificate.
     pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let parsed = EndEntityCert::try_from(certificate).ok()?;
         Some(Self {
@@ -27,12 +27,12 @@ impl Shown {
         })
     }
 
-    /// Whether it says that this authority has signed it.
+    /// Whether the certificate names this authority as its issuer.
     pub fn is_of(&self, authority: &CertificateDer<'_>) -> bool {
         is_called(authority, &self.issuer)
     }
 
-    /// Its number, which no other certificate of the same authority has.
+    /// The serial number, unique within its authority.
     pub fn serial(&self) -> &[u8] {
         &self.serial
     }
@@ -43,7 +43,7 @@ impl Shown {
 pub struct RevocationList {
     der: CertificateRevocationListDer<'static>,
     issuer: Vec<u8>,
-    /// And since when, in seconds since 1970.
+    /// Serial numbers with their revocation times, in seconds since 1970.
     serials: BTreeMap<Vec<u8>, u64>,
 }
 
@@ -60,7 +60,7 @@ impl RevocationList {
 
     fn read(der: CertificateRevocationListDer<'static>) -> Result<Self, String> {
         let unreadable = |error: webpki::Error| format!("{error:?}");
-        // What rustls does with it later, so that it is refused here and not at each handshake.
+        // Parse it as rustls will, so that a bad list is refused here and not at each handshake.
         OwnedCertRevocationList::from_der(&der).map_err(unreadable)?;
         let list = BorrowedCertRevocationList::from_der(&der).map_err(unreadable)?;
         let mut serials = BTreeMap::new();
@@ -81,12 +81,12 @@ impl RevocationList {
         self.der.clone()
     }
 
-    /// The numbers on it.
+    /// The revoked serial numbers.
     pub fn serials(&self) -> impl Iterator<Item = &[u8]> {
         self.serials.keys().map(Vec::as_slice)
     }
 
-    /// The numbers on it, and since when: seconds since 1970.
+    /// The revoked serial numbers with their revocation times, in seconds since 1970.
     pub fn entries(&self) -> impl Iterator<Item = (&[u8], u64)> {
         self.serials
             .iter()
@@ -105,7 +105,7 @@ impl RevocationList {
         self.issuer == shown.issuer && self.serials.contains_key(&shown.serial)
     }
 
-    /// Whether it says that it is of this authority.
+    /// Whether the list names this authority as its issuer.
     pub fn names(&self, authority: &CertificateDer<'_>) -> bool {
         is_called(authority, &self.issuer)
     }
@@ -133,7 +133,7 @@ fn is_called(authority: &CertificateDer<'_>, name: &[u8]) -> bool {
     parsed.is_ok_and(|parsed| parsed.subject() == name)
 }
 
-/// A number without the zeros before it: DER has one where others have none.
+/// A serial number without leading zeros: DER may have one where other encodings have none.
 pub fn number(serial: &[u8]) -> &[u8] {
     let zeros = serial.iter().take_while(|byte| **byte == 0).count();
     &serial[zeros..]
@@ -167,7 +167,7 @@ struct Element<'a> {
     contents: &'a [u8],
 }
 
-/// The first element of some DER and what follows it; none if it is of another kind, or longer than what is there.
+/// Splits off the first DER element; `None` if it has another tag or is longer than the input.
 fn element(tag: u8, der: &[u8]) -> Option<(Element<'_>, &[u8])> {
     let (&found, rest) = der.split_first()?;
     let (&first, rest) = rest.split_first()?;
@@ -211,7 +211,7 @@ mod tests {
         assert_eq!(serials, [&[7, 9], &[0x90, 1]]);
         let der = CertificateDer::from_pem_slice(made.certificate.as_bytes()).expect("one");
         assert!(two.names(&der) && two.is_signed_by(&der));
-        // Nobody adds to what somebody else has signed.
+        // An authority cannot extend a list that another authority signed.
         let other = found(Realm::Peers, 10).expect("made");
         let other = Authority::load(Realm::Peers, other.certificate.as_bytes(), &other.key);
         let added = other

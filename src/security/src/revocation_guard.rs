@@ -1,8 +1,8 @@
-//! Connections that are open, by the certificates that they rest on, so that they end when one of these is revoked.
+//! Tracks open connections by their certificates, so that a connection ends when one of its certificates is revoked.
 //!
-//! Closes nothing itself: whoever holds a connection waits for its revocation guard as well.
+//! Closes nothing itself: the owner of a connection also waits on its revocation guard.
 //!
-//! Invariant: a connection that is tied after a certificate was revoked is cut as one that was tied before.
+//! Invariant: a connection is ended whether it was registered before or after its certificate was revoked.
 
 use crate::revocation::Shown;
 use rustls::pki_types::CertificateDer;
@@ -30,8 +30,8 @@ impl RevocationGuards {
         self.tied.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ties a connection to the certificates that were shown on it. The caller looks at the lists afterwards: a look
-    /// before it could miss the one that is taken in between.
+    /// Registers a connection under the certificates presented on it. The caller must check the revocation lists afterwards: an
+    /// earlier check could miss a list that is loaded in between.
     pub fn tie(self: &Arc<Self>, chain: &[CertificateDer<'_>]) -> RevocationGuard {
         let token = CancellationToken::new();
         let shown = chain.iter().filter_map(Shown::of).collect();
@@ -46,7 +46,7 @@ impl RevocationGuards {
         }
     }
 
-    /// Cuts all that rest on a certificate of this kind; says how many.
+    /// Ends all connections that depend on a revoked certificate; returns their number.
     pub fn cut(&self, is_revoked: impl Fn(&Shown) -> bool) -> usize {
         let tied = self.tied();
         let open = tied.open.values();

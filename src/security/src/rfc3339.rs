@@ -1,4 +1,4 @@
-//! A moment of the wall clock as people write it: `2027-01-31T12:00:00Z` (RFC 3339).
+//! Wall-clock times as text: `2027-01-31T12:00:00Z` (RFC 3339).
 //!
 //! For expiry dates and the lines of logs; decides nothing about causality. Knows no leap seconds.
 //!

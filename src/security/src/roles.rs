@@ -1,9 +1,9 @@
 //! What a caller may do: roles in buckets, and being an administrator.
 //!
-//! `write` implies neither `read` nor `plugin`. An administrator may do everything: whoever may back up and restore
-//! all that is stored could do so anyway, and a rule that says otherwise would only look like one.
+//! `write` implies neither `read` nor `plugin`. An administrator may do everything: the right to back up and restore all data
+//! already allows that, so a restriction could not be enforced.
 //!
-//! Invariant: what no grant allows is refused.
+//! Invariant: a request that no grant allows is refused.
 
 use rejoin_core::names::{BucketName, NameError};
 
@@ -21,7 +21,7 @@ pub enum Role {
 impl Role {
     pub const ALL: [Self; 3] = [Self::Read, Self::Write, Self::Plugin];
 
-    /// As access files and messages have it.
+    /// The name used in access files and messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -35,7 +35,7 @@ impl Role {
     }
 }
 
-/// The buckets that a grant is for: one by its name, or all whose names begin alike (`team-*`).
+/// The buckets that a grant covers: one by name, or all with a name prefix (`team-*`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Buckets {
     Named(String),
@@ -72,7 +72,7 @@ pub struct Grant {
     pub roles: Vec<Role>,
 }
 
-/// All that one caller may do.
+/// The rights of one caller.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Rights {
     pub is_admin: bool,
@@ -80,7 +80,7 @@ pub struct Rights {
 }
 
 impl Rights {
-    /// Everything.
+    /// All rights.
     pub fn of_admin() -> Self {
         Self {
             is_admin: true,
@@ -93,7 +93,7 @@ impl Rights {
         self.is_admin || self.grants.iter().any(allows)
     }
 
-    /// Whether the bucket is any of this caller's business.
+    /// Whether the bucket is visible to this caller.
     pub fn may_see(&self, bucket: &str) -> bool {
         Role::ALL.into_iter().any(|role| self.may(role, bucket))
     }

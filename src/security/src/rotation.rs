@@ -1,8 +1,8 @@
-//! Something that is made of files, and made again when they change.
+//! A value that is built from files, and rebuilt when they change.
 //!
-//! Looks when it is told to. Knows nothing of what the files hold.
+//! Checks the files only on request. Does not interpret their content.
 //!
-//! Invariant: what was made last stays in use until something new was made: broken files change nothing.
+//! Invariant: the last value stays in use until a new one is built: broken files change nothing.
 
 use sha2::{Digest as _, Sha256};
 use std::path::PathBuf;
@@ -11,18 +11,18 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 type Make<T, E> = Box<dyn Fn() -> Result<T, E> + Send + Sync>;
 type Seen = [u8; 32];
 
-/// The latest `T` that could be made of some files.
+/// The latest `T` that could be built from some files.
 pub struct Rotating<T, E> {
     files: Vec<PathBuf>,
     make: Make<T, E>,
-    /// Held to take or to put a pointer; never over an await.
+    /// Held to read or replace a pointer; never over an await.
     current: RwLock<Arc<T>>,
-    /// What the files held when they were looked at last; guards that two do not look at once.
+    /// The state of the files at the last check; the lock prevents concurrent checks.
     seen: Mutex<Seen>,
 }
 
 impl<T, E> Rotating<T, E> {
-    /// Makes the first one.
+    /// Builds the first value.
     pub fn start(
         files: Vec<PathBuf>,
         make: impl Fn() -> Result<T, E> + Send + Sync + 'static,
@@ -37,15 +37,15 @@ impl<T, E> Rotating<T, E> {
         })
     }
 
-    /// For the connection that begins now.
+    /// The value to use for a new connection.
     pub fn current(&self) -> Arc<T> {
         let current = self.current.read();
         Arc::clone(&current.unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Makes a new one if the files have changed; none if they have not. Reads files: not for asynchronous threads.
+    /// Rebuilds the value if the files have changed; `None` if they have not. Reads files: not for asynchronous threads.
     ///
-    /// Files that are broken are reported once and looked at again when they change.
+    /// Broken files are reported once and tried again when they change.
     pub fn look_again(&self) -> Option<Result<(), E>> {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let found = look(&self.files);
@@ -61,7 +61,7 @@ impl<T, E> Rotating<T, E> {
     }
 }
 
-/// A hash of what the files hold, or of why they could not be read, and of who may read them.
+/// A hash of the files' content, or of the read error, and of their permissions.
 fn look(files: &[PathBuf]) -> Seen {
     use std::os::unix::fs::PermissionsExt as _;
     let mut hash = Sha256::new();

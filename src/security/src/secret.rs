@@ -1,9 +1,9 @@
-//! Bytes that nobody may see: private keys, and the texts of tokens.
+//! Secret bytes: private keys, and the texts of tokens.
 //!
-//! Overwritten when they are dropped. What the libraries below make of them (the signing key of ring, what tonic keeps to
-//! connect again) is theirs.
+//! Overwritten when they are dropped. Copies inside libraries (the signing key of ring, what tonic keeps to reconnect) are not
+//! covered.
 //!
-//! Invariant: they are in no `Debug` output, and no buffer that held them is given back as it was.
+//! Invariant: the bytes are in no `Debug` output, and every buffer that held them is overwritten before it is freed.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -15,9 +15,9 @@ use zeroize::Zeroizing;
 pub struct Secret(Zeroizing<Vec<u8>>);
 
 impl Secret {
-    /// At most `most` bytes of what is read, and one more if there are more.
+    /// Reads up to `most` bytes, and one more if the input is longer.
     pub fn read(from: impl Read, most: usize) -> io::Result<Self> {
-        // All of its room at once: a buffer that grows leaves a copy behind.
+        // Allocate the full size at once: a buffer that grows leaves a copy behind.
         let mut bytes = Zeroizing::new(vec![0; most + 1]);
         let mut length = 0;
         let mut from = from.take(most as u64 + 1);

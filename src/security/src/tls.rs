@@ -1,10 +1,10 @@
-//! From files to what the listeners and the dialling side need: TLS 1.3, one provider, HTTP/2.
+//! Builds the TLS configuration of the listeners and the peer client from files: TLS 1.3, one provider, HTTP/2.
 //!
-//! Opens no connection. A session is never resumed: each handshake looks at the certificate anew, so that an authority
-//! that is not trusted any more counts at once for every new connection.
+//! Opens no connection. A TLS session is never resumed: each handshake verifies the certificate again, so that removing an
+//! authority takes effect at once for every new connection.
 //!
-//! Invariant: what comes out of here fits together: the key belongs to the certificate, a peer's certificate names
-//! this node and is signed by an authority that this node itself trusts.
+//! Invariant: the result is consistent: the key belongs to the certificate, and the peer certificate names this node and is
+//! signed by an authority that this node itself trusts.
 
 use crate::cryptography::provider;
 use crate::files::{self, PemError};
@@ -70,7 +70,7 @@ pub enum TlsError {
     },
 }
 
-/// What a node shows to the peers that it dials, and whom it believes.
+/// The certificate that a node presents to the peers that it dials, and the authorities that it trusts.
 pub struct Dialling {
     pub certificate_pem: Vec<u8>,
     pub key_pem: Secret,
@@ -88,19 +88,19 @@ impl fmt::Debug for Dialling {
 pub struct PeerKeys {
     pub listening: Arc<ServerConfig>,
     pub dialling: Dialling,
-    /// Whether this node's own certificate is one of those that its authority has taken back.
+    /// Whether this node's own certificate is revoked.
     pub is_revoked: bool,
 }
 
-/// The listener of clients.
+/// The TLS configuration of the client listener.
 #[derive(Debug)]
 pub struct ClientKeys {
     pub listening: Arc<ServerConfig>,
-    /// None: clients show no certificates.
+    /// `None`: clients present no certificates.
     pub trust: Option<Trust>,
 }
 
-/// The listener of clients; with authorities it also takes certificates of theirs.
+/// Configures the client listener; with authorities, it also accepts the client certificates that they signed.
 pub fn for_clients(pair: &Pair, believed: Option<&TrustFiles>) -> Result<ClientKeys, TlsError> {
     let trust = believed.map(Trust::read).transpose()?;
     let verifier = match (&trust, believed) {
@@ -163,7 +163,7 @@ fn server(
     Ok(Arc::new(config))
 }
 
-/// As rustls makes one, but for the bytes of the key, which do not stay behind.
+/// Builds a certified key as rustls does, but leaves no copy of the key's bytes behind.
 fn certified(
     chain: Vec<CertificateDer<'static>>,
     mut key: PrivateKeyDer<'static>,
@@ -197,7 +197,7 @@ fn check_name(me: &NodeId, file: &Path, certificate: &CertificateDer<'_>) -> Res
     }
 }
 
-/// A node whose certificate no other one would believe says so at once, and not when nobody takes it.
+/// Reports at once a certificate that no peer would trust, instead of when peers reject it.
 fn check_trusted(
     pair: &Pair,
     chain: &[CertificateDer<'_>],

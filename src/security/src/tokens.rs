@@ -1,7 +1,7 @@
-//! Bearer tokens: how they are drawn, and how one is recognised without being kept.
+//! Bearer tokens: how they are generated, and how a token is recognised without being stored.
 //!
-//! A token is 256 random bits, so nobody can search for the one behind a hash, and SHA-256 is enough. A slow hash
-//! is for passwords, which people choose and others guess; here it would only cost time with each request.
+//! A token is 256 random bits, so a brute-force search from its hash is infeasible, and SHA-256 is enough. A slow hash is for
+//! passwords, which can be guessed; here it would only cost time with each request.
 //!
 //! Invariant: the text of a token is in no `Debug` output, and hashes are compared in constant time.
 
@@ -12,14 +12,14 @@ use std::fmt;
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
-/// Every token begins with it, so that one that was left somewhere is found by a search.
+/// The prefix of every token, so that a search can find leaked tokens.
 pub const MARK: &str = "rejoin-";
 
-/// The text of a token. Whoever has it is its caller.
+/// The text of a token. Presenting it authenticates as the token's caller.
 pub struct TokenText(Zeroizing<String>);
 
 impl TokenText {
-    /// Draws from the random generator of the operating system.
+    /// Generates a token with the random generator of the operating system.
     pub fn draw() -> Result<Self, rand::rngs::SysError> {
         let mut bytes = Zeroizing::new([0; TOKEN_RANDOM_BYTES]);
         rand::rngs::SysRng.try_fill_bytes(&mut *bytes)?;
@@ -43,7 +43,7 @@ impl fmt::Debug for TokenText {
     }
 }
 
-/// What an access file has of a token: its SHA-256.
+/// The SHA-256 of a token, as stored in an access file.
 #[derive(Clone, Copy)]
 pub struct TokenHash([u8; 32]);
 
@@ -59,8 +59,8 @@ impl TokenHash {
         Some(Self(hash))
     }
 
-    /// Where to look for it. It says nothing of the token: nobody can make one whose hash begins as they like and
-    /// learn the rest.
+    /// The lookup key. It reveals nothing about the token: an attacker cannot craft a token with a chosen hash prefix to learn
+    /// the rest.
     pub(super) fn shelf(&self) -> u64 {
         let [a, b, c, d, e, f, g, h, ..] = self.0;
         u64::from_le_bytes([a, b, c, d, e, f, g, h])
@@ -87,7 +87,7 @@ impl fmt::Debug for TokenHash {
     }
 }
 
-/// The text with every token in it made unreadable: what others wrote may hold one by mistake.
+/// Redacts every token in the text: external input may contain one by mistake.
 pub fn without_tokens(text: &str) -> String {
     let mut parts = text.split(MARK);
     let mut clean = parts.next().unwrap_or_default().to_owned();

@@ -1,9 +1,9 @@
-//! The certificates of one node, as they are now: for its clients and for its peers.
+//! The current certificates of one node, for its clients and for its peers.
 //!
-//! Opens no connection and starts no task; somebody tells it to look at the files again.
+//! Opens no connection and starts no task; the caller triggers each reload of the files.
 //!
-//! Invariant: both kinds of connections are secured or neither is, and none that is tied outlives the look at the files
-//! that revokes its certificate.
+//! Invariant: both kinds of connections are secured or neither is, and no registered connection outlives the reload that revokes
+//! its certificate.
 
 use crate::authority::Realm;
 use crate::revocation::Shown;
@@ -19,13 +19,13 @@ use std::sync::Arc;
 /// Where certificates and keys are found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransportFiles {
-    /// What the node shows to clients.
+    /// The certificate and key for client connections.
     pub client: Pair,
-    /// Who signs the certificates of clients; none: clients show none.
+    /// The authorities for client certificates; `None`: clients present none.
     pub client_trust: Option<TrustFiles>,
-    /// What the node shows to other nodes.
+    /// The certificate and key for peer connections.
     pub peer: Pair,
-    /// Who signs the certificates of nodes.
+    /// The authorities for node certificates.
     pub peer_trust: TrustFiles,
 }
 
@@ -42,12 +42,12 @@ struct Secured {
 }
 
 impl Transport {
-    /// Nothing is encrypted, and nobody proves who he is.
+    /// A transport without encryption or authentication.
     pub fn insecure() -> Self {
         Self { secured: None }
     }
 
-    /// Reads and checks all of it.
+    /// Reads and validates all files.
     pub fn load(me: NodeId, files: TransportFiles) -> Result<Self, TlsError> {
         let TransportFiles {
             client,
@@ -77,7 +77,7 @@ impl Transport {
         })
     }
 
-    /// For the listener of clients; none if it speaks plain text.
+    /// The configuration of the client listener; `None` if it uses plain text.
     pub fn clients(&self) -> Option<Arc<ServerConfig>> {
         let secured = self.secured.as_ref()?;
         Some(Arc::clone(&secured.clients.current().listening))
@@ -88,17 +88,17 @@ impl Transport {
         Some(self.secured.as_ref()?.peers.current())
     }
 
-    /// Ties an open connection to what its other end has shown; none if it has shown nothing.
+    /// Registers an open connection under the certificates that its other end presented; `None` if it presented none.
     pub fn tie(&self, realm: Realm, chain: &[CertificateDer<'_>]) -> Option<RevocationGuard> {
         let secured = self.secured.as_ref().filter(|_| !chain.is_empty())?;
         let revocation_guard = secured.open(realm).tie(chain);
-        // A list may have been taken between the handshake and now.
+        // A revocation list may have been loaded since the handshake.
         secured.cut(realm);
         Some(revocation_guard)
     }
 
-    /// Takes what has changed in the files, logs it, and ends the connections whose certificates are now revoked. Reads
-    /// files: not for asynchronous threads.
+    /// Reloads changed files, logs the change, and ends the connections whose certificates are now revoked. Reads files: not for
+    /// asynchronous threads.
     pub fn look_again(&self) {
         let Some(secured) = &self.secured else {
             return;
@@ -132,7 +132,7 @@ impl Secured {
         }
     }
 
-    /// Ends the connections whose certificates are revoked; says how many.
+    /// Ends the connections whose certificates are revoked; returns their number.
     fn cut(&self, realm: Realm) -> usize {
         let by = |trust: &Trust| {
             let is_revoked = |shown: &Shown| trust.is_revoked(shown);

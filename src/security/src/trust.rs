@@ -1,10 +1,10 @@
-//! Whom one kind of connections believes: authorities, without the certificates that they have taken back.
+//! The authorities that one kind of connection trusts, and the certificates that they have revoked.
 //!
-//! A list of revoked certificates counts for the authority that signed it. What an authority without a list has signed
-//! is good until it expires, so that a new authority can be believed before it has a list. How old a list is does not
-//! count: one that nobody renews must not lock everybody out.
+//! A revocation list applies to the authority that signed it. Certificates of an authority without a list are valid until they
+//! expire, so that a new authority can be trusted before it has a list. The age of a list is ignored: a list that is not renewed
+//! must not block all connections.
 //!
-//! Invariant: a list that stands here is signed by an authority that stands here, or by nobody that is believed.
+//! Invariant: every list here is either signed by one of these authorities, or belongs to no trusted authority.
 
 use crate::cryptography::provider;
 use crate::files::{self, PemError};
@@ -25,14 +25,14 @@ pub struct TrustFiles {
 }
 
 impl TrustFiles {
-    /// All of them.
+    /// All files to watch for changes.
     pub fn watched(&self) -> impl Iterator<Item = PathBuf> {
         let authorities = std::iter::once(self.authorities.clone());
         authorities.chain(self.revoked.clone())
     }
 }
 
-/// Why nobody can be believed.
+/// Why the trusted authorities could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustError {
     #[error(transparent)]
@@ -47,7 +47,7 @@ pub enum TrustError {
     Foreign { file: PathBuf, authorities: PathBuf },
 }
 
-/// Authorities, and what they have taken back.
+/// Authorities and their revocation lists.
 #[derive(Debug)]
 pub struct Trust {
     roots: Arc<RootCertStore>,
@@ -55,7 +55,7 @@ pub struct Trust {
 }
 
 impl Trust {
-    /// Reads and checks all of it.
+    /// Reads and validates all files.
     pub fn read(from: &TrustFiles) -> Result<Self, TrustError> {
         let file = &from.authorities;
         let unusable = |error: rustls::Error| TrustError::Authorities {
@@ -82,7 +82,7 @@ impl Trust {
         &self.roots
     }
 
-    /// Whether an authority has taken back a certificate.
+    /// Whether an authority has revoked a certificate.
     pub fn is_revoked(&self, shown: &Shown) -> bool {
         self.lists.iter().any(|list| list.has(shown))
     }
@@ -110,8 +110,8 @@ impl Trust {
     }
 }
 
-/// Lists of which at least one is of an authority that is believed. One of another authority is passed over: its
-/// authority may have been believed until yesterday. One that uses the name of an authority without its key is refused.
+/// Reads the lists; at least one must belong to a trusted authority. A list of another authority is ignored: that authority may
+/// have been trusted until recently. A list that uses an authority's name without its key is refused.
 fn lists(
     file: &Path,
     authorities_file: &Path,
@@ -201,7 +201,7 @@ mod tests {
         assert!(text.contains("rejoin cert revoke"), "{text}");
         let text = refused(&first_ca, &first_ca);
         assert!(text.contains("no list in PEM form"), "{text}");
-        // One that says whose it is, and is signed by nobody who could.
+        // A list that names an authority but has no valid signature.
         let mut lines: Vec<String> = list.lines().map(str::to_owned).collect();
         let place = lines.len() - 2;
         let last = lines[place].pop().expect("a digit");

@@ -1,6 +1,6 @@
-//! Whether the node that was dialled is the one that it should be.
+//! Verifies that a dialled node is the expected one.
 //!
-//! As rustls verifies a server, and then by the node's name in the certificate. Opens no connection.
+//! Runs the server verification of rustls, then checks the node's name in the certificate. Opens no connection.
 //!
 //! Invariant: a connection through one verifier always leads to the same node, also when it is opened again.
 
@@ -16,13 +16,13 @@ use rustls::{
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-/// Believes one node, and only it.
+/// Accepts exactly one node.
 #[derive(Debug)]
 pub struct PeerVerifier {
     authorities: Arc<WebPkiServerVerifier>,
-    /// Whom the first certificate named, or who was expected.
+    /// The expected node, or the node that the first certificate named.
     node: OnceLock<NodeId>,
-    /// The first one that was believed, and its chain.
+    /// The first accepted certificate, and its chain.
     chain: OnceLock<Vec<CertificateDer<'static>>>,
 }
 
@@ -38,7 +38,7 @@ impl fmt::Debug for Refused {
 }
 
 impl PeerVerifier {
-    /// Of a node that is known by name, or of whoever is there.
+    /// A verifier for a node that is known by name, or else for the first node that answers.
     pub fn of(
         expected: Option<&NodeId>,
         trust: &Trust,
@@ -59,7 +59,7 @@ impl PeerVerifier {
         self.node.get()
     }
 
-    /// The certificate that was believed, and its chain; nothing before the first handshake.
+    /// The accepted certificate and its chain; empty before the first handshake.
     pub fn chain(&self) -> &[CertificateDer<'static>] {
         self.chain.get().map_or(&[], Vec::as_slice)
     }
@@ -161,7 +161,7 @@ mod tests {
         Trust::read(&files).expect("they fit")
     }
 
-    /// What comes of dialling who shows this certificate.
+    /// The result of dialling a server that presents this certificate.
     async fn dialled(shown: &Issued, verifier: &Arc<PeerVerifier>) -> Result<(), String> {
         let certificate = CertificateDer::from_pem_slice(shown.certificate.as_bytes());
         let key = PrivateKeyDer::from_pem_slice(shown.key.as_bytes()).expect("a key");
@@ -196,7 +196,7 @@ mod tests {
         assert_eq!(dialled(&first, &known).await, Ok(()));
         let refused = dialled(&second, &known).await.expect_err("somebody else");
         assert!(refused.contains("that of node n2, not of n1"), "{refused}");
-        // Of a seed the name is not known, until it has been seen.
+        // The name of a seed is unknown until the first handshake.
         let seed = expecting(None);
         assert_eq!(seed.node(), None);
         assert_eq!(dialled(&second, &seed).await, Ok(()));

@@ -1,14 +1,14 @@
 //! How many files this process may have open, connections among them.
 //!
-//! Shares nothing out: whoever opens connections does.
+//! Does not allocate descriptors: the code that opens connections does.
 //!
-//! Invariant: an error that a want of descriptors explains is told from one that says something about a disk.
+//! Invariant: an error caused by a lack of descriptors is distinguished from a disk error.
 
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use std::io;
 
-/// Raises the limit of this process to as many as it wants, as far as it may, and says what the limit is then.
+/// Raises the limit of this process towards `wanted`, as far as permitted, and returns the resulting limit.
 pub fn raise_limit(wanted: usize) -> usize {
     let mut limit = getrlimit(Resource::Nofile);
     let count = |limit: Option<u64>| {
@@ -31,8 +31,8 @@ pub fn raise_limit(wanted: usize) -> usize {
     }
 }
 
-/// Whether a call that opens something failed for a reason that passes, without having done anything: the process or the
-/// machine had too many files open, or a signal came.
+/// Whether an open call failed for a transient reason and had no effect: the process or the machine had too many files open, or a
+/// signal interrupted it.
 pub fn is_passing(error: &io::Error) -> bool {
     let passing = [Errno::MFILE, Errno::NFILE, Errno::INTR, Errno::AGAIN];
     Errno::from_io_error(error).is_some_and(|errno| passing.contains(&errno))

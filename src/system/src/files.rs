@@ -1,8 +1,8 @@
-//! Files and folders that this program makes: only their owner may read them, and no symbolic link leads elsewhere.
+//! The files and folders that this program creates: only their owner may read them, and no symbolic link redirects them.
 //!
-//! What a library makes, a database for one, follows the mask of the process, which `keep_private` sets.
+//! Files that a library creates, such as a database, follow the umask of the process, which `keep_private` sets.
 //!
-//! Invariant: a file of a fixed name that is made or emptied here is opened by `options`, or it replaces the one of that name.
+//! Invariant: a fixed-name file that is created or truncated here is opened by `options`, or replaces the file of that name.
 
 use rustix::fs::{Mode, OFlags};
 use std::fs::{self, DirBuilder, OpenOptions, Permissions};
@@ -10,15 +10,15 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
-/// What everybody but the owner may do with a file.
+/// The permission bits for group and others.
 const OTHERS: u32 = 0o077;
 
-/// From now on whatever this process and its children make is for their owner alone. Call it before there are threads.
+/// Makes all new files of this process and its children private to their owner. Call it before starting threads.
 pub fn keep_private() {
     rustix::process::umask(Mode::from_raw_mode(OTHERS));
 }
 
-/// How a file of ours is opened: it is made for its owner alone, and a symbolic link in its place is an error.
+/// Options that create a file for its owner alone, and fail if the path is a symbolic link.
 pub fn options() -> OpenOptions {
     let mut options = OpenOptions::new();
     let flags = OFlags::NOFOLLOW.bits() as i32;
@@ -26,7 +26,7 @@ pub fn options() -> OpenOptions {
     options
 }
 
-/// Puts the bytes in the place of what the file held.
+/// Replaces the content of a file.
 pub fn write(path: &Path, bytes: impl AsRef<[u8]>) -> io::Result<()> {
     let mut file = options()
         .write(true)
@@ -36,12 +36,12 @@ pub fn write(path: &Path, bytes: impl AsRef<[u8]>) -> io::Result<()> {
     file.write_all(bytes.as_ref())
 }
 
-/// Makes a folder, and those above it that are not there, for their owner alone. One that is there stays as it is.
+/// Creates a folder and its missing parents, for their owner alone. An existing folder is not changed.
 pub fn make_folder(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-/// Takes from everybody but the owner what they may do with a file or folder. Changes nothing that is a symbolic link.
+/// Removes the permissions of group and others from a file or folder. Does not change a symbolic link.
 pub fn restrict(path: &Path) -> io::Result<()> {
     let facts = fs::symlink_metadata(path)?;
     let mode = facts.permissions().mode() & 0o7777;

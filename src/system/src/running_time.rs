@@ -1,20 +1,19 @@
 //! Time in which this process ran.
 //!
-//! A process that is stopped, or whose machine stands still, finds its clock far ahead when it goes on. Nobody else has taken
-//! that time: not the disk, not a guest, not a compiler. So whoever gives something up for taking too long counts by looks,
-//! and a look that comes late counts for no more than one that comes in time.
+//! When a stopped process or a suspended machine resumes, its clock has jumped ahead. The disk, a guest or a compiler did not use
+//! that time. So timeouts count periodic checks, and a late check counts no more than a punctual one.
 //!
-//! Not for what is owed to others, as the age of a message or a client's deadline: their clocks went on.
+//! Not for times that other processes rely on, such as the age of a message or a client's deadline: their clocks kept running.
 //!
-//! Invariant: what is counted never passes the time on the clock.
+//! Invariant: the counted time never exceeds the elapsed time.
 
 use std::future::Future;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-/// Between two looks of `timeout`.
+/// The interval between two checks of `timeout`.
 const LOOK: Duration = Duration::from_millis(500);
-/// What a look may be late, on a busy machine, and still count whole.
+/// How late a check may be, on a busy machine, and still count in full.
 const LATE: Duration = Duration::from_millis(500);
 
 /// Counts the time of one piece of work.
@@ -26,7 +25,7 @@ pub struct RunningTime {
 }
 
 impl RunningTime {
-    /// Begins to count. Whoever counts looks as often as he says here.
+    /// Starts counting. The caller must call `look` every `look_every`.
     pub fn since(now: Instant, look_every: Duration) -> Self {
         Self {
             looked: now,
@@ -35,7 +34,7 @@ impl RunningTime {
         }
     }
 
-    /// Looks at the clock: how long the process has run since it began to count.
+    /// Returns how long the process has run since counting started.
     pub fn look(&mut self, now: Instant) -> Duration {
         let passed = now.saturating_duration_since(self.looked);
         self.looked = now;
@@ -44,12 +43,12 @@ impl RunningTime {
     }
 }
 
-/// The process ran for as long as the work may take, and it has not ended.
+/// The work did not end within its limit of running time.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("it took too long")]
 pub struct TookTooLong;
 
-/// Waits for the work for as long as it may take of the time in which this process runs.
+/// Waits for the work for at most `limit` of this process's running time.
 pub async fn timeout<T>(limit: Duration, work: impl Future<Output = T>) -> Result<T, TookTooLong> {
     let mut work = pin!(work);
     let mut time = RunningTime::since(Instant::now(), LOOK);

@@ -1,14 +1,14 @@
-//! Starts every thread and task of a node by name, and notices the end of one that nobody asked for.
+//! Starts every thread and task of a node by name, and detects when one ends unexpectedly.
 //!
-//! Three kinds of work. A *service* runs until the node stops: its return is a failure as much as its panic. A *task* or
-//! a *job* returns when it is done, and only its panic is a failure; tasks are waited for when the node stops, jobs end by
-//! themselves. *Request work* has somebody who waits for its result: a panic is logged and told to that caller, so that
-//! no request ends a node. Decides nothing about what follows an end: whoever makes the supervisor is told the reason.
+//! Three kinds of work. A *service* runs until the node stops: both its return and its panic are failures. A *task* or a *job*
+//! returns when it is done, and only its panic is a failure; a stopping node waits for tasks, while jobs end by themselves.
+//! *Request work* has a caller that waits for its result: a panic is logged and returned to that caller, so that no request ends
+//! a node. The supervisor does not react to a failure: it passes the reason to its creator.
 //!
 //! Nothing here needs tokio but `on_runtime`, `for_request` and `blocking`: a test runs the same work on an executor of
 //! its own.
 //!
-//! Invariant: an end that was not asked for is told, once per thread or task, until the node stops.
+//! Invariant: an unexpected end is reported, once per thread or task, until the node stops.
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -23,9 +23,9 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
-/// Set to `HOW NAME FILE`, it breaks the named thread or task once there is a file with that name, a dot and the number of
-/// this process, and removes the file. How: `panic`, `end`, `hang`, or `block` beside it a thread that blocking work has.
-/// For tests of what a node does then; nothing else sets it.
+/// Set to `HOW NAME FILE`, it breaks the named thread or task once the file `FILE.PID` exists (with this process's id), and
+/// removes the file. `HOW` is `panic`, `end`, `hang`, or `block`, which also occupies a thread for blocking work. Only tests of
+/// the node's reaction set it.
 pub const BREAK_VARIABLE: &str = "REJOIN_BREAK";
 const BREAK_LOOK: Duration = Duration::from_millis(20);
 
@@ -36,9 +36,9 @@ pub struct Supervisor {
 }
 
 struct Shared {
-    /// Runs a task to its end, beside whoever starts it.
+    /// Runs a task to its end, concurrently with the caller.
     start: Box<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>,
-    /// Is told why a thread or task has ended that nobody asked to.
+    /// Called with the reason when a thread or task ends unexpectedly.
     on_end: Box<dyn Fn(String) + Send + Sync>,
     is_stopping: AtomicBool,
     /// Services and tasks that have not ended.
@@ -57,7 +57,7 @@ impl std::fmt::Debug for Supervisor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Service,
-    /// A service that no stop waits for.
+    /// A service that shutdown does not wait for.
     Server,
     Task,
     Job,
@@ -74,13 +74,13 @@ impl Ended {
 }
 
 impl Supervisor {
-    /// On the tokio runtime that this is called on.
+    /// A supervisor on the current tokio runtime.
     pub fn on_runtime(on_end: impl Fn(String) + Send + Sync + 'static) -> Self {
         let runtime = tokio::runtime::Handle::current();
         Self::on_executor(move |task| drop(runtime.spawn(task)), on_end)
     }
 
-    /// On whatever runs the tasks that it is given.
+    /// A supervisor on the given executor.
     pub fn on_executor(
         start: impl Fn(BoxFuture<'static, ()>) + Send + Sync + 'static,
         on_end: impl Fn(String) + Send + Sync + 'static,
@@ -95,7 +95,7 @@ impl Supervisor {
         }
     }
 
-    /// For threads of a library that no node has opened: a panic is logged, and nobody else is told.
+    /// For threads of a library that is used without a node: a panic is only logged.
     pub fn of_library() -> Self {
         Self::on_executor(|task| drop(tokio::spawn(task)), |_| {})
     }
@@ -128,7 +128,7 @@ impl Supervisor {
         self.run(name.into(), Kind::Task, work.map(|()| None))
     }
 
-    /// Starts a task that ends soon by itself, or with what it serves, and that no stop waits for.
+    /// Starts a task that ends soon by itself, or with what it serves. Shutdown does not wait for it.
     pub fn job(
         &self,
         name: impl Into<String>,
@@ -168,7 +168,7 @@ impl Supervisor {
         self.begin_thread(std::thread::Builder::new(), name.into(), Kind::Task, work)
     }
 
-    /// Starts a thread that works until the node stops, with a stack of so many bytes.
+    /// Starts a thread that works until the node stops, with the given stack size in bytes.
     pub fn service_thread(
         &self,
         name: impl Into<String>,
@@ -195,7 +195,7 @@ impl Supervisor {
             })
     }
 
-    /// From now on an end is what was asked for.
+    /// From now on, threads and tasks are expected to end.
     pub fn stop(&self) {
         self.shared.is_stopping.store(true, Ordering::SeqCst);
     }
@@ -259,7 +259,7 @@ fn message(panic: &(dyn Any + Send)) -> String {
     text.unwrap_or_else(|| "without a message".to_owned())
 }
 
-/// Starts what goes on for a request though its client may leave; whoever waits for the handle is told of a panic.
+/// Starts request work that continues if the client disconnects; the handle reports a panic.
 pub fn for_request<T: Send + 'static>(
     name: &'static str,
     work: impl Future<Output = T> + Send + 'static,
@@ -272,8 +272,8 @@ pub fn for_request<T: Send + 'static>(
     })
 }
 
-/// Does work that blocks, away from the asynchronous threads; whoever waits is told of a panic. It goes on when nobody
-/// waits for it any more, so it holds in itself what bounds it.
+/// Runs blocking work outside the asynchronous threads; a panic is reported to the caller. The work continues if the caller stops
+/// waiting, so it must itself hold the permit or lock that bounds it.
 pub fn blocking<T: Send + 'static>(
     name: &'static str,
     work: impl FnOnce() -> T + Send + 'static,
@@ -294,7 +294,7 @@ pub async fn breakable<T: Default>(name: String, work: impl Future<Output = T>) 
     let Ok(order) = std::env::var(BREAK_VARIABLE) else {
         return work.await;
     };
-    let mut work = pin!(work); // What hangs is still there.
+    let mut work = pin!(work); // Hanging work is not dropped.
     tokio::select! {
         made = &mut work => return made,
         hangs = broken(&name, &order) => if !hangs {
@@ -304,7 +304,7 @@ pub async fn breakable<T: Default>(name: String, work: impl Future<Output = T>) 
     std::future::pending().await
 }
 
-/// Whether it goes on as if it worked.
+/// Waits for the injected fault; returns whether the task then appears to keep running.
 async fn broken(name: &str, order: &str) -> bool {
     let mut words = order.splitn(3, ' ');
     let (how, whom, file) = (words.next(), words.next(), words.next());
@@ -334,7 +334,7 @@ mod tests {
     use super::*;
     use std::sync::{Mutex, PoisonError};
 
-    /// A supervisor, and the reasons that it has told.
+    /// A supervisor, and the reasons that it has reported.
     fn supervisor() -> (Supervisor, Arc<Mutex<Vec<String>>>) {
         let told: Arc<Mutex<Vec<String>>> = Arc::default();
         let telling = Arc::clone(&told);

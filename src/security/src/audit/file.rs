@@ -1,9 +1,9 @@
-//! The file of the audit log: lines are added at its end, and it is set aside when it is full.
+//! The file of the audit log: append-only, and rotated when it is full.
 //!
 //! Decides nothing about lines.
 //!
-//! Invariant: `append` returns well only if all of the bytes are in the file, and with `Sync` on the disk; a line
-//! that was written in part is never continued by another one.
+//! Invariant: `append` succeeds only if all bytes are in the file, and with `Sync` on the disk; a partly written line is never
+//! continued by another line.
 
 use rejoin_core::limits::access::{AUDIT_FILE_BYTES_MAX, AUDIT_FILES_MAX};
 use rejoin_system::files;
@@ -12,14 +12,14 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// Whether the disk is waited for.
+/// Whether an append waits for the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AuditSync {
     Sync,
     Later,
 }
 
-/// The log's newest file and those that were set aside, `.1` the latest of them.
+/// The current log file and the rotated files, of which `.1` is the latest.
 pub struct LogFile {
     path: PathBuf,
     bytes_max: u64,
@@ -30,7 +30,7 @@ pub struct LogFile {
 struct Open {
     file: File,
     bytes: u64,
-    /// By which the file is known when somebody else has moved it away.
+    /// Identifies the file, to detect that another process has moved it.
     device_and_inode: (u64, u64),
 }
 
@@ -47,7 +47,7 @@ impl LogFile {
     pub fn append(&mut self, lines: &[u8], durability: AuditSync) -> io::Result<()> {
         let appended = self.try_append(lines, durability);
         if appended.is_err() {
-            // What a failed write or sync has left is not known; the next line looks at the file anew.
+            // The file's state is unknown after a failed write or sync; the next line reopens it.
             self.open = None;
         }
         appended
@@ -80,7 +80,7 @@ impl LogFile {
         }
     }
 
-    /// Somebody who keeps logs may have taken the file away; the next line begins another one.
+    /// A log rotation tool may have moved the file; the next line then starts a new one.
     fn forget_if_moved(&mut self) {
         let Some(open) = &self.open else { return };
         let there = std::fs::metadata(&self.path).map(|facts| (facts.dev(), facts.ino()));

@@ -1,6 +1,6 @@
 //! One line of the audit log: who did what, to what, from where, and how it ended.
 //!
-//! Invariant: a line has no value, no key and no token, and what a caller chose in it is cut and made printable.
+//! Invariant: a line contains no value, key or token, and text from a caller is truncated and made printable.
 
 use crate::caller::{AccessRefusal, Attempt, Caller};
 use crate::rfc3339;
@@ -15,21 +15,21 @@ use std::net::SocketAddr;
 pub enum AuditEvent {
     Started,
     Stopped,
-    /// A request that changes something for others than its caller, or shows everything.
+    /// A request that affects other callers, or exposes all data.
     Request,
-    /// A request that was turned away.
+    /// A refused request.
     Refused,
-    /// The access file was read and taken.
+    /// The access file was read and applied.
     Access,
-    /// The access file was read and not taken.
+    /// The access file was read and rejected.
     AccessBroken,
-    /// A connection to the listener of clients that was turned away.
+    /// A rejected connection to the client listener.
     ClientRefused,
-    /// A connection to the peer listener that was turned away.
+    /// A rejected connection to the peer listener.
     PeerRefused,
 }
 
-/// Where a request is.
+/// The phase of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AuditPhase {
@@ -38,7 +38,7 @@ pub enum AuditPhase {
     Ended,
 }
 
-/// A line; what is empty is left out.
+/// One line; empty fields are omitted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct AuditLine {
     pub at: String,
@@ -64,7 +64,7 @@ pub struct AuditLine {
     pub detail: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub outcome: String,
-    /// Refusals since the last line that have none of their own.
+    /// Refusals since the last line that got no line of their own.
     #[serde(skip_serializing_if = "is_zero")]
     pub unlisted: u64,
 }
@@ -74,11 +74,11 @@ fn is_zero(number: &u64) -> bool {
 }
 
 impl AuditLine {
-    /// A line of now that says only what happened.
+    /// A line with only the current time and the event.
     pub fn of(event: AuditEvent) -> Self {
         Self {
             at: rfc3339::written(rfc3339::now_ms()),
-            node: String::new(), // The log knows it.
+            node: String::new(), // The log fills it in.
             event,
             stage: None,
             request: String::new(),
@@ -117,7 +117,7 @@ impl AuditLine {
         }
     }
 
-    /// A connection that was turned away.
+    /// A rejected connection.
     pub fn turned_away(event: AuditEvent, remote: Option<SocketAddr>, why: &str) -> Self {
         Self {
             remote: address(remote),
@@ -127,7 +127,7 @@ impl AuditLine {
         }
     }
 
-    /// A request that was turned away.
+    /// A refused request.
     pub fn refused(refusal: &AccessRefusal, attempt: Attempt<'_>) -> Self {
         let Attempt {
             caller,
@@ -161,7 +161,7 @@ fn address(remote: Option<SocketAddr>) -> String {
     remote.map_or(String::new(), |remote| remote.to_string())
 }
 
-/// What a caller chose, as a line may have it: without tokens, printable, and not too long.
+/// Sanitizes text from a caller for a line: removes tokens, makes it printable and truncates it.
 pub fn shown(text: &str) -> String {
     let end = text.floor_char_boundary(4 * AUDIT_TEXT_BYTES_MAX);
     let printable = without_tokens(&text[..end]).replace(char::is_control, " ");

@@ -1,10 +1,10 @@
 //! The audit log: JSON lines in a file, written by a thread of its own.
 //!
-//! Who waits for a line waits together with others for one sync of the disk. Refusals are limited in number, so that
-//! nobody fills the disk by being turned away; those without a line are counted.
+//! Concurrent writers share one disk sync. Lines about refusals are rate-limited, so that refused requests cannot fill the disk;
+//! refusals without a line are counted.
 //!
-//! Invariant: `record` returns well only when the line is on the disk. A line that cannot be written is an error
-//! of whatever needs it, never passed over.
+//! Invariant: `record` succeeds only when the line is on the disk. If a line cannot be written, the operation that needs it
+//! fails; the error is never ignored.
 
 mod file;
 mod line;
@@ -36,7 +36,7 @@ pub enum AuditError {
     Full,
 }
 
-/// What has become of lines.
+/// Counts of lines, by outcome.
 #[derive(Debug, Default)]
 pub struct Counts {
     pub written: AtomicU64,
@@ -51,14 +51,14 @@ pub struct Audit {
     node: String,
     queue: SyncSender<Entry>,
     pub counts: Arc<Counts>,
-    /// How fast refusals may come of those whom nobody knows, and of those whom the access file names.
+    /// Separate rate limits for refusals of unknown callers and of callers in the access file.
     strangers: RateLimit,
     known: RateLimit,
 }
 
 struct Entry {
     line: Vec<u8>,
-    /// Tells who waits for the disk.
+    /// Notifies the caller that waits for the disk.
     waits: Option<Waiting>,
 }
 
@@ -84,12 +84,12 @@ impl Audit {
     /// Writes a line and waits until it is on the disk.
     pub async fn record(&self, line: &AuditLine) -> Result<(), AuditError> {
         let (waits, written) = oneshot::channel();
-        // Whoever has gone meanwhile needs no answer.
+        // A caller that has stopped waiting needs no answer.
         self.send(line, Box::new(move |outcome| drop(waits.send(outcome))))?;
         written.await.unwrap_or_else(|_| Err(thread_is_gone()))
     }
 
-    /// As `record`, for threads that may wait.
+    /// Like `record`, for threads that may block.
     pub fn record_blocking(&self, line: &AuditLine) -> Result<(), AuditError> {
         let (waits, written) = sync_channel(1);
         self.send(line, Box::new(move |outcome| drop(waits.send(outcome))))?;
@@ -108,7 +108,7 @@ impl Audit {
         })
     }
 
-    /// Has a line written soon, for what has happened already; nobody waits for it.
+    /// Queues a line about a past event, without waiting for the write.
     pub fn note(&self, line: &AuditLine) {
         let entry = Entry {
             line: self.encode(line),
@@ -119,7 +119,7 @@ impl Audit {
         }
     }
 
-    /// Notes what was turned away, unless there is too much of it. Strangers take no room from known callers.
+    /// Logs a refusal, subject to a rate limit. Unknown callers do not use up the limit of known callers.
     pub fn refused(&self, line: AuditLine) {
         let pace = match line.who.is_empty() {
             true => &self.strangers,
@@ -146,7 +146,7 @@ fn thread_is_gone() -> AuditError {
     AuditError::Failed("the thread that writes it has ended".to_owned())
 }
 
-/// Writes what waits, together, until the log is dropped.
+/// Writes queued lines in batches until the log is dropped.
 fn write_all(entries: &Receiver<Entry>, mut file: LogFile, counts: &Counts) {
     while let Ok(first) = entries.recv() {
         let mut batch = vec![first];

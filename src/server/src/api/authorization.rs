@@ -1,4 +1,4 @@
-//! The guards: each service again, with the question whether the caller may send the request before every method.
+//! Authorization: wraps each service and checks before every method that the caller may send the request.
 //!
 //! A method that a service gains does not compile until it has its line here; a line whose request has no rule is
 //! refused, and a test walks all of them.
@@ -26,10 +26,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 type Events<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// A service behind its guard.
+/// A service wrapped in authorization.
 pub struct Guarded<S>(pub S);
 
-/// Methods that only pass, those of them that are answered by a stream, and whatever else a service has.
+/// Takes a service's unary methods that need only the check, its streaming methods of that kind, and its other items.
 macro_rules! guard {
     ($service:ident of $inner:ty {
         $($method:ident($asked:ty) -> $answer:ident;)*
@@ -80,7 +80,7 @@ guard! { Kv of KvService {
 
     type BatchGetStream = <KvService as Kv>::BatchGetStream;
 
-    /// The elements are asked about in the service, where they are taken up.
+    /// The service authorizes each element when it processes it.
     async fn batch_get(
         &self,
         request: Request<Streaming<proto::GetRequest>>,
@@ -178,7 +178,7 @@ guard! { Plugins of PluginsService {
         .await
     }
 
-    /// Whoever may activate plugins somewhere sees all of them, everybody else those of his buckets.
+    /// A caller that may activate plugins in any bucket sees all plugins; other callers see those of their buckets.
     async fn list(
         &self,
         request: Request<proto::ListPluginsRequest>,
@@ -243,7 +243,7 @@ guard! { Backups of BackupsService {
     read_plugin(proto::ReadPluginRequest) -> ReadPluginStream;
 } rest {} }
 
-/// Serves a request if its caller may send it, and names it to him however it ends.
+/// Serves a request if its caller may send it, and adds the request id to any outcome.
 async fn pass<Q: RequestScope, R, F>(
     request: Request<Q>,
     serve: impl FnOnce(Request<Q>) -> F,
@@ -274,7 +274,7 @@ where
     outcome
 }
 
-/// The same for a request that is answered by a stream: it ends when the caller loses what he needed for it.
+/// The same for a streaming response: the stream ends when the caller loses the required rights.
 async fn pass_to_stream<Q: RequestScope, T: Send + 'static, F>(
     request: Request<Q>,
     serve: impl FnOnce(Request<Q>) -> F,
@@ -299,7 +299,7 @@ where
     }))
 }
 
-/// The same for an upload: the log is told which plugin it was, or why it ended, before the client is.
+/// The same for an upload: the audit log records the plugin, or the failure, before the client is told.
 async fn pass_upload<Q: RequestScope, F>(
     request: Request<Q>,
     serve: impl FnOnce(Request<Q>) -> F,

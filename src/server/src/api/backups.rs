@@ -1,6 +1,6 @@
-//! `rejoin.v1.Backups`: shows what this node stores, and passes what comes back to the owners of its keys.
+//! `rejoin.v1.Backups`: streams this node's records, and passes restored records to the owners of their keys.
 //!
-//! Merges nothing itself; whoever asks unites what several nodes show.
+//! Merges nothing itself; the client combines the records of several nodes.
 //!
 //! Invariant: at most one record of each stream is held whole, and a few streams are served at a time.
 
@@ -32,12 +32,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// How long a client may take between two pieces.
+/// How long a client may take between two chunks.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Outgoing<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// Serves those who make backups and those who restore them.
+/// Serves backup and restore requests.
 pub struct BackupsService {
     node: Arc<Node>,
     places: Arc<Semaphore>,
@@ -228,11 +228,11 @@ fn first_place(node: &Node, asked: &proto::ReadRequest) -> Result<Place, Status>
 struct Reading {
     node: Arc<Node>,
     next: Place,
-    /// None: all.
+    /// `None`: all buckets.
     buckets: BTreeSet<BucketName>,
-    /// Of the page that was read last.
+    /// The remaining records of the last page read.
     records: VecDeque<Told>,
-    /// Of the record that is being sent.
+    /// The remaining chunks of the record that is being sent.
     pieces: VecDeque<proto::RecordPiece>,
     _place: OwnedSemaphorePermit,
 }
@@ -294,7 +294,7 @@ impl Reading {
         Ok(())
     }
 
-    /// What a removed bucket has left on the disk is nobody's; the other buckets are asked for by the names that clients know.
+    /// Skips records that a removed bucket left on the disk; selects other buckets by the names that clients know.
     fn show(&mut self, page: BackupPage) {
         let placement = &self.node.snapshot().placement;
         let removed = self.node.membership.catalog().removed_buckets();

@@ -1,4 +1,4 @@
-//! What the shards, the engine and the membership handle of a node have counted, each under its metric.
+//! The counters of a node's shards, engine and membership handle, each with its metric.
 //!
 //! `Cluster.Status` and the page for Prometheus show the same numbers. Counts nothing itself.
 
@@ -8,7 +8,7 @@ use rejoin_core::machine::activity::Activity;
 
 type Count = fn(&Activity) -> u64;
 
-/// What every shard counts for itself; a node has done the sum of it.
+/// Per-shard counters; the node reports their sums.
 static SUMS: [(&Metric, Count); 29] = [
     (&metric::GETS, |shard| shard.gets),
     (&metric::PUTS, |shard| shard.puts),
@@ -59,7 +59,7 @@ static SUMS: [(&Metric, Count); 29] = [
     }),
 ];
 
-/// What this node has counted since it was started, and how much there is now of what also goes down.
+/// This node's counters since it started, and the current values of its gauges.
 pub async fn counters(node: &Node) -> Vec<(&'static Metric, u64)> {
     let shards = node.activity().await;
     let sums = SUMS.iter().map(|(metric, of)| {

@@ -8,7 +8,7 @@ use rejoin_core::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS};
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
-/// Kept of a client's deadline for the way back.
+/// The part of a client's deadline that is reserved for sending the response.
 pub const RETURN_MS: u64 = 20;
 
 /// Refuses a deadline that has passed before the request is read.
@@ -28,7 +28,7 @@ pub fn timeout_ms(metadata: &MetadataMap) -> Result<u64, Status> {
     Ok(asked_ms.saturating_sub(RETURN_MS.min(asked_ms / 2)).max(1))
 }
 
-/// What the client asks for, which for a stream may be any time.
+/// The timeout that the client asks for; a stream may have any timeout.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn asked_ms(metadata: &MetadataMap) -> Result<Option<u64>, Status> {
     let Some(header) = metadata.get("grpc-timeout") else {

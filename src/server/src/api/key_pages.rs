@@ -1,10 +1,10 @@
 //! Pages of keys: walks the partitions of the ring in order until a page is full.
 //!
-//! Some partitions ahead are asked at the same time; what of them does not fit is asked for again with the
-//! next page. The walk writes nothing, and keeps nothing between two pages.
+//! Several partitions are queried ahead, concurrently; keys that do not fit are fetched again for the next page. The walk writes
+//! nothing, and keeps nothing between two pages.
 //!
-//! Invariant: a page's token names the first place that the page did not show, so pages neither overlap nor
-//! leave anything out.
+//! Invariant: a page's token names the first position that the page did not show, so pages neither overlap nor leave anything
+//! out.
 
 use super::{lookup, status};
 use crate::node::server::Node;
@@ -22,17 +22,17 @@ use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, Instant};
 use tonic::Status;
 
-/// The least that a replica is asked to look at: keys that are deleted count as well.
+/// The fewest items that a replica is asked to scan: deleted keys count as well.
 const ITEMS_MIN: usize = 16;
 
-/// One page on its way.
+/// A page that is being built.
 struct Walk<'a> {
     node: &'a Node,
     asked: &'a PageRequest,
     keys: Vec<Bytes>,
-    /// The first place that was not looked at.
+    /// The first position that was not scanned.
     reached: Cursor,
-    /// When the last question has to be answered.
+    /// The deadline of the last request.
     until: Instant,
 }
 
@@ -62,7 +62,7 @@ pub async fn page(
         Err(error) if walk.reached == asked.from || is_unknown(&error) => {
             Err(lookup::of_get(node, error))
         }
-        // What was found is a page; the next one meets the same trouble, if it is still there.
+        // Return the keys found so far; the next page gets the same error if it persists.
         Err(_) | Ok(()) => Ok(walk.into_response()),
     }
 }
@@ -72,7 +72,7 @@ fn is_unknown(error: &GetError) -> bool {
     matches!(error, GetError::NoSuchBucket(_))
 }
 
-/// Some key of a bucket, if it has any. Without an answer from every partition nobody knows that it has none.
+/// Some key of a bucket, if it has any. A bucket is known to be empty only if every partition answers.
 pub async fn first(
     node: &Node,
     bucket: &BucketName,
@@ -148,7 +148,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Adds what still fits; what does not is where the next page begins.
+    /// Adds the keys that still fit; the next page begins at the first key that does not.
     fn take(&mut self, step: LiveKeys) -> Turn {
         let room = self.asked.keys_max - self.keys.len();
         if step.live.len() > room {

@@ -1,9 +1,9 @@
 //! The listeners of a node, each with every limit set.
 //!
-//! Clients, peers and those who look at the metrics are apart: a flood on one does not take the other's connections. See
-//! `docs/decisions/0005-listeners.md` and `0026-windows.md` for the numbers. How a connection is opened is `acceptor`.
+//! Clients, peers and metrics have separate listeners: a flood on one does not take the connections of another. See
+//! `docs/decisions/0005-listeners.md` and `0026-windows.md` for the numbers. `acceptor` opens the connections.
 //!
-//! Invariant: connections, streams, headers, messages, what is unread and waiting are bounded on each.
+//! Invariant: each listener bounds its connections, streams, headers, messages, unread bytes and waiting.
 
 use super::access::authentication::AuthenticationLayer;
 use super::admission::acceptor::{Acceptor, incoming};
@@ -56,23 +56,23 @@ const SERVED: [&str; 8] = [
     "grpc.reflection.v1alpha.ServerReflection",
 ];
 
-/// What HTTP/2's settings tell a client, so that it waits with the next one.
+/// The stream limit announced in HTTP/2's settings, so that a client delays further requests.
 const STREAMS_MAX: u32 = REQUESTS_PER_CONNECTION_MAX as u32;
 const PEER_STREAMS_MAX: u32 = 128;
 const HEADER_BYTES_MAX: u32 = 16 * 1024;
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A node that does not answer for so long is gone, and another process may have its name.
+/// A node that does not answer within this time counts as gone, and another process may take its name.
 const PEER_KEEP_ALIVE: Duration = Duration::from_secs(1);
 const PEER_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// After which a client is told to open another connection for its next requests. What is open on this one goes on to its
-/// end, however long that takes: a grace of tonic would cut it off without that word.
+/// The age at which a client is told to open another connection for its next requests. Open requests run to their end, however
+/// long that takes: a grace period of tonic would cut them off without that notice.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(3600);
 /// Longer than any deadline of a get or put; an activation waits for the other nodes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const DECODED_BYTES_MAX: usize = 2 * 1024 * 1024;
 const ENCODED_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// A key must stay readable whatever its siblings weigh, or nobody could ever replace them.
+/// A key must stay readable however large its siblings are, or no client could ever replace them.
 const KV_ENCODED_BYTES_MAX: usize = GET_BYTES_MAX;
 
 /// Serves clients until `stop` resolves and open requests have ended.
@@ -83,7 +83,7 @@ pub async fn serve_clients(
 ) -> anyhow::Result<()> {
     let (health, health_service) = tonic_health::server::health_reporter();
     set_health(&health, ServingStatus::NotServing).await;
-    // Told again by a task that ends with the server.
+    // A task that ends with the server keeps the health status up to date.
     let joining = report_health(Arc::clone(&node), health);
     let reflection = described().build_v1()?;
     let old_reflection = described().build_v1alpha()?;
@@ -141,7 +141,7 @@ pub async fn serve_clients(
     }
 }
 
-/// What reflection tells, in either version: grpcurl before 1.9 and the reflection client of Python know `v1alpha` only.
+/// The reflection service, for both versions: grpcurl before 1.9 and the reflection client of Python know `v1alpha` only.
 fn described() -> Builder<'static> {
     let sets = [
         DESCRIPTORS,
@@ -155,7 +155,7 @@ fn described() -> Builder<'static> {
         .fold(builder, Builder::register_encoded_file_descriptor_set)
 }
 
-/// What is set for the connections of clients.
+/// The settings for client connections.
 fn for_clients(age_max: Duration) -> Server {
     limited(Server::builder())
         .max_concurrent_streams(STREAMS_MAX)
@@ -164,7 +164,7 @@ fn for_clients(age_max: Duration) -> Server {
         .max_connection_age(age_max)
 }
 
-/// What is set for the connections of other nodes.
+/// The settings for peer connections.
 fn for_peers() -> Server {
     limited(Server::builder())
         .http2_keepalive_interval(Some(PEER_KEEP_ALIVE))
@@ -198,7 +198,7 @@ async fn report_health(node: Arc<Node>, mut health: HealthReporter) -> Infallibl
         () = node.no_longer_serves() => {}
     }
     set_health(&health, ServingStatus::NotServing).await;
-    // Its watchers have read that, and would keep their connections open.
+    // Health watchers have seen that status, and would keep their connections open.
     let mut closing = node.closing();
     drop(closing.wait_for(|closing| *closing).await);
     for service in HEALTH_SERVICES {

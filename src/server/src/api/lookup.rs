@@ -1,7 +1,7 @@
 //! The bucket that a request names, as far as this node knows it.
 //!
-//! A node outside of a cluster knows no buckets, and a node that has just started may lack those that the others have;
-//! neither must say that a bucket does not exist. Every request that needs a bucket finds it here, or fails here.
+//! A node outside of a cluster knows no buckets, and a node that has just started may lack some; neither may report that a bucket
+//! does not exist. Every request that needs a bucket finds it here, or fails here.
 //!
 //! Invariant: a node says `NO_SUCH_BUCKET` only if it has a cluster and has heard from another member since it started.
 

@@ -2,7 +2,7 @@
 //!
 //! Measures nothing itself: the node, its shards and its engine are asked for each page.
 //!
-//! Invariant: connections are few and end after a while, so that nobody keeps others from looking.
+//! Invariant: connections are limited in number and duration, so that no client can lock out others.
 
 use super::access::metrics::write_access;
 use super::admission::budget::metrics::write_unread;
@@ -117,7 +117,7 @@ fn write_cluster(node: &Node, page: &mut Page) {
 
 fn write_disk(node: &Node, page: &mut Page) {
     let Ok(space) = Space::of(&node.config.data) else {
-        return; // What is unknown is left out.
+        return; // Unknown values are omitted.
     };
     page.single(&metric::DISK_FREE, space.free);
     page.single(&metric::DISK_SIZE, space.total);

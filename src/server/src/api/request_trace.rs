@@ -1,7 +1,7 @@
-//! Names a request, traces it if its client asks, and logs how it ended.
+//! Gives a request an id, traces it if its client asks, and logs how it ended.
 //!
-//! `x-request-id` is taken over from the client or drawn; `rejoin-trace: 1` asks for the steps, which come back as
-//! `rejoin-trace` metadata, one entry each, with an answer and with an error alike.
+//! `x-request-id` is taken from the client or generated; `rejoin-trace: 1` asks for the steps, which come back as `rejoin-trace`
+//! metadata, one entry each, with both responses and errors.
 //!
 //! Invariant: what a client sends as metadata is bounded and printable before it is logged or sent back.
 
@@ -14,11 +14,11 @@ use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Response, Status};
 use tracing::Instrument as _;
 
-/// The header that names a request.
+/// The header that carries the request id.
 const REQUEST_ID: &str = "x-request-id";
 const TRACE: &str = "rejoin-trace";
 
-/// Serves a request under its name.
+/// Serves a request under its id.
 pub async fn traced<T>(
     operation: &'static str,
     metadata: &MetadataMap,
@@ -54,13 +54,13 @@ pub async fn traced<T>(
     }
 }
 
-/// The client's name for its request, if it is one; else a new one.
+/// The client's request id if it is valid, otherwise a new one.
 pub fn request_id(metadata: &MetadataMap) -> String {
     let given = metadata.get(REQUEST_ID).and_then(|id| id.to_str().ok());
     taken_or_drawn(given)
 }
 
-/// The same before the request is gRPC's: the header is the name from there on.
+/// The same at the HTTP level; stores the id in the header for later layers.
 pub fn name_request(headers: &mut HeaderMap) -> String {
     let given = headers.get(REQUEST_ID).and_then(|id| id.to_str().ok());
     let id = taken_or_drawn(given);
@@ -81,7 +81,7 @@ fn taken_or_drawn(given: Option<&str>) -> String {
     }
 }
 
-/// Says to the client how its request is named.
+/// Returns the request id to the client.
 pub fn say_name(metadata: &mut MetadataMap, id: &str) {
     if let Ok(id) = id.parse() {
         metadata.insert(REQUEST_ID, id);

@@ -40,7 +40,7 @@ fn status(code: Code, reason: &str, outcome: Option<&str>, error: impl ToString)
     Status::with_error_details(code, shortened(error.to_string()), details)
 }
 
-/// A message that fits in the headers that other libraries take; what is longer would end the request without any.
+/// Shortens a message to fit the header limits of other libraries; a longer one would end the request with no message.
 fn shortened(mut message: String) -> String {
     if message.len() > STATUS_MESSAGE_BYTES_MAX {
         let end = message.floor_char_boundary(STATUS_MESSAGE_BYTES_MAX);
@@ -50,12 +50,12 @@ fn shortened(mut message: String) -> String {
     message
 }
 
-/// A request that no retry will mend.
+/// An invalid request; a retry cannot succeed.
 pub fn invalid(reason: &str, error: impl ToString) -> Status {
     status(Code::InvalidArgument, reason, Some("not-stored"), error)
 }
 
-/// Something that is not there.
+/// The requested item does not exist.
 pub fn missing(reason: &str, error: impl ToString) -> Status {
     status(Code::NotFound, reason, Some("not-stored"), error)
 }
@@ -109,7 +109,7 @@ fn of_read(error: GetError, outcome: Option<&str>) -> Status {
     status(code, reason, outcome, error)
 }
 
-/// Some of the owners may have it.
+/// A failed restore; some owners may have stored the record.
 pub fn of_restore(error: RestoreError) -> Status {
     let (code, reason, outcome) = match &error {
         RestoreError::NoSuchBucket(_) => (Code::NotFound, "NO_SUCH_BUCKET", "not-stored"),
@@ -224,17 +224,17 @@ pub fn of_storage(error: StorageError) -> Status {
     status(Code::Internal, "STORAGE", None, error)
 }
 
-/// Something of which there are as many as there may be.
+/// A limit on the number of items is reached.
 pub fn too_many(reason: &str, error: impl ToString) -> Status {
     status(Code::ResourceExhausted, reason, Some("not-stored"), error)
 }
 
-/// Whoever asks has too much to read.
+/// The client has too many unread responses.
 pub fn of_unread(why: Unread) -> Status {
     too_many("UNREAD_ANSWERS", why)
 }
 
-/// A connection, or all of them, is sending more than there is room for. Of such a request nothing was done.
+/// One connection, or all together, exceed the request budget. The request was not processed.
 pub fn of_arrival(why: Unread) -> Status {
     let error = match why {
         Unread::Here { unread, max } => format!(
@@ -247,7 +247,7 @@ pub fn of_arrival(why: Unread) -> Status {
     too_many("OVERLOADED", error)
 }
 
-/// What a put asked for is not so; `found` is said to programs beside the outcome.
+/// The condition of a put does not hold; `found` is machine-readable detail beside the outcome.
 pub fn condition_failed<const FACTS: usize>(
     error: impl ToString,
     found: [(&str, String); FACTS],
@@ -269,14 +269,14 @@ pub fn not_empty(bucket: &BucketName, key: &[u8]) -> Status {
     status(code, reason, Some("not-stored"), error)
 }
 
-/// A batch whose deadline passed; so many of its requests were still under way.
+/// A batch whose deadline passed with `unanswered` requests still in flight.
 pub fn batch_timeout(unanswered: usize) -> Status {
     let error = format!("the batch's deadline passed; {}", not_answered(unanswered));
     let outcome = Some(outcome_of_rest(unanswered));
     status(Code::DeadlineExceeded, "DEADLINE", outcome, error)
 }
 
-/// A batch whose client sends nothing; so many of its requests were still under way.
+/// A batch whose client sends nothing, with `unanswered` requests still in flight.
 pub fn batch_idle(unanswered: usize) -> Status {
     let error = format!(
         "no request of the batch came for {BATCH_IDLE_MS} ms; open another one when there is more; {}",
@@ -297,7 +297,7 @@ fn outcome_of_rest(unanswered: usize) -> &'static str {
     }
 }
 
-/// This node answers as many batches as it can.
+/// This node has reached its limit of concurrent batches.
 pub fn too_many_batches() -> Status {
     let error = format!(
         "this node answers {BATCHES_MAX} batches already; retry after a pause, or at another node"
@@ -310,7 +310,7 @@ pub fn too_many_batches() -> Status {
     )
 }
 
-/// A connection has as many requests under way as it may.
+/// A connection has reached its limit of requests in flight.
 pub fn too_many_requests() -> Status {
     let error = format!(
         "this connection has {REQUESTS_PER_CONNECTION_MAX} requests under way, as the settings of HTTP/2 told it; wait for one of them, or open another connection"
@@ -318,7 +318,7 @@ pub fn too_many_requests() -> Status {
     too_many("OVERLOADED", error)
 }
 
-/// The listener waits no longer for a request. Whoever writes is not told that nothing came of it.
+/// The listener timed out a request. For a write, the status does not claim that nothing was stored.
 pub fn too_slow(stall_timeout: Duration, only_reads: bool) -> Status {
     let error = format!(
         "no answer was made within {} s; what was asked for may still be done",
@@ -332,13 +332,13 @@ pub fn expired(error: impl ToString, outcome: Option<&str>) -> Status {
     status(Code::DeadlineExceeded, "DEADLINE", outcome, error)
 }
 
-/// What gRPC's own code says of a message that it could not read, with a reason; none if it is something else. Nothing of
-/// such a message was looked at. Bytes that are no message are the sender's fault, and no retry will mend them.
+/// Adds a reason to the gRPC library's status for an unreadable message; `None` for other statuses. Such a message was not
+/// processed. Malformed bytes are the sender's fault, and a retry cannot succeed.
 pub fn of_bare(bare: &Status) -> Option<Status> {
     let (code, reason) = match bare.code() {
         Code::OutOfRange => (Code::OutOfRange, "MESSAGE_TOO_LARGE"),
         Code::Internal => (Code::InvalidArgument, "BAD_MESSAGE"),
-        // No service had the path, and no library says more of it than the code.
+        // No service has the path, and the libraries report only the code.
         Code::Unimplemented if bare.message().is_empty() => return Some(no_such_method()),
         Code::Unimplemented => (Code::Unimplemented, "NOT_SUPPORTED"),
         _ => return None,
@@ -351,7 +351,7 @@ pub fn of_bare(bare: &Status) -> Option<Status> {
     Some(reasoned)
 }
 
-/// A restore that ended in the middle by what gRPC's own code says; the records before may be stored.
+/// A restore that an error of the gRPC library interrupted; earlier records may be stored.
 pub fn of_restored_part(bare: &Status) -> Status {
     match bare.code() {
         Code::Internal => status(
@@ -379,7 +379,7 @@ pub fn of_item(status: &Status) -> ItemError {
     }
 }
 
-/// Some nodes are of an earlier release.
+/// Some nodes run an earlier release.
 pub fn of_too_early(error: TooEarly) -> Status {
     status(
         Code::FailedPrecondition,
@@ -389,7 +389,7 @@ pub fn of_too_early(error: TooEarly) -> Status {
     )
 }
 
-/// A stream of requests that its node ends: what it took of it has its answers.
+/// A request stream that the stopping node ends; the requests that it accepted have been answered.
 pub fn stopping(outcome: &str) -> Status {
     let error = "this node is stopping and takes nothing more; go on at another node";
     status(Code::Unavailable, "STOPPING", Some(outcome), error)
@@ -401,7 +401,7 @@ pub fn no_cluster() -> Status {
     status(Code::Unavailable, "NO_CLUSTER", Some("not-stored"), error)
 }
 
-/// A node that has left the cluster reaches nobody's keys; what it holds itself may have been deleted since.
+/// A node that has left the cluster cannot reach other replicas, and its own records may have been deleted since.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn check_takes_part(node: &Node) -> Result<(), Status> {
     if node.takes_part() || !node.has_cluster() {
@@ -424,7 +424,7 @@ pub fn check_takes_part(node: &Node) -> Result<(), Status> {
     Err(status(code, reason, Some("not-stored"), error))
 }
 
-/// A node that waits to join: the others answer nothing of what it asks of keys.
+/// A node that waits to join: the members do not answer its replica requests.
 fn no_member(me: &NodeId) -> Status {
     let error = format!(
         "{me} is no member of its cluster yet and serves no keys; ask a member, or let it join with `rejoin cluster join {me}`"
@@ -438,8 +438,8 @@ pub fn no_such_bucket(name: &BucketName) -> Status {
     missing("NO_SUCH_BUCKET", error)
 }
 
-/// Before a node says that there is no such bucket: it has to have heard from the others what there is. A shard may have
-/// answered a moment before it was told.
+/// A node may report a missing bucket only after it has learned the buckets from other nodes. A shard may have answered just
+/// before it received that update.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn check_heard(node: &Node, bucket: &BucketName) -> Result<(), Status> {
     check_takes_part(node)?;
@@ -456,7 +456,7 @@ fn no_news() -> Status {
     status(Code::Unavailable, "NO_NEWS", Some("not-stored"), error)
 }
 
-/// What is edited on a node without a cluster would be known to nobody, and lost when it finds one.
+/// An edit on a node without a cluster would reach no other node, and would be lost when the node finds its cluster.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn check_editable(node: &Node) -> Result<(), Status> {
     check_takes_part(node)?;
@@ -473,12 +473,12 @@ pub fn internal(error: String) -> Status {
     status(Code::Internal, "NODE", Some("not-stored"), error)
 }
 
-/// The same in the middle of something: it may have been done.
+/// The same in the middle of an operation, which may have taken effect.
 pub fn broken(error: impl ToString) -> Status {
     status(Code::Internal, "NODE", Some("unknown"), error)
 }
 
-/// A request of HTTP that is none of gRPC.
+/// An HTTP request that is not gRPC.
 pub fn not_grpc() -> Status {
     let error = "this port speaks gRPC: POST with the content type application/grpc; metrics and health for HTTP are on the port of `metrics`";
     invalid("NOT_GRPC", error)
@@ -491,19 +491,19 @@ pub fn no_such_method() -> Status {
     status(Code::Unimplemented, "NO_SUCH_METHOD", outcome, error)
 }
 
-/// A method without a rule that says who may send it.
+/// A method without an access rule.
 pub fn no_rule() -> Status {
     let error = "this request has no rule that says who may send it, so nobody may";
     let outcome = Some("not-stored");
     status(Code::PermissionDenied, "NO_RULE", outcome, error)
 }
 
-/// Something that cannot be done as the cluster is now.
+/// An operation that the current state of the cluster does not allow.
 pub fn not_now(reason: &str, error: impl ToString) -> Status {
     status(Code::FailedPrecondition, reason, Some("not-stored"), error)
 }
 
-/// A caller who is not known, or known and without the role; `role` and `bucket` are said to programs.
+/// A caller that is unknown, or lacks the role; `role` and `bucket` are machine-readable details.
 pub fn of_refusal(refusal: &AccessRefusal) -> Status {
     let code = match refusal.is_of_identity() {
         true => Code::Unauthenticated,
@@ -521,7 +521,7 @@ pub fn of_refusal(refusal: &AccessRefusal) -> Status {
     Status::with_error_details(code, refusal.to_string(), details)
 }
 
-/// What an administrator does has to be written down first.
+/// The audit log could not record an administrator's action, which it must do first.
 pub fn of_audit(error: AuditError) -> Status {
     let error = format!(
         "nothing was done, because the audit log of this node cannot be written: {error}; make room where it lies, or ask another node"

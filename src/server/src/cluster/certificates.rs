@@ -1,6 +1,6 @@
-//! The certificates of the node in use: loaded, looked at again, shown to the peers that it dials.
+//! Loads and reloads the node's certificates, and presents them to the peers that it dials.
 //!
-//! What they are is `security`; who is let in by them, `peer_server` and `handshake`.
+//! `security` defines the certificates; `peer_server` and `handshake` decide which peers are accepted.
 //!
 //! Invariant: a change of the files breaks no connection that is open.
 
@@ -21,7 +21,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Identity};
 
-/// Why a node does not start on its certificates. Nothing was made on the disk.
+/// Why the certificates prevent a node from starting. Nothing was created on the disk.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     #[error(transparent)]
@@ -39,7 +39,7 @@ pub enum ConnectError {
     Transport(#[from] tonic::transport::Error),
 }
 
-/// What the configuration says of certificates, read and checked.
+/// Reads and validates the certificates that the configuration names.
 pub fn load(config: &Config) -> Result<Transport, LoadError> {
     let Some(files) = config.transport_files()? else {
         tracing::warn!(
@@ -50,7 +50,7 @@ pub fn load(config: &Config) -> Result<Transport, LoadError> {
     Ok(Transport::load(config.node_id()?, files)?)
 }
 
-/// Looks at the files every few seconds and on SIGHUP, until told to stop.
+/// Checks the files every few seconds and on SIGHUP, until told to stop.
 pub async fn keep_fresh(transport: Arc<Transport>, mut stopping: watch::Receiver<bool>) {
     let mut asked = signal(SignalKind::hangup())
         .inspect_err(|error| tracing::warn!(%error, "SIGHUP is not listened to"))
@@ -67,7 +67,7 @@ pub async fn keep_fresh(transport: Arc<Transport>, mut stopping: watch::Receiver
             looked = looked => if let Err(error) = looked {
                 tracing::error!(%error, "looking at the certificates");
             },
-            // A disk that hangs holds up no stop.
+            // A hanging disk must not delay shutdown.
             _ = stopping.wait_for(|stop| *stop) => return,
         }
     }
@@ -80,17 +80,16 @@ async fn received(signal: &mut Option<Signal>) {
     }
 }
 
-/// A connection to a peer, and whom its certificate names.
+/// A connection to a peer, and the node that its certificate names.
 pub struct Connected {
     pub channel: Channel,
     /// None on an insecure connection.
     pub certificate: Option<NodeId>,
-    /// Cut when that certificate is revoked.
+    /// Fires when that certificate is revoked.
     pub revocation_guard: Option<RevocationGuard>,
 }
 
-/// Connects as this node. With certificates it has to be `expected` who answers, if that is known, also when the channel
-/// connects again.
+/// Connects as this node. With certificates, the peer must be `expected` if that is given, also when the channel reconnects.
 pub async fn connect(
     transport: &Transport,
     endpoint: Endpoint,
@@ -119,7 +118,7 @@ pub async fn connect(
     })
 }
 
-/// `host:port` of a peer as an address of the kind of connection that this node makes.
+/// The URL for a peer's `host:port`, with the scheme of this node's transport.
 pub fn peer_url(transport: &Transport, address: &str) -> String {
     match transport.peers() {
         Some(_) => format!("https://{address}"),

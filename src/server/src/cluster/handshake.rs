@@ -1,4 +1,4 @@
-//! The first words of a connection between two nodes: cluster, name, ring, and the versions of the protocol.
+//! The handshake between two nodes: cluster, name, ring, and the versions of the protocol.
 //!
 //! Sends nothing itself.
 //!
@@ -11,34 +11,34 @@ use rejoin_core::ring::partition::Partitions;
 use rejoin_wire::proto::peer::{Frame, Hello};
 use tonic::Status;
 
-/// Capabilities that a hello may name.
+/// The most capabilities that a handshake may name.
 const CAPABILITIES_MAX: usize = 64;
 
-/// Who this node is towards its peers.
+/// The identity that this node presents to its peers.
 #[derive(Debug, Clone)]
 pub struct PeerIdentity {
     pub cluster: String,
     pub node: NodeId,
     pub partitions: Partitions,
     pub speaks: Speaks,
-    /// Names this process.
+    /// Identifies this process.
     pub process: u64,
-    /// Wall clock of its start if an operator wants it to take the place of another process of its name, else 0.
+    /// Its wall-clock start time if an operator wants it to replace another process with the same node name, else 0.
     pub takes_over_ms: u64,
 }
 
-/// The process at the other end of a stream, as it has said.
+/// The process at the other end of a stream, as its handshake describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerProcess {
     pub node: NodeId,
     pub disk: DiskId,
-    /// 0 if it does not say.
+    /// 0 if the handshake has no process id.
     pub process: u64,
     pub takes_over_ms: u64,
 }
 
 impl PeerIdentity {
-    /// `disk` is what the data folder is called now.
+    /// `disk` is the current id of the data folder.
     pub fn hello(&self, disk: DiskId) -> Frame {
         Frame {
             hello: Some(Hello {
@@ -103,7 +103,7 @@ impl PeerIdentity {
     }
 }
 
-/// A node may only be called what its certificate names.
+/// Checks that a node uses the name in its certificate.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn check_named(peer: &NodeId, certificate: &str) -> Result<(), Status> {
     match peer.as_str() == certificate {
@@ -114,7 +114,7 @@ pub fn check_named(peer: &NodeId, certificate: &str) -> Result<(), Status> {
     }
 }
 
-/// A node of the time before there were several versions names one.
+/// A node that predates version ranges names a single version.
 fn speaks_of(hello: &Hello) -> Speaks {
     match hello.version_max {
         0 => Speaks {

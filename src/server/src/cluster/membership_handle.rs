@@ -1,9 +1,9 @@
-//! What the rest of the node sees of the membership node: what it knows of the cluster, and how it is asked.
+//! The membership handle: gives the rest of the node the cluster state, and sends requests to the membership node.
 //!
-//! The membership node works in a task of its own (`membership_task`); orders go there through a channel, and what is published is
-//! watched.
+//! The membership node runs in its own task (`membership_task`); orders reach it through a channel, and it publishes through
+//! watch channels.
 //!
-//! Invariant: what is published was on this node's disk before.
+//! Invariant: state is published only after it is on this node's disk.
 
 use super::peers::Peers;
 use rejoin_core::bucket::Properties;
@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 /// How long an edit waits for the other nodes to have it.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);
-/// Orders that wait for the membership node; gossip beyond it is lost, and comes again.
+/// The most orders queued for the membership node; further gossip is dropped, and sent again later.
 const ORDERS_MAX: usize = 4 * 1024;
 
 /// Why an edit was refused.
@@ -43,7 +43,7 @@ pub enum MembershipError {
         "{0} was changed by another request meanwhile, and this one changed nothing; look at it with `rejoin bucket describe {0}`, and try again"
     )]
     Overtaken(BucketName),
-    /// The edit was written, and then another one took its place: of this node after it, or of another node beside it.
+    /// The edit was written and then replaced, by a later edit of this node or a concurrent edit of another node.
     #[error(
         "{0} was changed by this request and by another one at the same time, and the other one won or came later; look at what is in force, and try again"
     )]
@@ -69,7 +69,7 @@ pub enum MembershipError {
     /// Nothing was written.
     #[error("the node is going down, and this request changed nothing")]
     Stopped,
-    /// It was on its way to the disk, or is there.
+    /// The edit was being written, or is already on the disk.
     #[error(
         "the node is going down, and this request may have changed what it asked for; look at another node"
     )]
@@ -78,7 +78,7 @@ pub enum MembershipError {
 
 const PLUGIN_IN_USE_FIX: &str = "bind another one in its place, end the shadow, or remove the bucket; what was bound before is forgotten after some more changes of the bucket's plugins";
 
-/// What others see of the membership node.
+/// The interface of the membership node for other components.
 pub struct MembershipHandle {
     peers: Arc<Peers>,
     orders: mpsc::Sender<Order>,
@@ -93,7 +93,7 @@ pub struct MembershipHandle {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Agreement {
     now: usize,
-    /// At any time since the node started.
+    /// The maximum since the node started.
     most: usize,
 }
 
@@ -104,13 +104,13 @@ impl Agreement {
     }
 }
 
-/// Whom the nodes do not reach: by name, who says so, and for how many milliseconds.
+/// Unreachable nodes by name, with the nodes that report each one and for how many milliseconds.
 pub type Suspected = BTreeMap<NodeId, Vec<Suspicion>>;
 
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, MembershipError>>;
 
-/// What a row has to say for an edit of it to be made. The task that writes the row compares, so no other edit of this
-/// node comes between the comparison and the edit.
+/// The precondition for editing a row. The task that writes the row checks it, so no other edit of this node comes between the
+/// check and the edit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Expected {
     Anything,
@@ -124,16 +124,16 @@ pub(crate) enum Expected {
     NoUse,
 }
 
-/// What the membership node is told or asked.
+/// A notification or request for the membership node.
 pub(crate) enum Order {
     Gossip(NodeId, Gossip),
     Seed(NodeId),
     /// A node is connected.
     Met(NodeId),
     Suspects(Vec<Suspicion>),
-    /// A disk that has left the cluster speaks.
+    /// A message came from a disk that has left the cluster.
     Departed(NodeId, DiskId),
-    /// This node holds neither copies nor hints.
+    /// This node holds neither replicas nor hints.
     Empty,
     Edit {
         subject: Subject,
@@ -159,18 +159,18 @@ pub(crate) enum Order {
     },
 }
 
-/// What is heard of a peer.
+/// Which messages are accepted from a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Hearing {
     /// It takes part, or hands over what it holds.
     Known,
-    /// It is heard for joining.
+    /// Only its messages about joining are accepted.
     Stranger,
     /// It has left the cluster for good, and is told so.
     Departed,
 }
 
-/// The other ends of a membership handle.
+/// The membership task's ends of the channels of a membership handle.
 pub(crate) struct TaskChannels {
     pub(crate) orders: mpsc::Receiver<Order>,
     pub(crate) publish: watch::Sender<Arc<Snapshot>>,
@@ -217,8 +217,8 @@ impl MembershipHandle {
         self.current.borrow().clone()
     }
 
-    /// Whether another node has had the same catalog since this one started, or there is no other one. Before, it may
-    /// lack what was created while it was away, or had another disk.
+    /// Whether another node has had the same catalog since this one started, or there is no other node. Until then, this node may
+    /// lack what was created while it was down or had another disk.
     pub fn has_heard(&self) -> bool {
         self.agreeing.borrow().most > 1 || self.snapshot().placement.nodes().len() <= 1
     }
@@ -232,12 +232,12 @@ impl MembershipHandle {
         Arc::clone(&self.snapshot().catalog)
     }
 
-    /// Whom the nodes do not reach, as far as this one has heard.
+    /// The nodes that are reported unreachable, as far as this node knows.
     pub fn suspected(&self) -> Suspected {
         self.suspected.borrow().clone()
     }
 
-    /// Told whenever the catalog changes.
+    /// A receiver that is notified whenever the catalog changes.
     pub fn watch(&self) -> watch::Receiver<Arc<Snapshot>> {
         self.current.clone()
     }
@@ -247,7 +247,7 @@ impl MembershipHandle {
         self.current.borrow().is_heard(node)
     }
 
-    /// What is heard of a node with this disk.
+    /// Which messages are accepted from a node with this disk.
     pub fn hearing(&self, node: &NodeId, disk: DiskId) -> Hearing {
         match (self.has_departed(node, disk), self.knows(node)) {
             (true, _) => Hearing::Departed,
@@ -260,12 +260,12 @@ impl MembershipHandle {
         self.current.borrow().catalog.departed(node, disk).is_some()
     }
 
-    /// A disk that has left the cluster speaks.
+    /// A message came from a disk that has left the cluster.
     pub fn on_departed(&self, node: NodeId, disk: DiskId) {
         self.order(Order::Departed(node, disk));
     }
 
-    /// This node holds neither copies nor hints.
+    /// This node holds neither replicas nor hints.
     pub fn on_empty(&self) {
         self.order(Order::Empty);
     }
@@ -283,7 +283,7 @@ impl MembershipHandle {
         *self.overruled.borrow()
     }
 
-    /// Gossip that arrived. What finds the queue full is lost, and comes again.
+    /// Queues received gossip. If the queue is full it is dropped, and sent again later.
     pub fn hear(&self, from: NodeId, gossip: Gossip) {
         self.order(Order::Gossip(from, gossip));
     }
@@ -298,7 +298,7 @@ impl MembershipHandle {
         self.order(Order::Met(node));
     }
 
-    /// Whom the shards do not reach.
+    /// Reports the peers that the shards cannot reach.
     pub fn suspect(&self, suspects: Vec<Suspicion>) {
         self.order(Order::Suspects(suspects));
     }
@@ -340,10 +340,10 @@ impl MembershipHandle {
         let subject = Subject::Bucket(name.clone());
         let written = self.edit(subject, Fact::Bucket(properties), expected);
         let Fact::Bucket(written) = *written.await? else {
-            return Err(MembershipError::Overtaken(name.clone())); // The row of a bucket says nothing else.
+            return Err(MembershipError::Overtaken(name.clone())); // A bucket's row holds no other kind of fact.
         };
         let nodes = self.spread().await;
-        // Edits of other nodes are compared when the rows meet: the edit of another node may have won.
+        // Edits of different nodes are compared when the rows merge: another node's edit may have won.
         match self.catalog().bucket(name) {
             Some(now) if now.is_set_like(&written) => Ok((now.clone(), nodes)),
             _ => Err(MembershipError::Superseded(format!("bucket {name}"))),
@@ -363,8 +363,8 @@ impl MembershipHandle {
         Ok(self.spread().await)
     }
 
-    /// Makes an uploaded plugin known to all nodes. Two nodes that accept the same bytes say the same of them, but for
-    /// the grade; either one's is good.
+    /// Makes an uploaded plugin known to all nodes. Two nodes that accept the same bytes record the same facts, except for the
+    /// grade; either grade is valid.
     pub async fn add_plugin(
         &self,
         digest: Digest,
@@ -382,7 +382,7 @@ impl MembershipHandle {
         let facts = catalog.plugin(digest);
         let facts = facts.ok_or(MembershipError::NoSuchPlugin(digest))?;
         let fact = Fact::RemovedPlugin(RemovedPlugin {
-            number: 0, // The catalog counts.
+            number: 0, // The catalog assigns the number.
             facts: facts.clone(),
         });
         self.edit(Subject::Plugin(digest), fact, Expected::NoUse)
@@ -422,7 +422,7 @@ impl MembershipHandle {
         .await
     }
 
-    /// What a change of the members would be, and cost.
+    /// Plans a membership change and its cost.
     pub async fn plan(
         &self,
         wish: Wish,
@@ -459,13 +459,13 @@ impl MembershipHandle {
         answered.await.map_err(|_| MembershipError::Unanswered)?
     }
 
-    /// Waits a little for the other nodes to have what this one has.
+    /// Waits briefly for the other nodes to have this node's catalog.
     async fn spread(&self) -> usize {
         let nodes = self.snapshot().placement.nodes().len();
         let total = nodes.min(1 + self.peers.connected().len());
         let mut agreeing = self.agreeing.clone();
         let all = agreeing.wait_for(|agreeing| agreeing.now >= total);
-        // Whoever is not reached by then learns it later.
+        // Nodes that are not reached in time learn it later.
         drop(tokio::time::timeout(SPREAD_TIMEOUT, all).await);
         let agreeing = self.agreeing.borrow().now;
         agreeing.min(nodes)

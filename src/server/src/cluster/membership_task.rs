@@ -1,8 +1,8 @@
-//! The node's membership node at work: one task that owns it, its disk, and its letters to the other membership nodes.
+//! The membership task: owns the membership node, its stored state, and its messages to other membership nodes.
 //!
-//! What the cluster is, and when it changes, the core decides (`core::membership`).
+//! The core decides the cluster's state and when it changes (`core::membership`).
 //!
-//! Invariant: what the shards work by was on this node's disk before.
+//! Invariant: the shards receive cluster state only after it is on this node's disk.
 
 use super::membership_handle::{
     Agreement, Answer, Expected, MembershipError, MembershipHandle, Order, TaskChannels, connected,
@@ -36,10 +36,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 
-/// Where the name of the data folder is stored.
+/// The key that stores the id of the data folder.
 const DISK_KEY: &[u8] = b"m/disk";
 
-/// Of the buckets that need a plugin, so many are named to whoever wants to remove it.
+/// The most buckets named in the error for removing a plugin that is in use.
 const USES_SHOWN_MAX: usize = 8;
 
 /// The membership node, and all that it needs to act.
@@ -50,15 +50,15 @@ pub struct MembershipTask {
     peers: Arc<Peers>,
     shard_router: ShardRouter,
     channels: TaskChannels,
-    /// How far the shards are with their part of a change.
+    /// The progress of the shards on a change.
     progressed: mpsc::Receiver<ShardProgress>,
-    /// Who waits for a proposed change.
+    /// The callers that wait for a proposed change.
     proposers: BTreeMap<ProposalId, Answer<Box<ChangePlan>>>,
-    /// How often there is a line about what is not believed.
+    /// Limits log lines about rejected messages.
     strangers: RateLimit,
 }
 
-/// What the membership node turns to.
+/// The next event for the membership node.
 enum Next {
     Order(Order),
     Progress(ShardProgress),
@@ -66,12 +66,12 @@ enum Next {
     Stop,
 }
 
-/// The catalog that the disk holds, and how; none if there is none, or it cannot be believed.
+/// The stored catalog and its journal; `None` if it is missing or corrupt.
 pub fn stored_catalog(store: &Store) -> anyhow::Result<Option<(CatalogJournal, Catalog)>> {
     match store.get(WHOLE_KEY) {
         Ok(None) => Ok(None),
         Ok(Some(whole)) => {
-            // One that cannot be read is passed over: the other nodes will send it.
+            // An unreadable row is skipped: the other nodes will send it.
             let rows = store.scan(CatalogJournal::range(), usize::MAX);
             let rows = rows.context("reading the metadata")?;
             let read = CatalogJournal::read(whole, rows);
@@ -88,8 +88,8 @@ pub fn stored_catalog(store: &Store) -> anyhow::Result<Option<(CatalogJournal, C
     }
 }
 
-/// What the data folder is called. A new one is given a name, synced before anything else is written; one of an earlier
-/// release has none.
+/// The id of the data folder. A new folder gets an id, synced before anything else is written; a folder of an earlier release has
+/// none.
 pub fn stored_disk(store: &mut Store, has_catalog: bool) -> anyhow::Result<DiskId> {
     let stored = match store.get(DISK_KEY) {
         Err(StorageError::Corrupt(why)) => {
@@ -106,7 +106,7 @@ pub fn stored_disk(store: &mut Store, has_catalog: bool) -> anyhow::Result<DiskI
         return Ok(DiskId::default());
     }
     if matches!(store, Store::Memory(_)) {
-        return Ok(DiskId(1)); // Empty after each start, so nothing is told apart by a name.
+        return Ok(DiskId(1)); // Empty after each start, so no distinct id is needed.
     }
     let disk = DiskId(rand::random::<u64>().max(2));
     let mut batch = Batch::default();
@@ -121,7 +121,7 @@ fn disk_bytes(disk: DiskId) -> Bytes {
 }
 
 impl MembershipTask {
-    /// Takes up the work where the catalog left it.
+    /// Resumes from the state in the catalog.
     pub fn open(
         identity: NodeIdentity,
         catalog: (CatalogJournal, Catalog),
@@ -194,7 +194,7 @@ impl MembershipTask {
         }
     }
 
-    /// A shard tells a stage once; the others learn it with the catalog.
+    /// A shard reports a stage once; the other nodes learn it from the catalog.
     fn on_progress(&mut self, progress: ShardProgress) {
         let now = self.clock.now();
         let (change, partition, stage) = match progress {
@@ -224,7 +224,7 @@ impl MembershipTask {
         self.membership_node.on_moved(now, change, partition, stage);
     }
 
-    /// What an order asks; whoever asked and has gone misses nothing.
+    /// Executes an order; the answer is dropped if the caller no longer waits.
     async fn obey(&mut self, order: Order, effects: &mut Vec<MembershipEffect>) {
         let now = self.clock.now();
         match order {
@@ -278,7 +278,7 @@ impl MembershipTask {
         }
     }
 
-    /// Edits a row that says what the caller expects. The fact as it was written.
+    /// Edits a row if the caller's precondition holds. Returns the fact as it was written.
     fn edit(
         &mut self,
         subject: Subject,
@@ -363,7 +363,7 @@ impl MembershipTask {
         Ok(Box::new(policy))
     }
 
-    /// An answer is given when what it says is on the disk; effects that failed are seen again by `run`.
+    /// Answers only after the change is on the disk; `run` sees failed effects again.
     async fn after_effects<T>(
         &mut self,
         answer: Result<T, MembershipError>,
@@ -396,7 +396,7 @@ impl MembershipTask {
                         tracing::warn!(unlisted, "{what}");
                     }
                 }
-                // What it says is on the disk: effects are carried out in their order.
+                // The decision is already on the disk: effects are carried out in order.
                 MembershipEffect::Decided { id, outcome } => match self.proposers.remove(&id) {
                     Some(answer) => drop(answer.send(outcome.map_err(MembershipError::from))),
                     None => {
@@ -476,7 +476,7 @@ pub(crate) mod tests {
         BucketName::new("carts").expect("a good name")
     }
 
-    /// The only member of a cluster, at work.
+    /// A running membership task of a single-node cluster.
     pub(crate) fn working() -> (MembershipHandle, watch::Sender<bool>) {
         let me = NodeId::new("a").expect("a good name");
         let partitions = Partitions::new(8).expect("a good count");

@@ -1,9 +1,8 @@
-//! How old a message is by the time that somebody acts on it.
+//! The age of a message when a shard processes it.
 //!
-//! Not in the paper. The horizon after which a delete is forgotten rests on a bound of that age: a request that was
-//! said before everybody had the delete must not be served after it is gone. The clocks of two nodes are not compared;
-//! each adds what the message has waited for with it: in the queue of its sender, behind what its receiver was busy
-//! with, and in the inbox of its shard.
+//! Not in the paper. The tombstone horizon depends on a bound on that age: a request sent before all replicas had a tombstone
+//! must not be served after the tombstone is removed. The clocks of two nodes are not compared; each node adds the time that the
+//! message waited there: in the sender's queue, while the receiver was busy, and in the shard's inbox.
 //!
 //! Invariant: a request that has waited for longer than `MESSAGE_LIFE_MS_MAX` is not served, and its sender is told.
 
@@ -12,12 +11,12 @@ use rejoin_core::limits::MESSAGE_LIFE_MS_MAX;
 use rejoin_core::machine::message::Message;
 use std::time::{Duration, Instant};
 
-/// A letter in the queue of a stream.
+/// A peer message in the queue of a stream.
 #[derive(Debug)]
 pub struct Queued<L> {
     pub letter: L,
     since: Instant,
-    /// What it takes of the queue's room, until it is dropped.
+    /// Its share of the queue's bytes, released when it is dropped.
     _weight: Weight,
 }
 
@@ -35,10 +34,10 @@ impl<L> Queued<L> {
     }
 }
 
-/// Reads frames of one stream and says since when what they hold has been under way.
+/// Estimates, for each frame of one stream, since when its messages have been in flight.
 #[derive(Debug)]
 pub struct FrameAge {
-    /// When the frame before this one was done with: what came meanwhile may have waited since it was begun.
+    /// When the previous frame was finished. A frame that arrived meanwhile may have waited since `busy_since`.
     idle_since: Instant,
     busy_since: Instant,
 }
@@ -51,22 +50,22 @@ impl FrameAge {
         }
     }
 
-    /// A frame was read, whose envelopes have waited for so long at their sender.
+    /// Records a frame whose envelopes waited `waited_ms` at their sender; returns since when they have been in flight.
     pub fn read(&mut self, now: Instant, waited_ms: u64) -> Instant {
         let behind = self.idle_since.saturating_duration_since(self.busy_since);
         self.busy_since = now;
         let waited = Duration::from_millis(waited_ms.min(MESSAGE_LIFE_MS_MAX + 1));
-        // A process so young has read nothing that is older.
+        // On underflow, the process is too young to have read anything that old.
         now.checked_sub(behind + waited).unwrap_or(now)
     }
 
-    /// All of the frame is with its shards.
+    /// Records that the whole frame has been delivered to the shards.
     pub fn done(&mut self, now: Instant) {
         self.idle_since = now;
     }
 }
 
-/// What the sender is told if a request has come too late to be served.
+/// The reply for a request that is too old to be served.
 pub fn refused(message: &Message, age: Duration) -> Option<Message> {
     match age > Duration::from_millis(MESSAGE_LIFE_MS_MAX) {
         true => message.undelivered(),

@@ -1,8 +1,8 @@
 //! Keeps one stream to every other node, for as long as this node runs.
 //!
-//! Long-lived and batched: many messages travel in one frame when many wait. Knows nothing of what they say.
+//! Streams are long-lived and batched: queued messages share a frame. Does not interpret the messages.
 //!
-//! Invariant: a peer counts as connected only after both sides have said who they are (`handshake`).
+//! Invariant: a peer counts as connected only after both sides have identified themselves (`handshake`).
 
 use super::certificates::{connect, peer_url};
 use super::handshake::{PeerIdentity, PeerProcess, check_named};
@@ -34,34 +34,34 @@ use tonic::{Code, Request, Status, Streaming};
 
 /// Messages of one frame.
 const BATCH_MAX: usize = 256;
-/// From here on a frame is full.
+/// The size at which a frame is full.
 const BATCH_BYTES: usize = 1024 * 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// A peer that is silent for longer is gone, or so busy that others should be asked.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// From the first packet to the peer's hello.
+/// From the first packet to the peer's handshake.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// How soon a peer that another task has dialled already is looked at again.
+/// The interval between checks of a peer that another task has already dialled.
 const AGAIN_INTERVAL: Duration = Duration::from_secs(1);
-/// How soon a peer is dialled again whose certificate was refused, or that refused ours: somebody has to act first, and
-/// each attempt is a line in its log.
+/// The retry interval after either side refused the other's certificate: an operator has to act first, and each attempt adds a
+/// line to the peer's log.
 const REFUSED_INTERVAL: Duration = Duration::from_secs(5);
-/// How soon a seed is looked at again that need not be dialled.
+/// The interval between checks of a seed that need not be dialled.
 const SEED_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Whom to dial.
+/// The node to dial.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DialTarget {
     /// A node that is known by name.
     Node(NodeId),
-    /// Whoever is there: it says its name (4.8.2).
+    /// Any node at the address; the handshake gives its name (4.8.2).
     Seed,
 }
 
-/// What a dialled connection serves.
+/// The components that a dialled connection uses.
 #[derive(Clone)]
 pub struct PeerContext {
     pub identity: PeerIdentity,
@@ -116,7 +116,7 @@ pub async fn keep_connected(
                 }
                 let is_refused = complaint.about(&target, &address, format!("{error:#}"));
                 if target == DialTarget::Seed {
-                    seen = None; // Somebody else may be there now.
+                    seen = None; // Another node may have the address now.
                 }
                 if is_refused {
                     REFUSED_INTERVAL
@@ -134,8 +134,7 @@ pub async fn keep_connected(
     }
 }
 
-/// Says once why a peer that is there cannot be talked to: an operator has to do something about it. That a peer is not
-/// there is no news.
+/// Logs once why the connection to a running peer fails, because an operator has to fix it. Ignores peers that are down.
 #[derive(Default)]
 struct Complaint {
     last: String,
@@ -149,7 +148,7 @@ impl Complaint {
         }
     }
 
-    /// Whether it is of that kind.
+    /// Returns whether the error needs an operator.
     fn about(&mut self, target: &DialTarget, address: &str, error: String) -> bool {
         let is_refusal = ["certificate", "alert", "corrupt message"]
             .iter()
@@ -175,13 +174,13 @@ fn is_taken(error: &anyhow::Error) -> bool {
 enum Dialled {
     /// It was up for a while.
     Served,
-    /// Somebody that this node is connected to already, or is itself.
+    /// The peer is already connected, or is this node itself.
     NotNeeded,
 }
 
 impl PeerContext {
-    /// Connects, and serves the stream until it breaks. `seen` is who has to be there, or was; `met` is who has to be
-    /// told when it ends.
+    /// Connects, and serves the stream until it breaks. `seen` is the node expected or last seen at the address; `met` receives
+    /// the link to disconnect when the stream ends.
     async fn dial(
         &self,
         address: &str,
@@ -261,8 +260,8 @@ impl PeerContext {
         })
     }
 
-    /// Resolves when the peer has left the cluster for good, or this node has and starts over: the other side has to be told
-    /// who it is now.
+    /// Resolves when the peer has left the cluster for good, or this node has left and has a new disk id, which needs a new
+    /// handshake.
     async fn changed(&self, peer: &PeerProcess, mine: DiskId) -> String {
         let mut published = self.membership.watch();
         let is_over = |snapshot: &Arc<Snapshot>| {
@@ -274,7 +273,7 @@ impl PeerContext {
         "one of the two has left the cluster".to_owned()
     }
 
-    /// The stream is gone: whatever was asked on it is answered with a failure.
+    /// The stream has ended: fails all its pending requests.
     async fn part(&self, met: Option<(NodeId, Arc<PeerLink>)>) {
         if let Some((peer, link)) = met {
             link.disconnect(&peer, &self.shard_router).await;
@@ -317,19 +316,19 @@ impl PeerContext {
     }
 }
 
-/// A stream to a peer that has said who it is.
+/// A stream to a peer that has completed the handshake.
 struct Opened {
     peer: PeerProcess,
-    /// Of this node, as it has said.
+    /// This node's disk id, as sent in the handshake.
     disk: DiskId,
     channel: Channel,
-    /// Takes the queue of what is to be sent.
+    /// Passes the queue of outgoing messages to the stream.
     first: mpsc::Sender<mpsc::Receiver<Queued<OutgoingMessage>>>,
     incoming: Streaming<Frame>,
     revocation_guard: Option<RevocationGuard>,
 }
 
-/// Never, on a connection without certificates.
+/// Never resolves on a connection without certificates.
 async fn is_cut(revocation_guard: &mut Option<RevocationGuard>) {
     match revocation_guard {
         Some(revocation_guard) => revocation_guard.is_cut().await,
@@ -348,7 +347,7 @@ fn endpoint(url: String) -> anyhow::Result<Endpoint> {
         .initial_connection_window_size(PEER_CONNECTION_WINDOW_BYTES))
 }
 
-/// The hello, and once the peer has answered it, whatever is queued.
+/// The handshake frame and then, once the peer has answered it, the queued messages.
 fn outgoing(
     hello: Frame,
     mut queue: mpsc::Receiver<mpsc::Receiver<Queued<OutgoingMessage>>>,
@@ -362,14 +361,14 @@ fn outgoing(
     tokio_stream::once(hello).chain(frames.flatten_stream())
 }
 
-/// Queued letters, as many in one frame as wait.
+/// Batches queued peer messages into frames.
 pub fn frames(
     queue: mpsc::Receiver<Queued<OutgoingMessage>>,
 ) -> impl Stream<Item = Frame> + Send + 'static {
     futures_util::stream::unfold(queue, async |mut queue| {
         let mut frame = Frame::default();
         let first = queue.recv().await?;
-        frame.waited_ms = first.waited_ms(); // Those behind it have waited for less.
+        frame.waited_ms = first.waited_ms(); // Later messages have waited less.
         let mut bytes = enclose(&mut frame, first.letter);
         let mut letters = 1;
         while letters < BATCH_MAX && bytes < BATCH_BYTES {
@@ -381,7 +380,7 @@ pub fn frames(
     })
 }
 
-/// Puts a letter into a frame; says what it weighs.
+/// Adds a peer message to a frame; returns its size.
 fn enclose(frame: &mut Frame, letter: OutgoingMessage) -> usize {
     match letter {
         OutgoingMessage::Message(message) => {
@@ -398,7 +397,7 @@ fn enclose(frame: &mut Frame, letter: OutgoingMessage) -> usize {
     }
 }
 
-/// What a frame holds; an error says what cannot be read of it.
+/// The peer messages of a frame, with an error for each one that cannot be decoded.
 pub fn letters(frame: Frame) -> impl Iterator<Item = Result<OutgoingMessage, String>> {
     let message = |envelope| match decode(envelope) {
         Ok(message) => Ok(OutgoingMessage::Message(message)),

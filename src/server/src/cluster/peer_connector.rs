@@ -1,8 +1,8 @@
-//! Keeps this node connected to everybody who takes part in the cluster, and to its seeds until it does.
+//! Keeps this node connected to all nodes that take part in the cluster, and to its seeds until it takes part itself.
 //!
-//! Follows the published catalog: who joins is dialled, who has left is not dialled again. Dials nothing itself.
+//! Follows the published catalog: joining nodes are dialled, departed nodes are not dialled again. Dials nothing itself.
 //!
-//! A node that is connected keeps its address, whatever is said of it: the process that is there is not left for another.
+//! A connected node keeps its address even if another is advertised: a connected process is not dropped for another one.
 //!
 //! Invariant: one task per address that is dialled; each ends when its node is not wanted any more, or this one ends.
 
@@ -15,10 +15,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How soon addresses are looked at again.
+/// The interval between checks of the addresses.
 const AGAIN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Dials whom it should until told to stop.
+/// Keeps the wanted nodes and seeds dialled until told to stop.
 pub async fn meet_everybody(
     config: Config,
     exchange: PeerContext,
@@ -42,7 +42,7 @@ pub async fn meet_everybody(
                     break;
                 }
             }
-            // A node that was connected at another address than it says may be so no more.
+            // A node that was connected at an address other than its advertised one may have disconnected.
             () = tokio::time::sleep(AGAIN_INTERVAL) => {}
             _ = stopping.wait_for(|stop| *stop) => break,
         }
@@ -52,7 +52,7 @@ pub async fn meet_everybody(
 struct Meeting {
     config: Config,
     exchange: PeerContext,
-    /// By node, where it is dialled, and what ends that.
+    /// For each node, the dialled address and the sender that stops its task.
     dialled: BTreeMap<NodeId, (String, watch::Sender<bool>)>,
     supervisor: Supervisor,
 }
@@ -68,7 +68,7 @@ impl Meeting {
         }
     }
 
-    /// Everybody who takes part or wants to, with the address to dial.
+    /// All nodes that take part or want to join, with the address to dial.
     fn wanted(&self, snapshot: &Snapshot) -> BTreeMap<NodeId, String> {
         let nodes = snapshot.placement.nodes().iter();
         let wanting = snapshot.catalog.nodes();
@@ -80,7 +80,7 @@ impl Meeting {
             .collect()
     }
 
-    /// A route of our own before what the node says of itself, and that before what it was founded with.
+    /// Prefers a configured route, then the node's advertised address, then its founding address.
     fn address(&self, node: &NodeId, snapshot: &Snapshot) -> Option<String> {
         let route = self.config.routes.get(node.as_str()).cloned();
         let said = snapshot.catalog.node(node);

@@ -1,9 +1,9 @@
-//! Lets through what a peer says on a stream, as far as its membership allows.
+//! Filters the messages on a peer's stream by the peer's membership.
 //!
 //! Both directions use it: streams that a peer dialled, and those that this node did. Answers nothing itself.
 //!
-//! Invariant: shards hear members alone; the membership node hears everybody but departed disks, and decides itself whom it
-//! believes; nobody chooses how many lines are written about him.
+//! Invariant: shards receive messages only from members; the membership node receives them from all but departed disks, and
+//! decides itself which to trust; no peer controls how many lines are logged about it.
 
 use super::handshake::PeerProcess;
 use super::membership_handle::{Hearing, MembershipHandle};
@@ -14,11 +14,11 @@ use rejoin_security::access::Access;
 use std::net::SocketAddr;
 use std::time::Instant;
 
-/// What one stream brings.
+/// The filter of one stream.
 pub struct PeerFilter<'a> {
     pub peer: &'a PeerProcess,
     pub link: &'a PeerLink,
-    /// Where it comes from, if it came by itself.
+    /// The remote address, if the peer dialled the stream.
     pub remote: Option<SocketAddr>,
     pub shard_router: &'a ShardRouter,
     pub membership: &'a MembershipHandle,
@@ -26,8 +26,8 @@ pub struct PeerFilter<'a> {
 }
 
 impl PeerFilter<'_> {
-    /// Hands a letter to whom it is for. What is returned is the answer to a request that was turned away: its sender may
-    /// have become a member a moment ago, and this node may not know it yet.
+    /// Delivers a peer message to its recipient. Returns the reply to a refused request: its sender may have just become a
+    /// member, and this node may not know it yet.
     pub async fn take(
         &self,
         letter: Result<OutgoingMessage, String>,

@@ -1,15 +1,15 @@
-//! The other nodes as this one reaches them: who is connected, and what waits to be sent.
+//! The links to the other nodes: connection state and send queues.
 //!
-//! Nodes come with the membership and stay for the life of the process: a late answer may still be on its way.
+//! Links are added from the membership and stay for the life of the process: a late answer may still be in flight.
 //!
 //! A request goes out on the stream that this node dialled, a reply on the stream on which its request
 //! came. Connects nothing itself: `peer_client` and `peer_server` do.
 //!
-//! A name belongs to one process at a time: the first that is there keeps it until its last stream has ended, unless an
+//! A node name belongs to one process at a time: the first to connect keeps it until its last stream has ended, unless an
 //! operator has started another in its place.
 //!
-//! Invariant: a request that is refused here certainly never left the node; one that was taken is answered,
-//! or failed when its stream breaks.
+//! Invariant: a request that is refused here certainly never left the node; an accepted request is answered, or fails when its
+//! stream breaks.
 
 use super::handshake::PeerProcess;
 use super::message_age::Queued;
@@ -33,25 +33,25 @@ use std::time::Instant;
 use tokio::sync::{mpsc, watch};
 use tonic::transport::Channel;
 
-/// Streams of one peer that are held at a time; more is a peer that dials without hanging up.
+/// The most streams held for one peer; more means that the peer dials without closing old streams.
 const STREAMS_MAX: usize = 8;
 
 /// All other nodes.
 pub struct Peers {
     me: NodeId,
-    /// Names this process towards the others.
+    /// Identifies this process to peers.
     process: u64,
     /// Held to look a link up or to add one; never over an await.
     links: RwLock<BTreeMap<NodeId, Arc<PeerLink>>>,
-    /// Bytes that wait for any of them.
+    /// Bytes queued for all peers.
     waiting: Arc<AtomicUsize>,
-    /// Why no stream is served any more, once that is so.
+    /// The reason for closing all streams, once they are closed.
     closed: watch::Sender<Option<String>>,
-    /// Whether the disk of this node takes no new values, for the others to show.
+    /// Whether this node's disk takes no new values; peers display it.
     is_full: AtomicBool,
 }
 
-/// What goes to one other node over its stream.
+/// A peer message, sent to one other node over its stream.
 #[derive(Debug)]
 pub enum OutgoingMessage {
     /// From shard to shard.
@@ -67,7 +67,7 @@ pub enum OutgoingMessage {
 /// One other node.
 #[derive(Default)]
 pub struct PeerLink {
-    /// Guards the streams' queues and what was asked; never held over an await.
+    /// Guards the streams' queues and the pending requests; never held over an await.
     state: Mutex<State>,
     load: Load,
     /// Held while the shards are told that the connection came up or broke: they are told in that order.
@@ -79,9 +79,9 @@ struct Holder {
     process: u64,
     disk: DiskId,
     takes_over_ms: u64,
-    /// Of this process, both those that it dialled and those that this node did.
+    /// The open streams of this process, dialled by either side.
     streams: usize,
-    /// Ends them.
+    /// Ends those streams.
     displaced: watch::Sender<bool>,
 }
 
@@ -105,24 +105,24 @@ pub struct NameTaken {
 
 #[derive(Default)]
 struct State {
-    /// Of the stream that this node dialled; none while it is not connected.
+    /// The queue of the stream that this node dialled; `None` while it is not connected.
     requests: Option<mpsc::Sender<Queued<OutgoingMessage>>>,
     /// For other calls over the same connection.
     channel: Option<Channel>,
-    /// Of the streams that the peer dialled, latest last. There are several for a moment when it dials again.
+    /// The queues of the streams that the peer dialled, latest last. There are briefly several when it reconnects.
     replies: Vec<mpsc::Sender<Queued<OutgoingMessage>>>,
     /// It was dialled since the process started, however that ended.
     was_dialled: bool,
-    /// Of those, the one on which the peer spoke last: one that it opened and does not use gets no reply.
+    /// The queue of the stream that the peer used last: an opened but unused stream gets no reply.
     spoken: Option<mpsc::Sender<Queued<OutgoingMessage>>>,
     /// Requests that were sent and not answered.
     asked: Unanswered<Asked>,
     holder: Option<Holder>,
     /// Its disk takes no new values, as it last said.
     is_full: bool,
-    /// The last process that was refused the name, so that it is told of once.
+    /// The last process that was refused the name, so that it is logged only once.
     refused: Option<u64>,
-    /// How often there is a line about who has the name: whoever has the certificate may come as often as he likes.
+    /// Limits log lines about the name's holder: a process with the certificate can connect at any rate.
     lines: Option<RateLimit>,
 }
 
@@ -147,7 +147,7 @@ impl Peers {
         }
     }
 
-    /// The others are told with the next gossip.
+    /// Sets whether the disk is full; peers learn it with the next gossip.
     pub fn tell_full(&self, is_full: bool) {
         self.is_full.store(is_full, Ordering::Relaxed);
     }
@@ -156,7 +156,7 @@ impl Peers {
         &self.me
     }
 
-    /// Ends all streams, with a reason that the other side is told, so that it turns to others at once.
+    /// Ends all streams and sends the reason, so that peers switch to other nodes at once.
     pub fn close(&self, why: &str) {
         self.closed.send_if_modified(|closed| {
             let is_first = closed.is_none();
@@ -215,7 +215,7 @@ impl Peers {
         Some(Arc::clone(link))
     }
 
-    /// Queues a message. The error is what the sender is to be told: the request certainly did not leave.
+    /// Queues a message. The error is the reply for the sender: the request certainly did not leave.
     pub fn send(&self, to: &NodeId, message: Message) -> Result<(), Option<Box<Message>>> {
         let Some(link) = self.link(to) else {
             return Err(message.undelivered().map(Box::new));
@@ -227,7 +227,7 @@ impl Peers {
         }
     }
 
-    /// Queues gossip, on whichever stream there is. What finds none is lost; the next round brings it.
+    /// Queues gossip on any open stream. Without a stream it is dropped; the next round repeats it.
     pub fn send_gossip(&self, to: &NodeId, gossip: Gossip) {
         if let Some(link) = self.link(to) {
             let is_full = self.is_full.load(Ordering::Relaxed);
@@ -266,7 +266,7 @@ impl PeerLink {
         }
     }
 
-    /// Not remembered: nobody is told of a probe that got nowhere.
+    /// Probes are not tracked as pending: a lost probe is not reported.
     fn send_probe(&self, message: Message) -> Result<(), Option<Box<Message>>> {
         let Some(weight) = self.load.take(message.size_bytes()) else {
             return Err(None);
@@ -279,7 +279,7 @@ impl PeerLink {
         }
     }
 
-    /// For a reply that there is no room for, the peer is told so, and can turn to others.
+    /// Queues a reply. If there is no room for it, the peer is told so, and can ask other nodes.
     pub fn send_reply(&self, message: Message) -> Result<(), Option<Box<Message>>> {
         let weigh = |message: Message| Some((self.load.take(message.size_bytes())?, message));
         let refusal = message.withheld();
@@ -311,7 +311,7 @@ impl PeerLink {
         self.lock().requests.is_some()
     }
 
-    /// Names the process that has the name of the node, if one is there and says so.
+    /// The id of the process that holds the node's name, if one is connected and has sent its id.
     pub fn process(&self) -> Option<u64> {
         let state = self.lock();
         let process = state.holder.as_ref().map(|holder| holder.process);
@@ -333,7 +333,7 @@ impl PeerLink {
         self.lock().was_dialled
     }
 
-    /// An attempt to reach the peer got nowhere. Says whether it was the first.
+    /// Records a failed attempt to reach the peer. Returns whether it was the first.
     pub fn on_not_reached(&self) -> bool {
         !std::mem::replace(&mut self.lock().was_dialled, true)
     }
@@ -342,8 +342,8 @@ impl PeerLink {
         self.lock().channel.clone()
     }
 
-    /// A stream of this process is open: the name is its own as long as one is. `is_departed` says whether a disk has left
-    /// the cluster: its process keeps the name from nobody.
+    /// Claims the node's name for a peer process, for as long as it has an open stream. `is_departed` says whether a disk has
+    /// left the cluster: the process of such a disk yields the name.
     pub fn claim(
         self: &Arc<Self>,
         peer: &PeerProcess,
@@ -391,8 +391,8 @@ impl PeerLink {
         })
     }
 
-    /// The stream that this node dialled is up, and the shards know. Returns what is to be sent on it; none if there is one
-    /// already. `met` is who has to be told when it ends, also if nobody waits for this.
+    /// Registers the stream that this node dialled and notifies the shards. Returns its send queue; `None` if there is a stream
+    /// already. `met` receives the link to disconnect when the stream ends, even if this future is cancelled.
     pub async fn connect(
         self: &Arc<Self>,
         peer: &NodeId,
@@ -425,7 +425,7 @@ impl PeerLink {
         self.lock().asked.remove(message.request_id());
     }
 
-    /// The stream that this node dialled is gone: whatever was asked on it is answered with a failure.
+    /// The stream that this node dialled has ended: fails all its pending requests.
     pub async fn disconnect(&self, peer: &NodeId, shard_router: &ShardRouter) {
         let _told = self.telling.lock().await;
         let asked = {
@@ -440,7 +440,7 @@ impl PeerLink {
         }
     }
 
-    /// The peer dialled a stream. Returns what is to be sent back on it.
+    /// Registers a stream that the peer dialled. Returns its reply queue.
     pub fn accept(
         &self,
     ) -> (
@@ -456,7 +456,7 @@ impl PeerLink {
         (replies, queue)
     }
 
-    /// Something came on a stream that the peer dialled: it is the one that the peer uses.
+    /// Records traffic on a stream that the peer dialled, which marks it as the stream in use.
     pub fn on_spoken(&self, replies: &mpsc::Sender<Queued<OutgoingMessage>>) {
         let mut state = self.lock();
         let is_known = state.spoken.as_ref();
@@ -474,7 +474,7 @@ impl PeerLink {
 }
 
 impl State {
-    /// Whether there may be a line now, and how many were left out before it.
+    /// If a line is allowed now, returns the number of lines suppressed before it.
     fn take_line(&mut self) -> Option<u64> {
         let lines = self
             .lines
@@ -690,7 +690,7 @@ mod tests {
         let (mut met, mut met_again) = (None, None);
         let first = link.connect(&peer, channel.clone(), &shard_router, &mut met);
         assert!(first.await.is_some());
-        // The inbox is full, so whoever tells the shards waits.
+        // The inbox is full, so notifying the shards waits.
         let ending = link.disconnect(&peer, &shard_router);
         let starting = link.connect(&peer, channel, &shard_router, &mut met_again);
         let listening = async {

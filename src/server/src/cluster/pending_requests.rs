@@ -1,19 +1,19 @@
-//! What one peer was asked and has not answered, so that whoever waits for it is told when the connection breaks.
+//! The unanswered requests to one peer, so that their senders can be notified when the connection breaks.
 //!
-//! An answer can be lost on a stream that lives: a queue was full, or a message was not believed. Nobody waits for it for
-//! longer than a request can take, and so long it is remembered.
+//! An answer can also be lost on a live stream: a queue was full, or a message was rejected. No sender waits longer than the
+//! lifetime of a request, so an entry is kept that long.
 //!
-//! Invariant: nothing is remembered for longer than two lives of a request while others follow.
+//! Invariant: while new requests arrive, no entry is kept for longer than two request lifetimes.
 
 use rejoin_core::limits::ASKED_LIFE_MS;
 use rejoin_core::names::RequestId;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-/// Questions by request id, of whatever kind.
+/// Pending requests of any kind, by request id.
 #[derive(Debug)]
 pub struct Unanswered<K> {
-    /// Of this life and of the one before; when it is over, the older ones go.
+    /// The entries of the current period and the previous one; the older entries are dropped when a period ends.
     lives: [HashMap<RequestId, K>; 2],
     since: Instant,
 }
@@ -47,7 +47,7 @@ impl<K> Unanswered<K> {
         self.lives.iter().map(HashMap::len).sum()
     }
 
-    /// All of them, which are forgotten.
+    /// Removes and returns all entries.
     pub fn take(&mut self) -> impl Iterator<Item = (RequestId, K)> + use<K> {
         std::mem::take(&mut self.lives).into_iter().flatten()
     }

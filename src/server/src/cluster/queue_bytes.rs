@@ -1,14 +1,14 @@
 //! Bytes that wait to be sent to a peer, and to all of them.
 //!
-//! Counts. What is in the queues is `peers`'.
+//! Only counts; `peers` owns the queues.
 //!
-//! Invariant: what was counted for a letter is given back once, when the letter has left the queue or is dropped with it.
+//! Invariant: the bytes of a message are released once, when it leaves the queue or is dropped with it.
 
 use rejoin_core::limits::{PEER_LETTER_SMALL_BYTES, PEER_QUEUE_BYTES_MAX, PEER_QUEUES_BYTES_MAX};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
-/// What waits for one peer.
+/// The bytes queued for one peer.
 #[derive(Debug, Clone, Default)]
 pub struct Load {
     here: Arc<AtomicUsize>,
@@ -17,7 +17,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Of another peer of the same node.
+    /// A counter for another peer that shares the node's total.
     pub fn beside(all: &Arc<AtomicUsize>) -> Self {
         Self {
             here: Arc::default(),
@@ -25,8 +25,8 @@ impl Load {
         }
     }
 
-    /// Room for a letter. None: too much waits already; but a queue in which nothing waits takes a letter of any size, and
-    /// small ones, acknowledgements and refusals among them, are bounded by their number.
+    /// Reserves bytes for a message; `None` if too much is queued. An empty queue accepts a message of any size, and small
+    /// messages, such as acknowledgements and refusals, are bounded by their number.
     pub fn take(&self, bytes: usize) -> Option<Weight> {
         let (here, all) = (
             self.here.fetch_add(bytes, SeqCst),
@@ -42,7 +42,7 @@ impl Load {
     }
 }
 
-/// The bytes of one letter, as long as it waits.
+/// The reserved bytes of one queued message.
 #[derive(Debug)]
 pub struct Weight {
     load: Load,

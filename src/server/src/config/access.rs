@@ -1,22 +1,22 @@
-//! The `[access]` table: who may do what, and where it is written down.
+//! The `[access]` table: the access file and the audit log.
 //!
 //! Names files; `security` reads and writes them.
 //!
-//! Invariant: a node that asks nobody who he is listens to its own machine only.
+//! Invariant: a node that does not authenticate callers listens on loopback only.
 
 use super::error::ConfigError;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-/// Which files say who may do what, and what was done.
+/// The paths of the access file and the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AccessConfig {
-    /// Callers, the hashes of their tokens, and their roles. Without it everybody may do everything.
+    /// Callers, the hashes of their tokens, and their roles. Without it every request is allowed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<PathBuf>,
-    /// The audit log; with an access file it lies in the data folder, unless it is said to lie elsewhere.
+    /// The audit log; with an access file, it defaults to a file in the data folder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit_file: Option<PathBuf>,
 }
@@ -34,7 +34,7 @@ impl AccessConfig {
         said.or_else(|| self.file.as_ref().map(|_| data.join("audit.log")))
     }
 
-    /// Beyond this machine everybody has to say who he is.
+    /// Requires authentication unless the client listener is on loopback.
     pub(super) fn check(&self, client: SocketAddr) -> Result<(), ConfigError> {
         match self.file {
             None if !client.ip().is_loopback() => Err(ConfigError::OpenToAll { found: client }),

@@ -1,4 +1,4 @@
-//! What a field of the configuration is when nobody sets it.
+//! The default values of configuration fields.
 //!
 //! Invariant: every default is within the bounds that `check` demands.
 

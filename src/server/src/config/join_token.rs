@@ -1,8 +1,8 @@
-//! The secret that admits nodes, as it lies in its file.
+//! Reads the join token, the secret that admits nodes, from its file.
 //!
-//! Compares it with nothing.
+//! Does not compare tokens.
 //!
-//! Invariant: a token that others than its owner may read is not used.
+//! Invariant: a token file that other users may read is not used.
 
 use bytes::Bytes;
 use rejoin_core::limits::TOKEN_BYTES_MAX;
@@ -13,7 +13,7 @@ use std::path::Path;
 
 /// The fewest bytes that cannot be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
-/// Of the file: a token, and white space around it.
+/// The size limit of the file: a token, and white space around it.
 const FILE_BYTES_MAX: usize = 16 * TOKEN_BYTES_MAX;
 
 /// The token without the white space around it, or why it is not used, and the fix.

@@ -10,7 +10,7 @@ use rejoin_security::transport::TransportFiles;
 use std::net::SocketAddr;
 
 impl Config {
-    /// Where the certificates are; none on a node that goes without.
+    /// The certificate files; `None` on an insecure node.
     pub fn transport_files(&self) -> Result<Option<TransportFiles>, ConfigError> {
         match (&self.tls, self.insecure) {
             (Some(_), true) => Err(ConfigError::TlsAndInsecure),
@@ -34,7 +34,7 @@ impl Config {
                 return Err(ConfigError::Nameless { field, found });
             }
         }
-        // These pages are plain text and ask nobody who he is.
+        // These pages have neither encryption nor authentication.
         let is_near = |found: &SocketAddr| found.ip().is_loopback();
         match self.metrics.filter(|found| !is_near(found)) {
             Some(found) => Err(ConfigError::MetricsNotLoopback { found }),

@@ -1,8 +1,8 @@
 //! The members that found a cluster, as the configuration file lists them.
 //!
-//! Looked at once; later changes are gossiped.
+//! Used once; later changes are gossiped.
 //!
-//! Invariant: what becomes a `Member` has a name that is one.
+//! Invariant: every `Member` built here has a valid name.
 
 use super::defaults;
 use super::error::ConfigError;

@@ -1,4 +1,4 @@
-//! What an operator chooses for one node: flags before environment before file.
+//! The configuration of one node: flags override the environment, which overrides the file.
 //!
 //! Everything else is a constant in `limits`. Starts nothing.
 //!
@@ -57,13 +57,13 @@ pub struct Config {
     /// Listens for other nodes here.
     #[serde(default = "defaults::peer")]
     pub peer: SocketAddr,
-    /// Listens for `GET /metrics` and `GET /healthz` here; nowhere if it does not say.
+    /// Listens for `GET /metrics` and `GET /healthz` here; disabled if unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
-    /// Where clients find this node; where it listens, if it does not say.
+    /// The address advertised to clients; defaults to the listening address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advertise_client: Option<String>,
-    /// Where other nodes find this node; where it listens, if it does not say.
+    /// The address advertised to other nodes; defaults to the listening address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advertise_peer: Option<String>,
     /// The members that found a new cluster, this node included, the same list on each of them. It is looked at
@@ -76,16 +76,16 @@ pub struct Config {
     /// File with the secret that admits nodes to the cluster; readable by its owner alone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_token_file: Option<PathBuf>,
-    /// Who may do what, and where it is written down.
+    /// The paths of the access file and the audit log.
     #[serde(default)]
     pub access: AccessConfig,
     /// Capacity relative to other nodes, when this node joins.
     #[serde(default = "defaults::one")]
     pub weight: u16,
-    /// Where this node may fail together with others, when it joins.
+    /// The failure domain of this node, used when it joins.
     #[serde(default)]
     pub zone: String,
-    /// By name, nodes that this one dials elsewhere than they advertise.
+    /// Addresses to dial instead of the advertised ones, by node name.
     #[serde(default)]
     pub routes: BTreeMap<String, String>,
     /// Equal partitions of the ring; the same on every node, for ever.
@@ -103,10 +103,10 @@ pub struct Config {
     /// Bytes of database pages kept in memory.
     #[serde(default = "defaults::cache_bytes")]
     pub cache_bytes: u64,
-    /// Go on with an empty database, and the old one set aside, when it cannot be opened.
+    /// If the database cannot be opened, set it aside and continue with an empty one.
     #[serde(default = "defaults::yes")]
     pub quarantine: bool,
-    /// Milliseconds between two comparisons of all copies with other nodes; 0: only on command.
+    /// Milliseconds between two comparisons of all replicas with other nodes; 0: only on command.
     #[serde(default = "defaults::anti_entropy_interval")]
     pub anti_entropy_interval_ms: u64,
     /// Background work backs off when one in a hundred requests takes longer.
@@ -118,7 +118,7 @@ pub struct Config {
     /// Milliseconds between two probes of a peer that is down.
     #[serde(default = "defaults::probe")]
     pub probe_ms: u64,
-    /// How long a replica may be silent before another node stands in for it.
+    /// How long a replica may be silent before a fallback is used.
     #[serde(default = "defaults::stand_in_after")]
     pub stand_in_after_ms: u64,
     /// Milliseconds before a hint that was not taken is offered again; doubled with each failure.
@@ -130,25 +130,25 @@ pub struct Config {
     /// Bytes of all hints of one shard.
     #[serde(default = "defaults::hint_bytes_max")]
     pub hint_bytes_max: usize,
-    /// Milliseconds that a sync of the disk may take, while this process runs, before the node gives its disk up.
+    /// Milliseconds of this process's running time that a sync may take before the node treats its disk as failed.
     #[serde(default = "defaults::sync_timeout")]
     pub sync_timeout_ms: u64,
-    /// For tests: the wall clock of this node is wrong by so many milliseconds.
+    /// For tests: the offset of this node's wall clock, in milliseconds.
     #[serde(default)]
     pub clock_offset_ms: i64,
     /// For tests: speak no later version of the protocol between nodes, as a node of an earlier release.
     #[serde(default = "defaults::protocol")]
     pub protocol_max: u32,
-    /// Milliseconds between two walks in search of tombstones that can go; 0: only on command.
+    /// Milliseconds between two runs of tombstone garbage collection; 0: only on command.
     #[serde(default = "defaults::reap_interval")]
     pub reap_interval_ms: u64,
-    /// Milliseconds for which every node has to know of nothing but the tombstone before it goes.
+    /// Milliseconds for which every node must know only the tombstone of a key before it is removed.
     #[serde(default = "defaults::tombstone_horizon")]
     pub tombstone_horizon_ms: u64,
     /// Milliseconds for which a key in conflict has to be left alone before it is merged in the background; 0: never.
     #[serde(default = "defaults::converge_quiet")]
     pub converge_quiet_ms: u64,
-    /// Take the place of another process of this name that runs, as an operator who knows it to be the wrong one.
+    /// Replace a running process with the same node name, which the operator knows to be the wrong one.
     #[serde(default)]
     pub take_over: bool,
     /// Go without certificates: plain text, on loopback only.
@@ -159,7 +159,7 @@ pub struct Config {
     pub tls: Option<TlsConfig>,
 }
 
-/// The fields that `REJOIN_...` variables may set: all but lists, and seeds apart.
+/// The fields that `REJOIN_...` variables may set: all but lists; seeds are handled separately.
 const FROM_ENVIRONMENT: &[&str] = &[
     "cluster",
     "node",
@@ -208,8 +208,8 @@ const FROM_ENVIRONMENT: &[&str] = &[
 impl Config {
     /// Reads a file, then the environment (`REJOIN_NODE`, `REJOIN_DATA`, ...), then the given overrides.
     ///
-    /// Of the environment only the names of fields are looked at: `REJOIN_CONFIG` and `REJOIN_SERVER` are
-    /// not about the node, and an unknown field would be refused.
+    /// Only variables that name a field are read: `REJOIN_CONFIG` and `REJOIN_SERVER` are not about the node, and an unknown
+    /// field would be refused.
     pub fn load(file: &Path, overrides: Vec<(&str, config::Value)>) -> Result<Self, ConfigError> {
         let mut builder = config::Config::builder()
             .add_source(config::File::from(file).format(config::FileFormat::Toml));
@@ -367,7 +367,7 @@ impl Config {
         or_cores(self.shards).min(64)
     }
 
-    /// What a shard with this share is told.
+    /// The settings of a shard with this share.
     pub fn settings(&self, share: ShardShare) -> RepairSettings {
         RepairSettings {
             share,

@@ -1,4 +1,4 @@
-//! The configuration of a node about which nothing else is said.
+//! The default configuration of an insecure node.
 //!
 //! Invariant: it differs from an empty file only in being insecure.
 
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 impl Config {
-    /// Of an insecure node about which nothing else is chosen. It names no other node yet: `check` refuses it.
+    /// An insecure node with default settings. It names no other node yet, so `check` refuses it.
     pub fn plain(node: String, data: PathBuf) -> Self {
         Self {
             cluster: defaults::cluster(),

@@ -1,8 +1,8 @@
 //! Which engine keeps a node's records.
 //!
-//! Knows none of them.
+//! Depends on no engine.
 //!
-//! Invariant: a name that is not one of them is refused with the list.
+//! Invariant: an unknown engine name is refused with the list of valid names.
 
 use serde::{Deserialize, Serialize};
 

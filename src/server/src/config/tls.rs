@@ -2,7 +2,7 @@
 //!
 //! Reads no certificate.
 //!
-//! Invariant: half a table is refused; clients and nodes are both secured or neither is.
+//! Invariant: an incomplete table is refused; clients and nodes are both secured or neither is.
 
 use super::error::ConfigError;
 use rejoin_security::tls::Pair;
@@ -15,24 +15,24 @@ use std::path::PathBuf;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsConfig {
-    /// What this node shows to clients, with its chain.
+    /// The certificate that this node presents to clients, with its chain.
     pub certificate: Option<PathBuf>,
     pub key: Option<PathBuf>,
-    /// Who signs certificates of clients; without it a client shows none.
+    /// The authorities for client certificates; without it a client presents none.
     pub client_ca: Option<PathBuf>,
-    /// Which of these certificates are revoked.
+    /// The revocation lists for client certificates.
     pub client_crl: Option<PathBuf>,
-    /// What this node shows to other nodes; it names this node.
+    /// The certificate that this node presents to other nodes; it names this node.
     pub peer_certificate: Option<PathBuf>,
     pub peer_key: Option<PathBuf>,
-    /// Who signs certificates of nodes.
+    /// The authorities for node certificates.
     pub peer_ca: Option<PathBuf>,
-    /// Which of these certificates are revoked.
+    /// The revocation lists for node certificates.
     pub peer_crl: Option<PathBuf>,
 }
 
 impl TlsConfig {
-    /// All of them, or which one is missing.
+    /// All files, or an error that names the missing one.
     pub fn files(&self) -> Result<TransportFiles, ConfigError> {
         let given = |field: &'static str, file: &Option<PathBuf>| {
             file.clone().ok_or(ConfigError::HalfTls { field })

@@ -1,13 +1,12 @@
 //! The slots of a listener's connections, and which connection loses its slot to the next.
 //!
-//! A connection is new until its other end has shown who it is: a client by a certificate or by a request that was let in, a
-//! node by the hello of a member. New connections have few slots, and of those the one that was used longest ago goes when
-//! another comes. So whoever only connects takes nothing from those who are known, nor from the disk: both have file
-//! descriptors of their own.
+//! A connection is new until its other end has authenticated: a client by a certificate or an accepted request, a node by the
+//! handshake of a member. New connections have few slots, and the least recently used one is closed when another arrives. So
+//! unauthenticated connections take no file descriptors from known connections or from storage: both have their own.
 //!
-//! Opens and closes nothing: whoever holds a connection asks whether it has to end.
+//! Opens and closes nothing: the owner of a connection polls whether it has to end.
 //!
-//! Invariant: no more connections than there are slots are open, and a known one ends for a new one only while it is idle.
+//! Invariant: open connections never outnumber the slots, and a known connection ends for a new one only while it is idle.
 
 use futures_util::task::AtomicWaker;
 use rejoin_core::limits::transport::{
@@ -22,15 +21,15 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
-/// How long a connection that has to end is waited for; it ends as soon as its task runs.
+/// How long to wait for an evicted connection; it ends as soon as its task runs.
 const ENDING: Duration = Duration::from_secs(1);
 
-/// How many connections a listener has.
+/// The connection limits of a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SlotBounds {
-    /// Of those that are known.
+    /// Slots for known connections.
     pub known: usize,
-    /// Of those that are new. The known ones leave them that many, unless all are busy.
+    /// Slots for new connections. Known connections leave that many free, unless all are busy.
     pub new: usize,
 }
 
@@ -64,7 +63,7 @@ pub struct TooFewDescriptors {
 }
 
 impl ListenerSlots {
-    /// Shares out what is left of so many file descriptors when the node has its own.
+    /// Divides among the listeners the file descriptors that the node does not need itself.
     pub fn within(descriptors: usize) -> Result<Self, TooFewDescriptors> {
         if descriptors < DESCRIPTORS_MIN {
             return Err(TooFewDescriptors { found: descriptors });
@@ -98,7 +97,7 @@ impl ListenerSlots {
 pub struct ConnectionSlots {
     bounds: SlotBounds,
     started: Instant,
-    /// Held to look or to change; never over an await.
+    /// Held to read or to update; never over an await.
     open: Mutex<Open>,
     /// Tells the accept loop that a connection has ended.
     freed: Notify,
@@ -108,7 +107,7 @@ pub struct ConnectionSlots {
 struct Open {
     next: u64,
     connections: BTreeMap<u64, Arc<ConnectionUse>>,
-    /// It was told to end, and has not yet.
+    /// The connection that was told to end and has not ended yet.
     ending: Option<u64>,
 }
 
@@ -168,7 +167,7 @@ impl ConnectionSlots {
 }
 
 impl Open {
-    /// Ends that of some connections which was used longest ago, unless it is known and busy.
+    /// Ends the least recently used matching connection, skipping those that are known and busy.
     fn longest_idle(&self, is_one: impl Fn(&ConnectionUse) -> bool) -> Option<u64> {
         let connections = self.connections.iter();
         let idle = connections.filter(|(_, connection)| {
@@ -191,7 +190,7 @@ pub struct ConnectionSlot {
 }
 
 impl ConnectionSlot {
-    /// What is done on the connection.
+    /// The activity of the connection.
     pub fn connection(&self) -> &Arc<ConnectionUse> {
         &self.connection
     }
@@ -201,7 +200,7 @@ impl ConnectionSlot {
         let connection = &self.connection;
         if !connection.has_to_end.load(SeqCst) {
             connection.waker.register(cx.waker());
-            // Asked again: what came before the waker stood there woke nobody.
+            // Check again: a signal before the waker was registered woke no task.
             if !connection.has_to_end.load(SeqCst) {
                 return Poll::Pending;
             }
@@ -225,12 +224,12 @@ impl Drop for ConnectionSlot {
     }
 }
 
-/// What is done on one connection.
+/// The activity of one connection.
 #[derive(Debug)]
 pub struct ConnectionUse {
     started: Instant,
     is_known: AtomicBool,
-    /// Requests whose answers are not whole.
+    /// Requests whose responses are not complete.
     requests: AtomicUsize,
     /// When it was opened, or a request last began or ended.
     used_ms: AtomicU64,
@@ -262,7 +261,7 @@ impl ConnectionUse {
         self.is_known.load(SeqCst)
     }
 
-    /// Its other end has shown who it is.
+    /// Records that the other end has authenticated.
     pub fn note_known(&self) {
         if !self.is_known() {
             self.is_known.store(true, SeqCst);
@@ -277,7 +276,7 @@ impl ConnectionUse {
     }
 }
 
-/// A request whose answer is not whole.
+/// A request whose response is not complete.
 #[derive(Debug)]
 pub struct OpenRequest(Arc<ConnectionUse>);
 

@@ -1,8 +1,8 @@
-//! Keeps the access file in force that is on the disk: looks every few seconds, and at once at a SIGHUP.
+//! Reloads the access file every few seconds, and at once on SIGHUP.
 //!
 //! Decides nothing; `security::access` does.
 //!
-//! Invariant: the disk is waited for away from the asynchronous workers.
+//! Invariant: disk reads never block the asynchronous workers.
 
 use rejoin_core::limits::access::ACCESS_LOOK_MS;
 use rejoin_security::access::{Access, Look};
@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-/// Runs until the node stops; then the audit log is told, and with it is on the disk whatever waited to be written.
+/// Runs until the node stops; then records the stop in the audit log, which also syncs all queued lines.
 pub(super) async fn keep_reading(access: Arc<Access>, mut stop: watch::Receiver<bool>) {
     if access.is_guarded() {
         tokio::select! {
@@ -21,7 +21,7 @@ pub(super) async fn keep_reading(access: Arc<Access>, mut stop: watch::Receiver<
             _ = stop.wait_for(|stop| *stop) => {}
         }
     } else {
-        // The sender outlives the tasks; without it, it is time to stop as well.
+        // A dropped sender also means stop.
         drop(stop.wait_for(|stop| *stop).await);
     }
     if let Some(audit) = &access.audit

@@ -1,7 +1,7 @@
-//! What a backup takes from this node, and how a restore is passed to its shards.
+//! Reads this node's records for a backup, and passes restored records to its shards.
 //!
-//! Pages are read from the store beside the shards, so no request waits for them; a record is read as a whole, whatever
-//! is written meanwhile. Knows no file of a backup: `cli` does.
+//! Pages are read directly from the store, not through the shards, so no request waits for them; each record is read atomically,
+//! despite concurrent writes. `cli` handles the backup files.
 //!
 //! Invariant: reading changes nothing, and a record is restored by a shard like any other write.
 
@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 impl Node {
-    /// The copies of a partition from a place on.
+    /// A page of a partition's backup records, from a given position.
     pub async fn saved_copies(
         &self,
         partition: PartitionId,
@@ -27,13 +27,13 @@ impl Node {
         apart(move || copies_page(&store, partition, from)).await
     }
 
-    /// What this node keeps for others, from a place on.
+    /// A page of this node's hints, from a given position.
     pub async fn saved_hints(&self, from: Option<Bytes>) -> Result<BackupPage, StorageError> {
         let store = self.store.clone();
         apart(move || hints_page(&store, from)).await
     }
 
-    /// Brings a record of a backup back to all its owners.
+    /// Restores a backup record to all its owners.
     pub async fn restore(&self, saved: BackupRecord, timeout_ms: u64) -> RestoreOutcome {
         let key = saved.key.clone();
         let (reply, outcome) = oneshot::channel();
@@ -44,7 +44,7 @@ impl Node {
             reply,
         };
         let stopping = || RestoreError::Stopping { key: key.clone() };
-        // It waits for its turn: whoever restores is in no hurry.
+        // Wait for space in the inbox: a restore is not urgent.
         inbox.send(input).await.map_err(|_| stopping())?;
         let limit = Duration::from_millis(timeout_ms) + GRACE;
         match tokio::time::timeout(limit, outcome).await {

@@ -1,6 +1,6 @@
-//! Whether a bucket may use a resolver as an operator wants it.
+//! Checks whether a bucket may use a resolver with the settings that an operator asks for.
 //!
-//! Invariant: a resolver is tried with the params, the fuel and the validator of the bucket, and on what stands in it.
+//! Invariant: a resolver is checked with the bucket's params, fuel and validator, and on the bucket's stored values.
 
 use super::server::Node;
 use crate::plugins::conflicts::live_siblings;
@@ -16,7 +16,7 @@ use rejoin_sandbox::workers::{Lane, WorkersStatus};
 use std::sync::Arc;
 
 impl Node {
-    /// What asks a resolver that is tried of all that stands in its bucket.
+    /// The replayer that runs a shadow resolver on the recorded conflicts of its bucket.
     pub fn replayer(&self) -> Replayer {
         Replayer {
             me: self.id().clone(),
@@ -27,7 +27,7 @@ impl Node {
         }
     }
 
-    /// What was measured of guests, of the buckets that there are and the plugins that they need: others leave no row.
+    /// Guest measurements for existing buckets and the plugins that they need; other rows are dropped.
     pub fn measured_guests(&self) -> Vec<Measured> {
         let catalog = self.membership.catalog();
         let is_there = |lane: &Lane| {
@@ -38,7 +38,7 @@ impl Node {
         self.guests.measured(is_there)
     }
 
-    /// How the guest threads are, with the breakers of the buckets that there are.
+    /// The status of the guest threads, with the breakers of existing buckets.
     pub fn guests_status(&self) -> WorkersStatus {
         let catalog = self.membership.catalog();
         let mut status = self.guests.status();
@@ -67,7 +67,7 @@ impl Node {
             validator: properties.validator.clone(),
             value_bytes_max: properties.value_bytes_max,
         };
-        // A bucket that is not there yet has no siblings, whatever a removed one of its name had.
+        // A bucket that does not exist yet has no siblings, even if a removed bucket of the same name had some.
         let (store, bucket) = (self.store.clone(), catalog.bucket_id(bucket));
         let partitions = self.snapshot().placement.partitions();
         let wall_ms = self.clock.now().wall_ms;

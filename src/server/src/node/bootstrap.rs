@@ -1,8 +1,8 @@
-//! What a node is started on: its store, its plugins, and what it knows of its cluster.
+//! Bootstrap: opens the store, the plugins and the cluster state that a node starts with.
 //!
 //! Starts nothing but the threads of guests and of the audit log.
 //!
-//! Invariant: a catalog on the disk is believed before what the configuration says of the members.
+//! Invariant: a catalog on the disk takes precedence over the members in the configuration.
 
 use crate::cluster::certificates;
 use crate::cluster::membership_task::{stored_catalog, stored_disk};
@@ -27,17 +27,17 @@ use rejoin_security::transport::Transport;
 use rejoin_system::supervisor::Supervisor;
 use std::sync::Arc;
 
-/// Questions that wait for one guest thread.
+/// The most calls queued per guest thread.
 const GUEST_QUEUE_PER_THREAD: usize = 64;
 
-/// Where others find this node.
+/// The advertised addresses of this node.
 #[derive(Debug, Clone)]
 pub struct Addresses {
     pub client: String,
     pub peer: String,
 }
 
-/// What is started together with a node.
+/// The components that a node starts with.
 pub(super) struct Bootstrap {
     pub(super) identity: NodeIdentity,
     pub(super) catalog: (CatalogJournal, Catalog),
@@ -106,7 +106,7 @@ impl Bootstrap {
     }
 }
 
-/// What a member of a new cluster starts from: the same on all of them. Nothing, for one that joins.
+/// The initial catalog of a new cluster, the same on all founding members. Empty for a node that joins.
 fn founding_catalog(config: &Config) -> anyhow::Result<Catalog> {
     let mut catalog = Catalog::default();
     if let Some(members) = config.founders()? {

@@ -1,8 +1,8 @@
-//! Looks at the disk of the node: whether it still syncs, whether its engine goes on, how much room it has.
+//! Monitors the node's disk: whether syncs complete, whether the engine works, and how much space is left.
 //!
-//! Repairs nothing, and decides nothing about requests: the shards are told how much room there is.
+//! Repairs nothing, and decides nothing about requests: it reports the disk space to the shards.
 //!
-//! Invariant: a disk that cannot be synced ends the node; a full one only stops what would write on it.
+//! Invariant: a disk that cannot be synced ends the node; a full disk only stops writes.
 
 use super::server::Node;
 use crate::runtime::failure::NodeFailure;
@@ -18,22 +18,22 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// How long a look at the disk is waited for, away from the asynchronous threads, before the rest is looked at again.
+/// How long to wait for a disk check, which runs on a blocking thread, before the other checks are repeated.
 const LOOK_TIMEOUT_MS: u64 = 1_000;
-/// The longest between two looks at a disk that answers as late as it may.
+/// The longest interval between two checks, when the disk answers as late as allowed.
 const LOOKED_EVERY: Duration = Duration::from_millis(DISK_LOOK_MS + LOOK_TIMEOUT_MS);
-/// How long there has to be more room before it is believed.
+/// How long an increase of free space must last before it counts.
 const ROOMIER_FOR: Duration = Duration::from_millis(DISK_LOOK_MS);
 
-/// Finds the sync that does not end: the engine's own thread has died, or the disk has. Time in which the process stood still is
-/// none that the disk took.
+/// Detects a sync that hangs because the engine's thread or the disk has died. Time in which the process was suspended does not
+/// count.
 #[derive(Debug, Default)]
 struct SyncWatch {
     seen: Option<(u64, RunningTime)>,
 }
 
 impl SyncWatch {
-    /// How long the sync that is under way has been seen, when it is looked at so often.
+    /// How long the current sync has been running, given a check every `look_every`.
     fn look(&mut self, under_way: Option<u64>, now: Instant, look_every: Duration) -> Duration {
         let known = self
             .seen
@@ -77,7 +77,7 @@ impl Node {
                     (store.check(), store.watermark(&data))
                 })
             });
-            // A disk that hangs answers none of this; then a sync that does not end is noticed above.
+            // A hanging disk does not answer; the check above then detects the hanging sync.
             let Ok(looked) =
                 tokio::time::timeout(Duration::from_millis(LOOK_TIMEOUT_MS), looked).await
             else {
@@ -88,7 +88,7 @@ impl Node {
                 Ok(looked) => looked,
                 Err(error) => (Err(StorageError::Failed(error.to_string())), None),
             };
-            // Whoever only buffers asks for no sync that could fail.
+            // Buffered writes request no sync that could reveal the failure.
             if let Err(error) = checked {
                 NodeFailure::of(error).tell(&failing);
             }
@@ -99,7 +99,7 @@ impl Node {
         }
     }
 
-    /// A disk that is nearly full is full soon.
+    /// A nearly full disk is checked more often, because it may be full soon.
     fn look_interval(&self) -> Duration {
         Duration::from_millis(match *self.watermark.borrow() {
             Watermark::Ok => DISK_LOOK_MS,
@@ -107,7 +107,7 @@ impl Node {
         })
     }
 
-    /// Less room counts at once; more only when it has stayed, or a disk at a mark would cross it at every look.
+    /// Less space counts at once; more space only when it lasts, or a disk near a watermark would cross it at every check.
     async fn note_watermark(
         &self,
         found: Watermark,
@@ -116,7 +116,7 @@ impl Node {
     ) {
         let before = *self.watermark.borrow();
         if found >= Watermark::Full && before < Watermark::Critical {
-            committing.sync_soon(); // What an engine holds back has to be written while there is room for it.
+            committing.sync_soon(); // Buffered data has to be written while there is space for it.
         }
         if found >= before {
             *roomier_since = None;
@@ -137,7 +137,7 @@ impl Node {
         }
     }
 
-    /// Whether clients' values are left to others; deletes and repairs are still taken, up to a point.
+    /// Whether clients' values are left to other nodes; deletes and repairs are still accepted, up to a limit.
     pub fn is_disk_full(&self) -> bool {
         *self.watermark.borrow() >= Watermark::Full
     }

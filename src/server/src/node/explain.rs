@@ -1,8 +1,8 @@
-//! All that another node has of one key, asked over the peer listener.
+//! Fetches all of another node's data for one key, through its peer listener.
 //!
 //! Changes nothing there.
 //!
-//! Invariant: what another node says is decoded within the bounds of any object before it is shown.
+//! Invariant: another node's response is decoded within the usual object limits before it is shown.
 
 use super::server::Node;
 use crate::cluster::peer_client::client;
@@ -24,7 +24,7 @@ impl Node {
         }
     }
 
-    /// What another node has of a key, or why that is not known.
+    /// Another node's data for a key, or why it could not be fetched.
     pub async fn inspect_at(&self, node: &NodeId, key: &Key) -> Result<Inspected, String> {
         let link = self.peers.link(node);
         let Some(channel) = link.and_then(|link| link.channel()) else {

@@ -1,6 +1,6 @@
 //! Asks a shard for a range of keys.
 //!
-//! Invariant: whoever asks is answered, or told that the time is over.
+//! Invariant: the caller gets an answer or a timeout.
 
 use super::server::{GRACE, Node};
 use crate::runtime::inbox::{INBOX_MAX, Input, ListOutcome};

@@ -2,8 +2,8 @@
 //!
 //! On a listener of its own, apart from clients.
 //!
-//! Invariant: a stream is served only after its peer has named this cluster and the size of its ring, and every other call
-//! only if the certificate names a node that takes part. What is heard on a stream, `peer_filter` decides.
+//! Invariant: a stream is served only after its peer has named this cluster and the size of its ring, and every other call only
+//! if the certificate names a node that takes part. `peer_filter` decides which messages of a stream are accepted.
 
 use crate::cluster::handshake::{PeerIdentity, PeerProcess, check_named};
 use crate::cluster::membership_handle::{Hearing, MembershipHandle};
@@ -98,7 +98,7 @@ impl Peer for PeerService {
         let access = Arc::clone(&self.access);
         let closed = self.peers.closed();
         let name = format!("a stream of {}", peer.node);
-        // Waited for by nobody: it ends with the stream, which ends with the connection or the node.
+        // Not awaited: the job ends with the stream, which ends with the connection or the node.
         drop(self.supervisor.job(name, async move {
             let reception = PeerFilter {
                 peer: &peer,
@@ -276,7 +276,7 @@ impl Peer for PeerService {
 }
 
 impl PeerService {
-    /// The name, for as long as the stream lasts. A process that has left the cluster keeps it from nobody.
+    /// Claims the peer's name while the stream lasts. A process that has left the cluster does not block the name.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     fn claim(&self, link: &Arc<PeerLink>, peer: &PeerProcess) -> Result<Option<NameClaim>, Status> {
         let membership = &self.membership;
@@ -290,8 +290,8 @@ impl PeerService {
         }
     }
 
-    /// A node with a certificate and no place in the cluster reads and changes nothing. Without certificates nobody can
-    /// be told apart.
+    /// A node that has a certificate but does not take part in the cluster may neither read nor write. Without certificates,
+    /// callers cannot be distinguished.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     fn check_known<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let connection = connection(request);
@@ -308,13 +308,13 @@ impl PeerService {
     }
 }
 
-/// Of the connection on which a request came.
+/// Information about the connection of a request.
 fn connection<T>(request: &Request<T>) -> ConnectionInfo {
     let connection = request.extensions().get::<ConnectionInfo>();
     connection.cloned().unwrap_or_default()
 }
 
-/// What this node found, for another one to add up.
+/// Encodes this node's shadow report for the node that sums the reports.
 pub fn encode_report(report: ShadowReport) -> proto::ShadowReportResponse {
     let differences = report.differences.into_iter();
     proto::ShadowReportResponse {
@@ -341,7 +341,7 @@ pub fn encode_report(report: ShadowReport) -> proto::ShadowReportResponse {
     }
 }
 
-/// What this node replayed, for another one to add up.
+/// Encodes this node's replay report for the node that sums the reports.
 pub fn encode_replayed(replayed: ReplayReport) -> proto::ShadowReportResponse {
     proto::ShadowReportResponse {
         is_replay: true,
@@ -350,7 +350,7 @@ pub fn encode_replayed(replayed: ReplayReport) -> proto::ShadowReportResponse {
     }
 }
 
-/// Takes what comes on a stream that a peer dialled, until it ends.
+/// Receives the messages of a stream that a peer dialled, until it ends.
 async fn receive(
     mut incoming: Streaming<proto::Frame>,
     replies: &mpsc::Sender<Queued<OutgoingMessage>>,
@@ -362,7 +362,7 @@ async fn receive(
         reception.link.on_spoken(replies);
         for letter in letters(frame) {
             if let Some(refusal) = reception.take(letter, since).await {
-                // Whoever does not read what he is told misses it.
+                // A peer that does not read its replies misses this one.
                 drop(reception.link.send_reply(refusal));
             }
         }

@@ -1,11 +1,10 @@
-//! Whether a node can serve clients, for those who send them here.
+//! Whether a node can serve clients, for load balancers and health checks.
 //!
 //! Says nothing of other nodes: a member that is alone still serves what it can.
 //!
-//! Invariant: a node is ready when it has tried to reach every other one since it started, not before: those who stand in
-//! for a node that was not asked know nothing. It has also heard from one of them which buckets there are, if one can be
-//! reached. A node that takes no part in a cluster takes no value: before it has joined, and once it has left, it reaches
-//! nobody's keys.
+//! Invariant: a node is ready only after it has tried to reach every other node since it started: the fallbacks for a node that
+//! was not tried have none of its data. It has also learned the buckets from another node, if one is reachable. A node that takes
+//! no part in a cluster accepts no value: before it has joined and after it has left, it cannot reach other replicas.
 
 use super::server::Node;
 use rejoin_core::limits::FIRST_CONTACT_MS;
@@ -14,7 +13,7 @@ use rejoin_core::names::NodeId;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Between two looks at who was dialled, while a node starts.
+/// The interval between checks of which peers were dialled, while a node starts.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What clients can expect of a node.
@@ -23,13 +22,13 @@ pub enum Readiness {
     Serving,
     /// It has not found its cluster yet, or takes no part in it.
     NoCluster,
-    /// It has not tried to reach every other node yet, so it does not know who could answer.
+    /// It has not tried to reach every other node yet, so it does not know which nodes could answer.
     Dialling,
-    /// No other node has told it yet which buckets there are, so it would say of one that it does not know it.
+    /// It has not learned the buckets from another node yet, so it could report an existing bucket as unknown.
     NoNews,
-    /// Its disk is nearly full: it keeps no values, and those who ask it are better served by another.
+    /// Its disk is nearly full: it stores no new values, and clients should use another node.
     ReadOnly,
-    /// It ends, or a part of it has failed and it is about to.
+    /// It is stopping, or is about to stop because a component has failed.
     Stopping,
 }
 
@@ -51,13 +50,13 @@ impl Node {
         }
     }
 
-    /// Whether it is a member, or becomes or was one and others wait for it: only then they answer what it asks of keys.
+    /// Whether it is a member, or is joining or leaving while others wait for it. Only then do peers answer its replica requests.
     pub fn takes_part(&self) -> bool {
         takes_part(&self.snapshot(), self.id())
     }
 
-    /// Whether it knows which buckets there are: from another node since it started, or from its own disk where none can be
-    /// reached. Once it is so it stays so.
+    /// Whether it knows the buckets: from another node since it started, or from its own disk if no node is reachable. Once true,
+    /// it stays true.
     fn has_news(&self) -> bool {
         if self.has_news.load(Ordering::Relaxed) {
             return true;
@@ -70,8 +69,8 @@ impl Node {
         has_news
     }
 
-    /// Whether every node that takes part was connected, or has refused, or did not answer in time. Once it is so it stays
-    /// so: a node that joins later is no reason to send clients away.
+    /// Whether every node that takes part was connected, has refused, or has timed out. Once true, it stays true: a node that
+    /// joins later is no reason to refuse clients.
     pub fn has_dialled(&self) -> bool {
         if self.has_dialled.load(Ordering::Relaxed) {
             return true;
@@ -86,7 +85,7 @@ impl Node {
         has_dialled
     }
 
-    /// Resolves when the node takes part in its cluster, has tried to reach everybody in it, and knows its buckets.
+    /// Resolves when the node takes part in its cluster, has tried to reach all other nodes, and knows its buckets.
     pub async fn has_started(&self) {
         self.turns(true).await;
         while !self.has_dialled() || !self.has_news() {
@@ -99,7 +98,7 @@ impl Node {
         self.turns(false).await;
     }
 
-    /// Resolves when the node takes part, or when it does not.
+    /// Resolves when the node's participation equals `is_member`.
     async fn turns(&self, is_member: bool) {
         let mut watch = self.membership.watch();
         let turned = watch.wait_for(|snapshot| takes_part(snapshot, self.id()) == is_member);
@@ -108,7 +107,7 @@ impl Node {
         }
     }
 
-    /// Resolves when the node serves nobody any more, or is about to.
+    /// Resolves when the node has stopped serving, or is about to stop.
     pub async fn no_longer_serves(&self) {
         let mut closing = self.closing();
         tokio::select! {

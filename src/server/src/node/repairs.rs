@@ -1,6 +1,6 @@
-//! What the shards of this node have done, and what they repair and move, as operators see and steer it.
+//! Lets operators inspect and control the activity, repairs and transfers of this node's shards.
 //!
-//! The shards do it; here they are asked.
+//! The shards do the work; this module sends them requests.
 
 use super::server::Node;
 use crate::runtime::inbox::{Input, Repairs};
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
 impl Node {
-    /// Has all copies of this node compared with everybody's, from now on.
+    /// Starts a comparison of all of this node's replicas with the other nodes.
     pub async fn repair_now(&self) {
         for inbox in self.shard_router().all() {
             // A shard that has stopped repairs nothing; the node is going down.
@@ -20,14 +20,14 @@ impl Node {
         }
     }
 
-    /// Has every shard look for tombstones that can go, from now on.
+    /// Starts tombstone garbage collection on every shard.
     pub async fn reap_now(&self) {
         for inbox in self.shard_router().all() {
             drop(inbox.send(Input::ReapNow).await); // As above.
         }
     }
 
-    /// What each shard repairs, and what it has to move.
+    /// The repairs and pending transfers of each shard.
     pub async fn repairs(&self) -> Vec<Repairs> {
         let mut all = Vec::new();
         for inbox in self.shard_router().all() {
@@ -55,7 +55,7 @@ impl Node {
         activities
     }
 
-    /// Keys of this node's copies in conflict, by bucket.
+    /// The number of keys in conflict in this node's replicas, by bucket.
     pub async fn conflicts(&self) -> BTreeMap<BucketName, u64> {
         let mut all = BTreeMap::new();
         for inbox in self.shard_router().all() {
@@ -72,7 +72,7 @@ impl Node {
     }
 }
 
-/// The rounds of all shards as those of one node: finished is what all have finished.
+/// Combines the anti-entropy rounds of all shards: a round is finished when all shards have finished it.
 pub fn together(shards: &[Repairs]) -> AntiEntropy {
     let all = || shards.iter().map(|repairs| repairs.anti_entropy);
     AntiEntropy {
@@ -86,7 +86,7 @@ pub fn together(shards: &[Repairs]) -> AntiEntropy {
     }
 }
 
-/// The walks of all shards as those of one node.
+/// Combines the tombstone garbage collection of all shards.
 pub fn reaping(shards: &[Repairs]) -> Reaping {
     let all = || shards.iter().map(|repairs| repairs.reaping);
     Reaping {

@@ -1,9 +1,9 @@
-//! A whole node: opens what is on disk, starts the shards and the requests with peers, and ends them.
+//! A whole node: opens the stored data, starts the shards and the communication with peers, and stops them.
 //!
 //! Everything is started in `Node::start` and ended in `Node::stop`, in the opposite order.
 //!
-//! Invariant: each thread and task is the supervisor's; after `stop` returns no service, shard or dialled stream is left,
-//! and all that was applied is synced.
+//! Invariant: the supervisor owns every thread and task; after `stop` returns no service, shard or dialled stream is left, and
+//! all applied writes are synced.
 
 use super::access_file::keep_reading;
 pub use super::bootstrap::Addresses;
@@ -61,11 +61,11 @@ use std::time::Duration;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// How much longer than its deadline a request is waited for before it is given up as lost.
+/// How long to wait beyond a request's deadline before it counts as lost.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
-/// What is told by a node whose shards have stopped.
+/// The error message of a node whose shards have stopped.
 const STOPPING: &str = "the node is going down";
-/// Stages of transfers that wait to be told: all three of every partition.
+/// The capacity for queued progress reports: all three transfer stages of every partition.
 const PROGRESS_MAX: usize = 3 * PARTITIONS_MAX as usize + 4 * BUCKETS_MAX;
 
 /// What the services and the operator see of a node.
@@ -98,20 +98,20 @@ pub struct NodeState {
     pub slots: ListenerSlots,
     pub(super) shard_router: ShardRouter,
     failed: watch::Receiver<Option<NodeFailure>>,
-    /// Of all threads and tasks of the node.
+    /// Supervises all threads and tasks of the node.
     pub supervisor: Supervisor,
-    /// Whether the node takes nothing new any more.
+    /// Whether the node has stopped accepting new work.
     closing: watch::Sender<bool>,
     /// It has tried to reach every other node since it started.
     pub(super) has_dialled: AtomicBool,
     pub(super) has_news: AtomicBool,
     /// How full the disk is.
     pub(super) watermark: watch::Sender<Watermark>,
-    /// When an operator started this process in the place of any other of its name; 0: nobody did.
+    /// When an operator started this process to replace any other with its node name; 0 if it replaces none.
     takes_over_ms: u64,
 }
 
-/// What has to be ended.
+/// The running components that have to be stopped.
 pub struct Running {
     stopping: watch::Sender<bool>,
     supervisor: Supervisor,
@@ -207,7 +207,7 @@ impl Node {
         node.peers.tell_full(node.is_disk_full());
         let (stopping, stop) = watch::channel(false);
         node.start_services(&stop);
-        // It returns by itself when its disk has failed, which it has told then.
+        // The task returns by itself after it has reported a disk failure.
         drop(supervisor.task(
             "steward",
             membership_task.run(failing.clone(), stop.clone()),
@@ -251,18 +251,18 @@ impl Node {
         drop(self.supervisor.service("access-file", reading));
     }
 
-    /// From now on the node takes nothing new, and streams of clients end.
+    /// Stops accepting new work, and ends the streams of clients.
     pub fn close(&self) {
         self.supervisor.stop();
         self.closing.send_replace(true);
     }
 
-    /// Whether the node has been closed, for who waits for it.
+    /// A receiver that becomes true when the node is closed.
     pub fn closing(&self) -> watch::Receiver<bool> {
         self.closing.subscribe()
     }
 
-    /// Whether the node must not go on, and will not be mended by waiting.
+    /// Whether the node has a permanent failure and must stop.
     pub fn is_failing(&self) -> bool {
         matches!(
             *self.failed.borrow(),
@@ -316,7 +316,7 @@ impl Node {
         }
     }
 
-    /// Resolves when the node must not go on as it is, with the reason; after a disk that was full, also if it fails.
+    /// Resolves with a failure other than `known`, so that a failure after a full disk is reported too.
     pub async fn failure(&self, known: Option<&NodeFailure>) -> NodeFailure {
         let mut failed = self.failed.clone();
         let is_news = |told: &Option<NodeFailure>| told.is_some() && told.as_ref() != known;
@@ -326,7 +326,7 @@ impl Node {
         }
     }
 
-    /// Resolves when a failure is told that waiting does not help against.
+    /// Resolves when a permanent failure is reported.
     pub(super) async fn fails(&self) {
         let mut failed = self.failed.clone();
         let is_final = |told: &Option<NodeFailure>| {
@@ -396,9 +396,9 @@ impl Node {
     }
 }
 
-/// Has law checks, rehearsals and replays end when the node does: whoever asked for them may have gone long ago.
+/// Ends law checks, sample runs and replays when the node stops: their callers may have disconnected long ago.
 async fn stop_long_work(library: Arc<Library>, mut stop: watch::Receiver<bool>) {
-    // A sender that is gone means the same.
+    // A dropped sender also means stop.
     drop(stop.wait_for(|stop| *stop).await);
     library.stop();
 }
@@ -413,7 +413,7 @@ fn start_shards(
 ) -> anyhow::Result<(ShardRouter, Vec<JoinHandle<()>>)> {
     let partitions = bootstrap.identity.partitions;
     let alone = Placement::alone(partitions, bootstrap.identity.me.clone());
-    let alone = Arc::new(alone); // Until the membership node says where everything is.
+    let alone = Arc::new(alone); // Until the membership node publishes the placement.
     let mut lines = Vec::new();
     let mut threads = Vec::new();
     for number in 0..config.shards() {
@@ -426,7 +426,7 @@ fn start_shards(
             shard: number as u16,
             shards: config.shards() as u16,
         };
-        // It counts the hints that it keeps before anybody can ask for one.
+        // The shard counts its hints before any request can ask for one.
         let room = watermark.room();
         let settings = Event::Settings(config.settings(share));
         for event in [settings, Event::Room(room), Event::Tick] {
@@ -461,13 +461,13 @@ impl Running {
         self.stopping.send_replace(true);
         self.supervisor.all_ended().await;
         for inbox in self.shard_router.all() {
-            // A shard that has stopped already needs not be told.
+            // A shard that has stopped needs no notification.
             drop(inbox.send(Input::Stop).await);
         }
         let shards = std::mem::take(&mut self.shards);
         let ended = blocking("the end of the shards", move || {
             for shard in shards {
-                let _ = shard.join(); // The supervisor has told of a panic.
+                let _ = shard.join(); // The supervisor has reported any panic.
             }
             self.committer.stop();
         });

@@ -1,9 +1,9 @@
-//! The first phase of an activation: every member compiles the plugin, tries it on its samples, and says what came of it.
+//! The first phase of an activation: every member compiles the plugin, runs it on its samples, and reports the result.
 //!
 //! Binds nothing. The second phase is an edit of the bucket's row, like any other.
 //!
-//! Invariant: a plugin goes on only if all who have it found the same, if everybody who lacks it was left out by name,
-//! and if those who have it are more than half of the members.
+//! Invariant: an activation proceeds only if all members that have the plugin got the same result, every member that lacks it was
+//! excluded by name, and more than half of the members have it.
 
 use super::server::Node;
 use crate::cluster::peer_client::client;
@@ -19,13 +19,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::transport::Channel;
 
-/// What a member says.
+/// The result from one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Staged {
     Ready(SampleRun),
     /// It cannot be reached.
     Down,
-    /// It had no answer in time, and goes on.
+    /// It did not answer in time, and is still working.
     Late,
     Failed(String),
 }
@@ -75,7 +75,7 @@ pub fn judge(staged: &[(NodeId, Staged)], without: &BTreeSet<NodeId>) -> Result<
             Staged::Ready(SampleRun { hash, .. }) => {
                 ready += 1;
                 let (one, left) = *first.get_or_insert((node, *hash));
-                // Also one that is left out: it would go on to merge wrongly.
+                // Applies to an excluded member too: it would later merge wrongly.
                 if left != *hash {
                     return Err(StageError::Different {
                         one: one.clone(),
@@ -104,7 +104,7 @@ pub fn judge(staged: &[(NodeId, Staged)], without: &BTreeSet<NodeId>) -> Result<
 }
 
 impl Node {
-    /// What every member says of a plugin with these params and this fuel, by name.
+    /// Every member's result for a plugin with these params and this fuel, by name.
     pub async fn stage_everywhere(&self, binding: &Binding) -> Vec<(NodeId, Staged)> {
         let connected = self.peers.connected();
         let snapshot = self.snapshot();
@@ -134,7 +134,7 @@ impl Node {
     }
 }
 
-/// Why a plugin was not rehearsed, for people.
+/// Why a sample run failed, as a message for people.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct RehearseError(pub String);

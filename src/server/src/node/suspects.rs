@@ -1,8 +1,8 @@
-//! Carries the shards' opinions of the peers to the membership node, every second (Dynamo 4.8.3).
+//! Reports the peers that the shards suspect to the membership node, every second (Dynamo 4.8.3).
 //!
 //! Decides nothing: the policy that replaces a dead member asks whether several nodes agree.
 //!
-//! Invariant: the membership node is told again and again, so that what is no longer the case is forgotten.
+//! Invariant: the report is repeated, so that outdated suspicions expire.
 
 use super::server::Node;
 use crate::runtime::inbox::Input;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
-/// A tenth of the life of an opinion, so that a few may be lost.
+/// A tenth of the lifetime of a suspicion, so that a few reports may be lost.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 impl Node {
@@ -31,7 +31,7 @@ impl Node {
         }
     }
 
-    /// Whether the data folder was a member's that has left.
+    /// Whether the data folder belonged to a member that has left.
     fn has_left(&self) -> bool {
         let snapshot = self.snapshot();
         let is_member = snapshot.placement.nodes().contains(self.id());
@@ -54,7 +54,7 @@ impl Node {
         self.of_all_shards(Input::Opinions).await
     }
 
-    /// The peers that any shard suspects, or holds for down.
+    /// The peers that any shard suspects or considers down.
     pub async fn suspected(&self) -> BTreeSet<NodeId> {
         let doubted = self.of_all_shards(Input::Doubted).await;
         doubted.into_iter().flatten().collect()
@@ -74,7 +74,7 @@ impl Node {
     }
 }
 
-/// A peer is suspected if any shard does, for the longest time that one says.
+/// A peer is suspected if any shard suspects it, for the longest time that a shard reports.
 fn together(shards: Vec<Vec<Suspicion>>) -> Vec<Suspicion> {
     let mut longest: BTreeMap<NodeId, u64> = BTreeMap::new();
     for (peer, down_ms) in shards.into_iter().flatten() {

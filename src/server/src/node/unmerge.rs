@@ -1,8 +1,8 @@
-//! Asks members for a step of the undoing of bad merges, this node among them.
+//! Asks members, including this node, to run one step of undoing bad merges.
 //!
 //! Decides nothing about keys; `unmerge` does the step.
 //!
-//! Invariant: an answer that was taken has an outcome for every key.
+//! Invariant: an accepted answer has an outcome for every key.
 
 use super::server::Node;
 use crate::cluster::peer_client::client;
@@ -19,11 +19,11 @@ use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-/// How long a step of a member may take, this node's own as well: its keys, each with its deadline, in their window.
+/// The timeout of a step on any member, including this node: it covers the deadlines of all keys, one window at a time.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Node {
-    /// The keys that a member's own copies hold.
+    /// The keys in a member's own replicas.
     pub async fn list_own_at(
         &self,
         member: &NodeId,

@@ -1,4 +1,4 @@
-//! All that this node has of one key: its copy, asked of the shard, and what it keeps for others, read from the disk.
+//! All of this node's data for one key: its replica, from the shard, and its hints, from the disk.
 //!
 //! Invariant: changes nothing.
 
@@ -16,18 +16,18 @@ use rejoin_system::supervisor::blocking;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// What one node has of a key.
+/// One node's data for a key.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Inspected {
     pub object: Object,
-    /// Under which it would write the key, as it is shown.
+    /// The actor that the node would write the key as, in display form.
     pub actor: String,
     pub replaced: Vec<MergeLogEntry>,
-    /// What it keeps for others.
+    /// The hints that it keeps for other nodes.
     pub hints: Vec<(NodeId, Object)>,
 }
 
-/// What is needed to look at a key.
+/// The components needed to inspect a key.
 #[derive(Clone)]
 pub struct Inspector {
     pub(crate) shard_router: ShardRouter,
@@ -36,7 +36,7 @@ pub struct Inspector {
 }
 
 impl Inspector {
-    /// What this node has of a key.
+    /// This node's data for a key.
     pub async fn here(&self, key: Key) -> Result<Inspected, StorageError> {
         let (reply, inspection) = oneshot::channel();
         let stopped = || StorageError::Failed("the node is going down".to_owned());
@@ -50,7 +50,7 @@ impl Inspector {
         let snapshot = self.membership.snapshot();
         let store = self.store.clone();
         let hints = blocking("reading hints", move || {
-            // The hints of a removed bucket of this name are none of this one.
+            // The hints of a removed bucket with the same name do not belong to this bucket.
             let Some(id) = snapshot.catalog.bucket_id(key.bucket()) else {
                 return Vec::new();
             };

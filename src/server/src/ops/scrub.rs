@@ -1,12 +1,12 @@
-//! Reads all that this node stores, to find what has rotted while its copies elsewhere are still good.
+//! Reads all of this node's data, to find corrupt records while their other replicas are still intact.
 //!
-//! Begun by an operator. A slice of items is read away from the shards, then the walk rests for as long as
-//! that took, so that requests have the disk at least half of the time. A corrupt record counts as missing;
-//! its shard is told, mistrusts the partition's hash tree, and the next comparison brings the record back.
+//! Started by an operator. The scrub reads a batch of items outside the shards, then pauses for as long as that took, so that
+//! requests have the disk at least half of the time. A corrupt record counts as missing; its shard is notified and stops trusting
+//! the partition's hash tree, and the next comparison restores the record.
 //!
-//! Mends nothing by itself.
+//! Repairs nothing itself.
 //!
-//! Invariant: one walk at a time, and none outlives the node.
+//! Invariant: one scrub runs at a time, and none outlives the node.
 
 use crate::runtime::inbox::Input;
 use crate::runtime::shard_router::ShardRouter;
@@ -22,23 +22,23 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot, watch};
 
-/// The shortest rest between two slices.
+/// The shortest pause between two batches.
 const REST_MIN: Duration = Duration::from_millis(2);
 
-/// How the scrubs of this node fare.
+/// The progress of this node's scrubs.
 #[derive(Debug, Clone, Default)]
 pub struct ScrubProgress {
     pub walks_finished: u64,
     pub is_walking: bool,
-    /// Items that the walk has read, or the last one had.
+    /// Items read by the current scrub, or by the last one.
     pub items: u64,
-    /// Of those, what is not believed.
+    /// How many of those are corrupt.
     pub corrupt: u64,
-    /// Why the last walk ended early; empty if it did not.
+    /// Why the last scrub ended early; empty if it did not.
     pub failed: String,
 }
 
-/// Who walks, when he is asked.
+/// Runs scrubs on request.
 pub struct Scrubber {
     store: Store,
     shard_router: ShardRouter,
@@ -57,12 +57,12 @@ impl Scrubber {
         }
     }
 
-    /// How far it is.
+    /// The current progress.
     pub fn progress(&self) -> ScrubProgress {
         self.change(|progress| progress.clone())
     }
 
-    /// Has a walk begin, unless one is under way.
+    /// Starts a scrub, unless one is running.
     pub fn begin(&self) {
         let begins = self.change(|progress| {
             let begins = !progress.is_walking;
@@ -86,7 +86,7 @@ impl Scrubber {
         change(&mut progress)
     }
 
-    /// Walks whenever it is asked to, until the node stops.
+    /// Runs each requested scrub, until the node stops.
     pub(crate) async fn run(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
         loop {
             tokio::select! {
@@ -95,7 +95,7 @@ impl Scrubber {
             }
             let walked = tokio::select! {
                 walked = self.walk() => walked,
-                // Neither a slow disk nor the rest after it holds up a stop.
+                // Neither a slow disk nor the pause after it delays shutdown.
                 _ = stop.wait_for(|stop| *stop) => return,
             };
             let corrupt = self.change(|progress| {
@@ -112,7 +112,7 @@ impl Scrubber {
                     "a scrub met corrupt items; the other replicas are compared"
                 );
                 for inbox in self.shard_router.all() {
-                    drop(inbox.send(Input::ExchangeNow).await); // One that has stopped repairs nothing.
+                    drop(inbox.send(Input::ExchangeNow).await); // A stopped shard repairs nothing.
                 }
             }
         }

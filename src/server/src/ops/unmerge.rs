@@ -1,8 +1,8 @@
-//! The undoing of bad merges on this node: the keys of a partition, and one step of them.
+//! Undoes bad merges on this node: lists the keys of a partition, and processes them one step at a time.
 //!
-//! The shards decide and store (`coordinator::unmerge`); whoever drives it walks through the partitions.
+//! The shards decide and store (`coordinator::unmerge`); the caller iterates over the partitions.
 //!
-//! Invariant: every key of a step has an outcome, and no more of them are under way than the window.
+//! Invariant: every key of a step has an outcome, and the keys in flight never exceed the window.
 
 use crate::runtime::inbox::Input;
 use crate::runtime::shard_router::ShardRouter;
@@ -20,13 +20,13 @@ use rejoin_wire::unmerge::{KeyOutcome, UnmergeDecodeError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// How much longer than its deadline a key is waited for before it is given up as lost.
+/// How long to wait beyond a key's deadline before it counts as lost.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// How long a key waits for a moment in which clients leave room.
+/// How long a key may wait while client requests take priority.
 const LATER_MAX: Duration = Duration::from_secs(20);
 
-/// Why a step was not made, or nobody knows whether it was; begun again, it finds what it did.
+/// Why a step failed or has an unknown outcome; a repeated step detects what is already done.
 #[derive(Debug, thiserror::Error)]
 pub enum StepError {
     #[error("the node is going down")]
@@ -58,7 +58,7 @@ pub fn key_range(bucket: BucketName, partition: PartitionId, after: Bytes) -> Ke
 }
 
 impl ShardRouter {
-    /// The keys of this node's own copies, deleted ones included.
+    /// The keys in this node's own replicas, deleted ones included.
     pub async fn list_own(&self, key_range: KeyRange) -> Result<Listed, StepError> {
         let (reply, listed) = oneshot::channel();
         let inbox = self.of_partition(key_range.partition).clone();
@@ -82,7 +82,7 @@ impl ShardRouter {
         outcomes.map(KeyOutcome::of).collect().await
     }
 
-    /// Waits while clients come first, until then.
+    /// Retries while client requests take priority, up to `until`.
     async fn unmerge_key(
         &self,
         request: UnmergeRequest,

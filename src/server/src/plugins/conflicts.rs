@@ -1,9 +1,9 @@
-//! The keys of a bucket under which this node's own copies hold several values.
+//! The keys of a bucket that have siblings in this node's own replicas.
 //!
-//! Reads the storage directly, beside the shards, and tells only what this node has; a resolver is tried on it before it
-//! is bound.
+//! Reads the storage directly, not through the shards, and reports only local data; a resolver is checked on it before it is
+//! bound.
 //!
-//! Invariant: what is looked at is bounded, whatever the bucket holds.
+//! Invariant: the amount scanned is bounded, whatever the bucket holds.
 
 use crate::runtime::store::Store;
 use bytes::Bytes;
@@ -20,7 +20,7 @@ const RECORDS_PER_PARTITION: usize = 64;
 /// Bytes of siblings that are kept for the check.
 const SIBLING_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Some of them, from all partitions.
+/// A sample of sibling sets from all partitions.
 pub(crate) fn live_siblings(
     store: &Store,
     partitions: Partitions,

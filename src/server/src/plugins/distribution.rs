@@ -1,6 +1,6 @@
-//! The plugins of the cluster on this node: fetched from peers, made ready. `uploads` takes them in from clients.
+//! Fetches the cluster's plugins from peers and makes them ready on this node. `uploads` accepts them from clients.
 //!
-//! Checks, compiles and runs nothing itself: `wasm` does. A plugin is known by the digest of its bytes, so
+//! Checks, compiles and runs nothing itself: `sandbox` does. A plugin is known by the digest of its bytes, so
 //! it does not matter which peer they come from.
 //!
 //! Invariant: bytes from a peer pass the same checks as bytes from a client.
@@ -27,7 +27,7 @@ use tonic::transport::Channel;
 
 /// How long a fetch from one peer may take.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
-/// How soon a plugin that could not be had is asked for again.
+/// The retry interval after a failed fetch.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The plugins of one node.
@@ -35,10 +35,10 @@ pub struct Plugins {
     library: Arc<Library>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) membership: Arc<MembershipHandle>,
-    /// Places of uploads under way.
+    /// Permits for uploads in progress.
     pub(crate) uploads: Arc<Semaphore>,
-    /// Read while an upload is on the disk and not yet in the catalog, written while files are deleted that the catalog does
-    /// not name. Held across both.
+    /// Read-locked while an upload is on the disk but not yet in the catalog; write-locked while files that the catalog does not
+    /// name are deleted. Held for the whole of each operation.
     pub(crate) arriving: RwLock<()>,
     /// One fetch at a time: a peer's request and the catalog's change name the same plugin. Held over the fetch.
     staging: Mutex<()>,
@@ -87,7 +87,7 @@ impl Plugins {
         }
     }
 
-    /// Where plugins are checked.
+    /// The law-check runner.
     pub fn gate(&self) -> &LawCheckRunner {
         &self.gate
     }
@@ -96,7 +96,7 @@ impl Plugins {
         &self.library
     }
 
-    /// Makes a plugin ready on this node, fetching it if need be. What was begun goes on when nobody waits any more.
+    /// Makes a plugin ready on this node, fetching it if needed. Started work continues if the caller stops waiting.
     pub async fn stage(self: &Arc<Self>, digest: Digest) -> anyhow::Result<()> {
         if self.library.is_loaded(digest) {
             return Ok(());
@@ -139,8 +139,8 @@ impl Plugins {
         anyhow::bail!("no connected peer has the plugin {digest}")
     }
 
-    /// Has ready on this node what the catalog names, and nothing else on its disk, until told to stop. What is being fetched
-    /// then is left alone.
+    /// Keeps the catalog's plugins ready on this node and deletes all others from its disk, until told to stop. A fetch in
+    /// progress at that time is left alone.
     pub async fn keep_as_listed(self: Arc<Self>, mut stopping: watch::Receiver<bool>) {
         let working = self.follow_the_catalog();
         tokio::select! {
@@ -165,7 +165,7 @@ impl Plugins {
         }
     }
 
-    /// Has the bytes of plugins again whose files have rotted. They work meanwhile, if they did before.
+    /// Fetches plugins with corrupt files again. A plugin that worked before keeps working meanwhile.
     async fn mend(&self) -> bool {
         let damaged = self.library.damaged().borrow().clone();
         let mut all_whole = true;
@@ -182,7 +182,7 @@ impl Plugins {
     /// Fetches and compiles what this node lacks.
     async fn make_ready(self: &Arc<Self>) -> bool {
         if !self.membership.knows(self.peers.me()) {
-            return true; // Nobody gives it any before it takes part, and then its catalog changes.
+            return true; // Peers send no plugins until this node takes part, and then its catalog changes.
         }
         let catalog = self.membership.catalog();
         let mut all_ready = true;
@@ -196,8 +196,8 @@ impl Plugins {
         all_ready
     }
 
-    /// Deletes removed plugins, bytes and native code, also those that were removed while this node was away, and what an
-    /// upload left that ended with the process. False: there may be more that cannot be judged or deleted yet.
+    /// Deletes the bytes and native code of removed plugins, including those removed while this node was down, and leftovers of
+    /// uploads that a process exit interrupted. False: there may be more that cannot be judged or deleted yet.
     async fn delete_unlisted(&self) -> bool {
         let Ok(_no_upload) = self.arriving.try_write() else {
             return false;
@@ -213,10 +213,10 @@ impl Plugins {
             if !is_unlisted() {
                 continue;
             }
-            // What this catalog has never named may be named by that of another node, which this one has yet to hear of.
+            // A plugin that this catalog has never named may be in another node's catalog that has not arrived yet.
             let is_removed = self.membership.catalog().has_removed_plugin(digest);
             if !is_removed && !self.membership.has_agreed() {
-                is_done &= self.membership.has_heard(); // Of a member without others nothing is awaited.
+                is_done &= self.membership.has_heard(); // A sole member has no other catalog to wait for.
                 continue;
             }
             match self.library.remove_if(digest, is_unlisted).await {

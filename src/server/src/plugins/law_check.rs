@@ -1,9 +1,9 @@
-//! The law check on a node: plugins when they come in, resolvers before a bucket is bound to them.
+//! The law-check runner: checks plugins on upload, and resolvers before they are bound to a bucket.
 //!
-//! Runs away from the asynchronous workers, one check at a time, and so do rehearsals and checks of params; what is
-//! checked, and how, `sandbox::laws` decides.
+//! Runs outside the asynchronous workers, one check at a time, as do sample runs and checks of params; `sandbox::laws` defines
+//! the checks.
 //!
-//! Invariant: a check ends, and no more than one takes a core of this node.
+//! Invariant: every check ends, and at most one uses a core of this node at a time.
 
 use rejoin_sandbox::laws::evidence::Evidence;
 use rejoin_sandbox::laws::gate::{LiveSet, Terms, examine_binding, examine_upload, refused};
@@ -17,11 +17,11 @@ use std::sync::Arc;
 use tokio::sync::Mutex;
 use tokio::task::JoinError;
 
-/// Where plugins are checked, and where what was found is kept.
+/// Checks plugins and stores the findings.
 pub struct LawCheckRunner {
     library: Arc<Library>,
     evidence: PathBuf,
-    /// One piece of work at a time: each takes a core for seconds. The work holds it, not whoever waits for the work.
+    /// One job at a time: each takes a core for seconds. The job holds the lock, not the caller that waits for it.
     turn: Arc<Mutex<()>>,
 }
 
@@ -72,8 +72,8 @@ impl LawCheckRunner {
         })
     }
 
-    /// Does work that asks guests for long, away from the asynchronous workers and one after the other. Work that was
-    /// begun keeps its turn until it ends, whether or not its caller still waits.
+    /// Runs long guest jobs one at a time, outside the asynchronous workers. A started job keeps the lock until it ends, whether
+    /// or not its caller still waits.
     pub async fn in_turn<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Library) -> T + Send + 'static,
@@ -88,8 +88,7 @@ impl LawCheckRunner {
     }
 }
 
-/// One file for each law that a plugin breaks; a later one takes its place. A disk that cannot take it changes nothing
-/// about the verdict.
+/// Writes one file for each law that a plugin breaks, replacing an earlier one. A failed write does not change the verdict.
 fn keep_evidence(folder: &Path, report: &LawReport) {
     let files: Vec<Evidence> = report.failures.iter().map(Evidence::of).collect();
     if files.is_empty() {

@@ -1,8 +1,7 @@
-//! Recorded conflicts, replayed: the siblings that stand in a bucket and what merges on put replaced, through the bound
-//! resolver and through the one that is tried.
+//! Replays recorded conflicts, a bucket's siblings and its merge log entries, through the bound resolver and the shadow resolver.
 //!
-//! Reads the storage directly, beside the shards, and asks both away from the guest threads and their breakers. Each key
-//! is replayed by the first of its primaries, so that it counts once.
+//! Reads the storage directly, not through the shards, and calls both resolvers outside the guest threads and their breakers.
+//! Each key is replayed by the first of its primaries, so that it counts once.
 //!
 //! Invariant: it stores nothing and changes no other report; a node makes one replay at a time, of bounded length.
 
@@ -28,11 +27,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
-/// What one node has replayed.
+/// The replay results of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplayReport {
     pub report: ShadowReport,
-    /// It ended at its bound, and more sets are recorded.
+    /// The replay stopped at its limit, and more sibling sets are recorded.
     pub is_cut: bool,
 }
 
@@ -49,7 +48,7 @@ pub enum ReplayError {
     Lost(String),
 }
 
-/// What is needed to replay.
+/// The components needed for a replay.
 #[derive(Clone)]
 pub struct Replayer {
     pub(crate) me: NodeId,
@@ -61,7 +60,7 @@ pub struct Replayer {
 }
 
 impl Replayer {
-    /// Replays what this node's own copies have recorded of a bucket.
+    /// Replays the conflicts of a bucket that this node's own replicas have recorded.
     pub async fn replay(
         &self,
         bucket: BucketName,
@@ -175,7 +174,7 @@ impl Replay {
         }
     }
 
-    /// Looked at before each page and each set: keys without conflicts take their time too.
+    /// Checked before each page and each set: keys without conflicts take time too.
     fn is_over(&self) -> bool {
         self.sets >= REPLAY_SETS_MAX
             || Instant::now() >= self.until
@@ -197,7 +196,7 @@ impl Replay {
     }
 }
 
-/// What the resolver saw of what a merge replaced; an older release kept no number, and tombstones come last.
+/// The inputs of a merge log entry that the resolver saw; an older release stored no count, and tombstones come last.
 fn shown(replaced: MergeLogEntry) -> Vec<Version> {
     let count = replaced.provenance.map_or(usize::MAX, |made| made.shown);
     let inputs = replaced.inputs.into_iter().take(count);

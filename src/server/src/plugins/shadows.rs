@@ -1,8 +1,8 @@
-//! Resolvers that are tried: asked what the bound one is asked, compared with it, and never believed.
+//! Shadow resolvers: called with the same inputs as the bound resolver and compared with it; their results are never applied.
 //!
-//! Runs beside the requests of clients: after their answer, on workers that have nothing else to do.
+//! Runs after the client has its response, on idle workers.
 //!
-//! Invariant: nothing that a shadow says leaves this file but in a report; what is kept is bounded.
+//! Invariant: a shadow's result leaves this module only in a report; the data kept is bounded.
 
 use bytes::Bytes;
 use rejoin_core::bucket::activation::Shadow;
@@ -32,13 +32,13 @@ pub struct ShadowReport {
     pub failed: u64,
     pub last_failure: String,
     pub dropped: u64,
-    /// By key, what each made of it.
+    /// The results of both resolvers, by key.
     pub differences: BTreeMap<Bytes, (String, String)>,
     pub active: Readings,
     pub shadow: Readings,
 }
 
-/// What one of the two took and made.
+/// The costs and results of one of the two resolvers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Readings {
     pub fuel: VecDeque<u64>,
@@ -56,11 +56,11 @@ pub struct Shadows {
 struct State {
     buckets: Arc<BucketTable>,
     reports: BTreeMap<BucketId, ShadowReport>,
-    /// Questions of each bucket, by which the share is taken.
+    /// The number of calls per bucket, used for sampling.
     asked: BTreeMap<BucketName, u64>,
 }
 
-/// A question that the shadow is asked too.
+/// A call that also goes to the shadow.
 pub struct ShadowCall {
     question: Question,
     shadow: Binding,
@@ -92,7 +92,7 @@ impl ShadowReport {
         }
     }
 
-    /// Adds what both have said to one question.
+    /// Adds the answers of both resolvers to one call.
     pub(crate) fn compare(
         &mut self,
         question: &Question,
@@ -104,7 +104,7 @@ impl ShadowReport {
             return;
         };
         match (active, shadow) {
-            // What depends on this node's load is no result that could be compared.
+            // A failure that depends on this node's load is not a comparable result.
             (Answer::Failed(failure), _) | (_, Answer::Failed(failure))
                 if !failure.is_deterministic() =>
             {
@@ -151,7 +151,7 @@ impl Readings {
     }
 }
 
-/// What a verdict shows, by its digest: who picked it and in what words is no difference.
+/// The digest of the value that a verdict shows; which resolver picked it, and how it expressed that, is not a difference.
 fn shown(verdict: &Verdict) -> String {
     match verdict {
         Verdict::Siblings { .. } => "siblings".to_owned(),
@@ -170,7 +170,7 @@ impl Shadows {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The buckets are these from now on. A shadow that is another one now begins a new report.
+    /// Updates the bucket table. A changed shadow starts a new report.
     pub fn learn(&self, buckets: &Arc<BucketTable>) {
         let mut state = self.lock();
         state.buckets = Arc::clone(buckets);
@@ -183,7 +183,7 @@ impl Shadows {
         state.asked.retain(|name, _| shadow(name).is_some());
     }
 
-    /// Whether the shadow is to be asked too: of a resolver's questions, as many of a hundred as the bucket says.
+    /// Decides whether to call the shadow too, for the percentage of resolver calls that the bucket sets.
     pub fn sample(&self, question: &Question) -> Option<ShadowCall> {
         let Ask::Resolve(_) = &question.ask else {
             return None;
@@ -193,7 +193,7 @@ impl Shadows {
         let Shadow { binding, percent } = properties.activation.shadow.clone()?;
         let value_bytes_max = properties.value_bytes_max;
         if properties.policy.resolver() != Some(&question.binding) {
-            return None; // It was asked before the bucket changed.
+            return None; // The call began before the bucket changed.
         }
         let asked = state
             .asked
@@ -208,7 +208,7 @@ impl Shadows {
         })
     }
 
-    /// Asks the shadow, if there is nothing better to do, and notes how it compares.
+    /// Calls the shadow if a worker is idle, and records how it compares.
     pub async fn compare(&self, tried: ShadowCall, said: Answer, workers: &Workers) {
         let ShadowCall {
             question,
@@ -243,13 +243,13 @@ impl Shadows {
         }
         let report = state.reports.entry(bucket);
         let report = report.or_insert_with(|| ShadowReport::new(shadow.clone()));
-        // It was asked before another one was tried.
+        // The shadow may have been replaced since the call began.
         if report.binding == *shadow {
             note(report);
         }
     }
 
-    /// What was found so far; also of a shadow that is no longer asked, until another one is.
+    /// The results so far; those of a removed shadow stay until another shadow is set.
     pub fn report(&self, bucket: &BucketId) -> Option<ShadowReport> {
         self.lock().reports.get(bucket).cloned()
     }
@@ -312,7 +312,7 @@ mod tests {
         let properties = table[&bucket()].clone();
         let table = BucketTable::from([(again.stored().clone(), properties)]);
         shadows.learn(&Arc::new(table));
-        note(); // Of a question that was under way.
+        note(); // From a call that was in flight.
         assert!(shadows.report(&before).is_none() && shadows.report(&again).is_none());
     }
 

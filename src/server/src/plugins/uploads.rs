@@ -1,7 +1,7 @@
-//! Uploads under way: taken in, checked, made known, and staged at the other nodes, apart from the request that brought them.
+//! Uploads in progress: admitted, checked, announced, and staged at the other nodes, independently of their request.
 //!
-//! A large plugin is compiled for longer than a request lives. What was begun is finished whoever listens; the same
-//! bytes, sent again, wait for it and do not begin anew. What an upload has to be, `wasm` knows.
+//! Compiling a large plugin takes longer than a request may last. A started upload finishes even if its client disconnects; a
+//! second upload of the same bytes waits for it instead of starting again. `sandbox` defines what a valid upload is.
 //!
 //! Invariant: at most `UPLOADS_MAX` are under way, and each ends.
 
@@ -22,28 +22,28 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 
-/// What an upload does now.
+/// The current phase of an upload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Phase {
     /// This node inspects and compiles it, or waits for its turn to.
     #[default]
     Compiling,
-    /// This node tries its laws.
+    /// This node checks its laws.
     Checking,
     /// The others fetch and compile it.
     Staging,
 }
 
-/// What a plugin is known as, once it is.
+/// The description of an accepted plugin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Accepted {
     pub digest: Digest,
     pub facts: PluginFacts,
-    /// Each law that it breaks, as a file that replays; none if it was here before.
+    /// A replayable file for each law that it breaks; empty if the plugin was already here.
     pub evidence: Vec<Evidence>,
 }
 
-/// How far an upload is.
+/// The progress of an upload.
 #[derive(Debug, Clone, Default)]
 pub struct UploadProgress {
     pub phase: Phase,
@@ -62,13 +62,13 @@ pub struct Upload {
 }
 
 impl Plugins {
-    /// A place for an upload, taken before its first byte: each may hold as many as the operator allows.
+    /// An upload permit, taken before the first byte: each upload may hold as many bytes as the operator allows.
     pub fn place(&self) -> Result<OwnedSemaphorePermit, PushError> {
         let place = Arc::clone(&self.uploads).try_acquire_owned();
         place.map_err(|_| PushError::TooMany)
     }
 
-    /// Begins to take a client's plugin in.
+    /// Starts processing a client's plugin.
     pub fn upload(self: &Arc<Self>, (bytes, place): (Bytes, OwnedSemaphorePermit)) -> Upload {
         let (told, progress) = watch::channel(UploadProgress::default());
         let plugins = Arc::clone(self);
@@ -134,8 +134,8 @@ impl Plugins {
         })
     }
 
-    /// Removes what was refused, unless the cluster has come to know it meanwhile: another node may have accepted the same
-    /// bytes while they were checked here.
+    /// Removes a refused plugin, unless the catalog names it by now: another node may have accepted the same bytes while they
+    /// were checked here.
     async fn forget(&self, digest: Digest) -> Result<(), PushError> {
         let is_unused = || self.membership.catalog().plugin(digest).is_none();
         Ok(self.library().remove_if(digest, is_unused).await?)
@@ -158,7 +158,7 @@ impl Plugins {
     async fn stage_at_peers(&self, digest: Digest, told: &watch::Sender<UploadProgress>) {
         let end = Instant::now() + Duration::from_millis(UPLOAD_STAGE_MS_MAX);
         let connected = self.peers.connected().into_iter();
-        // Who only waits to join gets no plugins, and fetches them once it takes part.
+        // A node that waits to join gets no plugins, and fetches them once it takes part.
         let connected = connected.filter(|(peer, _)| self.membership.knows(peer));
         let staged = connected.map(|(peer, channel)| async move {
             match stage_until(channel, digest, end).await {
@@ -173,7 +173,7 @@ impl Plugins {
     }
 }
 
-/// Asks a peer again and again: it goes on compiling between two questions.
+/// Polls a peer, which keeps compiling between requests.
 async fn stage_until(channel: Channel, digest: Digest, end: Instant) -> Result<(), String> {
     let mut client = client(channel);
     while Instant::now() < end {
@@ -186,7 +186,7 @@ async fn stage_until(channel: Channel, digest: Digest, end: Instant) -> Result<(
             Ok(Ok(reply)) if reply.get_ref().is_ready => return Ok(()),
             Ok(Ok(reply)) => return Err(reply.into_inner().message),
             Ok(Err(status)) => return Err(status.message().to_owned()),
-            Err(_) => {} // Still at it, or gone; then the next question fails.
+            Err(_) => {} // Still compiling, or down; if down, the next request fails.
         }
     }
     Err(format!(

@@ -1,6 +1,6 @@
-//! The clocks that the shell tells the core of, and the waiting for a moment of them.
+//! The clocks that the shell passes to the core, and timers on them.
 //!
-//! Invariant: what works by this clock alone follows a test's time as it follows the system's.
+//! Invariant: code that uses only this clock behaves the same on a test's virtual time as on system time.
 
 use futures_util::future::BoxFuture;
 use rejoin_core::names::{Millis, Now};
@@ -23,7 +23,7 @@ pub struct Clock {
 
 #[derive(Debug, Clone, Copy)]
 enum Source {
-    /// Since when.
+    /// System time, counted from this instant.
     System(Instant),
     Virtual(&'static dyn VirtualTime),
 }

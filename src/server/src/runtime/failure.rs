@@ -1,8 +1,8 @@
-//! Why a node must not go on, and whether waiting helps.
+//! Why a node must stop, and whether the failure is temporary.
 //!
-//! Ends nothing: who runs the node does.
+//! Stops nothing: the code that runs the node does.
 //!
-//! Invariant: a disk that is full is never told in place of anything that waiting does not help against.
+//! Invariant: a full disk is never reported in place of a permanent failure.
 
 use rejoin_core::replica::storage::StorageError;
 use tokio::sync::watch;
@@ -10,31 +10,31 @@ use tokio::sync::watch;
 /// What ended the work of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeFailure {
-    /// There was no room for a write. The node reads on, and can start over once there is some.
+    /// There was no disk space for a write. The node still serves reads, and can restart when space returns.
     Full(String),
     /// Anything else; nothing is tried again.
     Disk(String),
-    /// A thread or task of the node ended that nobody had asked to.
+    /// A thread or task of the node ended unexpectedly.
     Ended(String),
 }
 
 impl NodeFailure {
-    /// What the node's own engine said.
+    /// Classifies an error of the node's own engine.
     pub fn of(error: StorageError) -> Self {
         match error {
-            // An engine is read-only for one reason: it had no room before.
+            // An engine is read-only for one reason: it ran out of space earlier.
             StorageError::Full(why) | StorageError::ReadOnly(why) => Self::Full(why),
             error => Self::Disk(error.to_string()),
         }
     }
 
-    /// For people: the log, and the peers.
+    /// A readable reason, for the log and the peers.
     pub fn reason(&self) -> &str {
         let (Self::Full(why) | Self::Disk(why) | Self::Ended(why)) = self;
         why
     }
 
-    /// Makes it known. What waiting does not help against stays.
+    /// Publishes the failure. A permanent failure is never replaced.
     pub fn tell(self, failing: &watch::Sender<Option<Self>>) {
         failing.send_if_modified(|told| match (&told, &self) {
             (Some(Self::Disk(_) | Self::Ended(_)), _) | (Some(Self::Full(_)), Self::Full(_)) => {

@@ -1,8 +1,8 @@
-//! What a shard is told by the rest of the node, and the queue in which it waits.
+//! The inputs that the rest of the node sends to a shard, and their queue.
 //!
-//! Knows nothing of who serves it.
+//! Does not depend on the shard that reads the queue.
 //!
-//! Invariant: the queue is bounded; whoever finds it full turns its client away or waits.
+//! Invariant: the queue is bounded; a sender that finds it full refuses its client's request or waits.
 
 use crate::telemetry::traces::Trace;
 use rejoin_core::bucket::BucketTable;
@@ -36,7 +36,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
-/// Inputs that wait for one shard; beyond it clients are turned away and peers wait.
+/// The most inputs queued for one shard; beyond it clients are refused and peers wait.
 pub const INBOX_MAX: usize = 16 * 1024;
 
 pub type Inbox = mpsc::Sender<Input>;
@@ -45,10 +45,10 @@ pub type ListOutcome = Result<Box<LiveKeys>, GetError>;
 pub type UnmergeOutcome = Result<Unmerged, UnmergeError>;
 pub type PutOutcome = Result<Box<PutReply>, PutError>;
 pub type RestoreOutcome = Result<(), RestoreError>;
-/// A node's own record of a key, and what merges on put replaced.
+/// A node's own record of a key, and its merge log entries.
 pub type Inspection = Result<(Record, Vec<MergeLogEntry>), StorageError>;
 
-/// What a shard repairs, what it has to move, and what it keeps for others.
+/// A shard's repairs, pending transfers and hints.
 pub struct Repairs {
     pub anti_entropy: AntiEntropy,
     pub transfers: Vec<Transfer>,
@@ -56,23 +56,23 @@ pub struct Repairs {
     pub reaping: Reaping,
 }
 
-/// How far a shard of this node is with something that all nodes have a part in.
+/// The progress of one of this node's shards on a cluster-wide change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShardProgress {
-    /// With a partition of a change of the owners.
+    /// Progress on a partition whose owners change.
     Partition {
         change: ChangeId,
         partition: PartitionId,
         stage: TransferStage,
     },
-    /// With a bucket whose N, R or W changed.
+    /// Progress on a bucket whose N, R or W changed.
     Bucket {
         reported: Reported,
         share: ShardShare,
     },
 }
 
-/// What a shard is told by the rest of the node.
+/// An input to a shard from the rest of the node.
 pub enum Input {
     Get {
         request: GetRequest,
@@ -91,7 +91,7 @@ pub enum Input {
         timeout_ms: u64,
         reply: oneshot::Sender<ListOutcome>,
     },
-    /// Bring a record of a backup back to its owners.
+    /// Restore a backup record to its owners.
     Restore {
         saved: Box<BackupRecord>,
         timeout_ms: u64,
@@ -102,7 +102,7 @@ pub enum Input {
         message: Message,
         /// Since when it has been under way.
         since: Instant,
-        /// What it takes of the room for peers' messages; none for one of this node.
+        /// Its share of the budget for peer messages; `None` for a message from this node.
         room: Option<OwnedSemaphorePermit>,
     },
     Answered {
@@ -110,7 +110,7 @@ pub enum Input {
         answer: Answer,
     },
     Buckets(Arc<BucketTable>),
-    /// These buckets are no more.
+    /// These buckets were removed.
     Removed(Arc<RemovedBuckets>),
     /// The connection that this node dialled to a peer came up or broke.
     Peer {
@@ -122,7 +122,7 @@ pub enum Input {
         key: Key,
         reply: oneshot::Sender<Inspection>,
     },
-    /// Name the keys of your own copies.
+    /// List the keys in the shard's own replicas.
     ListOwn {
         key_range: KeyRange,
         reply: oneshot::Sender<Result<Listed, StorageError>>,
@@ -135,20 +135,20 @@ pub enum Input {
     Activity(oneshot::Sender<Activity>),
     /// Keys in conflict, by bucket.
     Conflicts(oneshot::Sender<BTreeMap<BucketName, u64>>),
-    /// Compare all copies with everybody's, now.
+    /// Compare all replicas with the other nodes now.
     ExchangeNow,
-    /// Look for tombstones that can go, now.
+    /// Run tombstone garbage collection now.
     ReapNow,
-    /// Stop moving partitions to other owners, or go on with it.
+    /// Pause or resume partition transfers.
     Pause(bool),
     Repairs(oneshot::Sender<Repairs>),
-    /// The disk has so much room from now on.
+    /// The new level of disk space.
     Room(DiskSpace),
     /// Which peers are down in the shard's opinion, and for how long already.
     Opinions(oneshot::Sender<Vec<Suspicion>>),
-    /// Which peers the shard suspects, or holds for down.
+    /// Which peers the shard suspects or considers down.
     Doubted(oneshot::Sender<Vec<NodeId>>),
-    /// Whether the shard holds neither copies nor hints.
+    /// Whether the shard holds neither replicas nor hints.
     HoldsNothing(oneshot::Sender<bool>),
     Stop,
 }

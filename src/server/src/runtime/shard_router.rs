@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 pub struct ShardRouter {
     partitions: Partitions,
     shards: Arc<[ShardHandle]>,
-    /// For peers' messages that wait, in KiB.
+    /// The budget for queued peer messages, in KiB.
     room: Arc<Semaphore>,
 }
 
@@ -25,7 +25,7 @@ const ROOM_KIB: usize = INBOX_BYTES_MAX / 1024;
 /// How to reach one shard.
 pub struct ShardHandle {
     pub inbox: Inbox,
-    /// Stands in the request ids of its requests.
+    /// Identifies this run of the shard in its request ids.
     pub life: u64,
 }
 
@@ -42,7 +42,7 @@ impl ShardRouter {
         self.of_partition(self.partitions.of(Token::of(key)))
     }
 
-    /// As `Share::holds` has it.
+    /// The shard of a partition, consistent with `ShardShare::holds`.
     pub fn of_partition(&self, partition: PartitionId) -> &Inbox {
         &self.shards[usize::from(partition.0) % self.shards.len()].inbox
     }
@@ -56,7 +56,7 @@ impl ShardRouter {
         self.deliver_since(from, message, Instant::now()).await;
     }
 
-    /// The same of a message that has been under way since then.
+    /// The same for a message that has been in flight since the given time.
     pub async fn deliver_since(&self, from: &NodeId, message: Message, since: Instant) {
         let inbox = match (message.place(), &message) {
             (Some(Route::Key(key)), _) => Some(self.of_key(key)),
@@ -66,7 +66,7 @@ impl ShardRouter {
             (None, reply) => self.of_reply(reply),
         };
         let Some(inbox) = inbox else {
-            return; // A reply to an earlier life of this process.
+            return; // A reply to an earlier run of this node.
         };
         let kib = message.size_bytes().div_ceil(1024).min(ROOM_KIB);
         let room = Arc::clone(&self.room).acquire_many_owned(kib as u32);
@@ -85,7 +85,7 @@ impl ShardRouter {
     pub async fn tell_of(&self, peer: &NodeId, is_connected: bool) {
         for inbox in self.all() {
             let node = peer.clone();
-            // A shard that has stopped needs not know.
+            // A shard that has stopped needs no notification.
             drop(inbox.send(Input::Peer { node, is_connected }).await);
         }
     }

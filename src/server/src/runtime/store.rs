@@ -56,7 +56,7 @@ impl Store {
         }
     }
 
-    /// Whom an engine asks for a sync that has gathered much, so that no shard waits for the disk.
+    /// Sets the callback by which an engine with much buffered data requests a sync, so that no shard waits for the disk.
     pub fn when_full(&self, ask: impl Fn() + Send + Sync + 'static) {
         match self {
             Self::Redb(redb) => redb.when_full(ask),
@@ -73,8 +73,8 @@ impl Store {
         }
     }
 
-    /// How full the disk under the data folder is, if that can be known. Memory never is; an engine that has met a full
-    /// disk is at its end, whatever was freed since.
+    /// How full the disk under the data folder is, if known. Memory is never full; an engine that has hit a full disk stays
+    /// exhausted, even if space was freed since.
     pub fn watermark(&self, data: &Path) -> Option<Watermark> {
         if !self.is_durable() {
             return Some(Watermark::Ok);
@@ -88,7 +88,7 @@ impl Store {
         space.ok().map(Space::watermark)
     }
 
-    /// Reads some items of a range and says which are not believed. Memory does not rot.
+    /// Reads some items of a range and reports the corrupt ones. The memory engine has none.
     pub fn scrub(&self, range: Range<Bytes>, items_max: usize) -> Result<Scrubbed, StorageError> {
         match self {
             Self::Sled(sled) => sled.scrub(range, items_max),

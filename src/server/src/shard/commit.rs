@@ -1,10 +1,10 @@
 //! Group commit: one sync of the disk for all acknowledgements that wait for one (Dynamo 5, durable writes).
 //!
-//! A thread of its own, because a sync blocks. What is handed in while it syncs waits for the next.
+//! Runs on its own thread, because a sync blocks. Messages submitted during a sync wait for the next one.
 //!
-//! Invariant: a message is released only after a sync that began after it was handed in (law 8). After a
-//! sync that failed, or never returned, nothing is released any more, and the node stops: a retry could
-//! report a success that the disk does not know of.
+//! Invariant: a message is released only after a sync that began after it was submitted (law 8). After a sync that failed, or
+//! never returned, nothing is released any more, and the node stops: a retry could report success for data that is not on the
+//! disk.
 
 use crate::cluster::peers::Peers;
 use crate::runtime::failure::NodeFailure;
@@ -23,7 +23,7 @@ use tokio::sync::{Notify, watch};
 pub struct Release {
     pub to: NodeId,
     pub message: Message,
-    /// Of the shard that sends it, for messages to this very node.
+    /// The inbox of the sending shard, for messages addressed to this node.
     pub inbox: Inbox,
 }
 
@@ -33,7 +33,7 @@ pub struct Committer {
     thread: Option<JoinHandle<()>>,
 }
 
-/// Syncs a disk; the future is ready at once where a thread of its own waits for it.
+/// Syncs a disk; on a dedicated thread the sync blocks and the future is ready at once.
 pub type DiskSync = Box<dyn FnMut() -> BoxFuture<'static, Result<(), StorageError>> + Send>;
 
 /// Hands messages to the committing thread.
@@ -77,7 +77,7 @@ impl Committer {
         let committing = Committing::default();
         let own = committing.clone();
         let sync: DiskSync = Box::new(move || Box::pin(ready(storage.sync())));
-        // It returns by itself after a sync that failed, which it has told then.
+        // The thread returns by itself after it has reported a failed sync.
         let thread = supervisor.thread("commit", move || {
             let serving = own.serve(sync, peers, failed);
             runtime.block_on(breakable("commit".to_owned(), serving));
@@ -96,13 +96,13 @@ impl Committer {
     pub fn stop(&mut self) {
         self.committing.stop();
         if let Some(thread) = self.thread.take() {
-            let _ = thread.join(); // The supervisor has told of a panic.
+            let _ = thread.join(); // The supervisor has reported any panic.
         }
     }
 }
 
 impl Committing {
-    /// Syncs and releases what is handed in until it is told to stop, or a sync fails.
+    /// Syncs and releases submitted messages until told to stop, or until a sync fails.
     pub async fn serve(
         self,
         mut sync: DiskSync,
@@ -127,7 +127,7 @@ impl Committing {
         }
     }
 
-    /// Has `serve` end once nothing waits.
+    /// Makes `serve` end once no message waits.
     pub fn stop(&self) {
         self.queue.lock().stopping = true;
         self.queue.changed.notify_one();
@@ -137,13 +137,13 @@ impl Committing {
     pub fn after_sync(&self, releases: impl IntoIterator<Item = Release>) {
         let mut waiting = self.queue.lock();
         if waiting.has_failed {
-            return; // Who waits for these runs into a deadline.
+            return; // The requests that wait for these messages time out.
         }
         waiting.releases.extend(releases);
         self.queue.changed.notify_one();
     }
 
-    /// Syncs what is applied, though nobody waits for it: later there may be no room to.
+    /// Syncs applied writes although no message waits: later there may be no disk space for it.
     pub fn sync_soon(&self) {
         self.queue.lock().is_due = true;
         self.queue.changed.notify_one();
@@ -161,7 +161,7 @@ impl Queue {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// All that waits; none when the thread has to end.
+    /// All waiting messages; `None` when the thread has to end.
     async fn take(&self) -> Option<Vec<Release>> {
         loop {
             {
@@ -176,7 +176,7 @@ impl Queue {
                     return None;
                 }
             }
-            // One that came since is remembered, so nothing is slept through.
+            // A notification since the check is stored, so no wake-up is lost.
             self.changed.notified().await;
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! Reads of the disk happen here, in microseconds as a rule; syncs, peers and guests elsewhere.
 //!
-//! Invariant: never blocks on another thread, so nobody who blocks on a shard's inbox waits for ever.
+//! Invariant: a shard never blocks on another thread, so no sender blocks on its inbox for ever.
 
 pub mod commit;
 
@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot};
 
-/// As a thread has by default.
+/// The default stack size of a thread.
 const STACK_BYTES: usize = 2 * 1024 * 1024;
 /// Inputs taken before the effects are carried out.
 const TURN_MAX: usize = 256;
@@ -42,11 +42,11 @@ pub struct ShardIo {
     pub peers: Arc<Peers>,
     pub committing: Committing,
     pub guests: Arc<Guests>,
-    /// Who tells the other nodes how far this one is with its transfers.
+    /// Sends transfer progress to the membership task, which tells the other nodes.
     pub progress: mpsc::Sender<ShardProgress>,
     pub tail: Arc<ShardLog>,
     pub shadows: Arc<Shadows>,
-    /// Of the tasks in which guests' answers are waited for.
+    /// Supervises the tasks that wait for guests' answers.
     pub supervisor: Supervisor,
 }
 
@@ -118,7 +118,7 @@ impl Shard {
     pub async fn serve(mut self, mut inbox: mpsc::Receiver<Input>) {
         loop {
             let turn = self.turn(&mut inbox).await;
-            // Before a stop as well: what the inputs before it were answered, clients and peers are told.
+            // Also before a stop: clients and peers still get the answers to earlier inputs.
             self.carry_out();
             if turn == Turn::Last {
                 return;
@@ -133,7 +133,7 @@ impl Shard {
             Some(at) => {
                 let clock = self.clock;
                 tokio::select! {
-                    // What came has happened before what is due now.
+                    // Inputs that have arrived come before timers that are due now.
                     biased;
                     input = inbox.recv() => input,
                     () = clock.sleep_until(at) => {
@@ -284,7 +284,7 @@ impl Shard {
             Input::Removed(removed) => self.step(Event::Removed(removed)),
             Input::Peer { node, is_connected } => self.step(Event::Peer { node, is_connected }),
             Input::Placement(placement) => self.step(Event::Placement(placement)),
-            // Whoever asked may have gone; then nobody misses the answer.
+            // The answer is dropped if the caller no longer waits.
             Input::Inspect { key, reply } => drop(reply.send(self.machine.inspect(&key))),
             Input::ExchangeNow => self.step(Event::ExchangeNow),
             Input::ReapNow => self.step(Event::ReapNow),
@@ -356,7 +356,7 @@ impl Shard {
             Effect::Reported { reported, share } => {
                 self.tell(ShardProgress::Bucket { reported, share });
             }
-            // A client that has hung up misses nothing.
+            // The reply is dropped if the client has disconnected.
             Effect::ReplyGet { client, outcome } => {
                 if let Some(reply) = self.clients.gets.remove(&client) {
                     drop(reply.send(outcome));
@@ -386,14 +386,14 @@ impl Shard {
         }
     }
 
-    /// There is room for every stage of every partition and bucket; without a reader the node goes down.
+    /// The channel fits every stage of every partition and bucket; if it has no receiver, the node is going down.
     fn tell(&self, progress: ShardProgress) {
         if let Err(error) = self.io.progress.try_send(progress) {
             tracing::warn!(%error, "nobody hears how far a transfer is");
         }
     }
 
-    /// Waited for by nobody: the workers answer every question, and a shard that has stopped needs none.
+    /// The job is not awaited: the workers answer every call, and a stopped shard needs no answer.
     fn ask(&self, request_id: RequestId, question: Question, timeout_ms: u64) {
         let guests = Arc::clone(&self.io.guests);
         let inbox = self.io.inbox.clone();

@@ -1,8 +1,8 @@
 //! The log of the process: lines of `tracing`, and of panics, on standard error.
 //!
-//! One thread writes them. Whoever logs puts a line into a bounded queue and goes on, so a reader that is slow, has
-//! stopped or is gone holds up nothing. A line that has no place in the queue, or that standard error does not take,
-//! is dropped and counted; the next line that is taken tells how many.
+//! One thread writes them. A caller puts a line into a bounded queue and continues, so a slow, stopped or missing reader blocks
+//! nothing. A line that does not fit in the queue, or that standard error does not accept, is dropped and counted; the next line
+//! written reports how many.
 //!
 //! Invariant: logging neither panics nor waits.
 
@@ -45,7 +45,7 @@ pub fn install() -> io::Result<()> {
         .with_env_filter(filter)
         .with_writer(|| QueuedLine)
         .with_ansi(io::stderr().is_terminal())
-        // The subscriber would tell of its own failures by a print that panics.
+        // The subscriber would report its own failures with a print that panics.
         .log_internal_errors(false)
         .try_init();
     std::panic::set_hook(Box::new(|panic| {
@@ -64,12 +64,12 @@ pub fn line(text: &str) -> bool {
     is_installed
 }
 
-/// Lines that nobody has taken since the process was started.
+/// Lines dropped since the process started.
 pub fn dropped() -> u64 {
     DROPPED.load(Ordering::Relaxed)
 }
 
-/// Waits until what was logged is written, but not long: a reader that has stopped must not hold up an end.
+/// Waits briefly until the queued lines are written: a stopped reader must not delay the exit.
 pub fn flush() {
     let Some(queue) = QUEUE.get() else { return };
     let end = Instant::now() + Duration::from_millis(LOG_FLUSH_MS);
@@ -97,7 +97,7 @@ fn push(mut line: Vec<u8>) {
     }
 }
 
-/// As the standard library tells it.
+/// Formats a panic as the standard library does.
 fn panic_line(panic: &PanicHookInfo<'_>) -> Vec<u8> {
     let thread = std::thread::current();
     let name = thread.name().unwrap_or("<unnamed>");

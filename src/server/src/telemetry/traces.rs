@@ -1,9 +1,9 @@
 //! The steps of single requests, as their shard sees them, for clients that ask.
 //!
-//! Kept beside the machine: it is told what goes in and what comes out, and changes nothing of it. What a shard says to
-//! its own copy does not leave the machine and is not seen.
+//! Observes the machine's events and effects, and changes none of them. Messages from a shard to its own replica do not leave the
+//! machine and are not traced.
 //!
-//! Invariant: a request that nobody traces costs one look at an empty map, and no trace grows beyond its bound.
+//! Invariant: an untraced request costs one lookup in an empty map, and no trace grows beyond its bound.
 
 use rejoin_core::limits::operations::TRACE_STEPS_MAX;
 use rejoin_core::machine::effect::Effect;
@@ -67,19 +67,19 @@ impl Trace {
 pub struct Traced {
     clients: HashMap<ClientId, Arc<Trace>>,
     request_ids: HashMap<RequestId, (ClientId, Arc<Trace>)>,
-    /// The request that the machine is taking in.
+    /// The request that the machine is starting.
     fresh: Option<(ClientId, Key)>,
 }
 
 impl Traced {
-    /// A client asks for a trace of its request; before the machine is told of it.
+    /// Starts the trace that a client asked for; call it before the machine gets the request.
     pub fn begin(&mut self, client: ClientId, trace: Option<Arc<Trace>>) {
         if let Some(trace) = trace {
             self.clients.insert(client, trace);
         }
     }
 
-    /// What the machine is told.
+    /// Records an event for the machine.
     pub fn on_event(&mut self, event: &Event) {
         if self.clients.is_empty() {
             return;
@@ -107,7 +107,7 @@ impl Traced {
         }
     }
 
-    /// What the machine wants done because of it.
+    /// Records the effects of that event.
     pub fn on_effects(&mut self, effects: &[Effect]) {
         if self.clients.is_empty() {
             return;
@@ -143,7 +143,7 @@ impl Traced {
         self.fresh = None;
     }
 
-    /// A request that begins while a traced request is taken in, about its key, is that request's.
+    /// Adds a request to the trace of the client request that is starting, if both have the same key.
     fn adopt(&mut self, request_id: RequestId, key: Option<&Key>) {
         let Some((client, of)) = &self.fresh else {
             return;

@@ -1,6 +1,6 @@
-//! What the audit log is told of a request: before it begins, and how it ended.
+//! The audit hook: records a request before it begins, and how it ended.
 //!
-//! Invariant: a request that has to be told of does not begin before its line is on the disk.
+//! Invariant: an audited request does not begin before its line is on the disk.
 
 use super::permission::Permission;
 use super::request_scope::RequestScope;
@@ -17,7 +17,7 @@ use tonic_types::StatusExt as _;
 pub(crate) struct AboutPlugin(pub(crate) String);
 
 impl Permission {
-    /// What the log has to be told of a request before it begins; none of most.
+    /// The line to write before a request begins; `None` for most requests, which are not audited.
     pub(crate) fn line(&self, asked: &impl RequestScope) -> Option<AuditLine> {
         let rule = self.rule.filter(|rule| rule.noted == AuditLevel::Yes)?;
         self.access.audit.as_ref()?;
@@ -30,9 +30,9 @@ impl Permission {
         })
     }
 
-    /// Has the log say that a request begins. Without the line the request is refused.
+    /// Records the start of a request. If the line cannot be written, the request is refused.
     pub(crate) async fn begin(&self, line: AuditLine) -> Result<Record, Status> {
-        // Made before the line is written: a caller who goes meanwhile leaves a begin, which has to have an end.
+        // Created before the line is written: if the caller disconnects meanwhile, the start line still needs an end line.
         let mut record = Record {
             access: Arc::clone(&self.access),
             line,
@@ -48,7 +48,7 @@ impl Permission {
     }
 }
 
-/// A request that the log has been told the beginning of.
+/// A request whose start is in the audit log.
 pub(crate) struct Record {
     access: Arc<Access>,
     line: AuditLine,
@@ -56,7 +56,7 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// What the log has to be told of the end.
+    /// The line that records the end of the request.
     pub(crate) fn last_line<R>(&self, outcome: &Result<Response<R>, Status>) -> AuditLine {
         let mut line = self.line.ended(word_for(outcome));
         if let Ok(response) = outcome
@@ -67,8 +67,8 @@ impl Record {
         line
     }
 
-    /// The end is told before the answer is. If that fails the answer is given all the same: what it says has
-    /// happened, its beginning is in the log, and the next request is refused.
+    /// Records the end before the response is sent. If that fails, the response is still sent: the request has taken effect, its
+    /// start is in the log, and the next request is refused.
     pub(crate) async fn end(mut self, line: AuditLine) {
         self.is_ended = true;
         if let Some(audit) = &self.access.audit

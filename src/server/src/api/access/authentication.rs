@@ -1,6 +1,6 @@
-//! Finds out who sends a request, before anything of it is read but its headers.
+//! Identifies the caller of a request when only its headers have been read.
 //!
-//! What the caller may do is decided by the guards, which know the request's bucket.
+//! `api::authorization`, which knows the request's bucket, decides what the caller may do.
 //!
 //! Invariant: a request goes on with a `Permission` in its extensions, or it needs none, or it is refused.
 
@@ -75,7 +75,7 @@ where
                 if let Some(connection) = request.extensions().get::<Arc<ConnectionUse>>() {
                     connection.note_known();
                 }
-                // What comes after needs the name, not the secret.
+                // Inner layers need the caller's name, not the secret.
                 request.headers_mut().remove(http::header::AUTHORIZATION);
                 request.extensions_mut().insert(Permission {
                     access: Arc::clone(&self.access),

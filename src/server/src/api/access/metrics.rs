@@ -1,4 +1,4 @@
-//! Who was turned away, and how the access file and the audit log are, for the metrics.
+//! Metrics for refusals, and for the state of the access file and the audit log.
 //!
 //! Invariant: no name of a caller is a label.
 
@@ -8,7 +8,7 @@ use crate::telemetry::metrics::page::Page;
 use rejoin_security::access::Access;
 use std::sync::atomic::Ordering;
 
-/// What concerns access; of a node without an access file and an audit log only who was turned away.
+/// Writes the access metrics; a node without an access file and an audit log reports only refusals.
 pub fn write_access(access: &Access, page: &mut Page) {
     let refused = access.strangers.counts().into_iter();
     let refused = refused.map(|(listener, count)| ([Label::listener(listener)], count));

@@ -1,11 +1,11 @@
-//! Who may send which request: the authentication layer where callers are known, and what they may do.
+//! Access control for requests: the authentication layer, and the permissions of callers.
 //!
-//! `authentication` finds out who asks, before a byte of the request's body is read. `api::authorization` stands between the router and
-//! each service, where the request is decoded and its bucket is known: what it lets through, the services need not
-//! ask about. `request_scope` is where the bucket is found, `security::policy` what each request needs.
+//! `authentication` identifies the caller before a byte of the request's body is read. `api::authorization` runs between the
+//! router and each service, where the request is decoded and its bucket is known, so the services need no further check.
+//! `request_scope` finds the bucket, and `security::policy` lists what each request needs.
 //!
-//! Invariant: no service is served without its guard, a request without a rule is refused, and of what an
-//! administrator is about to do the log is on the disk before it is begun.
+//! Invariant: no service is served without authorization, a request without a rule is refused, and the audit line of an
+//! administrator's action is on the disk before the action begins.
 
 pub(crate) mod audit_hook;
 pub mod authentication;

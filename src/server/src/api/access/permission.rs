@@ -1,7 +1,6 @@
-//! What a caller may do with one request, asked again whenever it matters.
+//! The permission of a caller for one request, checked again at each use.
 //!
-//! Holds no rights: those of the access file that is in force are looked at each time, so that a stream which was
-//! opened yesterday ends when its caller is struck off today.
+//! Caches no rights: each check uses the current access file, so that a long-lived stream ends when its caller is removed.
 //!
 //! Invariant: a request without a rule is refused.
 
@@ -21,35 +20,35 @@ use tonic::{Request, Response, Status};
 pub struct Permission {
     pub(crate) access: Arc<Access>,
     pub(crate) caller: Arc<Caller>,
-    /// None: a request that nobody may send.
+    /// `None`: the request is always refused.
     pub(crate) rule: Option<&'static Rule>,
-    /// By which the client and the logs name the request.
+    /// The request id, shared by the client and the logs.
     pub(crate) request: Arc<str>,
 }
 
 impl Permission {
-    /// That of the request; every request that came over the authentication layer has one.
+    /// The permission of a request; every request that passed the authentication layer has one.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub fn of<Q>(request: &Request<Q>) -> Result<Self, Status> {
         let found = request.extensions().get::<Self>().cloned();
         found.ok_or_else(|| status::internal("nobody asked who sends this request".to_owned()))
     }
 
-    /// Whether it is enough for what is asked, as the access file stands now.
+    /// Checks the request against the current access file.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub(crate) fn admit(&self, asked: &impl RequestScope) -> Result<(), Status> {
         let bucket = match self.rule.map(|rule| rule.need) {
-            // The stream itself is of no bucket.
+            // The stream itself names no bucket.
             Some(Requirement::InEach(_)) | None => None,
             Some(_) => asked.bucket(),
         };
         self.check(bucket, asked.also())
     }
 
-    /// Whether it is enough for one element of a stream.
+    /// Checks one element of a stream.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     fn admit_element(&self, asked: &impl RequestScope) -> Result<(), Status> {
-        // An element without a bucket is of a bucket that nobody has a role in.
+        // An element without a bucket is checked against the empty name, which no bucket has.
         self.check(Some(asked.bucket().unwrap_or_default()), asked.also())
     }
 
@@ -78,7 +77,7 @@ impl Permission {
         status::of_refusal(refusal)
     }
 
-    /// The outcome, with the name of the request: who is refused can say it to whoever reads the log.
+    /// Adds the request id to the outcome, so that an operator can find a refused request in the log.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub(crate) fn named<R>(
         &self,
@@ -113,7 +112,7 @@ impl Permission {
         self.access.judge(&self.caller, judge).unwrap_or(false)
     }
 
-    /// What a merge on put made is for readers; a caller who may only write does not see it.
+    /// Hides the result of a merge on put from a caller that may write but not read.
     pub(crate) fn veiled(&self, bucket: &str, reply: proto::PutResponse) -> proto::PutResponse {
         match reply.merged.is_none() || self.may(Role::Read, bucket) {
             true => reply,

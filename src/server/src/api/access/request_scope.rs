@@ -7,7 +7,7 @@ use rejoin_security::roles::Role;
 use rejoin_wire::proto::v1 as proto;
 use tonic::Streaming;
 
-/// A request as a guard sees it.
+/// The parts of a request that authorization needs.
 pub trait RequestScope {
     fn bucket(&self) -> Option<&str> {
         None
@@ -23,7 +23,7 @@ pub trait RequestScope {
         None
     }
 
-    /// What else is to be changed; no keys and no values.
+    /// Other details of the change; no keys and no values.
     fn detail(&self) -> Option<String> {
         None
     }
@@ -85,7 +85,7 @@ of_no_bucket!(
     MembersRequest,
     OutlineRequest,
     PluginLogsRequest,
-    // It may name one; what the caller may not see is left out of the answer.
+    // It may name a bucket; the response omits what the caller may not see.
     PluginStatsRequest,
     ReadRequest,
     ReapRequest,
@@ -95,7 +95,7 @@ of_no_bucket!(
     TransfersRequest,
 );
 
-/// A stream's elements are asked about one by one.
+/// A stream's elements are authorized one by one.
 impl<T> RequestScope for Streaming<T> {}
 
 impl RequestScope for proto::PutRequest {
@@ -103,7 +103,7 @@ impl RequestScope for proto::PutRequest {
         Some(&self.bucket)
     }
 
-    /// Whether a condition holds says what is there.
+    /// The outcome of a condition reveals what is stored.
     fn also(&self) -> Option<Role> {
         let unconditional = i32::from(proto::Condition::Unspecified);
         (self.condition != unconditional).then_some(Role::Read)

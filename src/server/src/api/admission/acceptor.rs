@@ -1,10 +1,10 @@
 //! Connections from their first packet to their first request: slot, handshake, certificate, HTTP/2 preface.
 //!
-//! All of that is done beside the accept loop, so that one that is slow or silent holds up nobody, with TLS or without it.
+//! These steps run concurrently with the accept loop, so that a slow or silent connection delays no other, with or without TLS.
 //! Knows nothing of requests.
 //!
-//! Invariant: a connection holds one of the listener's slots before anything of it is read; one that is handed on has spoken HTTP/2,
-//! and carries no name but one that its certificate proves.
+//! Invariant: a connection holds one of the listener's slots before any of its bytes are read; a connection that is passed on has
+//! sent the HTTP/2 preface, and carries only a name that its certificate proves.
 
 use super::connection::{FirstWords, OpenedConnection, PREFACE, ServedConnection};
 use crate::connections::budget::ListenerBudget;
@@ -33,10 +33,10 @@ use tokio_util::either::Either;
 
 /// How a TLS connection begins: a handshake record.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// Before another try, when the process has run out of file descriptors.
+/// The pause before a retry when the process has run out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Who is let in by a listener, and where it is written down who is not.
+/// Decides which connections a listener accepts, and where rejections are recorded.
 #[derive(Clone)]
 pub enum Acceptor {
     Clients(Arc<Transport>, Arc<Access>),
@@ -44,7 +44,7 @@ pub enum Acceptor {
 }
 
 impl Acceptor {
-    /// As it is now: a rotation counts from the next connection on.
+    /// The current TLS configuration: a rotation applies from the next connection on.
     fn config(&self) -> Option<Arc<ServerConfig>> {
         match self {
             Self::Clients(transport, _) => transport.clients(),
@@ -59,7 +59,7 @@ impl Acceptor {
         }
     }
 
-    /// Has a connection end when what was shown on it is revoked.
+    /// Makes a connection end when a certificate presented on it is revoked.
     fn tie(&self, shown: &[CertificateDer<'_>]) -> Option<RevocationGuard> {
         match self {
             Self::Clients(transport, _) => transport.tie(Realm::Clients, shown),
@@ -67,12 +67,12 @@ impl Acceptor {
         }
     }
 
-    /// Whether a connection has shown whose it is. That of a node says so with its hello: a certificate is no membership.
+    /// Whether a connection is authenticated. A peer also needs its handshake: a certificate does not prove membership.
     fn knows(&self, connection: &ConnectionInfo) -> bool {
         matches!(self, Self::Clients(..)) && connection.certificate.is_some()
     }
 
-    /// Tells who was turned away, to those who look after the cluster.
+    /// Reports a rejected connection to operators.
     fn refused(&self, remote: SocketAddr, why: &Refusal) {
         match (self, why) {
             (_, Refusal::Broken(error)) => tracing::debug!(%remote, %error, "not opened"),
@@ -130,7 +130,7 @@ impl From<io::Error> for Refusal {
     }
 }
 
-/// The connections of a listener, opened, as many as it has slots.
+/// The opened connections of a listener, limited by its slots.
 pub fn incoming(
     listener: TcpListener,
     slots: Arc<ConnectionSlots>,
@@ -150,18 +150,18 @@ pub fn incoming(
     })
 }
 
-/// A listener, and the connections that are not ready yet; they go with it.
+/// A listener and its connections that are not ready yet, which are dropped with it.
 struct Opening {
     listener: TcpListener,
     acceptor: Acceptor,
     unread: Arc<ListenerBudget>,
     slots: Arc<ConnectionSlots>,
-    /// It has no slot yet.
+    /// An accepted connection that has no slot yet.
     waiting: Option<Arrival>,
     tasks: JoinSet<Option<ServedConnection>>,
 }
 
-/// A connection that has come.
+/// A newly accepted connection.
 struct Arrival {
     stream: TcpStream,
     remote: SocketAddr,
@@ -210,8 +210,8 @@ impl Opening {
     }
 }
 
-/// The next connection, and its slot; none if all are busy for too long. What was accepted is kept in `waiting` meanwhile, so
-/// that nothing is lost with this future.
+/// The next connection and its slot; none if all slots are busy for too long. Cancel-safe: the accepted connection is kept in
+/// `waiting` meanwhile.
 async fn arrive(
     listener: &TcpListener,
     slots: &Arc<ConnectionSlots>,
@@ -268,7 +268,7 @@ fn shown(stream: &TlsStream<TcpStream>) -> &[CertificateDer<'static>] {
     session.peer_certificates().unwrap_or_default()
 }
 
-/// Reads what HTTP/2 begins with; anything else is told by its first wrong byte.
+/// Reads the first bytes of HTTP/2; any other protocol is detected at its first wrong byte.
 async fn read_first_words(stream: &mut (impl AsyncRead + Unpin)) -> Result<FirstWords, Refusal> {
     let mut found: FirstWords = [0; _];
     let mut length = 0;

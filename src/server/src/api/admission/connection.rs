@@ -1,9 +1,9 @@
 //! A connection that is open: plain or TLS, with what is known of its other end.
 //!
-//! Its first words were read to open it and are handed on, so that whoever serves it sees all that was sent.
+//! The acceptor has read its first bytes. They are replayed, so that the server sees everything that was sent.
 //!
-//! Invariant: it holds one of the listener's slots until it is dropped, and ends when another connection is to have that, or when its
-//! other end takes nothing of what it was sent.
+//! Invariant: it holds one of the listener's slots until it is dropped, and ends when another connection needs that slot, or when
+//! its other end reads none of the data sent to it.
 
 use super::budget::stall_timeout::StallTimeout;
 use crate::connections::budget::ConnectionBudget;
@@ -28,7 +28,7 @@ pub const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Bytes with which every client of HTTP/2 begins: the preface, and the head of the settings that have to follow.
 pub type FirstWords = [u8; PREFACE.len() + 9];
 
-/// Its bytes.
+/// The byte stream of a connection.
 pub type Stream = Either<TcpStream, TlsStream<TcpStream>>;
 
 /// A connection that could be served.
@@ -36,7 +36,7 @@ pub struct OpenedConnection {
     pub stream: Stream,
     pub first_words: FirstWords,
     pub info: ConnectionInfo,
-    /// Of a connection on which a certificate was shown.
+    /// Set if a certificate was presented on the connection.
     pub revocation_guard: Option<RevocationGuard>,
 }
 
@@ -58,14 +58,14 @@ impl OpenedConnection {
 /// A connection that is served, and holds one of the slots.
 pub struct ServedConnection {
     stream: Stream,
-    /// They were read already.
+    /// The bytes that the acceptor has already read.
     first_words: FirstWords,
-    /// How many of them were handed on.
+    /// How many of them were replayed.
     replayed: usize,
     stall_timeout: StallTimeout,
     info: ConnectionInfo,
     revocation_guard: Option<RevocationGuard>,
-    /// One for each of its requests under way.
+    /// One permit for each request in flight.
     places: Arc<Semaphore>,
     slot: ConnectionSlot,
 }
@@ -114,7 +114,7 @@ impl AsyncRead for ServedConnection {
         let revocation_guard = self.revocation_guard.as_mut();
         if revocation_guard.is_some_and(|revocation_guard| revocation_guard.poll_cut(cx).is_ready())
         {
-            // Its certificate is revoked. Whoever serves the connection ends it with all that is open on it.
+            // Its certificate is revoked. The server ends the connection and all its open streams.
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         self.check(cx)?;

@@ -1,6 +1,6 @@
-//! A listener that takes few connections at a time, none for long.
+//! A listener with a small connection limit and a connection timeout.
 //!
-//! For pages that are looked at, not for requests.
+//! For the metrics and health pages, not for gRPC requests.
 //!
 //! Invariant: a connection gives its slot back after `METRIC_CONNECTION_MS`, whatever is done on it, and earlier if it is the oldest of
 //! too many.
@@ -57,7 +57,7 @@ impl Listener for LimitedListener {
     }
 }
 
-/// A connection that ends by itself.
+/// A connection with a timeout.
 pub struct TimedConnection {
     stream: TcpStream,
     end: Pin<Box<Sleep>>,

@@ -1,8 +1,8 @@
-//! The layer around all services of the client listener that bounds how many requests a connection has under way, and how
-//! long each may take until its answer begins.
+//! The layer around all services of the client listener that limits the requests in flight per connection, and the time until
+//! each response begins.
 //!
-//! A client is told of the number by HTTP/2's settings and waits by itself; the layer is for one that does not. Statuses
-//! that gRPC's own code makes, before a handler has seen the request, get a reason here. Knows no message.
+//! HTTP/2's settings announce the limit, and a client normally waits by itself; the layer is for clients that do not. Statuses
+//! that the gRPC library creates before a handler has seen the request get a reason here. Decodes no message.
 //!
 //! Invariant: no status leaves this listener without a reason, but those of health and reflection.
 
@@ -18,7 +18,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-/// They take long because their clients send much: each waits so long for a part, and then for what comes of all.
+/// Methods that take long because clients send much data: each has its own timeouts, per part and for the result.
 const UPLOADS: [&str; 3] = [
     "/rejoin.v1.Backups/Restore",
     "/rejoin.v1.Plugins/Push",
@@ -76,7 +76,7 @@ where
             return Box::pin(async { Ok(status::too_many_requests().into_http()) });
         };
         let path = request.uri().path();
-        // Clients of health and reflection know what the services of gRPC itself say.
+        // Clients of health and reflection expect the standard gRPC statuses.
         let is_grpcs = path.starts_with("/grpc.");
         let (only_reads, stall_timeout) = (
             only_reads(path),
@@ -91,7 +91,7 @@ where
                     Err(_) => status::too_slow(stall_timeout, only_reads).into_http(),
                 },
             };
-            drop(place); // What follows of a stream is bounded by what is unread of it.
+            drop(place); // The rest of a stream is bounded by the budget for unread bytes.
             Ok(match is_grpcs {
                 true => response,
                 false => reasoned(response),
@@ -100,8 +100,8 @@ where
     }
 }
 
-/// By its method and the type of its content. A browser sends neither for a page of another site without asking first: whoever
-/// shows a certificate by his browser writes nothing because he looks at such a page.
+/// Checks the method and the content type. A browser does not send such a cross-site request without a preflight, so a page of
+/// another site cannot write with the browser's client certificate.
 fn is_grpc<B>(request: &http::Request<B>) -> bool {
     let content = request.headers().get(http::header::CONTENT_TYPE);
     let content = content.and_then(|content| content.as_bytes().strip_prefix(b"application/grpc"));
@@ -109,14 +109,14 @@ fn is_grpc<B>(request: &http::Request<B>) -> bool {
     is_its && request.method() == http::Method::POST
 }
 
-/// As gRPC's specification wants it, for clients of HTTP and of gRPC.
+/// The response that the gRPC specification requires, for both HTTP and gRPC clients.
 fn not_grpc() -> http::Response<Body> {
     let mut response = status::not_grpc().into_http();
     *response.status_mut() = http::StatusCode::UNSUPPORTED_MEDIA_TYPE;
     response
 }
 
-/// A status that was made by gRPC's own code says nothing to programs but its number.
+/// Adds a reason to a status from the gRPC library, which gives programs only a code.
 fn reasoned(response: http::Response<Body>) -> http::Response<Body> {
     match Status::from_header_map(response.headers()) {
         Some(bare) if bare.details().is_empty() => match status::of_bare(&bare) {

@@ -1,9 +1,8 @@
-//! The layer that ends what clients hold open when their node stops.
+//! The layer that ends the open streams of clients when the node stops.
 //!
-//! A stream of requests that has nothing more to say would keep its connection, and with it the stop, waiting. Once the
-//! node stops, each stream of requests that waits for its client ends with `UNAVAILABLE`; what has arrived is taken and
-//! answered first, so that whoever is in the middle of something learns what became of it. Long answers that can be asked for again
-//! from where they ended are cut. Knows no service but those by name.
+//! An idle request stream would keep its connection open and delay the shutdown. Once the node stops, each request stream that
+//! waits for its client ends with `UNAVAILABLE`; requests that have arrived are answered first, so that the client learns their
+//! outcome. Long responses that can be resumed are cut off. Those are the only methods that the layer knows by name.
 //!
 //! Invariant: a body passes on every byte that arrived before its end, and changes none.
 
@@ -20,7 +19,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-/// Streams of answers that go on for as long as there is something to tell. Their clients go on where they ended, or begin anew.
+/// Response streams that last as long as there is data to send. Their clients resume or restart them.
 const CUT: [&str; 3] = [
     "/rejoin.v1.Plugins/Upload",
     "/rejoin.v1.Plugins/Unmerge",
@@ -70,7 +69,7 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let path = request.uri().path();
         let outcome = match path.ends_with("/Restore") {
-            true => "unknown", // Of what came before; a restore that begins again finds it done.
+            true => "unknown", // Applies to earlier records; a repeated restore finds them done.
             false => "not-stored",
         };
         let is_cut = CUT.contains(&path);
@@ -87,7 +86,7 @@ where
     }
 }
 
-/// What makes a body one that ends with the node.
+/// Wraps a body so that it ends with the node.
 fn ending(
     mut stopping: watch::Receiver<bool>,
     outcome: &'static str,
@@ -98,7 +97,7 @@ fn ending(
             body,
             outcome,
             ends,
-            // Without its sender the node is gone, and it is time to end as well.
+            // A dropped sender also means stop.
             stopped: async move { drop(stopping.wait_for(|stop| *stop).await) }
                 .boxed()
                 .fuse(),
@@ -106,14 +105,14 @@ fn ending(
     }
 }
 
-/// When a body ends that is open while the node stops.
+/// When an open body ends during shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Ends {
     WhenItWaits,
     AtOnce,
 }
 
-/// What a client sends or is sent, until the node stops.
+/// A request or response body that ends when the node stops.
 struct ClosingBody {
     body: Body,
     outcome: &'static str,

@@ -1,7 +1,7 @@
 //! The part of `rejoin.v1.Buckets` that lists the keys in conflict.
 //!
-//! A listing like that of all keys, of which replicas name only those under which several values stand. Where each
-//! replica holds one of two values, none has a conflict to show yet; repair brings them together.
+//! Works like a listing of all keys, but replicas return only keys with several values. If each replica holds one of two values,
+//! none reports a conflict until repair brings the values together.
 //!
 //! Invariant: it resolves nothing and writes nothing.
 

@@ -1,6 +1,6 @@
-//! The part of `rejoin.v1.Buckets` that says what a validator would refuse of what is stored, before it is bound.
+//! The part of `rejoin.v1.Buckets` that reports which stored values a validator would refuse, before it is bound.
 //!
-//! Reads like any client, and asks the plugin away from the guest threads and their breakers, one key after the other.
+//! Reads like any client, and calls the plugin outside the guest threads and their breakers, one key at a time.
 //!
 //! Invariant: it stores nothing, and one node makes one dry run at a time.
 
@@ -23,16 +23,16 @@ use std::time::{Duration, Instant};
 use tokio::sync::OwnedMutexGuard;
 use tonic::Status;
 
-/// The one dry run of a node. A call of the plugin holds it as well, and may outlive whoever asked.
+/// The lock that allows one dry run per node. A plugin call holds it too, and may outlive the request.
 type Turn = Arc<OwnedMutexGuard<()>>;
 
-/// What is said of one key.
+/// The result for one key.
 enum Word {
     Good,
     Bad(proto::DryRunFinding),
 }
 
-/// Judges one page of keys. It ends early when most of the time is over; the token says where it goes on.
+/// Validates one page of keys. Ends early when most of the time is used; the token says where to continue.
 pub async fn page(
     node: &Arc<Node>,
     asked: proto::DryRunRequest,
@@ -114,7 +114,7 @@ async fn judge(
     Ok(Word::Good)
 }
 
-/// The code and message of what is wrong with a value; without a code the validator gave no usable word.
+/// The code and message of a value's refusal; no code means that the validator gave no usable answer.
 async fn refusal(
     node: &Arc<Node>,
     binding: &Binding,
@@ -145,7 +145,7 @@ async fn refusal(
     }
 }
 
-/// A refusal without a code is one all the same.
+/// A refusal without a code is still a refusal.
 fn named(code: &str) -> String {
     match code {
         "" => "(no code)".to_owned(),

@@ -1,6 +1,6 @@
 //! How much fuel a bucket grants its plugins where a request does not say.
 //!
-//! Measures nothing: the catalog has what was found at the upload.
+//! Measures nothing: the catalog has the measurements from the upload.
 //!
 //! Invariant: the fuel becomes a part of the bucket's row, so that it is the same on every node (law 7).
 
@@ -11,16 +11,16 @@ use rejoin_wire::proto::v1 as proto;
 /// What a request says of the fuel of one plugin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Choice {
-    /// So much.
+    /// An explicit amount.
     Chosen,
-    /// What the plugin needs.
+    /// The amount that the plugin needs.
     AsNeeded,
-    /// Nothing: it stays, unless the plugin is another one.
+    /// Not specified: the fuel stays unless the plugin changes.
     Unnamed,
 }
 
 impl Choice {
-    /// Of a request that names these fields; `role` is the field of the plugin.
+    /// The choice in a request that names these fields; `role` is the field of the plugin.
     fn of(given: Option<&proto::Binding>, role: &str, paths: &[String]) -> Self {
         let fuel = format!("{role}.fuel");
         let is_named = paths.iter().any(|path| *path == role || *path == fuel);

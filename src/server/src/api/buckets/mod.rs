@@ -160,8 +160,8 @@ impl Buckets for BucketsService {
 }
 
 impl BucketsService {
-    /// Checks properties against this cluster: its disks and its plugins. A bucket may keep more copies than there are nodes:
-    /// it has as many as there are, and more when others join.
+    /// Checks properties against this cluster: its disks and its plugins. A bucket may ask for more replicas than there are
+    /// nodes: it gets one per node, and more when nodes join.
     pub(super) async fn check(&self, properties: &Properties) -> Result<(), Status> {
         self.check_durability(properties)?;
         if let Policy::Resolver(binding) = &properties.policy {
@@ -221,7 +221,7 @@ impl BucketsService {
         Err(status::invalid("NOT_DURABLE", error))
     }
 
-    /// Lets a lawful resolver merge on put unless the operator says no, and no other.
+    /// Enables merge on put only for a lawful resolver, and only if the operator has not disabled it.
     pub(super) async fn check_laws(
         &self,
         bucket: &BucketName,
@@ -229,12 +229,12 @@ impl BucketsService {
         properties: &mut Properties,
     ) -> Result<(), Status> {
         if merge_on_put == Some(false) {
-            return Ok(()); // What is only shown needs no laws.
+            return Ok(()); // A merge that is shown but not stored needs no laws.
         }
         let report = match self.node.check_resolver(bucket, properties).await {
             Ok(Some(report)) => report,
             Ok(None) => return Ok(()),
-            // Fuel beyond what the clock allows leaves the laws open: such a resolver is only shown.
+            // The time limit came before the fuel limit, so the laws are unchecked: merges are shown but not stored.
             Err(UploadError::LawsUnchecked { .. }) if merge_on_put.is_none() => {
                 properties.merge_on_put = false;
                 return Ok(());

@@ -1,4 +1,4 @@
-//! `Cluster.Explain`: why a key reads as it does, put together from what its nodes have.
+//! `Cluster.Explain`: explains the result of reading a key, from the records on its nodes.
 //!
 //! Asks the whole preference list at once, then reads the key as any client does, so the policy is asked anew.
 //!

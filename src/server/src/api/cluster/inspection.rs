@@ -1,6 +1,6 @@
-//! The part of `rejoin.v1.Cluster` that shows what a node keeps for others, and what it moves.
+//! The part of `rejoin.v1.Cluster` that shows a node's hints and transfers.
 //!
-//! Invariant: what is told is this node's own; nobody else is asked.
+//! Invariant: reports only this node's own data; no other node is asked.
 
 use crate::runtime::inbox::Repairs;
 use rejoin_core::names::NodeId;
@@ -11,7 +11,7 @@ use rejoin_wire::key_value::encode_sibling;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
 
-/// What all shards keep for each home.
+/// The hints of all shards, by home node.
 pub fn hints(shards: &[Repairs]) -> proto::HintsResponse {
     let mut homes: BTreeMap<&NodeId, proto::HintsOfHome> = BTreeMap::new();
     for waiting in shards.iter().flat_map(|shard| &shard.hints) {
@@ -32,7 +32,7 @@ pub fn hints(shards: &[Repairs]) -> proto::HintsResponse {
     }
 }
 
-/// What all shards have to move.
+/// The pending transfers of all shards.
 pub fn transfers(shards: Vec<Repairs>) -> proto::TransfersResponse {
     let all = shards.into_iter().flat_map(|shard| shard.transfers);
     let mut transfers: Vec<proto::Transfer> = all.map(encode).collect();
@@ -45,7 +45,7 @@ fn encode(transfer: Transfer) -> proto::Transfer {
         TransferStage::Copying => proto::TransferStage::Copying,
         TransferStage::Copied => proto::TransferStage::Copied,
         TransferStage::Releasing => proto::TransferStage::Releasing,
-        // Nothing on its way is drained: that is told of nodes, not of transfers.
+        // `Drained` describes nodes, never a transfer in progress.
         TransferStage::Released | TransferStage::Drained => proto::TransferStage::Released,
     };
     proto::Transfer {
@@ -59,7 +59,7 @@ fn encode(transfer: Transfer) -> proto::Transfer {
     }
 }
 
-/// What a merge on put replaced.
+/// Encodes a merge log entry.
 pub fn encode_retained(replaced: MergeLogEntry) -> proto::RetainedMerge {
     let inputs = replaced.named_inputs().map(|(dot, version)| {
         let dot = dot.map(|dot| dot.to_string()).unwrap_or_default();

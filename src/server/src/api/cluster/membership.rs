@@ -13,7 +13,7 @@ use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
-/// Everybody that the cluster has heard of.
+/// All nodes that the cluster knows of.
 pub fn members(node: &Node) -> proto::MembersResponse {
     let snapshot = node.snapshot();
     let suspected = node.membership.suspected();
@@ -106,7 +106,7 @@ fn info(
     }
 }
 
-/// How a node left that is no member, or is back with the disk that it left with; empty if it did not.
+/// How a node left, if it is not a member or is back with its old disk; empty if it did not leave.
 fn departed(snapshot: &Snapshot, id: &NodeId) -> String {
     let members = snapshot.placement.members();
     let is_member = members.iter().any(|member| member.id == *id);

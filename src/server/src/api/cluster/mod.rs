@@ -24,7 +24,7 @@ use std::sync::Arc;
 use tonic::{Request, Response, Status};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// What this node knows and has done.
+/// Reports the state and the activity of this node.
 pub struct ClusterService {
     pub node: Arc<Node>,
 }

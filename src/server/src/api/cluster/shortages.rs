@@ -7,7 +7,7 @@ use rejoin_core::names::NodeId;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Partitions with fewer owners than copies, and the fewest owners in one of them.
+/// Partitions with fewer owners than required replicas, and the fewest owners in one of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Missing {
     partitions: u32,

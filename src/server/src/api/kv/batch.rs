@@ -1,10 +1,10 @@
 //! Batches: many requests over one stream, answered as they are ready.
 //!
-//! Each request is answered as if it had come alone; nothing holds the requests of a batch together. Replies that wait for
-//! their client are charged to its connection, so each request is a task that goes on when nobody reads.
+//! Each request is answered as if it had come alone; a batch is not atomic. Replies that wait for the client count against its
+//! connection budget, so each request is a task that continues when the client does not read.
 //!
-//! Invariant: a request that fails ends neither its batch nor another request, and a batch ends: when all is
-//! answered, at its own deadline, or when its client has nothing more to say.
+//! Invariant: a failed request ends neither its batch nor another request, and a batch ends: when all requests are answered, at
+//! its own deadline, or when its client sends nothing more.
 
 use crate::api::deadline::RETURN_MS;
 use crate::api::status;
@@ -23,21 +23,21 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-/// What a batch's client is sent.
+/// The reply stream of a batch.
 pub type Replies<P> = BoxStream<'static, Result<P, Status>>;
 
-/// One request as it is taken up.
+/// One request of a batch.
 pub struct BatchItem<Q> {
-    /// Its place in the stream, from 0.
+    /// Its index in the stream, from 0.
     pub index: u64,
     pub request: Q,
     pub timeout_ms: u64,
 }
 
-/// Where replies are charged.
+/// How replies are counted against the budget.
 pub struct Scale<P> {
     pub account: Arc<ConnectionBudget>,
-    /// What is said in place of a reply, by its place in the stream, where nothing is lost by that.
+    /// Builds the error that replaces the reply with a given index; set only if replies can safely be discarded.
     pub turned_away: Option<fn(u64, ItemError) -> P>,
 }
 
@@ -85,12 +85,12 @@ struct Batch<Q, P, A> {
 enum Stage {
     /// More requests.
     Open,
-    /// The replies to those that were taken, and then perhaps why there were no more.
+    /// The replies to accepted requests, then possibly the error that ended the batch.
     Closing(Option<Status>),
     Ended,
 }
 
-/// Answers the requests of a batch that holds one of the node's places.
+/// Answers the requests of a batch that holds one of the node's batch permits.
 pub fn answer_all<Q, P, F>(
     requests: Streaming<Q>,
     place: OwnedSemaphorePermit,

@@ -1,7 +1,7 @@
-//! Conditional puts: a quorum get, a comparison, and the put only if it came out well.
+//! Conditional puts: a quorum get, a comparison, and the put only if the condition holds.
 //!
-//! Not in the paper, and not a compare-and-swap: nothing is locked between the get and the put, so two puts at
-//! the same time can both pass. They then stand as siblings, as any two puts that did not know of each other.
+//! Not in the paper, and not a compare-and-swap: nothing is locked between the get and the put, so two concurrent puts can both
+//! pass. They then become siblings, like any concurrent puts.
 //!
 //! Invariant: a condition that was not checked, for whatever reason, stores nothing.
 
@@ -66,7 +66,7 @@ fn judge(
     }
     let mut context = seen.clone();
     if condition == Condition::IfAbsent {
-        // Nothing that a reader is shown: deletes, and what has expired.
+        // Covers only versions that readers do not see: tombstones and expired values.
         context.join(&found.context);
     }
     Ok(context)

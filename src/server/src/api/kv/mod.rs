@@ -34,7 +34,7 @@ use watch::Events;
 #[derive(Clone)]
 pub struct KvService {
     node: Arc<Node>,
-    /// Places for batches.
+    /// Permits for batches.
     batches: Arc<Semaphore>,
 }
 
@@ -51,7 +51,7 @@ impl Kv for KvService {
         let account = ConnectionBudget::of(&request);
         let (metadata, _, asked) = request.into_parts();
         let mut response = traced("get", &metadata, self.get_one(asked, timeout_ms)).await?;
-        // Before it is written, which takes as much again.
+        // Reserve before encoding, which needs the same amount of memory again.
         if let Some(account) = account {
             let charge = account.try_charge(response.get_ref().encoded_len());
             let charge = charge.map_err(status::of_unread)?;

@@ -1,6 +1,6 @@
-//! How long a request took, and how it ended, in the words of the metrics.
+//! Records the duration and the outcome of a request in the metrics.
 //!
-//! Invariant: a name that no bucket has is no label.
+//! Invariant: only the name of an existing bucket becomes a label.
 
 use crate::node::server::Node;
 use crate::telemetry::metrics::label::{Operation, Outcome};

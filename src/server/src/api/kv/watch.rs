@@ -1,9 +1,9 @@
-//! `Kv.Watch`: the changes of this node's copies as a stream.
+//! `Kv.Watch`: streams the changes of this node's replicas.
 //!
-//! Holds nothing back and nothing ready: a client that does not read is not read for.
+//! Neither delays nor prefetches changes: the change feed is read only when the client reads.
 //!
-//! Invariant: a stream ends with the node, so that stopping does not wait for watchers, and with its bucket, so that
-//! nobody takes the changes of another bucket of the same name for those of this one.
+//! Invariant: a stream ends with the node, so that stopping does not wait for watchers, and with its bucket, so that a client
+//! never receives the changes of another bucket of the same name.
 
 use crate::api::lookup::known_bucket;
 use crate::api::status;
@@ -22,7 +22,7 @@ use tokio::sync::watch::Receiver;
 use tokio_stream::Stream;
 use tonic::Status;
 
-/// What a watcher is sent.
+/// The event stream of a watcher.
 pub type Events = Pin<Box<dyn Stream<Item = Result<proto::WatchResponse, Status>> + Send>>;
 
 /// The stream of one watcher.

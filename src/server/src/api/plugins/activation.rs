@@ -2,8 +2,8 @@
 //!
 //! The first phase is `node::stage`; the second is an edit of the bucket's row.
 //!
-//! Invariant: what is bound was checked against this cluster, and the row is edited only as it was looked at: the task
-//! that writes it compares.
+//! Invariant: a binding was checked against this cluster, and the row is edited only if it is unchanged since that check: the
+//! task that writes it compares.
 
 use crate::api::buckets::BucketsService;
 use crate::api::lookup::known_bucket;
@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tonic::Status;
 
-/// Binds a plugin to a bucket, once all members have it and find the same.
+/// Binds a plugin to a bucket, once all members have it and their sample runs agree.
 pub async fn activate(
     node: &Arc<Node>,
     request: proto::ActivateRequest,
@@ -113,7 +113,7 @@ fn bound(
     Ok(wanted)
 }
 
-/// Binds again what was bound before.
+/// Restores the previous binding.
 pub async fn rollback(
     node: &Node,
     request: proto::RollbackRequest,
@@ -129,7 +129,7 @@ pub async fn rollback(
     })
 }
 
-/// Stops asking a bucket's resolver, or goes on with it.
+/// Pauses or resumes a bucket's resolver.
 pub async fn pause(
     node: &Node,
     request: proto::PauseRequest,
@@ -149,7 +149,7 @@ pub async fn pause(
     })
 }
 
-/// Edits the row of a bucket that is as it was looked at. How many nodes have it then.
+/// Edits the row of a bucket if it is unchanged since it was read. Returns how many nodes have the edit.
 pub async fn edit(
     node: &Node,
     name: &BucketName,
@@ -161,7 +161,7 @@ pub async fn edit(
     Ok((after, nodes_reached as u32))
 }
 
-/// The plugin that people call so.
+/// Resolves a user's reference to a plugin into its digest.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn find(node: &Node, wanted: &str) -> Result<Digest, Status> {
     let found = node.membership.catalog().find_plugin(wanted);

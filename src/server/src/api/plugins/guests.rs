@@ -1,6 +1,6 @@
-//! The part of `rejoin.v1.Plugins` that shows what guests cost, and what they said.
+//! The part of `rejoin.v1.Plugins` that shows the costs and the logs of guests.
 //!
-//! Invariant: what is told is this node's own; nobody else is asked.
+//! Invariant: reports only this node's own data; no other node is asked.
 
 use crate::api::status;
 use crate::node::server::Node;
@@ -24,7 +24,7 @@ pub fn stats(
             let name = BucketName::new(name);
             let name = name.map_err(|error| status::invalid("BAD_NAME", error))?;
             let id = node.membership.catalog().bucket_id(&name);
-            // What was counted of a removed bucket is not shown, whatever its generation.
+            // Statistics of a removed bucket are not shown, whatever its generation.
             Some(id.unwrap_or_else(|| BucketId::new(&name, 0)))
         }
     };

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 use uploads::encode;
 
-/// Takes plugins in and lists them.
+/// Accepts and lists plugins.
 pub struct PluginsService {
     pub node: Arc<Node>,
 }

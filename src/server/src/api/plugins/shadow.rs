@@ -1,8 +1,8 @@
-//! The part of `rejoin.v1.Plugins` that tries a resolver beside the bound one, and tells how it compares.
+//! The part of `rejoin.v1.Plugins` that runs a shadow resolver beside the bound one, and reports how they compare.
 //!
-//! Adds up what the nodes have found; they ask it themselves (`plugins::shadows`).
+//! Sums the reports of the nodes; each node calls the shadow itself (`plugins::shadows`).
 //!
-//! Invariant: a resolver that is tried has passed the same checks as one that is bound.
+//! Invariant: a shadow resolver has passed the same checks as a bound one.
 
 use super::activation::{edit, find};
 use crate::api::buckets::BucketsService;
@@ -26,12 +26,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
 
-/// How long a node may take to tell what it has found.
+/// How long a node may take to send its report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same of a replay, which ends by itself before.
+/// The same for a replay, whose own time limit is shorter.
 const REPLAY_TIMEOUT: Duration = Duration::from_millis(REPLAY_MS_MAX + 5_000);
 
-/// Has a resolver asked beside the bound one, or no longer.
+/// Sets or removes the shadow resolver of a bucket.
 pub async fn shadow(
     node: &Arc<Node>,
     request: proto::ShadowRequest,
@@ -92,7 +92,7 @@ async fn tried(
     Ok(Shadow { binding, percent })
 }
 
-/// What all nodes that can be reached have found.
+/// The combined report of all reachable nodes.
 pub async fn report(
     node: &Node,
     request: proto::ShadowReportRequest,
@@ -137,7 +137,7 @@ pub async fn report(
         .collect();
     let shadow = properties.activation.shadow.as_ref();
     let shadow = shadow.map(|shadow| Bytes::copy_from_slice(&shadow.binding.digest.0));
-    // Of one that is no longer tried, what this node remembers.
+    // If no shadow is set any more, use the one that this node remembers.
     let shadow = shadow.or_else(|| Some(reports.last()?.shadow.clone()));
     let shadow = shadow.unwrap_or_default();
     let active = properties.policy.resolver();
@@ -187,7 +187,7 @@ fn summed(
     sum
 }
 
-/// The 50th and the 99th; 0 of nothing.
+/// The 50th and the 99th percentile; 0 without readings.
 fn percentiles(readings: Vec<u64>) -> (u64, u64) {
     let at = |percent| percentile(readings.iter().copied(), percent);
     (at(50), at(99))

@@ -1,10 +1,9 @@
 //! The part of `rejoin.v1.Plugins` that undoes the merges of a bad resolver, partition by partition.
 //!
-//! Asks the primaries of each partition for their keys, and one of them for each key. What is on its way when the
-//! client goes is finished, nothing more is begun; what is done is found done by whoever begins again.
+//! Lists keys from the primaries of each partition, and asks one primary to unmerge each key. If the client disconnects, work in
+//! flight finishes and no more is started; a later run skips what is already done.
 //!
-//! Invariant: two primaries are asked to put a key back only one after the other, and the second only if the first
-//! has left it as it was.
+//! Invariant: primaries are asked to restore a key one at a time, and the next only if the previous one left it unchanged.
 
 use crate::api::lookup::{known_bucket, properties_of};
 use crate::api::status;
@@ -27,7 +26,7 @@ use std::sync::Arc;
 use tokio_stream::Stream;
 use tonic::Status;
 
-/// What an operator hears.
+/// The progress stream for the operator.
 pub type Steps = Pin<Box<dyn Stream<Item = Result<proto::UnmergeProgress, Status>> + Send>>;
 
 /// A walk through the partitions of a bucket.
@@ -37,7 +36,7 @@ struct Walk {
     blame: Blame,
     is_dry_run: bool,
     partition: u16,
-    /// The last key that is done with.
+    /// The last completed key.
     after: Bytes,
 }
 
@@ -118,7 +117,7 @@ impl Walk {
         Ok(told)
     }
 
-    /// Those of the partition that can be reached, in the order of the preference list.
+    /// The reachable primaries of the partition, in the order of the preference list.
     fn primaries(&self) -> Result<Vec<NodeId>, Status> {
         let snapshot = self.node.snapshot();
         let properties = properties_of(&self.node, &self.bucket)?;
@@ -149,7 +148,7 @@ impl Walk {
     /// The next keys that any of them holds, and whether they are the last.
     async fn keys(&self, primaries: &[NodeId]) -> Result<(Vec<Bytes>, bool), Status> {
         let mut found = BTreeSet::new();
-        // Behind the first end of a list that goes on, the others may name keys that it did not come to.
+        // Stop at the earliest end of an incomplete list: beyond it, that primary's keys have not been listed yet.
         let mut end: Option<Bytes> = None;
         for primary in primaries {
             let asked = key_range(
@@ -169,7 +168,7 @@ impl Walk {
         Ok((found.into_iter().collect(), end.is_none()))
     }
 
-    /// Asks one primary after the other: first for what is retained as a whole, then for what there is.
+    /// Asks one primary after the other: first for a complete unmerge from the merge log, then for a best-effort one.
     async fn put_back(&self, primaries: &[NodeId], keys: &[Bytes]) -> BTreeMap<Bytes, KeyOutcome> {
         let mut turns = Vec::new();
         for effort in match self.is_dry_run {
@@ -212,7 +211,7 @@ fn is_open(outcome: &KeyOutcome) -> bool {
     )
 }
 
-/// What is said of a key of which two primaries have said something.
+/// Combines the outcomes that two primaries reported for a key.
 fn better(known: Option<KeyOutcome>, now: KeyOutcome) -> KeyOutcome {
     let rank = |outcome: &KeyOutcome| match outcome {
         KeyOutcome::Elsewhere => 0,

@@ -1,8 +1,8 @@
-//! The part of `rejoin.v1.Plugins` that takes plugins in: `Upload`, which tells how far it is, and `Push`, which does not.
+//! The part of `rejoin.v1.Plugins` that accepts plugins: `Upload`, which reports progress, and `Push`, which does not.
 //!
-//! Receives the bytes; the work is `plugins::uploads`, and goes on when the client leaves.
+//! Receives the bytes; `plugins::uploads` does the work, and continues if the client disconnects.
 //!
-//! Invariant: an upload that is not whole leaves nothing behind.
+//! Invariant: an incomplete upload leaves nothing behind.
 
 use crate::api::status;
 use crate::node::server::Node;
@@ -26,20 +26,20 @@ use tonic::{Status, Streaming};
 
 /// How long a client may take between two chunks.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long all of them may take together: an upload has one of few places meanwhile.
+/// How long all chunks may take together: an upload holds one of few permits meanwhile.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(300);
-/// How long `Push` waits for what comes of a plugin that has arrived; clients of `Upload` need not be so patient.
+/// How long `Push` waits for the result after the plugin has arrived; clients of `Upload` get progress reports instead.
 const PUSH_PATIENCE: Duration = Duration::from_secs(50);
-/// How often `Upload` says that it is still at it.
+/// How often `Upload` reports progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What has arrived, and its place among the uploads.
+/// The received bytes, and their upload permit.
 pub type Received = (Bytes, OwnedSemaphorePermit);
 
-/// What a client of `Upload` hears.
+/// The progress stream of `Upload`.
 pub type UploadEvents = Pin<Box<dyn Stream<Item = Result<proto::UploadProgress, Status>> + Send>>;
 
-/// Takes a plugin in and tells meanwhile how far it is.
+/// Processes a plugin and streams the progress.
 #[allow(clippy::result_large_err)] // Its caller returns it as it is.
 pub fn upload(node: &Arc<Node>, received: Received) -> Result<UploadEvents, Status> {
     check_room(node)?;
@@ -61,7 +61,7 @@ pub fn upload(node: &Arc<Node>, received: Received) -> Result<UploadEvents, Stat
     Ok(Box::pin(told))
 }
 
-/// Takes a plugin in, for clients that hear of it only at the end.
+/// Processes a plugin and returns only the final result.
 pub async fn push(node: &Arc<Node>, received: Received) -> Result<proto::PushResponse, Status> {
     check_room(node)?;
     let Upload { progress, end } = node.plugins.upload(received);

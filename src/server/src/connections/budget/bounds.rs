@@ -1,4 +1,4 @@
-//! How much of its answers a connection, and all of them, may leave unread, and what who leaves more is told.
+//! Limits on unread response bytes, per connection and in total, and the errors for exceeding them.
 //!
 //! Counts nothing. The numbers and their reasons are in `limits::transport`.
 //!
@@ -11,20 +11,20 @@ use rejoin_core::limits::transport::{
     UNREAD_PROMISED_BYTES,
 };
 
-/// How much may be unread.
+/// The limits of a budget.
 #[derive(Debug, Clone, Copy)]
 pub struct BudgetBounds {
-    /// Of a connection that asks for more, with what its requests under way may bring.
+    /// Per connection, when admitting a request; includes the allowance for its requests in flight.
     pub connection: usize,
-    /// Of a connection, with the answer that has just been made.
+    /// Per connection, including the response that has just been built.
     pub connection_max: usize,
-    /// Of all connections, before each gets its share only of what is left.
+    /// The total above which each connection gets only its share of the remainder.
     pub node: usize,
-    /// Of all connections.
+    /// The limit for all connections together.
     pub node_max: usize,
-    /// What a request under way may bring.
+    /// The allowance for the response of each request in flight.
     pub promised: usize,
-    /// Looks at a connection that takes nothing, before it is closed.
+    /// Consecutive checks without progress before a connection is closed.
     pub looks: u32,
 }
 
@@ -37,7 +37,7 @@ impl BudgetBounds {
         promised: UNREAD_PROMISED_BYTES,
         looks: UNREAD_LOOKS_MAX,
     };
-    /// Of requests on their way in, until they are answered.
+    /// The limits for incoming requests, which count until they are answered.
     pub const REQUESTS: Self = Self {
         connection: ARRIVING_BYTES_MAX,
         connection_max: ARRIVING_BYTES_MAX,
@@ -46,7 +46,7 @@ impl BudgetBounds {
         promised: 0,
         looks: UNREAD_LOOKS_MAX,
     };
-    /// The same of other nodes.
+    /// The same for requests from other nodes.
     pub const PEER_REQUESTS: Self = Self {
         connection: PEER_ARRIVING_BYTES_MAX,
         connection_max: PEER_ARRIVING_BYTES_MAX,
@@ -66,7 +66,7 @@ impl BudgetBounds {
     };
 }
 
-/// Why there is no answer.
+/// Why the budget refused a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Unread {
     #[error(

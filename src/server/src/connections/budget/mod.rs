@@ -1,9 +1,8 @@
-//! Answers that nobody has read yet, and requests on their way in: their bytes, per connection and for all connections of a
-//! listener.
+//! Byte budgets for unread responses and incoming requests, per connection and per listener.
 //!
-//! Counts and judges. Holds no answer and closes nothing: that is `api::admission::budget`.
+//! Counts bytes and checks limits. Holds no response and closes nothing: `api::admission::budget` does.
 //!
-//! Invariant: what was charged is given back once, when the last of its bytes is dropped, whoever holds it then.
+//! Invariant: a reservation is released once, when the last of its bytes is dropped, regardless of its owner.
 
 mod bounds;
 mod waiters;
@@ -16,7 +15,7 @@ use std::time::Instant;
 pub use waiters::Waiter;
 use waiters::Waiters;
 
-/// What is unread at the listeners of a node.
+/// The budgets of a node's listeners.
 #[derive(Debug)]
 pub struct Listeners {
     pub clients: Arc<ListenerBudget>,
@@ -40,10 +39,10 @@ impl Default for Listeners {
     }
 }
 
-/// What the connections of one listener have not read.
+/// The budget for the unread bytes of one listener's connections.
 #[derive(Debug)]
 pub struct ListenerBudget {
-    /// Whose connections: for log lines and labels.
+    /// The listener's name, for log lines and labels.
     pub name: &'static str,
     bounds: BudgetBounds,
     bytes: AtomicUsize,
@@ -51,18 +50,18 @@ pub struct ListenerBudget {
     sharers: AtomicUsize,
     refused: AtomicU64,
     closed: AtomicU64,
-    /// Closed connections that no log line has told yet.
+    /// Closed connections that have not been logged yet.
     untold: AtomicU64,
     /// The second of the last such line, counted from 1.
     told_s: AtomicU64,
     started: Instant,
     waiting: Arc<Waiters>,
-    /// What the same connections are sending.
+    /// The request budget of the same connections.
     requests: Option<Arc<ListenerBudget>>,
 }
 
 impl ListenerBudget {
-    /// Of answers, beside one of the requests of the same connections.
+    /// A response budget with a request budget for the same connections.
     fn beside(name: &'static str, answers: BudgetBounds, requests: BudgetBounds) -> Arc<Self> {
         let requests = Some(Self::new(name, requests));
         Arc::new(Self {
@@ -71,7 +70,7 @@ impl ListenerBudget {
         })
     }
 
-    /// Of one kind alone.
+    /// A single budget, without a separate request budget.
     pub fn new(name: &'static str, bounds: BudgetBounds) -> Arc<Self> {
         Arc::new(Self::of(name, bounds))
     }
@@ -92,12 +91,12 @@ impl ListenerBudget {
         }
     }
 
-    /// That of the requests of the same connections.
+    /// The request budget of the same connections.
     pub fn requests(&self) -> Option<&Arc<ListenerBudget>> {
         self.requests.as_ref()
     }
 
-    /// The account of a connection that has just been opened.
+    /// Creates the budget of a new connection.
     pub fn open(self: &Arc<Self>) -> Arc<ConnectionBudget> {
         Arc::new(ConnectionBudget {
             listener_budget: Arc::clone(self),
@@ -113,17 +112,17 @@ impl ListenerBudget {
         self.bytes.load(SeqCst)
     }
 
-    /// Requests that were turned away so far.
+    /// Requests refused so far.
     pub fn refused(&self) -> u64 {
         self.refused.load(SeqCst)
     }
 
-    /// Connections that were closed so far, because they took nothing.
+    /// Connections closed so far because they read nothing.
     pub fn closed(&self) -> u64 {
         self.closed.load(SeqCst)
     }
 
-    /// Counts a connection that is closed. Tells how many were since the last line of the log, once a second.
+    /// Counts a closed connection. At most once a second, returns the number closed since the last log line.
     pub fn count_closed(&self) -> Option<u64> {
         self.closed.fetch_add(1, SeqCst);
         self.untold.fetch_add(1, SeqCst);
@@ -144,8 +143,8 @@ impl ListenerBudget {
         }
     }
 
-    /// Whether a connection with so many bytes has more than is fair, now that there are too many. A share is of what is
-    /// left, so that those who come one after the other leave something to whoever comes next.
+    /// Whether a connection with `here` bytes exceeds its share while the total is too high. Shares divide the remaining budget,
+    /// so that earlier connections always leave some for later ones.
     fn is_unfair(&self, here: usize) -> bool {
         let all = self.bytes();
         let left = self.bounds.node_max.saturating_sub(all);
@@ -153,20 +152,20 @@ impl ListenerBudget {
     }
 }
 
-/// What one connection has not read.
+/// The budget for the unread bytes of one connection.
 #[derive(Debug)]
 pub struct ConnectionBudget {
     listener_budget: Arc<ListenerBudget>,
     bytes: AtomicUsize,
     under_way: AtomicUsize,
-    /// Counts what shows that somebody reads.
+    /// Counts the read progress of the other end.
     moves: AtomicU64,
-    /// What the connection is sending.
+    /// The request budget of the connection.
     requests: Option<Arc<ConnectionBudget>>,
 }
 
 impl ConnectionBudget {
-    /// That of the connection of a request; every request that was counted has one.
+    /// The budget of a request's connection; every request that passed the budget layer has one.
     pub fn of<T>(request: &tonic::Request<T>) -> Option<Arc<Self>> {
         request.extensions().get::<Arc<Self>>().cloned()
     }
@@ -175,7 +174,7 @@ impl ConnectionBudget {
         &self.listener_budget
     }
 
-    /// That of what the connection is sending.
+    /// The request budget of the connection.
     pub fn requests(&self) -> Option<&Arc<ConnectionBudget>> {
         self.requests.as_ref()
     }
@@ -185,22 +184,22 @@ impl ConnectionBudget {
         self.bytes.load(SeqCst)
     }
 
-    /// Grows as long as the other end takes what it was sent.
+    /// A counter that grows while the other end reads.
     pub fn moves(&self) -> u64 {
         self.moves.load(SeqCst)
     }
 
-    /// Looks in a row at a connection that takes nothing, before it is closed.
+    /// Consecutive checks without progress before a connection is closed.
     pub fn looks_max(&self) -> u32 {
         self.listener_budget.bounds.looks
     }
 
-    /// A piece of an answer has left.
+    /// Records that a chunk of a response was sent.
     pub fn note_move(&self) {
         self.moves.fetch_add(1, SeqCst);
     }
 
-    /// Lets a request in, before anything is done for it.
+    /// Admits a request, before any work is done for it.
     pub fn begin(self: &Arc<Self>) -> Result<UnderWay, Unread> {
         let bounds = self.listener_budget.bounds;
         let before = self.under_way.fetch_add(1, SeqCst);
@@ -218,25 +217,25 @@ impl ConnectionBudget {
         Ok(under_way)
     }
 
-    /// Charges an answer that has to be given.
+    /// Reserves bytes for a response that must be sent.
     pub fn charge(self: &Arc<Self>, bytes: usize) -> Reservation {
         if bytes > 0 && self.bytes.fetch_add(bytes, SeqCst) == 0 {
             self.listener_budget.sharers.fetch_add(1, SeqCst);
-            self.note_move(); // There was nothing that it could have taken.
+            self.note_move(); // The connection had nothing to read until now.
         }
         self.listener_budget.bytes.fetch_add(bytes, SeqCst);
         let account = Arc::clone(self);
         Reservation { account, bytes }
     }
 
-    /// Charges an answer that may also not be given.
+    /// Reserves bytes for a response that may be refused instead.
     pub fn try_charge(self: &Arc<Self>, bytes: usize) -> Result<Reservation, Unread> {
         let (charge, bounds) = (self.charge(bytes), self.listener_budget.bounds);
         let unread = self.bytes();
         let why = if self.listener_budget.bytes() > bounds.node_max {
             self.listener_budget.crowded()
         } else if unread == bytes {
-            return Ok(charge); // However large it is, or nobody could ever read it.
+            return Ok(charge); // Allowed at any size, or it could never be read.
         } else if unread > bounds.connection_max {
             let max = bounds.connection_max;
             Unread::Here { unread, max }
@@ -248,12 +247,12 @@ impl ConnectionBudget {
         Err(self.listener_budget.turn_away(why))
     }
 
-    /// Ready when a stream of this connection may bring more.
+    /// Ready when a stream of this connection may produce more data.
     pub fn poll_room(&self, cx: &mut Context<'_>, waiter: &mut Option<Waiter>) -> Poll<()> {
         if !self.has_room() {
             let waiter = waiter.get_or_insert_with(|| Waiter::of(&self.listener_budget.waiting));
             waiter.wait(cx.waker());
-            // Asked again: what was given back before the waker stood there woke nobody.
+            // Check again: a release before the waker was registered woke no task.
             if !self.has_room() {
                 return Poll::Pending;
             }
@@ -270,7 +269,7 @@ impl ConnectionBudget {
     }
 }
 
-/// A request whose answer is not made yet.
+/// A request whose response is not built yet.
 #[derive(Debug)]
 pub struct UnderWay(Arc<ConnectionBudget>);
 
@@ -280,7 +279,7 @@ impl Drop for UnderWay {
     }
 }
 
-/// Bytes of an answer that are unread as long as this lives.
+/// Response bytes that count as unread until this is dropped.
 #[derive(Debug)]
 pub struct Reservation {
     account: Arc<ConnectionBudget>,
@@ -296,7 +295,7 @@ impl Reservation {
         &self.account
     }
 
-    /// Takes over what another one counts, of the same account.
+    /// Absorbs another reservation of the same connection budget.
     pub fn add(&mut self, mut other: Reservation) {
         self.bytes += std::mem::take(&mut other.bytes);
     }

@@ -1,15 +1,15 @@
-//! Streams that wait until less is unread.
+//! Streams that wait for budget.
 //!
 //! Knows nothing of bytes.
 //!
-//! Invariant: who takes a waiter before asking once more whether there is room is woken by the next room.
+//! Invariant: a stream that registers a waiter before it checks the budget again is woken when budget next becomes free.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-/// All that wait at one listener.
+/// The waiting streams of one listener.
 #[derive(Debug, Default)]
 pub struct Waiters {
     next: AtomicU64,
@@ -19,7 +19,7 @@ pub struct Waiters {
 }
 
 impl Waiters {
-    /// There may be room.
+    /// Wakes all waiters, because budget may be free.
     pub fn wake_all(&self) {
         if self.count.load(SeqCst) == 0 {
             return;
@@ -36,7 +36,7 @@ impl Waiters {
     }
 }
 
-/// The place of one stream.
+/// The registration of one waiting stream.
 #[derive(Debug)]
 pub struct Waiter {
     waiting: Arc<Waiters>,

@@ -1,8 +1,8 @@
-//! What guests cost and how they ended, by bucket, plugin and role.
+//! The costs and outcomes of guest calls, by bucket, plugin and role.
 //!
-//! Percentiles are exact, over the latest calls; sums are since the start. Serves nobody.
+//! Percentiles are exact, over the latest calls; sums are since the start. Serves no requests.
 //!
-//! Invariant: no bucket or plugin makes the labels grow beyond their bound: what is beyond it shares one.
+//! Invariant: the number of labels is bounded: buckets and plugins beyond the bound share one label.
 
 use crate::telemetry::metrics::definitions::{
     BUCKET_CONFLICTS_OPEN, GUEST_BREAKER_OPEN, GUEST_MEMO_ENTRIES, GUEST_MEMO_SIZE,
@@ -22,11 +22,11 @@ use std::collections::{BTreeMap, VecDeque};
 /// What one plugin did in one bucket, in one role.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LaneMeter {
-    /// Questions that had been answered before.
+    /// Calls answered from the memo.
     pub remembered: u64,
-    /// How questions ended: `merged`, `deleted`, `picked`, `kept`, `accepted`, `refused`, or the code of a failure.
+    /// How calls ended: `merged`, `deleted`, `picked`, `kept`, `accepted`, `refused`, or the code of a failure.
     pub outcomes: BTreeMap<&'static str, u64>,
-    /// Of each guest that ran.
+    /// The fuel used by each guest that ran.
     pub fuel: Histogram,
     pub wall_us: Histogram,
     /// The most linear memory that a call had.
@@ -71,17 +71,17 @@ impl LaneMeter {
         self.fuel.count()
     }
 
-    /// Fuel that so many of a hundred of the latest calls did not exceed.
+    /// A percentile of the fuel used by the latest calls.
     pub fn fuel_percentile(&self, percent: usize) -> u64 {
         percentile(self.latest.iter().map(|(fuel, _)| *fuel), percent)
     }
 
-    /// Microseconds that so many of a hundred of the latest calls did not exceed.
+    /// A percentile of the duration of the latest calls, in microseconds.
     pub fn wall_us_percentile(&self, percent: usize) -> u64 {
         percentile(self.latest.iter().map(|(_, wall_us)| *wall_us), percent)
     }
 
-    /// Questions that had no usable answer.
+    /// Calls that had no usable answer.
     pub fn failures(&self) -> u64 {
         let failures = self
             .outcomes
@@ -91,7 +91,7 @@ impl LaneMeter {
     }
 }
 
-/// The nearest-rank percentile; 0 of no values.
+/// The nearest-rank percentile; 0 without values.
 pub(crate) fn percentile(values: impl Iterator<Item = u64>, percent: usize) -> u64 {
     let mut values: Vec<u64> = values.collect();
     values.sort_unstable();
@@ -115,26 +115,26 @@ fn outcome(answer: &Answer) -> &'static str {
     }
 }
 
-/// What was measured of a plugin in one role.
+/// The measurements of a plugin in one role.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Measured {
-    /// The plugin and its bucket; none for all that came when there was no room any more.
+    /// The plugin and its bucket; `None` for all those beyond the label limit.
     pub lane: Option<Lane>,
     /// `resolver` or `validator`.
     pub role: &'static str,
     pub meter: LaneMeter,
 }
 
-/// All that was measured of guests.
+/// All guest measurements.
 #[derive(Debug, Default)]
 pub struct Meter {
     lanes: BTreeMap<(Lane, &'static str), LaneMeter>,
-    /// Of the lanes that came when there was no room any more.
+    /// The measurements of plugins and buckets beyond the label limit.
     others: BTreeMap<&'static str, LaneMeter>,
 }
 
 impl Meter {
-    /// What came of a question in this role, `resolver` or `validator`.
+    /// Records the result of a call in this role, `resolver` or `validator`.
     pub fn on_report(&mut self, lane: &Lane, role: &'static str, report: &CallReport) {
         let lane = (lane.clone(), role);
         let has_room = self.lanes.len() < METRIC_LANES_MAX || self.lanes.contains_key(&lane);
@@ -145,7 +145,7 @@ impl Meter {
         meter.on_report(report);
     }
 
-    /// Forgets the lanes that are not there any more, which makes room for others, and tells of the rest.
+    /// Drops the entries of plugins and buckets that no longer exist, which frees their labels, and returns the rest.
     pub fn read(&mut self, is_there: impl Fn(&Lane) -> bool) -> Vec<Measured> {
         self.lanes.retain(|(lane, _), _| is_there(lane));
         let lanes = self.lanes.iter();
@@ -160,7 +160,7 @@ impl Meter {
     }
 }
 
-/// Appends what was measured of guests, and how the workers are. Those without labels of their own come last.
+/// Appends the guest measurements and the workers' status. Entries without labels of their own come last.
 pub fn write(page: &mut Page, measured: &[Measured], status: &WorkersStatus) {
     let labels = |one: &Measured| {
         let lane = one.lane.as_ref();
@@ -210,7 +210,7 @@ fn write_breakers(page: &mut Page, status: &WorkersStatus) {
     page.samples(&GUEST_BREAKER_OPEN, own.chain(others));
 }
 
-/// Appends the keys in conflict of the buckets that there are: of this node's own copies.
+/// Appends the number of keys in conflict in this node's own replicas, for each existing bucket.
 pub fn write_conflicts(page: &mut Page, open: &BTreeMap<BucketName, u64>) {
     let own = open.iter().take(METRIC_LANES_MAX);
     let own = own.map(|(bucket, count)| ([Label::bucket(Some(bucket))], *count));
@@ -219,7 +219,7 @@ pub fn write_conflicts(page: &mut Page, open: &BTreeMap<BucketName, u64>) {
     page.samples(&BUCKET_CONFLICTS_OPEN, own.chain(others));
 }
 
-/// Whose calls are looked for.
+/// Whether an entry matches the bucket and plugin filters.
 pub fn is_of(lane: &Lane, bucket: Option<&BucketId>, plugin: Option<Digest>) -> bool {
     bucket.is_none_or(|bucket| lane.bucket == *bucket)
         && plugin.is_none_or(|plugin| lane.digest == plugin)

@@ -1,8 +1,8 @@
-//! The guests of this node at work: asked, measured, and quoted.
+//! Calls the guests of this node, measures the calls, and keeps their logs.
 //!
-//! The workers run them and keep them apart; here is what people are told of it.
+//! The workers run and isolate guests; this module reports on them.
 //!
-//! Invariant: whatever came of a question is counted once, under its bucket and its plugin.
+//! Invariant: the result of every call is counted once, under its bucket and its plugin.
 
 pub mod meter;
 pub mod plugin_log;
@@ -25,9 +25,9 @@ pub struct Guests {
     meter: Mutex<Meter>,
     /// Likewise.
     journal: Mutex<PluginLog>,
-    /// Whoever holds it makes the one dry run of this node.
+    /// The lock that allows one dry run at a time on this node.
     pub dry_run: Arc<tokio::sync::Mutex<()>>,
-    /// Whoever holds it makes the one replay.
+    /// The lock that allows one replay at a time.
     pub replay: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -43,7 +43,7 @@ impl Guests {
         }
     }
 
-    /// Asks a guest, for this long at most.
+    /// Calls a guest, with a timeout.
     pub async fn ask(&self, question: Question, timeout_ms: u64) -> Answer {
         let deadline = Instant::now() + Duration::from_millis(timeout_ms);
         let (lane, role) = (Lane::of(&question), role(&question));
@@ -57,7 +57,7 @@ impl Guests {
         report.answer
     }
 
-    /// For whoever tries one that is not bound; nothing of it is counted.
+    /// The workers, for calling an unbound plugin; such calls are not counted.
     pub fn workers(&self) -> &Workers {
         &self.workers
     }
@@ -67,7 +67,7 @@ impl Guests {
         lock(&self.journal).on_report(now_ms, lane, report);
     }
 
-    /// What was measured, lane by lane. What is not there any more is forgotten.
+    /// The measurements by bucket and plugin. Drops the entries of those that no longer exist.
     pub fn measured(&self, is_there: impl Fn(&Lane) -> bool) -> Vec<Measured> {
         lock(&self.meter).read(is_there)
     }

@@ -1,6 +1,6 @@
 //! What plugins logged on this node, and why they failed, for their authors.
 //!
-//! Kept in memory; a restart forgets it. No keys and no values, but what a plugin writes into its lines.
+//! Kept in memory and lost on restart. Contains no keys or values, unless a plugin logs them itself.
 //!
 //! Invariant: neither one plugin's lines nor the number of plugins grows beyond its bound.
 
@@ -17,7 +17,7 @@ pub struct PluginLogLine {
     /// Wall clock of this node, milliseconds since 1970.
     pub at_ms: u64,
     pub bucket: BucketName,
-    /// None: the node's own words about a call that failed.
+    /// `None`: a line from the node itself about a failed call.
     pub level: Option<Level>,
     pub text: String,
 }

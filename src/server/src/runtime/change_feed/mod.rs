@@ -1,10 +1,10 @@
-//! The latest changes of this node's copies, held for those who watch.
+//! The change feed: keeps the latest changes of this node's replicas for watchers.
 //!
 //! Not in the paper. One `shard_log` for each shard, each of bounded length; a `watcher` reads at its own pace and
 //! is never waited for.
 //!
-//! Invariant: whoever watches is told every change of its bucket that follows its position, or `Resync` in
-//! place of those that are no longer held.
+//! Invariant: a watcher receives every change of its bucket after its position, or `Resync` in place of changes that are no
+//! longer held.
 
 pub mod shard_log;
 pub mod watcher;
@@ -37,7 +37,7 @@ impl Default for ChangeFeed {
 }
 
 impl ChangeFeed {
-    /// The tail of a shard that is being started.
+    /// Opens the log of a shard that is starting.
     pub fn open(&self, life: u64) -> Arc<ShardLog> {
         let tail = Arc::new(ShardLog::new(life, Arc::clone(&self.notifier)));
         self.tails().push(Arc::clone(&tail));
@@ -48,8 +48,8 @@ impl ChangeFeed {
         self.tails.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A watcher of the bucket of this name that is read so, from `position` on, or from now. None: there are
-    /// `WATCHERS_MAX` already.
+    /// Watches the named bucket under this read policy, from `position` or from now. `None`: there are `WATCHERS_MAX` watchers
+    /// already.
     pub fn watch(
         &self,
         name: &BucketName,
@@ -114,7 +114,7 @@ mod tests {
         watcher.expect("a place")
     }
 
-    /// All that is to be told now, as words, and the last position.
+    /// All items that are ready, as text, and the last position.
     async fn told(watcher: &mut Watcher) -> (Vec<String>, Position) {
         let mut words = Vec::new();
         while let Some(told) = watcher.look() {

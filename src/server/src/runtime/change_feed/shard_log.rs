@@ -1,8 +1,8 @@
 //! The latest changes of one shard: a bounded queue that watchers copy from.
 //!
-//! Not in the paper. Knows nothing of buckets and of who watches.
+//! Not in the paper. Knows nothing of buckets or watchers.
 //!
-//! Invariant: what a tail holds is without gaps and ends with the latest change.
+//! Invariant: a shard log has no gaps and ends with the latest change.
 
 use rejoin_core::limits::{WATCH_BYTES_MAX, WATCH_EVENTS_MAX};
 use rejoin_core::replica::change::KeyChange;
@@ -13,14 +13,14 @@ use tokio::sync::watch;
 /// Changes that a watcher takes at a time.
 pub const TAKEN_MAX: usize = 64;
 
-/// What wakes watchers.
+/// Wakes watchers.
 #[derive(Clone, Copy, Default)]
 pub struct Notifier {
     pub changes: u64,
     pub is_closed: bool,
 }
 
-/// The latest changes of one life of one shard.
+/// The latest changes of one shard since it started.
 pub struct ShardLog {
     pub life: u64,
     /// Guards the changes, for the moment that it takes to append one or to copy a few pointers.
@@ -54,19 +54,18 @@ impl ShardLog {
         self.held().count
     }
 
-    /// How many of them can still be told.
+    /// The number of changes that are still held.
     pub fn length(&self) -> usize {
         self.held().latest.len()
     }
 
-    /// Appends a change, forgets the oldest beyond the bounds, and wakes who watches.
+    /// Appends a change, drops the oldest beyond the bounds, and wakes the watchers.
     pub fn push(&self, change: KeyChange) {
         self.held().push(change);
         self.notifier.send_modify(|notifier| notifier.changes += 1);
     }
 
-    /// What follows the first `count` changes, a few of them. The error: some of it is no longer held, and so
-    /// many there are now.
+    /// A batch of the changes after the first `count`. If some are no longer held, the error has the current count.
     pub fn after(&self, count: u64) -> Result<VecDeque<Arc<KeyChange>>, u64> {
         let held = self.held();
         let behind = held.count.saturating_sub(count) as usize;

@@ -1,8 +1,8 @@
-//! Somebody who watches one bucket: where he is in each tail, and what he is told next.
+//! A watcher of one bucket: its position in each shard log, and its next item.
 //!
 //! Not in the paper. Reads at the pace of its client.
 //!
-//! Invariant: every change of its bucket that follows its position is told, or `Resync` in place of it.
+//! Invariant: the watcher receives every change of its bucket after its position, or `Resync` in place of it.
 
 use super::shard_log::{Notifier, ShardLog};
 use rejoin_core::bucket::read_policy::ReadPolicy;
@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
-/// Changes of other buckets after which a watcher is told how far it is.
+/// The number of changes to other buckets after which a watcher is sent its position.
 pub const PASSED_MAX: usize = 1024;
 
 /// A bucket as its watcher knows it.
@@ -22,30 +22,30 @@ pub struct Watched {
     pub reading: ReadPolicy,
 }
 
-/// Somebody who watches one bucket.
+/// A watcher of one bucket.
 pub struct Watcher {
     watched: Watched,
     cursors: Vec<Cursor>,
     /// The cursor that is looked at next.
     turn: usize,
     notifier: watch::Receiver<Notifier>,
-    /// The watcher has not been told yet where it stands.
+    /// The watcher has not been sent its position yet.
     is_new: bool,
     must_resync: bool,
-    /// Changes of other buckets since it was last told anything.
+    /// Changes to other buckets since the last item was sent.
     passed: usize,
     _place: OwnedSemaphorePermit,
 }
 
 struct Cursor {
     tail: Arc<ShardLog>,
-    /// Changes of the tail that lie behind.
+    /// The number of changes in the shard log that the cursor has passed.
     count: u64,
     taken: VecDeque<Arc<KeyChange>>,
 }
 
 impl Cursor {
-    /// False: what follows is no longer held, and the cursor stands at the end now.
+    /// False: the next changes are no longer held, and the cursor has moved to the end.
     fn fill(&mut self) -> bool {
         match self.tail.after(self.count) {
             Ok(changes) => self.taken = changes,
@@ -59,7 +59,7 @@ impl Cursor {
 }
 
 impl Watcher {
-    /// Who goes on from `position` in these tails, or from now.
+    /// A watcher that starts at `position` in these shard logs, or from now.
     pub fn new(
         watched: Watched,
         position: Option<&Position>,
@@ -92,7 +92,7 @@ impl Watcher {
         }
     }
 
-    /// The next thing to tell, and where the watcher stands once it knows. None: the node is going down.
+    /// The next item, and the watcher's position after it. `None`: the node is going down.
     pub async fn next(&mut self) -> Option<(WatchItem, Position)> {
         loop {
             if self.notifier.borrow_and_update().is_closed {
@@ -106,7 +106,7 @@ impl Watcher {
         }
     }
 
-    /// The bucket is read so from now on. If that is new, its readers see other values although nothing was written.
+    /// Sets the bucket's read policy. If it has changed, readers see other values although nothing was written.
     pub fn is_read(&mut self, reading: ReadPolicy) {
         self.must_resync |= reading != self.watched.reading;
         self.watched.reading = reading;
@@ -121,7 +121,7 @@ impl Watcher {
         }
     }
 
-    /// What can be told at once.
+    /// The next item, if one is ready.
     pub(super) fn look(&mut self) -> Option<WatchItem> {
         if std::mem::take(&mut self.must_resync) {
             self.is_new = false;

@@ -1,13 +1,13 @@
-//! Every metric of a node, defined once: name, type, unit, labels, what it counts, and when somebody should look.
+//! Every metric of a node, defined once: name, type, unit, labels, what it counts, and when to alert.
 //!
 //! The pages for Prometheus, the names in `Cluster.Status` and `docs/metrics.md` are all made from here. Counts nothing.
 //!
-//! Invariant: what is not defined here is on no page.
+//! Invariant: a metric that is not defined here is on no page.
 
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Unit;
 
-/// What all names begin with.
+/// The prefix of all metric names.
 pub const PREFIX: &str = "rejoin";
 
 /// The definition of one metric.
@@ -17,11 +17,11 @@ pub struct Metric {
     pub name: &'static str,
     pub kind: MetricType,
     pub unit: Option<Unit>,
-    /// Their names, in the order of the samples.
+    /// The label names, in the order that samples use.
     pub labels: &'static [&'static str],
     /// What it counts: one sentence without its full stop, which the encoder adds.
     pub help: &'static str,
-    /// What an operator should be told of.
+    /// When to alert an operator.
     pub alert: &'static str,
 }
 
@@ -33,7 +33,7 @@ pub struct Section {
 }
 
 impl Metric {
-    /// As `Cluster.Status` names it: with its unit.
+    /// The name in `Cluster.Status`, with its unit.
     pub fn key(&self) -> String {
         match &self.unit {
             Some(unit) => format!("{}_{}", self.name, unit.as_str()),
@@ -41,7 +41,7 @@ impl Metric {
         }
     }
 
-    /// As Prometheus reads it.
+    /// The name in Prometheus.
     pub fn full_name(&self) -> String {
         let suffix = match self.kind {
             MetricType::Counter => "_total",
@@ -51,7 +51,7 @@ impl Metric {
     }
 }
 
-/// Defines the metrics and, in the same breath, lists them: none can be forgotten in [`SECTIONS`].
+/// Defines the metrics and also lists them, so that none can be missing from [`SECTIONS`].
 macro_rules! metrics {
     ($($title:literal {$(
         $item:ident = $kind:ident $name:literal $(in $unit:ident)? $(by $($label:literal)+)?:

@@ -12,9 +12,9 @@ const BOUNDS_MAX: usize = 15;
 /// Where the buckets of a histogram end.
 #[derive(Debug, PartialEq, Eq)]
 pub struct HistogramBounds {
-    /// They ascend.
+    /// In ascending order.
     values: &'static [u64],
-    /// How many of what is observed make one of what is shown.
+    /// Observed units per displayed unit.
     per_unit: u32,
 }
 
@@ -109,7 +109,7 @@ impl SharedHistogram {
         self.sum.fetch_add(value, Relaxed);
     }
 
-    /// What has been observed. An observation that is made meanwhile may be in the counts and not yet in the sum.
+    /// A snapshot. A concurrent observation may be in the counts and not yet in the sum.
     pub fn read(&self) -> Histogram {
         Histogram {
             bounds: self.bounds,

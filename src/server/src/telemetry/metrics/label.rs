@@ -1,7 +1,7 @@
-//! What tells the samples of one metric apart.
+//! The labels that distinguish the samples of one metric.
 //!
-//! Invariant: a thing has one word on all pages, because only the constructors here give it one. Their number is for
-//! whoever counts to bound.
+//! Invariant: a label is spelled the same on all pages, because only these constructors create labels. The code that counts must
+//! bound their number.
 
 use prometheus_client::encoding::{EncodeLabel, LabelEncoder};
 use rejoin_core::names::{BucketName, Digest};
@@ -11,7 +11,7 @@ use std::fmt;
 /// Stands for all buckets, or plugins, beyond those that have labels of their own; no name has brackets.
 const OTHER: &str = "(other)";
 
-/// What a client asks.
+/// The operation of a client request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     Get,
@@ -23,15 +23,15 @@ pub enum Operation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     Ok,
-    /// By the request's own fault, or by a validator's word.
+    /// The request was at fault, or a validator refused it.
     Refused,
     /// Too few nodes.
     Unavailable,
-    /// The node had too much to do, or no room.
+    /// The node was overloaded, or out of space.
     Overloaded,
     /// The deadline came first; a write may be stored.
     Deadline,
-    /// By this node's fault.
+    /// This node was at fault.
     Failed,
 }
 
@@ -93,7 +93,7 @@ impl Label {
         Self::new("outcome", outcome)
     }
 
-    /// How a question to a plugin ended, as the statistics of plugins have it.
+    /// How a plugin call ended, as named in the plugin statistics.
     pub fn answer(outcome: &str) -> Self {
         Self::new("outcome", outcome)
     }
@@ -106,7 +106,7 @@ impl Label {
         Self::new("listener", listener)
     }
 
-    /// The reason of a refusal, as clients are told it, in small letters.
+    /// The reason of a refusal as sent to clients, in lower case.
     pub fn reason(reason: &str) -> Self {
         Self::new("reason", &reason.to_lowercase())
     }

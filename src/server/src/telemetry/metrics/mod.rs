@@ -1,6 +1,6 @@
 //! What a node shows to Prometheus: the definitions of all metrics, the page, and how long the requests of clients take.
 //!
-//! What shards, guests, listeners and the engine count themselves is asked of them when a page is made. Serves nobody.
+//! Shards, guests, listeners and the engine keep their own counters, which are read when a page is built. Serves no requests.
 //!
 //! Invariant: no bucket, plugin or client makes the labels grow beyond their bounds.
 

@@ -1,7 +1,7 @@
 //! How long the requests of clients take, by bucket, operation and outcome.
 //!
-//! Invariant: a request is counted without a lock. A bucket has a row of its own as long as it is there and rows are left;
-//! the row of a removed one is given back when the page is read.
+//! Invariant: a request is counted without a lock. A bucket has its own row while it exists, if rows are left; the row of a
+//! removed bucket is freed when the page is read.
 
 use super::definitions::REQUEST_DURATION;
 use super::histogram::{Histogram, LATENCY, SharedHistogram};
@@ -14,19 +14,19 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The mark of a row that no bucket has.
+/// The mark of a free row.
 const FREE: u64 = 0;
 
 /// The requests of clients since the node was started.
 #[derive(Debug)]
 pub struct Requests {
     rows: Vec<Row>,
-    /// Of all buckets without a row, and of names that no bucket has.
+    /// The row for all buckets without their own, and for unknown bucket names.
     others: Row,
-    /// How many rows no bucket has.
+    /// The number of free rows.
     free: AtomicUsize,
-    /// Whose the rows are. Held while a row is given or taken back and while all are read; a request waits for it only if it
-    /// is the first of its bucket.
+    /// The bucket of each row. Held while a row is assigned or freed and while all are read; a request waits for it only if it is
+    /// the first of its bucket.
     owners: Mutex<Vec<Option<BucketId>>>,
 }
 
@@ -51,7 +51,7 @@ impl Default for Requests {
 }
 
 impl Requests {
-    /// A request has been answered. `bucket` is none if there is no such bucket: strangers invent names.
+    /// Records an answered request. `bucket` is `None` if there is no such bucket: clients can send arbitrary names.
     pub fn on_request(
         &self,
         bucket: Option<&BucketId>,
@@ -65,7 +65,7 @@ impl Requests {
         spread.observe(taken.as_micros() as u64);
     }
 
-    /// Appends what was measured of the buckets that there are.
+    /// Appends the measurements of existing buckets.
     pub fn write(&self, page: &mut Page, is_there: impl Fn(&BucketId) -> bool) {
         let mut owners = self.owners();
         for (row, owner) in self.rows.iter().zip(owners.iter_mut()) {
@@ -94,7 +94,7 @@ impl Requests {
         page.histograms(&REQUEST_DURATION, samples);
     }
 
-    /// The row of a bucket, a free one if it has none yet; none if there is none.
+    /// The row of a bucket, assigned now if needed; `None` if no row is free.
     fn row(&self, bucket: &BucketId) -> Option<&Row> {
         let mark = xxh3_64(bucket.stored().as_str().as_bytes()).max(FREE + 1);
         let is_its = |row: &&Row| row.mark.load(Ordering::Acquire) == mark;
@@ -126,7 +126,7 @@ impl Row {
         }
     }
 
-    /// What has been observed at all.
+    /// The histograms that have observations.
     fn read(&self) -> impl Iterator<Item = (Operation, Outcome, Histogram)> {
         let kinds = OPERATIONS.into_iter();
         let kinds = kinds.flat_map(|operation| OUTCOMES.map(|outcome| (operation, outcome)));

@@ -1,9 +1,9 @@
-//! An answer on its way out, in pieces that know when they are gone.
+//! An outgoing response body, in chunks that report when they are dropped.
 //!
-//! HTTP/2 drops a piece once it is written, or with its stream or its connection. Changes no byte.
+//! HTTP/2 drops a chunk once it is written, or with its stream or its connection. Changes no byte.
 //!
-//! Invariant: an answer is charged whole until its last piece is dropped, since its pieces share one allocation; and a
-//! stream is asked for more only when its connection has room.
+//! Invariant: a response stays reserved in full until its last chunk is dropped, since its chunks share one allocation; and a
+//! stream is polled for more only when its connection has budget left.
 
 use crate::connections::budget::{ConnectionBudget, Reservation, Waiter};
 use crate::connections::slots::OpenRequest;
@@ -16,27 +16,27 @@ use std::task::{Context, Poll, ready};
 use tonic::Status;
 use tonic::body::Body;
 
-/// A frame of an answer with its data and its trailers has none after it; whatever goes on is a stream.
+/// A unary response has a data frame and trailers; a response with more frames is a stream.
 const FRAMES_OF_ONE_ANSWER: u32 = 2;
 
 type Made = Result<Frame<Bytes>, Status>;
 
-/// The body of an answer.
+/// The body of a response.
 pub struct ChunkedBody {
     /// Data that waits to be taken.
     rest: Option<(Bytes, Arc<Reservation>)>,
-    /// What was made already, and is no data.
+    /// A result that was already polled and is not data.
     made: Option<Made>,
     body: Body,
     account: Arc<ConnectionBudget>,
     frames: u32,
     seat: Option<Waiter>,
-    /// That it answers; as long as it is held, its connection is not idle.
+    /// The request being answered; while it is held, its connection is not idle.
     pub(super) request: Option<OpenRequest>,
 }
 
 impl ChunkedBody {
-    /// An answer whose first data is made and charged.
+    /// A response whose first data is produced and reserved.
     pub fn of(
         data: Bytes,
         charge: Reservation,
@@ -49,7 +49,7 @@ impl ChunkedBody {
         }
     }
 
-    /// An answer without data so far.
+    /// A response without data so far.
     pub fn after(made: Option<Made>, body: Body, account: &Arc<ConnectionBudget>) -> Self {
         Self {
             rest: None,
@@ -107,7 +107,7 @@ impl http_body::Body for ChunkedBody {
     }
 }
 
-/// Some bytes of an answer.
+/// One chunk of a response.
 struct Piece {
     bytes: Bytes,
     charge: Arc<Reservation>,

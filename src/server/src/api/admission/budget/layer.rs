@@ -1,9 +1,9 @@
-//! The layer around all services that counts what they answer with.
+//! The budget layer: counts the response bytes of all services.
 //!
-//! A request is turned away before anything is done for it. One that was let in beside too many others may be turned
-//! away with its answer made, if it only reads; whoever writes is told what became of it. Knows no message.
+//! A request is refused before any work is done for it. A read-only request that was admitted along with too many others may also
+//! be refused after its response is built; a write always gets its outcome. Decodes no message.
 //!
-//! Invariant: a request goes on only with the account of its connection and its `ConnectionInfo` in its extensions.
+//! Invariant: a request proceeds only with its connection budget and its `ConnectionInfo` in its extensions.
 
 use super::chunked_body::ChunkedBody;
 use super::request_body::{Arrival, RequestReservation};
@@ -33,7 +33,7 @@ impl<S> Layer<S> for BudgetLayer {
     }
 }
 
-/// Services whose answers are counted.
+/// Services whose responses are counted.
 #[derive(Clone)]
 pub struct Counted<S> {
     inner: S,
@@ -68,7 +68,7 @@ where
         };
         request.extensions_mut().insert(info);
         let open = connection.begin();
-        request.extensions_mut().insert(connection); // For who finds out whose it is.
+        request.extensions_mut().insert(connection); // For identifying the caller.
         let under_way = match account.begin() {
             Ok(under_way) => under_way,
             Err(why) => return Box::pin(async move { Ok(refusal(why)) }),
@@ -83,7 +83,7 @@ where
         let answering = self.inner.call(request);
         Box::pin(async move {
             let response = answering.await?;
-            drop(held); // What came in is answered, or, of a stream, held by the stream.
+            drop(held); // The request is answered, or its stream holds the reservation.
             Ok(counted(response, &account, (under_way, open), only_reads).await)
         })
     }
@@ -93,7 +93,7 @@ fn refusal(why: Unread) -> http::Response<Body> {
     status::of_unread(why).into_http()
 }
 
-/// Whether nothing is lost if a request is turned away with its answer made.
+/// Whether a request can safely be refused after its response is built.
 pub(in crate::api) fn only_reads(path: &str) -> bool {
     let reads = |need| {
         matches!(
@@ -107,7 +107,7 @@ pub(in crate::api) fn only_reads(path: &str) -> bool {
     rule(path).is_some_and(|rule| reads(rule.need) && rule.noted == AuditLevel::No)
 }
 
-/// Makes the beginning of an answer, which is all of it unless it is a stream, and charges it.
+/// Produces the start of a response, which is all of it unless it is a stream, and reserves its bytes.
 async fn counted(
     response: http::Response<Body>,
     account: &Arc<ConnectionBudget>,
@@ -115,7 +115,7 @@ async fn counted(
     only_reads: bool,
 ) -> http::Response<Body> {
     let (mut parts, mut body) = response.into_parts();
-    // Of an answer whose size was known before it was written.
+    // Set for a response whose size was known before it was encoded.
     let charged = parts.extensions.remove::<Arc<Reservation>>();
     let charged = charged.and_then(Arc::into_inner);
     let made = poll_fn(|cx| Poll::Ready(Pin::new(&mut body).poll_frame(cx))).await;
@@ -136,7 +136,7 @@ async fn counted(
         },
         Poll::Ready(Some(Err(status))) => ChunkedBody::after(Some(Err(status)), body, account),
     };
-    drop(under_way); // Its answer is charged from here on.
+    drop(under_way); // Its response is reserved from here on.
     pieces.request = Some(open);
     http::Response::from_parts(parts, Body::new(pieces))
 }

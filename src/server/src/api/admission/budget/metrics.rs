@@ -1,4 +1,4 @@
-//! What is unread, who was turned away for it and what was closed, and what is on its way in, for the metrics.
+//! Metrics of the budgets: unread responses, refused requests, closed connections and incoming requests.
 //!
 //! Invariant: no name of a caller is a label.
 
@@ -10,7 +10,7 @@ use crate::telemetry::metrics::label::Label;
 use crate::telemetry::metrics::page::Page;
 use rejoin_security::authority::Realm;
 
-/// Of all listeners.
+/// Writes the budget metrics of all listeners.
 pub fn write_unread(unread: &Listeners, page: &mut Page) {
     let mut write = |metric: &'static Metric, count: fn(&ListenerBudget) -> u64| {
         let listeners = [

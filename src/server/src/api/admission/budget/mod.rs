@@ -1,10 +1,10 @@
-//! Keeps answers that nobody reads, and requests on their way in, from filling the node.
+//! Keeps unread responses and incoming requests from filling the node's memory.
 //!
-//! `layer` stands around all services of a listener: it turns a request away whose connection leaves too much unread,
-//! and charges what it answers with. `chunked_body` is the answer on its way out, `stall_timeout` closes a connection that takes
-//! nothing, `request_body` is a request on its way in, `metrics` tells how it stands. What is too much is for `connections::budget` to say.
+//! `layer` wraps all services of a listener: it refuses a request whose connection has too many unread bytes, and reserves the
+//! bytes of each response. `chunked_body` is the outgoing response, `stall_timeout` closes a connection that reads nothing,
+//! `request_body` is the incoming request, and `metrics` reports the state. `connections::budget` defines the limits.
 //!
-//! Invariant: every byte of an answer is charged from the moment it is made until HTTP/2 has let go of it.
+//! Invariant: every byte of a response is reserved from when it is produced until HTTP/2 drops it.
 
 mod chunked_body;
 pub mod layer;

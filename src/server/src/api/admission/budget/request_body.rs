@@ -1,9 +1,9 @@
-//! A request on its way in, whose bytes are counted for its connection as they come.
+//! An incoming request body, whose bytes count against its connection's budget as they arrive.
 //!
-//! Reads no message, only where each begins: of a stream, what was read before is somebody else's. Waits for nobody: a
-//! connection that sends more than there is room for is told so, before the rest of it has come.
+//! Decodes no message, only finds where each begins: earlier messages of a stream belong to their consumer. Never waits: a
+//! connection that exceeds its budget gets an error before the rest of the request arrives.
 //!
-//! Invariant: what was counted of a request is given back when its answer is made, or, of a stream, with the next message.
+//! Invariant: the bytes of a request are released when its response is built or, in a stream, with the next message.
 
 use crate::api::status;
 use crate::connections::budget::{ConnectionBudget, Reservation};
@@ -15,10 +15,10 @@ use std::task::{Context, Poll, ready};
 use tonic::Status;
 use tonic::body::Body;
 
-/// What is held of a request; whoever answers it has one as well.
+/// The reserved bytes of a request, shared by its body and the code that answers it.
 #[derive(Clone, Default)]
 pub struct RequestReservation {
-    /// Guards what is counted, for the moment that it takes to count more.
+    /// Guards the reservation; held only while it is updated.
     charge: Arc<Mutex<Option<Reservation>>>,
 }
 
@@ -31,7 +31,7 @@ pub struct Arrival {
 }
 
 impl Arrival {
-    /// Counted for the requests of a connection.
+    /// Counts the body against the request budget of a connection.
     pub fn of(body: Body, account: Arc<ConnectionBudget>, held: RequestReservation) -> Self {
         Self {
             body,
@@ -85,18 +85,18 @@ impl http_body::Body for Arrival {
     }
 }
 
-/// Where the messages of gRPC begin: each stands behind a byte and the four of its length.
+/// Tracks where gRPC messages begin: each has a header of one flag byte and four length bytes.
 #[derive(Default)]
 struct Cuts {
     head: [u8; 5],
-    /// Bytes of the head that have come.
+    /// Header bytes received so far.
     begun: usize,
-    /// Bytes of the message that have not.
+    /// Message bytes still to come.
     left: usize,
 }
 
 impl Cuts {
-    /// Passes some bytes; says whether a message begins in them.
+    /// Consumes some bytes; returns whether a message begins in them.
     fn pass(&mut self, mut data: &[u8]) -> bool {
         let mut is_new = false;
         while !data.is_empty() {
@@ -151,7 +151,7 @@ mod tests {
         }
     }
 
-    /// Reads a stream of such pieces to its end; what was counted after each.
+    /// Reads a stream of these chunks to its end; returns the count after each.
     async fn read(
         account: &Arc<ConnectionBudget>,
         pieces: Vec<Vec<u8>>,

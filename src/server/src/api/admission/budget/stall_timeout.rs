@@ -1,9 +1,9 @@
-//! How long a connection may take nothing of what it was sent.
+//! The stall timeout: how long a connection may read none of the data sent to it.
 //!
-//! Looks now and then, as long as something is unread. Any piece that was taken since the last look is a sign of life,
-//! however slow; answers to pings are none.
+//! Checks periodically while data is unread. Any chunk read since the last check counts as progress, however slow; answers to
+//! pings do not.
 //!
-//! Invariant: looks are counted, not time, so that a node that was stopped itself closes nothing for it.
+//! Invariant: checks are counted, not time, so that a pause of the node itself closes no connection.
 
 use crate::connections::budget::ConnectionBudget;
 use rejoin_core::limits::transport::UNREAD_LOOK_MS;
@@ -17,7 +17,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 const LOOK: Duration = Duration::from_millis(UNREAD_LOOK_MS);
 
-/// With one connection.
+/// The stall timeout of one connection.
 pub struct StallTimeout {
     account: Arc<ConnectionBudget>,
     remote: Option<SocketAddr>,
@@ -40,7 +40,7 @@ impl StallTimeout {
         &self.account
     }
 
-    /// Whether it has come to an end. Asked whenever the connection is polled, which it is when it is sent something.
+    /// Whether the timeout has expired. Called whenever the connection is polled, which happens when data is sent to it.
     pub fn is_over(&mut self, cx: &mut Context<'_>) -> bool {
         if self.account.bytes() == 0 {
             return false;
@@ -74,7 +74,7 @@ impl StallTimeout {
     }
 }
 
-/// What was seen so far.
+/// The results of the checks so far.
 #[derive(Default)]
 struct Looks {
     moves: u64,
@@ -82,7 +82,7 @@ struct Looks {
 }
 
 impl Looks {
-    /// How often in a row nothing has moved.
+    /// Returns the number of consecutive checks without progress.
     fn look(&mut self, unread: usize, moves: u64) -> u32 {
         let is_alive = unread == 0 || moves != self.moves;
         self.moves = moves;
