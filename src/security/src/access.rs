@@ -9,10 +9,9 @@ use crate::access_list::{AccessChanges, AccessList, AccessListError};
 use crate::audit::{Audit, AuditError, AuditEvent, AuditLine, shown};
 use crate::caller::{AccessRefusal, Attempt, Caller, Proof};
 use crate::connection::ConnectionInfo;
-use crate::policy::Requirement;
 use crate::rejected_connections::RejectedConnections;
 use crate::rfc3339;
-use crate::roles::{Rights, Role};
+use crate::roles::Rights;
 use crate::tokens::TokenHash;
 use rejoin_core::limits::access::{ACCESS_FILE_BYTES_MAX, AUDIT_NAMES_MAX, CREDENTIAL_BYTES_MAX};
 use rejoin_system::supervisor::Supervisor;
@@ -379,33 +378,4 @@ fn bearer(header: &[u8]) -> Option<TokenHash> {
     let (scheme, token) = header.split_at_checked("Bearer ".len())?;
     let is_bearer = header.len() <= CREDENTIAL_BYTES_MAX && scheme.eq_ignore_ascii_case(b"Bearer ");
     is_bearer.then(|| TokenHash::of(token.trim_ascii()))
-}
-
-/// Checks that these rights allow a request, in `bucket` if it names one.
-pub fn check(
-    need: Requirement,
-    rights: &Rights,
-    bucket: Option<&str>,
-) -> Result<(), AccessRefusal> {
-    let named = bucket.map(shown);
-    let in_bucket = |role: Role| match bucket {
-        Some(bucket) if rights.may(role, bucket) => Ok(()),
-        _ => Err(AccessRefusal::NoRole {
-            role,
-            bucket: named.clone(),
-        }),
-    };
-    match (need, bucket) {
-        // The elements of the stream name buckets; the stream itself does not.
-        (Requirement::Nothing | Requirement::Known, _) | (Requirement::InEach(_), None) => Ok(()),
-        (Requirement::In(role) | Requirement::InEach(role), _) => in_bucket(role),
-        (Requirement::AnyRole, Some(bucket)) if rights.may_see(bucket) => Ok(()),
-        (Requirement::AnyRole, _) => Err(AccessRefusal::NoBusiness {
-            bucket: named.unwrap_or_default(),
-        }),
-        (Requirement::Somewhere(role), _) if rights.may_somewhere(role) => Ok(()),
-        (Requirement::Somewhere(role), _) => Err(AccessRefusal::NoRole { role, bucket: None }),
-        (Requirement::Admin, _) if rights.is_admin => Ok(()),
-        (Requirement::Admin, _) => Err(AccessRefusal::NotAdmin),
-    }
 }

@@ -125,7 +125,7 @@ impl Rows {
         some
     }
 
-    /// The rows written since an earlier state. Rows are never removed from a catalog.
+    /// The rows written since an earlier state. Pruned rows are not reported: every merge prunes them again.
     pub(super) fn written_since(&self, before: &Self) -> Self {
         let is_written = |(subject, encoded): &(&Subject, &Arc<EncodedRow>)| {
             let before = before.rows.get(subject);

@@ -7,7 +7,7 @@
 use super::request_scope::RequestScope;
 use crate::api::request_trace::say_name;
 use crate::api::status;
-use rejoin_security::access::{Access, check};
+use rejoin_security::access::Access;
 use rejoin_security::caller::{AccessRefusal, Attempt, Caller};
 use rejoin_security::policy::{Requirement, Rule};
 use rejoin_security::roles::{Rights, Role};
@@ -59,8 +59,8 @@ impl Permission {
         };
         let also = also.map_or(Requirement::Known, Requirement::In);
         let checked = self.access.judge(&self.caller, |rights| {
-            check(rule.need, rights, bucket)?;
-            check(also, rights, bucket)
+            rule.need.check(rights, bucket)?;
+            also.check(rights, bucket)
         });
         let checked = checked.and_then(|checked| checked);
         checked.map_err(|refusal| self.refuse(&refusal))
