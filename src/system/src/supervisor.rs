@@ -28,11 +28,16 @@ use tokio::sync::{oneshot, watch};
 /// the node's reaction set it.
 pub const BREAK_VARIABLE: &str = "REJOIN_BREAK";
 const BREAK_LOOK: Duration = Duration::from_millis(20);
+/// A panic closes its channels before it is caught, so the services that read them return first. Their report waits this long,
+/// and the node ends with the cause instead of a consequence.
+const RETURN_GRACE: Duration = Duration::from_millis(500);
 
 /// Owns the threads and tasks of one node. Clones are the same supervisor.
 #[derive(Clone)]
 pub struct Supervisor {
     shared: Arc<Shared>,
+    /// `None` on an executor without a clock.
+    return_grace: Option<Duration>,
 }
 
 struct Shared {
@@ -77,7 +82,10 @@ impl Supervisor {
     /// A supervisor on the current tokio runtime.
     pub fn on_runtime(on_end: impl Fn(String) + Send + Sync + 'static) -> Self {
         let runtime = tokio::runtime::Handle::current();
-        Self::on_executor(move |task| drop(runtime.spawn(task)), on_end)
+        Self {
+            return_grace: Some(RETURN_GRACE),
+            ..Self::on_executor(move |task| drop(runtime.spawn(task)), on_end)
+        }
     }
 
     /// A supervisor on the given executor.
@@ -86,6 +94,7 @@ impl Supervisor {
         on_end: impl Fn(String) + Send + Sync + 'static,
     ) -> Self {
         Self {
+            return_grace: None,
             shared: Arc::new(Shared {
                 start: Box::new(start),
                 on_end: Box::new(on_end),
@@ -151,7 +160,15 @@ impl Supervisor {
             let _running = running;
             let work = breakable(name.clone(), work);
             match AssertUnwindSafe(work).catch_unwind().await {
-                Ok(why) => supervisor.returned("task", &name, kind, why),
+                Ok(why) => {
+                    if let Some(grace) = supervisor.return_grace
+                        && kind == Kind::Service
+                        && !supervisor.is_stopping()
+                    {
+                        tokio::time::sleep(grace).await;
+                    }
+                    supervisor.returned("task", &name, kind, why);
+                }
                 Err(panic) => supervisor.panicked("task", &name, &*panic),
             }
         };
@@ -375,6 +392,18 @@ mod tests {
             "the thread shard-0 ended: it returned, though nobody asked it to",
         ];
         assert_eq!(told(&reasons), expected);
+    }
+
+    #[tokio::test]
+    async fn a_panic_is_reported_before_the_returns_that_it_causes() {
+        let (supervisor, reasons) = supervisor();
+        let consequence = supervisor.service("dial", async {});
+        supervisor
+            .service("gossip", async { panic!("a bug") })
+            .wait()
+            .await;
+        consequence.wait().await;
+        assert_eq!(told(&reasons)[0], "the task gossip panicked: a bug");
     }
 
     #[tokio::test]
