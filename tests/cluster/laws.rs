@@ -56,12 +56,10 @@ async fn the_command_line_says_of_the_whole_corpus_what_a_node_says() {
                 let is_bad = ["c", "rs", "zig"]
                     .iter()
                     .any(|language| source.with_extension(language).exists());
-                assert_eq!(
-                    check.grade < 2,
-                    is_bad || name == "keep-always",
-                    "{path}: {}",
-                    check.finding
-                );
+                // Which of the bad ones are found is a claim of `tests/sandbox/laws.rs`.
+                if !is_bad && name != "keep-always" {
+                    assert_eq!(check.grade, 2, "{path}: {}", check.finding);
+                }
                 assert_eq!(
                     tested["finding"].as_str().unwrap_or(""),
                     check.finding,

@@ -227,7 +227,7 @@ async fn a_limit_on_a_large_case_is_no_fault() {
     let node = Node::open();
     let beyond_eight = [
         ("(loop (br 0))", Grade::Lawful),
-        ("(call $recurse)", Grade::Lawful),
+        ("(drop (call $recurse (i32.const 0)))", Grade::Lawful),
         (
             "(drop (memory.grow (i32.const 2000))) unreachable",
             Grade::Lawful,
@@ -242,9 +242,7 @@ async fn a_limit_on_a_large_case_is_no_fault() {
         // Always the empty value, unless the first sibling has more than 8 KiB.
         let body = format!("(if (i32.gt_u (i32.load offset=4 (local.get $siblings)) (i32.const 8192)) (then {then}))
              (call $answer (i32.const 0) (i32.const 0) (i32.const 0))");
-        let text = Text::resolver(&body)
-            .with("memory", "17")
-            .with("more", "(func $recurse (call $recurse))");
+        let text = Text::resolver(&body).with("memory", "17");
         let admitted = node
             .library
             .admit(text.component().into())
