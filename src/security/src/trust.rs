@@ -204,10 +204,13 @@ mod tests {
         // A list that names an authority but has no valid signature.
         let mut lines: Vec<String> = list.lines().map(str::to_owned).collect();
         let place = lines.len() - 2;
-        let last = lines[place].pop().expect("a digit");
-        let before = lines[place].pop().expect("a digit");
-        let changed = if before == 'A' { 'B' } else { 'A' };
-        lines[place].extend([changed, last]);
+        // The first digit of the last line: the last ones may be padding.
+        let changed = if lines[place].starts_with('A') {
+            "B"
+        } else {
+            "A"
+        };
+        lines[place].replace_range(..1, changed);
         let text = refused(&first_ca, &lines.join("\n"));
         assert!(text.contains("no usable list"), "{text}");
     }

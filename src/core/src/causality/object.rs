@@ -245,8 +245,6 @@ impl Object {
     }
 
     fn encode_entries(&self) -> Bytes {
-        #[cfg(test)]
-        ENCODINGS.set(ENCODINGS.get() + 1);
         let mut writer = Writer::with_capacity(self.size_bytes() + 16 * self.actors());
         writer.byte(FORMAT);
         writer.number(self.entries.len() as u64);
@@ -294,16 +292,18 @@ impl Object {
 
     /// Canonical bytes: equal objects, equal bytes.
     pub fn encode(&self) -> Bytes {
-        self.canonical
-            .clone()
-            .unwrap_or_else(|| self.encode_entries())
+        self.canonical.clone().unwrap_or_else(|| {
+            #[cfg(test)]
+            ENCODINGS.set(ENCODINGS.get() + 1);
+            self.encode_entries()
+        })
     }
 
     /// Encodes a changed object once, for the disk, the hash tree and the peers. Its values become slices of those bytes,
     /// which frees the buffers that they came in. An object beyond the decoder's bounds stays as it is.
     pub fn cache_encoding(&mut self) {
         if self.canonical.is_none()
-            && let Ok(encoded) = Self::decode(self.encode_entries())
+            && let Ok(encoded) = Self::decode(self.encode())
         {
             *self = encoded;
         }

@@ -269,7 +269,7 @@ mod tests {
             ClientId(1),
             key_range,
             tracker,
-            WaitRound::starting(Millis(10), 10),
+            WaitRound::starting(Millis(0), 10),
             Millis(99),
         )
     }
