@@ -48,9 +48,9 @@ pub const PLUGIN_LOGS_MAX: usize = 64;
 /// Pairs of bucket and plugin that have labels of their own in the metrics.
 pub const METRIC_LANES_MAX: usize = 64;
 /// Keys in conflict that one shard knows; beyond it the rest is found by the next walk.
-pub const CONFLICTS_KNOWN_MAX: usize = 32 * 1024;
-/// Memory that the keys in conflict of one shard may take, and so for each other kind of key that it remembers: the number
-/// above with names of some forty bytes.
+/// Each is in two ordered indexes, which takes several times the bytes of a short key.
+pub const CONFLICTS_KNOWN_MAX: usize = 16 * 1024;
+/// Memory for the keys in conflict of one shard, and for each other kind of key that it remembers. It bounds long keys.
 pub const KEYS_KNOWN_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// How long a key has to be left alone before its siblings are merged in the background: a client that reads it is
 /// likely to write it.
