@@ -4,7 +4,7 @@
 //
 // Invariant: what is handed out stays where it is, since the instance ends with the call.
 
-import { Bytes, SIBLING_BYTES, Siblings } from "./rejoin";
+import { Bytes, Siblings, zeroed } from "./rejoin";
 import { checkParams, describe, resolve } from "./resolver";
 
 /** The host places arguments with it. */
@@ -27,8 +27,9 @@ export function rejoin_describe(): usize {
   const samples = description.samples;
   const list = zeroed(24 * samples.length);
   for (let i = 0; i < samples.length; i++) {
-    Bytes.of("sample").put(list + 24 * i);
-    putSiblings(samples[i], list + 24 * i + 8);
+    samples[i].key.put(list + 24 * i);
+    Siblings.of(samples[i].siblings).put(list + 24 * i + 8);
+    samples[i].params.put(list + 24 * i + 16);
   }
   new Bytes(list, samples.length).put(at + 20);
   return at;
@@ -64,21 +65,4 @@ export function rejoin_resolve(
   store<u32>(at, resolution.first, 4);
   store<u32>(at, resolution.second, 8);
   return at;
-}
-
-function zeroed(size: u32): usize {
-  const at = heap.alloc(max<u32>(size, 1));
-  memory.fill(at, 0, size);
-  return at;
-}
-
-function putSiblings(values: string[], at: usize): void {
-  const list = zeroed(SIBLING_BYTES * values.length);
-  for (let i = 0; i < values.length; i++) {
-    const sibling = list + SIBLING_BYTES * i;
-    Bytes.of(values[i]).put(sibling);
-    Bytes.of("text/plain").put(sibling + 8);
-    store<u64>(sibling, 1700000000000, 24);
-  }
-  new Bytes(list, values.length).put(at);
 }

@@ -20,6 +20,11 @@ export class Bytes {
     return new Bytes(at, length);
   }
 
+  /** Reads pointer and length from a record. */
+  static get(at: usize): Bytes {
+    return new Bytes(load<u32>(at), load<u32>(at, 4));
+  }
+
   /** Less than, equal to or greater than zero, byte by byte. */
   static compare(a: Bytes, b: Bytes): i32 {
     const order = memory.compare(a.at, b.at, min(a.length, b.length));
@@ -41,7 +46,24 @@ export class Bytes {
   }
 }
 
-export const SIBLING_BYTES: u32 = 40;
+/** Memory for a record. A field that is left zero is an empty list. */
+export function zeroed(size: u32): usize {
+  const at = heap.alloc(max<u32>(size, 1));
+  memory.fill(at, 0, size);
+  return at;
+}
+
+/** A sibling of a sample or a test. A field that an object literal omits has its default. */
+export class Sibling {
+  value: Bytes = Bytes.of("");
+  contentType: string = "text/plain";
+  /** Pairs of name and value, sorted by name. */
+  metadata: string[][] = [];
+  writtenAtMs: u64 = 1700000000000;
+}
+
+const SIBLING_BYTES: u32 = 40;
+const ENTRY_BYTES: u32 = 16;
 
 /** The siblings as the host placed them. */
 @unmanaged
@@ -51,9 +73,26 @@ export class Siblings {
     public length: u32,
   ) {}
 
+  /** Places siblings as the host does. */
+  static of(siblings: Sibling[]): Siblings {
+    const list = zeroed(SIBLING_BYTES * siblings.length);
+    for (let i = 0; i < siblings.length; i++) {
+      const at = list + SIBLING_BYTES * i;
+      siblings[i].value.put(at);
+      Bytes.of(siblings[i].contentType).put(at + 8);
+      putMetadata(siblings[i].metadata, at + 16);
+      store<u64>(at, siblings[i].writtenAtMs, 24);
+    }
+    return new Siblings(list, siblings.length);
+  }
+
+  /** Puts pointer and length where a record wants them. */
+  put(at: usize): void {
+    new Bytes(this.at, this.length).put(at);
+  }
+
   private field(place: u32, offset: u32): Bytes {
-    const at = this.at + place * SIBLING_BYTES + offset;
-    return new Bytes(load<u32>(at), load<u32>(at, 4));
+    return Bytes.get(this.at + place * SIBLING_BYTES + offset);
   }
 
   value(place: u32): Bytes {
@@ -64,9 +103,49 @@ export class Siblings {
     return this.field(place, 8);
   }
 
+  metadata(place: u32): Metadata {
+    const list = this.field(place, 16);
+    return new Metadata(list.at, list.length);
+  }
+
   writtenAtMs(place: u32): u64 {
     return load<u64>(this.at + place * SIBLING_BYTES, 24);
   }
+}
+
+/** The metadata entries of one sibling, sorted by name. */
+@unmanaged
+export class Metadata {
+  constructor(
+    private at: usize,
+    public length: u32,
+  ) {}
+
+  name(place: u32): Bytes {
+    return Bytes.get(this.at + place * ENTRY_BYTES);
+  }
+
+  value(place: u32): Bytes {
+    return Bytes.get(this.at + place * ENTRY_BYTES + 8);
+  }
+
+  /** The value of the entry with this name, or null. */
+  get(name: string): Bytes | null {
+    const wanted = Bytes.of(name);
+    for (let i: u32 = 0; i < this.length; i++) {
+      if (Bytes.compare(this.name(i), wanted) == 0) return this.value(i);
+    }
+    return null;
+  }
+}
+
+function putMetadata(entries: string[][], at: usize): void {
+  const list = zeroed(ENTRY_BYTES * entries.length);
+  for (let i = 0; i < entries.length; i++) {
+    Bytes.of(entries[i][0]).put(list + ENTRY_BYTES * i);
+    Bytes.of(entries[i][1]).put(list + ENTRY_BYTES * i + 8);
+  }
+  new Bytes(list, entries.length).put(at);
 }
 
 /** One case of the variant `resolution`. */
@@ -101,12 +180,19 @@ export const COMMUTATIVE: u8 = 1;
 export const ASSOCIATIVE: u8 = 2;
 export const IDEMPOTENT: u8 = 4;
 
-/** What `describe` says; each sample is the values of its siblings, as text. */
+/** A call that the server tries the laws on. A field that an object literal omits has its default. */
+export class Sample {
+  key: Bytes = Bytes.of("sample");
+  siblings: Sibling[] = [];
+  params: Bytes = Bytes.of("");
+}
+
+/** What `describe` says. */
 export class Description {
   constructor(
     public name: string,
     public version: string,
     public laws: u8,
-    public samples: string[][],
+    public samples: Sample[],
   ) {}
 }

@@ -9,8 +9,17 @@ const NEWLINE: u8 = 10;
 export function describe(): Description {
   // Calls that the server tries the laws on, in canonical order: by value.
   return new Description("line-union", "0.1.0", COMMUTATIVE | ASSOCIATIVE | IDEMPOTENT, [
-    ["apple\npear", "pear\nplum"],
-    ["", "apple", "quince"],
+    {
+      key: Bytes.of("list"),
+      siblings: [
+        { value: Bytes.of("apple\npear"), writtenAtMs: 1700000002000, metadata: [["device", "phone"]] },
+        { value: Bytes.of("pear\nplum"), writtenAtMs: 1700000001000 },
+      ],
+    },
+    {
+      key: Bytes.of("list"),
+      siblings: [{ value: Bytes.of("") }, { value: Bytes.of("apple") }, { value: Bytes.of("quince") }],
+    },
   ]);
 }
 

@@ -75,14 +75,19 @@ pub const Resolution = extern struct {
     }
 };
 
+/// False in unit tests, which run natively.
+const is_wasm = @import("builtin").target.cpu.arch.isWasm();
+
 comptime {
-    std.debug.assert(@sizeOf(Sibling) == 40 and @offsetOf(Sibling, "written_at_ms") == 24);
-    std.debug.assert(@sizeOf(Description) == 36 and @offsetOf(Description, "samples") == 20);
-    std.debug.assert(@sizeOf(Resolution) == 12 and @sizeOf(Verdict) == 12);
+    if (is_wasm) {
+        std.debug.assert(@sizeOf(Sibling) == 40 and @offsetOf(Sibling, "written_at_ms") == 24);
+        std.debug.assert(@sizeOf(Description) == 36 and @offsetOf(Description, "samples") == 20);
+        std.debug.assert(@sizeOf(Resolution) == 12 and @sizeOf(Verdict) == 12);
+    }
 }
 
 /// Everything that a call needs; nothing is freed, since the instance ends with the call.
-pub const allocator = std.heap.wasm_allocator;
+pub const allocator = if (is_wasm) std.heap.wasm_allocator else std.heap.page_allocator;
 
 export fn cm32p2_initialize() void {}
 
