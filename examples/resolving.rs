@@ -23,6 +23,9 @@ pub mod json;
 #[allow(dead_code)]
 #[path = "../plugins/mergeable/src/siblings.rs"]
 pub mod siblings;
+#[allow(dead_code)]
+#[path = "../plugins/mergeable/src/three_way.rs"]
+pub mod three_way;
 
 #[path = "resolving/costs.rs"]
 mod costs;

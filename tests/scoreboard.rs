@@ -12,9 +12,9 @@ use std::path::Path;
 const PAGE: &str = "docs/scoreboard.md";
 
 /// The numbers of the rows F; the gaps between them were left for rows to come.
-const FEATURES: &[RangeInclusive<u32>] = &[1..=19, 20..=26, 30..=42, 50..=66, 70..=88];
+const FEATURES: &[RangeInclusive<u32>] = &[1..=19, 20..=26, 30..=42, 50..=66, 70..=88, 90..=107];
 /// The numbers of the rows U.
-const UNIQUE: RangeInclusive<u32> = 1..=27;
+const UNIQUE: RangeInclusive<u32> = 1..=30;
 
 /// The mechanisms of the paper that are built, by the numbers of the project's reading of it.
 const MECHANISMS: &[RangeInclusive<u32>] = &[10..=31, 36..=39, 42..=42, 44..=44, 46..=46];

@@ -14,6 +14,8 @@ use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::machine::message::{Message, ReplicaFailure};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts, Speaks};
+use rejoin_core::metadata::grade::Grade;
+use rejoin_core::metadata::incident::{Incident, IncidentScope};
 use rejoin_core::metadata::row::{Fact, PluginFacts, RemovedPlugin, Subject};
 use rejoin_core::names::{BucketName, Digest, Key, NodeId, RequestId};
 use rejoin_core::repair::hash_tree::Tree;
@@ -153,7 +155,19 @@ pub fn catalog() -> Catalog {
         fuel: FUEL_DEFAULT,
     };
     let gone = BucketName::new("gone").expect("a good name");
+    let incident = Incident {
+        is_open: true,
+        grade: Grade::Commutative,
+        finding: "not associative".to_owned(),
+        node: node("a"),
+        evidence: "evidence/a.json".to_owned(),
+    };
     let rows = [
+        (Subject::Author(digest), Fact::Author(7)),
+        (
+            Subject::Incident(digest, IncidentScope::Params(7)),
+            Fact::Incident(incident),
+        ),
         (Subject::Bucket(bucket()), Fact::Bucket(properties)),
         (Subject::Bucket(gone), Fact::Removed { generation: 2 }),
         (Subject::Plugin(digest), Fact::Plugin(plugin.clone())),

@@ -134,7 +134,7 @@ fn dry_run(body: &[u8]) {
         return;
     };
     if let Some(validator) = &request.validator {
-        let _ = bucket::decode_validator(validator);
+        let _ = bucket::decode_unbound("validator", validator);
     }
 }
 

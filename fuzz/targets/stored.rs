@@ -3,8 +3,12 @@
 
 use super::bytes_of;
 use bytes::Bytes;
+use rejoin_core::bucket::Binding;
+use rejoin_core::causality::ancestry::assume_ancestor;
 use rejoin_core::causality::object::Object;
 use rejoin_core::limits::{ACTORS_MAX, SIBLINGS_MAX};
+use rejoin_core::names::Digest;
+use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_core::replica::layout::{decode_hint_key, hint_key};
 use rejoin_core::replica::record::{MergeLogEntry, Record};
@@ -35,6 +39,9 @@ pub fn run(bytes: &[u8]) {
             "uniting with itself adds nothing"
         );
     }
+    if let Ok(question) = Question::decode(given.clone()) {
+        assert_eq!(question.encode().as_ref(), Some(&given));
+    }
     if let Ok((home, partition, key)) = decode_hint_key(&given) {
         assert_eq!(hint_key(&home, partition, &key), given);
     }
@@ -52,7 +59,15 @@ pub fn seeds() -> Vec<Vec<u8>> {
     };
     let partition = rejoin_core::ring::partition::PartitionId(3);
     let hint = hint_key(&bytes_of::node("b"), partition, &bytes_of::key("k"));
+    let mut siblings = vec![bytes_of::version(); 2];
+    assume_ancestor(&mut siblings, Some(&"tea".into()));
+    let question = Question {
+        key: bytes_of::key("k"),
+        binding: Binding::new(Digest([5; 32])),
+        ask: Ask::Resolve(siblings),
+    };
     let mut seeds: Vec<Vec<u8>> = [
+        question.encode().expect("a merge"),
         record.encode(),
         Record::default().encode(),
         record.object.encode(),

@@ -1,6 +1,7 @@
 /* What an author of resolvers in C has at hand: samples, text, numbers, lists and a place to write.
  *
  * A file includes this, names itself and its samples with PLUGIN, and defines RESOLVE. All claim all laws.
+ * It may define THREE_WAY before the include to ask for the ancestor, and UPGRADE to export an upcaster.
  *
  * Invariant: nothing here has a fixed size or a mistake; a resolver's mistake is in its own file.
  */
@@ -21,6 +22,12 @@ typedef rejoin_bytes text;
 #define CONTENT_TYPE "text/plain"
 #endif
 
+#ifdef THREE_WAY
+#define EXTRAS {(const rejoin_pair[]){{REJOIN_TEXT("three-way"), REJOIN_TEXT("")}}, 1}
+#else
+#define EXTRAS {0}
+#endif
+
 /* The siblings of a sample are written one second after each other. */
 #define SAMPLED(value_, second)                                                                                        \
     {.value = REJOIN_TEXT(value_),                                                                                     \
@@ -39,11 +46,29 @@ typedef rejoin_bytes text;
                                                    .version = REJOIN_TEXT("1.0.0"),                                    \
                                                    .laws =                                                             \
                                                        REJOIN_COMMUTATIVE | REJOIN_ASSOCIATIVE | REJOIN_IDEMPOTENT,    \
-                                                   .samples = {SAMPLES, COUNT(SAMPLES)}}
+                                                   .samples = {SAMPLES, COUNT(SAMPLES)},                               \
+                                                   .extras = EXTRAS}
 
 #define RESOLVE                                                                                                        \
     static rejoin_resolution resolve(UNUSED text key, rejoin_siblings siblings, UNUSED rejoin_pairs extras,            \
                                      UNUSED text params)
+
+/* The export of wit/upcaster-v1. All calls share an instance, so each must leave the place to write empty. */
+#define UPGRADE                                                                                                        \
+    static text upgrade(text value);                                                                                   \
+    REJOIN_EXPORT("cm32p2|rejoin:upcaster/upcaster@1|upgrade")                                                         \
+    const text *rejoin_upgrade(UNUSED const uint8_t *key, UNUSED uint32_t key_length, const uint8_t *value,            \
+                               uint32_t value_length, UNUSED const uint8_t *params, UNUSED uint32_t params_length) {   \
+        static text answer;                                                                                            \
+        answer = upgrade((text){value, value_length});                                                                 \
+        return &answer;                                                                                                \
+    }                                                                                                                  \
+    REJOIN_EXPORT("cm32p2|rejoin:upcaster/upcaster@1|upgrade_post")                                                    \
+    void rejoin_upgrade_post(UNUSED const text *answer) {                                                              \
+        written_length = written_capacity = 0;                                                                         \
+        rejoin_free_all();                                                                                             \
+    }                                                                                                                  \
+    static text upgrade(text value)
 
 static const rejoin_description DESCRIPTION;
 
@@ -355,6 +380,16 @@ static inline text metadata(const rejoin_sibling *sibling, text name) {
         }
     }
     return TEXT("");
+}
+
+/* Null if the server gave none. */
+static inline const text *ancestor_in(rejoin_pairs extras) {
+    EACH (i, extras) {
+        if (equal(extras.items[i].name, TEXT("ancestor"))) {
+            return &extras.items[i].value;
+        }
+    }
+    return NULL;
 }
 
 /* ---- Writing ---- */

@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 
 const FOLDER: &str = "../../proto";
-const FILES: [&str; 6] = [
+const FILES: [&str; 7] = [
     "rejoin/v1/kv.proto",
     "rejoin/v1/buckets.proto",
     "rejoin/v1/plugins.proto",
     "rejoin/v1/cluster.proto",
     "rejoin/v1/backups.proto",
+    "rejoin/v1/inbox.proto",
     "rejoin/peer/v1/peer.proto",
 ];
 

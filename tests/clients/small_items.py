@@ -90,4 +90,5 @@ def run(kv, stub):
     watch.cancel()
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -1,6 +1,7 @@
 //! The law check at a real node: what an upload is told, what a bucket may do, and that the command line agrees.
 
 use super::stage::{Node, Stage, bound, error_info, plugin_bytes, putting, rejoin_binary, until};
+use crate::written_plugins::chooser;
 use rejoin_cli::plugin::push;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::Value;
@@ -213,5 +214,48 @@ async fn the_grade_stands_in_the_catalog_of_every_node() {
         })
         .await;
     }
+    stage.end().await;
+}
+
+#[tokio::test]
+async fn of_two_pushes_of_one_version_one_wins_everywhere_and_a_name_means_the_newest() {
+    let stage = Stage::of(2).await;
+    let nodes = stage.nodes().await;
+    let pushing =
+        |at: usize, version, least| push(chooser("rival", version, least), &nodes[at].connection);
+    let (one, other) = tokio::join!(pushing(0, "1.0.0", true), pushing(0, "1.0.0", false));
+    assert!(one.is_ok() != other.is_ok());
+    assert!(format!("{:#}", one.and(other).unwrap_err()).contains("P063"));
+
+    stage.cluster.isolate(1);
+    for node in &nodes {
+        node.reaches(0).await;
+    }
+    let (one, other) = tokio::join!(pushing(0, "2.0.0", true), pushing(1, "2.0.0", false));
+    let winner = [one, other]
+        .map(|pushed| pushed.unwrap().plugin.unwrap().digest)
+        .into_iter()
+        .min()
+        .unwrap();
+    stage.cluster.rejoin(1);
+    stage.all_connected().await;
+    stage.all_agree().await;
+    for (at, reference) in [(0, "rival@2.0.0"), (1, "rival")] {
+        let created = stage
+            .run(
+                at,
+                &format!("bucket create b{at} --n 2 --resolver {reference}"),
+            )
+            .await
+            .unwrap();
+        assert_eq!(created[0]["resolver"]["plugin"], winner);
+    }
+    assert!(
+        stage
+            .run(0, "plugin remove rival")
+            .await
+            .unwrap_err()
+            .contains("several")
+    );
     stage.end().await;
 }

@@ -142,6 +142,41 @@ impl Stage {
         .await;
     }
 
+    /// A command line, split at spaces, against the node at `place`.
+    pub fn command(&self, place: usize, line: &str) -> tokio::process::Command {
+        let mut command = tokio::process::Command::new(rejoin_binary());
+        command
+            .args([
+                "--json",
+                "--timeout-ms",
+                "10000",
+                "--server",
+                &self.cluster.url(place),
+            ])
+            .args(line.split(' '))
+            .kill_on_drop(true);
+        command
+    }
+
+    /// Runs such a command. Returns the lines that it prints, or its complaint.
+    pub async fn run(&self, place: usize, line: &str) -> Result<Vec<serde_json::Value>, String> {
+        let output = self.command(place, line).output().await.expect("it runs");
+        match output.status.success() {
+            true => Ok(String::from_utf8_lossy(&output.stdout)
+                .lines()
+                .map(|line| serde_json::from_str(line).expect("JSON"))
+                .collect()),
+            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+        }
+    }
+
+    /// Runs a command that edits the catalog, and waits until all nodes know of it.
+    pub async fn edit(&self, line: &str) {
+        self.all_agree().await;
+        self.run(0, line).await.expect(line);
+        self.all_agree().await;
+    }
+
     /// The process of a node that runs.
     pub fn process(&self, place: usize) -> u32 {
         self.cluster.process(place).expect("it runs")

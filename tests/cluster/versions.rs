@@ -128,17 +128,10 @@ async fn a_taken_name_and_version_is_refused_and_nothing_of_it_is_kept() {
 async fn an_activation_is_staged_on_all_members_and_then_counts_an_epoch() {
     let (stage, nodes) = three().await;
     let (first, next) = two_versions(&nodes[0]).await;
-    let ambiguous = activate(&nodes[0], "joining", &[])
+
+    let reply = activate(&nodes[1], "joining", &[])
         .await
-        .expect_err("two versions");
-    assert!(
-        ambiguous.message().contains("joining@1.2.4"),
-        "{}",
-        ambiguous.message()
-    );
-    let reply = activate(&nodes[1], "joining@1.2.4", &[])
-        .await
-        .expect("all are there");
+        .expect("a name means its newest version");
     assert_eq!(
         (reply.digest, reply.epoch, reply.previous_epoch),
         (next.clone(), 1, 0)

@@ -78,6 +78,15 @@ const EXTREME: &str = r#"
         (br $all)))
     (call $answer (i32.const 0) (i32.load (local.get $best)) (i32.load offset=4 (local.get $best))))"#;
 
+/// The greatest value, except under this key, where it takes the first. Only the key's hash is in the code.
+pub fn faulty_under(key: &[u8; 8]) -> Bytes {
+    const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
+    let hash = u64::from_le_bytes(*key).wrapping_mul(FACTOR);
+    let body = format!("(call $extreme (local.get $siblings) (select (i32.const 1) (local.get $count)
+           (i64.eq (i64.mul (i64.load (local.get $key)) (i64.const {FACTOR})) (i64.const {hash}))) (i32.const 0))");
+    resolver_with("faulty", &body, EXTREME)
+}
+
 fn resolve(body: &str) -> String {
     format!(
         r#"(func (export "cm32p2|rejoin:plugin/resolver@1|resolve")

@@ -11,12 +11,15 @@ use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::metadata::grade::Grade;
+use rejoin_sandbox::laws::equation::{Equation, Term};
 use rejoin_sandbox::laws::evidence::{Evidence, EvidenceReplay};
+use rejoin_sandbox::laws::examiner::Examiner;
 use rejoin_sandbox::laws::gate::{
     LiveSet, Terms, examine_binding, examine_upload, examine_upload_with, refused,
 };
 use rejoin_sandbox::laws::law::Law;
-use rejoin_sandbox::laws::report::LawReport;
+use rejoin_sandbox::laws::outcome::TrialOutcome;
+use rejoin_sandbox::laws::report::{Counterexample, LawReport};
 use rejoin_sandbox::laws::search::{Generator, SearchOptions};
 use rejoin_sandbox::library::{Admitted, Library, digest_of};
 use rejoin_sandbox::upload_error::UploadError;
@@ -24,7 +27,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Files, their grade, and the law that decides it; no grade: refused.
-const BAD: [(&str, Option<Grade>, Law); 19] = [
+const BAD: [(&str, Option<Grade>, Law); 21] = [
+    ("upgrade-twice", Some(Grade::Commutative), Law::Stable),
+    ("three-way-deltas", Some(Grade::Commutative), Law::Absorbing),
     ("tie-by-place", Some(Grade::Deterministic), Law::Commutative),
     ("first-wins", Some(Grade::Deterministic), Law::Commutative),
     (
@@ -200,8 +205,7 @@ async fn the_search_finds_mistakes_of_every_kind_that_no_sample_shows() {
         );
     }
     assert_eq!(subtle().count(), 60);
-    // It needs a certain key and three numbers at once, and the search does not reach that within its budget.
-    assert_eq!(missed, ["meter-rollover"]);
+    assert!(missed.is_empty(), "{missed:?}");
 }
 
 #[tokio::test]
@@ -430,4 +434,56 @@ async fn what_the_buckets_validator_refuses_may_not_be_merged_on_put() {
     let found = report.decisive().expect("a failure");
     assert_eq!(found.law, Law::Acceptable, "{found}");
     assert_eq!(report.grade(), Some(Grade::Commutative));
+}
+
+#[tokio::test]
+async fn a_counterexample_is_an_equation_whose_sides_are_the_two_outcomes() {
+    fn evaluate(term: &Term, examiner: &mut Examiner<'_>, found: &Counterexample) -> TrialOutcome {
+        match term {
+            Term::Sibling(index) => TrialOutcome::One(found.siblings[*index].clone()),
+            Term::Resolve(terms) => {
+                let inputs = terms
+                    .iter()
+                    .map(|term| match evaluate(term, examiner, found) {
+                        TrialOutcome::One(version) => version,
+                        other => panic!("{other} is no sibling"),
+                    });
+                let inputs: Vec<Version> = inputs.collect();
+                examiner
+                    .resolve_as_given(&found.frame, &inputs)
+                    .expect("an outcome")
+            }
+        }
+    }
+    let node = Node::open();
+    for name in [
+        "first-wins",
+        "counter-sum",
+        "average",
+        "earliest-merged",
+        "three-way-deltas",
+    ] {
+        let report = node.examine(&of_corpus(name)).await;
+        assert!(!report.failures.is_empty(), "{name}");
+        for found in report
+            .failures
+            .iter()
+            .filter(|found| found.law != Law::Convergent)
+        {
+            let equation =
+                Equation::of(&*node.library, found).unwrap_or_else(|| panic!("{name}: {found}"));
+            let mut examiner = Examiner::new(&*node.library, found.charge.clone());
+            examiner.grant(u64::MAX, u64::MAX);
+            assert_eq!(
+                evaluate(&equation.left, &mut examiner, found),
+                found.expected,
+                "{name}"
+            );
+            assert_eq!(
+                evaluate(&equation.right, &mut examiner, found),
+                found.got,
+                "{name}"
+            );
+        }
+    }
 }

@@ -71,17 +71,16 @@ fn a_released_contract_keeps_its_bytes_and_its_package() {
         let version = name.to_string_lossy().into_owned();
         let text = read(&format!("wit/{version}/plugin.wit"));
         let digest = digest_of(text.as_bytes()).to_string();
-        let row = format!(
-            "| `{version}` | `rejoin:plugin@{}.0.0` | `{digest}` |",
-            &version[1..]
-        );
+        let (name, major) = version
+            .split_once("-v")
+            .unwrap_or(("plugin", &version[1..]));
+        let package = format!("rejoin:{name}@{major}.0.0");
+        let row = format!("| `{version}` | `{package}` | `{digest}` |");
         assert!(
             document.contains(&row),
             "docs/plugin-contract.md lacks the row\n{row}"
         );
-        assert!(
-            text.contains(&format!("package rejoin:plugin@{}.0.0;", &version[1..])),
-            "{version}"
-        );
+        assert!(text.contains(&format!("package {package};")));
+        parsed(&version);
     }
 }

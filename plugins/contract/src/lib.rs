@@ -3,7 +3,7 @@
 //! A plugin implements [`Merge`] and exports [`Plugin`] of it. Not for plugins that need the key, the metadata or
 //! the write times: those answer the contract themselves, as `shopping-cart` shows.
 //!
-//! Invariant: key, metadata, content types, write times and extras play no part in an answer.
+//! Invariant: key, metadata, content types, write times and extras other than `ancestor` play no part in an answer.
 
 wit_bindgen::generate!({ path: "../../wit/v1", world: "resolver-plugin", pub_export_macro: true });
 
@@ -17,6 +17,8 @@ pub trait Merge {
     const VERSION: &'static str;
     /// Of the samples; the rule itself does not look at it.
     const CONTENT_TYPE: &'static str = "application/json";
+    /// Whether the plugin asks for the common ancestor; it then implements [`Merge::merge_three_way`].
+    const THREE_WAY: bool = false;
 
     /// Calls that are typical; the server tries the laws on them.
     fn samples() -> Vec<Sample>;
@@ -26,6 +28,16 @@ pub trait Merge {
 
     /// Must be commutative, associative and idempotent. The error is the reason why the siblings stay.
     fn merge(values: &[&[u8]], params: &[u8]) -> Result<Vec<u8>, String>;
+
+    /// Called instead of `merge` when the server has the common ancestor. The laws must hold for any fixed
+    /// ancestor, whatever its bytes are.
+    fn merge_three_way(
+        _ancestor: &[u8],
+        values: &[&[u8]],
+        params: &[u8],
+    ) -> Result<Vec<u8>, String> {
+        Self::merge(values, params)
+    }
 }
 
 /// One typical call.
@@ -69,12 +81,16 @@ pub struct Plugin<M>(PhantomData<M>);
 impl<M: Merge> about::Guest for Plugin<M> {
     fn describe() -> about::Description {
         log_panics();
+        let three_way = M::THREE_WAY.then(|| about::Extra {
+            name: "three-way".into(),
+            value: Vec::new(),
+        });
         about::Description {
             name: M::NAME.into(),
             version: M::VERSION.into(),
             laws: about::Laws::COMMUTATIVE | about::Laws::ASSOCIATIVE | about::Laws::IDEMPOTENT,
             samples: M::samples().into_iter().map(typical_call::<M>).collect(),
-            extras: Vec::new(),
+            extras: three_way.into_iter().collect(),
         }
     }
 
@@ -88,7 +104,7 @@ impl<M: Merge> resolver::Guest for Plugin<M> {
     fn resolve(
         _key: Vec<u8>,
         siblings: Vec<resolver::Sibling>,
-        _extras: Vec<resolver::Extra>,
+        extras: Vec<resolver::Extra>,
         params: Vec<u8>,
     ) -> resolver::Resolution {
         log_panics();
@@ -96,7 +112,11 @@ impl<M: Merge> resolver::Guest for Plugin<M> {
             .iter()
             .map(|sibling| sibling.value.as_slice())
             .collect();
-        match M::merge(&values, &params) {
+        let merged = match extras.iter().find(|extra| extra.name == "ancestor") {
+            Some(ancestor) if M::THREE_WAY => M::merge_three_way(&ancestor.value, &values, &params),
+            _ => M::merge(&values, &params),
+        };
+        match merged {
             Ok(merged) => resolver::Resolution::Merged(merged),
             Err(reason) => resolver::Resolution::KeepSiblings(reason),
         }

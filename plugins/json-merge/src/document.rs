@@ -4,7 +4,7 @@
 //! that is missing is the least value of its rule. The write times of `lww` fields lie inside the document, since the
 //! time of a sibling is one for all fields, and after a merge would claim for each what was true of one. Values of `lww`
 //! fields without a time have no order: objects are joined by their members, and where values differ no document is
-//! given, so that the siblings stay.
+//! given, so that the siblings stay. A common ancestor orders them in part: unchanged, then removed, then changed.
 //!
 //! Invariant: each field is held in the shape of its rule, so two documents of one schema always fit each other.
 
@@ -16,7 +16,7 @@ use mergeable::grow_only_set::GrowOnlySet;
 use mergeable::json::{Json, Members, join_members};
 use mergeable::observed_remove_set::ObservedRemoveSet;
 use mergeable::pn_counter::PnCounter;
-use mergeable::siblings;
+use mergeable::{siblings, three_way};
 
 use crate::rule::{Rule, Schema};
 
@@ -28,11 +28,35 @@ const QUOTED_CHARACTERS_MAX: usize = 60;
 
 /// Merges the values by the rules, or says why they have to stay side by side.
 pub fn merge(schema: &Schema, values: &[&[u8]]) -> Result<Vec<u8>, String> {
+    merge_since(schema, None, values)
+}
+
+/// As [`merge`], but an untimed `lww` field that is as in the ancestor gives way to a change or a removal.
+///
+/// An ancestor that is not a document of the schema is ignored.
+pub fn merge_three_way(
+    schema: &Schema,
+    ancestor: &[u8],
+    values: &[&[u8]],
+) -> Result<Vec<u8>, String> {
+    let json = Json::parse(ancestor).ok();
+    let ancestor = json.and_then(|json| Document::read(schema, json).ok());
+    merge_since(schema, ancestor, values)
+}
+
+fn merge_since<'a>(
+    schema: &Schema,
+    ancestor: Option<Document<'a>>,
+    values: &[&'a [u8]],
+) -> Result<Vec<u8>, String> {
     let undecided = Cell::new(None);
     let rule = siblings::Rule {
         kind: "a document of this schema",
         read: |json| Document::read(schema, json),
-        join: Document::join,
+        join: |one, other| match &ancestor {
+            Some(ancestor) => Document::join_three_way(ancestor, one, other),
+            None => Document::join(one, other),
+        },
         give: |document| give(document, &undecided),
     };
     let merged = siblings::merge(values, rule).map_err(|unfit| unfit.to_string())?;
@@ -66,7 +90,7 @@ enum Field<'a> {
 }
 
 /// What is known of a value that has no write time: the least upper bound of all that was written.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 enum Untimed<'a> {
     Value(Json<'a>),
     /// An object, whose members are joined each by itself.
@@ -108,6 +132,22 @@ impl<'a> Document<'a> {
 
     fn join(self, other: Self) -> Self {
         Document(join_members(self.0, other.0, Field::join))
+    }
+
+    fn join_three_way(ancestor: &Self, one: Self, other: Self) -> Self {
+        Document(three_way::join_members(
+            &ancestor.0,
+            one.0,
+            other.0,
+            Field::join_three_way,
+        ))
+    }
+
+    /// What stays of a nested document that the other side removed. The removal counts for each field by itself,
+    /// because only untimed fields can be removed.
+    fn after_removal(self, ancestor: &Self) -> Option<Self> {
+        let rest = Document::join_three_way(ancestor, self, Document(Vec::new()));
+        (!rest.0.is_empty()).then_some(rest)
     }
 
     /// The first field of which no value can be chosen, in words.
@@ -172,6 +212,43 @@ impl<'a> Field<'a> {
         }
     }
 
+    fn join_three_way(
+        ancestor: Option<&Self>,
+        one: Option<Self>,
+        other: Option<Self>,
+    ) -> Option<Self> {
+        match (ancestor, one, other) {
+            (Some(ancestor), Some(one), Some(other)) => Field::join_present(ancestor, one, other),
+            (Some(ancestor), one, other) => one.or(other)?.after_removal(ancestor),
+            (None, Some(one), Some(other)) => Some(one.join(other)),
+            (None, one, other) => one.or(other),
+        }
+    }
+
+    /// Joins a field that the ancestor and both sides have.
+    fn join_present(ancestor: &Self, one: Self, other: Self) -> Option<Self> {
+        match (ancestor, one, other) {
+            (Field::Untimed(old), Field::Untimed(one), Field::Untimed(other)) => {
+                Untimed::join_three_way(Some(old), Some(one), Some(other)).map(Field::Untimed)
+            }
+            (Field::Document(old), Field::Document(one), Field::Document(other)) => {
+                Some(Field::Document(Document::join_three_way(old, one, other)))
+            }
+            (_, one, other) => Some(one.join(other)),
+        }
+    }
+
+    /// What stays of a field that the ancestor has and the other side left out.
+    fn after_removal(self, ancestor: &Self) -> Option<Self> {
+        match (ancestor, self) {
+            (Field::Untimed(old), Field::Untimed(value)) if value == *old => None,
+            (Field::Document(old), Field::Document(document)) => {
+                document.after_removal(old).map(Field::Document)
+            }
+            (_, field) => Some(field),
+        }
+    }
+
     /// Nothing for a field that was deleted.
     fn into_json(self) -> Option<Json<'a>> {
         match self {
@@ -205,6 +282,21 @@ impl<'a> Untimed<'a> {
             }
             _ => Untimed::Undecided,
         }
+    }
+
+    fn join_three_way(
+        ancestor: Option<&Self>,
+        one: Option<Self>,
+        other: Option<Self>,
+    ) -> Option<Self> {
+        let both_changed = |one, other| match (ancestor, one, other) {
+            (Some(Untimed::Object(old)), Untimed::Object(one), Untimed::Object(other)) => {
+                let members = three_way::join_members(old, one, other, Untimed::join_three_way);
+                Untimed::Object(members)
+            }
+            (_, one, other) => Untimed::join(one, other),
+        };
+        three_way::join(ancestor, one, other, both_changed)
     }
 
     fn undecided(&self) -> Option<String> {

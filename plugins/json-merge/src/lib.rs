@@ -3,8 +3,8 @@
 //! For buckets whose values are JSON objects and whose users do not want to write a plugin. Reads the params anew for
 //! each call; they are small.
 //!
-//! Invariant: the answer depends on the bytes of the siblings and the params alone, never on the siblings' order,
-//! their metadata or their write times.
+//! Invariant: the answer depends on the bytes of the siblings, the ancestor and the params alone, never on the
+//! siblings' order, their metadata or their write times.
 
 // Native linkers refuse the names that the contract exports, so off Wasm only the tests exist.
 #![cfg(any(test, target_family = "wasm"))]
@@ -20,6 +20,7 @@ struct JsonMerge;
 impl Merge for JsonMerge {
     const NAME: &'static str = "json-merge";
     const VERSION: &'static str = env!("CARGO_PKG_VERSION");
+    const THREE_WAY: bool = true;
 
     fn samples() -> Vec<Sample> {
         SAMPLES
@@ -35,6 +36,15 @@ impl Merge for JsonMerge {
     fn merge(values: &[&[u8]], params: &[u8]) -> Result<Vec<u8>, String> {
         let schema = Schema::parse(params)?;
         document::merge(&schema, values)
+    }
+
+    fn merge_three_way(
+        ancestor: &[u8],
+        values: &[&[u8]],
+        params: &[u8],
+    ) -> Result<Vec<u8>, String> {
+        let schema = Schema::parse(params)?;
+        document::merge_three_way(&schema, ancestor, values)
     }
 }
 

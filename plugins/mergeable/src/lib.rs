@@ -13,3 +13,4 @@ pub mod json;
 pub mod observed_remove_set;
 pub mod pn_counter;
 pub mod siblings;
+pub mod three_way;

@@ -2,14 +2,16 @@
 //!
 //! The Dynamo paper, sections 1 and 4.4: adding to the cart must never be lost, so the merge is the union of
 //! the items and the larger quantity of each. Knows nothing of plugins. Does not remember removals:
-//! an item deleted on one side and still present on the other comes back.
+//! an item deleted on one side and still present on the other comes back, unless the common ancestor is given.
 //!
-//! Invariant: [`merge`] is commutative, associative and idempotent down to the byte.
+//! Invariant: [`merge`] is commutative, associative and idempotent down to the byte, and so is
+//! [`merge_three_way`] for any fixed ancestor.
 
 use std::borrow::Cow;
 
 use mergeable::json::{Json, join_members};
 use mergeable::siblings::{self, Rule, Unfit};
+use mergeable::three_way;
 
 /// The skus in ascending order of their UTF-8 bytes, with their quantities.
 struct Cart<'a>(Vec<(Cow<'a, str>, u32)>);
@@ -19,10 +21,25 @@ struct Cart<'a>(Vec<(Cow<'a, str>, u32)>);
 /// Siblings that are the same cart byte for byte are answered with those bytes, even when they are
 /// not canonical: otherwise merging a value with itself would rewrite it.
 pub fn merge(values: &[&[u8]]) -> Result<Vec<u8>, Unfit> {
+    merge_since(None, values)
+}
+
+/// As [`merge`], but what one side left as in the ancestor gives way to the other side's change or removal.
+///
+/// An ancestor that is not a cart is ignored.
+pub fn merge_three_way(ancestor: &[u8], values: &[&[u8]]) -> Result<Vec<u8>, Unfit> {
+    let json = Json::parse(ancestor).ok();
+    merge_since(json.and_then(|json| Cart::read(json).ok()), values)
+}
+
+fn merge_since<'a>(ancestor: Option<Cart<'a>>, values: &[&'a [u8]]) -> Result<Vec<u8>, Unfit> {
     let rule = Rule {
         kind: "a cart",
         read: Cart::read,
-        join: Cart::join,
+        join: |one, other| match &ancestor {
+            Some(ancestor) => Cart::join_three_way(ancestor, one, other),
+            None => Cart::join(one, other),
+        },
         give: Cart::into_json,
     };
     siblings::merge(values, rule)
@@ -62,6 +79,17 @@ impl<'a> Cart<'a> {
     /// The union, with the larger quantity of each.
     fn join(self, other: Self) -> Self {
         Cart(join_members(self.0, other.0, u32::max))
+    }
+
+    /// Of each sku the greatest state that differs from the ancestor's; absent is the least.
+    fn join_three_way(ancestor: &Self, one: Self, other: Self) -> Self {
+        let quantity = |old: Option<&u32>, one, other| three_way::join(old, one, other, u32::max);
+        Cart(three_way::join_members(
+            &ancestor.0,
+            one.0,
+            other.0,
+            quantity,
+        ))
     }
 
     fn into_json(self) -> Json<'a> {
@@ -139,6 +167,42 @@ mod tests {
             let both = merged(&[a, b]);
             assert_eq!(merged(&[&both, &both]), both);
             assert_eq!(merged(&[&both, a]), merged(&[a, b, a]));
+        }
+    }
+
+    #[test]
+    fn the_laws_hold_for_every_fixed_ancestor() {
+        let carts = all_small_carts();
+        for ancestor in &carts {
+            let merged = |values: &[&[u8]]| merge_three_way(ancestor, values).unwrap();
+            for (a, b) in carts.iter().flat_map(|a| carts.iter().map(move |b| (a, b))) {
+                let both = merged(&[a, b]);
+                assert_eq!(&merged(&[a, a]), a);
+                assert_eq!(merged(&[b, a]), both);
+                assert_eq!(merged(&[&both, a]), both);
+                for c in &carts {
+                    assert_eq!(merged(&[&both, c]), merged(&[c, a, b]));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn unchanged_gives_way_to_removed_and_removed_to_changed() {
+        let ancestor = br#"{"items":{"both":5,"changed":5,"lowered":5,"removed":5,"same":5}}"#;
+        let one = br#"{"items":{"added":1,"both":2,"lowered":1,"same":5}}"#;
+        let other = br#"{"items":{"both":3,"changed":0,"lowered":5,"removed":5,"same":5}}"#;
+        assert_eq!(
+            merge_three_way(ancestor, &[one, other]).unwrap(),
+            br#"{"items":{"added":1,"both":3,"changed":0,"lowered":1,"same":5}}"#
+        );
+    }
+
+    #[test]
+    fn an_ancestor_that_is_not_a_cart_is_ignored() {
+        let values: [&[u8]; 2] = [br#"{"items":{"a":1}}"#, br#"{"items":{}}"#];
+        for ancestor in [&b""[..], b"\xff", br#"{"items":{"a":1,"b":-1}}"#] {
+            assert_eq!(merge_three_way(ancestor, &values), merge(&values));
         }
     }
 

@@ -2,8 +2,8 @@
 //!
 //! Follows the cart of the Dynamo paper, sections 1 and 4.4. Holds no rule of its own about carts.
 //!
-//! Invariant: the answer depends on the bytes of the siblings alone, never on their order, their
-//! metadata or their write times.
+//! Invariant: the answer depends on the bytes of the siblings and of the ancestor alone, never on
+//! order, metadata or write times.
 
 // Native linkers refuse the names that the contract exports, so off Wasm only the tests exist.
 #![cfg(any(test, target_family = "wasm"))]
@@ -25,7 +25,10 @@ impl about::Guest for ShoppingCart {
             version: env!("CARGO_PKG_VERSION").into(),
             laws: Laws::COMMUTATIVE | Laws::ASSOCIATIVE | Laws::IDEMPOTENT,
             samples: SAMPLES.iter().map(|values| sample(values)).collect(),
-            extras: Vec::new(),
+            extras: vec![Extra {
+                name: "three-way".into(),
+                value: Vec::new(),
+            }],
         }
     }
 
@@ -44,7 +47,7 @@ impl resolver::Guest for ShoppingCart {
     fn resolve(
         _key: Vec<u8>,
         siblings: Vec<Sibling>,
-        _extras: Vec<Extra>,
+        extras: Vec<Extra>,
         _params: Vec<u8>,
     ) -> Resolution {
         log_panics();
@@ -52,7 +55,11 @@ impl resolver::Guest for ShoppingCart {
             .iter()
             .map(|sibling| sibling.value.as_slice())
             .collect();
-        match cart::merge(&values) {
+        let merged = match extras.iter().find(|extra| extra.name == "ancestor") {
+            Some(ancestor) => cart::merge_three_way(&ancestor.value, &values),
+            None => cart::merge(&values),
+        };
+        match merged {
             Ok(merged) => Resolution::Merged(merged),
             Err(not_a_cart) => Resolution::KeepSiblings(not_a_cart.to_string()),
         }
@@ -133,6 +140,19 @@ mod tests {
         assert!(
             matches!(kept, Resolution::KeepSiblings(reason) if reason.contains("sibling 2 of 2"))
         );
+    }
+
+    #[test]
+    fn the_ancestor_is_asked_for_and_used() {
+        assert_eq!(ShoppingCart::describe().extras[0].name, "three-way");
+        let (empty, milk) = (r#"{"items":{}}"#, r#"{"items":{"milk":1}}"#);
+        let extras = vec![Extra {
+            name: "ancestor".into(),
+            value: milk.into(),
+        }];
+        let siblings = sample(&[milk, empty]).siblings;
+        let merged = ShoppingCart::resolve(Vec::new(), siblings, extras, Vec::new());
+        assert!(matches!(merged, Resolution::Merged(bytes) if bytes == empty.as_bytes()));
     }
 
     #[test]

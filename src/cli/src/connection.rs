@@ -8,6 +8,7 @@ use rejoin_core::limits::GET_BYTES_MAX;
 use rejoin_wire::proto::v1::backups_client::BackupsClient;
 use rejoin_wire::proto::v1::buckets_client::BucketsClient;
 use rejoin_wire::proto::v1::cluster_client::ClusterClient;
+use rejoin_wire::proto::v1::inbox_client::InboxClient;
 use rejoin_wire::proto::v1::kv_client::KvClient;
 use rejoin_wire::proto::v1::plugins_client::PluginsClient;
 use std::time::Duration;
@@ -117,6 +118,10 @@ impl Connection {
 
     pub fn buckets(&self) -> BucketsClient<Known> {
         BucketsClient::new(self.known()).max_decoding_message_size(DECODED_BYTES_MAX)
+    }
+
+    pub fn inbox(&self) -> InboxClient<Known> {
+        InboxClient::new(self.known()).max_decoding_message_size(DECODED_BYTES_MAX)
     }
 
     pub fn backups(&self) -> BackupsClient<Known> {

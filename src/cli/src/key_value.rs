@@ -111,6 +111,11 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         ttl_ms: put.ttl_ms,
         condition: condition.into(),
     };
+    if put.dry_run {
+        let reply = connection.kv().preview(connection.request(asked)).await?;
+        print_preview(reply.get_ref(), server.json);
+        return Ok(());
+    }
     let reply = connection.kv().put(connection.request(asked)).await;
     let reply = connection.shown(reply)?;
     if server.json {
@@ -144,6 +149,36 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
     }
     print_standing(&reply.context, reply.siblings);
     Ok(())
+}
+
+fn print_preview(reply: &proto::PreviewResponse, json: bool) {
+    if json {
+        return print_json(&json!({
+            "is_concurrent": reply.is_concurrent,
+            "siblings": reply.siblings,
+            "resolved": resolved(reply.resolved.as_ref()),
+            "merged": reply.merged.as_ref().map(value),
+            "warnings": reply.warnings,
+        }));
+    }
+    match &reply.merged {
+        Some(merged) => outln!("would be merged into: {}", escape(&merged.value)),
+        None if reply.is_concurrent => outln!(
+            "would meet concurrent values, and leave {} under the key",
+            reply.siblings
+        ),
+        None => outln!("would be stored without a conflict"),
+    }
+    let warnings = reply
+        .warnings
+        .iter()
+        .map(|warning| format!("warning: {}", one_line(warning)));
+    for line in resolved_line(reply.resolved.as_ref())
+        .into_iter()
+        .chain(warnings)
+    {
+        errln!("{line}");
+    }
 }
 
 pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {

@@ -16,6 +16,7 @@ pub mod cluster;
 pub mod connection;
 pub mod dev;
 pub mod explain;
+pub mod inbox;
 pub mod key_value;
 pub mod keys;
 pub mod output;
@@ -105,6 +106,7 @@ async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
         Command::Put(put) => key_value::put(put, &server).await,
         Command::Delete(delete) => key_value::delete(delete, &server).await,
         Command::Watch(watch) => watch::run(watch, &server).await,
+        Command::Inbox(command) => inbox::run(command, &server).await,
         Command::Keys(keys) => keys::run(keys, &server).await,
         Command::Bucket(bucket) => bucket::run(bucket, &server).await,
         Command::Plugin(plugin) => plugin::run(plugin, &server).await,

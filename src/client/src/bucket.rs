@@ -7,6 +7,7 @@
 use crate::calls::{self, Write};
 use crate::error::Error;
 use crate::membership::Fresh;
+use crate::resolver::{ResolverModule, download};
 use crate::session_contexts::{Seen, SessionContexts, covers};
 use crate::value::{OpaqueContext, Read, Written};
 use bytes::Bytes;
@@ -95,6 +96,15 @@ impl Bucket {
             },
             context: None,
         }
+    }
+
+    /// Downloads the bucket's resolver, if it has one.
+    pub async fn resolver(&self) -> Result<Option<ResolverModule>, Error> {
+        download(
+            &self.fresh.membership,
+            &self.key(&Bytes::from_static(b"resolver"))?,
+        )
+        .await
     }
 
     fn key(&self, key: &Bytes) -> Result<Key, Error> {

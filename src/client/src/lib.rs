@@ -12,6 +12,7 @@ pub mod error;
 pub mod membership;
 pub mod nodes;
 pub mod placement;
+pub mod resolver;
 pub mod retry;
 pub mod session_contexts;
 pub mod tls;

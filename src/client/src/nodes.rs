@@ -11,8 +11,10 @@ use rejoin_core::limits::{
     CLIENT_AVOID_MS, CLIENT_AVOID_MS_MAX, CLIENT_CONNECT_MS, CLIENT_REQUESTS_PER_NODE_MAX,
     CLIENT_RING_BYTES_MAX, GET_BYTES_MAX,
 };
+use rejoin_wire::proto::v1::buckets_client::BucketsClient;
 use rejoin_wire::proto::v1::cluster_client::ClusterClient;
 use rejoin_wire::proto::v1::kv_client::KvClient;
+use rejoin_wire::proto::v1::plugins_client::PluginsClient;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -131,6 +133,14 @@ impl NodeChannel {
 
     pub fn kv(&self) -> KvClient<Known> {
         KvClient::new(self.channel.clone()).max_decoding_message_size(GET_BYTES_MAX)
+    }
+
+    pub fn buckets(&self) -> BucketsClient<Known> {
+        BucketsClient::new(self.channel.clone())
+    }
+
+    pub fn plugins(&self) -> PluginsClient<Known> {
+        PluginsClient::new(self.channel.clone())
     }
 
     pub fn cluster(&self) -> ClusterClient<Known> {

@@ -12,13 +12,15 @@ use crate::artefact;
 use crate::compiler::{CompileBudget, Compiler};
 use crate::engine::{EngineError, GuestEngine};
 use crate::guest::Plugin;
+use crate::guest::introduce;
 use crate::guest::{CallReport, Caller, ParamsError};
 use crate::inspection::{StructureLimits, inspect};
 use crate::instrument::{CodeMap, instrument};
 use crate::plugin_store::PluginStore;
+use crate::turns::Turns;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
-use rejoin_core::limits::{DEADLINE_DEFAULT_MS, GUEST_WALL_MS_MAX, PLUGINS_STORED_MAX};
+use rejoin_core::limits::{GUEST_WALL_MS_MAX, PLUGINS_STORED_MAX};
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::GuestFailure;
 use rejoin_core::reconcile::question::Question;
@@ -94,6 +96,8 @@ pub struct Library {
     damaged: watch::Sender<BTreeSet<Digest>>,
     /// The node is going down: long work ends at its next step.
     stopping: AtomicBool,
+    /// Law checks and sample runs share one core.
+    pub(crate) turns: Turns,
 }
 
 struct Loaded {
@@ -143,6 +147,7 @@ impl Library {
             admission_lock: Mutex::default(),
             damaged: watch::Sender::default(),
             stopping: AtomicBool::new(false),
+            turns: Turns::default(),
         })
     }
 
@@ -215,9 +220,24 @@ impl Library {
         }
     }
 
+    /// Upgrades a value under the key and binding of a question, on this thread.
+    pub(crate) fn upgrade_value(&self, question: &Question, value: &Bytes) -> CallReport {
+        self.ready(question.binding.digest)
+            .map_or_else(CallReport::failed, |loaded| {
+                self.caller(&loaded.plugin).upgrade(question, value)
+            })
+    }
+
+    /// A plugin as the component that is compiled: its bytes, or the wrapping of a core module. Blocks.
+    pub fn component(&self, digest: Digest) -> Result<Bytes, UploadError> {
+        Ok(inspect(&self.bytes(digest)?, &self.settings.structure)?
+            .into_owned()
+            .into())
+    }
+
     /// Instruments a plugin and compiles the copy. Blocks, so it must not be called from an asynchronous task.
     pub(crate) fn instrumented(&self, digest: Digest) -> Result<InstrumentedPlugin, UploadError> {
-        let (code, copy) = instrument(&inspect(&self.bytes(digest)?, &self.settings.structure)?);
+        let (code, copy) = instrument(&self.component(digest)?);
         let Some(copy) = copy else {
             return Ok(InstrumentedPlugin { code, copy: None });
         };
@@ -230,9 +250,12 @@ impl Library {
         let native = runtime.block_on(self.compiler.compile(&copy))?;
         // A plugin that has all the memories that it may have leaves none for the trace, on any node.
         let component = artefact::load(&native, &self.engine).ok();
-        let copy = component
+        let mut copy = component
             .map(|component| Plugin::link(&self.engine, digest, &component))
             .transpose()?;
+        if let (Some(copy), Some(plain)) = (&mut copy, self.loaded(digest)) {
+            copy.is_three_way = plain.plugin.is_three_way;
+        }
         Ok(InstrumentedPlugin { code, copy })
     }
 
@@ -256,7 +279,8 @@ impl Library {
     /// Asks a plugin whether it accepts params, on this thread.
     pub fn check_params(&self, digest: Digest, params: &[u8]) -> Result<(), ParamsError> {
         let loaded = self.ready(digest)?;
-        self.caller(&loaded.plugin).check_params(params)
+        self.turns
+            .share(|| self.caller(&loaded.plugin).check_params(params))
     }
 
     fn caller<'a>(&'a self, plugin: &'a Plugin) -> Caller<'a> {
@@ -450,19 +474,14 @@ impl Library {
         let component = artefact::load(native, &self.engine);
         // Sound native code that does not load wants more instances or tables than the pool has.
         let component = component.map_err(|message| UploadError::CompileRefused { message })?;
-        let plugin = Plugin::link(&self.engine, digest, &component)?;
-        // Admission is rare, and a first call has to fault everything in: it gets more time.
-        let caller = Caller {
-            wall_ms: DEADLINE_DEFAULT_MS,
-            ..self.caller(&plugin)
-        };
-        let description = caller.describe()?;
+        let (plugin, description) = introduce(&self.engine, digest, &component)?;
         let admitted = Admitted {
             digest,
             description,
             roles: plugin.roles(),
             size_bytes,
             native_bytes: native.len(),
+            is_upcaster: plugin.upgrade.is_some(),
         };
         Ok(Loaded { plugin, admitted })
     }

@@ -55,7 +55,10 @@ impl Library {
                     },
                     ask,
                 };
-                note(self.answer(&question).answer, &mut writer)?;
+                note(
+                    self.turns.share(|| self.answer(&question)).answer,
+                    &mut writer,
+                )?;
                 calls += 1;
             }
         }

@@ -68,11 +68,24 @@ pub struct Rule {
     /// The HTTP/2 path: `/package.Service/Method`.
     pub path: &'static str,
     pub need: Requirement,
+    /// Further roles that it needs in the request's bucket.
+    pub also: &'static [Role],
     pub noted: AuditLevel,
 }
 
 const fn of(path: &'static str, need: Requirement, noted: AuditLevel) -> Rule {
-    Rule { path, need, noted }
+    Rule {
+        path,
+        need,
+        also: &[],
+        noted,
+    }
+}
+
+impl Rule {
+    const fn and(self, also: &'static [Role]) -> Self {
+        Self { also, ..self }
+    }
 }
 
 use AuditLevel::{No, Yes};
@@ -121,20 +134,30 @@ pub const POLICY: &[Rule] = &[
     of("/rejoin.v1.Cluster/SetPolicy", Admin, Yes),
     of("/rejoin.v1.Cluster/Status", Known, No),
     of("/rejoin.v1.Cluster/Transfers", Admin, No),
+    // The response describes the conflict.
+    of("/rejoin.v1.Inbox/Claim", In(Write), No).and(&[Read]),
+    of("/rejoin.v1.Inbox/List", In(Read), No),
+    // Runs an unbound plugin.
+    of("/rejoin.v1.Inbox/Resolve", In(Plugin), Yes).and(&[Read, Write]),
+    of("/rejoin.v1.Inbox/Watch", In(Read), No),
     of("/rejoin.v1.Kv/BatchGet", InEach(Read), No),
     of("/rejoin.v1.Kv/BatchPut", InEach(Write), No),
     of("/rejoin.v1.Kv/Delete", In(Write), No),
     of("/rejoin.v1.Kv/Get", In(Read), No),
     of("/rejoin.v1.Kv/ListKeys", In(Read), No),
+    // Gives the bucket's plugins a value of its own.
+    of("/rejoin.v1.Kv/Preview", In(Read), No).and(&[Write]),
     // A conditional put also needs `read`: its outcome reveals what is stored.
     of("/rejoin.v1.Kv/Put", In(Write), No),
     of("/rejoin.v1.Kv/Watch", In(Read), No),
     of("/rejoin.v1.Plugins/Activate", In(Plugin), Yes),
+    of("/rejoin.v1.Plugins/Download", In(Read), No),
     of("/rejoin.v1.Plugins/List", Known, No),
     of("/rejoin.v1.Plugins/Logs", Known, No),
     of("/rejoin.v1.Plugins/Pause", In(Plugin), Yes),
     // A pushed plugin belongs to no bucket until it is activated in one.
     of("/rejoin.v1.Plugins/Push", Somewhere(Plugin), Yes),
+    of("/rejoin.v1.Plugins/Release", Admin, Yes),
     // A plugin belongs to the cluster, not to its uploader, and a refusal names the buckets that need it.
     of("/rejoin.v1.Plugins/Remove", Admin, Yes),
     of("/rejoin.v1.Plugins/Rollback", In(Plugin), Yes),

@@ -306,6 +306,17 @@ fn log_and_go_on(name: &str, panic: Box<dyn Any + Send>) -> ! {
     resume_unwind(panic)
 }
 
+/// Runs work until `stop` is set or dropped, and drops it then.
+pub async fn until_stopped(
+    work: impl Future<Output = ()>,
+    mut stop: tokio::sync::watch::Receiver<bool>,
+) {
+    tokio::select! {
+        () = work => {}
+        _ = stop.wait_for(|stop| *stop) => {}
+    }
+}
+
 /// The work, unless a test breaks it.
 pub async fn breakable<T: Default>(name: String, work: impl Future<Output = T>) -> T {
     let Ok(order) = std::env::var(BREAK_VARIABLE) else {

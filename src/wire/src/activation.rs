@@ -8,8 +8,9 @@ use crate::bucket::encode_binding;
 use crate::proto::v1 as proto;
 use rejoin_core::bucket::activation::{Activation, Past};
 use rejoin_core::bucket::{Policy, Properties};
+use rejoin_core::membership::snapshot::Snapshot;
+use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_core::names::BucketName;
-use rejoin_core::ring::placement::Placement;
 
 /// A bucket with everything that is known of it.
 pub fn encode_bucket(name: &BucketName, properties: &Properties) -> proto::Bucket {
@@ -18,15 +19,29 @@ pub fn encode_bucket(name: &BucketName, properties: &Properties) -> proto::Bucke
         properties: Some(crate::bucket::encode(properties)),
         activation: Some(encode(&properties.activation)),
         transition: None,
+        incident: None,
     }
 }
 
-/// The same, with how far its replicas are where its N, R or W changed.
+/// The same as it is in force: with the progress of a change of N, R or W, and with its resolver's incident.
 pub fn encode_bucket_at(
-    placement: &Placement,
+    snapshot: &Snapshot,
     name: &BucketName,
     properties: &Properties,
 ) -> proto::Bucket {
+    let Snapshot {
+        placement, catalog, ..
+    } = snapshot;
+    let incident = properties.policy.resolver().and_then(|resolver| {
+        let (scope, incident) = catalog.incident_of(resolver)?;
+        Some(proto::ResolverIncident {
+            is_quarantine: scope == IncidentScope::Quarantine,
+            grade: u32::from(incident.grade.number()),
+            node: incident.node.to_string(),
+            evidence: incident.evidence.clone(),
+            message: incident.advice(scope, name, resolver.digest),
+        })
+    });
     let nodes = placement.nodes();
     let transition = properties.open_transition().map(|open| {
         let replicas = usize::from(open.replicas).min(nodes.len());
@@ -41,7 +56,8 @@ pub fn encode_bucket_at(
     });
     proto::Bucket {
         transition,
-        ..encode_bucket(name, properties)
+        incident,
+        ..encode_bucket(name, &catalog.restricted(properties))
     }
 }
 

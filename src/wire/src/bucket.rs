@@ -3,6 +3,7 @@
 use crate::guests;
 use crate::proto::v1 as proto;
 use rejoin_core::bucket::activation::Retention;
+use rejoin_core::bucket::check_binding;
 use rejoin_core::bucket::{Ack, Binding, GuestLimits, Policy, Properties, PropertiesError};
 use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::names::Digest;
@@ -77,6 +78,7 @@ pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDec
         ttl_ms: properties.ttl_ms.filter(|ms| *ms > 0),
         generation: defaults.generation,
         retention: decode_retention(&properties),
+        ancestors: number("ancestors", properties.ancestors)?.unwrap_or(defaults.ancestors),
         ..Properties::default()
     };
     let unknown_mode = || PropertiesDecodeError::Choice {
@@ -126,6 +128,7 @@ pub fn encode(properties: &Properties) -> proto::Properties {
         ttl_ms: Some(properties.ttl_ms.unwrap_or(0)),
         retain_merges: Some(properties.retention.merges as u32),
         retain_ms: Some(properties.retention.age_ms),
+        ancestors: Some(u32::from(properties.ancestors)),
         retain_bytes: Some(properties.retention.bytes as u64),
         ..proto::Properties::default()
     };
@@ -185,15 +188,13 @@ fn decode_policy(properties: &proto::Properties) -> Result<Policy, PropertiesDec
     }
 }
 
-/// A validator that is to be tried out.
-pub fn decode_validator(binding: &proto::Binding) -> Result<Binding, PropertiesDecodeError> {
-    let role = "validator";
+/// A plugin that is called in a role without being bound.
+pub fn decode_unbound(
+    role: &'static str,
+    binding: &proto::Binding,
+) -> Result<Binding, PropertiesDecodeError> {
     let binding = decode_binding(role, binding)?;
-    let checked = Properties {
-        validator: Some(binding.clone()),
-        ..Properties::default()
-    };
-    checked.check()?;
+    check_binding(role, &binding)?;
     Ok(binding)
 }
 

@@ -104,6 +104,7 @@ fn take(wanted: &mut proto::Properties, given: &proto::Properties, path: &str) -
         "value_bytes_warn" => wanted.value_bytes_warn = given.value_bytes_warn,
         "ttl_ms" => wanted.ttl_ms = given.ttl_ms,
         "retain_merges" => wanted.retain_merges = given.retain_merges,
+        "ancestors" => wanted.ancestors = given.ancestors,
         "retain_ms" => wanted.retain_ms = given.retain_ms,
         "retain_bytes" => wanted.retain_bytes = given.retain_bytes,
         _ => return take_part(wanted, given, path),

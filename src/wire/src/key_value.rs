@@ -3,6 +3,7 @@
 use crate::bucket::{PropertiesDecodeError, decode_ack, number};
 use crate::proto::v1 as proto;
 use bytes::Bytes;
+use rejoin_core::causality::ancestry::common_ancestor;
 use rejoin_core::causality::context::{Context, ContextError};
 use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::version::{Content, Version, VersionError};
@@ -112,7 +113,15 @@ pub fn encode_get(key: &Key, reply: GetReply, with_siblings: bool) -> proto::Get
     } else {
         Vec::new()
     };
+    let values = siblings
+        .iter()
+        .map(|(_, version)| version)
+        .filter(|version| !version.is_tombstone());
+    let values: Vec<Version> = values.cloned().collect();
     proto::GetResponse {
+        ancestor: common_ancestor(&values)
+            .filter(|_| values.len() > 1)
+            .cloned(),
         values: reply.versions.into_iter().map(encode_value).collect(),
         context: encode_context(&reply.context, key),
         resolved: Some(encode_resolved(reply.resolved)),
@@ -176,7 +185,8 @@ pub fn encode_sibling(dot: String, version: Version) -> proto::Sibling {
     }
 }
 
-fn encode_value(version: Version) -> proto::Value {
+/// A version as clients see it.
+pub fn encode_value(version: Version) -> proto::Value {
     proto::Value {
         value: version.bytes().cloned().unwrap_or_default(),
         content_type: version.content_type,
@@ -194,7 +204,8 @@ fn encode_context(context: &Context, key: &Key) -> Bytes {
     }
 }
 
-fn encode_resolved(resolved: Resolved) -> proto::Resolved {
+/// How a result came about.
+pub fn encode_resolved(resolved: Resolved) -> proto::Resolved {
     match resolved {
         Resolved::Single => proto::Resolved {
             resolution: proto::Resolution::Single.into(),

@@ -345,6 +345,7 @@ fn encode_stored(reply: &PutReply) -> proto::Stored {
         epoch: reply.dot.actor.epoch,
         counter: reply.dot.counter,
         context: encode_clock(&reply.context),
+        omits_own_write: reply.context.omits_own_write,
         siblings: reply.siblings as u64,
         resolved: Some(resolved::encode(&reply.resolved)),
         replicas_answered: reply.replicas_answered as u32,
@@ -398,6 +399,7 @@ fn decode_stored(stored: proto::Stored) -> Decoded<PutReply> {
     let coordinator = NodeId::new(&stored.coordinator)?;
     let mut context = decode_clock(stored.context)?;
     context.fastest = Some(coordinator.clone());
+    context.omits_own_write = stored.omits_own_write;
     Ok(PutReply {
         dot: Dot {
             actor: Actor {

@@ -148,6 +148,82 @@ fn what_does_not_fit_its_rule_is_named_with_its_field() {
     }
 }
 
+// ---- With a common ancestor ----
+
+const NESTED: &str = r#"{"fields":{"a":{"fields":{"d":{},"m":"max"}}}}"#;
+
+fn merged_since(params: &str, ancestor: &str, values: [&str; 2]) -> Result<String, String> {
+    let schema = Schema::parse(params.as_bytes()).unwrap();
+    let merged = merge_three_way(&schema, ancestor.as_bytes(), &values.map(str::as_bytes))?;
+    Ok(String::from_utf8(merged).unwrap())
+}
+
+#[test]
+fn unchanged_gives_way_to_removed_and_removed_to_changed() {
+    let merged = merged_since(
+        "",
+        r#"{"x":1,"y":1,"z":1}"#,
+        [r#"{"x":2}"#, r#"{"x":1,"y":1,"z":2}"#],
+    );
+    assert_eq!(merged.unwrap(), r#"{"x":2,"z":2}"#);
+}
+
+#[test]
+fn the_ancestor_counts_inside_objects_and_nested_documents() {
+    let merged = merged_since(
+        "",
+        r#"{"a":{"x":1,"y":1}}"#,
+        [r#"{"a":{"x":2,"y":1}}"#, r#"{"a":{"x":1}}"#],
+    );
+    assert_eq!(merged.unwrap(), r#"{"a":{"x":2}}"#);
+    let merged = merged_since(
+        NESTED,
+        r#"{"a":{"x":1,"y":1}}"#,
+        [r#"{"a":{"x":2,"y":1}}"#, r#"{"a":{"x":1}}"#],
+    );
+    assert_eq!(merged.unwrap(), r#"{"a":{"x":2}}"#);
+}
+
+#[test]
+fn two_different_changes_keep_the_siblings() {
+    let merged = merged_since("", r#"{"x":1}"#, [r#"{"x":2}"#, r#"{"x":3}"#]);
+    assert!(merged.unwrap_err().contains("the siblings differ"));
+}
+
+#[test]
+fn a_changed_object_outlasts_its_removal_as_a_whole() {
+    let merged = merged_since("", r#"{"a":{"x":1}}"#, ["{}", r#"{"a":{"x":1,"y":1}}"#]);
+    assert_eq!(merged.unwrap(), r#"{"a":{"x":1,"y":1}}"#);
+}
+
+#[test]
+fn a_nested_document_is_removed_field_by_field() {
+    let merged = merged_since(NESTED, r#"{"a":{"x":1}}"#, ["{}", r#"{"a":{"x":1}}"#]);
+    assert_eq!(merged.unwrap(), "{}");
+    let merged = merged_since(
+        NESTED,
+        r#"{"a":{"m":1,"x":1}}"#,
+        ["{}", r#"{"a":{"m":1,"x":1,"y":1}}"#],
+    );
+    assert_eq!(merged.unwrap(), r#"{"a":{"m":1,"y":1}}"#);
+}
+
+#[test]
+fn the_ancestor_plays_no_part_where_there_is_a_write_time() {
+    let merged = merged_since("", r#"{"$at":{"x":1},"x":1}"#, ["{}", r#"{"x":1}"#]);
+    assert_eq!(merged.unwrap(), r#"{"x":1}"#);
+    let merged = merged_since("", r#"{"x":1}"#, [r#"{"x":2}"#, r#"{"$at":{"x":1},"x":1}"#]);
+    assert_eq!(merged.unwrap(), r#"{"$at":{"x":1},"x":1}"#);
+}
+
+#[test]
+fn an_ancestor_that_is_not_a_document_is_ignored() {
+    let merged = merged_since("", "milk", ["{}", r#"{"x":1}"#]);
+    assert_eq!(merged.unwrap(), r#"{"x":1}"#);
+    let merged = merged_since("", r#"{"$at":1,"x":1}"#, ["{}", r#"{"x":1}"#]);
+    assert_eq!(merged.unwrap(), r#"{"x":1}"#);
+}
+
 // ---- The laws, over random schemas ----
 
 fn any_rule() -> impl Strategy<Value = Rule> {
@@ -293,24 +369,79 @@ proptest! {
     ) {
         let texts: Vec<Vec<u8>> = documents.iter().map(Json::to_bytes).collect();
         let [a, b, c] = &texts[..] else { unreachable!() };
-        // Where siblings are kept there is no value to merge on, and the reason is the same in any order.
-        let merged = |values: &[&[u8]]| merge(&schema, values);
-        let all = merged(&[a, b, c]);
-        for order in [[a, c, b], [b, a, c], [b, c, a], [c, a, b], [c, b, a]] {
-            prop_assert_eq!(&merged(&order.map(Vec::as_slice)), &all);
+        check_laws(|values| merge(&schema, values), [a, b, c])?;
+    }
+
+    #[test]
+    fn the_laws_hold_for_a_fixed_ancestor_of_a_random_schema(
+        (schema, documents) in schema_of(any_rule().boxed())
+            .prop_flat_map(|schema| {
+                let documents = vec(any_document(&schema), 4);
+                (Just(schema), documents)
+            })
+    ) {
+        let texts: Vec<Vec<u8>> = documents.iter().map(Json::to_bytes).collect();
+        let [a, b, c, _] = &texts[..] else { unreachable!() };
+        for ancestor in &texts {
+            check_laws(|values| merge_three_way(&schema, ancestor, values), [a, b, c])?;
         }
-        for (one, other, third) in [(a, b, c), (b, c, a), (a, c, b)] {
-            if let Ok(two) = merged(&[one, other]) {
-                prop_assert_eq!(&merged(&[&two, third]), &all);
-            }
-        }
-        for one in [a, &spaced(a)] {
-            prop_assert_eq!(&merged(&[one, one]), &Ok(one.clone()));
-        }
-        if let Ok(all) = &all {
-            for one in [&all[..], a, &spaced(b)] {
-                prop_assert_eq!(&merged(&[all, one]), &Ok(all.clone()));
+    }
+}
+
+/// Random documents seldom share a part with the ancestor; these often do.
+#[test]
+fn the_laws_hold_for_every_fixed_ancestor_among_similar_documents() {
+    let texts = [
+        r#"{}"#,
+        r#"{"a":{}}"#,
+        r#"{"a":{"x":1}}"#,
+        r#"{"a":{"x":2}}"#,
+        r#"{"a":{"m":1}}"#,
+        r#"{"a":{"m":2,"x":1}}"#,
+        r#"{"a":{"d":{}}}"#,
+        r#"{"a":{"d":{"x":1}}}"#,
+        r#"{"a":{"d":{"x":1},"x":1}}"#,
+        r#"{"a":{"d":{"x":2},"x":1}}"#,
+        r#"{"a":{"x":{"y":1}}}"#,
+        r#"{"a":{"$at":{"x":1}}}"#,
+    ]
+    .map(|text| text.as_bytes().to_vec());
+    for params in ["", NESTED] {
+        let schema = Schema::parse(params.as_bytes()).unwrap();
+        for ancestor in &texts {
+            let merged = |values: &[&[u8]]| merge_three_way(&schema, ancestor, values);
+            for (i, a) in texts.iter().enumerate() {
+                for (j, b) in texts.iter().enumerate().skip(i) {
+                    for c in &texts[j..] {
+                        check_laws(merged, [a, b, c]).unwrap();
+                    }
+                }
             }
         }
     }
+}
+
+fn check_laws(
+    merged: impl Fn(&[&[u8]]) -> Result<Vec<u8>, String>,
+    [a, b, c]: [&Vec<u8>; 3],
+) -> Result<(), TestCaseError> {
+    // Where siblings are kept there is no value to merge on, and the reason is the same in any order.
+    let all = merged(&[a, b, c]);
+    for order in [[a, c, b], [b, a, c], [b, c, a], [c, a, b], [c, b, a]] {
+        prop_assert_eq!(&merged(&order.map(Vec::as_slice)), &all);
+    }
+    for (one, other, third) in [(a, b, c), (b, c, a), (a, c, b)] {
+        if let Ok(two) = merged(&[one, other]) {
+            prop_assert_eq!(&merged(&[&two, third]), &all);
+        }
+    }
+    for one in [a, &spaced(a)] {
+        prop_assert_eq!(&merged(&[one, one]), &Ok(one.clone()));
+    }
+    if let Ok(all) = &all {
+        for one in [&all[..], a, &spaced(b)] {
+            prop_assert_eq!(&merged(&[all, one]), &Ok(all.clone()));
+        }
+    }
+    Ok(())
 }

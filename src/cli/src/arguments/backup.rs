@@ -9,8 +9,13 @@ use std::path::PathBuf;
 pub enum Backup {
     /// Write all data of a running cluster to a file.
     Create(Create),
-    /// Check a whole backup file, without a cluster.
-    Verify { file: PathBuf },
+    /// Check a whole backup file, without a cluster, and make its retained merges again.
+    Verify {
+        file: PathBuf,
+        /// Check only that the file is whole; run no plugin.
+        #[arg(long)]
+        skip_merges: bool,
+    },
     /// Merge a backup into a running cluster of any size. Safe to repeat.
     Restore { file: PathBuf },
 }

@@ -114,6 +114,9 @@ pub struct BucketProperties {
     /// Bytes of merge inputs kept per key [default: 4194304].
     #[arg(long, value_name = "BYTES")]
     pub retain_bytes: Option<u64>,
+    /// Earlier values that each version retains for three-way merges, 0 to 8 [default: 0].
+    #[arg(long, value_name = "COUNT")]
+    pub ancestors: Option<u32>,
 }
 
 #[derive(Debug, Args)]

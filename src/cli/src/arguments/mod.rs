@@ -6,6 +6,7 @@ pub mod bucket;
 pub mod certificate;
 pub mod cluster;
 pub mod dev;
+pub mod inbox;
 pub mod plugin;
 pub mod serve;
 pub mod token;
@@ -85,6 +86,9 @@ pub enum Command {
         #[arg(value_parser = unescape)]
         key: Bytes,
     },
+    /// List, watch, claim and resolve the conflicts that a bucket's policy leaves open.
+    #[command(subcommand)]
+    Inbox(inbox::InboxCommand),
     /// Create and show buckets.
     #[command(subcommand)]
     Bucket(BucketCommand),
@@ -156,6 +160,9 @@ pub struct PutArgs {
     /// Time to live in milliseconds; 0: no expiry [default: the bucket's setting].
     #[arg(long, value_name = "MS")]
     pub ttl_ms: Option<u64>,
+    /// Only show what the put would do: whether it meets concurrent values, and the result of the merge.
+    #[arg(long)]
+    pub dry_run: bool,
     #[command(flatten)]
     pub write: WriteArgs,
 }
@@ -241,6 +248,11 @@ pub enum PluginCommand {
     /// Remove a plugin that no bucket needs from all nodes, as in `rejoin plugin remove my-list@0.1.0`.
     Remove {
         /// `name@version`, the name if it has one version, or the first digits of the digest.
+        plugin: String,
+    },
+    /// Let a plugin merge again after an incident: a failed audit, or a law broken on live siblings.
+    Release {
+        /// Named as in `remove`.
         plugin: String,
     },
     /// Create a small, working plugin project.

@@ -36,7 +36,7 @@ pub enum Versions {
 #[derive(Debug, Args)]
 pub struct Activate {
     pub bucket: String,
-    /// `name@version`, the name if it has one version, or the first digits of the digest.
+    /// `name@version`, the name for its newest version, or the first digits of the digest.
     pub plugin: String,
     /// Role to bind the plugin in [default: the role that it exports; resolver if it exports both].
     #[arg(long)]

@@ -9,17 +9,31 @@
 pub mod block;
 pub mod create;
 pub mod file;
+mod merges;
 mod restore;
 pub(super) mod sources;
 pub mod verify;
 
 use crate::arguments::Server;
 use crate::arguments::backup::Backup;
+use std::fs::File;
+use std::io::BufReader;
 
 pub async fn run(command: Backup, server: &Server) -> anyhow::Result<()> {
     match command {
         Backup::Create(create) => create::run(create, server).await,
-        Backup::Verify { file } => verify::run(&file, server.json),
+        Backup::Verify { file, skip_merges } => {
+            let verified = verify::verify_file(&file)?;
+            let merges = match skip_merges || verified.totals.merges == 0 {
+                true => None,
+                false => Some(
+                    merges::repeat_all(BufReader::new(File::open(file)?), &verified.catalog)
+                        .await?,
+                ),
+            };
+            verify::print(&verified, merges.as_ref(), server.json);
+            merges.map_or(Ok(()), |counts| counts.verdict())
+        }
         Backup::Restore { file } => restore::run(&file, server).await,
     }
 }

@@ -15,6 +15,7 @@ use crate::plugin::push;
 use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_core::bucket::Properties;
+use rejoin_core::escape::one_line;
 use rejoin_core::limits::operations::{BACKUP_PIECE_BYTES, RESTORE_RECORDS_MAX};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest};
@@ -97,7 +98,16 @@ impl Restore {
         let mut are_buckets_there = false;
         while let Some(block) = reader.block()? {
             if let Block::Plugin(digest, bytes) = block {
-                self.plugin(digest, bytes).await?;
+                let is_bound = verified
+                    .catalog
+                    .buckets()
+                    .any(|(_, bucket)| bucket.plugins().any(|bound| bound == digest));
+                match self.plugin(digest, bytes).await {
+                    Err(error) if !is_bound => {
+                        errln!("left out, since no bucket is bound to it: {error:#}")
+                    }
+                    pushed => pushed?,
+                }
                 continue;
             }
             let is_catalog = matches!(block, Block::Catalog(_));
@@ -135,6 +145,17 @@ impl Restore {
 
     async fn buckets(&mut self, catalog: &Catalog) -> anyhow::Result<()> {
         for (name, properties) in catalog.buckets() {
+            if let Some((_, incident)) = properties
+                .policy
+                .resolver()
+                .and_then(|resolver| catalog.incident_of(resolver))
+            {
+                errln!(
+                    "{name}: {}; if the bucket is created, it does not merge on put until `rejoin bucket set {name} --merge-on-put true`",
+                    one_line(&incident.finding)
+                );
+            }
+            let properties = &catalog.restricted(properties);
             let created = patiently(async || self.bucket(name, properties).await).await;
             let is_created = created.with_context(|| {
                 format!(

@@ -6,6 +6,7 @@
 
 use super::block::{Block, Header, Totals};
 use super::file::FileReader;
+use crate::backup::merges::MergeCounts;
 use crate::output::print_json;
 use anyhow::Context as _;
 use rejoin_core::metadata::catalog::Catalog;
@@ -27,14 +28,13 @@ pub struct Verified {
     pub bytes: u64,
 }
 
-pub fn run(file: &Path, json: bool) -> anyhow::Result<()> {
-    let verified = verify_file(file)?;
+pub(super) fn print(verified: &Verified, merges: Option<&MergeCounts>, json: bool) {
     let Verified {
         header,
         catalog,
         totals,
         bytes,
-    } = &verified;
+    } = verified;
     if json {
         print_json(&json!({
             "cluster": header.cluster,
@@ -48,9 +48,10 @@ pub fn run(file: &Path, json: bool) -> anyhow::Result<()> {
             "values": totals.values,
             "tombstones": totals.tombstones,
             "merges": totals.merges,
+            "merges_repeated": merges,
             "bytes": bytes,
         }));
-        return Ok(());
+        return;
     }
     outln!(
         "whole: {bytes} bytes of the cluster {:?}, read from {}",
@@ -61,7 +62,14 @@ pub fn run(file: &Path, json: bool) -> anyhow::Result<()> {
         outln!("done without {}", header.without.join(", "));
     }
     outln!("{}", describe(catalog, totals));
-    Ok(())
+    if let Some(MergeCounts {
+        equal,
+        different,
+        skipped,
+    }) = merges
+    {
+        outln!("merges made again: {equal} equal, {different} different, {skipped} skipped");
+    }
 }
 
 /// What is in a backup, in one line.

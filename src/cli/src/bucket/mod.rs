@@ -9,6 +9,7 @@ use crate::output::{print_json, short};
 use crate::plugin::list::find;
 use crate::progress::ProgressLine;
 use anyhow::Context as _;
+use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -158,6 +159,7 @@ impl SetBucket {
             retain_merges,
             retain_ms,
             retain_bytes,
+            ancestors,
         } = &self.properties;
         let given = [
             ("n", n.is_some()),
@@ -184,6 +186,7 @@ impl SetBucket {
             ("retain_merges", retain_merges.is_some()),
             ("retain_ms", retain_ms.is_some()),
             ("retain_bytes", retain_bytes.is_some()),
+            ("ancestors", ancestors.is_some()),
         ];
         let given = given.into_iter().filter(|(_, is_given)| *is_given);
         let mut paths: Vec<String> = given.map(|(path, _)| path.to_owned()).collect();
@@ -295,6 +298,7 @@ async fn properties(
         retain_merges: create.retain_merges,
         retain_ms: create.retain_ms,
         retain_bytes: create.retain_bytes,
+        ancestors: create.ancestors,
     })
 }
 
@@ -318,7 +322,7 @@ fn limits(named: &[(String, String)]) -> anyhow::Result<Option<proto::GuestLimit
     Ok((!named.is_empty()).then_some(limits))
 }
 
-async fn binding(
+pub(crate) async fn binding(
     plugin: Option<&str>,
     params: Option<&Path>,
     fuel: Option<u64>,
@@ -348,10 +352,17 @@ fn print(buckets: &[proto::Bucket], json: bool) {
         if json {
             let mut shown = as_json(&bucket.bucket, &properties);
             shown["transition"] = transition.map_or(Value::Null, transition_as_json);
+            shown["incident"] = bucket
+                .incident
+                .as_ref()
+                .map_or(Value::Null, incident_as_json);
             print_json(&shown);
             continue;
         }
         outln!("{}", as_line(&bucket.bucket, &properties));
+        if let Some(incident) = &bucket.incident {
+            outln!("  warning: {}", one_line(&incident.message));
+        }
         if let Some(open) = transition {
             outln!(
                 "  n, r or w changed: {} of {} nodes have copied what they lack; until all have, reads wait for {} of {} replicas",
@@ -365,6 +376,16 @@ fn print(buckets: &[proto::Bucket], json: bool) {
     if buckets.is_empty() && !json {
         outln!("no buckets; create one with `rejoin bucket create NAME`");
     }
+}
+
+fn incident_as_json(incident: &proto::ResolverIncident) -> Value {
+    json!({
+        "is_quarantine": incident.is_quarantine,
+        "grade": incident.grade,
+        "node": incident.node,
+        "evidence": incident.evidence,
+        "message": incident.message,
+    })
 }
 
 fn transition_as_json(open: &proto::QuorumTransition) -> Value {
@@ -432,6 +453,7 @@ fn as_json(name: &str, properties: &proto::Properties) -> Value {
         "retain_merges": properties.retain_merges(),
         "retain_ms": properties.retain_ms(),
         "retain_bytes": properties.retain_bytes(),
+        "ancestors": properties.ancestors(),
         "resolver_limits": limits(&properties.resolver_limits),
         "validator_limits": limits(&properties.validator_limits),
         "validator_warns": properties.validator_mode() == proto::ValidatorMode::Warn,
@@ -463,6 +485,9 @@ fn as_line(name: &str, properties: &proto::Properties) -> String {
     }
     if properties.merge_on_put() {
         line += " merge-on-put";
+    }
+    if properties.ancestors() > 0 {
+        line += &format!(" ancestors={}", properties.ancestors());
     }
     if properties.ttl_ms() > 0 {
         line += &format!(" ttl={}ms", properties.ttl_ms());

@@ -41,7 +41,7 @@ pub async fn tell(cluster: &LocalCluster) -> anyhow::Result<()> {
     }
     connected(&nodes, 2).await?;
 
-    step("Upload a resolver: a WebAssembly component, 85 KiB of Rust, sandboxed on every node.");
+    step("Upload a resolver: a WebAssembly component, 86 KiB of Rust, sandboxed on every node.");
     let plugin = upload(&nodes[0]).await?;
     create_bucket(&nodes[0], &plugin).await?;
 

@@ -164,6 +164,20 @@ pub async fn pause(
     Ok(())
 }
 
+pub async fn release(plugin: String, connection: &Connection, json: bool) -> anyhow::Result<()> {
+    let reply = connection
+        .plugins()
+        .release(connection.request(proto::ReleaseRequest { plugin }))
+        .await?
+        .into_inner();
+    match json {
+        true => print_json(&json!({ "digest": reply.digest, "is_quarantined": false })),
+        false => outln!("{} may merge again", short(&reply.digest)),
+    }
+    warn_unreached(reply.nodes_reached, reply.nodes_total);
+    Ok(())
+}
+
 pub async fn history(bucket: String, connection: &Connection, json: bool) -> anyhow::Result<()> {
     let asked = connection.request(proto::DescribeBucketRequest { bucket });
     let reply = connection.buckets().describe(asked).await?.into_inner();

@@ -8,6 +8,7 @@
 use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_core::bucket::Binding;
+use rejoin_core::causality::ancestry::assume_ancestor;
 use rejoin_core::causality::version::Version;
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
@@ -25,6 +26,7 @@ struct Fixture {
     name: Option<String>,
     key: Option<JsonBytes>,
     params: Option<JsonBytes>,
+    ancestor: Option<JsonBytes>,
     siblings: Option<Vec<WrittenSibling>>,
     incoming: Option<WrittenSibling>,
     expect: Expect,
@@ -106,7 +108,12 @@ fn question(fixture: &Fixture, plugin: &Binding) -> anyhow::Result<(Question, Ve
     };
     let (ask, listed) = match (&fixture.siblings, &fixture.incoming) {
         (Some(siblings), None) => {
-            let listed: Vec<Version> = siblings.iter().map(version).collect::<Result<_, _>>()?;
+            let mut listed: Vec<Version> =
+                siblings.iter().map(version).collect::<Result<_, _>>()?;
+            assume_ancestor(
+                &mut listed,
+                fixture.ancestor.as_ref().map(bytes).transpose()?.as_ref(),
+            );
             anyhow::ensure!(
                 listed.len() >= 2,
                 "a resolver is asked about two siblings or more"

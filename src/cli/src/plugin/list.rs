@@ -1,6 +1,6 @@
 //! The cluster's plugins: found by name or digest, and told in lines and in JSON.
 //!
-//! Invariant: a name that fits several plugins is an error, never a guess.
+//! Invariant: which version a name means is the node's decision.
 
 use crate::connection::Connection;
 use crate::output::{print_json, short};
@@ -15,10 +15,14 @@ pub async fn list(connection: &Connection, json: bool) -> anyhow::Result<()> {
         if json {
             let mut object = as_json(&plugin);
             object["is_ready"] = json!(status.is_ready);
+            object["is_quarantined"] = json!(status.is_quarantined);
+            object["references"] = json!(status.references);
             object["buckets"] = json!(status.buckets);
             print_json(&object);
         } else {
-            let ready = if status.is_ready {
+            let ready = if status.is_quarantined {
+                "quarantined"
+            } else if status.is_ready {
                 "ready"
             } else {
                 "not ready here"
@@ -67,10 +71,17 @@ pub async fn listed(connection: &Connection) -> anyhow::Result<Vec<proto::Plugin
 
 /// The digest of the one plugin of this name, or whose digest starts so.
 pub async fn find(wanted: &str, connection: &Connection) -> anyhow::Result<String> {
-    let plugins = listed(connection)
-        .await?
-        .into_iter()
-        .filter_map(|status| status.plugin);
+    let mut plugins = listed(connection).await?;
+    let is_meant = |status: &proto::PluginStatus| {
+        status
+            .references
+            .iter()
+            .any(|reference| reference == wanted)
+    };
+    if plugins.iter().any(is_meant) {
+        plugins.retain(is_meant);
+    }
+    let plugins = plugins.into_iter().filter_map(|status| status.plugin);
     let fits = |plugin: &proto::Plugin| {
         let version = format!("{}@{}", plugin.name, plugin.version);
         plugin.name == wanted

@@ -21,9 +21,10 @@ mod unmerge;
 
 mod fixtures;
 mod inspect;
-mod offline;
+pub(crate) mod offline;
 mod replay;
 mod test;
+mod unit_test;
 
 use crate::arguments::plugin::Versions;
 use crate::arguments::{PluginCommand, Server};
@@ -50,6 +51,9 @@ pub async fn run(command: PluginCommand, server: &Server) -> anyhow::Result<()> 
         PluginCommand::Remove { plugin } => {
             let connection = Connection::open(server).await?;
             list::remove(plugin, &connection, server.json).await
+        }
+        PluginCommand::Release { plugin } => {
+            activation::release(plugin, &Connection::open(server).await?, server.json).await
         }
         PluginCommand::Test(test) => test::run(*test, server.json).await,
         PluginCommand::Replay {

@@ -6,7 +6,9 @@
 //! fixture gave what it expects.
 
 use super::fixtures::{self, FixtureResult, binding};
+use super::manifest::Manifest;
 use super::offline::{OfflineLibrary, read};
+use super::unit_test::{UnitTest, render};
 use crate::arguments::TestPlugin;
 use crate::output::{print_json, short};
 use anyhow::Context as _;
@@ -14,6 +16,7 @@ use bytes::Bytes;
 use rejoin_core::limits::{PLUGIN_BYTES_DEFAULT, VALUE_BYTES_MAX};
 use rejoin_core::metadata::grade::Grade;
 use rejoin_sandbox::guest::Laws;
+use rejoin_sandbox::laws::equation::Equation;
 use rejoin_sandbox::laws::evidence::Evidence;
 use rejoin_sandbox::laws::gate::{Terms, examine_binding, examine_upload, refused};
 use rejoin_sandbox::laws::report::LawReport;
@@ -28,6 +31,8 @@ struct Findings {
     admitted: Admitted,
     compiled_in: Duration,
     laws: LawReport,
+    /// One entry for each of its failures.
+    unit_tests: Vec<Option<UnitTest>>,
     fixtures: Vec<FixtureResult>,
     fuel: u64,
 }
@@ -52,7 +57,14 @@ pub async fn run(test: TestPlugin, json: bool) -> anyhow::Result<()> {
     let tried = fixtures::files(&folder)?;
     let tried = tried.iter();
     let tried = tried.map(|file| fixtures::try_file(&bench.library, &plugin, file));
+    // A native test calls `resolve` alone, without the upcaster.
+    let language = Manifest::read(&test.path)
+        .and_then(|manifest| manifest.language())
+        .ok()
+        .filter(|_| !admitted.is_upcaster);
+    let unit_test = |found| render(language?, &Equation::of(&*bench.library, found)?);
     let findings = Findings {
+        unit_tests: laws.failures.iter().map(unit_test).collect(),
         fixtures: tried.collect::<Result<_, _>>()?,
         admitted,
         compiled_in,
@@ -170,6 +182,14 @@ impl Findings {
         for failure in &report.failures {
             outln!("laws: {failure}");
         }
+        if let Some(UnitTest {
+            file,
+            command,
+            code,
+        }) = self.unit_tests.iter().flatten().next()
+        {
+            outln!("laws: to reproduce it, append this to {file} and run `{command}`:\n\n{code}");
+        }
         let grade = report.grade().filter(|_| report.is_resolver);
         if let Some(grade) = grade {
             outln!(
@@ -196,13 +216,21 @@ impl Findings {
 
     fn as_json(&self) -> Value {
         let report = &self.laws;
-        let failures = report.failures.iter().map(|failure| {
-            json!({
-                "law": failure.law.name(),
-                "message": failure.to_string(),
-                "evidence": Evidence::of(failure),
-            })
-        });
+        let failures = report
+            .failures
+            .iter()
+            .zip(&self.unit_tests)
+            .map(|(failure, test)| {
+                let test = test.as_ref().map(
+                    |test| json!({ "file": test.file, "command": test.command, "code": test.code }),
+                );
+                json!({
+                    "law": failure.law.name(),
+                    "message": failure.to_string(),
+                    "evidence": Evidence::of(failure),
+                    "unit_test": test,
+                })
+            });
         let fixtures = self.fixtures.iter().map(
             |tried| json!({ "name": tried.name, "fuel": tried.fuel, "failure": tried.failure }),
         );

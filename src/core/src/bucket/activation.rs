@@ -18,6 +18,9 @@ use std::collections::BTreeSet;
 /// The message that readers get while the bucket's resolver is paused.
 pub const PAUSED: &str = "paused by operator; go on with `rejoin plugin resume`";
 
+/// The same while it is quarantined.
+pub const QUARANTINED: &str = "the resolver is quarantined because two nodes got different results from it; see `rejoin bucket describe`";
+
 /// The plugins of a bucket over time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Activation {
@@ -25,6 +28,8 @@ pub struct Activation {
     pub epoch: u64,
     /// The resolver is not called; siblings are returned and kept.
     pub is_paused: bool,
+    /// The same after a failed audit. Not stored here: the catalog derives it from the resolver's incidents.
+    pub is_quarantined: bool,
     /// A resolver that runs beside the bound one; its results are only compared.
     pub shadow: Option<Shadow>,
     /// Earlier bindings, the latest first.
@@ -174,6 +179,7 @@ impl Activation {
         Ok(Self {
             epoch,
             is_paused,
+            is_quarantined: false,
             shadow,
             past,
         })

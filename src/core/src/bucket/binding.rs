@@ -60,13 +60,13 @@ pub enum Policy {
 }
 
 impl Binding {
-    pub(super) fn encode(&self, writer: &mut Writer) {
+    pub(crate) fn encode(&self, writer: &mut Writer) {
         writer.raw(&self.digest.0);
         writer.bytes(&self.params);
         writer.number(self.fuel);
     }
 
-    pub(super) fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
         Ok(Self {
             digest: reader.digest()?,
             // Copied, because the params live as long as the bucket and the source buffer is large.

@@ -13,6 +13,7 @@ impl Granted {
             resolver: limits(resolver).unwrap_or_default(),
             validator: limits(validator).unwrap_or_default(),
             mode: ValidatorMode::default(),
+            ancestors: 0,
         }
     }
 
@@ -30,6 +31,7 @@ impl Properties {
     pub(super) fn granted(&self) -> Granted {
         Granted {
             mode: self.validator_mode,
+            ancestors: self.ancestors,
             ..Granted::to(self.policy.resolver(), self.validator.as_ref())
         }
     }
@@ -37,6 +39,7 @@ impl Properties {
     pub(super) fn grant(&mut self, granted: Granted) {
         granted.give(&mut self.policy, &mut self.validator);
         self.validator_mode = granted.mode;
+        self.ancestors = granted.ancestors;
     }
 }
 

@@ -88,7 +88,7 @@ impl GuestLimits {
         within("fuel_per_second", self.fuel_per_second, 1, max)
     }
 
-    pub(super) fn encode(&self, writer: &mut Writer) {
+    pub(crate) fn encode(&self, writer: &mut Writer) {
         writer.number(self.memory_bytes as u64);
         writer.number(self.wall_ms);
         writer.number(self.output_bytes as u64);
@@ -96,7 +96,7 @@ impl GuestLimits {
         writer.number(self.fuel_per_second);
     }
 
-    pub(super) fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+    pub(crate) fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
         Ok(Self {
             memory_bytes: reader.number_max("a guest's memory", GUEST_MEMORY_BYTES_MAX)?,
             wall_ms: reader.number()?,
@@ -110,6 +110,7 @@ impl GuestLimits {
 const RESOLVER: u8 = 1;
 const VALIDATOR: u8 = 2;
 const WARNS: u8 = 4;
+const ANCESTORS: u8 = 8;
 
 /// The bucket properties that this module stores; only non-default values take space.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -117,6 +118,7 @@ pub(super) struct Granted {
     pub(super) resolver: GuestLimits,
     pub(super) validator: GuestLimits,
     pub(super) mode: ValidatorMode,
+    pub(super) ancestors: u8,
 }
 
 impl Granted {
@@ -126,18 +128,22 @@ impl Granted {
         writer.byte(
             bit(self.resolver != plain, RESOLVER)
                 | bit(self.validator != plain, VALIDATOR)
-                | bit(self.mode == ValidatorMode::Warn, WARNS),
+                | bit(self.mode == ValidatorMode::Warn, WARNS)
+                | bit(self.ancestors > 0, ANCESTORS),
         );
         for limits in [&self.resolver, &self.validator] {
             if *limits != plain {
                 limits.encode(writer);
             }
         }
+        if self.ancestors > 0 {
+            writer.byte(self.ancestors);
+        }
     }
 
     pub(super) fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
         let tag = reader.byte()?;
-        if tag & !(RESOLVER | VALIDATOR | WARNS) != 0 {
+        if tag & !(RESOLVER | VALIDATOR | WARNS | ANCESTORS) != 0 {
             return Err(DecodeError::Malformed("what a bucket grants its guests"));
         }
         let limits = |reader: &mut Reader, bit: u8| match tag & bit {
@@ -150,6 +156,10 @@ impl Granted {
             mode: match tag & WARNS {
                 0 => ValidatorMode::Enforce,
                 _ => ValidatorMode::Warn,
+            },
+            ancestors: match tag & ANCESTORS {
+                0 => 0,
+                _ => reader.byte()?,
             },
         })
     }

@@ -6,6 +6,7 @@
 
 use super::activation::{Blame, PAUSED, Past};
 use super::{Binding, Properties};
+use crate::bucket::activation::QUARANTINED;
 use crate::names::Digest;
 
 /// Why a rollback failed. Nothing was changed.
@@ -92,8 +93,24 @@ impl Properties {
         blame
     }
 
+    /// The resolver of an epoch, if it had one and is still in the history.
+    pub fn resolver_in(&self, epoch: u64) -> Option<&Binding> {
+        if epoch == self.activation.epoch {
+            return self.policy.resolver();
+        }
+        self.activation
+            .past
+            .iter()
+            .find(|past| past.epoch == epoch)?
+            .policy
+            .resolver()
+    }
+
     /// Why the resolver is not asked, if it is not.
     pub fn paused(&self) -> Option<String> {
+        if self.activation.is_quarantined {
+            return Some(QUARANTINED.to_owned());
+        }
         let is_paused = self.activation.is_paused && self.policy.resolver().is_some();
         is_paused.then(|| PAUSED.to_owned())
     }

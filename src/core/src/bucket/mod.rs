@@ -6,6 +6,7 @@
 //! Invariant: properties that exist satisfy `1 <= R, W <= N <= N_MAX` and `PR, PW <= N`.
 
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::limits::resolving::ANCESTORS_MAX;
 use crate::limits::{FUEL_MAX, N_MAX, PARAMS_BYTES_MAX, TTL_MS_MAX, VALUE_BYTES_MAX};
 use crate::names::{BucketName, Digest};
 use guests::Granted;
@@ -69,6 +70,8 @@ pub struct Properties {
     pub generation: u64,
     /// The limits of each key's merge log.
     pub retention: Retention,
+    /// Earlier values that each version retains for three-way merges.
+    pub ancestors: u8,
     /// The bucket's earlier bindings and its shadow resolver.
     pub activation: Box<Activation>,
     /// The transition from earlier N, R or W. The catalog starts it on an edit; the caller does not set it.
@@ -97,6 +100,7 @@ impl Default for Properties {
             retention: Retention::default(),
             activation: Box::default(),
             transition: None,
+            ancestors: 0,
         }
     }
 }
@@ -106,6 +110,8 @@ impl Default for Properties {
 pub enum PropertiesError {
     #[error("n is {0}; give 1 to {N_MAX} replicas")]
     Replicas(u8),
+    #[error("ancestors is {0}; give 0 to {ANCESTORS_MAX}")]
+    Ancestors(u8),
     #[error("{name} is {found}, but the bucket has n = {n} replicas; give 1 to {n}")]
     Quorum {
         name: &'static str,
@@ -184,6 +190,9 @@ impl Properties {
             return Err(PropertiesError::NothingToMerge);
         }
         self.retention.check()?;
+        if self.ancestors > ANCESTORS_MAX {
+            return Err(PropertiesError::Ancestors(self.ancestors));
+        }
         if let Policy::Resolver(binding) = &self.policy {
             check_binding("resolver", binding)?;
         }
@@ -324,6 +333,7 @@ impl Properties {
                 _ => Box::new(Activation::decode(reader)?),
             },
             transition: None,
+            ancestors: 0,
         };
         if tag & TAG_GRANTS != 0 {
             properties.grant(Granted::decode(reader)?);
@@ -343,7 +353,8 @@ pub fn check_durable(found: u8, w: u8) -> Result<(), PropertiesError> {
     }
 }
 
-fn check_binding(role: &'static str, binding: &Binding) -> Result<(), PropertiesError> {
+/// Checks the fuel, params and limits of a plugin in a role.
+pub fn check_binding(role: &'static str, binding: &Binding) -> Result<(), PropertiesError> {
     if binding.fuel == 0 || binding.fuel > FUEL_MAX {
         let found = binding.fuel;
         return Err(PropertiesError::Fuel { role, found });

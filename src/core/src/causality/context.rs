@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 use xxhash_rust::xxh3::Xxh3;
 
 const FORMAT: u8 = 1;
+/// The same layout, for a context that omits its holder's last write.
+const FORMAT_OMITTING: u8 = 2;
 const CHECKSUM_BYTES: usize = 8;
 /// Format, the length of a node name and the name, the number of actors, the checksum.
 const FRAME_BYTES_MAX: usize = 1 + 2 + NODE_NAME_BYTES_MAX + 3 + CHECKSUM_BYTES;
@@ -43,6 +45,9 @@ pub struct Context {
     clock: BTreeMap<Actor, u64>,
     /// The node that answered the read fastest: the best coordinator of the write that follows (5).
     pub fastest: Option<NodeId>,
+    /// Its holder has made a write since, which a clock cannot cover without covering a sibling. The holder's next value may build
+    /// on that write, so the clock does not name its ancestor. Set only in buckets that retain ancestors.
+    pub omits_own_write: bool,
 }
 
 impl Context {
@@ -50,6 +55,7 @@ impl Context {
         Self {
             clock: clock.filter(|(_, n)| *n > 0).collect(),
             fastest: None,
+            omits_own_write: false,
         }
     }
 
@@ -78,7 +84,11 @@ impl Context {
     /// The bytes for a client of `key`, at most `CONTEXT_BYTES_MAX`.
     pub fn encode(&self, key: &Key) -> Bytes {
         let mut writer = Writer::default();
-        writer.byte(FORMAT);
+        writer.byte(if self.omits_own_write {
+            FORMAT_OMITTING
+        } else {
+            FORMAT
+        });
         writer.bytes(self.fastest.as_ref().map_or("", NodeId::as_str).as_bytes());
         let kept = self.clock.len().min(CONTEXT_ACTORS_MAX);
         writer.number(kept as u64);
@@ -112,30 +122,44 @@ impl Context {
     }
 
     fn decode_body(body: Bytes) -> Result<Self, DecodeError> {
+        let omits_own_write = body.first() == Some(&FORMAT_OMITTING);
         let mut reader = Reader::new(body);
-        reader.format(FORMAT)?;
+        reader.format(if omits_own_write {
+            FORMAT_OMITTING
+        } else {
+            FORMAT
+        })?;
         let name = reader.text("a node name", NODE_NAME_BYTES_MAX)?;
-        let actors = reader.number_max("actors", ACTORS_MAX)?;
-        let mut clock = BTreeMap::new();
-        for _ in 0..actors {
-            let (actor, n) = (Actor::decode(&mut reader)?, reader.number()?);
-            if clock
-                .last_key_value()
-                .is_some_and(|(last, _)| *last >= actor)
-            {
-                return Err(DecodeError::Malformed("the order of actors"));
-            }
-            if n == 0 {
-                return Err(DecodeError::Malformed("an actor's count"));
-            }
-            clock.insert(actor, n);
-        }
+        let clock = decode_clock(&mut reader, ACTORS_MAX)?;
         reader.finish()?;
         Ok(Self {
             clock,
             fastest: decode_name(&name)?,
+            omits_own_write,
         })
     }
+}
+
+pub(super) fn decode_clock(
+    reader: &mut Reader,
+    actors_max: usize,
+) -> Result<BTreeMap<Actor, u64>, DecodeError> {
+    let actors = reader.number_max("actors", actors_max)?;
+    let mut clock = BTreeMap::new();
+    for _ in 0..actors {
+        let (actor, n) = (Actor::decode(reader)?, reader.number()?);
+        if clock
+            .last_key_value()
+            .is_some_and(|(last, _)| *last >= actor)
+        {
+            return Err(DecodeError::Malformed("the order of actors"));
+        }
+        if n == 0 {
+            return Err(DecodeError::Malformed("an actor's count"));
+        }
+        clock.insert(actor, n);
+    }
+    Ok(clock)
 }
 
 fn decode_name(name: &str) -> Result<Option<NodeId>, DecodeError> {

@@ -5,7 +5,9 @@
 //!
 //! Invariant: a dot names one value for the whole life of the cluster (law 4).
 
+pub mod ancestry;
 pub mod context;
 pub mod dot;
+pub mod lineage;
 pub mod object;
 pub mod version;

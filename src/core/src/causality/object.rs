@@ -84,6 +84,20 @@ impl Object {
         }
     }
 
+    /// The object of which `context` and `versions` were taken.
+    pub fn from_parts(
+        context: &Context,
+        versions: impl IntoIterator<Item = (Dot, Version)>,
+    ) -> Self {
+        let mut object = Self::covering(context);
+        for (dot, version) in versions {
+            if let Some(entry) = object.entries_mut().get_mut(&dot.actor) {
+                entry.versions.push_back(version);
+            }
+        }
+        object
+    }
+
     /// The only way to change an object, so that its canonical bytes are never stale.
     fn entries_mut(&mut self) -> &mut BTreeMap<Actor, Entry> {
         self.canonical = None;

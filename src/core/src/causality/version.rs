@@ -8,6 +8,7 @@
 //!
 //! Invariant: the write time is data for policies and plugins, never an argument about causality (law 3).
 
+use super::lineage::Lineage;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{
     CONTENT_TYPE_BYTES_MAX, METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, VALUE_BYTES_MAX,
@@ -16,6 +17,7 @@ use crate::limits::{
 use crate::names::Digest;
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The content of a version.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +38,8 @@ pub struct Version {
     pub merged_by: Option<Digest>,
     /// From this wall-clock time on readers hide it, milliseconds since 1970. Set by the coordinator.
     pub expires_at_ms: Option<u64>,
+    /// Set by the coordinator, in buckets that retain ancestors.
+    pub lineage: Option<Arc<Lineage>>,
 }
 
 /// Why a client's version was refused.
@@ -54,6 +58,7 @@ pub enum VersionError {
 const TAG_TOMBSTONE: u8 = 1;
 const TAG_MERGED: u8 = 2;
 const TAG_EXPIRES: u8 = 4;
+const TAG_LINEAGE: u8 = 8;
 
 impl Version {
     /// A value without type or metadata.
@@ -65,6 +70,7 @@ impl Version {
             written_at_ms,
             merged_by: None,
             expires_at_ms: None,
+            lineage: None,
         }
     }
 
@@ -100,7 +106,8 @@ impl Version {
     /// Bytes that this version holds in memory and on the wire, roughly.
     pub fn size_bytes(&self) -> usize {
         let bytes = self.bytes().map_or(0, Bytes::len);
-        bytes + self.content_type.len() + self.metadata_bytes() + VERSION_OVERHEAD_BYTES
+        let lineage = self.lineage.as_deref().map_or(0, Lineage::size_bytes);
+        bytes + lineage + self.content_type.len() + self.metadata_bytes() + VERSION_OVERHEAD_BYTES
     }
 
     fn metadata_bytes(&self) -> usize {
@@ -147,7 +154,12 @@ impl Version {
             Some(_) => TAG_EXPIRES,
             None => 0,
         };
-        writer.byte(tombstone | merged | expires);
+        let lineage = if self.lineage.is_some() {
+            TAG_LINEAGE
+        } else {
+            0
+        };
+        writer.byte(tombstone | merged | expires | lineage);
         writer.number(self.written_at_ms);
         if let Some(at) = self.expires_at_ms {
             writer.number(at);
@@ -164,11 +176,14 @@ impl Version {
         if let Content::Value(bytes) = &self.content {
             writer.bytes(bytes);
         }
+        if let Some(lineage) = &self.lineage {
+            lineage.encode(writer);
+        }
     }
 
     pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
         let tag = reader.byte()?;
-        if tag & !(TAG_TOMBSTONE | TAG_MERGED | TAG_EXPIRES) != 0 {
+        if tag & !(TAG_TOMBSTONE | TAG_MERGED | TAG_EXPIRES | TAG_LINEAGE) != 0 {
             return Err(DecodeError::Malformed("a version's tag"));
         }
         let written_at_ms = reader.number()?;
@@ -193,6 +208,10 @@ impl Version {
             written_at_ms,
             merged_by,
             expires_at_ms,
+            lineage: match tag & TAG_LINEAGE {
+                0 => None,
+                _ => Some(Arc::new(Lineage::decode(reader)?)),
+            },
         })
     }
 }

@@ -6,8 +6,10 @@
 //! resolver can be undone (law 1).
 
 use crate::bucket::{Binding, Policy};
+use crate::causality::ancestry::lineage_of;
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
+use crate::causality::lineage::Lineage;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::names::{Digest, Key, NodeId};
@@ -16,6 +18,7 @@ use crate::reconcile::question::{Ask, Question, distinct};
 use crate::reconcile::verdict::{Verdict, believe, last_write_wins};
 use crate::replica::record::{Provenance, fingerprint};
 use crate::replica::store::{MergeInputs, PendingWrite};
+use std::sync::Arc;
 
 /// A merge that waits for its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +32,8 @@ pub struct Merge {
     wall_ms: u64,
     /// The coordinator, and the bucket's epoch.
     origin: Option<(NodeId, u64)>,
+    /// For the result.
+    lineage: Option<Arc<Lineage>>,
 }
 
 impl Merge {
@@ -55,6 +60,7 @@ impl Merge {
             covered,
             wall_ms,
             origin: None,
+            lineage: None,
         }
     }
 
@@ -71,6 +77,12 @@ impl Merge {
     /// Notes where it is made: at this node, in this epoch of the bucket.
     pub fn at(mut self, node: &NodeId, epoch: u64) -> Self {
         self.origin = Some((node.clone(), epoch));
+        self
+    }
+
+    /// Lets the result retain up to `depth` ancestors from the local object.
+    pub fn with_ancestors(mut self, local: &Object, depth: u8) -> Self {
+        self.lineage = lineage_of(&self.covered, local, depth);
         self
     }
 
@@ -116,7 +128,13 @@ impl Merge {
         }
     }
 
-    fn into_store(self, version: Version, merged_by: Option<Digest>, fuel: u64) -> PendingWrite {
+    fn into_store(
+        self,
+        mut version: Version,
+        merged_by: Option<Digest>,
+        fuel: u64,
+    ) -> PendingWrite {
+        version.lineage = self.lineage.filter(|_| !version.is_tombstone());
         let shown = self.siblings.len();
         let inputs = self.siblings.into_iter().chain(self.hidden);
         let (inputs, dots): (Vec<Version>, Vec<Option<Dot>>) = inputs.unzip();

@@ -40,6 +40,17 @@ pub struct PutRequest {
     pub ttl: Ttl,
 }
 
+impl PutRequest {
+    /// Sets the write time and the expiry, by the coordinator's clock and the bucket's time to live.
+    pub fn stamp(&mut self, wall_ms: u64, bucket_ttl_ms: Option<u64>) {
+        self.version.written_at_ms = wall_ms;
+        self.version.expires_at_ms = self
+            .ttl
+            .expires_at_ms(wall_ms, bucket_ttl_ms)
+            .filter(|_| !self.version.is_tombstone());
+    }
+}
+
 /// Why a time to live was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the time to live is {0} ms; give 1 to {TTL_MS_MAX}, 0 for good, or none for the bucket's")]

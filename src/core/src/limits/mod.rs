@@ -10,6 +10,7 @@ pub mod disk;
 mod guest;
 pub mod operations;
 mod relations;
+pub mod resolving;
 mod running;
 pub mod transport;
 pub mod versions;

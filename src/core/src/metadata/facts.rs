@@ -16,8 +16,11 @@ pub struct Speaks {
 
 /// The first version whose catalogs say how long each of their rows is.
 pub const PROTOCOL_MIN: u32 = 3;
-/// The version of this release: nodes ask each other for single records, to explain a key.
-pub const PROTOCOL_MAX: u32 = 4;
+/// The version of this release.
+pub const PROTOCOL_MAX: u32 = 5;
+
+/// From this version on nodes read versions that have a lineage, audit merges and hold claims.
+pub const LINEAGE_SINCE: u32 = 5;
 
 /// From this version on nodes answer what they have of a key.
 pub const INSPECT_SINCE: u32 = 4;

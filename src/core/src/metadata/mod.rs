@@ -9,6 +9,7 @@ pub mod catalog;
 pub mod departure;
 pub mod facts;
 pub mod grade;
+pub mod incident;
 pub mod journal;
 pub mod overruled;
 pub mod row;

@@ -15,6 +15,7 @@ use crate::limits::operations::UNKNOWN_ROW_BYTES_MAX;
 use crate::limits::{
     BUCKET_BYTES_MAX, CATALOG_BYTES_MAX, FUEL_DEFAULT, FUEL_MAX, PLUGIN_BYTES_MAX,
 };
+use crate::metadata::incident::{Incident, IncidentScope};
 use crate::names::{BucketName, Digest, NodeId};
 use crate::owned_bytes::OwnedBytes;
 use crate::ring::change::{ChangeProgress, RingChange};
@@ -37,6 +38,10 @@ pub enum Subject {
     Pause,
     /// A disk whose node has left the cluster.
     Departure(NodeId, DiskId),
+    /// What running a resolver has shown against it.
+    Incident(Digest, IncidentScope),
+    /// Who uploaded a plugin. Earlier releases did not record it.
+    Author(Digest),
     /// Raw bytes from a later release.
     Unknown(OwnedBytes),
 }
@@ -59,6 +64,9 @@ pub enum Fact {
     Overruled(Overruled),
     Pause(bool),
     Departure(Departure),
+    Incident(Incident),
+    /// The hash of the caller's name.
+    Author(u64),
     /// Raw bytes from a later release.
     Unknown(OwnedBytes),
 }
@@ -123,7 +131,11 @@ impl Row {
     pub fn wins_over(&self, other: &Row) -> bool {
         let rank = |row: &Row| {
             let Edit { count, by } = row.edit.clone();
-            let holds = row.fact == Fact::Pause(true); // Of two concurrent edits, the pause wins.
+            // Of two concurrent edits, the cautious one wins.
+            let holds = matches!(
+                row.fact,
+                Fact::Pause(true) | Fact::Incident(Incident { is_open: true, .. })
+            );
             (row.fact.life(), count, holds, by, row.encode_fact())
         };
         rank(self) > rank(other)
@@ -224,6 +236,8 @@ impl std::fmt::Display for Subject {
             Self::Overruled => f.write_str("the changes that lost"),
             Self::Pause => f.write_str("the stop button"),
             Self::Departure(node, disk) => write!(f, "the departure of {node} with disk {disk}"),
+            Self::Incident(digest, _) => write!(f, "an incident of the plugin {digest}"),
+            Self::Author(digest) => write!(f, "the author of the plugin {digest}"),
             Self::Unknown(_) => f.write_str("something that a later release knows"),
         }
     }
@@ -256,6 +270,15 @@ impl Subject {
                 writer.byte(b'd');
                 writer.node(node);
                 writer.fixed(disk.0);
+            }
+            Self::Incident(digest, scope) => {
+                writer.byte(b'i');
+                writer.raw(&digest.0);
+                scope.encode(writer);
+            }
+            Self::Author(digest) => {
+                writer.byte(b'a');
+                writer.raw(&digest.0);
             }
             Self::Unknown(bytes) => writer.raw(bytes),
         }
@@ -295,6 +318,11 @@ impl Subject {
             b'o' => Ok(Self::Overruled),
             b's' => Ok(Self::Pause),
             b'd' => Ok(Self::Departure(reader.node()?, DiskId(reader.fixed()?))),
+            b'i' => Ok(Self::Incident(
+                reader.digest()?,
+                IncidentScope::decode(reader)?,
+            )),
+            b'a' => Ok(Self::Author(reader.digest()?)),
             _ => Err(DecodeError::Unknown("row")),
         }
     }
@@ -327,6 +355,8 @@ impl Fact {
                 | (Self::Overruled(_), Subject::Overruled)
                 | (Self::Pause(_), Subject::Pause)
                 | (Self::Departure(_), Subject::Departure(..))
+                | (Self::Incident(_), Subject::Incident(..))
+                | (Self::Author(_), Subject::Author(_))
                 | (Self::Unknown(_), _)
         )
     }
@@ -382,6 +412,14 @@ impl Fact {
             Self::Departure(departure) => {
                 writer.byte(b'd');
                 departure.encode(writer);
+            }
+            Self::Incident(incident) => {
+                writer.byte(b'i');
+                incident.encode(writer);
+            }
+            Self::Author(hash) => {
+                writer.byte(b'a');
+                writer.fixed(*hash);
             }
             Self::Unknown(bytes) => writer.raw(bytes),
         }
@@ -440,6 +478,8 @@ impl Fact {
                 _ => Err(DecodeError::Malformed("a flag")),
             },
             b'd' => Ok(Self::Departure(Departure::decode(reader)?)),
+            b'i' => Ok(Self::Incident(Incident::decode(reader)?)),
+            b'a' => Ok(Self::Author(reader.fixed()?)),
             _ => Err(DecodeError::Unknown("fact")),
         }
     }

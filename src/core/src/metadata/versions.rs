@@ -1,11 +1,14 @@
 //! Finds a plugin by `name@version`, a name, or the beginning of its digest.
 //!
-//! Invariant: a result is the only plugin that matches; if several match, the error names them all.
+//! Invariant: nodes with the same rows find the same plugin; a name never passes from one author to another.
 
 use super::catalog::Catalog;
 use super::row::PluginFacts;
 use crate::limits::versions::DIGEST_PREFIX_MIN;
+use crate::metadata::incident::IncidentScope;
+use crate::metadata::row::Subject;
 use crate::names::Digest;
+use std::cmp::Reverse;
 
 /// Why no plugin was found.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -19,9 +22,31 @@ pub enum FindError {
 }
 
 impl Catalog {
-    /// Finds the plugin that matches a reference.
+    /// Finds the plugin that matches a reference. A name alone must have one version: this is for commands that destroy.
     pub fn find_plugin(&self, wanted: &str) -> Result<Digest, FindError> {
-        find(wanted, self.plugins())
+        let holder = wanted
+            .split_once('@')
+            .and_then(|(name, version)| self.holder_of(name, version));
+        holder.map_or_else(|| find(wanted, self.plugins()), Ok)
+    }
+
+    /// The same, but a name alone means its newest version that is not quarantined, if one author has uploaded them all.
+    pub fn find_newest(&self, wanted: &str) -> Result<Digest, FindError> {
+        let named: Vec<_> = self
+            .plugins()
+            .filter(|(_, facts)| facts.name == wanted)
+            .collect();
+        let author = |digest| self.fact(&Subject::Author(digest));
+        let has_one_author = named
+            .windows(2)
+            .all(|pair| author(pair[0].0).is_some() && author(pair[0].0) == author(pair[1].0));
+        let active = named
+            .iter()
+            .filter(|(digest, _)| self.incident(*digest, IncidentScope::Quarantine).is_none());
+        match active.max_by_key(|(digest, facts)| (precedence(&facts.version), Reverse(*digest))) {
+            Some((digest, _)) if has_one_author => Ok(*digest),
+            _ => self.find_plugin(wanted),
+        }
     }
 
     /// Finds a plugin that may have made merges, including a removed one. Undoing its merges does not need its code.
@@ -41,14 +66,27 @@ impl Catalog {
         }
     }
 
-    /// The other plugin that has a name and version now.
-    pub fn holder_of(&self, name: &str, version: &str, besides: Digest) -> Option<Digest> {
-        let mut plugins = self.plugins();
-        let taken = plugins.find(|(digest, facts)| {
-            *digest != besides && facts.name == name && facts.version == version
-        });
-        taken.map(|(digest, _)| digest)
+    /// The plugin that has a name and version. Of two that were pushed at the same time, it is the one with the lower digest.
+    pub fn holder_of(&self, name: &str, version: &str) -> Option<Digest> {
+        let named = self
+            .plugins()
+            .filter(|(_, facts)| facts.name == name && facts.version == version);
+        named.map(|(digest, _)| digest).min()
     }
+}
+
+/// Orders versions as Semantic Versioning 2.0 does (item 11). Uploads may have leading zeros, which its parsers refuse.
+fn precedence(version: &str) -> impl Ord {
+    fn parts(text: &str) -> Vec<Result<u128, &str>> {
+        text.split('.')
+            .map(|part| part.parse().map_err(|_| part))
+            .collect()
+    }
+    let version = version
+        .split_once('+')
+        .map_or(version, |(version, _)| version);
+    let (numbers, pre_release) = version.split_once('-').unwrap_or((version, ""));
+    (parts(numbers), pre_release.is_empty(), parts(pre_release))
 }
 
 fn find<'a>(
@@ -103,6 +141,13 @@ mod tests {
             };
             let subject = Subject::Plugin(Digest([*digest; 32]));
             let by = NodeId::new("a").expect("a good name");
+            catalog
+                .edit(
+                    Subject::Author(Digest([*digest; 32])),
+                    Fact::Author(0),
+                    by.clone(),
+                )
+                .unwrap();
             let edited = catalog.edit(subject, Fact::Plugin(facts), by);
             edited.expect("in bounds");
         }
@@ -147,7 +192,7 @@ mod tests {
         let edited = catalog.edit(Subject::Plugin(digest), Fact::RemovedPlugin(removed), by);
         edited.expect("in bounds");
         assert!(catalog.find_plugin("cart@1.0.0").is_err());
-        assert_eq!(catalog.holder_of("cart", "1.0.0", Digest([2; 32])), None);
+        assert_eq!(catalog.holder_of("cart", "1.0.0"), None);
         assert_eq!(catalog.find_merger("cart@1.0.0"), Ok(digest));
         let long_gone = Digest([9; 32]);
         assert_eq!(catalog.find_merger(&long_gone.to_string()), Ok(long_gone));
@@ -156,9 +201,30 @@ mod tests {
 
     #[test]
     fn a_name_and_version_has_one_holder() {
-        let catalog = catalog(&[(1, "cart", "1.0.0")]);
-        let taken = |version, besides| catalog.holder_of("cart", version, Digest([besides; 32]));
-        assert_eq!(taken("1.0.0", 2), Some(Digest([1; 32])));
-        assert_eq!((taken("1.0.0", 1), taken("1.0.1", 2)), (None, None));
+        let catalog = catalog(&[(2, "cart", "1.0.0"), (1, "cart", "1.0.0")]);
+        assert_eq!(catalog.find_plugin("cart@1.0.0"), Ok(Digest([1; 32])));
+        assert_eq!(catalog.find_newest("cart"), Ok(Digest([1; 32])));
+        assert_eq!(catalog.holder_of("cart", "1.0.1"), None);
+    }
+
+    #[test]
+    fn a_name_means_its_newest_version_unless_the_authors_differ() {
+        let mut catalog = catalog(&[
+            (1, "cart", "1.9.0"),
+            (2, "cart", "1.10.0-rc.1"),
+            (3, "cart", "1.10.0"),
+        ]);
+        assert_eq!(catalog.find_newest("cart"), Ok(Digest([3; 32])));
+        catalog
+            .edit(
+                Subject::Author(Digest([3; 32])),
+                Fact::Author(7),
+                NodeId::new("a").unwrap(),
+            )
+            .unwrap();
+        assert!(matches!(
+            catalog.find_newest("cart"),
+            Err(FindError::Several { .. })
+        ));
     }
 }

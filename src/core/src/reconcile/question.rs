@@ -4,9 +4,13 @@
 //! same question, byte for byte (law 7).
 
 use crate::bucket::{Binding, Policy};
+use crate::bucket::{GuestLimits, check_binding};
 use crate::causality::object::Object;
 use crate::causality::version::Version;
-use crate::names::Key;
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::limits::{BUCKET_STORED_BYTES_MAX, KEY_BYTES_MAX, SIBLINGS_MAX};
+use crate::names::{BucketName, Key};
+use bytes::Bytes;
 
 /// One question to one guest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +27,53 @@ pub enum Ask {
     Resolve(Vec<Version>),
     /// A value that a client writes, or that a resolver merged.
     Validate(Version),
+}
+
+impl Question {
+    /// Canonical bytes, for the node that audits a merge; `None` for a validator's question.
+    pub fn encode(&self) -> Option<Bytes> {
+        let Ask::Resolve(siblings) = &self.ask else {
+            return None;
+        };
+        let mut writer = Writer::default();
+        writer.bytes(self.key.bucket().as_str().as_bytes());
+        writer.bytes(self.key.bytes());
+        self.binding.encode(&mut writer);
+        self.binding.limits.encode(&mut writer);
+        writer.number(siblings.len() as u64);
+        siblings
+            .iter()
+            .for_each(|sibling| sibling.encode(&mut writer));
+        Some(writer.finish())
+    }
+
+    /// Accepts only what a bucket could ask its resolver.
+    pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
+        let malformed = || DecodeError::Malformed("a question");
+        let mut reader = Reader::new(bytes);
+        let bucket = BucketName::stored(&reader.text("a bucket name", BUCKET_STORED_BYTES_MAX)?)
+            .map_err(|_| malformed())?;
+        let key =
+            Key::new(bucket, reader.bytes("a key", KEY_BYTES_MAX)?).map_err(|_| malformed())?;
+        let mut binding = Binding::decode(&mut reader)?;
+        binding.limits = GuestLimits::decode(&mut reader)?;
+        let count = reader.number_max("siblings", SIBLINGS_MAX)?;
+        let siblings: Vec<Version> = (0..count)
+            .map(|_| Version::decode(&mut reader))
+            .collect::<Result<_, _>>()?;
+        reader.finish()?;
+        if count < 2
+            || siblings.iter().any(Version::is_tombstone)
+            || check_binding("resolver", &binding).is_err()
+        {
+            return Err(malformed());
+        }
+        Ok(Self {
+            key,
+            binding,
+            ask: Ask::Resolve(siblings),
+        })
+    }
 }
 
 /// The versions that are live at this time, in canonical order: by value, content type, metadata, write time.

@@ -126,6 +126,7 @@ fn merged(content: Content, binding: &Binding, siblings: &[Version]) -> Version 
         written_at_ms: siblings.iter().map(|s| s.written_at_ms).max().unwrap_or(0),
         merged_by: Some(binding.digest),
         expires_at_ms,
+        lineage: None,
     }
 }
 

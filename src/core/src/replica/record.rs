@@ -94,10 +94,14 @@ pub struct Provenance {
     pub result: u128,
 }
 
-/// Identifies the result of a merge: XXH3 of its canonical bytes.
+/// Identifies the result of a merge: XXH3 of its canonical bytes, without the lineage, which no resolver decides.
 pub fn fingerprint(version: &Version) -> u128 {
     let mut writer = Writer::default();
-    version.encode(&mut writer);
+    Version {
+        lineage: None,
+        ..version.clone()
+    }
+    .encode(&mut writer);
     xxh3_128(&writer.finish())
 }
 
@@ -107,6 +111,20 @@ impl MergeLogEntry {
         let dots = self.provenance.iter().flat_map(|noted| &noted.dots);
         let dots = dots.copied().chain(std::iter::repeat(None));
         dots.zip(&self.inputs)
+    }
+
+    /// The inputs that the resolver saw. An older release stored no count, and put tombstones last.
+    pub fn shown(&self) -> Vec<Version> {
+        let count = self
+            .provenance
+            .as_ref()
+            .map_or(usize::MAX, |made| made.shown);
+        self.inputs
+            .iter()
+            .take(count)
+            .filter(|input| !input.is_tombstone())
+            .cloned()
+            .collect()
     }
 
     /// Bytes that it takes, roughly.

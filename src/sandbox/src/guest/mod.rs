@@ -19,6 +19,12 @@ pub use wit_types::Level;
 pub(crate) use plugin::Plugin;
 pub use plugin::{Admitted, Roles};
 
+use crate::guest::wit_types::{ExtraGiven, UpgradeGiven};
+use bytes::Bytes;
+use rejoin_core::causality::ancestry::common_ancestor;
+use rejoin_core::names::Digest;
+use std::borrow::Cow;
+use wasmtime::component::Component;
 use wit_types::{
     DescriptionTaken, RefusalTaken, ResolutionTaken, ResolveGiven, SiblingGiven, ValidateGiven,
 };
@@ -28,12 +34,13 @@ use crate::instrument::TRACE_FUNCTION;
 use crate::upload_error::UploadError;
 use host::{Budget, Host, Phase};
 use rejoin_core::bucket::Binding;
-use rejoin_core::causality::version::Version;
+use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{
-    DESCRIPTION_BYTES_MAX, DESCRIPTION_SAMPLES_MAX, FUEL_DEFAULT, GUEST_HANDLES_MAX,
-    GUEST_INIT_FUEL, GUEST_LOG_LINES_MAX, GUEST_MEMORY_BYTES_MAX, RESOLVED_SLACK_BYTES,
+    DEADLINE_DEFAULT_MS, DESCRIPTION_BYTES_MAX, DESCRIPTION_SAMPLES_MAX, FUEL_DEFAULT,
+    GUEST_HANDLES_MAX, GUEST_INIT_FUEL, GUEST_LOG_LINES_MAX, GUEST_MEMORY_BYTES_MAX,
+    RESOLVED_SLACK_BYTES, VALUE_BYTES_MAX,
 };
-use rejoin_core::reconcile::answer::{Answer, GuestFailure, shown};
+use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution, shown};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::verdict::output_bytes_max;
 use std::time::Instant;
@@ -56,6 +63,24 @@ struct Ran<R> {
     fuel: u64,
     start_fuel: u64,
     memory_bytes: usize,
+}
+
+/// Links a compiled plugin, and asks it what it is.
+pub(super) fn introduce(
+    engine: &GuestEngine,
+    digest: Digest,
+    component: &Component,
+) -> Result<(Plugin, Description), UploadError> {
+    let mut plugin = Plugin::link(engine, digest, component)?;
+    // Admission is rare, and a first call has to fault everything in: it gets more time.
+    let description = Caller {
+        engine,
+        plugin: &plugin,
+        wall_ms: DEADLINE_DEFAULT_MS,
+    }
+    .describe()?;
+    plugin.is_three_way = description.is_three_way;
+    Ok((plugin, description))
 }
 
 impl Caller<'_> {
@@ -106,15 +131,76 @@ impl Caller<'_> {
         let Binding { params, limits, .. } = &question.binding;
         let output_bytes = output_bytes_max(siblings, limits.output_bytes);
         let budget = self.granted(&question.binding, output_bytes);
-        let given: Vec<SiblingGiven> = siblings.iter().map(SiblingGiven::of).collect();
+        let mut ancestor = common_ancestor(siblings)
+            .filter(|_| self.plugin.is_three_way)
+            .cloned();
         let ran = self.run(&budget, |store, instance| {
+            let mut siblings = Cow::Borrowed(siblings);
+            if self.plugin.upgrade.is_some() {
+                let values = siblings
+                    .to_mut()
+                    .iter_mut()
+                    .filter_map(|sibling| match &mut sibling.content {
+                        Content::Value(value) => Some(value),
+                        Content::Tombstone => None,
+                    });
+                for value in values.chain(&mut ancestor) {
+                    *value = self.upgrade_in(store, instance, question, value)?;
+                }
+                siblings.to_mut().sort();
+                store.set_hostcall_fuel(output_bytes);
+            }
             let resolve = instance
                 .get_typed_func::<ResolveGiven, (ResolutionTaken,)>(&mut *store, function)?;
-            let given = (&question.key.bytes()[..], &given[..], &[][..], &params[..]);
-            let (taken,) = resolve.call(&mut *store, given)?;
+            let given: Vec<SiblingGiven> = siblings.iter().map(SiblingGiven::of).collect();
+            let extra = ancestor.as_ref().map(ExtraGiven::ancestor);
+            let given = (
+                &question.key.bytes()[..],
+                &given[..],
+                extra.as_slice(),
+                &params[..],
+            );
+            let (mut taken,) = resolve.call(&mut *store, given)?;
+            // The caller has only the siblings as they were before the upgrade.
+            if let (ResolutionTaken::Pick(index), Cow::Owned(upgraded)) = (&taken, &siblings)
+                && let Some(value) = upgraded.get(*index as usize).and_then(Version::bytes)
+            {
+                taken = ResolutionTaken::Merged(value.to_vec());
+            }
             then(store, instance, taken)
         });
         Ok(ran)
+    }
+
+    /// Upgrades one value, and reports it as a merge.
+    pub(super) fn upgrade(&self, question: &Question, value: &Bytes) -> CallReport {
+        let budget = self.granted(&question.binding, upgraded_bytes_max(value));
+        let ran = self.run(&budget, |store, instance| {
+            self.upgrade_in(store, instance, question, value)
+        });
+        ran.report(|value, fuel| Answer::Resolved {
+            resolution: Resolution::Merged(value),
+            fuel,
+        })
+    }
+
+    fn upgrade_in(
+        &self,
+        store: &mut Store<Host>,
+        instance: &Instance,
+        question: &Question,
+        value: &Bytes,
+    ) -> wasmtime::Result<Bytes> {
+        let Some(function) = &self.plugin.upgrade else {
+            return Ok(value.clone());
+        };
+        store.set_hostcall_fuel(upgraded_bytes_max(value));
+        let upgrade = instance.get_typed_func::<UpgradeGiven, (Vec<u8>,)>(&mut *store, function)?;
+        let (upgraded,) = upgrade.call(
+            store,
+            (question.key.bytes(), value, &question.binding.params),
+        )?;
+        Ok(upgraded.into())
     }
 
     fn validate(
@@ -141,7 +227,7 @@ impl Caller<'_> {
     }
 
     /// Compares the plugin's functions with the contract, and asks it what it is. Run once per load.
-    pub(super) fn describe(&self) -> Result<Description, UploadError> {
+    fn describe(&self) -> Result<Description, UploadError> {
         let plugin = self.plugin;
         let roles = plugin.roles();
         if !roles.resolver && !roles.validator {
@@ -251,6 +337,11 @@ impl Caller<'_> {
         store.set_fuel(GUEST_INIT_FUEL)?;
         self.plugin.pre.instantiate(store)
     }
+}
+
+/// In proportion to the value, because the host holds all upgraded siblings at once.
+fn upgraded_bytes_max(value: &Bytes) -> usize {
+    (4 * value.len() + 1024).min(VALUE_BYTES_MAX)
 }
 
 impl<R> Ran<R> {

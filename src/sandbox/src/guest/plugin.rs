@@ -10,6 +10,7 @@ use super::wit_types::{
     DescriptionTaken, RefusalTaken, ResolutionTaken, ResolveGiven, ValidateGiven,
 };
 use crate::engine::GuestEngine;
+use crate::guest::wit_types::UpgradeGiven;
 use crate::upload_error::UploadError;
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
 use rejoin_core::names::Digest;
@@ -29,6 +30,8 @@ pub struct Admitted {
     pub size_bytes: usize,
     /// Bytes of native code on this node.
     pub native_bytes: usize,
+    /// It upgrades siblings before it resolves them.
+    pub is_upcaster: bool,
 }
 
 /// What a plugin can be asked to do.
@@ -46,6 +49,9 @@ pub(crate) struct Plugin {
     pub(super) check_params: ComponentExportIndex,
     pub(super) resolve: Option<ComponentExportIndex>,
     pub(super) validate: Option<ComponentExportIndex>,
+    pub(crate) upgrade: Option<ComponentExportIndex>,
+    /// From its description. Other plugins get no ancestor, because their laws were not checked with one.
+    pub(crate) is_three_way: bool,
 }
 
 impl Plugin {
@@ -61,17 +67,19 @@ impl Plugin {
             message: format!("{error:#}"),
         })?;
         let find = |interface: &str, function: &str| {
-            let interface = format!("rejoin:plugin/{interface}@1.0.0");
+            let interface = format!("rejoin:{interface}@1.0.0");
             let interface = component.get_export_index(None, &interface)?;
             component.get_export_index(Some(&interface), function)
         };
         Ok(Self {
             digest,
             pre: Opaque::new(pre),
-            describe: find("about", "describe").ok_or(UploadError::NoAbout)?,
-            check_params: find("about", "check-params").ok_or(UploadError::NoAbout)?,
-            resolve: find("resolver", "resolve"),
-            validate: find("validator", "validate"),
+            describe: find("plugin/about", "describe").ok_or(UploadError::NoAbout)?,
+            check_params: find("plugin/about", "check-params").ok_or(UploadError::NoAbout)?,
+            resolve: find("plugin/resolver", "resolve"),
+            validate: find("plugin/validator", "validate"),
+            upgrade: find("upcaster/upcaster", "upgrade"),
+            is_three_way: false,
         })
     }
 
@@ -95,6 +103,9 @@ impl Plugin {
         let mut at = shape::<(&[u8],), Checked>(at, &self.check_params, "about.check-params")?;
         if let Some(resolve) = &self.resolve {
             at = shape::<ResolveGiven, (ResolutionTaken,)>(at, resolve, "resolver.resolve")?;
+        }
+        if let Some(upgrade) = &self.upgrade {
+            at = shape::<UpgradeGiven, (Vec<u8>,)>(at, upgrade, "upcaster.upgrade")?;
         }
         if let Some(validate) = &self.validate {
             shape::<ValidateGiven, Judged>(at, validate, "validator.validate")?;

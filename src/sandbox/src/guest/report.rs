@@ -69,6 +69,8 @@ pub struct Description {
     /// The laws that the author claims; nobody has checked them yet.
     pub laws: Laws,
     pub samples: Vec<Sample>,
+    /// It asks for the common ancestor of the siblings, with the extra `three-way`.
+    pub is_three_way: bool,
 }
 
 /// Laws of a resolver.
@@ -114,6 +116,7 @@ pub enum ParamsError {
 impl From<DescriptionTaken> for Description {
     fn from(taken: DescriptionTaken) -> Self {
         Self {
+            is_three_way: taken.extras.iter().any(|extra| extra.name == "three-way"),
             name: taken.name,
             version: taken.version,
             laws: Laws {

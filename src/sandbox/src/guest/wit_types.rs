@@ -4,6 +4,7 @@
 //!
 //! Invariant: field order and names are those of the frozen contract; a test loads every one of them.
 
+use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 use rejoin_core::reconcile::answer::{Judgement, Resolution, shown};
 use std::collections::BTreeMap;
@@ -15,6 +16,18 @@ pub(crate) struct ExtraGiven<'a> {
     name: &'a str,
     value: &'a [u8],
 }
+
+impl<'a> ExtraGiven<'a> {
+    pub(super) fn ancestor(value: &'a Bytes) -> Self {
+        Self {
+            name: "ancestor",
+            value,
+        }
+    }
+}
+
+/// `upcaster.upgrade`: key, value, params.
+pub(crate) type UpgradeGiven<'a> = (&'a [u8], &'a [u8], &'a [u8]);
 
 #[derive(ComponentType, Lower)]
 #[component(record)]
@@ -113,9 +126,8 @@ flags! {
 #[derive(ComponentType, Lift)]
 #[component(record)]
 pub(crate) struct ExtraTaken {
-    #[expect(dead_code, reason = "no extra is known yet")]
-    name: String,
-    #[expect(dead_code, reason = "no extra is known yet")]
+    pub(super) name: String,
+    #[expect(dead_code, reason = "no known extra has a value")]
     value: Vec<u8>,
 }
 
@@ -157,8 +169,7 @@ pub(crate) struct DescriptionTaken {
     pub(super) version: String,
     pub(super) laws: LawsTaken,
     pub(super) samples: Vec<SampleTaken>,
-    #[expect(dead_code, reason = "no extra is known yet")]
-    extras: Vec<ExtraTaken>,
+    pub(super) extras: Vec<ExtraTaken>,
 }
 
 #[derive(ComponentType, Lift, Lower, Debug, Clone, Copy, PartialEq, Eq)]

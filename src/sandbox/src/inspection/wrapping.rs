@@ -13,6 +13,7 @@ use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 use wit_parser::Resolve;
 
 const CONTRACT: &str = include_str!("../../../../wit/v1/plugin.wit");
+const UPCASTER: &str = include_str!("../../../../wit/upcaster-v1/plugin.wit");
 /// The contract's mangled names, and those that wit-bindgen's Rust emits today.
 const MANGLED: [&str; 2] = ["cm32p2|rejoin:plugin/", "rejoin:plugin/"];
 
@@ -20,11 +21,14 @@ const MANGLED: [&str; 2] = ["cm32p2|rejoin:plugin/", "rejoin:plugin/"];
 pub(super) fn wrap(module: &[u8]) -> Result<Vec<u8>, UploadError> {
     let exports = exports(module)?;
     check_imports(module, &exports)?;
-    let world = world(&exports)?;
+    let mut worlds = vec![(CONTRACT, world(&exports)?)];
+    if exports.iter().any(|name| name.contains("rejoin:upcaster/")) {
+        worlds.push((UPCASTER, "upcaster-plugin"));
+    }
     let plain = without_world(module)?;
     // The encoder is a build tool and was not written for hostile input; what it asserts must not
     // take the node down. It keeps no state that a panic could spoil.
-    let encoded = catch_unwind(AssertUnwindSafe(|| encode(plain, world)));
+    let encoded = catch_unwind(AssertUnwindSafe(|| encode(plain, &worlds)));
     match encoded {
         Ok(Ok(component)) => Ok(component),
         Ok(Err(message)) => Err(UploadError::Wrapping { message }),
@@ -34,14 +38,20 @@ pub(super) fn wrap(module: &[u8]) -> Result<Vec<u8>, UploadError> {
     }
 }
 
-fn encode(mut module: Vec<u8>, world: &str) -> Result<Vec<u8>, String> {
+fn encode(mut module: Vec<u8>, worlds: &[(&str, &str)]) -> Result<Vec<u8>, String> {
     let mut resolve = Resolve::default();
-    let package = resolve.push_source("plugin.wit", CONTRACT);
-    let package = package.map_err(|error| format!("{error:#}"))?;
-    let world = resolve.select_world(&[package], Some(world));
-    let world = world.map_err(|error| format!("{error:#}"))?;
-    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)
-        .and_then(|()| ComponentEncoder::default().module(&module))
+    for (source, world) in worlds {
+        let package = resolve
+            .push_source("plugin.wit", source)
+            .map_err(|error| format!("{error:#}"))?;
+        let world = resolve
+            .select_world(&[package], Some(world))
+            .map_err(|error| format!("{error:#}"))?;
+        embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)
+            .map_err(|error| format!("{error:#}"))?;
+    }
+    ComponentEncoder::default()
+        .module(&module)
         .and_then(|mut encoder| encoder.encode())
         .map_err(|error| format!("{error:#}"))
 }

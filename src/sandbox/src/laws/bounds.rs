@@ -13,6 +13,8 @@ pub const LIVE_CASES_MAX: usize = 200;
 pub const CHECK_CALLS_MAX: u64 = 12_000;
 /// Fuel of the fixed cases of one check, with the starts of their instances: a few seconds of CPU time, and 80 calls that use all of the default.
 pub const CHECK_FUEL_MAX: u64 = 4_000_000_000;
+/// Fuel for the live siblings of one key: a tenth of a second or so.
+pub const LIVE_CHECK_FUEL: u64 = 200_000_000;
 /// Calls that making one counterexample small may take.
 pub const SHRINK_CALLS_MAX: u64 = 2_000;
 /// Fuel of the same: ten calls that use all of the default.

@@ -5,6 +5,7 @@
 use super::bounds::CASE_SIBLINGS_MAX;
 use super::examiner::Frame;
 use bytes::Bytes;
+use rejoin_core::causality::ancestry::common_ancestor;
 use rejoin_core::causality::version::Version;
 
 /// Where a case comes from. The author answers for his own samples: failing on one of them refuses the plugin.
@@ -29,6 +30,8 @@ pub struct Case {
     pub key: Bytes,
     pub params: Bytes,
     pub siblings: Vec<Version>,
+    /// For a three-way resolver: the same in every call of the case.
+    pub ancestor: Option<Bytes>,
 }
 
 impl Case {
@@ -39,12 +42,14 @@ impl Case {
         params: Bytes,
         siblings: Vec<Version>,
     ) -> Option<Self> {
+        let ancestor = common_ancestor(&siblings).cloned();
         let siblings = siblings.into_iter();
         let siblings = siblings.filter(|sibling| !sibling.is_tombstone());
         // What a resolver is not shown must not make two lists differ.
         let siblings = siblings.map(|sibling| Version {
             merged_by: None,
             expires_at_ms: None,
+            lineage: None,
             ..sibling
         });
         let siblings: Vec<Version> = siblings.take(CASE_SIBLINGS_MAX).collect();
@@ -53,14 +58,29 @@ impl Case {
             key,
             params,
             siblings,
+            ancestor,
         };
         (!case.siblings.is_empty()).then_some(case)
+    }
+
+    /// The same case as a three-way merge in which one sibling is unchanged.
+    pub fn descending_from(&self, index: usize) -> Self {
+        let origin = match self.origin {
+            CaseOrigin::Sample(_) => CaseOrigin::Mutated,
+            origin => origin,
+        };
+        Self {
+            origin,
+            ancestor: self.siblings[index % self.siblings.len()].bytes().cloned(),
+            ..self.clone()
+        }
     }
 
     pub fn frame(&self) -> Frame {
         Frame {
             key: self.key.clone(),
             params: self.params.clone(),
+            ancestor: self.ancestor.clone(),
         }
     }
 }

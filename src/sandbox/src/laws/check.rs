@@ -15,6 +15,7 @@ use super::report::{Counterexample, LawReport};
 use super::search::SuspectCase;
 use super::shrinking::{Broken, shrink};
 use super::trial::try_law;
+use crate::laws::bounds::LIVE_CHECK_FUEL;
 use rejoin_core::causality::version::Version;
 use rejoin_core::metadata::grade::Grade;
 use rejoin_core::reconcile::question::canonical;
@@ -71,6 +72,47 @@ pub(super) fn confirm(
     Ok(check.report.failures.pop())
 }
 
+/// The first law that these cases break within `LIVE_CHECK_FUEL`. A call that fails does not count: a node keeps the siblings
+/// then, and any writer could cause it with a large value.
+pub(super) fn first_violation(
+    guests: &dyn GuestRunner,
+    charge: &Candidate,
+    cases: &[Case],
+) -> Result<Option<Counterexample>, CheckAbort> {
+    let mut check = Check::new(guests, charge, cases.len());
+    check
+        .examiner
+        .grant(CHECK_CALLS_MAX, LIVE_CHECK_FUEL.max(4 * charge.fuel));
+    for case in cases {
+        check.examiner.forget();
+        for siblings in orders(&case.siblings) {
+            for law in [
+                Law::Commutative,
+                Law::Absorbing,
+                Law::Associative,
+                Law::Idempotent,
+                Law::Stable,
+            ] {
+                let Finding::Broken { expected, got } =
+                    try_law(&mut check.examiner, law, &case.frame(), &siblings)?
+                else {
+                    continue;
+                };
+                let broken = Broken {
+                    siblings: siblings.clone(),
+                    expected,
+                    got,
+                };
+                if !broken.is_failure() {
+                    check.keep(case, case.frame(), law, broken)?;
+                    return Ok(check.report.failures.pop());
+                }
+            }
+        }
+    }
+    Ok(None)
+}
+
 struct Check<'a> {
     examiner: Examiner<'a>,
     report: LawReport,
@@ -112,6 +154,7 @@ impl<'a> Check<'a> {
         }
         self.attempt(case, Law::Total, &list)?;
         self.attempt(case, Law::Deterministic, &list)?;
+        self.attempt(case, Law::Stable, &list)?;
         for order in orders(&list) {
             self.attempt(case, Law::Total, &order)?;
             self.attempt(
@@ -251,6 +294,7 @@ mod tests {
             validator: None,
             is_resolver: true,
             is_validator: false,
+            is_upcaster: false,
         }
     }
 

@@ -32,6 +32,8 @@ pub struct Evidence {
     origin: String,
     key: JsonBytes,
     params: JsonBytes,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ancestor: Option<JsonBytes>,
     fuel: u64,
     value_bytes_max: usize,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -106,6 +108,7 @@ impl Evidence {
             origin: found.origin.to_string(),
             key: JsonBytes::of(&found.frame.key),
             params: JsonBytes::of(&found.frame.params),
+            ancestor: found.frame.ancestor.as_deref().map(JsonBytes::of),
             fuel: charge.fuel,
             value_bytes_max: charge.value_bytes_max,
             validator: charge.validator.as_ref().map(|validator| Validator {
@@ -165,10 +168,17 @@ impl Evidence {
             validator,
             is_resolver: law != Law::Judging,
             is_validator: law == Law::Judging,
+            is_upcaster: law == Law::Stable,
         };
         let frame = Frame {
             key: self.key.bytes().map_err(form)?,
             params: self.params.bytes().map_err(form)?,
+            ancestor: self
+                .ancestor
+                .as_ref()
+                .map(JsonBytes::bytes)
+                .transpose()
+                .map_err(form)?,
         };
         let siblings: Result<Vec<_>, _> = self.siblings.iter().map(|s| s.version()).collect();
         let siblings = siblings.map_err(form)?;

@@ -8,6 +8,7 @@ use super::bounds::CALL_OVERHEAD_FUEL;
 use super::outcome::TrialOutcome;
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, GuestLimits};
+use rejoin_core::causality::ancestry::assume_ancestor;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{GUEST_WALL_MS_MAX, KEY_BYTES_MAX};
 use rejoin_core::names::{BucketName, Digest, Key};
@@ -20,6 +21,17 @@ use std::collections::BTreeMap;
 pub trait GuestRunner {
     /// Asks one, on this thread. Also returns the whole cost of the call in fuel, the start of the instance included.
     fn ask(&self, question: &Question) -> (Answer, u64);
+
+    /// The same for the plugin's upcaster, under the question's key and binding. The upgraded value counts as merged.
+    fn upgrade(&self, _: &Question, value: &Bytes) -> (Answer, u64) {
+        (
+            Answer::Resolved {
+                resolution: Resolution::Merged(value.clone()),
+                fuel: 0,
+            },
+            0,
+        )
+    }
 
     /// Whether nothing more is to be asked: the node is going down.
     fn is_stopping(&self) -> bool {
@@ -39,6 +51,7 @@ pub struct Candidate {
     pub validator: Option<Binding>,
     pub is_resolver: bool,
     pub is_validator: bool,
+    pub is_upcaster: bool,
 }
 
 /// Why an examination cannot go on.
@@ -52,11 +65,12 @@ pub enum CheckAbort {
     Stopped,
 }
 
-/// Key and params of what is asked.
+/// What all calls of a case have in common.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
     pub key: Bytes,
     pub params: Bytes,
+    pub ancestor: Option<Bytes>,
 }
 
 /// One examination.
@@ -68,6 +82,8 @@ pub struct Examiner<'a> {
     has_met_a_limit: bool,
     /// Fuel of each call that was answered.
     pub fuels: Vec<u64>,
+    /// If set, records the siblings and the outcome of each merge.
+    pub calls: Option<Vec<(Vec<Version>, TrialOutcome)>>,
     /// Answers to lists of the case at hand. A plugin that is asked twice answers the same, or breaks a law.
     known: BTreeMap<Vec<Version>, TrialOutcome>,
 }
@@ -81,6 +97,7 @@ impl<'a> Examiner<'a> {
             fuel_left: 0,
             has_met_a_limit: false,
             fuels: Vec::new(),
+            calls: None,
             known: BTreeMap::new(),
         }
     }
@@ -120,7 +137,8 @@ impl<'a> Examiner<'a> {
     }
 
     /// The question that a node would ask about these siblings.
-    pub fn question(&self, frame: &Frame, siblings: Vec<Version>) -> Question {
+    pub fn question(&self, frame: &Frame, mut siblings: Vec<Version>) -> Question {
+        assume_ancestor(&mut siblings, frame.ancestor.as_ref());
         Question {
             key: key(&frame.key),
             binding: self.binding(frame),
@@ -149,7 +167,9 @@ impl<'a> Examiner<'a> {
         frame: &Frame,
         siblings: &[Version],
     ) -> Result<TrialOutcome, CheckAbort> {
-        if let Some(known) = self.known.get(siblings) {
+        if let Some(known) = self.known.get(siblings)
+            && self.calls.is_none()
+        {
             return Ok(known.clone());
         }
         let outcome = match self.resolve_anew(frame, siblings)? {
@@ -157,6 +177,9 @@ impl<'a> Examiner<'a> {
             outcome => outcome,
         };
         self.known.insert(siblings.to_vec(), outcome.clone());
+        if let Some(calls) = &mut self.calls {
+            calls.push((siblings.to_vec(), outcome.clone()));
+        }
         Ok(outcome)
     }
 
@@ -167,7 +190,9 @@ impl<'a> Examiner<'a> {
         siblings: &[Version],
     ) -> Result<TrialOutcome, CheckAbort> {
         let binding = self.binding(frame);
-        let ask = Ask::Resolve(siblings.to_vec());
+        let mut given = siblings.to_vec();
+        assume_ancestor(&mut given, frame.ancestor.as_ref());
+        let ask = Ask::Resolve(given);
         let answer = self.ask(frame, binding.clone(), ask)?;
         let fuel = match &answer {
             Answer::Resolved { fuel, .. } | Answer::Judged { fuel, .. } => *fuel,
@@ -190,6 +215,23 @@ impl<'a> Examiner<'a> {
             Verdict::Siblings { reason } => TrialOutcome::Failed(reason),
         };
         Ok(TrialOutcome::Priced(Box::new(outcome), fuel))
+    }
+
+    /// What the plugin's upcaster makes of a value; `None` if it fails.
+    pub fn upgrade(&mut self, frame: &Frame, value: &Bytes) -> Result<Option<Bytes>, CheckAbort> {
+        self.spend(0)?;
+        Ok(
+            match self.account(
+                self.guests
+                    .upgrade(&self.question(frame, Vec::new()), value),
+            )? {
+                Answer::Resolved {
+                    resolution: Resolution::Merged(upgraded),
+                    ..
+                } => Some(upgraded),
+                _ => None,
+            },
+        )
     }
 
     /// What a validator says of a value, with its fuel.
@@ -231,7 +273,10 @@ impl<'a> Examiner<'a> {
             binding,
             ask,
         };
-        let (answer, cost) = self.guests.ask(&question);
+        self.account(self.guests.ask(&question))
+    }
+
+    fn account(&mut self, (answer, cost): (Answer, u64)) -> Result<Answer, CheckAbort> {
         match &answer {
             Answer::Failed(failure) if !failure.is_deterministic() => {
                 return Err(CheckAbort::Host(failure.clone()));

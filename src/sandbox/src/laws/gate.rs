@@ -9,13 +9,15 @@ use super::bounds::{
     SEARCH_INTERPRETER_FUEL,
 };
 use super::case::{Case, CaseOrigin};
+use super::check::first_violation;
 use super::check::{check, confirm};
 use super::dice::Dice;
 use super::examiner::{Candidate, CheckAbort, GuestRunner};
 use super::report::LawReport;
 use super::search::{Search, SearchOptions};
 use super::{generic, mutation};
-use crate::guest::{ParamsError, Sample};
+use crate::guest::{CallReport, ParamsError, Sample};
+use crate::laws::report::Counterexample;
 use crate::library::{Admitted, Library};
 use crate::upload_error::UploadError;
 use bytes::Bytes;
@@ -40,17 +42,55 @@ pub struct Terms {
     pub grade_at_upload: Option<Grade>,
 }
 
+impl Terms {
+    fn candidate(&self, admitted: &Admitted) -> Candidate {
+        Candidate {
+            digest: admitted.digest,
+            fuel: self.resolver.fuel,
+            value_bytes_max: self.value_bytes_max,
+            validator: self.validator.clone(),
+            is_resolver: true,
+            is_validator: false,
+            is_upcaster: admitted.is_upcaster,
+        }
+    }
+
+    fn cases(&self, live: Vec<LiveSet>) -> Vec<Case> {
+        let case = |(key, siblings)| {
+            Case::new(
+                CaseOrigin::Live,
+                key,
+                self.resolver.params.clone(),
+                siblings,
+            )
+        };
+        live.into_iter()
+            .take(LIVE_CASES_MAX)
+            .filter_map(case)
+            .collect()
+    }
+}
+
 impl GuestRunner for Library {
     fn ask(&self, question: &Question) -> (Answer, u64) {
-        let report = self.answer_within(question, CALL_WALL_MS);
-        // Mapping and clearing the memory burns no fuel, and takes time.
-        let memory = report.memory_bytes as u64 / 32;
-        (report.answer, report.start_fuel + report.fuel + memory)
+        self.turns.pass();
+        priced(self.answer_within(question, CALL_WALL_MS))
+    }
+
+    fn upgrade(&self, question: &Question, value: &Bytes) -> (Answer, u64) {
+        self.turns.pass();
+        priced(self.upgrade_value(question, value))
     }
 
     fn is_stopping(&self) -> bool {
         Library::is_stopping(self)
     }
+}
+
+fn priced(report: CallReport) -> (Answer, u64) {
+    // Mapping and clearing the memory burns no fuel, and takes time.
+    let memory = report.memory_bytes as u64 / 32;
+    (report.answer, report.start_fuel + report.fuel + memory)
 }
 
 /// Grades a plugin that has just been admitted, on its author's samples and on cases of ours.
@@ -76,7 +116,7 @@ pub fn examine_upload_with(
     }
     let own = sampled(samples, |sample| sample.params.clone().into());
     let params = params_for_generic(library, digest, samples)?;
-    let cases = all_cases(digest, own, Vec::new(), params.clone());
+    let cases = all_cases(admitted, own, Vec::new(), params.clone());
     let validator = admitted.roles.validator.then(|| Binding::new(digest));
     let charge = Candidate {
         digest,
@@ -85,8 +125,12 @@ pub fn examine_upload_with(
         validator,
         is_resolver: admitted.roles.resolver,
         is_validator: admitted.roles.validator,
+        is_upcaster: admitted.is_upcaster,
     };
-    let report = check(library, &charge, cases).map_err(aborted)?;
+    let report = library
+        .turns
+        .share(|| check(library, &charge, cases))
+        .map_err(aborted)?;
     let mut all_params = Vec::from_iter(params);
     for sample in samples {
         if all_params.len() < 3 && !all_params.iter().any(|known| *known == sample.params) {
@@ -117,19 +161,12 @@ pub fn examine_binding(
             case.origin = CaseOrigin::Mutated;
         }
     }
-    let live = live.into_iter().take(LIVE_CASES_MAX);
-    let live = live
-        .filter_map(|(key, siblings)| Case::new(CaseOrigin::Live, key, params.clone(), siblings));
-    let cases = all_cases(digest, own, live.collect(), Some(params.clone()));
-    let charge = Candidate {
-        digest,
-        fuel: terms.resolver.fuel,
-        value_bytes_max: terms.value_bytes_max,
-        validator: terms.validator.clone(),
-        is_resolver: true,
-        is_validator: false,
-    };
-    let report = check(library, &charge, cases).map_err(aborted)?;
+    let cases = all_cases(&admitted, own, terms.cases(live), Some(params.clone()));
+    let charge = terms.candidate(&admitted);
+    let report = library
+        .turns
+        .share(|| check(library, &charge, cases))
+        .map_err(aborted)?;
     if params.is_empty() && terms.grade_at_upload == Some(Grade::Lawful) {
         return Ok(report); // The upload made this very search, and found nothing.
     }
@@ -143,6 +180,21 @@ pub fn examine_binding(
     )
 }
 
+/// Tries the laws on siblings from live traffic alone, within a small budget. `None` also if this node cannot run the plugin now.
+///
+/// Blocks.
+pub fn examine_live(
+    library: &Library,
+    terms: &Terms,
+    live: Vec<LiveSet>,
+) -> Option<Counterexample> {
+    let charge = terms.candidate(&library.admitted(terms.resolver.digest).ok()?);
+    library
+        .turns
+        .share(|| first_violation(library, &charge, &terms.cases(live)))
+        .ok()?
+}
+
 fn sampled(samples: &[Sample], params: impl Fn(&Sample) -> Bytes) -> Vec<Case> {
     let case = |(place, sample): (usize, &Sample)| {
         let (key, siblings) = (sample.key.clone().into(), sample.siblings.clone());
@@ -153,13 +205,20 @@ fn sampled(samples: &[Sample], params: impl Fn(&Sample) -> Bytes) -> Vec<Case> {
 
 /// The author's first, then the operator's, then ours.
 fn all_cases(
-    digest: Digest,
+    admitted: &Admitted,
     own: Vec<Case>,
     live: Vec<Case>,
     generic_params: Option<Bytes>,
 ) -> Vec<Case> {
-    let mut dice = Dice::of(digest);
-    let mutated = mutation::cases(&own, MUTATED_CASES, &mut dice);
+    let mut dice = Dice::of(admitted.digest);
+    let mut mutated = mutation::cases(&own, MUTATED_CASES, &mut dice);
+    if admitted.description.is_three_way {
+        let cases = own.iter().chain(&mutated).enumerate();
+        let three_way: Vec<Case> = cases
+            .map(|(index, case)| case.descending_from(index))
+            .collect();
+        mutated.extend(three_way);
+    }
     let generic = generic_params.map(|params| generic::cases(&params));
     own.into_iter()
         .chain(live)
@@ -217,15 +276,20 @@ fn search(
     };
     for params in all_params {
         let samples = sampled(&admitted.description.samples, |_| params.clone());
-        let search = Search::new(library, &plugin, charge.digest, options);
-        let (coverage, suspects) = search
-            .run(samples, generic::cases(params), fuel)
+        let search = Search::new(library, &plugin, admitted, options);
+        let (coverage, suspects) = library
+            .turns
+            .share(|| search.run(samples, generic::cases(params), fuel))
             .map_err(aborted)?;
         report.cases_run += coverage.cases;
         report.cases_total += coverage.cases;
         report.coverage.get_or_insert(coverage);
         for suspect in &suspects {
-            if let Some(found) = confirm(library, charge, suspect).map_err(aborted)? {
+            if let Some(found) = library
+                .turns
+                .share(|| confirm(library, charge, suspect))
+                .map_err(aborted)?
+            {
                 report.failures.push(found);
                 return Ok(report);
             }

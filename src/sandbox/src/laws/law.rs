@@ -27,10 +27,12 @@ pub enum Law {
     Convergent,
     /// A validator judges the same value the same way twice, and without a failure.
     Judging,
+    /// With the upcaster `u`: `u(u(x)) = u(x)`. A merged value is upgraded again in every later merge.
+    Stable,
 }
 
 /// All of them.
-pub const LAWS: [Law; 9] = [
+pub const LAWS: [Law; 10] = [
     Law::Total,
     Law::Deterministic,
     Law::Commutative,
@@ -40,6 +42,7 @@ pub const LAWS: [Law; 9] = [
     Law::Acceptable,
     Law::Convergent,
     Law::Judging,
+    Law::Stable,
 ];
 
 impl Law {
@@ -49,7 +52,7 @@ impl Law {
             Self::Deterministic => None,
             Self::Total | Self::Commutative => Some(Grade::Deterministic),
             Self::Idempotent | Self::Absorbing | Self::Associative => Some(Grade::Commutative),
-            Self::Acceptable | Self::Convergent => Some(Grade::Commutative),
+            Self::Acceptable | Self::Convergent | Self::Stable => Some(Grade::Commutative),
             Self::Judging => Some(Grade::Lawful),
         }
     }
@@ -66,6 +69,7 @@ impl Law {
             Self::Acceptable => "acceptable",
             Self::Convergent => "convergent",
             Self::Judging => "judging",
+            Self::Stable => "stable",
         }
     }
 
@@ -85,6 +89,7 @@ impl Law {
             Self::Acceptable => "the validator refuses what it makes of accepted siblings",
             Self::Convergent => "replicas that merge in another order end with other bytes",
             Self::Judging => "its validator fails, or judges the same value differently",
+            Self::Stable => "upgrading an upgraded value changes it",
         }
     }
 
@@ -106,13 +111,14 @@ impl Law {
             Self::Acceptable => "keep what is merged within the validator's rules",
             Self::Convergent => "make it associative and idempotent for these values",
             Self::Judging => "judge by the arguments only, and refuse instead of trapping",
+            Self::Stable => "let `upgrade` return values of the new format unchanged",
         }
     }
 
     /// Siblings below which there is nothing to try.
     pub fn siblings_min(self) -> usize {
         match self {
-            Self::Idempotent | Self::Judging => 1,
+            Self::Idempotent | Self::Judging | Self::Stable => 1,
             Self::Associative => 3,
             _ => 2,
         }

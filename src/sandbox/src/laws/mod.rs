@@ -13,6 +13,7 @@ pub mod case;
 mod check;
 mod convergence;
 mod dice;
+pub mod equation;
 pub mod evidence;
 pub mod examiner;
 pub mod gate;

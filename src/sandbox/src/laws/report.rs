@@ -177,6 +177,13 @@ impl std::fmt::Display for Counterexample {
                 key[..key.len().min(SHOWN_BYTES_MAX)].escape_ascii()
             )?;
         }
+        if let Some(ancestor) = &self.frame.ancestor {
+            write!(
+                f,
+                "; ancestor: \"{}\"",
+                ancestor[..ancestor.len().min(SHOWN_BYTES_MAX)].escape_ascii()
+            )?;
+        }
         if !self.frame.params.is_empty() {
             let params = String::from_utf8_lossy(&self.frame.params);
             let cut = params.floor_char_boundary(200);

@@ -33,6 +33,7 @@ pub(super) fn try_law(
         Law::Acceptable => acceptable(examiner, frame, siblings),
         Law::Convergent => convergent(examiner, frame, siblings),
         Law::Judging => judging(examiner, frame, siblings),
+        Law::Stable => stable(examiner, frame, siblings),
     }
 }
 
@@ -149,6 +150,28 @@ fn associative(
         }
     }
     Ok(finding)
+}
+
+/// An upcaster that fails makes `resolve` fail, which `Total` reports.
+fn stable(
+    examiner: &mut Examiner<'_>,
+    frame: &Frame,
+    siblings: &[Version],
+) -> Result<Finding, CheckAbort> {
+    if !examiner.charge.is_upcaster {
+        return Ok(Finding::Unchecked);
+    }
+    for value in siblings.iter().filter_map(Version::bytes) {
+        if let Some(once) = examiner.upgrade(frame, value)?
+            && let Some(twice) = examiner.upgrade(frame, &once)?
+            && once != twice
+        {
+            let [expected, got] =
+                [once, twice].map(|value| TrialOutcome::One(Version::value(value, 0)));
+            return Ok(Finding::Broken { expected, got });
+        }
+    }
+    Ok(Finding::Holds)
 }
 
 fn acceptable(

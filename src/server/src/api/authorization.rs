@@ -13,11 +13,13 @@ use super::buckets::BucketsService;
 use super::cluster::ClusterService;
 use super::kv::KvService;
 use super::plugins::PluginsService;
+use crate::api::inbox::InboxService;
 use rejoin_security::roles::Role;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::backups_server::Backups;
 use rejoin_wire::proto::v1::buckets_server::Buckets;
 use rejoin_wire::proto::v1::cluster_server::Cluster;
+use rejoin_wire::proto::v1::inbox_server::Inbox;
 use rejoin_wire::proto::v1::kv_server::Kv;
 use rejoin_wire::proto::v1::plugins_server::Plugins;
 use std::pin::Pin;
@@ -63,6 +65,7 @@ macro_rules! guard {
 
 guard! { Kv of KvService {
     get(proto::GetRequest) -> GetResponse;
+    preview(proto::PutRequest) -> PreviewResponse;
     delete(proto::DeleteRequest) -> DeleteResponse;
     list_keys(proto::ListKeysRequest) -> ListKeysResponse;
 } streams {
@@ -120,10 +123,12 @@ guard! { Buckets of BucketsService {
 
 guard! { Plugins of PluginsService {
     rollback(proto::RollbackRequest) -> RollbackResponse;
+    release(proto::ReleaseRequest) -> ReleaseResponse;
     pause(proto::PauseRequest) -> PauseResponse;
     shadow(proto::ShadowRequest) -> ShadowResponse;
     shadow_report(proto::ShadowReportRequest) -> ShadowReportResponse;
 } streams {
+    download(proto::DownloadRequest) -> DownloadStream;
     unmerge(proto::UnmergeRequest) -> UnmergeStream;
 } rest {
     async fn push(
@@ -241,6 +246,14 @@ guard! { Backups of BackupsService {
 } streams {
     read(proto::ReadRequest) -> ReadStream;
     read_plugin(proto::ReadPluginRequest) -> ReadPluginStream;
+} rest {} }
+
+guard! { Inbox of InboxService {
+    list(proto::InboxListRequest) -> InboxListResponse;
+    claim(proto::InboxClaimRequest) -> InboxClaimResponse;
+    resolve(proto::InboxResolveRequest) -> InboxResolveResponse;
+} streams {
+    watch(proto::InboxWatchRequest) -> WatchStream;
 } rest {} }
 
 /// Serves a request if its caller may send it, and adds the request id to any outcome.

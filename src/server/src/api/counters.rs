@@ -5,6 +5,7 @@
 use crate::node::server::Node;
 use crate::telemetry::metrics::definitions::{self as metric, Metric};
 use rejoin_core::machine::activity::Activity;
+use std::sync::atomic::Ordering::Relaxed;
 
 type Count = fn(&Activity) -> u64;
 
@@ -68,7 +69,17 @@ pub async fn counters(node: &Node) -> Vec<(&'static Metric, u64)> {
     });
     let most = shards.iter().map(|shard| shard.copies.siblings_max).max();
     let health = node.store.health();
+    let (catalog, sampler) = (node.membership.catalog(), &node.guests.sampler);
+    let incidents = catalog
+        .buckets()
+        .filter_map(|(_, bucket)| catalog.incident_of(bucket.policy.resolver()?));
     let others = [
+        (&metric::RESOLVER_INCIDENTS, incidents.count() as u64),
+        (
+            &metric::MERGES_AUDITED,
+            sampler.merges_audited.load(Relaxed),
+        ),
+        (&metric::KEYS_MONITORED, sampler.keys_checked.load(Relaxed)),
         (&metric::SIBLINGS_MAX, most.unwrap_or(0)),
         (&metric::STORAGE_SYNCS, health.syncs),
         (&metric::STORAGE_CORRUPT_ITEMS, health.corrupt_items),

@@ -5,6 +5,7 @@
 
 use super::status::invalid;
 use rejoin_core::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS};
+use std::time::{Duration, Instant};
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
@@ -63,6 +64,25 @@ fn parse_us(text: &str) -> Option<u64> {
         _ => return None,
     };
     Some(us)
+}
+
+/// The end of a request that takes several steps.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Deadline(Instant);
+
+impl Deadline {
+    pub fn of<T>(request: &tonic::Request<T>) -> Result<Self, Status> {
+        timeout_ms(request.metadata()).map(Self::after)
+    }
+
+    pub fn after(ms: u64) -> Self {
+        Self(Instant::now() + Duration::from_millis(ms))
+    }
+
+    /// At least 1, so that the next step reports the timeout.
+    pub fn left_ms(self) -> u64 {
+        (self.0.saturating_duration_since(Instant::now()).as_millis() as u64).max(1)
+    }
 }
 
 #[cfg(test)]

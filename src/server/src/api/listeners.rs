@@ -19,6 +19,7 @@ use super::deadline::intercept;
 use super::kv::KvService;
 use super::metrics;
 use super::plugins::PluginsService;
+use crate::api::inbox::InboxService;
 use crate::node::server::Node;
 use rejoin_core::limits::transport::{
     CONNECTION_WINDOW_BYTES, PEER_CONNECTION_WINDOW_BYTES, PEER_STREAM_WINDOW_BYTES,
@@ -30,6 +31,7 @@ use rejoin_wire::proto::peer::peer_server::PeerServer;
 use rejoin_wire::proto::v1::backups_server::BackupsServer;
 use rejoin_wire::proto::v1::buckets_server::BucketsServer;
 use rejoin_wire::proto::v1::cluster_server::ClusterServer;
+use rejoin_wire::proto::v1::inbox_server::InboxServer;
 use rejoin_wire::proto::v1::kv_server::KvServer;
 use rejoin_wire::proto::v1::plugins_server::PluginsServer;
 use std::convert::Infallible;
@@ -45,7 +47,8 @@ use tonic_health::server::HealthReporter;
 use tonic_reflection::server::Builder;
 
 /// What reflection lists: the descriptors also hold the service of the other listener.
-const SERVED: [&str; 8] = [
+const SERVED: [&str; 9] = [
+    <InboxServer<Guarded<InboxService>> as NamedService>::NAME,
     <KvServer<Guarded<KvService>> as NamedService>::NAME,
     <BucketsServer<Guarded<BucketsService>> as NamedService>::NAME,
     <PluginsServer<Guarded<PluginsService>> as NamedService>::NAME,
@@ -100,6 +103,11 @@ pub async fn serve_clients(
     }))
     .max_decoding_message_size(DECODED_BYTES_MAX)
     .max_encoding_message_size(ENCODED_BYTES_MAX);
+    let inbox = InboxServer::new(Guarded(InboxService {
+        node: Arc::clone(&node),
+    }))
+    .max_decoding_message_size(DECODED_BYTES_MAX)
+    .max_encoding_message_size(ENCODED_BYTES_MAX);
     let backups = BackupsServer::new(Guarded(BackupsService::new(Arc::clone(&node))))
         .max_decoding_message_size(DECODED_BYTES_MAX)
         .max_encoding_message_size(2 * ENCODED_BYTES_MAX); // A whole catalog, and more.
@@ -133,6 +141,7 @@ pub async fn serve_clients(
         .add_service(InterceptedService::new(buckets, intercept))
         .add_service(InterceptedService::new(plugins, intercept))
         .add_service(InterceptedService::new(cluster, intercept))
+        .add_service(InterceptedService::new(inbox, intercept))
         .add_service(InterceptedService::new(backups, intercept))
         .serve_with_incoming_shutdown(connections, stop);
     tokio::select! {

@@ -8,9 +8,9 @@
 use super::status;
 use crate::node::server::Node;
 use rejoin_core::bucket::Properties;
-use rejoin_core::coordinator::request::{GetError, PutError};
+use rejoin_core::coordinator::request::{GetError, GetReply, GetRequest, PutError};
 use rejoin_core::coordinator::restore::RestoreError;
-use rejoin_core::names::BucketName;
+use rejoin_core::names::{BucketName, Key};
 use tonic::Status;
 
 /// The bucket of this name, and its properties.
@@ -39,6 +39,23 @@ pub fn unknown(node: &Node, name: &BucketName) -> Status {
         Err(cannot_know) => cannot_know,
         Ok(()) => status::no_such_bucket(name),
     }
+}
+
+/// A get with the bucket's quorum, as a step of another request.
+pub async fn get(node: &Node, key: &Key, timeout_ms: u64) -> Result<GetReply, Status> {
+    properties_of(node, key.bucket())?;
+    status::check_takes_part(node)?;
+    let found = node
+        .get(
+            GetRequest {
+                key: key.clone(),
+                r: None,
+                pr: None,
+            },
+            timeout_ms,
+        )
+        .await;
+    Ok(*found.map_err(|error| of_get(node, error))?)
 }
 
 /// A failed get. A shard that knows no bucket of this name says no more than that.

@@ -12,6 +12,7 @@ pub mod buckets;
 pub mod cluster;
 mod counters;
 pub mod deadline;
+pub mod inbox;
 pub mod key_pages;
 pub mod kv;
 pub mod listeners;

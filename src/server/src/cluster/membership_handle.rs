@@ -7,6 +7,7 @@
 
 use super::peers::Peers;
 use rejoin_core::bucket::Properties;
+use rejoin_core::limits::PLUGINS_MAX;
 use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::membership::opinions::Suspicion;
 use rejoin_core::membership::plan::{ChangePlan, PlanError, Requester, Wish};
@@ -14,6 +15,7 @@ use rejoin_core::membership::snapshot::{CommitError, Snapshot};
 use rejoin_core::metadata::catalog::{Catalog, EditError};
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::{MembershipPolicy, PolicyChange, PolicyError};
+use rejoin_core::metadata::incident::{Incident, IncidentScope};
 use rejoin_core::metadata::row::{Fact, PluginFacts, RemovedPlugin, Subject};
 use rejoin_core::names::{BucketName, Digest, NodeId};
 use rejoin_core::replica::storage::StorageError;
@@ -21,6 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// How long an edit waits for the other nodes to have it.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -369,10 +372,36 @@ impl MembershipHandle {
         &self,
         digest: Digest,
         facts: PluginFacts,
+        author: &str,
     ) -> Result<usize, MembershipError> {
+        // First, so that the plugin is never taken for another author's. Not for one that the catalog will refuse.
+        if self.catalog().plugins().count() < PLUGINS_MAX {
+            self.edit(
+                Subject::Author(digest),
+                Fact::Author(xxh3_64(author.as_bytes())),
+                Expected::Anything,
+            )
+            .await?;
+        }
         let fact = Fact::Plugin(facts);
         self.edit(Subject::Plugin(digest), fact, Expected::Anything)
             .await?;
+        Ok(self.spread().await)
+    }
+
+    /// Opens or closes an incident of a plugin, and tells all nodes. Returns how many know it now.
+    pub async fn set_incident(
+        &self,
+        plugin: Digest,
+        scope: IncidentScope,
+        incident: Incident,
+    ) -> Result<usize, MembershipError> {
+        self.edit(
+            Subject::Incident(plugin, scope),
+            Fact::Incident(incident),
+            Expected::Anything,
+        )
+        .await?;
         Ok(self.spread().await)
     }
 

@@ -548,7 +548,10 @@ pub(crate) mod tests {
             graded: None,
             fuel: FUEL_DEFAULT,
         };
-        membership.add_plugin(digest, facts).await.expect("room");
+        membership
+            .add_plugin(digest, facts, "")
+            .await
+            .expect("room");
         let resolved = Properties {
             policy: Policy::Resolver(Binding::new(digest)),
             ..Properties::default()

@@ -4,6 +4,7 @@
 
 use super::storage_engine::StorageEngine;
 use rejoin_core::limits::disk::SYNC_TIMEOUT_MS;
+use rejoin_core::limits::resolving::AUDIT_ONE_IN;
 use rejoin_core::limits::{
     ANTI_ENTROPY_INTERVAL_MS_DEFAULT, CONVERGE_QUIET_MS_DEFAULT, FOREGROUND_P99_MS_DEFAULT,
     HINT_BYTES_MAX, HINT_RETRY_MS, HINTS_MAX, PARTITIONS_DEFAULT, PLUGIN_BYTES_DEFAULT, PROBE_MS,
@@ -98,4 +99,8 @@ pub fn tombstone_horizon() -> u64 {
 
 pub fn converge_quiet() -> u64 {
     CONVERGE_QUIET_MS_DEFAULT
+}
+
+pub fn audit_one_in() -> u64 {
+    AUDIT_ONE_IN
 }

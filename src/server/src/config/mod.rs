@@ -118,6 +118,9 @@ pub struct Config {
     /// Milliseconds between two probes of a peer that is down.
     #[serde(default = "defaults::probe")]
     pub probe_ms: u64,
+    /// One merge in this many is made again on another node; 0: none.
+    #[serde(default = "defaults::audit_one_in")]
+    pub audit_one_in: u64,
     /// How long a replica may be silent before a fallback is used.
     #[serde(default = "defaults::stand_in_after")]
     pub stand_in_after_ms: u64,
@@ -182,6 +185,7 @@ const FROM_ENVIRONMENT: &[&str] = &[
     "foreground_p99_ms",
     "suspect_ms",
     "probe_ms",
+    "audit_one_in",
     "stand_in_after_ms",
     "hint_retry_ms",
     "hints_max",

@@ -34,6 +34,7 @@ impl Config {
             anti_entropy_interval_ms: defaults::anti_entropy_interval(),
             foreground_p99_ms: defaults::foreground_p99(),
             suspect_ms: defaults::suspect(),
+            audit_one_in: defaults::audit_one_in(),
             probe_ms: defaults::probe(),
             stand_in_after_ms: defaults::stand_in_after(),
             hint_retry_ms: defaults::hint_retry(),

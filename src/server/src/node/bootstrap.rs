@@ -9,6 +9,7 @@ use crate::cluster::membership_task::{stored_catalog, stored_disk};
 use crate::cluster::peers::Peers;
 use crate::config::Config;
 use crate::plugins::guests::Guests;
+use crate::plugins::guests::sampler::Sampler;
 use crate::runtime::change_feed::ChangeFeed;
 use crate::runtime::clock::Clock;
 use crate::runtime::store::Store;
@@ -97,7 +98,11 @@ impl Bootstrap {
             catalog,
             store,
             peers: Arc::new(Peers::new(me)),
-            guests: Arc::new(Guests::new(Arc::new(workers), clock)),
+            guests: Arc::new(Guests::new(
+                Arc::new(workers),
+                clock,
+                Sampler::new(config.audit_one_in),
+            )),
             library,
             feed: Arc::default(),
             transport,

@@ -12,9 +12,12 @@ use crate::cluster::peer_client::{frames, letters};
 use crate::cluster::peer_filter::PeerFilter;
 use crate::cluster::peers::{NameClaim, OutgoingMessage, PeerLink, Peers};
 use crate::connections::slots::ConnectionUse;
+use crate::ops::claims::Claims;
 use crate::ops::inspect::{Inspected, Inspector};
 use crate::ops::unmerge::key_range;
+use crate::plugins::auditor;
 use crate::plugins::distribution::Plugins;
+use crate::plugins::guests::Guests;
 use crate::plugins::replay::{ReplayReport, Replayer};
 use crate::plugins::shadows::{ShadowReport, Shadows};
 use crate::runtime::clock::Clock;
@@ -26,6 +29,7 @@ use rejoin_core::codec::Reader;
 use rejoin_core::limits::FUEL_MAX;
 use rejoin_core::metadata::facts::INSPECT_SINCE;
 use rejoin_core::names::{BucketName, Digest, NodeId};
+use rejoin_core::reconcile::question::Question;
 use rejoin_core::replica::merge_log::as_much_as_fits;
 use rejoin_core::ring::partition::PartitionId;
 use rejoin_security::access::Access;
@@ -56,6 +60,8 @@ pub struct PeerService {
     pub membership: Arc<MembershipHandle>,
     pub plugins: Arc<Plugins>,
     pub shadows: Arc<Shadows>,
+    pub guests: Arc<Guests>,
+    pub claims: Arc<Claims>,
     pub inspector: Inspector,
     pub access: Arc<Access>,
     pub replayer: Replayer,
@@ -88,7 +94,7 @@ impl Peer for PeerService {
         let Some(link) = self.peers.meet(&peer.node) else {
             return Err(Status::resource_exhausted("too many nodes are known"));
         };
-        let claim = self.claim(&link, &peer)?;
+        let claim = self.claim_name(&link, &peer)?;
         let hearing = self.membership.hearing(&peer.node, peer.disk);
         if let (Some(used), Hearing::Known) = (used, hearing) {
             used.note_known();
@@ -177,6 +183,30 @@ impl Peer for PeerService {
         } = held;
         let response = encode((object, as_much_as_fits(replaced), actor, hints));
         Ok(Response::new(response))
+    }
+
+    async fn audit(
+        &self,
+        request: Request<proto::AuditRequest>,
+    ) -> Result<Response<proto::AuditResponse>, Status> {
+        self.check_known(&request)?;
+        let question = Question::decode(request.into_inner().question)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let outcome = auditor::repeat(self.guests.workers(), question)
+            .await
+            .unwrap_or_default();
+        Ok(Response::new(outcome))
+    }
+
+    async fn claim(
+        &self,
+        request: Request<proto::ClaimRequest>,
+    ) -> Result<Response<proto::ClaimResponse>, Status> {
+        self.check_known(&request)?;
+        Ok(Response::new(
+            self.claims
+                .apply(request.into_inner(), std::time::Instant::now()),
+        ))
     }
 
     async fn stage_plugin(
@@ -278,7 +308,11 @@ impl Peer for PeerService {
 impl PeerService {
     /// Claims the peer's name while the stream lasts. A process that has left the cluster does not block the name.
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
-    fn claim(&self, link: &Arc<PeerLink>, peer: &PeerProcess) -> Result<Option<NameClaim>, Status> {
+    fn claim_name(
+        &self,
+        link: &Arc<PeerLink>,
+        peer: &PeerProcess,
+    ) -> Result<Option<NameClaim>, Status> {
         let membership = &self.membership;
         if let Hearing::Departed = membership.hearing(&peer.node, peer.disk) {
             return Ok(None);

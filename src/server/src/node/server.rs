@@ -19,9 +19,12 @@ use crate::cluster::peers::Peers;
 use crate::config::Config;
 use crate::connections::budget::Listeners;
 use crate::connections::slots::ListenerSlots;
+use crate::ops::claims::Claims;
 use crate::ops::scrub::Scrubber;
+use crate::plugins::auditor::Auditor;
 use crate::plugins::distribution::Plugins;
 use crate::plugins::guests::Guests;
+use crate::plugins::monitor::LawMonitor;
 use crate::plugins::shadows::Shadows;
 use crate::runtime::change_feed::ChangeFeed;
 use crate::runtime::clock::Clock;
@@ -52,7 +55,7 @@ use rejoin_security::transport::Transport;
 use rejoin_storage::space::Watermark;
 use rejoin_system::descriptors::raise_limit;
 use rejoin_system::opaque::Opaque;
-use rejoin_system::supervisor::{Supervisor, blocking};
+use rejoin_system::supervisor::{Supervisor, blocking, until_stopped};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -91,6 +94,7 @@ pub struct NodeState {
     pub requests: Requests,
     pub guests: Arc<Guests>,
     pub shadows: Arc<Shadows>,
+    pub claims: Arc<Claims>,
     pub scrubber: Arc<Scrubber>,
     pub transport: Arc<Transport>,
     pub access: Arc<Access>,
@@ -190,6 +194,7 @@ impl Node {
             feed: bootstrap.feed,
             requests: Requests::default(),
             guests: bootstrap.guests,
+            claims: Arc::default(),
             shadows,
             scrubber: Arc::new(scrubber),
             transport: bootstrap.transport,
@@ -249,6 +254,21 @@ impl Node {
         drop(self.supervisor.service("dialler", meeting));
         drop(self.supervisor.service("plugins", ready));
         drop(self.supervisor.service("access-file", reading));
+        let (plugins, guests) = (Arc::clone(&self.plugins), Arc::clone(&self.guests));
+        let monitor = LawMonitor {
+            plugins: Arc::clone(&plugins),
+            guests: Arc::clone(&guests),
+            store: self.store.clone(),
+            clock: self.clock,
+        };
+        drop(
+            self.supervisor
+                .service("law-monitor", until_stopped(monitor.run(), stop.clone())),
+        );
+        drop(self.supervisor.service(
+            "auditor",
+            until_stopped(Auditor { plugins, guests }.run(), stop.clone()),
+        ));
     }
 
     /// Stops accepting new work, and ends the streams of clients.
@@ -308,6 +328,8 @@ impl Node {
             membership: Arc::clone(&self.membership),
             plugins: Arc::clone(&self.plugins),
             shadows: Arc::clone(&self.shadows),
+            guests: Arc::clone(&self.guests),
+            claims: Arc::clone(&self.claims),
             inspector: self.inspector(),
             access: Arc::clone(&self.access),
             replayer: self.replayer(),

@@ -13,12 +13,12 @@ use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_core::limits::versions::UPLOADS_MAX;
-use rejoin_core::names::Digest;
+use rejoin_core::metadata::incident::{Incident, IncidentScope};
+use rejoin_core::names::{BucketName, Digest};
 use rejoin_sandbox::library::{Library, name_of};
 use rejoin_sandbox::upload_error::UploadError;
-use rejoin_system::supervisor::{blocking, for_request};
+use rejoin_system::supervisor::{blocking, for_request, until_stopped};
 use rejoin_wire::proto::peer as proto;
-use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +42,8 @@ pub struct Plugins {
     pub(crate) arriving: RwLock<()>,
     /// One fetch at a time: a peer's request and the catalog's change name the same plugin. Held over the fetch.
     staging: Mutex<()>,
+    /// Held from the check of a name and version until the catalog has them.
+    pub(crate) naming: Mutex<()>,
     gate: LawCheckRunner,
 }
 
@@ -83,7 +85,22 @@ impl Plugins {
             uploads: Arc::new(Semaphore::new(UPLOADS_MAX)),
             arriving: RwLock::default(),
             staging: Mutex::default(),
+            naming: Mutex::default(),
             gate,
+        }
+    }
+
+    /// Tells the operator and all nodes of an incident.
+    pub(crate) async fn report(
+        &self,
+        bucket: &BucketName,
+        plugin: Digest,
+        scope: IncidentScope,
+        incident: Incident,
+    ) {
+        tracing::warn!(%bucket, "{}", incident.advice(scope, bucket, plugin));
+        if let Err(error) = self.membership.set_incident(plugin, scope, incident).await {
+            tracing::error!(%error, "the incident was not recorded");
         }
     }
 
@@ -141,15 +158,11 @@ impl Plugins {
 
     /// Keeps the catalog's plugins ready on this node and deletes all others from its disk, until told to stop. A fetch in
     /// progress at that time is left alone.
-    pub async fn keep_as_listed(self: Arc<Self>, mut stopping: watch::Receiver<bool>) {
-        let working = self.follow_the_catalog();
-        tokio::select! {
-            never = working => match never {},
-            _ = stopping.wait_for(|stop| *stop) => {}
-        }
+    pub async fn keep_as_listed(self: Arc<Self>, stopping: watch::Receiver<bool>) {
+        until_stopped(self.follow_the_catalog(), stopping).await;
     }
 
-    async fn follow_the_catalog(self: &Arc<Self>) -> Infallible {
+    async fn follow_the_catalog(self: &Arc<Self>) {
         let mut changed = self.membership.watch();
         let mut damaged = self.library.damaged();
         loop {
@@ -296,7 +309,7 @@ mod tests {
             graded: None,
             fuel: rejoin_core::limits::FUEL_DEFAULT,
         };
-        let added = membership.add_plugin(digest_of(b"cart"), facts);
+        let added = membership.add_plugin(digest_of(b"cart"), facts, "");
         added.await.expect("within bounds");
         let plugins = Plugins::new(
             Arc::new(library),

@@ -1,10 +1,12 @@
 //! The law-check runner: checks plugins on upload, and resolvers before they are bound to a bucket.
 //!
-//! Runs outside the asynchronous workers, one check at a time, as do sample runs and checks of params; `sandbox::laws` defines
+//! Runs outside the asynchronous workers, in turns on one core, as do sample runs and checks of params; `sandbox::laws` defines
 //! the checks.
 //!
 //! Invariant: every check ends, and at most one uses a core of this node at a time.
 
+use rejoin_core::limits::resolving::LAW_CHECKS_MAX;
+use rejoin_core::names::Digest;
 use rejoin_sandbox::laws::evidence::Evidence;
 use rejoin_sandbox::laws::gate::{LiveSet, Terms, examine_binding, examine_upload, refused};
 use rejoin_sandbox::laws::report::LawReport;
@@ -14,15 +16,15 @@ use rejoin_system::files;
 use rejoin_system::supervisor::blocking;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tokio::sync::Mutex;
+use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 
 /// Checks plugins and stores the findings.
 pub struct LawCheckRunner {
     library: Arc<Library>,
     evidence: PathBuf,
-    /// One job at a time: each takes a core for seconds. The job holds the lock, not the caller that waits for it.
-    turn: Arc<Mutex<()>>,
+    /// The job holds its permit, not the caller that waits for it.
+    permits: Arc<Semaphore>,
 }
 
 impl LawCheckRunner {
@@ -30,7 +32,7 @@ impl LawCheckRunner {
         Self {
             library,
             evidence: data.join("evidence"),
-            turn: Arc::default(),
+            permits: Arc::new(Semaphore::new(LAW_CHECKS_MAX)),
         }
     }
 
@@ -50,6 +52,22 @@ impl LawCheckRunner {
             .await
     }
 
+    /// Stores the evidence of an incident. Returns its path within the data folder.
+    pub(crate) async fn keep(&self, plugin: Digest, kind: &str, json: String) -> String {
+        let (folder, name) = (
+            self.evidence.clone(),
+            format!("{}.{kind}.json", &plugin.to_string()[..12]),
+        );
+        let path = format!("evidence/{name}");
+        drop(
+            blocking("writing evidence", move || {
+                write_evidence(&folder, &name, json)
+            })
+            .await,
+        );
+        path
+    }
+
     async fn check(
         &self,
         work: impl FnOnce(&Library) -> Result<LawReport, UploadError> + Send + 'static,
@@ -60,7 +78,9 @@ impl LawCheckRunner {
             match refused(&report) {
                 Some(error) => Err(error),
                 None => {
-                    keep_evidence(&evidence, &report);
+                    for file in report.failures.iter().map(Evidence::of) {
+                        write_evidence(&evidence, &file.file_name(), file.to_json());
+                    }
                     Ok(report)
                 }
             }
@@ -72,34 +92,27 @@ impl LawCheckRunner {
         })
     }
 
-    /// Runs long guest jobs one at a time, outside the asynchronous workers. A started job keeps the lock until it ends, whether
+    /// Runs long guest jobs, a few at a time, outside the asynchronous workers. A started job keeps its permit until it ends, whether
     /// or not its caller still waits.
     pub async fn in_turn<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Library) -> T + Send + 'static,
     ) -> Result<T, JoinError> {
-        let turn = Arc::clone(&self.turn).lock_owned().await;
+        let permit = Arc::clone(&self.permits).acquire_owned().await;
         let library = Arc::clone(&self.library);
         let done = blocking("a law check", move || {
-            let _turn = turn;
+            let _permit = permit;
             work(&library)
         });
         done.await
     }
 }
 
-/// Writes one file for each law that a plugin breaks, replacing an earlier one. A failed write does not change the verdict.
-fn keep_evidence(folder: &Path, report: &LawReport) {
-    let files: Vec<Evidence> = report.failures.iter().map(Evidence::of).collect();
-    if files.is_empty() {
-        return;
-    }
-    let written = files::make_folder(folder).and_then(|()| {
-        files.iter().try_for_each(|evidence| {
-            files::write(&folder.join(evidence.file_name()), evidence.to_json())
-        })
-    });
-    if let Err(error) = written {
+/// Replaces an earlier file of this name. A failed write does not change the verdict.
+fn write_evidence(folder: &Path, name: &str, json: String) {
+    if let Err(error) =
+        files::make_folder(folder).and_then(|()| files::write(&folder.join(name), json))
+    {
         tracing::warn!(%error, "the evidence of a law check was not kept");
     }
 }
@@ -129,7 +142,11 @@ mod tests {
         begun.await.expect("it begins");
         caller.abort();
         assert!(caller.await.expect_err("it has gone").is_cancelled());
-        assert!(gate.turn.try_lock().is_err(), "the work goes on");
+        assert_eq!(
+            gate.permits.available_permits(),
+            LAW_CHECKS_MAX - 1,
+            "the work goes on"
+        );
         goes_on.send(()).expect("the work waits");
         gate.in_turn(|_| ())
             .await

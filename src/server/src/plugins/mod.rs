@@ -2,10 +2,12 @@
 //!
 //! The sandbox runs their code; this module decides when, and keeps the results.
 
+pub(crate) mod auditor;
 pub(crate) mod conflicts;
 pub mod distribution;
 pub mod guests;
 pub mod law_check;
+pub(crate) mod monitor;
 pub mod replay;
 pub mod shadows;
 pub mod uploads;

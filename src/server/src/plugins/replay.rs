@@ -157,7 +157,7 @@ impl Replay {
                 };
                 let replaced = retained_in(&self.by.store, partition, &key)?;
                 let live: Vec<_> = record.object.live(self.wall_ms).cloned().collect();
-                let recorded = replaced.into_iter().map(shown);
+                let recorded = replaced.iter().map(MergeLogEntry::shown);
                 for set in recorded.chain([canonical(live)]) {
                     if set.len() < 2 {
                         continue;
@@ -194,13 +194,6 @@ impl Replay {
         let bytes_max = self.properties.value_bytes_max;
         self.report.compare(&active, said, tried.answer, bytes_max);
     }
-}
-
-/// The inputs of a merge log entry that the resolver saw; an older release stored no count, and tombstones come last.
-fn shown(replaced: MergeLogEntry) -> Vec<Version> {
-    let count = replaced.provenance.map_or(usize::MAX, |made| made.shown);
-    let inputs = replaced.inputs.into_iter().take(count);
-    inputs.filter(|input| !input.is_tombstone()).collect()
 }
 
 #[cfg(test)]

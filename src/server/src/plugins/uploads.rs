@@ -69,12 +69,16 @@ impl Plugins {
     }
 
     /// Starts processing a client's plugin.
-    pub fn upload(self: &Arc<Self>, (bytes, place): (Bytes, OwnedSemaphorePermit)) -> Upload {
+    pub fn upload(
+        self: &Arc<Self>,
+        (bytes, place): (Bytes, OwnedSemaphorePermit),
+        author: Arc<str>,
+    ) -> Upload {
         let (told, progress) = watch::channel(UploadProgress::default());
         let plugins = Arc::clone(self);
         let end = for_request("an upload", async move {
             let _place = place;
-            plugins.take_in(bytes, &told).await
+            plugins.take_in(bytes, &author, &told).await
         });
         Upload { progress, end }
     }
@@ -83,6 +87,7 @@ impl Plugins {
     async fn take_in(
         &self,
         bytes: Bytes,
+        author: &str,
         told: &watch::Sender<UploadProgress>,
     ) -> Result<(), PushError> {
         let arriving = self.arriving.read().await;
@@ -90,7 +95,7 @@ impl Plugins {
         let admitted = self.library().admit(bytes).await?;
         let digest = admitted.digest;
         told.send_modify(|progress| progress.phase = Phase::Checking);
-        let accepted = Arc::new(self.accept(&admitted, was_here).await?);
+        let accepted = Arc::new(self.accept(&admitted, author, was_here).await?);
         drop(arriving); // The catalog names it now.
         told.send_modify(|progress| {
             progress.phase = Phase::Staging;
@@ -101,7 +106,12 @@ impl Plugins {
         Ok(())
     }
 
-    async fn accept(&self, admitted: &Admitted, was_here: bool) -> Result<Accepted, PushError> {
+    async fn accept(
+        &self,
+        admitted: &Admitted,
+        author: &str,
+        was_here: bool,
+    ) -> Result<Accepted, PushError> {
         let digest = admitted.digest;
         let known = self.membership.catalog().plugin(digest).cloned();
         if let Some(facts) = &known
@@ -126,7 +136,22 @@ impl Plugins {
         }
         let report = graded?;
         let facts = facts(admitted, &report);
-        self.membership.add_plugin(digest, facts.clone()).await?;
+        {
+            let _naming = self.naming.lock().await;
+            // Another push may have taken the name during the check.
+            if let Err(taken) = self.check_name(admitted, known.is_some()) {
+                self.forget(digest).await?;
+                return Err(taken);
+            }
+            self.membership
+                .add_plugin(digest, facts.clone(), author)
+                .await?;
+        }
+        // Or at another node, at the same time.
+        if let Err(taken) = self.check_name(admitted, known.is_some()) {
+            self.membership.remove_plugin(digest).await?;
+            return Err(taken);
+        }
         Ok(Accepted {
             digest,
             facts,
@@ -145,8 +170,8 @@ impl Plugins {
     fn check_name(&self, admitted: &Admitted, is_known: bool) -> Result<(), PushError> {
         let (name, version) = (&admitted.description.name, &admitted.description.version);
         let catalog = self.membership.catalog();
-        match catalog.holder_of(name, version, admitted.digest) {
-            Some(holder) if !is_known => Err(PushError::Taken {
+        match catalog.holder_of(name, version) {
+            Some(holder) if !is_known && holder != admitted.digest => Err(PushError::Taken {
                 name: name.clone(),
                 version: version.clone(),
                 holder,

@@ -40,7 +40,11 @@ impl PutCoordinator {
         let policy = &self.properties.policy;
         let epoch = self.properties.activation.epoch;
         let merge = Merge::within(local, policy, wall_ms);
-        let merge = merge.map(|merge| merge.at(&self.me, epoch));
+        let merge = merge.map(|merge| {
+            merge
+                .at(&self.me, epoch)
+                .with_ancestors(local, self.properties.ancestors)
+        });
         match (policy, merge) {
             (Policy::LastWriteWins, Some(merge)) => match merge.by_write_time(wall_ms) {
                 Some(store) => self.store_merged(store, 0),

@@ -9,6 +9,7 @@
 //! enough to store and replicate without it.
 
 mod convergence;
+pub mod preview;
 mod replication;
 mod unmerge;
 mod validation;
@@ -21,6 +22,7 @@ use super::replica_slot::ReplicaRequest;
 use super::request::{PutError, PutReply, PutRequest, Resolved, UnknownCause};
 use super::warning::Warning;
 use crate::bucket::{Ack, Policy, Properties};
+use crate::causality::ancestry::lineage_of;
 use crate::causality::context::Context;
 use crate::causality::object::Object;
 use crate::names::{ClientId, Key, Millis, NodeId, RequestId};
@@ -211,6 +213,8 @@ impl PutCoordinator {
             let context = self.delete_context(local);
             return self.store_plain(context);
         }
+        self.request.version.lineage =
+            lineage_of(&self.request.context, local, self.properties.ancestors);
         let mut uncovered = local.clone();
         uncovered.discard(&self.request.context);
         let now = self.request.version.written_at_ms;
@@ -235,7 +239,8 @@ impl PutCoordinator {
             version,
             ..
         } = &self.request;
-        let merge = Merge::of(version.clone(), context, local, uncovered);
+        let merge = Merge::of(version.clone(), context, local, uncovered)
+            .with_ancestors(local, self.properties.ancestors);
         let merge = merge.at(&self.me, self.properties.activation.epoch);
         if let Some(reason) = self.properties.paused() {
             return self.keep_siblings(reason);

@@ -161,6 +161,9 @@ impl PutCoordinator {
         warnings.extend(self.refused.take());
         let mut context = self.seen(coordinated);
         context.fastest = Some(self.me.clone());
+        // Only a get clears it: covering this write does not cover the one that was omitted before.
+        context.omits_own_write = self.request.context.omits_own_write
+            || (self.properties.ancestors > 0 && context.count_of(dot.actor) < dot.counter);
         PutStep::Answer(Box::new(PutReply {
             dot,
             context,

@@ -170,11 +170,7 @@ impl Puts {
         deadline: Millis,
     ) -> RequestId {
         let Now { monotonic, wall_ms } = cx.now;
-        request.version.written_at_ms = wall_ms;
-        request.version.expires_at_ms = match request.version.is_tombstone() {
-            true => None,
-            false => request.ttl.expires_at_ms(wall_ms, route.properties.ttl_ms),
-        };
+        request.stamp(wall_ms, route.properties.ttl_ms);
         let me = cx.view.me().clone();
         let put = PutCoordinator::start(origin, request, me, route, monotonic, deadline);
         let id = cx.in_flight.open(InFlightKind::Put, deadline);

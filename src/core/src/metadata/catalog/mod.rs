@@ -11,6 +11,7 @@ use crate::bucket::removed::RemovedBuckets;
 use crate::bucket::{BucketTable, Properties};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::operations::UNKNOWN_ROWS_MAX;
+use crate::limits::resolving::PLUGIN_ROWS_MAX;
 use crate::limits::{
     BUCKETS_MAX, CATALOG_BYTES_MAX, CATALOG_MERGED_TIMES, DEPARTURES_MAX, NODES_KNOWN_MAX,
     PLUGINS_MAX, PLUGINS_REMOVED_MAX,
@@ -24,6 +25,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 mod bounds;
 mod departures;
+mod incidents;
 pub mod plugins;
 mod reach;
 mod rows;
@@ -36,7 +38,11 @@ const FORMAT_BARE: u8 = 1;
 const SUBJECT_BYTES_MAX: usize = 512;
 /// Rows of a catalog that is read.
 const ROWS_READ_MAX: usize = CATALOG_MERGED_TIMES
-    * (BUCKETS_MAX + PLUGINS_MAX + PLUGINS_REMOVED_MAX + 2 * NODES_KNOWN_MAX + DEPARTURES_MAX + 4)
+    * (BUCKETS_MAX
+        + PLUGIN_ROWS_MAX * (PLUGINS_MAX + PLUGINS_REMOVED_MAX)
+        + 2 * NODES_KNOWN_MAX
+        + DEPARTURES_MAX
+        + 4)
     + UNKNOWN_ROWS_MAX;
 
 /// Why an edit was refused. Nothing was changed.
@@ -132,7 +138,7 @@ impl Catalog {
     pub fn bucket_table(&self) -> BucketTable {
         let row = |(name, properties): (&BucketName, &Properties)| {
             let bucket = name.of(properties.generation);
-            (bucket, properties.clone().in_force())
+            (bucket, self.restricted(properties).in_force())
         };
         self.buckets().map(row).collect()
     }
@@ -300,15 +306,6 @@ impl Catalog {
     pub(super) fn single_rows(&self) -> impl Iterator<Item = (&Subject, Self)> {
         let single = |(subject, _)| (subject, self.only(std::slice::from_ref(subject)));
         self.rows.iter().map(single)
-    }
-
-    /// The rows of these buckets, and of the plugins that they use.
-    pub fn of_buckets(&self, names: &[BucketName]) -> Self {
-        let used = names.iter().filter_map(|name| self.bucket(name));
-        let plugins = used.flat_map(Properties::plugins).map(Subject::Plugin);
-        let buckets = names.iter().cloned().map(Subject::Bucket);
-        let subjects: Vec<Subject> = plugins.chain(buckets).collect();
-        self.only(&subjects)
     }
 
     /// The hash of the encoded catalog.

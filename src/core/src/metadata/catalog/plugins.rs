@@ -121,6 +121,17 @@ impl Catalog {
         uses
     }
 
+    /// The rows of these buckets, and of the plugins that they use or have used.
+    pub fn of_buckets(&self, names: &[BucketName]) -> Self {
+        let used = names.iter().filter_map(|name| self.bucket(name));
+        let plugins = used
+            .flat_map(needed)
+            .flat_map(|(digest, _)| self.rows_about(digest));
+        let buckets = names.iter().cloned().map(Subject::Bucket);
+        let subjects: Vec<Subject> = plugins.chain(buckets).collect();
+        self.only(&subjects)
+    }
+
     fn used_plugins(&self) -> BTreeSet<Digest> {
         let needed = self
             .buckets()
@@ -155,7 +166,9 @@ impl Catalog {
         unused.sort_unstable();
         let excess = unused.len().saturating_sub(PLUGINS_REMOVED_MAX);
         for (_, digest) in unused.into_iter().take(excess) {
-            self.rows.remove(&Subject::Plugin(digest));
+            for subject in Vec::from_iter(self.rows_about(digest)) {
+                self.rows.remove(&subject);
+            }
         }
     }
 }

@@ -39,7 +39,7 @@ impl Dictionary {
             .iter()
             .flat_map(|case| &case.siblings)
             .filter_map(Version::bytes);
-        for value in values.chain(samples.iter().map(|case| &case.params)) {
+        for value in values.chain(samples.iter().flat_map(|case| [&case.params, &case.key])) {
             for token in tokens(value) {
                 dictionary.sample_words.insert(&value[token]);
             }

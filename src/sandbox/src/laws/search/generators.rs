@@ -121,6 +121,7 @@ impl<'a> CaseEditor<'a> {
             Generator::Count => self.count(),
             Generator::Size if self.dice.one_in(2) => self.grow_lists(),
             Generator::Size => self.grow_bytes(),
+            Generator::Magnitude if self.dice.one_in(5) => self.circle(),
             Generator::Magnitude if self.dice.one_in(4) => self.redraw_numbers(),
             Generator::Magnitude => (0..=self.dice.small(4)).for_each(|_| self.magnitude()),
             Generator::Attributes => self.attributes(),
@@ -130,6 +131,7 @@ impl<'a> CaseEditor<'a> {
             Generator::Tie => self.tie(),
             Generator::Crossing => (0..=self.dice.below(3)).for_each(|_| self.cross()),
             Generator::Feedback => self.feedback(),
+            Generator::Spelling if self.dice.one_in(6) => self.convert_units(),
             Generator::Spelling => self.respell(),
             Generator::Binary => self.binary(),
             Generator::Operands => self.match_operand(),
@@ -233,7 +235,20 @@ impl<'a> CaseEditor<'a> {
             .pick(&["", "", "", ":", "/", ".", "-", "_"])
             .as_bytes();
         let cut = self.dice.below(key.len() + 1);
-        let key = match self.dice.below(11) {
+        let key = match self.dice.below(14) {
+            11..14 => {
+                // One segment becomes a word of the plugin, or a token that the values have too.
+                let value = self.dice.pick(&self.values);
+                let shared = choose_token(&value, &tokens(&value), self.dice)
+                    .filter(|_| self.dice.one_in(4));
+                let segment = self.dice.choose(&tokens(&key)).cloned().unwrap_or_default();
+                [
+                    &key[..segment.start],
+                    shared.map_or(&word[..], |token| &value[token]),
+                    &key[segment.end..],
+                ]
+                .concat()
+            }
             0 => word,
             1 => [&word, mark, &key].concat(),
             2..6 => [&word, mark, &key, mark, &self.word()].concat(),
@@ -252,6 +267,10 @@ impl<'a> CaseEditor<'a> {
     }
 
     fn count(&mut self) {
+        // Code may look at the key only when there are many siblings.
+        if self.dice.one_in(3) {
+            self.key();
+        }
         let most = self.dice.pick(&[4, 8, 8, 16, 32, 32, 64]);
         let count =
             self.constant(most / 2..most + 2, &[most]) as usize + self.dice.pick(&[0, 1, 1, 2]);
@@ -368,6 +387,46 @@ impl<'a> CaseEditor<'a> {
             numbers.rotate_left(1);
             let base = integer(token).filter(|_| is_relative).unwrap_or(0);
             (i128::from(base) + numbers[0]).to_string().into_bytes()
+        });
+    }
+
+    /// The start, the middle and the end of a range that may wrap around: a calendar's, or that of a counter with about these digits.
+    fn circle(&mut self) {
+        let cycle = self
+            .dice
+            .pick(&[0, 0, 0, 0, 0, 6, 12, 12, 23, 31, 52, 59, 255, 359, 65_535]);
+        let (more_digits, mut step) = (self.dice.small(4), self.dice.below(3));
+        self.vary(u8::is_ascii_digit, |token, dice| {
+            let digits = token.len().min(15);
+            let last = if cycle > 0 {
+                cycle
+            } else {
+                10_u64.pow((digits + more_digits) as u32) - 1
+            };
+            let width = if token[0] == b'0' || digits == 2 {
+                digits
+            } else {
+                0
+            };
+            step += 1;
+            format!(
+                "{:0width$}",
+                [dice.pick(&[0, 1, 1]), last / 2, last][step % 3]
+            )
+            .into_bytes()
+        });
+    }
+
+    /// Two numbers that are equal if one of them has a larger unit.
+    fn convert_units(&mut self) {
+        let mut numbers = [
+            1,
+            self.dice
+                .pick(&[7, 12, 24, 60, 60, 100, 1_000, 1_000, 1_024, 3_600]),
+        ];
+        self.vary(u8::is_ascii_digit, |_, _| {
+            numbers.reverse();
+            numbers[0].to_string().into_bytes()
         });
     }
 

@@ -24,13 +24,12 @@ use super::shrinking::Broken;
 use super::shrinking::shrink;
 use super::trial::try_law;
 use crate::instrument::ConstantUse;
-use crate::library::{InstrumentedPlugin, Library};
+use crate::library::{Admitted, InstrumentedPlugin, Library};
 use bytes::Bytes;
 use dictionary::Dictionary;
 use generators::{CaseEditor, Material, Operands};
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{FUEL_DEFAULT, FUEL_TIMES_MOST, VALUE_BYTES_MAX};
-use rejoin_core::names::Digest;
 use std::collections::BTreeSet;
 
 /// Cases that are kept for further edits, and the bytes of their values and results.
@@ -76,6 +75,7 @@ pub(super) struct Search<'a> {
     plugin: &'a InstrumentedPlugin,
     options: &'a SearchOptions,
     examiner: Examiner<'a>,
+    is_three_way: bool,
     dice: Dice,
     dictionary: Dictionary,
     /// The first `seed_count` entries are the seeds that merged.
@@ -99,9 +99,10 @@ impl<'a> Search<'a> {
     pub fn new(
         library: &'a Library,
         plugin: &'a InstrumentedPlugin,
-        digest: Digest,
+        admitted: &Admitted,
         options: &'a SearchOptions,
     ) -> Self {
+        let digest = admitted.digest;
         let candidate = Candidate {
             digest,
             fuel: FUEL_DEFAULT,
@@ -109,6 +110,7 @@ impl<'a> Search<'a> {
             validator: None,
             is_resolver: true,
             is_validator: false,
+            is_upcaster: admitted.is_upcaster,
         };
         Self {
             library,
@@ -116,6 +118,7 @@ impl<'a> Search<'a> {
             options,
             examiner: Examiner::new(library, candidate),
             dice: Dice::of(digest),
+            is_three_way: admitted.description.is_three_way,
             dictionary: Dictionary::default(),
             corpus: Vec::new(),
             seed_count: 0,
@@ -187,8 +190,8 @@ impl<'a> Search<'a> {
             )?;
             if let Some(case) = case {
                 // Every resolver runs out of fuel or memory at some size. That is a fault only on a case like its cheap samples.
-                let is_ordinary =
-                    bytes_of(&case) <= 2 * seed_bytes + 64 && seed_fuel < FUEL_DEFAULT / 100;
+                let is_ordinary = bytes_of(&case) <= (2 * seed_bytes + 64).min(1_024)
+                    && seed_fuel < FUEL_DEFAULT / 100;
                 self.examiner.charge.fuel = match is_ordinary {
                     true => FUEL_DEFAULT,
                     false => SEARCH_CALL_FUEL.max(FUEL_TIMES_MOST * seed_fuel),
@@ -238,7 +241,18 @@ impl<'a> Search<'a> {
         };
         let mut editor = CaseEditor::new(&parent.case, material, &mut self.dice);
         edits.into_iter().for_each(|edit| editor.apply(edit));
-        editor.finish()
+        let mut case = editor.finish()?;
+        if self.is_three_way {
+            // An ancestor resembles the siblings, or is one of them.
+            let relatives = [&parent.case.siblings[..], &case.siblings, &[]];
+            let relatives = self.dice.pick(&relatives);
+            case.ancestor = self
+                .dice
+                .choose(relatives)
+                .and_then(Version::bytes)
+                .cloned();
+        }
+        Some(case)
     }
 
     /// A seed, or a case of the corpus. Expensive cases and those that did not merge are drawn less often.
@@ -272,7 +286,12 @@ impl<'a> Search<'a> {
         let mut case = entry.case.clone();
         let frame = case.frame();
         let laws: &[Law] = match entry.result {
-            Some(_) => &[Law::Commutative, Law::Absorbing, Law::Associative],
+            Some(_) => &[
+                Law::Stable,
+                Law::Commutative,
+                Law::Absorbing,
+                Law::Associative,
+            ],
             None => &[Law::Total, Law::Commutative, Law::Associative],
         };
         // Three rotations give each grouping of three siblings.

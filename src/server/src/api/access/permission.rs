@@ -57,10 +57,13 @@ impl Permission {
         let Some(rule) = self.rule else {
             return Err(status::no_rule());
         };
-        let also = also.map_or(Requirement::Known, Requirement::In);
+
         let checked = self.access.judge(&self.caller, |rights| {
             rule.need.check(rights, bucket)?;
-            also.check(rights, bucket)
+            rule.also
+                .iter()
+                .chain(&also)
+                .try_for_each(|role| Requirement::In(*role).check(rights, bucket))
         });
         let checked = checked.and_then(|checked| checked);
         checked.map_err(|refusal| self.refuse(&refusal))

@@ -62,9 +62,13 @@ macro_rules! of_no_bucket {
 of_a_bucket!(
     DeleteRequest,
     DescribeBucketRequest,
+    DownloadRequest,
     DryRunRequest,
     ExplainRequest,
     GetRequest,
+    InboxClaimRequest,
+    InboxListRequest,
+    InboxWatchRequest,
     ListConflictsRequest,
     ListKeysRequest,
     LocalRecordRequest,
@@ -158,6 +162,22 @@ impl RequestScope for proto::RemoveBucketRequest {
 impl RequestScope for proto::RemovePluginRequest {
     fn plugin(&self) -> Option<&str> {
         Some(&self.plugin)
+    }
+}
+
+impl RequestScope for proto::ReleaseRequest {
+    fn plugin(&self) -> Option<&str> {
+        Some(&self.plugin)
+    }
+}
+
+impl RequestScope for proto::InboxResolveRequest {
+    fn bucket(&self) -> Option<&str> {
+        Some(&self.bucket)
+    }
+
+    fn plugin(&self) -> Option<&str> {
+        Some(&self.resolver.as_ref()?.plugin)
     }
 }
 

@@ -9,13 +9,12 @@ use crate::node::server::Node;
 use bytes::Bytes;
 use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::GetRequest;
 use rejoin_core::limits::DRY_RUN_SHOWN_MAX;
 use rejoin_core::names::Key;
 use rejoin_core::reconcile::answer::{Answer, Judgement, shown};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_system::supervisor::blocking;
-use rejoin_wire::bucket::decode_validator;
+use rejoin_wire::bucket::decode_unbound;
 use rejoin_wire::keys::decode_page;
 use rejoin_wire::proto::v1 as proto;
 use std::sync::Arc;
@@ -47,7 +46,7 @@ pub async fn page(
     let until = Instant::now() + Duration::from_millis(timeout_ms);
     let validator = asked.validator.unwrap_or_default();
     let is_fuel_open = validator.fuel == 0;
-    let validator = decode_validator(&validator);
+    let validator = decode_unbound("validator", &validator);
     let mut binding = validator.map_err(status::of_properties)?;
     if is_fuel_open {
         binding.fuel = node.membership.catalog().fuel_for(binding.digest, None);
@@ -97,13 +96,7 @@ async fn judge(
     left: Duration,
     turn: &Turn,
 ) -> Result<Word, Status> {
-    let request = GetRequest {
-        key: key.clone(),
-        r: None,
-        pr: None,
-    };
-    let found = node.get(request, left.as_millis().max(1) as u64).await;
-    let found = found.map_err(|error| lookup::of_get(node, error))?;
+    let found = lookup::get(node, &key, left.as_millis().max(1) as u64).await?;
     let versions = found.siblings.into_iter().map(|(_, version)| version);
     for version in versions.filter(|version| !version.is_tombstone()) {
         if let Some((code, message)) = refusal(node, binding, &key, version, turn).await {

@@ -11,10 +11,11 @@ use crate::node::server::Node;
 use fuel::{grant_new, grant_updated};
 use rejoin_core::bucket::{Ack, Binding, Policy, Properties};
 use rejoin_core::limits::versions::STAGE_TIMEOUT_MS;
+use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::metadata::grade::Action;
 use rejoin_core::names::BucketName;
 use rejoin_sandbox::upload_error::UploadError;
-use rejoin_wire::activation::{encode_bucket, encode_bucket_at};
+use rejoin_wire::activation::encode_bucket_at;
 use rejoin_wire::bucket as wire;
 use rejoin_wire::bucket_update::update;
 use rejoin_wire::proto::v1 as proto;
@@ -48,7 +49,7 @@ impl Buckets for BucketsService {
         let (properties, nodes_reached) = created.map_err(status::of_membership)?;
         let nodes_reached = nodes_reached as u32;
         Ok(Response::new(proto::CreateBucketResponse {
-            bucket: Some(encode_bucket(&name, &properties)),
+            bucket: Some(encode_bucket_at(&self.node.snapshot(), &name, &properties)),
             nodes_reached,
             nodes_total: self.node.nodes_total() as u32,
         }))
@@ -80,12 +81,8 @@ impl Buckets for BucketsService {
             .await;
         let (after, nodes_reached) = edited.map_err(status::of_membership)?;
         Ok(Response::new(proto::UpdateBucketResponse {
-            before: Some(encode_bucket(&name, &before)),
-            after: Some(encode_bucket_at(
-                &self.node.snapshot().placement,
-                &name,
-                &after,
-            )),
+            before: Some(encode_bucket_at(&self.node.snapshot(), &name, &before)),
+            after: Some(encode_bucket_at(&self.node.snapshot(), &name, &after)),
             nodes_reached: nodes_reached as u32,
             nodes_total: self.node.nodes_total() as u32,
         }))
@@ -96,9 +93,9 @@ impl Buckets for BucketsService {
         request: Request<proto::DescribeBucketRequest>,
     ) -> Result<Response<proto::DescribeBucketResponse>, Status> {
         let (name, properties) = known_bucket(&self.node, &request.into_inner().bucket)?;
-        let placement = &self.node.snapshot().placement;
+
         Ok(Response::new(proto::DescribeBucketResponse {
-            bucket: Some(encode_bucket_at(placement, &name, &properties)),
+            bucket: Some(encode_bucket_at(&self.node.snapshot(), &name, &properties)),
         }))
     }
 
@@ -108,8 +105,8 @@ impl Buckets for BucketsService {
     ) -> Result<Response<proto::ListBucketsResponse>, Status> {
         let snapshot = self.node.snapshot();
         let buckets = snapshot.catalog.buckets();
-        let buckets = buckets
-            .map(|(name, properties)| encode_bucket_at(&snapshot.placement, name, properties));
+        let buckets =
+            buckets.map(|(name, properties)| encode_bucket_at(&snapshot, name, properties));
         Ok(Response::new(proto::ListBucketsResponse {
             buckets: buckets.collect(),
         }))
@@ -164,6 +161,7 @@ impl BucketsService {
     /// nodes: it gets one per node, and more when nodes join.
     pub(super) async fn check(&self, properties: &Properties) -> Result<(), Status> {
         self.check_durability(properties)?;
+        self.check_version(properties)?;
         if let Policy::Resolver(binding) = &properties.policy {
             self.check_binding("resolver", binding).await?;
         }
@@ -176,6 +174,7 @@ impl BucketsService {
     /// The same for what an update changes. The rest was checked when it was set, and the cluster may have another size
     /// now.
     async fn check_change(&self, before: &Properties, wanted: &Properties) -> Result<(), Status> {
+        self.check_version(wanted)?;
         if wanted.n != before.n {
             self.check_size(wanted)?;
         }
@@ -221,6 +220,18 @@ impl BucketsService {
         Err(status::invalid("NOT_DURABLE", error))
     }
 
+    /// An earlier release could read neither the bucket nor its versions.
+    fn check_version(&self, properties: &Properties) -> Result<(), Status> {
+        match properties.ancestors {
+            0 => Ok(()),
+            _ => self
+                .node
+                .snapshot()
+                .require("retaining ancestors", LINEAGE_SINCE)
+                .map_err(status::of_too_early),
+        }
+    }
+
     /// Enables merge on put only for a lawful resolver, and only if the operator has not disabled it.
     pub(super) async fn check_laws(
         &self,
@@ -230,6 +241,15 @@ impl BucketsService {
     ) -> Result<(), Status> {
         if merge_on_put == Some(false) {
             return Ok(()); // A merge that is shown but not stored needs no laws.
+        }
+        let catalog = self.node.membership.catalog();
+        if merge_on_put == Some(true)
+            && let Some((_, incident)) = properties
+                .policy
+                .resolver()
+                .and_then(|resolver| catalog.incident_of(resolver))
+        {
+            return Err(status::unlawful(&incident.finding));
         }
         let report = match self.node.check_resolver(bucket, properties).await {
             Ok(Some(report)) => report,
@@ -251,7 +271,7 @@ impl BucketsService {
         Ok(())
     }
 
-    async fn check_binding(&self, role: &str, binding: &Binding) -> Result<(), Status> {
+    pub(super) async fn check_binding(&self, role: &str, binding: &Binding) -> Result<(), Status> {
         let digest = binding.digest;
         let catalog = self.node.membership.catalog();
         let Some(facts) = catalog.plugin(digest) else {
@@ -277,6 +297,17 @@ impl BucketsService {
             return Err(status::not_now("STAGING", error));
         };
         stage.map_err(|error| status::internal(format!("{error:#}")))?;
+        // An earlier release would merge without upgrading, and get other bytes (law 7).
+        let library = self.node.plugins.library();
+        if library
+            .admitted(digest)
+            .is_ok_and(|admitted| admitted.is_upcaster)
+        {
+            self.node
+                .snapshot()
+                .require("binding an upcaster", LINEAGE_SINCE)
+                .map_err(status::of_too_early)?;
+        }
         self.check_params(role, binding.clone()).await
     }
 

@@ -44,7 +44,7 @@ pub async fn check(
 }
 
 #[allow(clippy::result_large_err)] // Its caller returns it as it is.
-fn judge(
+pub(super) fn judge(
     condition: Condition,
     seen: &Context,
     found: GetReply,

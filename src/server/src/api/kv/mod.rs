@@ -2,6 +2,7 @@
 
 pub mod batch;
 pub mod condition;
+mod preview;
 pub(crate) mod request_timer;
 pub mod watch;
 
@@ -11,6 +12,7 @@ use super::key_pages;
 use super::lookup;
 use super::request_trace::traced;
 use super::status;
+use crate::api::deadline::Deadline;
 use crate::connections::budget::ConnectionBudget;
 use crate::node::server::Node;
 use crate::telemetry::metrics::label::Operation;
@@ -67,6 +69,16 @@ impl Kv for KvService {
         let timeout_ms = timeout_ms(request.metadata())?;
         let (metadata, _, asked) = request.into_parts();
         traced("put", &metadata, self.put_one(asked, timeout_ms)).await
+    }
+
+    async fn preview(
+        &self,
+        request: Request<proto::PutRequest>,
+    ) -> Result<Response<proto::PreviewResponse>, Status> {
+        let deadline = Deadline::of(&request)?;
+        preview::preview(&self.node, request.into_inner(), deadline)
+            .await
+            .map(Response::new)
     }
 
     async fn delete(

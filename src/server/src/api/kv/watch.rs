@@ -41,7 +41,7 @@ pub fn watch(node: &Node, asked: proto::WatchRequest) -> Result<Events, Status> 
     let position = position.map_err(|error| status::invalid("BAD_POSITION", error))?;
     let snapshots = node.membership.watch(); // Before the bucket is looked at, so that no change of it is missed.
     let (name, properties) = known_bucket(node, &asked.bucket)?;
-    let reading = ReadPolicy::of(&properties);
+    let reading = ReadPolicy::of(&node.membership.catalog().restricted(&properties));
     let before = position.as_ref().and_then(|position| position.reading);
     if before.is_some_and(|before| before.generation < reading.generation) {
         return Err(removed(&name));
@@ -92,7 +92,8 @@ impl Subscription {
         let name = self.bucket.name();
         match catalog.bucket(&name) {
             Some(properties) if catalog.has_bucket(&self.bucket) => {
-                self.watcher.is_read(ReadPolicy::of(properties));
+                self.watcher
+                    .is_read(ReadPolicy::of(&catalog.restricted(properties)));
                 Ok(())
             }
             _ => Err(removed(&name)),

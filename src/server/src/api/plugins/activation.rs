@@ -11,8 +11,9 @@ use crate::api::status;
 use crate::node::server::Node;
 use crate::node::stage::{StageError, Staged, judge};
 use rejoin_core::bucket::{Binding, Policy, Properties};
+use rejoin_core::metadata::incident::Incident;
 use rejoin_core::names::{BucketName, Digest, NodeId};
-use rejoin_wire::activation::encode_bucket;
+use rejoin_wire::activation::encode_bucket_at;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -123,7 +124,7 @@ pub async fn rollback(
     let back = back.map_err(|error| status::not_now("NO_WAY_BACK", error))?;
     let (after, nodes_reached) = edit(node, &name, &before, back).await?;
     Ok(proto::RollbackResponse {
-        bucket: Some(encode_bucket(&name, &after)),
+        bucket: Some(encode_bucket_at(&node.snapshot(), &name, &after)),
         nodes_reached,
         nodes_total: node.nodes_total() as u32,
     })
@@ -143,8 +144,40 @@ pub async fn pause(
     after.activation.is_paused = request.is_paused;
     let (after, nodes_reached) = edit(node, &name, &before, after).await?;
     Ok(proto::PauseResponse {
-        bucket: Some(encode_bucket(&name, &after)),
+        bucket: Some(encode_bucket_at(&node.snapshot(), &name, &after)),
         nodes_reached,
+        nodes_total: node.nodes_total() as u32,
+    })
+}
+
+/// Closes all incidents of a plugin.
+pub async fn release(node: &Node, plugin: &str) -> Result<proto::ReleaseResponse, Status> {
+    status::check_editable(node)?;
+    let catalog = node.membership.catalog();
+    let digest = catalog
+        .find_plugin(plugin)
+        .map_err(|error| status::missing("NO_SUCH_PLUGIN", error))?;
+    let mut nodes_reached = Err(status::not_now(
+        "NO_INCIDENT",
+        "this plugin has no incident; see `rejoin bucket list`",
+    ));
+    for (scope, incident) in Vec::from_iter(catalog.incidents(digest)) {
+        let closed = node
+            .membership
+            .set_incident(
+                digest,
+                scope,
+                Incident {
+                    is_open: false,
+                    ..incident.clone()
+                },
+            )
+            .await;
+        nodes_reached = Ok(closed.map_err(status::of_membership)? as u32);
+    }
+    Ok(proto::ReleaseResponse {
+        digest: digest.to_string(),
+        nodes_reached: nodes_reached?,
         nodes_total: node.nodes_total() as u32,
     })
 }
@@ -164,7 +197,7 @@ pub async fn edit(
 /// Resolves a user's reference to a plugin into its digest.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn find(node: &Node, wanted: &str) -> Result<Digest, Status> {
-    let found = node.membership.catalog().find_plugin(wanted);
+    let found = node.membership.catalog().find_newest(wanted);
     found.map_err(|error| status::missing("NO_SUCH_PLUGIN", error))
 }
 

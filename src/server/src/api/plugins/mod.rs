@@ -1,13 +1,16 @@
 //! `rejoin.v1.Plugins`.
 
 pub(crate) mod activation;
+mod download;
 pub(crate) mod guests;
 pub(crate) mod shadow;
 pub(crate) mod unmerge;
 pub(crate) mod uploads;
 
 use super::status;
+use crate::api::access::permission::Permission;
 use crate::node::server::Node;
+use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::plugins_server::Plugins;
 use std::sync::Arc;
@@ -26,8 +29,11 @@ impl Plugins for PluginsService {
         request: Request<Streaming<proto::PushRequest>>,
     ) -> Result<Response<proto::PushResponse>, Status> {
         status::check_editable(&self.node)?;
+        let author = Arc::clone(&Permission::of(&request)?.caller.name);
         let bytes = uploads::receive(&self.node, request.into_inner()).await?;
-        uploads::push(&self.node, bytes).await.map(Response::new)
+        uploads::push(&self.node, bytes, author)
+            .await
+            .map(Response::new)
     }
 
     type UploadStream = uploads::UploadEvents;
@@ -37,8 +43,9 @@ impl Plugins for PluginsService {
         request: Request<Streaming<proto::PushRequest>>,
     ) -> Result<Response<Self::UploadStream>, Status> {
         status::check_editable(&self.node)?;
+        let author = Arc::clone(&Permission::of(&request)?.caller.name);
         let bytes = uploads::receive(&self.node, request.into_inner()).await?;
-        uploads::upload(&self.node, bytes).map(Response::new)
+        uploads::upload(&self.node, bytes, author).map(Response::new)
     }
 
     async fn list(
@@ -50,7 +57,16 @@ impl Plugins for PluginsService {
             let bound = catalog
                 .buckets()
                 .filter(|(_, p)| p.plugins().any(|d| d == digest));
+            let mut references = vec![
+                facts.name.clone(),
+                format!("{}@{}", facts.name, facts.version),
+            ];
+            references.retain(|reference| catalog.find_newest(reference) == Ok(digest));
             proto::PluginStatus {
+                references,
+                is_quarantined: catalog
+                    .incident(digest, IncidentScope::Quarantine)
+                    .is_some(),
                 plugin: Some(encode(digest, facts)),
                 is_ready: self.node.plugins.library().is_loaded(digest),
                 buckets: bound.map(|(name, _)| name.as_str().to_owned()).collect(),
@@ -66,8 +82,10 @@ impl Plugins for PluginsService {
         request: Request<proto::RemovePluginRequest>,
     ) -> Result<Response<proto::RemovePluginResponse>, Status> {
         status::check_editable(&self.node)?;
-        let digest = activation::find(&self.node, &request.into_inner().plugin)?;
         let catalog = self.node.membership.catalog();
+        let digest = catalog
+            .find_plugin(&request.into_inner().plugin)
+            .map_err(|error| status::missing("NO_SUCH_PLUGIN", error))?;
         let removed = self.node.membership.remove_plugin(digest).await;
         let nodes_reached = removed.map_err(status::of_membership)? as u32;
         Ok(Response::new(proto::RemovePluginResponse {
@@ -75,6 +93,26 @@ impl Plugins for PluginsService {
             nodes_reached,
             nodes_total: self.node.nodes_total() as u32,
         }))
+    }
+
+    type DownloadStream = download::Download;
+
+    async fn download(
+        &self,
+        request: Request<proto::DownloadRequest>,
+    ) -> Result<Response<Self::DownloadStream>, Status> {
+        download::download(&self.node, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn release(
+        &self,
+        request: Request<proto::ReleaseRequest>,
+    ) -> Result<Response<proto::ReleaseResponse>, Status> {
+        activation::release(&self.node, &request.into_inner().plugin)
+            .await
+            .map(Response::new)
     }
 
     async fn stats(

@@ -41,9 +41,13 @@ pub type UploadEvents = Pin<Box<dyn Stream<Item = Result<proto::UploadProgress, 
 
 /// Processes a plugin and streams the progress.
 #[allow(clippy::result_large_err)] // Its caller returns it as it is.
-pub fn upload(node: &Arc<Node>, received: Received) -> Result<UploadEvents, Status> {
+pub fn upload(
+    node: &Arc<Node>,
+    received: Received,
+    author: Arc<str>,
+) -> Result<UploadEvents, Status> {
     check_room(node)?;
-    let upload = node.plugins.upload(received);
+    let upload = node.plugins.upload(received, author);
     let told = (Arc::clone(node), upload);
     let told = futures_util::stream::unfold(Some(told), |told| async move {
         let (node, mut upload) = told?;
@@ -62,9 +66,13 @@ pub fn upload(node: &Arc<Node>, received: Received) -> Result<UploadEvents, Stat
 }
 
 /// Processes a plugin and returns only the final result.
-pub async fn push(node: &Arc<Node>, received: Received) -> Result<proto::PushResponse, Status> {
+pub async fn push(
+    node: &Arc<Node>,
+    received: Received,
+    author: Arc<str>,
+) -> Result<proto::PushResponse, Status> {
     check_room(node)?;
-    let Upload { progress, end } = node.plugins.upload(received);
+    let Upload { progress, end } = node.plugins.upload(received, author);
     if let Ok(ended) = tokio::time::timeout(PUSH_PATIENCE, end).await {
         finished(ended)?;
     }

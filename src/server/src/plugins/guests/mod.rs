@@ -6,6 +6,7 @@
 
 pub mod meter;
 pub mod plugin_log;
+pub mod sampler;
 
 use crate::runtime::clock::Clock;
 use meter::{Measured, Meter};
@@ -14,6 +15,7 @@ use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_sandbox::guest::CallReport;
 use rejoin_sandbox::workers::{Lane, Workers, WorkersStatus};
+use sampler::Sampler;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -21,6 +23,7 @@ use std::time::{Duration, Instant};
 pub struct Guests {
     workers: Arc<Workers>,
     clock: Clock,
+    pub(crate) sampler: Sampler,
     /// Held to add one report or to read all; nothing is awaited meanwhile.
     meter: Mutex<Meter>,
     /// Likewise.
@@ -32,8 +35,9 @@ pub struct Guests {
 }
 
 impl Guests {
-    pub fn new(workers: Arc<Workers>, clock: Clock) -> Self {
+    pub fn new(workers: Arc<Workers>, clock: Clock, sampler: Sampler) -> Self {
         Self {
+            sampler,
             workers,
             clock,
             meter: Mutex::default(),
@@ -48,12 +52,14 @@ impl Guests {
         let deadline = Instant::now() + Duration::from_millis(timeout_ms);
         let (lane, role) = (Lane::of(&question), role(&question));
         let key = question.key.clone();
+        let audited = self.sampler.on_question(&question);
         let report = self.workers.ask(question, Some(deadline)).await;
         lock(&self.meter).on_report(&lane, role, &report);
         self.note(&lane, &report);
         if let Answer::Failed(failure) = &report.answer {
             tracing::debug!(%key, %failure, "a plugin gave no answer");
         }
+        self.sampler.on_answer(key, audited, &report.answer);
         report.answer
     }
 

@@ -155,6 +155,15 @@ metrics! {
             alert "never by itself";
     }
     "Plugins" {
+        RESOLVER_INCIDENTS = Gauge "resolver_incidents":
+            "Buckets whose resolver has broken a law on live siblings, or is quarantined";
+            alert "above 0: see `rejoin bucket list`";
+        MERGES_AUDITED = Counter "merges_audited":
+            "Merges of this node that another node has made again for comparison";
+            alert "it stands still while resolvers are called";
+        KEYS_MONITORED = Counter "keys_monitored":
+            "Keys on whose live siblings this node has tried the laws of merging";
+            alert "never by itself";
         GUEST_CALLS = Counter "guest_calls":
             "Questions that the requests and background merges of this node have put to plugins";
             alert "never by itself";

@@ -1,0 +1,125 @@
+//! Makes the retained merges of a backup again, with the backup's own plugins, and compares the results.
+//!
+//! Checksums show that the file is what was written; this shows that it still means the same. Fuel is not compared: it may change
+//! with the release.
+//!
+//! Invariant: every retained merge is counted once, as equal, different or skipped.
+
+use super::block::Block;
+use super::file::FileReader;
+use crate::plugin::offline::OfflineLibrary;
+use anyhow::Context as _;
+use rejoin_core::limits::{GUEST_WALL_MS_MAX, PLUGIN_BYTES_MAX, VALUE_BYTES_MAX};
+use rejoin_core::metadata::catalog::Catalog;
+use rejoin_core::names::Key;
+use rejoin_core::reconcile::answer::Answer;
+use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::verdict::{Verdict, believe};
+use rejoin_core::replica::record::MergeLogEntry;
+use rejoin_core::replica::record::fingerprint;
+use rejoin_sandbox::library::Library;
+use std::io::Read;
+
+/// Differences that are printed.
+const SHOWN_MAX: u64 = 20;
+
+/// What became of the merges of a backup.
+#[derive(Debug, Default, serde::Serialize)]
+pub struct MergeCounts {
+    pub equal: u64,
+    pub different: u64,
+    /// No plugin made them, or their epoch is not in the bucket's history.
+    pub skipped: u64,
+}
+
+/// Reads a backup that is known to be whole.
+pub async fn repeat_all(input: impl Read, catalog: &Catalog) -> anyhow::Result<MergeCounts> {
+    let offline = OfflineLibrary::open(PLUGIN_BYTES_MAX)?;
+    let (mut reader, _) = FileReader::open(input)?;
+    let mut counts = MergeCounts::default();
+    while let Some(block) = reader.block()? {
+        match block {
+            Block::Plugin(digest, bytes) if !catalog.uses_of(digest).is_empty() => {
+                offline
+                    .library
+                    .admit(bytes)
+                    .await
+                    .with_context(|| format!("compiling the plugin {digest}"))?;
+            }
+            Block::Records(records) => {
+                for record in &records {
+                    for merge in &record.replaced {
+                        counts.add(
+                            &record.key,
+                            merge,
+                            repeat(&offline.library, catalog, &record.key, merge)?,
+                        );
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(counts)
+}
+
+impl MergeCounts {
+    pub fn verdict(&self) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            self.different == 0,
+            "the file is whole and can be restored, but {} merges have another result here; `rejoin explain` shows their inputs and the node that made them",
+            self.different
+        );
+        Ok(())
+    }
+
+    fn add(&mut self, key: &Key, merge: &MergeLogEntry, is_equal: Option<bool>) {
+        match is_equal {
+            None => self.skipped += 1,
+            Some(true) => self.equal += 1,
+            Some(false) => {
+                self.different += 1;
+                if self.different <= SHOWN_MAX {
+                    errln!("{key}: the merge {} has another result here", merge.dot);
+                }
+            }
+        }
+    }
+}
+
+/// Whether the merge has its recorded result; `None` if it cannot be made again.
+fn repeat(
+    library: &Library,
+    catalog: &Catalog,
+    key: &Key,
+    merge: &MergeLogEntry,
+) -> anyhow::Result<Option<bool>> {
+    let (Some(made), Some(bucket)) = (&merge.provenance, catalog.bucket(&key.bucket().of(0)))
+    else {
+        return Ok(None);
+    };
+    let siblings = merge.shown();
+    let binding = bucket.resolver_in(made.epoch).filter(|binding| {
+        Some(binding.digest) == merge.merged_by && library.is_loaded(binding.digest)
+    });
+    let Some(mut binding) = binding.filter(|_| siblings.len() > 1).cloned() else {
+        return Ok(None);
+    };
+    binding.limits.wall_ms = GUEST_WALL_MS_MAX;
+    let question = Question {
+        key: key.clone(),
+        binding,
+        ask: Ask::Resolve(siblings.clone()),
+    };
+    match library.answer(&question).answer {
+        Answer::Failed(failure) if !failure.is_deterministic() => {
+            Err(failure).with_context(|| format!("merging {key} again"))
+        }
+        answer => Ok(Some(
+            match believe(answer, &question.binding, &siblings, VALUE_BYTES_MAX) {
+                Verdict::One { version, .. } => fingerprint(&version) == made.result,
+                Verdict::Siblings { .. } => false,
+            },
+        )),
+    }
+}
