@@ -24,6 +24,8 @@ const COMMON_WORDS: &str =
 pub struct Dictionary {
     reached_numbers: Vec<i64>,
     reached_words: WordList,
+    /// Those of them that are string literals and no messages: few, and the most telling.
+    literals: WordList,
     sample_words: WordList,
     data_words: WordList,
     common_words: WordList,
@@ -89,6 +91,9 @@ impl Dictionary {
             .chain(code.constants[..index].last());
         for word in strings_at(code, value, lengths.map(|constant| constant.value)) {
             self.reached_words.insert(&word);
+            if word.len() > 2 && !word.contains(&b' ') {
+                self.literals.insert(&word);
+            }
         }
     }
 
@@ -118,11 +123,12 @@ impl Dictionary {
 
     /// Three words that stand near each other in the plugin, as the cases of an enum or a name and its value do.
     pub fn words(&self, dice: &mut Dice) -> [Vec<u8>; 3] {
-        let list = match dice.below(10) {
+        let list = match dice.below(15) {
             0..5 => &self.reached_words,
             5..7 => &self.data_words,
             7..9 => &self.sample_words,
-            _ => &self.common_words,
+            9 => &self.common_words,
+            _ => &self.literals,
         };
         let mut lists = [list, &self.data_words].into_iter();
         let words = &lists

@@ -111,6 +111,10 @@ impl<'a> CaseEditor<'a> {
             let sibling = editor.donated();
             editor.push(sibling);
         }
+        // In samples, the latest sibling is often the greatest too.
+        if editor.dice.one_in(4) {
+            editor.dice.shuffle(&mut editor.values);
+        }
         editor
     }
 
@@ -235,7 +239,12 @@ impl<'a> CaseEditor<'a> {
             .pick(&["", "", "", ":", "/", ".", "-", "_"])
             .as_bytes();
         let cut = self.dice.below(key.len() + 1);
-        let key = match self.dice.below(14) {
+        let key = match self.dice.below(16) {
+            14 | 15 => {
+                let mark =
+                    self.constant(33..48, &[b'#', b'@', b'?', b'|', b'~'].map(i64::from)) as u8;
+                [&key[..], &[mark], self.dice.pick(&[&word[..], b"3"])].concat()
+            }
             11..14 => {
                 // One segment becomes a word of the plugin, or a token that the values have too.
                 let value = self.dice.pick(&self.values);
@@ -324,6 +333,22 @@ impl<'a> CaseEditor<'a> {
             .pick(&[64, 256, 256, 1_024, 1_024, 4_096, 8_192, 65_536]);
         let limit = self.constant(most / 8..most + 2, &[most]) as usize;
         let lengths = [limit / 2 + 1, limit - 1, limit, limit + 1, limit + 2];
+        let index = self.any();
+        let value = &mut self.values[index];
+        if is_binary(value)
+            && let Some(fields) = protobuf_fields(value)
+            && let Some(field) = self.dice.choose(&fields)
+            && value[field.start] & 0x87 == 2
+            && self.dice.one_in(2)
+        {
+            // A string of protobuf grows together with its length.
+            let length = self.dice.pick(&lengths);
+            return replace(
+                value,
+                field.start + 1..field.end,
+                &[varint(length as u64), letters(length, self.dice)].concat(),
+            );
+        }
         if self.dice.one_in(3) {
             return self.vary(u8::is_ascii_alphabetic, |token, dice| {
                 let mut long = token.to_vec();
@@ -503,7 +528,13 @@ impl<'a> CaseEditor<'a> {
         if self.dice.one_in(2) {
             self.dice.shuffle(&mut self.values);
         }
-        let mut names: Vec<String> = self.case.siblings[0].metadata.keys().cloned().collect();
+        let mut names: Vec<String> = self
+            .case
+            .siblings
+            .iter()
+            .flat_map(|sibling| sibling.metadata.keys())
+            .cloned()
+            .collect();
         names.push(name);
         let (name, kind) = (self.dice.pick(&names), self.dice.pick(&[0, 1, 1, 1, 2, 3]));
         for index in self.some() {
@@ -617,7 +648,7 @@ impl<'a> CaseEditor<'a> {
     }
 
     fn tie(&mut self) {
-        let kind = self.dice.below(8);
+        let kind = self.dice.below(9);
         let scale = self.dice.pick(&[1, 1, 2, 7, 40]);
         let zeros = "0".repeat(self.dice.small(10));
         let number = |token: &[u8], dice: &mut Dice| match kind {
@@ -631,6 +662,14 @@ impl<'a> CaseEditor<'a> {
             .into_bytes(),
             3 => dice.below(4).to_string().into_bytes(),
             4 => token.to_vec(),
+            8 => {
+                // Around zero, with as many decimals as before.
+                let fraction = token
+                    .iter()
+                    .position(|byte| *byte == b'.')
+                    .map_or(&[][..], |at| &token[at..]);
+                [dice.pick(&["-1", "-0", "0"]).as_bytes(), fraction].concat()
+            }
             _ => {
                 let near = integer(token)
                     .unwrap_or(1)
@@ -673,6 +712,18 @@ impl<'a> CaseEditor<'a> {
             5 | 6 => {
                 let first = tokens(&item).into_iter().next().unwrap_or_default();
                 replace(&mut item, first, &word);
+                if !name.is_empty() && self.dice.one_in(2) {
+                    // An optional field that no sample has is often a flag or a state.
+                    let state = [b"\"", &self.word()[..], b"\""].concat();
+                    item.truncate(name_length(&item));
+                    item.extend(self.dice.pick(&[
+                        &b"true"[..],
+                        b"true",
+                        b"1",
+                        &state,
+                        &state[1..state.len() - 1],
+                    ]));
+                }
                 items.push(item);
             }
             7 if !items.is_empty() => {

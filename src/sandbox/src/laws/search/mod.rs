@@ -66,6 +66,8 @@ struct CorpusEntry {
     case: Case,
     result: Option<Version>,
     operands: Vec<Operands>,
+    /// `None` for a seed.
+    generator: Option<Generator>,
     fuel: u64,
 }
 
@@ -196,7 +198,7 @@ impl<'a> Search<'a> {
                     true => FUEL_DEFAULT,
                     false => SEARCH_CALL_FUEL.max(FUEL_TIMES_MOST * seed_fuel),
                 };
-                match self.examine(case)? {
+                match self.examine(case, *generator)? {
                     Some(suspect) if !suspect.is_failure || !self.examiner.has_met_a_limit() => {
                         self.suspects.push(suspect);
                         break;
@@ -221,7 +223,10 @@ impl<'a> Search<'a> {
 
     /// Edits a case with a generator, and with up to three others: many mistakes need several conditions at once.
     fn generate(&mut self, generator: Generator) -> Option<Case> {
-        let (parent, donor) = (self.choose_entry(), self.choose_entry());
+        let parent = self
+            .own_entry(generator)
+            .unwrap_or_else(|| self.choose_entry());
+        let donor = self.choose_entry();
         let mut edits = vec![generator];
         for _ in 0..self.dice.pick(&[0, 0, 0, 0, 1, 1, 1, 2, 3]) {
             let other = self.dice.pick(&self.options.generators);
@@ -255,6 +260,23 @@ impl<'a> Search<'a> {
         Some(case)
     }
 
+    /// Now and then, a small case with which this generator has reached new code: the next condition is often of the same kind.
+    fn own_entry(&mut self, generator: Generator) -> Option<usize> {
+        if !self.dice.one_in(4) {
+            return None;
+        }
+        let is_own = |entry: &CorpusEntry| {
+            entry.generator == Some(generator)
+                && entry.result.is_some()
+                && bytes_of(&entry.case) <= 512
+        };
+        let own: Vec<usize> = (0..self.corpus.len())
+            .rev()
+            .filter(|index| is_own(&self.corpus[*index]))
+            .collect();
+        own.get(self.dice.small(own.len())).copied()
+    }
+
     /// A seed, or a case of the corpus. Expensive cases and those that did not merge are drawn less often.
     fn choose_entry(&mut self) -> usize {
         let seed = self.dice.below(self.seed_count);
@@ -278,8 +300,13 @@ impl<'a> Search<'a> {
         seed
     }
 
-    fn examine(&mut self, case: Case) -> Result<Option<SuspectCase>, CheckAbort> {
-        let (entry, novelty) = self.observe(case)?;
+    fn examine(
+        &mut self,
+        case: Case,
+        generator: Generator,
+    ) -> Result<Option<SuspectCase>, CheckAbort> {
+        let (mut entry, novelty) = self.observe(case)?;
+        entry.generator = Some(generator);
         if novelty == 0 && entry.result.is_none() && entry.fuel > 0 && !self.dice.one_in(8) {
             return Ok(None); // The resolver kept the siblings, for a reason that it has had before.
         }
@@ -361,6 +388,7 @@ impl<'a> Search<'a> {
             case,
             result,
             operands: Vec::new(),
+            generator: None,
             fuel: fuel.unwrap_or(0),
         };
         if fuel.is_none() {
