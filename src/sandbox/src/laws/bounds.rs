@@ -24,7 +24,7 @@ pub const CALL_WALL_MS: u64 = 5_000;
 /// What a call costs the host, in units of fuel: about the time of making an instance.
 pub const CALL_OVERHEAD_FUEL: u64 = 60_000;
 /// Fuel of one search, all overhead included: two or three seconds of CPU time.
-pub const SEARCH_FUEL: u64 = 5_000_000_000;
+pub const SEARCH_FUEL: u64 = 4_000_000_000;
 /// A plugin of this size brings an interpreter or a runtime, which burns more fuel for each case.
 pub const INTERPRETER_BYTES: usize = 1024 * 1024;
 /// Fuel of one search of such a plugin.

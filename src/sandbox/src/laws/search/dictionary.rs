@@ -80,8 +80,7 @@ impl Dictionary {
                 .map_while(|constant| as_text(constant.value))
                 .collect();
             for count in [1, 2, pieces.len()] {
-                self.reached_words
-                    .insert(&pieces[..count.min(pieces.len())].concat());
+                self.on_reached_word(&pieces[..count.min(pieces.len())].concat());
             }
         }
         let lengths = following
@@ -90,10 +89,14 @@ impl Dictionary {
             .take(1)
             .chain(code.constants[..index].last());
         for word in strings_at(code, value, lengths.map(|constant| constant.value)) {
-            self.reached_words.insert(&word);
-            if word.len() > 2 && !word.contains(&b' ') {
-                self.literals.insert(&word);
-            }
+            self.on_reached_word(&word);
+        }
+    }
+
+    fn on_reached_word(&mut self, word: &[u8]) {
+        self.reached_words.insert(word);
+        if word.len() > 2 && !word.contains(&b' ') {
+            self.literals.insert(word);
         }
     }
 

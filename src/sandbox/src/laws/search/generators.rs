@@ -22,6 +22,16 @@ const CASE_BYTES_MAX: usize = 200 * 1024;
 /// Write times stay below this, which is beyond the year 10,000.
 const TIME_MS_MAX: i64 = 1 << 48;
 
+/// Shapes of keys that code recognizes without naming a word.
+const COMMON_KEYS: [&str; 6] = [
+    "123e4567-e89b-12d3-a456-426614174000",
+    "anna@example.org",
+    "/a/b/c/d/e.txt",
+    "10.0.0.1",
+    "2026-01-31",
+    "1234567890",
+];
+
 /// A family of edits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Generator {
@@ -123,15 +133,17 @@ impl<'a> CaseEditor<'a> {
             _ if self.is_too_large() => {}
             Generator::Key => self.key(),
             Generator::Count => self.count(),
+            Generator::Size if self.values[0].ends_with(b"}") && self.dice.one_in(4) => self.nest(),
             Generator::Size if self.dice.one_in(2) => self.grow_lists(),
             Generator::Size => self.grow_bytes(),
-            Generator::Magnitude if self.dice.one_in(5) => self.circle(),
+            Generator::Magnitude if self.dice.one_in(4) => self.circle(),
             Generator::Magnitude if self.dice.one_in(4) => self.redraw_numbers(),
             Generator::Magnitude => (0..=self.dice.small(4)).for_each(|_| self.magnitude()),
             Generator::Attributes => self.attributes(),
             Generator::Time => self.times(),
             Generator::Text => self.text(),
             Generator::Blank => self.blank(),
+            Generator::Tie if self.dice.one_in(8) => self.carry(),
             Generator::Tie => self.tie(),
             Generator::Crossing => (0..=self.dice.below(3)).for_each(|_| self.cross()),
             Generator::Feedback => self.feedback(),
@@ -239,25 +251,7 @@ impl<'a> CaseEditor<'a> {
             .pick(&["", "", "", ":", "/", ".", "-", "_"])
             .as_bytes();
         let cut = self.dice.below(key.len() + 1);
-        let key = match self.dice.below(16) {
-            14 | 15 => {
-                let mark =
-                    self.constant(33..48, &[b'#', b'@', b'?', b'|', b'~'].map(i64::from)) as u8;
-                [&key[..], &[mark], self.dice.pick(&[&word[..], b"3"])].concat()
-            }
-            11..14 => {
-                // One segment becomes a word of the plugin, or a token that the values have too.
-                let value = self.dice.pick(&self.values);
-                let shared = choose_token(&value, &tokens(&value), self.dice)
-                    .filter(|_| self.dice.one_in(4));
-                let segment = self.dice.choose(&tokens(&key)).cloned().unwrap_or_default();
-                [
-                    &key[..segment.start],
-                    shared.map_or(&word[..], |token| &value[token]),
-                    &key[segment.end..],
-                ]
-                .concat()
-            }
+        let key = match self.dice.below(17) {
             0 => word,
             1 => [&word, mark, &key].concat(),
             2..6 => [&word, mark, &key, mark, &self.word()].concat(),
@@ -270,6 +264,25 @@ impl<'a> CaseEditor<'a> {
                 .take(self.constant(1..1_024, &[32, 64, 255]) as usize + self.dice.below(3))
                 .collect(),
             9 => spelling::token(&key, self.dice),
+            10..13 => {
+                // One segment becomes a word of the plugin, or a token that the values have too.
+                let value = self.dice.pick(&self.values);
+                let shared = choose_token(&value, &tokens(&value), self.dice)
+                    .filter(|_| self.dice.one_in(4));
+                let segment = self.dice.choose(&tokens(&key)).cloned().unwrap_or_default();
+                [
+                    &key[..segment.start],
+                    shared.map_or(&word[..], |token| &value[token]),
+                    &key[segment.end..],
+                ]
+                .concat()
+            }
+            13 | 14 => {
+                let mark =
+                    self.constant(33..48, &[b'#', b'@', b'?', b'|', b'~'].map(i64::from)) as u8;
+                [&key[..], &[mark], self.dice.pick(&[&word[..], b"3"])].concat()
+            }
+            15 => self.dice.pick(&COMMON_KEYS).into(),
             _ => renamed(&key, self.dice.below(8), self.dice),
         };
         self.case.key = key.into();
@@ -311,18 +324,37 @@ impl<'a> CaseEditor<'a> {
         let most = self.dice.pick(&[20, 70, 130, 300, 1_030]);
         let limit = self.constant(most / 6..most, &[most / 2, most]) as usize;
         let (list, rank) = (self.dice.small(6), self.dice.small(6));
-        for index in self.some().into_iter().take(3) {
-            let count = self.dice.pick(&[
+        // Rows and vectors merge only if all have one length.
+        let is_table = self.dice.one_in(5);
+        for index in if is_table { vec![0, 1, 2] } else { self.some() }
+            .into_iter()
+            .take(3)
+        {
+            let counts = [
                 limit / 8,
                 limit * 2 / 5 + 1,
-                limit / 2 + 1,
+                limit * 3 / 5 + 1,
                 limit - 1,
                 limit,
                 limit + 1,
-            ]);
+            ];
+            let count = if is_table {
+                limit + 2
+            } else {
+                self.dice.pick(&counts)
+            };
             grow(&mut self.values[index], list, self.dice, |items, dice| {
                 (items.len() < count).then(|| renamed(&dice.pick(items), rank, dice))
             });
+        }
+    }
+
+    /// Puts JSON objects deep inside others.
+    fn nest(&mut self) {
+        let depth = self.constant(2..130, &[4, 8, 16, 32, 64]) as usize + 1;
+        for index in self.some() {
+            let value = &mut self.values[index];
+            *value = [br#"{"a":"#.repeat(depth), value.clone(), b"}".repeat(depth)].concat();
         }
     }
 
@@ -387,7 +419,7 @@ impl<'a> CaseEditor<'a> {
                 self.constant(least..i64::MAX, &[12, 60, 100, 1_000]).into()
             }
         };
-        match self.dice.below(7) {
+        match self.dice.below(8) {
             // One number at each of several thresholds.
             6 => (0..3)
                 .map(|_| {
@@ -401,6 +433,8 @@ impl<'a> CaseEditor<'a> {
             0 | 1 => vec![limit - 2, limit - 1, limit, limit + 1, limit + 2],
             2 => vec![0, limit * 2 / 3, limit * 4 / 3],
             3 => vec![1, limit / 2, limit - 1, limit + 1, limit * 2],
+            // Neighbours are within a relative tolerance of 1 / limit, and the outer two are not.
+            7 => vec![3 * limit, 3 * limit + 2, 3 * limit + 4],
             _ => vec![1 - limit, -limit * 2 / 3, -1, 0, limit * 2 / 3, limit - 1],
         }
     }
@@ -417,17 +451,14 @@ impl<'a> CaseEditor<'a> {
 
     /// The start, the middle and the end of a range that may wrap around: a calendar's, or that of a counter with about these digits.
     fn circle(&mut self) {
-        let cycle = self
-            .dice
-            .pick(&[0, 0, 0, 0, 0, 6, 12, 12, 23, 31, 52, 59, 255, 359, 65_535]);
+        let cycle = self.dice.one_in(2).then(|| {
+            self.dice
+                .pick(&[6, 12, 12, 23, 31, 52, 59, 255, 359, 65_535])
+        });
         let (more_digits, mut step) = (self.dice.small(4), self.dice.below(3));
         self.vary(u8::is_ascii_digit, |token, dice| {
             let digits = token.len().min(15);
-            let last = if cycle > 0 {
-                cycle
-            } else {
-                10_u64.pow((digits + more_digits) as u32) - 1
-            };
+            let last = cycle.unwrap_or(10_u64.pow((digits + more_digits) as u32) - 1);
             let width = if token[0] == b'0' || digits == 2 {
                 digits
             } else {
@@ -444,15 +475,52 @@ impl<'a> CaseEditor<'a> {
 
     /// Two numbers that are equal if one of them has a larger unit.
     fn convert_units(&mut self) {
-        let mut numbers = [
-            1,
+        let factor = self
+            .dice
+            .pick(&["7", "24", "60", "60", "100", "1000", "1000", "1024"]);
+        let unit = |value: &[u8]| label(value, value.len()).to_vec();
+        let smaller = unit(&self.dice.pick(&self.values));
+        for value in &mut self.values {
+            if let Some(number) = tokens(value)
+                .into_iter()
+                .rfind(|token| value[token.start].is_ascii_digit())
+            {
+                let number_text = if unit(value) == smaller { factor } else { "1" };
+                replace(value, number, number_text.as_bytes());
+            }
+        }
+    }
+
+    /// Two values on either side of a carry between adjacent numbers, as in a date, a time or a version.
+    fn carry(&mut self) {
+        let base = self.dice.pick(&self.values);
+        let mut numbers = tokens(&base);
+        numbers.retain(|token| base[token.start].is_ascii_digit());
+        let Some([high, low]) =
+            numbers[self.dice.below(numbers.len().saturating_sub(1))..].first_chunk()
+        else {
+            return;
+        };
+        let (radix, rest) = (
             self.dice
-                .pick(&[7, 12, 24, 60, 60, 100, 1_000, 1_000, 1_024, 3_600]),
-        ];
-        self.vary(u8::is_ascii_digit, |_, _| {
-            numbers.reverse();
-            numbers[0].to_string().into_bytes()
-        });
+                .pick(&[10, 12, 24, 30, 60, 100, 256, 1_000, 65_536]),
+            self.dice.below(2) as i64,
+        );
+        let before = integer(&base[high.clone()]).unwrap_or(0);
+        for (value, (upper, lower)) in self.values.iter_mut().zip([
+            (before, radix + rest),
+            (before.saturating_add(1), rest),
+            (before, rest),
+        ]) {
+            value.clone_from(&base);
+            for (token, number) in [(low, lower), (high, upper)] {
+                replace(
+                    value,
+                    token.clone(),
+                    format!("{number:0width$}", width = token.len().min(20)).as_bytes(),
+                );
+            }
+        }
     }
 
     /// Replaces the first numbers of all siblings with random ones of one magnitude, for sums, products and roundings.
@@ -611,8 +679,19 @@ impl<'a> CaseEditor<'a> {
                 |token, dice| {
                     [
                         token,
-                        dice.pick(&[",", "=", ":", "\\\"", "\\\\", "\\n", " a", ""])
-                            .as_bytes(),
+                        dice.pick(&[
+                            ",",
+                            "=",
+                            ":",
+                            "\\\"",
+                            "\\\\",
+                            "\\n",
+                            "%2525",
+                            "&amp;amp;",
+                            " a",
+                            "",
+                        ])
+                        .as_bytes(),
                     ]
                     .concat()
                 },
@@ -648,11 +727,16 @@ impl<'a> CaseEditor<'a> {
     }
 
     fn tie(&mut self) {
-        let kind = self.dice.below(9);
+        let has_decimals = self.values[0].contains(&b'.');
+        let kind = if has_decimals && self.dice.one_in(3) {
+            0
+        } else {
+            self.dice.below(9)
+        };
         let scale = self.dice.pick(&[1, 1, 2, 7, 40]);
         let zeros = "0".repeat(self.dice.small(10));
         let number = |token: &[u8], dice: &mut Dice| match kind {
-            0 => format!("{}.{:02}", dice.small(100), dice.below(100)).into_bytes(),
+            0 => format!("{}.{:02}", dice.small(12), dice.below(100)).into_bytes(),
             1 => format!("{}.{zeros}{}", dice.small(3), 1 + dice.below(9)).into_bytes(),
             2 => format!(
                 "{}.{:03}",

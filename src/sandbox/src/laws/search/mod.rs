@@ -1,7 +1,7 @@
 //! Searches for a case that breaks a law, as a coverage-guided fuzzer does.
 //!
 //! Starts from the author's samples. A case that takes a new branch in the instrumented copy joins the corpus, and later cases are
-//! edits of it. The laws themselves are tried on the plain plugin. Each generator has a fixed share of the budget, so that large cases
+//! edits of it. The laws themselves are tried on the plain plugin. Each generator has its own share of the budget, so that large cases
 //! do not crowd out small ones.
 //!
 //! Invariant: the cases depend only on the plugin and its params, and a smaller budget tries a prefix of them.
@@ -68,6 +68,8 @@ struct CorpusEntry {
     operands: Vec<Operands>,
     /// `None` for a seed.
     generator: Option<Generator>,
+    /// It ran a block that no merge had run before.
+    is_first_in_a_block: bool,
     fuel: u64,
 }
 
@@ -216,6 +218,13 @@ impl<'a> Search<'a> {
                 Generator::Key | Generator::Tie | Generator::Spelling | Generator::Crossing => 2,
                 _ => 1,
             };
+            // A generator that opens code which the samples do not reach earns more.
+            let finds = self.corpus.iter().filter(|entry| {
+                entry.generator == Some(*generator)
+                    && entry.is_first_in_a_block
+                    && entry.result.is_some()
+            });
+            let shares = shares + finds.take(3).count() as u64;
             *spent += (before - self.examiner.left().1).div_ceil(shares);
         }
         Ok(())
@@ -389,6 +398,7 @@ impl<'a> Search<'a> {
             result,
             operands: Vec::new(),
             generator: None,
+            is_first_in_a_block: false,
             fuel: fuel.unwrap_or(0),
         };
         if fuel.is_none() {
@@ -435,6 +445,7 @@ impl<'a> Search<'a> {
                 (count @ 1..=3, _) => 1 << count,
                 _ => 1,
             };
+            entry.is_first_in_a_block |= *seen & 0x7f == 0;
             novelty += usize::from(*seen & bit == 0);
             *seen |= bit;
         }
@@ -480,6 +491,7 @@ impl<'a> Search<'a> {
         if self.corpus.len() < CORPUS_CASES_MAX && self.corpus_bytes + bytes <= CORPUS_BYTES_MAX {
             if entry.result.is_some()
                 && bytes <= 1_024
+                && (entry.is_first_in_a_block || !self.plugin.has_copy())
                 && self
                     .corpus
                     .iter()

@@ -40,7 +40,8 @@ pub fn token(token: &[u8], dice: &mut Dice) -> Vec<u8> {
 
 /// Changes the punctuation, the padding or the case of a whole value.
 pub fn document(value: &mut Vec<u8>, dice: &mut Dice) {
-    const EQUIVALENTS: [(&str, &str); 16] = [
+    const EQUIVALENTS: [(&str, &str); 17] = [
+        ("Z", "-11:00"),
         ("Z", "+00:00"),
         ("Z", ".000Z"),
         ("+00:00", "Z"),
