@@ -422,6 +422,7 @@ async fn reflection_lists_what_is_served_and_describes_it() {
         "rejoin.v1.Backups",
         "rejoin.v1.Buckets",
         "rejoin.v1.Cluster",
+        "rejoin.v1.Inbox",
         "rejoin.v1.Kv",
         "rejoin.v1.Plugins",
     ];

@@ -243,12 +243,11 @@ async fn create_buckets(faults: &mut Faults) {
 /// The same set, which says that it is the version after.
 fn next_version() -> bytes::Bytes {
     let mut bytes = plugin_bytes("grow-only-set.wasm").to_vec();
-    let (found, said) = (b"1.0.0[\"bread\"", b"1.0.1");
+    // The contract has the same version, behind an `@`.
     let at = bytes
-        .windows(found.len())
-        .position(|window| window == found);
-    let at = at.expect("its version stands before its first sample");
-    bytes[at..at + said.len()].copy_from_slice(said);
+        .windows(6)
+        .position(|window| window[0] != b'@' && window.ends_with(b"1.0.0"));
+    bytes[at.expect("its version is in its data") + 5] = b'1';
     bytes.into()
 }
 
