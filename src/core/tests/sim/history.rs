@@ -69,6 +69,12 @@ pub struct Violation {
     pub what: String,
 }
 
+impl std::fmt::Display for Violation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:?}: {}", self.check, self.what)
+    }
+}
+
 /// What a client was told of a put.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fate {

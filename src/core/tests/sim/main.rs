@@ -1,7 +1,7 @@
 //! A whole cluster in one thread, from one seed: `core::machine` under every fault we can think of.
 //!
 //! `REJOIN_SEED=<n>` replays one run (`REJOIN_LINES=<count>` shows more of it), `REJOIN_SEEDS=<count>` sets how many
-//! fresh ones are tried, `REJOIN_SEED_BASE=<n>` which they are; those of this moment, if it is not given.
+//! each survey tries, `REJOIN_SEED_BASE=<n>` which the fresh ones are; those of this moment, if it is not given.
 //! Knows nothing of tokio, sled, gRPC or Wasm: those are the shell's, and this is what it has to be
 //! faithful to.
 //!
@@ -44,6 +44,8 @@ use trace::Trace;
 const SEEDS_DEFAULT: u64 = 1_000;
 /// Runs in which a mutant has to be caught.
 const MUTANT_SEEDS: u64 = 60;
+/// Failed seeds after which a survey ends.
+const FAILURES_MAX: usize = 8;
 /// Later violations mostly follow from the first.
 const VIOLATIONS_SHOWN: usize = 4;
 /// Seeds that once found a bug: one a line, and what it was.
@@ -52,6 +54,11 @@ const REGRESSIONS: &str = include_str!("regressions.txt");
 fn number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     Some(text.parse().expect("a number"))
+}
+
+/// The seeds of a test that expects no violation: the first `count`, or the first `REJOIN_SEEDS`.
+fn survey(count: u64) -> std::ops::Range<u64> {
+    0..number("REJOIN_SEEDS").unwrap_or(count)
 }
 
 /// Returns the hash of the trace. Panics with the command that replays the run, and with the end of its trace.
@@ -63,7 +70,7 @@ fn check(seed: u64) -> u64 {
     }
     let replay = run::run(seed, Mutant::None, Trace::kept());
     let first = report.violations.iter().take(VIOLATIONS_SHOWN);
-    let violations: Vec<String> = first.map(shown).collect();
+    let violations: Vec<String> = first.map(Violation::to_string).collect();
     panic!(
         "seed {seed} broke a law\n{}\nreplay: REJOIN_SEED={seed} cargo test --test sim fresh_seeds\n{}",
         violations.join("\n"),
@@ -71,20 +78,16 @@ fn check(seed: u64) -> u64 {
     );
 }
 
-fn shown(violation: &Violation) -> String {
-    format!("{:?}: {}", violation.check, violation.what)
-}
-
-/// Runs seeds on all cores; the first failure is the one reported.
+/// Runs seeds on all cores. A failure ends no survey, unless there are many.
 fn check_all(base: u64, count: u64) {
     let next = AtomicU64::new(0);
     let traces = AtomicU64::new(0);
-    let failure = Mutex::new(None);
+    let failed = Mutex::new(BTreeSet::new());
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
-                while failure.lock().expect("no panics inside").is_none() {
+                while failed.lock().expect("no panics inside").len() < FAILURES_MAX {
                     let place = next.fetch_add(1, Ordering::Relaxed);
                     if place >= count {
                         return;
@@ -92,15 +95,14 @@ fn check_all(base: u64, count: u64) {
                     let seed = base.wrapping_add(place);
                     match std::panic::catch_unwind(|| check(seed)) {
                         Ok(hash) => drop(traces.fetch_xor(hash, Ordering::Relaxed)),
-                        Err(panic) => *failure.lock().expect("no panics inside") = Some(panic),
+                        Err(_) => drop(failed.lock().expect("no panics inside").insert(seed)),
                     }
                 }
             });
         }
     });
-    if let Some(panic) = failure.into_inner().expect("no panics inside") {
-        std::panic::resume_unwind(panic);
-    }
+    let failed = failed.into_inner().expect("no panics inside");
+    assert!(failed.is_empty(), "these seeds broke a law: {failed:?}");
     // A refactoring leaves this hash as it was.
     println!("hash of all traces: {:016x}", traces.into_inner());
 }
@@ -200,20 +202,18 @@ fn unread(seed: u64, anti_entropy_interval_ms: u64) -> run::Report {
 
 #[test]
 fn after_the_heal_anti_entropy_alone_makes_replicas_equal_and_then_writes_nothing() {
-    for seed in 0..MUTANT_SEEDS {
+    for seed in survey(MUTANT_SEEDS) {
         let report = unread(seed, 5_000);
-        let shown: Vec<String> = report.violations.iter().map(shown).collect();
-        assert!(shown.is_empty(), "seed {seed}: {}", shown.join("\n"));
+        report.assert_lawful(seed);
     }
 }
 
 #[test]
 fn merges_of_several_owners_breed_no_merges_and_leave_no_conflict() {
     let mut merges = 0;
-    for seed in 0..MUTANT_SEEDS {
+    for seed in survey(MUTANT_SEEDS) {
         let report = run::run_unread(converging::lawful(seed), Trace::hashed());
-        let shown: Vec<String> = report.violations.iter().map(shown).collect();
-        assert!(shown.is_empty(), "seed {seed}: {}", shown.join("\n"));
+        report.assert_lawful(seed);
         merges += report.background_merges;
     }
     assert!(merges > MUTANT_SEEDS, "{merges} merges prove little");
@@ -221,12 +221,11 @@ fn merges_of_several_owners_breed_no_merges_and_leave_no_conflict() {
 
 #[test]
 fn what_merges_replaced_is_kept_alike_by_all_replicas_though_clocks_are_a_day_ahead() {
-    for seed in 0..MUTANT_SEEDS {
+    for seed in survey(MUTANT_SEEDS) {
         let mut plan = converging::lawful(seed);
         clocks::put_ahead(&mut plan);
         let report = run::run_unread(plan, Trace::hashed());
-        let shown: Vec<String> = report.violations.iter().map(shown).collect();
-        assert!(shown.is_empty(), "seed {seed}: {}", shown.join("\n"));
+        report.assert_lawful(seed);
     }
 }
 
@@ -242,10 +241,9 @@ fn merges_that_are_not_compared_are_caught() {
 
 #[test]
 fn no_value_is_gone_before_its_time_though_clocks_are_a_day_ahead() {
-    for seed in 0..MUTANT_SEEDS {
+    for seed in survey(MUTANT_SEEDS) {
         let report = run::run_plan(clocks::lasting(seed), Mutant::None, Trace::hashed());
-        let shown: Vec<String> = report.violations.iter().map(shown).collect();
-        assert!(shown.is_empty(), "seed {seed}: {}", shown.join("\n"));
+        report.assert_lawful(seed);
     }
 }
 
@@ -273,7 +271,7 @@ fn replicas_that_nobody_reads_or_compares_are_caught() {
 
 #[test]
 fn no_law_breaks_while_versions_of_plugins_come_and_go() {
-    for seed in 0..MUTANT_SEEDS {
+    for seed in survey(MUTANT_SEEDS) {
         let mut plan = Plan::of(seed);
         plan.manners = Manners::Any;
         plan.rebinds = true;
@@ -282,8 +280,7 @@ fn no_law_breaks_while_versions_of_plugins_come_and_go() {
             properties.merge_on_put = true;
         }
         let report = run::run_plan(plan, Mutant::None, Trace::hashed());
-        let shown: Vec<String> = report.violations.iter().map(shown).collect();
-        assert!(shown.is_empty(), "seed {seed}: {}", shown.join("\n"));
+        report.assert_lawful(seed);
     }
 }
 
@@ -330,12 +327,11 @@ fn with_one_durable_copy(plan: &mut Plan) {
 
 #[test]
 fn one_durable_copy_of_n_survives_every_loss_of_memory() {
-    for seed in 0..MUTANT_SEEDS {
+    for seed in survey(MUTANT_SEEDS) {
         let mut plan = Plan::of(seed);
         with_one_durable_copy(&mut plan);
         let report = run::run_plan(plan, Mutant::None, Trace::hashed());
-        let shown: Vec<String> = report.violations.iter().map(shown).collect();
-        assert!(shown.is_empty(), "seed {seed}: {}", shown.join("\n"));
+        report.assert_lawful(seed);
     }
 }
 
@@ -422,13 +418,12 @@ fn with_deaf_nodes_and_peace(plan: &mut Plan) {
 
 #[test]
 fn no_law_breaks_when_a_node_that_has_not_heard_of_the_others_is_asked_for_a_change() {
-    for seed in 0..MUTANT_SEEDS {
+    for seed in survey(MUTANT_SEEDS) {
         for adapt in [with_deaf_nodes, with_deaf_nodes_and_peace] {
             let mut plan = Plan::of(seed);
             adapt(&mut plan);
             let report = run::run_plan(plan, Mutant::None, Trace::hashed());
-            let shown: Vec<String> = report.violations.iter().map(shown).collect();
-            assert!(shown.is_empty(), "seed {seed}: {}", shown.join("\n"));
+            report.assert_lawful(seed);
         }
     }
 }
@@ -452,13 +447,12 @@ fn with_other_quorums_and_peace(plan: &mut Plan) {
 
 #[test]
 fn no_law_breaks_while_buckets_get_other_numbers_of_replicas() {
-    for seed in 0..MUTANT_SEEDS {
+    for seed in survey(MUTANT_SEEDS) {
         for adapt in [with_other_quorums, with_other_quorums_and_peace] {
             let mut plan = Plan::of(seed);
             adapt(&mut plan);
             let report = run::run_plan(plan, Mutant::None, Trace::hashed());
-            let shown: Vec<String> = report.violations.iter().map(shown).collect();
-            assert!(shown.is_empty(), "seed {seed}: {}", shown.join("\n"));
+            report.assert_lawful(seed);
         }
     }
 }

@@ -181,10 +181,9 @@ fn run(plan: Plan, mutant: Mutant) -> (Report, [u64; 2]) {
 #[test]
 fn deleted_keys_go_from_every_disk_and_no_law_breaks() {
     let (mut at_work, mut in_all) = (0, 0);
-    for seed in 0..super::number("REJOIN_SEEDS").unwrap_or(SEEDS) {
+    for seed in super::survey(SEEDS) {
         let (report, [early, all]) = run(plan(seed), Mutant::None);
-        let shown: Vec<String> = report.violations.iter().map(super::shown).collect();
-        assert!(shown.is_empty(), "seed {seed}: {}", shown.join("\n"));
+        report.assert_lawful(seed);
         at_work += early;
         in_all += all;
     }

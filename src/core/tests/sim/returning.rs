@@ -194,10 +194,9 @@ fn run_beside_a_cut(plan: Plan, mutant: Mutant) -> Report {
 
 #[test]
 fn what_was_reaped_beside_a_cut_stays_deleted_though_the_members_were_changed_on_both_sides() {
-    for seed in 0..super::number("REJOIN_SEEDS").unwrap_or(SEEDS) {
+    for seed in super::survey(SEEDS) {
         let report = run_beside_a_cut(plan(seed), Mutant::None);
-        let shown: Vec<String> = report.violations.iter().map(super::shown).collect();
-        assert!(shown.is_empty(), "seed {seed}: {}", shown.join("\n"));
+        report.assert_lawful(seed);
     }
 }
 
@@ -211,10 +210,9 @@ fn a_node_from_beyond_a_cut_that_is_heard_is_caught() {
 #[test]
 fn a_node_that_was_given_up_and_comes_back_with_its_disk_brings_nothing() {
     let mut held = 0;
-    for seed in 0..super::number("REJOIN_SEEDS").unwrap_or(SEEDS) {
+    for seed in super::survey(SEEDS) {
         let (report, records) = run(plan(seed), Mutant::None);
-        let shown: Vec<String> = report.violations.iter().map(super::shown).collect();
-        assert!(shown.is_empty(), "seed {seed}: {}", shown.join("\n"));
+        report.assert_lawful(seed);
         held += records;
     }
     println!("{held} records came back with their disks");

@@ -34,6 +34,14 @@ pub struct Report {
     pub background_merges: u64,
 }
 
+impl Report {
+    #[track_caller]
+    pub fn assert_lawful(&self, seed: u64) {
+        let shown: Vec<String> = self.violations.iter().map(Violation::to_string).collect();
+        assert!(shown.is_empty(), "seed {seed}: {}", shown.join("\n"));
+    }
+}
+
 pub fn run(seed: u64, mutant: Mutant, trace: Trace) -> Report {
     run_plan(Plan::of(seed), mutant, trace)
 }

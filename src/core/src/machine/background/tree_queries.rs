@@ -2,7 +2,7 @@
 //!
 //! Keeps no state between queries.
 //!
-//! Invariant: only a node that keeps the partition takes a record, and it acknowledges the record from its disk.
+//! Invariant: only a node that keeps the partition takes a record or confirms that it has one, and it does so from its disk.
 
 use super::hints::HintDelivery;
 use super::tombstone_gc;
@@ -90,6 +90,10 @@ pub fn answer(
             object,
             replaced,
         } => accept(cx, n, &key, object, &replaced),
+        // Equal trees send no record to refuse. A node that has not heard that it is an heir would drop what it confirms here.
+        TreeQuery::Sync if !cx.view.placement().keeps(partition, n, cx.view.me()) => {
+            Err(TreeRefusal::NotKept)
+        }
         TreeQuery::Sync => Ok(TreeAnswer::Done { is_changed: false }),
         TreeQuery::Attest {
             change,

@@ -10,6 +10,7 @@ use rejoin_core::names::ClientId;
 use rejoin_core::repair::inquiry::TreeQuery;
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::repair::transfer::TransferStage;
+use rejoin_core::ring::partition::PartitionId;
 use rejoin_core::ring::placement::Duty;
 
 /// Until every partition is with its new owners and no stray copy is left.
@@ -47,6 +48,32 @@ fn s4_9_d27_a_node_that_joins_is_given_its_partitions_and_the_givers_keep_nothin
     for machine in cluster.machines.values() {
         assert_eq!((machine.transfers().len(), machine.exchanges()), (0, 0));
     }
+}
+
+#[test]
+fn an_heir_that_has_not_heard_of_the_change_confirms_no_transfer() {
+    // Empty partitions have equal trees, so no record is sent that the heir could refuse.
+    let mut cluster = Cluster::of(&["a", "b", "c", "d"], 16);
+    let heir = node("d");
+    let unaware = cluster.machines.remove(&heir).expect("it is up");
+    cluster.is_mute = true;
+    cluster.change(&["b", "c", "d"], &[]);
+    cluster.machines.insert(heir.clone(), unaware);
+    cluster.run(10_000);
+    let placement = &cluster.placement;
+    let inherited = |partition: &PartitionId| {
+        let pending = placement.preference_list(*partition, 3).pending;
+        pending.contains(&heir)
+    };
+    let inherited: Vec<_> = placement.unsettled().filter(inherited).collect();
+    assert!(!inherited.is_empty());
+    for partition in inherited {
+        let report = (node("a"), partition.0, TransferStage::Copied);
+        assert!(!cluster.told.contains(&report), "{report:?}");
+    }
+    cluster.is_mute = false;
+    cluster.spread();
+    settle(&mut cluster);
 }
 
 #[test]
