@@ -215,9 +215,10 @@ impl ReplicaCall {
         }
     }
 
-    /// Whether this node keeps the keys, or the coordinator knows of a change that this node has not heard of yet.
+    /// Whether this node keeps the keys, or the coordinator knows of a change that this node has not heard of yet. A node that
+    /// has left takes nobody's word: if the coordinator is wrong, nothing would hand the write over (law 1).
     fn is_owner(&self, view: &ShardView, partition: PartitionId, bucket: &BucketName) -> bool {
-        self.their_view.is_gt() || view.keeps(partition, bucket)
+        (self.their_view.is_gt() && !view.has_left()) || view.keeps(partition, bucket)
     }
 
     /// Whether this node is asked as a fallback for owners that have been replaced. The new ones may have the key.

@@ -518,7 +518,21 @@ impl World {
             None => format!("n{speaker} commits: {wish}"),
             Some(refusal) => format!("n{speaker} does not {wish}: {refusal}"),
         });
+        self.has_rival_changes |= refusal.is_none() && self.has_rival(speaker);
         refusal.is_none()
+    }
+
+    /// Whether another node has a change that this node's does not descend from, and that no majority tells apart from it.
+    fn has_rival(&self, node: usize) -> bool {
+        let steward = self.nodes[node].office.steward.as_ref();
+        let Some(own) = steward.and_then(|steward| steward.snapshot().catalog.change()) else {
+            return false;
+        };
+        let all = self
+            .stewards()
+            .filter_map(|steward| steward.snapshot().catalog.change());
+        let mut level = all.filter(|other| other.mandates == own.mandates && *other != own);
+        level.any(|other| !own.ancestors.contains(&other.id()))
     }
 
     /// A member dies, disk and all. At most one in a run, and only where the others can do without.

@@ -87,6 +87,7 @@ impl World {
     /// Where nothing goes wrong, a strict read sees all that was acknowledged when it was asked.
     fn check_seen(&mut self, pending: &Pending, seen: &Marks) {
         if let Some(must_see) = &pending.must_see
+            && !self.has_rival_changes
             && !must_see.is_within(seen)
         {
             let (key, node) = (pending.key, pending.node);

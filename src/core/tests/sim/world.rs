@@ -127,6 +127,9 @@ pub struct World {
     pub mutant: Mutant,
     /// No catalog reaches it, and its own reaches nobody.
     pub deaf: Option<usize>,
+    /// Two changes were committed apart, with as many majorities behind each.
+    /// Reads may miss what the loser has moved until it is handed back (decision 0020).
+    pub has_rival_changes: bool,
     pub dice: ChaCha8Rng,
     pub now_ms: u64,
     pub queue: Queue,
@@ -221,6 +224,7 @@ impl World {
         let mut world = Self {
             mutant,
             deaf: None,
+            has_rival_changes: false,
             dice: ChaCha8Rng::seed_from_u64(!plan.seed),
             now_ms: 0,
             queue: Queue::default(),

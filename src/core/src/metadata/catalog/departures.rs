@@ -128,10 +128,11 @@ impl Catalog {
             .chain(&change.dead)
             .filter(|node| !is_member(node))
             .collect();
+        // The version does not name a change. A node that left by a rival of this one may have been an owner again since.
+        let is_by_this = |found: &Departure| *found == departure_by(change, found.is_complete);
         let is_noted = |node: &NodeId| {
             let mut departures = self.departures_of(node);
-            departures
-                .any(|(disk, found)| found.version == change.version || disk == self.disk(node))
+            departures.any(|(disk, found)| is_by_this(found) || disk == self.disk(node))
         };
         let left = left.into_iter().filter(|node| !is_noted(node));
         let noted: Vec<(NodeId, DiskId, Departure)> = left
