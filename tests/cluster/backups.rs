@@ -4,6 +4,7 @@ use super::stage::{
     Node, Stage, bound, converged, error_info, getting, putting, rejoin_binary, texts, until,
 };
 use bytes::Bytes;
+use rejoin_core::limits::BACKUP_STREAMS_MAX;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::Value;
@@ -396,6 +397,27 @@ async fn a_restore_waits_for_all_owners_and_says_who_is_missing() {
     rejoin(&stage, &["restore", path(&file)])
         .await
         .expect("it is restored");
+    stage.end().await;
+}
+
+#[tokio::test]
+async fn a_node_serves_so_many_restores_at_a_time_and_more_when_they_have_ended() {
+    let stage = Stage::stored_in(StorageEngine::Memory, 1).await;
+    let node = stage.node(0).await;
+    let mut restores = tokio::task::JoinSet::new();
+    for _ in 0..=BACKUP_STREAMS_MAX {
+        let mut backups = node.connection.backups();
+        restores.spawn(async move { backups.restore(tokio_stream::pending()).await });
+    }
+    let first = restores.join_next().await.expect("one").expect("no panic");
+    let refused = first.expect_err("the others never end");
+    assert_eq!(error_info(&refused).0, "TOO_MANY_BACKUPS");
+    restores.shutdown().await;
+    until("a restore is served again", async || {
+        let mut backups = node.connection.backups();
+        backups.restore(tokio_stream::empty()).await.is_ok()
+    })
+    .await;
     stage.end().await;
 }
 

@@ -76,6 +76,33 @@ async fn every_request_of_a_batch_has_its_own_reply() {
     stage.end().await;
 }
 
+/// HTTP/2 libraries close a connection on too many small frames. Here they cross both listeners, and reach our own client.
+#[tokio::test]
+async fn twenty_thousand_small_puts_break_no_connection_of_a_client_or_a_peer() {
+    const PUTS: usize = 20_000;
+    let stage = Stage::stored_in(StorageEngine::Memory, 2).await;
+    let node = stage.node(0).await;
+    let both = proto::Properties {
+        n: Some(2),
+        r: Some(1),
+        w: Some(2),
+        ack: proto::Ack::Buffered.into(),
+        ..proto::Properties::default()
+    };
+    node.create("n", both).await;
+    let puts = (0..PUTS).map(|number| putting("n", &number.to_string(), "x"));
+    let stored = put_batch(&node, puts.collect()).await;
+    assert_eq!(stored.len(), PUTS);
+    // There is no fallback, so a broken stream between the two would fail the puts that were on it.
+    for (index, outcome) in &stored {
+        assert!(
+            matches!(outcome, Stored::Response(_)),
+            "{index}: {outcome:?}"
+        );
+    }
+    stage.end().await;
+}
+
 /// One shard, so that more inputs wait for it than it takes in one turn.
 #[tokio::test]
 async fn a_shard_that_always_has_more_to_do_loses_no_request() {

@@ -5,10 +5,12 @@
 use super::overload::client_address;
 use super::stage::{Node, PATIENCE, Stage, getting, putting, texts, until};
 use rejoin_cli::connection::Connection;
+use rejoin_core::limits::METRIC_CONNECTIONS_MAX;
 use rejoin_server::config::StorageEngine;
 use rejoin_system::descriptors::raise_limit;
 use rejoin_wire::proto::v1 as proto;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -96,6 +98,40 @@ async fn idle_connections_to_both_ports_keep_neither_the_disk_nor_clients_nor_a_
     .await;
     assert_eq!(stage.process(0), process);
     drop(held);
+    stage.end().await;
+}
+
+#[tokio::test]
+async fn idle_connections_to_the_page_of_metrics_give_way_to_a_scraper() {
+    let stage = Stage::stored_in(StorageEngine::Memory, 1).await;
+    let address = stage.cluster.metrics(0).expect("it shows its metrics");
+    let mut idle = Vec::new();
+    for _ in 0..METRIC_CONNECTIONS_MAX {
+        idle.push(TcpStream::connect(address).await.expect("it listens"));
+    }
+    let page = super::metrics::ask(address, "GET", "/metrics").await;
+    assert!(page.body.contains("rejoin_"), "{}", page.body);
+    let is_open = |stream: &&TcpStream| {
+        let read = stream.try_read(&mut [0]);
+        read.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+    };
+    until("one of them, and only one, was closed", async || {
+        idle.iter().filter(is_open).count() == METRIC_CONNECTIONS_MAX - 1
+    })
+    .await;
+    stage.end().await;
+}
+
+#[tokio::test]
+async fn a_node_raises_its_soft_limit_of_open_files_to_the_hard_one() {
+    let stage = Stage::with_files(1, FILES).await;
+    let limits = std::fs::read_to_string(format!("/proc/{}/limits", stage.process(0)));
+    let limits = limits.expect("it runs");
+    let files = limits
+        .lines()
+        .find_map(|line| line.strip_prefix("Max open files"));
+    let soft = files.and_then(|files| files.split_whitespace().next());
+    assert_eq!(soft, Some(FILES.to_string().as_str()));
     stage.end().await;
 }
 

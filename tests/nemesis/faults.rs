@@ -13,6 +13,7 @@ use super::membership::Changes;
 use super::schedule::{Fault, Kind, NODES, Window};
 use super::settling::{Rounds, unrest};
 use super::stage::{Node, Stage};
+use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;
 use rejoin_testkit::proxy::Flow;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
@@ -21,6 +22,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
+/// The horizon of tombstones, and a few walks in search of them.
+const REAPED_WITHIN: Duration = Duration::from_millis(TOMBSTONE_HORIZON_MS_MIN + 10_000);
 /// The place of the node that is no member at rest.
 pub const SPARE: usize = NODES;
 /// For a settling; what takes longer is a finding.
@@ -511,6 +514,7 @@ impl Faults {
     async fn replace_back(&mut self, gone: usize) -> Result<(), String> {
         if self.replaced {
             self.until_moved().await?;
+            self.outlast_tombstones().await;
             self.start(gone).await;
             self.until_departed(gone).await?;
             self.kill(gone).await;
@@ -518,6 +522,15 @@ impl Faults {
         disk::wipe(&self.stage.cluster.folder(gone));
         self.start(gone).await;
         self.retire_spare_for(gone).await
+    }
+
+    /// Clients go on deleting until the members have had the time to reap deletes that a replaced disk has not seen.
+    async fn outlast_tombstones(&mut self) {
+        let began = Instant::now();
+        while began.elapsed() < REAPED_WITHIN {
+            self.tend().await;
+            sleep(POLL).await;
+        }
     }
 
     /// Until a node that is back says that it has left the cluster.

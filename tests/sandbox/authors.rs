@@ -386,6 +386,15 @@ async fn the_template_is_the_same_resolver_in_every_language() {
             "{lang}"
         );
         assert_eq!(said.samples.len(), 2, "{lang}");
+        if lang == "assemblyscript" {
+            // Its glue lays the samples out by hand.
+            let (key, first) = (&said.samples[0].key, &said.samples[0].siblings[0]);
+            assert_eq!(
+                (&key[..], first.written_at_ms),
+                (&b"list"[..], 1_700_000_002_000)
+            );
+            assert_eq!(first.metadata["device"], "phone");
+        }
         assert!(
             node.library.check_params(admitted.digest, b"").is_ok(),
             "{lang}"

@@ -5,7 +5,7 @@
 //!
 //! Invariant: a verdict is the same in every library, and every counterexample replays.
 
-use crate::plugins::Text;
+use crate::plugins::{PICK_FIRST, Text};
 use bytes::Bytes;
 use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::Version;
@@ -15,7 +15,7 @@ use rejoin_sandbox::laws::equation::{Equation, Term};
 use rejoin_sandbox::laws::evidence::{Evidence, EvidenceReplay};
 use rejoin_sandbox::laws::examiner::Examiner;
 use rejoin_sandbox::laws::gate::{
-    LiveSet, Terms, examine_binding, examine_upload, examine_upload_with, refused,
+    LiveSet, Terms, examine_binding, examine_live, examine_upload, examine_upload_with, refused,
 };
 use rejoin_sandbox::laws::law::Law;
 use rejoin_sandbox::laws::outcome::TrialOutcome;
@@ -298,6 +298,59 @@ async fn a_thirty_third_sample_is_refused() {
             refusal.map(|error| error.to_string().contains("33 samples")),
             is_refused.then_some(true)
         );
+    }
+}
+
+#[tokio::test]
+async fn a_plugin_whose_check_params_or_realloc_traps_is_told_so() {
+    let node = Node::open();
+    let plain = Text::resolver(PICK_FIRST);
+    let sampled = plain.clone().with("sampled", "");
+    let accepts = "(then (call $answer (i32.const 0) (i32.const 0) (i32.const 0)))";
+    let allocates = "(local $place i32) (local $end i32)";
+    for text in [plain, sampled] {
+        for (sound, trapping) in [
+            (accepts, "(then unreachable)".to_owned()),
+            (allocates, format!("{allocates} unreachable")),
+        ] {
+            let module = wat::parse_str(text.wat().replace(sound, &trapping)).expect("WAT");
+            let admitted = node.library.admit(module.into()).await.expect("a plugin");
+            let refusal = on_a_thread(|| examine_upload(&node.library, &admitted));
+            let refusal = refusal.expect_err(&trapping).to_string();
+            for word in ["`check-params`", "`realloc`", "unreachable"] {
+                assert!(refusal.contains(word), "{refusal}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn checks_that_run_at_the_same_time_report_what_a_check_alone_does() {
+    let node = Node::open();
+    let plugin = node.admit("bin/max.wasm").await;
+    let examine = || examine_upload(&node.library, &plugin).expect("a report");
+    let alone = on_a_thread(examine);
+    std::thread::scope(|scope| {
+        for check in [(); 3].map(|()| scope.spawn(examine)) {
+            assert_eq!(check.join().expect("no panic"), alone);
+        }
+    });
+}
+
+#[tokio::test]
+async fn live_siblings_show_a_mistake_that_needs_more_than_thirty_two_of_them() {
+    let node = Node::open();
+    let keep = "(call $answer (i32.const 3) (i32.const 0) (i32.const 0))";
+    let text = Text::resolver(&format!(
+        "(if (result i32) (i32.gt_u (local.get $count) (i32.const 32)) (then {PICK_FIRST}) (else {keep}))"
+    ));
+    let plugin = node.library.admit(text.component().into()).await;
+    let terms = terms(Binding::new(plugin.expect("a plugin").digest), None);
+    for (count, broken) in [(32, None), (33, Some(Law::Commutative))] {
+        let siblings = (0..count).map(|number| Version::value(number.to_string(), 7));
+        let live = vec![(Bytes::from_static(b"anna"), siblings.collect())];
+        let found = on_a_thread(|| examine_live(&node.library, &terms, live));
+        assert_eq!(found.map(|found| found.law), broken, "{count}");
     }
 }
 

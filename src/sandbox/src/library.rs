@@ -208,18 +208,6 @@ impl Library {
         caller.answer(question)
     }
 
-    /// The same with a wall limit of its own, for checks that a busy node must not decide.
-    pub fn answer_within(&self, question: &Question, wall_ms: u64) -> CallReport {
-        match self.ready(question.binding.digest) {
-            Ok(loaded) => {
-                let mut caller = self.caller(&loaded.plugin);
-                caller.wall_ms = wall_ms;
-                caller.answer(question)
-            }
-            Err(failure) => CallReport::failed(failure),
-        }
-    }
-
     /// Upgrades a value under the key and binding of a question, on this thread.
     pub(crate) fn upgrade_value(&self, question: &Question, value: &Bytes) -> CallReport {
         self.ready(question.binding.digest)
@@ -264,16 +252,11 @@ impl Library {
         &self,
         plugin: &InstrumentedPlugin,
         question: &Question,
-        wall_ms: u64,
     ) -> Result<Vec<u8>, GuestFailure> {
         let Some(copy) = &plugin.copy else {
             return Ok(Vec::new());
         };
-        Caller {
-            wall_ms,
-            ..self.caller(copy)
-        }
-        .trace(question)
+        self.caller(copy).trace(question)
     }
 
     /// Asks a plugin whether it accepts params, on this thread.

@@ -107,6 +107,10 @@ pub enum UploadError {
     #[error("P052 the plugin fails on a sample of its own: {message}")]
     Sample { message: String },
     #[error(
+        "P053 `check-params` of the plugin, or the `realloc` before it, failed: {failure}; its author has to make it return an error instead"
+    )]
+    CheckParams { failure: GuestFailure },
+    #[error(
         "P060 there are {limit} plugins already, which is the limit; remove one that no bucket uses with `rejoin plugin remove NAME@VERSION`, see `rejoin plugin list`"
     )]
     LibraryFull { limit: usize },
@@ -152,6 +156,7 @@ impl UploadError {
             Self::Describe { .. } => "P050",
             Self::Description { .. } => "P051",
             Self::Sample { .. } => "P052",
+            Self::CheckParams { .. } => "P053",
             Self::LibraryFull { .. } => "P060",
             Self::Disk { .. } => "P061",
             Self::Missing { .. } => "P062",

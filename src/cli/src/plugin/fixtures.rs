@@ -13,7 +13,6 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
-use rejoin_sandbox::laws::bounds::CALL_WALL_MS;
 use rejoin_sandbox::laws::outcome::shown;
 use rejoin_sandbox::laws::written::{JsonBytes, WrittenSibling};
 use rejoin_sandbox::library::Library;
@@ -81,7 +80,7 @@ pub fn try_file(library: &Library, plugin: &Binding, file: &Path) -> anyhow::Res
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
     let name = fixture.name.clone().unwrap_or_else(|| stem.into_owned());
     let (question, listed) = question(&fixture, plugin).with_context(context)?;
-    let answer = library.answer_within(&question, CALL_WALL_MS).answer;
+    let answer = library.answer(&question).answer;
     let fuel = match &answer {
         Answer::Resolved { fuel, .. } | Answer::Judged { fuel, .. } => Some(*fuel),
         Answer::Failed(_) => None,

@@ -3,8 +3,8 @@
 //! Invariant: what ends a check early is counted in calls and fuel, which are the same everywhere; the clock only makes
 //! an error.
 
-/// Siblings of one case; more make more groups, not other laws.
-pub const CASE_SIBLINGS_MAX: usize = 16;
+/// Siblings of one case: more than the arrays of 16, 32 or 64 that resolvers tend to have.
+pub const CASE_SIBLINGS_MAX: usize = 65;
 /// Cases that are made of the author's samples.
 pub const MUTATED_CASES: usize = 64;
 /// Sibling sets of a bucket that a binding is tried on.
@@ -19,8 +19,6 @@ pub const LIVE_CHECK_FUEL: u64 = 200_000_000;
 pub const SHRINK_CALLS_MAX: u64 = 2_000;
 /// Fuel of the same: ten calls that use all of the default.
 pub const SHRINK_FUEL_MAX: u64 = 500_000_000;
-/// Wall clock of one call: a busy node must not decide what fuel decides.
-pub const CALL_WALL_MS: u64 = 5_000;
 /// What a call costs the host, in units of fuel: about the time of making an instance.
 pub const CALL_OVERHEAD_FUEL: u64 = 60_000;
 /// Fuel of one search, all overhead included: two or three seconds of CPU time.
@@ -31,7 +29,9 @@ pub const INTERPRETER_BYTES: usize = 1024 * 1024;
 pub const SEARCH_INTERPRETER_FUEL: u64 = 12_000_000_000;
 /// Fuel of one call on a large case, unless the samples show that the plugin needs more.
 pub const SEARCH_CALL_FUEL: u64 = 12_000_000;
-/// Orders that a list of more than three siblings is tried in, besides its own.
+/// A list of up to so many siblings is tried in every order, and so in every grouping.
+pub const PERMUTED_SIBLINGS_MAX: usize = 4;
+/// Orders that a longer list is tried in, besides its own.
 pub const ORDERS_MAX: usize = 6;
 /// Histories of three replicas that a sample is put through.
 pub const HISTORIES: u64 = 3;

@@ -5,7 +5,7 @@
 //! Invariant: cases come in a fixed order, the author's and the operator's first, so a spent budget cuts the same cases
 //! off everywhere.
 
-use super::bounds::{CHECK_CALLS_MAX, CHECK_FUEL_MAX, ORDERS_MAX};
+use super::bounds::{CHECK_CALLS_MAX, CHECK_FUEL_MAX, ORDERS_MAX, PERMUTED_SIBLINGS_MAX};
 use super::case::{Case, CaseOrigin};
 use super::dice::Dice;
 use super::examiner::{Candidate, CheckAbort, Examiner, Frame, GuestRunner};
@@ -235,27 +235,35 @@ impl<'a> Check<'a> {
     }
 }
 
-/// The list itself and other orders of it: all of three, and of more its reverse, and some by dice.
+/// The list itself and other orders of it: all of a short list, and of a longer one its reverse and some by dice.
 fn orders(list: &[Version]) -> Vec<Vec<Version>> {
-    let mut orders = vec![list.to_vec()];
-    match list {
-        [a, b] => orders.push(vec![b.clone(), a.clone()]),
-        [a, b, c] => {
-            for [x, y, z] in [[a, c, b], [b, a, c], [b, c, a], [c, a, b], [c, b, a]] {
-                orders.push(vec![x.clone(), y.clone(), z.clone()]);
-            }
-        }
-        _ => {
-            orders.push(list.iter().rev().cloned().collect());
-            let mut dice = Dice::new(list.len() as u64);
-            for _ in 1..ORDERS_MAX {
-                let mut order = list.to_vec();
-                dice.shuffle(&mut order);
-                orders.push(order);
-            }
-        }
+    if list.len() <= PERMUTED_SIBLINGS_MAX {
+        return permutations(list);
+    }
+    let mut orders = vec![list.to_vec(), list.iter().rev().cloned().collect()];
+    let mut dice = Dice::new(list.len() as u64);
+    for _ in 1..ORDERS_MAX {
+        let mut order = list.to_vec();
+        dice.shuffle(&mut order);
+        orders.push(order);
     }
     orders
+}
+
+fn permutations(list: &[Version]) -> Vec<Vec<Version>> {
+    if list.len() < 2 {
+        return vec![list.to_vec()];
+    }
+    let mut all = Vec::new();
+    for place in 0..list.len() {
+        let mut rest = list.to_vec();
+        let first = rest.remove(place);
+        for mut order in permutations(&rest) {
+            order.insert(0, first.clone());
+            all.push(order);
+        }
+    }
+    all
 }
 
 #[cfg(test)]
@@ -268,6 +276,7 @@ mod tests {
     use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution};
     use rejoin_core::reconcile::question::{Ask, Question};
     use std::cell::Cell;
+    use std::collections::BTreeSet;
 
     const DIGEST: Digest = Digest([7; 32]);
 
@@ -348,6 +357,26 @@ mod tests {
         assert_eq!(report.failures, []);
         assert_eq!(report.grade(), Some(Grade::Lawful));
         assert_eq!((report.fuel_median(), report.fuel_most()), (100, 100));
+    }
+
+    #[test]
+    fn a_mistake_in_any_one_order_of_four_siblings_is_found() {
+        let siblings = ["a", "b", "c", "d"].map(|value| Version::value(value, 1));
+        let orders = permutations(&siblings);
+        assert_eq!(BTreeSet::from_iter(&orders).len(), 24);
+        for wrong in &orders {
+            let guest = Function(|given: &[Version]| {
+                picked((greatest(given) + u32::from(given == wrong)) % 4, 100)
+            });
+            let case = Case::new(
+                CaseOrigin::Live,
+                Bytes::new(),
+                Bytes::new(),
+                siblings.to_vec(),
+            );
+            let report = check(&guest, &charge(), Vec::from_iter(case)).expect("a report");
+            assert_eq!(report.grade(), Some(Grade::Deterministic), "{wrong:?}");
+        }
     }
 
     #[test]

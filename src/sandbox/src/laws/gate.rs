@@ -5,8 +5,7 @@
 //! Invariant: a plugin that is refused here has broken determinism, or has failed on a sample of its own author.
 
 use super::bounds::{
-    CALL_WALL_MS, INTERPRETER_BYTES, LIVE_CASES_MAX, MUTATED_CASES, SEARCH_FUEL,
-    SEARCH_INTERPRETER_FUEL,
+    INTERPRETER_BYTES, LIVE_CASES_MAX, MUTATED_CASES, SEARCH_FUEL, SEARCH_INTERPRETER_FUEL,
 };
 use super::case::{Case, CaseOrigin};
 use super::check::first_violation;
@@ -74,7 +73,7 @@ impl Terms {
 impl GuestRunner for Library {
     fn ask(&self, question: &Question) -> (Answer, u64) {
         self.turns.pass();
-        priced(self.answer_within(question, CALL_WALL_MS))
+        priced(self.answer(question))
     }
 
     fn upgrade(&self, question: &Question, value: &Bytes) -> (Answer, u64) {
@@ -233,10 +232,14 @@ fn params_for_generic(
     digest: Digest,
     samples: &[Sample],
 ) -> Result<Option<Bytes>, UploadError> {
-    if refusal(library, digest, b"")?.is_none() {
-        return Ok(Some(Bytes::new()));
+    match (refusal(library, digest, b""), samples.first()) {
+        (Ok(None), _) => Ok(Some(Bytes::new())),
+        (Ok(Some(_)), None) => Ok(None),
+        (Ok(Some(_)) | Err(UploadError::CheckParams { .. }), Some(sample)) => {
+            Ok(Some(sample.params.clone().into()))
+        }
+        (Err(error), _) => Err(error),
     }
-    Ok(samples.first().map(|sample| sample.params.clone().into()))
 }
 
 /// Why a plugin does not take these params.
@@ -248,9 +251,9 @@ fn refusal(
     match library.check_params(digest, params) {
         Ok(()) => Ok(None),
         Err(ParamsError::Refused { message, .. }) => Ok(Some(message)),
-        Err(ParamsError::Failed(failure)) if failure.is_deterministic() => Ok(Some(format!(
-            "`check-params`, or the `realloc` before it, failed: {failure}"
-        ))),
+        Err(ParamsError::Failed(failure)) if failure.is_deterministic() => {
+            Err(UploadError::CheckParams { failure })
+        }
         Err(ParamsError::Failed(failure)) => Err(unchecked(failure.to_string())),
     }
 }

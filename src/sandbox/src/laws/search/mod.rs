@@ -13,7 +13,7 @@ mod syntax;
 
 pub use generators::Generator;
 
-use super::bounds::{CALL_OVERHEAD_FUEL, CALL_WALL_MS, SEARCH_CALL_FUEL};
+use super::bounds::{CALL_OVERHEAD_FUEL, SEARCH_CALL_FUEL};
 use super::case::Case;
 use super::dice::Dice;
 use super::examiner::{Candidate, CheckAbort, Examiner};
@@ -426,7 +426,7 @@ impl<'a> Search<'a> {
             .examiner
             .question(&entry.case.frame(), entry.case.siblings.clone());
         question.binding.fuel = 8 * entry.fuel + CALL_OVERHEAD_FUEL; // The probes burn fuel too.
-        match self.library.trace(self.plugin, &question, CALL_WALL_MS) {
+        match self.library.trace(self.plugin, &question) {
             Err(failure) if !failure.is_deterministic() => Err(CheckAbort::Host(failure)),
             trace => Ok(trace.ok()),
         }
