@@ -4,7 +4,7 @@ use super::stage::{
     Node, Stage, bound, converged, error_info, getting, putting, rejoin_binary, texts, until,
 };
 use bytes::Bytes;
-use rejoin_core::limits::BACKUP_STREAMS_MAX;
+use rejoin_core::limits::operations::BACKUP_STREAMS_MAX;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::Value;

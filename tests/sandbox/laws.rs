@@ -525,7 +525,7 @@ async fn a_counterexample_is_an_equation_whose_sides_are_the_two_outcomes() {
         {
             let equation =
                 Equation::of(&*node.library, found).unwrap_or_else(|| panic!("{name}: {found}"));
-            let mut examiner = Examiner::new(&*node.library, found.charge.clone());
+            let mut examiner = Examiner::new(&*node.library, found.candidate.clone());
             examiner.grant(u64::MAX, u64::MAX);
             assert_eq!(
                 evaluate(&equation.left, &mut examiner, found),

@@ -61,7 +61,7 @@ pub fn encode(message: &Message) -> proto::Envelope {
 pub fn decode(envelope: proto::Envelope) -> Decoded<Message> {
     let request_id = envelope
         .request_id
-        .ok_or(PeerDecodeError::Missing("ticket"))?;
+        .ok_or(PeerDecodeError::Missing("request id"))?;
     let request_id = RequestId {
         life: request_id.life,
         count: request_id.count,

@@ -23,8 +23,8 @@ impl MembershipNode {
         let (me, snapshot) = (&self.identity.me, &self.snapshot);
         let departure = snapshot.catalog.departure(me, self.identity.facts.disk);
         departure.is_some_and(|departure| {
-            let is_seated = snapshot.placement.nodes().contains(me);
-            !is_seated || (departure.is_complete && snapshot.departed(me).is_some())
+            let is_in_ring = snapshot.placement.nodes().contains(me);
+            !is_in_ring || (departure.is_complete && snapshot.departed(me).is_some())
         })
     }
 

@@ -32,17 +32,17 @@ pub struct PolicyView<'a> {
 }
 
 /// What this node has to commit now, if anything.
-pub fn decide(outlook: &PolicyView<'_>) -> Option<Wish> {
-    let policy = outlook.catalog.policy();
-    let change = outlook.catalog.change()?;
-    if policy.paused || !outlook.is_first(change) {
+pub fn decide(view: &PolicyView<'_>) -> Option<Wish> {
+    let policy = view.catalog.policy();
+    let change = view.catalog.change()?;
+    if policy.paused || !view.is_first(change) {
         return None;
     }
-    if let Some(gone) = outlook.given_up(change, &policy) {
-        return outlook.without(change, gone);
+    if let Some(gone) = view.given_up(change, &policy) {
+        return view.without(change, gone);
     }
-    let may_join = policy.auto_join && outlook.placement.is_settled();
-    (may_join && !outlook.ready.is_empty()).then(|| Wish::Join(outlook.ready.clone()))
+    let may_join = policy.auto_join && view.placement.is_settled();
+    (may_join && !view.ready.is_empty()).then(|| Wish::Join(view.ready.clone()))
 }
 
 impl PolicyView<'_> {

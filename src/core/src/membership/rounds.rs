@@ -159,7 +159,7 @@ impl MembershipNode {
         effects.push(MembershipEffect::Store(items));
         self.snapshot = Snapshot::of(catalog, Arc::new(placement), self.identity.facts.disk);
         effects.push(MembershipEffect::Publish(Arc::clone(&self.snapshot)));
-        if self.has_gone_on_unsaid() {
+        if self.owes_progress_report() {
             let at = self.now.monotonic.after(PROGRESS_INTERVAL_MS);
             self.timers.progress.get_or_insert(at);
         }
@@ -171,7 +171,7 @@ impl MembershipNode {
 
     /// Whether this node has adopted a change that interrupts others, and has not reported that yet. Until all nodes have, it is
     /// not certain where the interrupted changes left the partitions.
-    pub(super) fn has_gone_on_unsaid(&self) -> bool {
+    pub(super) fn owes_progress_report(&self) -> bool {
         let Snapshot {
             catalog, placement, ..
         } = &*self.snapshot;
@@ -182,8 +182,8 @@ impl MembershipNode {
         else {
             return false;
         };
-        let is_said = catalog.has_said(me, change.id());
-        placement.undecided() > 0 && placement.nodes().contains(me) && !is_said
+        let is_reported = catalog.has_reported(me, change.id());
+        placement.undecided() > 0 && placement.nodes().contains(me) && !is_reported
     }
 
     /// Publishes the agreement once all participating nodes use this node's placement. No node goes back to an earlier one.
@@ -218,7 +218,7 @@ impl MembershipNode {
         let partitions = self.snapshot.placement.partitions();
         let known = self.snapshot.catalog.progress().remove(&me);
         let known = known.filter(|progress| progress.fits(partitions));
-        let mut is_news = self.has_gone_on_unsaid();
+        let mut is_news = self.owes_progress_report();
         let mut progress = match known {
             Some(progress) if progress.change == id => progress,
             Some(progress) => {

@@ -101,9 +101,10 @@ impl Snapshot {
                 true => placement.awaited(partition),
                 // Every node must first report its progress in the interrupted change.
                 false => {
-                    let has_said = |node: &NodeId| catalog.has_said(node, placement.change());
+                    let has_reported =
+                        |node: &NodeId| catalog.has_reported(node, placement.change());
                     let nodes = placement.nodes().iter();
-                    nodes.filter(|node| !has_said(node)).collect()
+                    nodes.filter(|node| !has_reported(node)).collect()
                 }
             };
             for node in nodes {

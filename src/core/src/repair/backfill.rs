@@ -59,12 +59,12 @@ impl Backfill {
     /// obsolete.
     pub fn look(
         &mut self,
-        outlook: TransferView<'_>,
+        view: TransferView<'_>,
         buckets: &BucketTable,
         request_ids: u64,
     ) -> bool {
         let mut known = std::mem::take(&mut self.open);
-        let nodes = outlook.placement.nodes();
+        let nodes = view.placement.nodes();
         for (bucket, properties) in buckets {
             let Some(open) = properties.open_transition() else {
                 continue;
@@ -72,9 +72,7 @@ impl Backfill {
             let before = known.remove(&open.id);
             let reported = before.as_ref().and_then(|before| before.reported);
             // What it had copied in an earlier life may have gone with its disk.
-            let adopted = open
-                .report_of(outlook.me)
-                .map(|_| TransitionReport::Adopted);
+            let adopted = open.report_of(view.me).map(|_| TransitionReport::Adopted);
             self.open.insert(
                 open.id,
                 Open {
@@ -87,7 +85,7 @@ impl Backfill {
             );
         }
         let is_stale = |pass: &Pass| {
-            let placement = outlook.placement;
+            let placement = view.placement;
             pass.change != placement.change() || !placement.is_settled()
         };
         let is_stale = self.pass.as_ref().is_some_and(is_stale);
@@ -125,11 +123,11 @@ impl Backfill {
     }
 
     /// Begins a pass if there is something to copy and the placement is settled.
-    pub fn begin(&mut self, outlook: TransferView<'_>) {
-        if self.open.is_empty() || self.pass.is_some() || !outlook.placement.is_settled() {
+    pub fn begin(&mut self, view: TransferView<'_>) {
+        if self.open.is_empty() || self.pass.is_some() || !view.placement.is_settled() {
             return;
         }
-        let precedence = outlook.placement.precedence();
+        let precedence = view.placement.precedence();
         let complete = Some(TransitionReport::Complete(precedence));
         let ready = self.open.iter();
         let ready = ready.filter(|(_, open)| open.is_adopted_by_all && open.reported < complete);
@@ -139,10 +137,10 @@ impl Backfill {
         }
         let counts: BTreeSet<u8> = ready.values().copied().collect();
         self.pass = Some(Pass {
-            change: outlook.placement.change(),
+            change: view.placement.change(),
             precedence,
             transitions: ready.into_keys().collect(),
-            jobs: jobs(outlook, &counts),
+            jobs: jobs(view, &counts),
             running: 0,
             retry_at: Millis(0),
         });
@@ -199,16 +197,16 @@ impl Backfill {
 }
 
 /// This node takes all that the other replicas have.
-fn jobs(outlook: TransferView<'_>, counts: &BTreeSet<u8>) -> VecDeque<Job> {
+fn jobs(view: TransferView<'_>, counts: &BTreeSet<u8>) -> VecDeque<Job> {
     let mut jobs = VecDeque::new();
-    let partitions = outlook.placement.partitions().all();
-    for partition in partitions.filter(|partition| outlook.share.holds(*partition)) {
+    let partitions = view.placement.partitions().all();
+    for partition in partitions.filter(|partition| view.share.holds(*partition)) {
         for n in counts {
-            let primaries = outlook.placement.primaries(partition, *n);
-            if !primaries.contains(outlook.me) {
+            let primaries = view.placement.primaries(partition, *n);
+            if !primaries.contains(view.me) {
                 continue;
             }
-            let peers = primaries.into_iter().filter(|peer| peer != outlook.me);
+            let peers = primaries.into_iter().filter(|peer| peer != view.me);
             jobs.extend(peers.map(|peer| Job {
                 partition,
                 n: *n,

@@ -60,10 +60,10 @@ pub struct Drop {
 
 impl MisplacedReplicas {
     /// Checks all partitions again, at the start or after a change of owners.
-    pub fn restart(&mut self, outlook: TransferView<'_>) {
-        let partitions = outlook.placement.partitions().all();
-        let partitions = partitions.filter(|partition| outlook.share.holds(*partition));
-        self.todo = partitions.filter(|p| may_stray(outlook, *p)).collect();
+    pub fn restart(&mut self, view: TransferView<'_>) {
+        let partitions = view.placement.partitions().all();
+        let partitions = partitions.filter(|partition| view.share.holds(*partition));
+        self.todo = partitions.filter(|p| may_be_misplaced(view, *p)).collect();
         self.sweep = None;
     }
 
@@ -107,12 +107,12 @@ impl MisplacedReplicas {
     /// Begins with what is stored for `n` copies of a partition.
     pub fn begin(
         &mut self,
-        outlook: TransferView<'_>,
+        view: TransferView<'_>,
         partition: PartitionId,
         n: u8,
         mark: Option<u64>,
     ) {
-        let owners = outlook.placement.primaries(partition, n).into_iter();
+        let owners = view.placement.primaries(partition, n).into_iter();
         let jobs = owners.map(|peer| Job {
             partition,
             n,
@@ -178,15 +178,15 @@ impl MisplacedReplicas {
 }
 
 /// Whether a partition may have misplaced replicas here.
-fn may_stray(outlook: TransferView<'_>, partition: PartitionId) -> bool {
-    outlook.placement.is_switched(partition)
-        && outlook
+fn may_be_misplaced(view: TransferView<'_>, partition: PartitionId) -> bool {
+    view.placement.is_switched(partition)
+        && view
             .counts
             .iter()
-            .any(|n| is_misplaced(outlook, partition, *n))
+            .any(|n| is_misplaced(view, partition, *n))
 }
 
 /// Whether this node does not keep what is stored for `n` copies of a partition.
-pub fn is_misplaced(outlook: TransferView<'_>, partition: PartitionId, n: u8) -> bool {
-    outlook.placement.is_switched(partition) && !outlook.placement.keeps(partition, n, outlook.me)
+pub fn is_misplaced(view: TransferView<'_>, partition: PartitionId, n: u8) -> bool {
+    view.placement.is_switched(partition) && !view.placement.keeps(partition, n, view.me)
 }

@@ -100,8 +100,8 @@ impl TransferView<'_> {
 
 impl Transfers {
     /// Updates the transfers for a new placement. True: earlier exchanges are obsolete.
-    pub fn on_placement(&mut self, outlook: TransferView<'_>) -> bool {
-        let (me, placement) = (outlook.me, outlook.placement);
+    pub fn on_placement(&mut self, view: TransferView<'_>) -> bool {
+        let (me, placement) = (view.me, view.placement);
         let is_other = self.change != Some(placement.change());
         if is_other {
             self.moving.clear();
@@ -110,7 +110,7 @@ impl Transfers {
         self.moving
             .retain(|partition, _| !placement.is_switched(*partition));
         for partition in placement.unsettled() {
-            if !outlook.share.holds(partition) || !placement.movers(partition).contains(me) {
+            if !view.share.holds(partition) || !placement.movers(partition).contains(me) {
                 continue;
             }
             let known = match (
@@ -129,22 +129,22 @@ impl Transfers {
                 left: 0,
                 failures: 0,
                 last_failure: String::new(),
-                jobs: outlook.jobs(partition),
+                jobs: view.jobs(partition),
                 running: 0,
                 retry_at: Millis(0),
             });
             if transfer.stage == TransferStage::Copied && placement.is_copied(partition) {
-                transfer.enter(TransferStage::Releasing, outlook.jobs(partition));
+                transfer.enter(TransferStage::Releasing, view.jobs(partition));
             }
         }
         is_other
     }
 
     /// Buckets keep other numbers of copies now: what was compared in this stage may lack their records.
-    pub fn recount(&mut self, outlook: TransferView<'_>) {
+    pub fn recount(&mut self, view: TransferView<'_>) {
         let moving = self.moving.values_mut();
         for transfer in moving.filter(|transfer| transfer.is_moving()) {
-            transfer.enter(transfer.stage, outlook.jobs(transfer.partition));
+            transfer.enter(transfer.stage, view.jobs(transfer.partition));
             transfer.running = 0;
         }
     }
@@ -229,15 +229,15 @@ impl Transfers {
     /// The buckets of which this node takes no writes any more, by partition.
     pub fn frozen(
         &self,
-        outlook: TransferView<'_>,
+        view: TransferView<'_>,
         buckets: &BucketTable,
     ) -> BTreeMap<PartitionId, BTreeSet<BucketName>> {
         let mut frozen = BTreeMap::new();
         let stopped = self.moving.values();
         for transfer in stopped.filter(|transfer| transfer.stage >= TransferStage::Releasing) {
             let partition = transfer.partition;
-            let given = outlook.counts.iter().copied();
-            let given: BTreeSet<u8> = given.filter(|n| outlook.gives(partition, *n)).collect();
+            let given = view.counts.iter().copied();
+            let given: BTreeSet<u8> = given.filter(|n| view.gives(partition, *n)).collect();
             let names = buckets.iter().filter(|(_, p)| given.contains(&p.n));
             let names: BTreeSet<BucketName> = names.map(|(name, _)| name.clone()).collect();
             if !names.is_empty() {

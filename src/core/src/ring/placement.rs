@@ -66,12 +66,12 @@ struct Origin {
 
 /// The nodes' progress reports, and the changes after the one being examined.
 #[derive(Clone, Copy)]
-struct Said<'a> {
+struct ProgressReports<'a> {
     rows: &'a BTreeMap<NodeId, ChangeProgress>,
     later: &'a [ChangeId],
 }
 
-impl Said<'_> {
+impl ProgressReports<'_> {
     /// Whether a node has left this change for a later one, so that its reported progress in this one is final.
     fn has_gone_on(&self, node: &NodeId) -> bool {
         let row = self.rows.get(node);
@@ -181,7 +181,7 @@ impl Placement {
     /// The same change with more progress.
     pub fn advanced(&self, progress: BTreeMap<NodeId, ChangeProgress>) -> Self {
         let mut placement = self.clone();
-        placement.advance(Said {
+        placement.advance(ProgressReports {
             rows: &progress,
             later: &[],
         });
@@ -224,10 +224,10 @@ impl Placement {
         self.is_agreed
     }
 
-    fn advance(&mut self, said: Said<'_>) {
+    fn advance(&mut self, reports: ProgressReports<'_>) {
         let released = |row: &ChangeProgress| Some(row.released_under(self.change)?.clone());
         let copied = |row: &ChangeProgress| (row.change == self.change).then(|| row.copied.clone());
-        let rows = said.rows.iter();
+        let rows = reports.rows.iter();
         self.released = rows
             .clone()
             .filter_map(|(node, row)| Some((node.clone(), released(row)?)))
@@ -236,20 +236,20 @@ impl Placement {
             .filter_map(|(node, row)| Some((node.clone(), copied(row)?)))
             .collect();
         if let Some(mut origin) = self.origin.take() {
-            let later: Vec<ChangeId> = [self.change].iter().chain(said.later).copied().collect();
-            let said = Said {
+            let later: Vec<ChangeId> = [self.change].iter().chain(reports.later).copied().collect();
+            let reports = ProgressReports {
                 later: &later,
-                ..said
+                ..reports
             };
-            origin.placement.advance(said);
+            origin.placement.advance(reports);
             let partitions = self.after.partitions();
             let before = Holders::gather(partitions, |partition| origin.holders(partition));
             let everybody = origin.placement.everybody();
             let mut living = everybody.difference(&self.dead);
-            let have_all_gone_on = living.all(|node| said.has_gone_on(node));
+            let have_all_gone_on = living.all(|node| reports.has_gone_on(node));
             let decided = partitions
                 .all()
-                .map(|partition| have_all_gone_on || origin.is_decided(partition, said));
+                .map(|partition| have_all_gone_on || origin.is_decided(partition, reports));
             let decided: Vec<bool> = decided.collect();
             self.origin = Some(origin);
             if before != self.before || decided != self.decided {
@@ -627,13 +627,14 @@ impl Origin {
 
     /// Whether no node can have seen later owners than the known ones. Not all nodes need to have moved on to a later change: it
     /// is enough that one node whose release the switch needed has moved on without releasing.
-    fn is_decided(&self, partition: PartitionId, said: Said<'_>) -> bool {
+    fn is_decided(&self, partition: PartitionId, reports: ProgressReports<'_>) -> bool {
         if self.is_switched(partition) {
             return true;
         }
         let mut movers = self.placement.movers(partition).iter();
         self.placement.is_decided(partition)
-            && movers
-                .any(|node| said.has_gone_on(node) && !self.placement.has_released(node, partition))
+            && movers.any(|node| {
+                reports.has_gone_on(node) && !self.placement.has_released(node, partition)
+            })
     }
 }

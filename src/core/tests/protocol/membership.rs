@@ -1,4 +1,4 @@
-//! Members come and go: stewards that gossip over a network that delays, reorders and loses, from one seed.
+//! Members come and go: membership nodes that gossip over a network that delays, reorders and loses, from one seed.
 //!
 //! The shards are played: whoever has a duty in a partition says after a while that it is done. Data is moved in
 //! the whole-cluster simulator, not here.
@@ -48,7 +48,7 @@ fn members(places: impl IntoIterator<Item = usize>) -> Vec<Member> {
 type Mail = BTreeMap<(u64, u64), (NodeId, NodeId, Gossip)>;
 
 struct Town {
-    stewards: BTreeMap<NodeId, MembershipNode>,
+    memberships: BTreeMap<NodeId, MembershipNode>,
     disks: BTreeMap<NodeId, BTreeMap<Bytes, Bytes>>,
     mail: Mail,
     sent: u64,
@@ -69,7 +69,7 @@ struct Town {
 impl Town {
     fn of(seed: u64, founders: usize) -> Self {
         let mut town = Self {
-            stewards: BTreeMap::new(),
+            memberships: BTreeMap::new(),
             disks: BTreeMap::new(),
             mail: Mail::new(),
             sent: 0,
@@ -121,12 +121,13 @@ impl Town {
             token: token.map(|token| Bytes::from_static(token).into()),
             partitions: partitions(),
         };
-        let mut steward = MembershipNode::new(identity, catalog, place as u64 * 7919, self.now());
+        let mut membership =
+            MembershipNode::new(identity, catalog, place as u64 * 7919, self.now());
         let mut effects = Vec::new();
-        steward
+        membership
             .introduce(self.now(), &mut effects)
             .expect("in bounds");
-        self.stewards.insert(id.clone(), steward);
+        self.memberships.insert(id.clone(), membership);
         self.carry_out(&id, effects);
     }
 
@@ -135,8 +136,11 @@ impl Town {
         self.start(place, Catalog::default(), token);
         let mut effects = Vec::new();
         let now = self.now();
-        let steward = self.stewards.get_mut(&node(place)).expect("it was started");
-        steward.on_seed(now, node(0), &mut effects);
+        let membership = self
+            .memberships
+            .get_mut(&node(place))
+            .expect("it was started");
+        membership.on_seed(now, node(0), &mut effects);
         self.carry_out(&node(place), effects);
     }
 
@@ -189,9 +193,9 @@ impl Town {
             for id in self.names() {
                 self.work(&id);
                 let mut effects = Vec::new();
-                let steward = self.stewards.get_mut(&id).expect("it runs");
-                if steward.next_deadline() <= now.monotonic {
-                    steward.tick(now, &mut effects);
+                let membership = self.memberships.get_mut(&id).expect("it runs");
+                if membership.next_deadline() <= now.monotonic {
+                    membership.tick(now, &mut effects);
                 }
                 self.carry_out(&id, effects);
             }
@@ -207,15 +211,20 @@ impl Town {
             let gossip = Gossip::decode(gossip.encode()).expect("what was sent can be read");
             let now = self.now();
             let is_cut = self.cuts.contains(&(from.clone(), to.clone()));
-            let Some(steward) = self.stewards.get_mut(&to).filter(|_| !is_cut) else {
+            let Some(membership) = self.memberships.get_mut(&to).filter(|_| !is_cut) else {
                 continue;
             };
             let mut effects = Vec::new();
             // As the shell does, which has heard the name of the disk in the hello.
             let disk = self.names_of_disks.get(&from).copied().unwrap_or_default();
-            match steward.snapshot().catalog.departed(&from, disk).is_some() {
-                true => steward.on_departed(now, from, disk, &mut effects),
-                false => steward.on_gossip(now, from, gossip, &mut effects),
+            match membership
+                .snapshot()
+                .catalog
+                .departed(&from, disk)
+                .is_some()
+            {
+                true => membership.on_departed(now, from, disk, &mut effects),
+                false => membership.on_gossip(now, from, gossip, &mut effects),
             }
             self.carry_out(&to, effects);
         }
@@ -223,14 +232,14 @@ impl Town {
 
     fn work(&mut self, id: &NodeId) {
         let now = self.now();
-        let steward = self.stewards.get_mut(id).expect("it runs");
-        let placement = steward.snapshot().placement.clone();
+        let membership = self.memberships.get_mut(id).expect("it runs");
+        let placement = membership.snapshot().placement.clone();
         if placement.is_settled() {
             return;
         }
         if placement.owing().contains(id) && placement.is_switched_everywhere() {
             for partition in partitions().all().filter(|_| self.drains) {
-                steward.on_moved(now, placement.change(), partition, PartitionStage::Drained);
+                membership.on_moved(now, placement.change(), partition, PartitionStage::Drained);
             }
         }
         for partition in placement.unsettled() {
@@ -242,19 +251,19 @@ impl Town {
                 true => PartitionStage::Released,
                 false => PartitionStage::Copied,
             };
-            steward.on_moved(now, placement.change(), partition, stage);
+            membership.on_moved(now, placement.change(), partition, stage);
         }
     }
 
     fn names(&self) -> Vec<NodeId> {
-        self.stewards.keys().cloned().collect()
+        self.memberships.keys().cloned().collect()
     }
 
     fn commit(&mut self, at: usize, wish: &Wish) -> Result<u64, CommitError> {
         let mut effects = Vec::new();
         let now = self.now();
-        let steward = self.stewards.get_mut(&node(at)).expect("it runs");
-        let committed = steward.commit(now, wish, None, false, &mut effects);
+        let membership = self.memberships.get_mut(&node(at)).expect("it runs");
+        let committed = membership.commit(now, wish, None, false, &mut effects);
         self.carry_out(&node(at), effects);
         committed.map(|plan| plan.change.version)
     }
@@ -263,8 +272,8 @@ impl Town {
     fn propose(&mut self, at: usize, wish: &Wish, force: bool) -> Result<u64, CommitError> {
         let mut effects = Vec::new();
         let now = self.now();
-        let steward = self.stewards.get_mut(&node(at)).expect("it runs");
-        let id = steward.propose(now, wish, None, force, &mut effects)?;
+        let membership = self.memberships.get_mut(&node(at)).expect("it runs");
+        let id = membership.propose(now, wish, None, force, &mut effects)?;
         self.carry_out(&node(at), effects);
         for _ in 0..200 {
             if let Some(outcome) = self.decided.remove(&(node(at), id)) {
@@ -288,8 +297,8 @@ impl Town {
     fn force(&mut self, at: usize, wish: &Wish) -> Result<u64, CommitError> {
         let mut effects = Vec::new();
         let now = self.now();
-        let steward = self.stewards.get_mut(&node(at)).expect("it runs");
-        let committed = steward.commit(now, wish, None, true, &mut effects);
+        let membership = self.memberships.get_mut(&node(at)).expect("it runs");
+        let committed = membership.commit(now, wish, None, true, &mut effects);
         self.carry_out(&node(at), effects);
         committed.map(|plan| plan.change.version)
     }
@@ -297,9 +306,9 @@ impl Town {
     fn set_policy(&mut self, at: usize, policy: MembershipPolicy) {
         let mut effects = Vec::new();
         let now = self.now();
-        let steward = self.stewards.get_mut(&node(at)).expect("it runs");
+        let membership = self.memberships.get_mut(&node(at)).expect("it runs");
         let rows = vec![(Subject::Policy, Fact::Policy(policy))];
-        steward.edit(now, rows, &mut effects).expect("in bounds");
+        membership.edit(now, rows, &mut effects).expect("in bounds");
         self.carry_out(&node(at), effects);
     }
 
@@ -307,8 +316,8 @@ impl Town {
     fn hand_over(&mut self, place: usize) {
         let mut effects = Vec::new();
         let now = self.now();
-        let steward = self.stewards.get_mut(&node(place)).expect("it runs");
-        steward.on_empty(now, &mut effects);
+        let membership = self.memberships.get_mut(&node(place)).expect("it runs");
+        membership.on_empty(now, &mut effects);
         self.carry_out(&node(place), effects);
     }
 
@@ -316,13 +325,13 @@ impl Town {
     fn miss(&mut self, observers: &[usize], gone: usize, down_ms: u64) {
         let now = self.now();
         for place in observers {
-            let steward = self.stewards.get_mut(&node(*place)).expect("it runs");
-            steward.on_suspects(now, vec![(node(gone), down_ms)]);
+            let membership = self.memberships.get_mut(&node(*place)).expect("it runs");
+            membership.on_suspects(now, vec![(node(gone), down_ms)]);
         }
     }
 
     fn placement(&self, place: usize) -> std::sync::Arc<Placement> {
-        self.stewards[&node(place)].snapshot().placement.clone()
+        self.memberships[&node(place)].snapshot().placement.clone()
     }
 
     fn member_names(&self, place: usize) -> Vec<String> {
@@ -336,9 +345,14 @@ impl Town {
 
     fn all_agree(&self) {
         let hashes: BTreeSet<(u64, u64)> = self
-            .stewards
+            .memberships
             .values()
-            .map(|steward| (steward.snapshot().hash, steward.snapshot().placement.hash()))
+            .map(|membership| {
+                (
+                    membership.snapshot().hash,
+                    membership.snapshot().placement.hash(),
+                )
+            })
             .collect();
         assert_eq!(hashes.len(), 1, "views differ; told: {:?}", self.told);
     }
@@ -372,7 +386,7 @@ fn s4_8_d24_histories_are_reconciled_by_gossip_although_messages_are_lost() {
         );
         town.run(20_000);
         town.all_agree();
-        let policy = town.stewards[&node(0)].snapshot().catalog.policy();
+        let policy = town.memberships[&node(0)].snapshot().catalog.policy();
         assert_eq!(policy.replace_after_ms, Some(60_000));
     }
 }
@@ -387,8 +401,8 @@ fn s4_8_d25_a_seed_lets_a_node_with_the_token_in_and_ignores_one_without() {
     town.run(20_000);
     assert_eq!(town.member_names(0), ["n0", "n1", "n2", "n3"]);
     assert!(town.placement(0).is_settled());
-    assert!(!town.stewards[&node(4)].has_cluster());
-    assert!(!town.stewards[&node(5)].has_cluster());
+    assert!(!town.memberships[&node(4)].has_cluster());
+    assert!(!town.memberships[&node(5)].has_cluster());
     assert!(
         town.told
             .iter()
@@ -416,7 +430,7 @@ fn two_that_refuse_each_other_do_so_once_a_round() {
     let mut town = Town::of(1, 3);
     town.arrive(3, Some(TOKEN));
     town.run(20_000);
-    let catalog = town.stewards[&node(3)].snapshot().catalog.clone();
+    let catalog = town.memberships[&node(3)].snapshot().catalog.clone();
     town.start(3, (*catalog).clone(), Some(b"a guess"));
     for place in 0..3 {
         town.found(place, 3);
@@ -491,7 +505,7 @@ fn s4_8_d23_the_history_is_kept_and_a_member_that_has_left_stays_away() {
     // Nobody waits until it knows what has moved, so it does not say who owns what.
     let outside = town.commit(3, &Wish::Leave(node(2)));
     assert!(matches!(outside, Err(CommitError::Outsider(_))));
-    let log = &town.stewards[&node(1)]
+    let log = &town.memberships[&node(1)]
         .snapshot()
         .catalog
         .change()
@@ -518,7 +532,7 @@ fn what_a_node_writes_that_takes_no_part_is_in_force_nowhere_in_the_end() {
         },
     );
     town.run(10_000);
-    let leaver = &town.stewards[&node(3)];
+    let leaver = &town.memberships[&node(3)];
     assert!(matches!(
         leaver.check_heard(),
         Err(CommitError::Outsider(_))
@@ -541,7 +555,7 @@ fn a_dead_member_is_replaced_only_after_the_window_and_by_several_observers() {
         },
     );
     town.run(5_000);
-    town.stewards.remove(&node(4));
+    town.memberships.remove(&node(4));
     for (observers, down_ms, members) in [
         (&[0, 1, 2, 3][..], 30_000, 5), // Too early.
         (&[0][..], 90_000, 5),          // One observer.
@@ -554,8 +568,8 @@ fn a_dead_member_is_replaced_only_after_the_window_and_by_several_observers() {
         let rest: Vec<usize> = (0..4).filter(|place| !observers.contains(place)).collect();
         let now = town.now();
         for place in rest {
-            let steward = town.stewards.get_mut(&node(place)).expect("it runs");
-            steward.on_suspects(now, Vec::new());
+            let membership = town.memberships.get_mut(&node(place)).expect("it runs");
+            membership.on_suspects(now, Vec::new());
         }
         town.run(8_000);
         assert_eq!(
@@ -582,7 +596,7 @@ fn a_standby_takes_the_place_of_a_dead_member() {
     town.run(2_000);
     town.arrive(9, Some(TOKEN));
     town.run(10_000);
-    town.stewards.remove(&node(2));
+    town.memberships.remove(&node(2));
     town.miss(&[0, 1, 3], 2, 70_000);
     town.run(4_000);
     assert_eq!(town.member_names(1), ["n0", "n1", "n3", "n9"]);
@@ -736,7 +750,7 @@ fn an_own_row_of_another_size_that_comes_back_from_outside_is_not_built_on() {
     town.commit(0, &Wish::Leave(node(2))).expect("a member");
     let placement = town.placement(0);
     let small = Partitions::new(1).expect("in bounds");
-    let mut catalog = Catalog::clone(&town.stewards[&node(0)].snapshot().catalog);
+    let mut catalog = Catalog::clone(&town.memberships[&node(0)].snapshot().catalog);
     let row = Fact::Progress(ChangeProgress::none(placement.change(), small));
     let edited = catalog.edit(Subject::Progress(node(2)), row, node(1));
     edited.expect("in bounds");
@@ -746,7 +760,7 @@ fn an_own_row_of_another_size_that_comes_back_from_outside_is_not_built_on() {
         reply: Reply::Nothing,
     };
     let (now, mut effects) = (town.now(), Vec::new());
-    let leaver = town.stewards.get_mut(&node(2)).expect("it runs");
+    let leaver = town.memberships.get_mut(&node(2)).expect("it runs");
     leaver.on_gossip(now, node(1), gossip, &mut effects);
     town.carry_out(&node(2), effects);
     town.run(20_000);
@@ -885,8 +899,8 @@ fn a_change_is_committed_with_a_majority_of_the_members_before_it_or_by_force() 
 fn a_node_that_was_given_up_without_a_majority_is_removed_once_more_before_anything_is_reaped() {
     let mut town = Town::of(12, 3);
     town.run(2_000);
-    town.stewards.remove(&node(1));
-    town.stewards.remove(&node(2));
+    town.memberships.remove(&node(1));
+    town.memberships.remove(&node(2));
     let refused = town.propose(0, &Wish::Remove(node(2)), false);
     assert!(matches!(refused, Err(CommitError::Minority { .. })));
     for gone in [2, 1] {
@@ -1025,7 +1039,7 @@ fn nothing_is_settled_before_the_nodes_of_a_change_that_lost_have_handed_over_wh
 #[test]
 fn a_stranger_of_a_change_that_lost_and_is_gone_is_given_up_by_command() {
     let mut town = with_a_change_that_lost(false);
-    town.stewards.remove(&node(5));
+    town.memberships.remove(&node(5));
     town.drains = true;
     town.run(20_000);
     assert_eq!(*town.placement(0).owing(), BTreeSet::from([node(5)]));
@@ -1061,8 +1075,8 @@ fn members_that_lose_their_disks_at_once_are_members_with_the_new_ones() {
 fn with_one_removed() -> (Town, Catalog) {
     let mut town = Town::of(3, 4);
     town.run(3_000);
-    let stale = Catalog::clone(&town.stewards[&node(3)].snapshot().catalog);
-    town.stewards.remove(&node(3));
+    let stale = Catalog::clone(&town.memberships[&node(3)].snapshot().catalog);
+    town.memberships.remove(&node(3));
     town.commit(0, &Wish::Remove(node(3))).expect("it is dead");
     town.run(20_000);
     assert!(town.placement(0).is_settled());
@@ -1070,7 +1084,7 @@ fn with_one_removed() -> (Town, Catalog) {
 }
 
 fn departed(town: &Town, place: usize, of: usize, disk: u64) -> bool {
-    let snapshot = town.stewards[&node(place)].snapshot();
+    let snapshot = town.memberships[&node(place)].snapshot();
     snapshot.catalog.departed(&node(of), DiskId(disk)).is_some()
 }
 
@@ -1114,7 +1128,7 @@ fn a_removed_node_that_comes_back_with_its_disk_is_told_and_not_heard() {
 fn a_departed_disk_is_answered_once_a_round_and_told_the_current_disk_of_its_node() {
     let (mut town, _) = with_one_removed();
     let now = town.now();
-    let member = town.stewards.get_mut(&node(0)).expect("it runs");
+    let member = town.memberships.get_mut(&node(0)).expect("it runs");
     let mut effects = Vec::new();
     for _ in 0..10 {
         member.on_departed(now, node(3), DiskId(4), &mut effects);
@@ -1161,7 +1175,7 @@ fn a_node_that_leaves_alive_departs_when_it_is_empty_or_when_most_members_miss_i
         assert!(!departed(&town, 0, 3, 4), "it still hands over");
         match is_empty {
             true => town.hand_over(3),
-            false => drop(town.stewards.remove(&node(3))),
+            false => drop(town.memberships.remove(&node(3))),
         }
         town.run(30_000);
         assert!(departed(&town, 0, 3, 4), "empty: {is_empty}");

@@ -1,6 +1,6 @@
-//! Members that come and go under load: the stewards beside the machines, and who asks them for changes.
+//! Members that come and go under load: the membership nodes beside the machines, and who asks them for changes.
 //!
-//! Carries out what stewards want as the office of a node would: stored and synced first, then handed to the
+//! Carries out what membership nodes want as the member of a node would: stored and synced first, then handed to the
 //! machine, then told to the others, over the same network as everything else. Judges views in `views`.
 //!
 //! Invariant: a node that was killed for good starts again only after the others have given it up, and with the disk that it had.
@@ -43,8 +43,8 @@ const TOKEN: &[u8] = b"open sesame";
 
 /// Of a node in a cluster whose members may change.
 #[derive(Debug, Default)]
-pub struct Office {
-    pub steward: Option<MembershipNode>,
+pub struct MemberState {
+    pub membership: Option<MembershipNode>,
     /// It has not come yet.
     pub is_awaited: bool,
     /// It was killed for good.
@@ -53,10 +53,10 @@ pub struct Office {
     seed: Option<NodeId>,
 }
 
-/// The disk failed under the steward, and with it the node.
+/// The disk failed under the membership node, and with it the node.
 struct DiskFailed;
 
-impl Office {
+impl MemberState {
     /// Whether the process may run.
     pub fn is_open(&self) -> bool {
         !self.is_awaited && !self.is_gone
@@ -67,10 +67,11 @@ impl World {
     /// Whether a client may ask this node: it runs, and knows of a cluster.
     pub fn serves(&self, node: usize) -> bool {
         let node = &self.nodes[node];
-        let steward = node.office.steward.as_ref();
+        let membership = node.member.membership.as_ref();
         let is_past =
-            |steward: &MembershipNode| steward.snapshot().placement.has_departed(&node.id);
-        node.is_up() && steward.is_none_or(|steward| steward.has_cluster() && !is_past(steward))
+            |membership: &MembershipNode| membership.snapshot().placement.has_departed(&node.id);
+        node.is_up()
+            && membership.is_none_or(|membership| membership.has_cluster() && !is_past(membership))
     }
 
     /// What a process starts with: its placement and its buckets.
@@ -94,9 +95,9 @@ impl World {
             partitions: self.stage.placement.partitions(),
         };
         let now = self.nodes[node].now(self.now_ms);
-        let steward = MembershipNode::new(identity, catalog, self.dice.next_u64(), now);
-        let snapshot = Arc::clone(steward.snapshot());
-        self.nodes[node].office.steward = Some(steward);
+        let membership = MembershipNode::new(identity, catalog, self.dice.next_u64(), now);
+        let snapshot = Arc::clone(membership.snapshot());
+        self.nodes[node].member.membership = Some(membership);
         self.on_view(node, &snapshot);
         (
             self.shown_placement(&snapshot),
@@ -156,13 +157,13 @@ impl World {
         catalog
     }
 
-    /// The first things that a steward does.
-    pub fn open_office(&mut self, node: usize) {
-        let seed = self.nodes[node].office.seed.clone();
-        self.with_steward(node, |steward, now, effects| {
-            steward.introduce(now, effects).expect("a small catalog");
-            if let Some(seed) = seed.filter(|_| !steward.has_cluster()) {
-                steward.on_seed(now, seed, effects);
+    /// The first things that a membership node does.
+    pub fn start_membership(&mut self, node: usize) {
+        let seed = self.nodes[node].member.seed.clone();
+        self.with_membership(node, |membership, now, effects| {
+            membership.introduce(now, effects).expect("a small catalog");
+            if let Some(seed) = seed.filter(|_| !membership.has_cluster()) {
+                membership.on_seed(now, seed, effects);
             }
         });
     }
@@ -170,32 +171,32 @@ impl World {
     /// The operator names another seed to those who wait for one that is dead.
     pub fn name_seeds(&mut self) {
         let founders = 0..self.stage.plan.founders;
-        let alive = (founders.start..founders.end).find(|node| !self.nodes[*node].office.is_gone);
+        let alive = (founders.start..founders.end).find(|node| !self.nodes[*node].member.is_gone);
         let seed = alive.map(|node| self.nodes[node].id.clone());
         for node in 0..self.nodes.len() {
             let seed = seed.clone().expect("at most one dies for good");
-            self.with_steward(node, |steward, now, effects| {
-                if !steward.has_cluster() {
-                    steward.on_seed(now, seed, effects);
+            self.with_membership(node, |membership, now, effects| {
+                if !membership.has_cluster() {
+                    membership.on_seed(now, seed, effects);
                 }
             });
         }
     }
 
-    /// The steward's time has come.
-    pub fn tick_steward(&mut self, node: usize) {
+    /// The membership node's time has come.
+    pub fn tick_membership(&mut self, node: usize) {
         let machine = self.nodes[node].machine.as_ref();
         let suspects = machine
             .map(|machine| machine.opinions())
             .unwrap_or_default();
         let machine = self.nodes[node].machine.as_ref();
         let is_empty = machine.is_some_and(|machine| machine.holds_nothing());
-        self.with_steward(node, |steward, now, effects| {
-            steward.on_suspects(now, suspects);
-            if is_empty && steward.has_left() {
-                steward.on_empty(now, effects);
+        self.with_membership(node, |membership, now, effects| {
+            membership.on_suspects(now, suspects);
+            if is_empty && membership.has_left() {
+                membership.on_empty(now, effects);
             }
-            steward.tick(now, effects);
+            membership.tick(now, effects);
         });
         if self.mutant == Mutant::WritesIdly && self.queue.is_at_peace {
             let bytes = Bytes::from_static(b"again");
@@ -210,11 +211,11 @@ impl World {
             format!("n{to} <- {from} {}", shown(&gossip))
         });
         let is_deaf = self.mutant != Mutant::HearsDeparted;
-        self.with_steward(to, |steward, now, effects| {
-            let catalog = &steward.snapshot().catalog;
+        self.with_membership(to, |membership, now, effects| {
+            let catalog = &membership.snapshot().catalog;
             match is_deaf && catalog.departed(&from, disk).is_some() {
-                true => steward.on_departed(now, from, disk, effects),
-                false => steward.on_gossip(now, from, gossip, effects),
+                true => membership.on_departed(now, from, disk, effects),
+                false => membership.on_gossip(now, from, gossip, effects),
             }
         });
     }
@@ -240,8 +241,8 @@ impl World {
         if self.mutant == Mutant::HidesProgress {
             return;
         }
-        if let Some(steward) = &mut self.nodes[node].office.steward {
-            steward.on_moved(now, change, partition, stage);
+        if let Some(membership) = &mut self.nodes[node].member.membership {
+            membership.on_moved(now, change, partition, stage);
             self.nodes[node].disturb();
         }
     }
@@ -257,24 +258,24 @@ impl World {
             transition,
             report,
         } = reported;
-        if let Some(steward) = &mut self.nodes[node].office.steward {
+        if let Some(membership) = &mut self.nodes[node].member.membership {
             let about = (bucket, transition, report);
-            steward.on_reported(now, about, (share.shard, share.shards));
+            membership.on_reported(now, about, (share.shard, share.shards));
             self.nodes[node].disturb();
         }
     }
 
-    pub fn with_steward(
+    pub fn with_membership(
         &mut self,
         node: usize,
         turn: impl FnOnce(&mut MembershipNode, Now, &mut Vec<MembershipEffect>),
     ) {
         let now = self.nodes[node].now(self.now_ms);
         let mut effects = Vec::new();
-        let Some(steward) = &mut self.nodes[node].office.steward else {
+        let Some(membership) = &mut self.nodes[node].member.membership else {
             return;
         };
-        turn(steward, now, &mut effects);
+        turn(membership, now, &mut effects);
         self.nodes[node].disturb();
         if let Err(DiskFailed) = self.oblige(node, effects) {
             self.crash(node);
@@ -350,8 +351,8 @@ impl World {
             return;
         }
         let letter = gossip.encode();
-        let steward = self.nodes[from].office.steward.as_ref();
-        let disk = steward.map(|steward| steward.snapshot().disk);
+        let membership = self.nodes[from].member.membership.as_ref();
+        let disk = membership.map(|membership| membership.snapshot().disk);
         let disk = disk.unwrap_or_default();
         self.trace.note(self.now_ms, &letter, || {
             format!("n{from} -> n{to} {}", shown(gossip))
@@ -411,13 +412,13 @@ impl World {
     }
 
     fn arrive_new(&mut self) {
-        let awaited = self.nodes.iter().position(|node| node.office.is_awaited);
+        let awaited = self.nodes.iter().position(|node| node.member.is_awaited);
         let founders = self.stage.plan.founders;
         if let Some(node) = awaited {
             let seed = self.dice.random_range(0..founders);
             let seed = Some(self.nodes[seed].id.clone());
-            let office = &mut self.nodes[node].office;
-            (office.is_awaited, office.seed) = (false, seed);
+            let member = &mut self.nodes[node].member;
+            (member.is_awaited, member.seed) = (false, seed);
             self.start(node);
         }
     }
@@ -432,12 +433,15 @@ impl World {
     /// Whether all other members are dead for good: without a majority the last one cannot leave, and here nobody asks for
     /// one.
     fn is_the_last_alive(&self, node: &NodeId) -> bool {
-        let steward = self.nodes[self.stage.place(node)].office.steward.as_ref();
-        let change = steward.and_then(|steward| steward.snapshot().catalog.change());
+        let membership = self.nodes[self.stage.place(node)]
+            .member
+            .membership
+            .as_ref();
+        let change = membership.and_then(|membership| membership.snapshot().catalog.change());
         change.is_some_and(|change| {
             let others = change.members.iter().filter(|member| member.id != *node);
             let mut others = others.map(|member| self.stage.place(&member.id));
-            others.all(|other| self.nodes[other].office.is_gone)
+            others.all(|other| self.nodes[other].member.is_gone)
         })
     }
 
@@ -455,7 +459,7 @@ impl World {
     fn let_back(&mut self) {
         let known: Vec<NodeId> = self.nodes.iter().map(|node| node.id.clone()).collect();
         let node = known.choose(&mut self.dice).expect("not empty").clone();
-        let is_gone = self.nodes.iter().any(|n| n.id == node && n.office.is_gone);
+        let is_gone = self.nodes.iter().any(|n| n.id == node && n.member.is_gone);
         if !is_gone {
             self.commit(&Wish::Join(BTreeSet::from([node])), false);
         }
@@ -463,12 +467,12 @@ impl World {
 
     fn any_member(&mut self) -> Option<Member> {
         let speaker = self.speaker()?;
-        let steward = self.nodes[speaker].office.steward.as_ref()?;
-        let placement = Arc::clone(&steward.snapshot().placement);
+        let membership = self.nodes[speaker].member.membership.as_ref()?;
+        let placement = Arc::clone(&membership.snapshot().placement);
         placement.members().choose(&mut self.dice).cloned()
     }
 
-    /// A node whose steward is asked: any that serves, and where operators make no mistakes a member, if there is one.
+    /// A node whose membership node is asked: any that serves, and where operators make no mistakes a member, if there is one.
     pub fn speaker(&mut self) -> Option<usize> {
         let mut serving: Vec<usize> = (0..self.nodes.len())
             .filter(|node| self.serves(*node) && self.deaf != Some(*node))
@@ -484,13 +488,13 @@ impl World {
     }
 
     fn takes_part(&self, node: usize) -> bool {
-        let steward = self.nodes[node].office.steward.as_ref();
-        steward.is_none_or(MembershipNode::takes_part)
+        let membership = self.nodes[node].member.membership.as_ref();
+        membership.is_none_or(MembershipNode::takes_part)
     }
 
     fn is_heard(&self, node: usize) -> bool {
-        let steward = self.nodes[node].office.steward.as_ref();
-        steward.is_some_and(|steward| steward.check_heard().is_ok())
+        let membership = self.nodes[node].member.membership.as_ref();
+        membership.is_some_and(|membership| membership.check_heard().is_ok())
     }
 
     pub fn commit(&mut self, wish: &Wish, force: bool) -> bool {
@@ -510,8 +514,8 @@ impl World {
 
     pub fn commit_at(&mut self, speaker: usize, wish: &Wish, force: bool) -> bool {
         let mut outcome = None;
-        self.with_steward(speaker, |steward, now, effects| {
-            outcome = Some(steward.commit(now, wish, None, force, effects));
+        self.with_membership(speaker, |membership, now, effects| {
+            outcome = Some(membership.commit(now, wish, None, force, effects));
         });
         let refusal = outcome.and_then(Result::err);
         self.trace.note(self.now_ms, b"commit", || match &refusal {
@@ -524,13 +528,14 @@ impl World {
 
     /// Whether another node has a change that this node's does not descend from, and that no majority tells apart from it.
     fn has_rival(&self, node: usize) -> bool {
-        let steward = self.nodes[node].office.steward.as_ref();
-        let Some(own) = steward.and_then(|steward| steward.snapshot().catalog.change()) else {
+        let membership = self.nodes[node].member.membership.as_ref();
+        let Some(own) = membership.and_then(|membership| membership.snapshot().catalog.change())
+        else {
             return false;
         };
         let all = self
-            .stewards()
-            .filter_map(|steward| steward.snapshot().catalog.change());
+            .memberships()
+            .filter_map(|membership| membership.snapshot().catalog.change());
         let mut level = all.filter(|other| other.mandates == own.mandates && *other != own);
         level.any(|other| !own.ancestors.contains(&other.id()))
     }
@@ -538,7 +543,7 @@ impl World {
     /// A member dies, disk and all. At most one in a run, and only where the others can do without.
     fn kill_for_good(&mut self) {
         let is_calm = self.stage.plan.faults.is_empty();
-        if is_calm || self.nodes.iter().any(|node| node.office.is_gone) {
+        if is_calm || self.nodes.iter().any(|node| node.member.is_gone) {
             return;
         }
         let Some(member) = self.any_member() else {
@@ -563,22 +568,22 @@ impl World {
         });
         self.nodes[node].disk.borrow_mut().wipe();
         self.nodes[node].harm.wiped = true;
-        self.nodes[node].office.is_gone = true;
+        self.nodes[node].member.is_gone = true;
     }
 
     /// Whether everybody else is on the way out.
     fn is_the_last_to_stay(&self, node: &NodeId) -> bool {
         let mut serving = (0..self.nodes.len()).filter(|node| self.serves(*node));
-        let steward = serving
+        let membership = serving
             .next()
-            .and_then(|first| self.nodes[first].office.steward.as_ref());
-        let change = steward.and_then(|steward| steward.snapshot().catalog.change());
+            .and_then(|first| self.nodes[first].member.membership.as_ref());
+        let change = membership.and_then(|membership| membership.snapshot().catalog.change());
         change.is_some_and(|change| change.members.iter().all(|member| member.id == *node))
     }
 
     /// Says so of those who will not come back.
     pub fn remove_the_gone(&mut self, force: bool) {
-        let gone = self.nodes.iter().filter(|node| node.office.is_gone);
+        let gone = self.nodes.iter().filter(|node| node.member.is_gone);
         let gone: Vec<NodeId> = gone.map(|node| node.id.clone()).collect();
         for node in gone {
             if !(self.dice.random_bool(0.5) || force) {

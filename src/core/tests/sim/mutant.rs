@@ -49,9 +49,9 @@ pub enum Mutant {
     ForgetsPrimaries,
     /// Who gives a partition away drops its copies when it hears of the change.
     LeaversDrop,
-    /// Stewards are not told what has moved.
+    /// membership nodes are not told what has moved.
     HidesProgress,
-    /// Stewards send each other hashes, and no rows.
+    /// membership nodes send each other hashes, and no rows.
     KeepsRowsBack,
     /// Disks keep the records that they are told to delete.
     Hoards,

@@ -3,7 +3,7 @@
 //! Invariant: what was asked of a process that died is never answered to the next one.
 
 use super::disk::{Defect, Disk, Handle, Image};
-use super::members::Office;
+use super::members::MemberState;
 use rejoin_core::bucket::{Ack, BucketTable};
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;
@@ -54,7 +54,7 @@ pub struct Node {
     pub life: u64,
     pub process: Process,
     pub harm: Harm,
-    pub office: Office,
+    pub member: MemberState,
     /// What the machine is told of the room on the disk.
     pub room: DiskSpace,
     /// A copy of the disk from some earlier time.
@@ -84,7 +84,7 @@ impl Node {
             life: 0,
             process: Process::default(),
             harm: Harm::default(),
-            office: Office::default(),
+            member: MemberState::default(),
             room: DiskSpace::Ok,
             backup: None,
             clocks,
@@ -131,7 +131,7 @@ impl Node {
         disk.crash(kept);
         self.machine = None;
         self.disturb();
-        self.office.steward = None;
+        self.member.membership = None;
         std::mem::take(&mut self.process)
     }
 
@@ -158,16 +158,16 @@ impl Node {
 
     fn next_alarm(&self) -> Option<u64> {
         let machine = self.machine.as_ref()?.next_deadline();
-        let steward = self.office.steward.as_ref();
-        let steward = steward.map(|steward| steward.next_deadline());
-        let deadline = machine.into_iter().chain(steward).min()?;
+        let membership = self.member.membership.as_ref();
+        let membership = membership.map(|membership| membership.next_deadline());
+        let deadline = machine.into_iter().chain(membership).min()?;
         Some(deadline.0.saturating_sub(self.clocks.1))
     }
 
-    /// Whether it is the steward who wants to be woken.
-    pub fn wakes_steward(&self, world_ms: u64) -> bool {
-        let steward = self.office.steward.as_ref();
+    /// Whether it is the membership node who wants to be woken.
+    pub fn wakes_membership(&self, world_ms: u64) -> bool {
+        let membership = self.member.membership.as_ref();
         let now = self.now(world_ms).monotonic;
-        steward.is_some_and(|steward| steward.next_deadline() <= now)
+        membership.is_some_and(|membership| membership.next_deadline() <= now)
     }
 }

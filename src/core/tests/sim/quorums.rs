@@ -1,6 +1,6 @@
 //! Operators who raise and lower N, R and W of buckets while clients write and members come and go.
 //!
-//! Any steward may be asked, also one that has not heard of the last edit, on either side of a cut. What is judged is what
+//! Any membership node may be asked, also one that has not heard of the last edit, on either side of a cut. What is judged is what
 //! always is: nothing acknowledged is lost, strict reads miss nothing, and in the end exactly N replicas hold the same.
 //!
 //! Invariant: where reads are to be strict, they are by every setting.
@@ -38,9 +38,9 @@ impl World {
     }
 
     fn set_quorums(&mut self, speaker: usize, bucket: &BucketName, (n, r, w): (u8, u8, u8)) {
-        let steward = self.nodes[speaker].office.steward.as_ref();
-        let steward = steward.filter(|steward| steward.check_heard().is_ok()); // Others are refused.
-        let catalog = steward.map(|steward| Arc::clone(&steward.snapshot().catalog));
+        let membership = self.nodes[speaker].member.membership.as_ref();
+        let membership = membership.filter(|membership| membership.check_heard().is_ok()); // Others are refused.
+        let catalog = membership.map(|membership| Arc::clone(&membership.snapshot().catalog));
         let known = catalog.and_then(|catalog| catalog.bucket(bucket).cloned());
         let Some(known) = known else {
             return; // It has lost its disk, and heard of nothing yet.
@@ -77,8 +77,10 @@ impl World {
             }
         }
         let rows = vec![(Subject::Bucket(bucket.clone()), Fact::Bucket(after))];
-        self.with_steward(speaker, |steward, now, effects| {
-            steward.edit(now, rows, effects).expect("a small catalog");
+        self.with_membership(speaker, |membership, now, effects| {
+            membership
+                .edit(now, rows, effects)
+                .expect("a small catalog");
         });
     }
 
@@ -100,8 +102,8 @@ impl World {
 
     /// The buckets as everybody knows them in the end.
     pub fn take_over_quorums(&mut self) {
-        let steward = self.stewards().next();
-        let table = steward.map(|steward| steward.snapshot().catalog.bucket_table());
+        let membership = self.memberships().next();
+        let table = membership.map(|membership| membership.snapshot().catalog.bucket_table());
         self.stage.plan.buckets.extend(table.unwrap_or_default());
     }
 }

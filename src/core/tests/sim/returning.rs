@@ -132,21 +132,21 @@ fn run(plan: Plan, mutant: Mutant) -> (Report, usize) {
     let (mut world, gone) = at_rest(plan, mutant);
     let held = world.holds(gone);
     world.crash(gone);
-    world.nodes[gone].office.is_gone = true;
+    world.nodes[gone].member.is_gone = true;
     world.reunite();
     world.settle();
     // It was given up by force: nothing is reaped before an operator has said once more that it is gone.
     let id = world.nodes[gone].id.clone();
     world.commit(&Change::Remove(id), false);
     world.delete_for_good();
-    world.nodes[gone].office.is_gone = false;
+    world.nodes[gone].member.is_gone = false;
     world.start(gone);
     world.look_for_the_deleted(gone);
     // One that left alive, and was heard until it had handed over everything, holds nothing; else it keeps what it had, but
     // for hints of its own.
     let id = &world.nodes[gone].id;
-    let steward = world.nodes[gone].office.steward.as_ref();
-    let keeps = steward.is_some_and(|steward| steward.snapshot().departed(id).is_some());
+    let membership = world.nodes[gone].member.membership.as_ref();
+    let keeps = membership.is_some_and(|membership| membership.snapshot().departed(id).is_some());
     if mutant == Mutant::None && keeps && world.holds(gone) < held {
         let what = format!("n{gone} had {held} records, and has {}", world.holds(gone));
         world.history.accuse(Check::Lost, what);
@@ -180,8 +180,8 @@ fn run_beside_a_cut(plan: Plan, mutant: Mutant) -> Report {
         world.commit_at(beyond, &heavier, true);
         world.run_to(world.now_ms + BACK_MS / 3);
     }
-    let steward = world.nodes[others[0]].office.steward.as_ref();
-    world.stage.placement = Arc::clone(&steward.expect("it runs").snapshot().placement);
+    let membership = world.nodes[others[0]].member.membership.as_ref();
+    world.stage.placement = Arc::clone(&membership.expect("it runs").snapshot().placement);
     world.delete_for_good();
     world.network.heal();
     world.look_for_the_deleted(beyond);

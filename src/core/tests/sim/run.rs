@@ -147,8 +147,9 @@ impl World {
     /// What is kept for others by those who hand it over. A disk that has departed keeps what it holds for its operator.
     fn hints(&self) -> Vec<HintBacklog> {
         let has_departed = |node: &Node| {
-            let steward = node.office.steward.as_ref();
-            steward.is_some_and(|steward| steward.snapshot().placement.has_departed(&node.id))
+            let membership = node.member.membership.as_ref();
+            membership
+                .is_some_and(|membership| membership.snapshot().placement.has_departed(&node.id))
         };
         let nodes = self.nodes.iter().filter(|node| !has_departed(node));
         let machines = nodes.filter_map(|node| node.machine.as_ref());
@@ -276,7 +277,7 @@ impl World {
                 .iter()
                 .all(|node| node.harm.wiped)
             && self
-                .stewards()
+                .memberships()
                 .all(|node| node.snapshot().catalog.bucket(bucket).is_none())
     }
 

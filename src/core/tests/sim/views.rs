@@ -96,8 +96,8 @@ impl World {
         if let Some((check, what)) = self.unrest() {
             self.history.accuse(check, what);
         }
-        let placement = self.stewards().next();
-        let placement = placement.map(|steward| Arc::clone(&steward.snapshot().placement));
+        let placement = self.memberships().next();
+        let placement = placement.map(|membership| Arc::clone(&membership.snapshot().placement));
         self.stage.placement = placement.expect("founders have a cluster");
         self.take_over_quorums();
         let members = self.stage.placement.nodes().iter();
@@ -112,8 +112,8 @@ impl World {
     /// The operator gives those that have left with data an empty disk, as they are told to.
     fn wipe_the_departed(&mut self) {
         for node in 0..self.nodes.len() {
-            let steward = self.nodes[node].office.steward.as_ref();
-            let snapshot = steward.map(|steward| Arc::clone(steward.snapshot()));
+            let membership = self.nodes[node].member.membership.as_ref();
+            let snapshot = membership.map(|membership| Arc::clone(membership.snapshot()));
             let is_departed = snapshot.is_some_and(|s| s.departed(&self.nodes[node].id).is_some());
             if is_departed {
                 self.wipe(node);
@@ -121,17 +121,17 @@ impl World {
         }
     }
 
-    pub fn stewards(&self) -> impl Iterator<Item = &MembershipNode> {
-        let stewards = self.nodes.iter();
-        let stewards = stewards.filter_map(|node| node.office.steward.as_ref());
-        stewards.filter(|steward| steward.has_cluster())
+    pub fn memberships(&self) -> impl Iterator<Item = &MembershipNode> {
+        let memberships = self.nodes.iter();
+        let memberships = memberships.filter_map(|node| node.member.membership.as_ref());
+        memberships.filter(|membership| membership.has_cluster())
     }
 
     fn has_dead_members(&self) -> bool {
-        let gone = self.nodes.iter().filter(|node| node.office.is_gone);
+        let gone = self.nodes.iter().filter(|node| node.member.is_gone);
         let gone: Vec<_> = gone.map(|node| &node.id).collect();
-        self.stewards().any(|steward| {
-            let snapshot = steward.snapshot();
+        self.memberships().any(|membership| {
+            let snapshot = membership.snapshot();
             let members = snapshot.placement.nodes().iter();
             // Who was given up without a majority counts for one until an operator says again that its disk is gone.
             let change = snapshot.catalog.change().into_iter();
@@ -142,7 +142,7 @@ impl World {
 
     /// What keeps the cluster from being at rest.
     fn unrest(&self) -> Option<(Check, String)> {
-        let views = self.stewards().map(MembershipNode::snapshot);
+        let views = self.memberships().map(MembershipNode::snapshot);
         let hashes: BTreeSet<_> = views.map(|s| (s.hash, s.placement.hash())).collect();
         if hashes.len() != 1 {
             return Some((Check::Views, format!("{} views are left", hashes.len())));
@@ -152,11 +152,11 @@ impl World {
             return Some((Check::Unsettled, what));
         }
         for node in &self.nodes {
-            let (Some(steward), Some(machine)) = (&node.office.steward, &node.machine) else {
+            let (Some(membership), Some(machine)) = (&node.member.membership, &node.machine) else {
                 continue;
             };
-            let placement = &steward.snapshot().placement;
-            let buckets = steward.snapshot().catalog.buckets();
+            let placement = &membership.snapshot().placement;
+            let buckets = membership.snapshot().catalog.buckets();
             let mut open = buckets.filter(|(_, known)| known.open_transition().is_some());
             // Who was given up without a majority may hold what nobody has copied.
             if let Some((bucket, known)) = open.next().filter(|_| placement.may_reap()) {
@@ -177,15 +177,15 @@ impl World {
     fn strays(&self) -> Vec<String> {
         let mut strays = Vec::new();
         for node in self.nodes.iter().filter(|node| node.is_up()) {
-            let Some(steward) = &node.office.steward else {
+            let Some(membership) = &node.member.membership else {
                 continue;
             };
-            let placement = &steward.snapshot().placement;
+            let placement = &membership.snapshot().placement;
             let disk = Handle(Rc::clone(&node.disk));
             for (stored_at, key) in &self.stage.stored_at {
                 let is_stored = matches!(disk.get(stored_at), Ok(Some(_)));
                 let name = &self.stage.plan.keys[*key];
-                let n = self.replicas_by(steward.snapshot(), *key);
+                let n = self.replicas_by(membership.snapshot(), *key);
                 let primaries = placement.primaries(placement.partition_of(name), n);
                 if is_stored && !primaries.contains(&node.id) {
                     strays.push(format!("key {key} is still on {}", node.id));
@@ -209,15 +209,15 @@ fn fewest_holders(change: &RingChange, partition: PartitionId) -> usize {
 
 /// Whether a node will become a member without being told to.
 fn waits(node: &Node) -> bool {
-    let Some(steward) = &node.office.steward else {
+    let Some(membership) = &node.member.membership else {
         return false;
     };
-    let catalog = &steward.snapshot().catalog;
-    let members = steward.snapshot().placement.members();
+    let catalog = &membership.snapshot().catalog;
+    let members = membership.snapshot().placement.members();
     let is_member = members.iter().any(|member| member.id == node.id);
     let facts = catalog.node(&node.id);
     let wants = facts.is_some_and(|facts| facts.wants_to_join);
-    !steward.has_cluster() || (wants && !is_member && catalog.policy().auto_join)
+    !membership.has_cluster() || (wants && !is_member && catalog.policy().auto_join)
 }
 
 /// The change as if all of it were over.

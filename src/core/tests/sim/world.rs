@@ -74,7 +74,7 @@ pub enum Happening {
         client: usize,
     },
     Strike,
-    /// A letter between two stewards.
+    /// A letter between two membership nodes.
     Letter {
         from: usize,
         to: usize,
@@ -247,7 +247,7 @@ impl World {
             stage,
         };
         for node in 0..world.nodes.len() {
-            world.nodes[node].office.is_awaited = node >= world.stage.plan.founders;
+            world.nodes[node].member.is_awaited = node >= world.stage.plan.founders;
             world.start(node);
         }
         for client in 0..world.stage.plan.clients {
@@ -269,7 +269,7 @@ impl World {
     }
 
     pub fn start(&mut self, node: usize) {
-        if self.nodes[node].is_up() || !self.nodes[node].office.is_open() {
+        if self.nodes[node].is_up() || !self.nodes[node].member.is_open() {
             return;
         }
         let incarnation = match self.mutant {
@@ -287,7 +287,7 @@ impl World {
         }
         self.tell_of(node, true);
         self.tell_newcomer(node);
-        self.open_office(node);
+        self.start_membership(node);
     }
 
     /// A node that has started dials the others, and is told of those that are there.
@@ -331,8 +331,8 @@ impl World {
             };
             self.now_ms = self.now_ms.max(at_ms);
             match wakes.filter(|(timer_ms, _)| *timer_ms <= at_ms) {
-                Some((_, node)) if self.nodes[node].wakes_steward(self.now_ms) => {
-                    self.tick_steward(node);
+                Some((_, node)) if self.nodes[node].wakes_membership(self.now_ms) => {
+                    self.tick_membership(node);
                 }
                 Some((_, node)) => self.step(node, Event::Tick, None),
                 None => {

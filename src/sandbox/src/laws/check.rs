@@ -24,16 +24,16 @@ use std::collections::BTreeMap;
 /// Tries the laws on these cases, in their order, and makes what breaks one small.
 pub(super) fn check(
     guests: &dyn GuestRunner,
-    charge: &Candidate,
+    candidate: &Candidate,
     cases: Vec<Case>,
 ) -> Result<LawReport, CheckAbort> {
-    let mut check = Check::new(guests, charge, cases.len());
+    let mut check = Check::new(guests, candidate, cases.len());
     for case in &cases {
         match check.run(case) {
             Ok(()) => check.report.cases_run += 1,
             Err(CheckAbort::Spent) => {
                 let own = matches!(case.origin, CaseOrigin::Sample(_));
-                check.report.is_too_dear = own;
+                check.report.is_too_costly = own;
                 break;
             }
             Err(halt) => return Err(halt),
@@ -51,10 +51,10 @@ pub(super) fn check(
 /// Tries a case of the search again under the terms that are graded. Returns its counterexample if it breaks the law in the same way.
 pub(super) fn confirm(
     guests: &dyn GuestRunner,
-    charge: &Candidate,
+    candidate: &Candidate,
     suspect: &SuspectCase,
 ) -> Result<Option<Counterexample>, CheckAbort> {
-    let mut check = Check::new(guests, charge, 1);
+    let mut check = Check::new(guests, candidate, 1);
     check.examiner.grant(CHECK_CALLS_MAX, u64::MAX); // One law takes a dozen calls at most.
     let SuspectCase { law, case, .. } = suspect;
     if let Finding::Broken { expected, got } =
@@ -76,13 +76,13 @@ pub(super) fn confirm(
 /// then, and any writer could cause it with a large value.
 pub(super) fn first_violation(
     guests: &dyn GuestRunner,
-    charge: &Candidate,
+    candidate: &Candidate,
     cases: &[Case],
 ) -> Result<Option<Counterexample>, CheckAbort> {
-    let mut check = Check::new(guests, charge, cases.len());
+    let mut check = Check::new(guests, candidate, cases.len());
     check
         .examiner
-        .grant(CHECK_CALLS_MAX, LIVE_CHECK_FUEL.max(4 * charge.fuel));
+        .grant(CHECK_CALLS_MAX, LIVE_CHECK_FUEL.max(4 * candidate.fuel));
     for case in cases {
         check.examiner.forget();
         for siblings in orders(&case.siblings) {
@@ -119,17 +119,17 @@ struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    fn new(guests: &'a dyn GuestRunner, charge: &Candidate, cases: usize) -> Self {
-        let mut examiner = Examiner::new(guests, charge.clone());
+    fn new(guests: &'a dyn GuestRunner, candidate: &Candidate, cases: usize) -> Self {
+        let mut examiner = Examiner::new(guests, candidate.clone());
         examiner.grant(CHECK_CALLS_MAX, CHECK_FUEL_MAX);
         let report = LawReport {
-            digest: charge.digest,
-            is_resolver: charge.is_resolver,
+            digest: candidate.digest,
+            is_resolver: candidate.is_resolver,
             failures: Vec::new(),
             checked: BTreeMap::new(),
             cases_run: 0,
             cases_total: cases as u64,
-            is_too_dear: false,
+            is_too_costly: false,
             fuels: Vec::new(),
             coverage: None,
         };
@@ -146,10 +146,10 @@ impl<'a> Check<'a> {
     fn run(&mut self, case: &Case) -> Result<(), CheckAbort> {
         self.examiner.forget();
         let list = canonical(case.siblings.clone());
-        if self.examiner.charge.is_validator {
+        if self.examiner.candidate.is_validator {
             self.attempt(case, Law::Judging, &list)?;
         }
-        if !self.examiner.charge.is_resolver {
+        if !self.examiner.candidate.is_resolver {
             return Ok(());
         }
         self.attempt(case, Law::Total, &list)?;
@@ -224,7 +224,7 @@ impl<'a> Check<'a> {
         let small = shrink(&mut self.examiner, law, &frame, broken)?;
         self.report.failures.push(Counterexample {
             law,
-            charge: self.examiner.charge.clone(),
+            candidate: self.examiner.candidate.clone(),
             origin,
             frame,
             siblings: small.siblings,
@@ -295,7 +295,7 @@ mod tests {
         }
     }
 
-    fn charge() -> Candidate {
+    fn candidate() -> Candidate {
         Candidate {
             digest: DIGEST,
             fuel: FUEL_DEFAULT,
@@ -346,14 +346,14 @@ mod tests {
     #[test]
     fn a_check_ends_at_its_next_call_when_the_node_goes_down() {
         let guests = GoingDown(Cell::new(2));
-        let ended = check(&guests, &charge(), sample());
+        let ended = check(&guests, &candidate(), sample());
         assert_eq!(ended.err(), Some(CheckAbort::Stopped));
     }
 
     #[test]
     fn a_lawful_function_has_the_highest_grade() {
         let guest = Function(|siblings: &[Version]| picked(greatest(siblings), 100));
-        let report = check(&guest, &charge(), sample()).expect("a report");
+        let report = check(&guest, &candidate(), sample()).expect("a report");
         assert_eq!(report.failures, []);
         assert_eq!(report.grade(), Some(Grade::Lawful));
         assert_eq!((report.fuel_median(), report.fuel_most()), (100, 100));
@@ -374,7 +374,7 @@ mod tests {
                 Bytes::new(),
                 siblings.to_vec(),
             );
-            let report = check(&guest, &charge(), Vec::from_iter(case)).expect("a report");
+            let report = check(&guest, &candidate(), Vec::from_iter(case)).expect("a report");
             assert_eq!(report.grade(), Some(Grade::Deterministic), "{wrong:?}");
         }
     }
@@ -386,7 +386,7 @@ mod tests {
             calls.set(calls.get() + 1);
             picked(calls.get() % siblings.len() as u32, 100)
         });
-        let report = check(&guest, &charge(), sample()).expect("a report");
+        let report = check(&guest, &candidate(), sample()).expect("a report");
         assert_eq!(report.grade(), None);
         let refusal = refused(&report).expect("a refusal");
         assert_eq!(refusal.code(), "P070");
@@ -403,7 +403,7 @@ mod tests {
             calls.set(calls.get() + 1);
             picked(greatest(siblings), calls.get())
         });
-        let report = check(&guest, &charge(), sample()).expect("a report");
+        let report = check(&guest, &candidate(), sample()).expect("a report");
         assert_eq!(
             report.decisive().map(|found| found.law),
             Some(Law::Deterministic)
@@ -411,11 +411,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_dear_to_be_checked_is_only_shown() {
+    fn what_is_too_costly_to_be_checked_is_only_shown() {
         let fuel = CHECK_FUEL_MAX / 3;
         let guest = Function(move |siblings: &[Version]| picked(greatest(siblings), fuel));
-        let report = check(&guest, &charge(), sample()).expect("a report");
-        assert!(report.is_too_dear);
+        let report = check(&guest, &candidate(), sample()).expect("a report");
+        assert!(report.is_too_costly);
         assert_eq!(report.grade(), Some(Grade::Deterministic));
         assert!(report.finding().expect("why").contains("too much fuel"));
     }
@@ -423,7 +423,7 @@ mod tests {
     #[test]
     fn a_failure_of_this_node_is_no_verdict() {
         let guest = Function(|_: &[Version]| Answer::Failed(GuestFailure::Busy));
-        let halted = check(&guest, &charge(), sample());
+        let halted = check(&guest, &candidate(), sample());
         assert_eq!(halted, Err(CheckAbort::Host(GuestFailure::Busy)));
     }
 }

@@ -35,7 +35,7 @@ pub enum Term {
 impl Equation {
     /// Tries the law again and records its calls. `None` if it takes more than `resolve` to state the law.
     pub fn of(guests: &dyn GuestRunner, found: &Counterexample) -> Option<Self> {
-        let mut examiner = Examiner::new(guests, found.charge.clone());
+        let mut examiner = Examiner::new(guests, found.candidate.clone());
         examiner.grant(SHRINK_CALLS_MAX, u64::MAX);
         examiner.calls = Some(Vec::new());
         try_law(&mut examiner, found.law, &found.frame, &found.siblings).ok()?;

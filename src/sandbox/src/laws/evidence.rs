@@ -100,18 +100,18 @@ pub enum EvidenceReplay {
 
 impl Evidence {
     pub fn of(found: &Counterexample) -> Self {
-        let charge = &found.charge;
+        let candidate = &found.candidate;
         Self {
             format: FORMAT.to_owned(),
-            plugin: charge.digest.to_string(),
+            plugin: candidate.digest.to_string(),
             law: found.law.name().to_owned(),
             origin: found.origin.to_string(),
             key: JsonBytes::of(&found.frame.key),
             params: JsonBytes::of(&found.frame.params),
             ancestor: found.frame.ancestor.as_deref().map(JsonBytes::of),
-            fuel: charge.fuel,
-            value_bytes_max: charge.value_bytes_max,
-            validator: charge.validator.as_ref().map(|validator| Validator {
+            fuel: candidate.fuel,
+            value_bytes_max: candidate.value_bytes_max,
+            validator: candidate.validator.as_ref().map(|validator| Validator {
                 plugin: validator.digest.to_string(),
                 params: JsonBytes::of(&validator.params),
                 fuel: validator.fuel,
@@ -161,7 +161,7 @@ impl Evidence {
             None => None,
             Some(validator) => Some(self.validator(validator, plugin)?),
         };
-        let charge = Candidate {
+        let candidate = Candidate {
             digest: plugin,
             fuel: self.fuel.min(FUEL_MAX),
             value_bytes_max: self.value_bytes_max,
@@ -182,7 +182,7 @@ impl Evidence {
         };
         let siblings: Result<Vec<_>, _> = self.siblings.iter().map(|s| s.version()).collect();
         let siblings = siblings.map_err(form)?;
-        let mut examiner = Examiner::new(guests, charge);
+        let mut examiner = Examiner::new(guests, candidate);
         examiner.grant(
             SHRINK_CALLS_MAX,
             SHRINK_FUEL_MAX.max(self.fuel.min(FUEL_MAX)),

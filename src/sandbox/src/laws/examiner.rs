@@ -76,7 +76,7 @@ pub struct Frame {
 /// One examination.
 pub struct Examiner<'a> {
     guests: &'a dyn GuestRunner,
-    pub charge: Candidate,
+    pub candidate: Candidate,
     calls_left: u64,
     fuel_left: u64,
     has_met_a_limit: bool,
@@ -89,10 +89,10 @@ pub struct Examiner<'a> {
 }
 
 impl<'a> Examiner<'a> {
-    pub fn new(guests: &'a dyn GuestRunner, charge: Candidate) -> Self {
+    pub fn new(guests: &'a dyn GuestRunner, candidate: Candidate) -> Self {
         Self {
             guests,
-            charge,
+            candidate,
             calls_left: 0,
             fuel_left: 0,
             has_met_a_limit: false,
@@ -205,7 +205,7 @@ impl<'a> Examiner<'a> {
                 ..
             }
         );
-        let value_bytes_max = self.charge.value_bytes_max;
+        let value_bytes_max = self.candidate.value_bytes_max;
         let outcome = match believe(answer, &binding, siblings, value_bytes_max) {
             Verdict::One { version, .. } => TrialOutcome::One(Version {
                 merged_by: None,
@@ -259,9 +259,9 @@ impl<'a> Examiner<'a> {
     /// The plugin under the frame's params.
     pub fn binding(&self, frame: &Frame) -> Binding {
         Binding {
-            digest: self.charge.digest,
+            digest: self.candidate.digest,
             params: frame.params.clone(),
-            fuel: self.charge.fuel,
+            fuel: self.candidate.fuel,
             limits: patient(),
         }
     }

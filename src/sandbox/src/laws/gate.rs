@@ -117,7 +117,7 @@ pub fn examine_upload_with(
     let params = params_for_generic(library, digest, samples)?;
     let cases = all_cases(admitted, own, Vec::new(), params.clone());
     let validator = admitted.roles.validator.then(|| Binding::new(digest));
-    let charge = Candidate {
+    let candidate = Candidate {
         digest,
         fuel: FUEL_DEFAULT,
         value_bytes_max: VALUE_BYTES_MAX,
@@ -128,7 +128,7 @@ pub fn examine_upload_with(
     };
     let report = library
         .turns
-        .share(|| check(library, &charge, cases))
+        .share(|| check(library, &candidate, cases))
         .map_err(aborted)?;
     let mut all_params = Vec::from_iter(params);
     for sample in samples {
@@ -136,7 +136,7 @@ pub fn examine_upload_with(
             all_params.push(sample.params.clone().into());
         }
     }
-    search(library, admitted, &charge, &all_params, options, report)
+    search(library, admitted, &candidate, &all_params, options, report)
 }
 
 /// Grades a resolver under the terms of a bucket, also on siblings that stand there.
@@ -161,10 +161,10 @@ pub fn examine_binding(
         }
     }
     let cases = all_cases(&admitted, own, terms.cases(live), Some(params.clone()));
-    let charge = terms.candidate(&admitted);
+    let candidate = terms.candidate(&admitted);
     let report = library
         .turns
-        .share(|| check(library, &charge, cases))
+        .share(|| check(library, &candidate, cases))
         .map_err(aborted)?;
     if params.is_empty() && terms.grade_at_upload == Some(Grade::Lawful) {
         return Ok(report); // The upload made this very search, and found nothing.
@@ -172,7 +172,7 @@ pub fn examine_binding(
     search(
         library,
         &admitted,
-        &charge,
+        &candidate,
         &[params],
         &SearchOptions::default(),
         report,
@@ -187,10 +187,10 @@ pub fn examine_live(
     terms: &Terms,
     live: Vec<LiveSet>,
 ) -> Option<Counterexample> {
-    let charge = terms.candidate(&library.admitted(terms.resolver.digest).ok()?);
+    let candidate = terms.candidate(&library.admitted(terms.resolver.digest).ok()?);
     library
         .turns
-        .share(|| first_violation(library, &charge, &terms.cases(live)))
+        .share(|| first_violation(library, &candidate, &terms.cases(live)))
         .ok()?
 }
 
@@ -262,16 +262,16 @@ fn refusal(
 fn search(
     library: &Library,
     admitted: &Admitted,
-    charge: &Candidate,
+    candidate: &Candidate,
     all_params: &[Bytes],
     options: &SearchOptions,
     mut report: LawReport,
 ) -> Result<LawReport, UploadError> {
-    if !charge.is_resolver || all_params.is_empty() || report.grade() != Some(Grade::Lawful) {
+    if !candidate.is_resolver || all_params.is_empty() || report.grade() != Some(Grade::Lawful) {
         return Ok(report);
     }
     let plugin = library
-        .instrumented(charge.digest)
+        .instrumented(candidate.digest)
         .map_err(|error| unchecked(error.to_string()))?;
     let mut fuel = match admitted.size_bytes < INTERPRETER_BYTES {
         true => SEARCH_FUEL,
@@ -290,7 +290,7 @@ fn search(
         for suspect in &suspects {
             if let Some(found) = library
                 .turns
-                .share(|| confirm(library, charge, suspect))
+                .share(|| confirm(library, candidate, suspect))
                 .map_err(aborted)?
             {
                 report.failures.push(found);

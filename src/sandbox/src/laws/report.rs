@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Counterexample {
     pub law: Law,
-    pub charge: Candidate,
+    pub candidate: Candidate,
     /// Where the list comes from that was made small.
     pub origin: CaseOrigin,
     pub frame: Frame,
@@ -40,7 +40,7 @@ pub struct LawReport {
     /// Cases there were; more than `cases_run` if the budget was spent or a failure ended the check.
     pub cases_total: u64,
     /// The budget was spent before the author's own samples were through.
-    pub is_too_dear: bool,
+    pub is_too_costly: bool,
     /// Fuel of each call that was answered, in ascending order.
     pub fuels: Vec<u64>,
     /// Of the first search; `None` if there was none.
@@ -86,7 +86,7 @@ impl LawReport {
                 return None;
             }
         }
-        if self.is_too_dear || !self.was_checked(Law::Commutative) {
+        if self.is_too_costly || !self.was_checked(Law::Commutative) {
             return Some(Grade::Deterministic);
         }
         match NEEDED.iter().all(|law| self.was_checked(*law)) {
@@ -116,7 +116,7 @@ impl LawReport {
         if self.grade() == Some(Grade::Lawful) {
             return None;
         }
-        Some(match self.is_too_dear {
+        Some(match self.is_too_costly {
             true => "its samples take too much fuel to be checked; give smaller samples, or make it cheaper".to_owned(),
             false => "no case was merged, so nothing could be checked; let `describe` give samples with at least two siblings that merge".to_owned(),
         })

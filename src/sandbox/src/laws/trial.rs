@@ -158,7 +158,7 @@ fn stable(
     frame: &Frame,
     siblings: &[Version],
 ) -> Result<Finding, CheckAbort> {
-    if !examiner.charge.is_upcaster {
+    if !examiner.candidate.is_upcaster {
         return Ok(Finding::Unchecked);
     }
     for value in siblings.iter().filter_map(Version::bytes) {
@@ -179,7 +179,7 @@ fn acceptable(
     frame: &Frame,
     siblings: &[Version],
 ) -> Result<Finding, CheckAbort> {
-    let Some(validator) = examiner.charge.validator.clone() else {
+    let Some(validator) = examiner.candidate.validator.clone() else {
         return Ok(Finding::Unchecked);
     };
     for sibling in siblings {

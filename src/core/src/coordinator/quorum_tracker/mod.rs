@@ -517,7 +517,7 @@ mod tests {
     }
 
     #[test]
-    fn an_heir_that_stands_in_for_another_takes_the_seat_that_it_inherits() {
+    fn an_heir_that_stands_in_for_another_takes_the_slot_that_it_inherits() {
         let down = |gone: &NodeId| *gone == node("b");
         let preference_list = inherited(&["a", "b"], &[("a", "d")], &["d", "e"]);
         let mut tracker = QuorumTracker::new(&preference_list, down, needs(2, 0));
@@ -582,7 +582,7 @@ mod tests {
     }
 
     #[test]
-    fn a_coordinator_without_a_copy_takes_the_seat_of_a_primary() {
+    fn a_coordinator_without_a_copy_takes_the_slot_of_a_primary() {
         let down = |gone: &NodeId| ["a", "b"].contains(&gone.as_str());
         let tracker = QuorumTracker::new(
             &preference_list(&["a", "b"], &["c", "d", "e"]),

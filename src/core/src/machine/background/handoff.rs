@@ -118,7 +118,7 @@ impl Handoff {
         }
         self.transfers.on_moved(partition, ended.keys_repaired);
         let outcome = match ended.outcome {
-            Ok(()) if cx.hash_trees.has_strangers(partition) => {
+            Ok(()) if cx.hash_trees.has_unknown_buckets(partition) => {
                 Err("records of an unknown bucket would stay behind".to_owned())
             }
             outcome => outcome.map_err(|failure| failure.to_string()),

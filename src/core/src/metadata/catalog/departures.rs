@@ -57,8 +57,8 @@ impl Catalog {
             let departure = self.departure(node, self.disk(node));
             departure.is_some_and(|departure| departure.is_complete)
         };
-        let is_seated = disk == self.disk(node) && members.iter().any(|member| member.id == *node);
-        if is_seated {
+        let is_in_ring = disk == self.disk(node) && members.iter().any(|member| member.id == *node);
+        if is_in_ring {
             let gone = members.iter().filter(|member| is_departed(&member.id));
             if 2 * gone.count() >= members.len() {
                 return None;

@@ -231,7 +231,7 @@ impl Catalog {
     }
 
     /// Whether a node has said anything of its part of a change.
-    pub fn has_said(&self, node: &NodeId, change: ChangeId) -> bool {
+    pub fn has_reported(&self, node: &NodeId, change: ChangeId) -> bool {
         let row = self.rows.get(&Subject::Progress(node.clone()));
         matches!(row.map(|row| &row.fact), Some(Fact::Progress(progress)) if progress.change == change)
     }

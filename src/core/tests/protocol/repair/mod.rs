@@ -6,6 +6,7 @@
 //! Invariant: every claim here is checked on what the disks hold or on what was sent, never on a status alone.
 
 mod acknowledging;
+mod attestations;
 mod clearing;
 mod clocks;
 mod cluster;
@@ -19,7 +20,6 @@ mod quorums;
 mod released;
 mod removal;
 mod room;
-mod steward;
 mod trees;
 
 use cluster::{Cluster, key, node};

@@ -13,7 +13,7 @@ use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, NodeId, RequestId};
 use rejoin_core::repair::settings::RepairSettings;
 
-/// A walk of every steward, the horizon, and the second round.
+/// A walk of every first primary, the horizon, and the second round.
 fn reap(cluster: &mut Cluster) {
     for id in cluster.ids() {
         cluster.step(&id, Event::ReapNow);

@@ -196,7 +196,7 @@ impl<'a> Search<'a> {
                 // Every resolver runs out of fuel or memory at some size. That is a fault only on a case like its cheap samples.
                 let is_ordinary = bytes_of(&case) <= (2 * seed_bytes + 64).min(1_024)
                     && seed_fuel < FUEL_DEFAULT / 100;
-                self.examiner.charge.fuel = match is_ordinary {
+                self.examiner.candidate.fuel = match is_ordinary {
                     true => FUEL_DEFAULT,
                     false => SEARCH_CALL_FUEL.max(FUEL_TIMES_MOST * seed_fuel),
                 };

@@ -1,4 +1,4 @@
-//! The steward of a removal by itself: two rounds, a horizon, and what keeps a key (law 9).
+//! The coordinator of a removal by itself: two rounds, a horizon, and what keeps a key (law 9).
 //!
 //! Invariant: time passes only where a test says so.
 
