@@ -73,6 +73,20 @@ impl Disk {
 
     fn empty(&self) {
         let _ = std::fs::remove_file(self.ballast());
+        self.resize(DISK_MIB << 20);
+    }
+
+    /// Takes the last byte in one step. A busy machine fills a disk so slowly that the node sees it coming.
+    fn use_up(&self) {
+        self.resize((DISK_MIB << 20) - self.free() + (256 << 10));
+        self.leave(0);
+    }
+
+    /// Does nothing if the files do not fit.
+    fn resize(&self, bytes: u64) {
+        let mut mount = Command::new("mount");
+        mount.args(["-o", &format!("remount,size={bytes}")]);
+        mount.arg(&self.0).output().expect("it has run before");
     }
 }
 
@@ -162,7 +176,7 @@ impl Scene {
         until("a write meets a disk without a byte", async || {
             self.disks[0].empty();
             tokio::time::sleep(Duration::from_millis(1_300)).await;
-            self.disks[0].leave(0);
+            self.disks[0].use_up();
             tokio::time::sleep(Duration::from_secs(1)).await;
             self.log(0).contains(WAITS)
         })

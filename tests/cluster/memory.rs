@@ -28,6 +28,9 @@ const HIGHEST_KIB_MAX: u64 = 640 * MIB;
 const PUTS: &str = "REJOIN_MEMORY_PUTS";
 const KEYS: &str = "REJOIN_MEMORY_KEYS";
 
+/// Held by the tests that move gigabytes. Two of them on a busy machine time out, and each retry adds a sibling of 1 MB.
+static LARGE_VALUES: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 fn scale(name: &str, default: usize) -> usize {
     let set = std::env::var(name).ok();
     set.map_or(default, |set| set.parse().expect("a number"))
@@ -77,6 +80,7 @@ fn sizes(stage: &Stage) -> Vec<u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_values_that_replaced_each_other_are_not_held_by_what_is_remembered_of_them() {
+    let _alone = LARGE_VALUES.lock().await;
     let stage = Stage::of(3).await;
     let nodes = stage.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
@@ -215,6 +219,7 @@ async fn highest_kib(process: u32, is_over: Arc<AtomicBool>) -> u64 {
 async fn many_gets_of_a_large_key_take_turns_and_do_not_fill_the_node() {
     const SIBLINGS: usize = 16;
     const GETS: usize = 64;
+    let _alone = LARGE_VALUES.lock().await;
     let stage = Stage::of(3).await;
     let nodes = stage.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;

@@ -52,7 +52,11 @@ impl Desk {
     /// One row: what was done, the command, and the line of standard error that says what is wrong.
     async fn row(&mut self, mistake: &str, server: &str, arguments: &[&str]) {
         let (_, said) = self.rejoin(server, arguments).await;
-        let line = said.lines().next().unwrap_or("nothing was said");
+        // A slow check shows its progress first.
+        let mut lines = said
+            .lines()
+            .filter(|line| !line.starts_with("checking the resolver"));
+        let line = lines.next().unwrap_or("nothing was said");
         let line = without_digests(line);
         assert!(
             AT_FAULT.iter().any(|fault| line.contains(fault)),

@@ -73,6 +73,8 @@ pub async fn get(
     let mut behind = None;
     match get_fitting(membership, key, asked, deadline, wanted.fits, &mut behind).await {
         Err(error) if wanted.may_be_behind => behind.ok_or(error),
+        // The last attempt has the least time. That it got no answer says less than the stale replies before it.
+        Err(Error::Unanswered { .. }) if behind.is_some() => Err(Error::Behind),
         outcome => outcome,
     }
 }
