@@ -6,6 +6,7 @@
 //! Invariant: each listener bounds its connections, streams, headers, messages, unread bytes and waiting.
 
 use super::access::authentication::AuthenticationLayer;
+use super::access::rules::services;
 use super::admission::acceptor::{Acceptor, incoming};
 use super::admission::budget::layer::BudgetLayer;
 use super::admission::connection_limit::LimitedListener;
@@ -45,19 +46,6 @@ use tonic::transport::Server;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tonic_reflection::server::Builder;
-
-/// What reflection lists: the descriptors also hold the service of the other listener.
-const SERVED: [&str; 9] = [
-    <InboxServer<Guarded<InboxService>> as NamedService>::NAME,
-    <KvServer<Guarded<KvService>> as NamedService>::NAME,
-    <BucketsServer<Guarded<BucketsService>> as NamedService>::NAME,
-    <PluginsServer<Guarded<PluginsService>> as NamedService>::NAME,
-    <ClusterServer<Guarded<ClusterService>> as NamedService>::NAME,
-    <BackupsServer<Guarded<BackupsService>> as NamedService>::NAME,
-    "grpc.health.v1.Health",
-    "grpc.reflection.v1.ServerReflection",
-    "grpc.reflection.v1alpha.ServerReflection",
-];
 
 /// The stream limit announced in HTTP/2's settings, so that a client delays further requests.
 const STREAMS_MAX: u32 = REQUESTS_PER_CONNECTION_MAX as u32;
@@ -159,7 +147,10 @@ fn described() -> Builder<'static> {
         tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
     ];
     let builder = Builder::configure().include_reflection_service(false);
-    let builder = SERVED.into_iter().fold(builder, Builder::with_service_name);
+    // The descriptors also hold the service of the other listener, which is not listed.
+    let builder = services()
+        .into_iter()
+        .fold(builder, Builder::with_service_name);
     sets.into_iter()
         .fold(builder, Builder::register_encoded_file_descriptor_set)
 }

@@ -14,7 +14,16 @@ use tonic_types::StatusExt as _;
 
 /// The plugin that a reply is about, for the log; a request may have called it by a name.
 #[derive(Clone)]
-pub(crate) struct AboutPlugin(pub(crate) String);
+struct AboutPlugin(String);
+
+/// A response whose audit line names the plugin with this digest.
+pub(crate) fn about_plugin<R>(digest: Option<String>, reply: R) -> Response<R> {
+    let mut response = Response::new(reply);
+    if let Some(digest) = digest {
+        response.extensions_mut().insert(AboutPlugin(digest));
+    }
+    response
+}
 
 impl Permission {
     /// The line to write before a request begins; `None` for most requests, which are not audited.
@@ -104,8 +113,8 @@ fn word_for<R>(outcome: &Result<Response<R>, Status>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::access::rules::rule;
     use rejoin_security::caller::{Caller, Proof};
-    use rejoin_security::policy::POLICY;
     use rejoin_system::supervisor::Supervisor;
     use rejoin_wire::proto::v1 as proto;
     use std::time::Duration;
@@ -123,9 +132,7 @@ mod tests {
                 proof: Proof::Nothing,
                 remote: None,
             }),
-            rule: POLICY
-                .iter()
-                .find(|rule| rule.path == "/rejoin.v1.Buckets/Create"),
+            rule: rule("/rejoin.v1.Buckets/Create"),
             request: "r-1".into(),
         };
         let asked = proto::CreateBucketRequest::default();

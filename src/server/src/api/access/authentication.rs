@@ -5,6 +5,7 @@
 //! Invariant: a request goes on with a `Permission` in its extensions, or it needs none, or it is refused.
 
 use super::permission::Permission;
+use super::rules::rule;
 use crate::api::request_trace::{name_request, say_name};
 use crate::api::status;
 use crate::connections::slots::ConnectionUse;
@@ -12,7 +13,7 @@ use futures_util::future::{Either, Ready, ready};
 use rejoin_security::access::Access;
 use rejoin_security::caller::Attempt;
 use rejoin_security::connection::ConnectionInfo;
-use rejoin_security::policy::{Requirement, rule};
+use rejoin_security::policy::Requirement;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tower::{Layer, Service};

@@ -1,5 +1,7 @@
 //! What a request asks for: its bucket, its plugin, and what else the audit log says of it.
 //!
+//! For most requests these are the fields `bucket` and `plugin`, and `build.rs` generates the code. The others are written here.
+//!
 //! Invariant: a request whose bucket is not found here passes no rule that needs a bucket.
 
 use proto::change_request::Wish;
@@ -29,75 +31,7 @@ pub trait RequestScope {
     }
 }
 
-macro_rules! of_a_bucket {
-    ($($asked:ident),* $(,)?) => {
-        $(impl RequestScope for proto::$asked {
-            fn bucket(&self) -> Option<&str> {
-                Some(&self.bucket)
-            }
-        })*
-    };
-}
-
-macro_rules! of_a_bucket_and_a_plugin {
-    ($($asked:ident),* $(,)?) => {
-        $(impl RequestScope for proto::$asked {
-            fn bucket(&self) -> Option<&str> {
-                Some(&self.bucket)
-            }
-
-            fn plugin(&self) -> Option<&str> {
-                Some(&self.plugin)
-            }
-        })*
-    };
-}
-
-macro_rules! of_no_bucket {
-    ($($asked:ident),* $(,)?) => {
-        $(impl RequestScope for proto::$asked {})*
-    };
-}
-
-of_a_bucket!(
-    DeleteRequest,
-    DescribeBucketRequest,
-    DownloadRequest,
-    DryRunRequest,
-    ExplainRequest,
-    GetRequest,
-    InboxClaimRequest,
-    InboxListRequest,
-    InboxWatchRequest,
-    ListConflictsRequest,
-    ListKeysRequest,
-    LocalRecordRequest,
-    PauseRequest,
-    PreferenceListRequest,
-    RollbackRequest,
-    ShadowReportRequest,
-    WatchRequest,
-);
-
-of_a_bucket_and_a_plugin!(ActivateRequest, ShadowRequest, UnmergeRequest);
-
-of_no_bucket!(
-    AntiEntropyRequest,
-    HintsRequest,
-    ListBucketsRequest,
-    ListPluginsRequest,
-    MembersRequest,
-    OutlineRequest,
-    PluginLogsRequest,
-    // It may name a bucket; the response omits what the caller may not see.
-    PluginStatsRequest,
-    ReadRequest,
-    ReapRequest,
-    RingRequest,
-    ScrubRequest,
-    StatusRequest,
-    TransfersRequest,
-);
+include!(concat!(env!("OUT_DIR"), "/scopes.rs"));
 
 /// A stream's elements are authorized one by one.
 impl<T> RequestScope for Streaming<T> {}
@@ -156,18 +90,6 @@ impl RequestScope for proto::RemoveBucketRequest {
 
     fn detail(&self) -> Option<String> {
         Some(format!("force={}", self.force))
-    }
-}
-
-impl RequestScope for proto::RemovePluginRequest {
-    fn plugin(&self) -> Option<&str> {
-        Some(&self.plugin)
-    }
-}
-
-impl RequestScope for proto::ReleaseRequest {
-    fn plugin(&self) -> Option<&str> {
-        Some(&self.plugin)
     }
 }
 

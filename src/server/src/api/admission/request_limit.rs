@@ -6,8 +6,8 @@
 //!
 //! Invariant: no status leaves this listener without a reason, but those of health and reflection.
 
-use super::budget::layer::only_reads;
 use super::connection::Arrived;
+use crate::api::access::rules::only_reads;
 use crate::api::status;
 use std::future::Future;
 use std::pin::Pin;

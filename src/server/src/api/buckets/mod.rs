@@ -4,6 +4,7 @@ pub(crate) mod conflicts;
 pub(crate) mod dry_run;
 pub(crate) mod fuel;
 
+use super::access::permission::Permission;
 use super::deadline::timeout_ms;
 use super::lookup::{bucket_name, known_bucket};
 use super::{key_pages, status};
@@ -101,10 +102,12 @@ impl Buckets for BucketsService {
 
     async fn list(
         &self,
-        _: Request<proto::ListBucketsRequest>,
+        request: Request<proto::ListBucketsRequest>,
     ) -> Result<Response<proto::ListBucketsResponse>, Status> {
         let snapshot = self.node.snapshot();
+        let permission = Permission::of(&request)?;
         let buckets = snapshot.catalog.buckets();
+        let buckets = buckets.filter(|(name, _)| permission.shows(name.as_str()));
         let buckets =
             buckets.map(|(name, properties)| encode_bucket_at(&snapshot, name, properties));
         Ok(Response::new(proto::ListBucketsResponse {

@@ -67,8 +67,11 @@ impl Kv for KvService {
         request: Request<proto::PutRequest>,
     ) -> Result<Response<proto::PutResponse>, Status> {
         let timeout_ms = timeout_ms(request.metadata())?;
+        let permission = Permission::of(&request)?;
         let (metadata, _, asked) = request.into_parts();
-        traced("put", &metadata, self.put_one(asked, timeout_ms)).await
+        let bucket = asked.bucket.clone();
+        let response = traced("put", &metadata, self.put_one(asked, timeout_ms)).await?;
+        Ok(response.map(|reply| permission.veiled(&bucket, reply)))
     }
 
     async fn preview(

@@ -8,9 +8,11 @@ pub(crate) mod unmerge;
 pub(crate) mod uploads;
 
 use super::status;
+use crate::api::access::audit_hook::about_plugin;
 use crate::api::access::permission::Permission;
 use crate::node::server::Node;
 use rejoin_core::metadata::incident::IncidentScope;
+use rejoin_security::roles::Role;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::plugins_server::Plugins;
 use std::sync::Arc;
@@ -31,9 +33,9 @@ impl Plugins for PluginsService {
         status::check_editable(&self.node)?;
         let author = Arc::clone(&Permission::of(&request)?.caller.name);
         let bytes = uploads::receive(&self.node, request.into_inner()).await?;
-        uploads::push(&self.node, bytes, author)
-            .await
-            .map(Response::new)
+        let pushed = uploads::push(&self.node, bytes, author).await?;
+        let digest = pushed.plugin.as_ref().map(|plugin| plugin.digest.clone());
+        Ok(about_plugin(digest, pushed))
     }
 
     type UploadStream = uploads::UploadEvents;
@@ -48,15 +50,18 @@ impl Plugins for PluginsService {
         uploads::upload(&self.node, bytes, author).map(Response::new)
     }
 
+    /// A caller that may activate plugins in any bucket sees all plugins; other callers see those of their buckets.
     async fn list(
         &self,
-        _: Request<proto::ListPluginsRequest>,
+        request: Request<proto::ListPluginsRequest>,
     ) -> Result<Response<proto::ListPluginsResponse>, Status> {
+        let permission = Permission::of(&request)?;
         let catalog = self.node.membership.catalog();
         let plugins = catalog.plugins().map(|(digest, facts)| {
             let bound = catalog
                 .buckets()
-                .filter(|(_, p)| p.plugins().any(|d| d == digest));
+                .filter(|(_, p)| p.plugins().any(|d| d == digest))
+                .filter(|(name, _)| permission.shows(name.as_str()));
             let mut references = vec![
                 facts.name.clone(),
                 format!("{}@{}", facts.name, facts.version),
@@ -72,6 +77,8 @@ impl Plugins for PluginsService {
                 buckets: bound.map(|(name, _)| name.as_str().to_owned()).collect(),
             }
         });
+        let sees_all = permission.may_somewhere(Role::Plugin);
+        let plugins = plugins.filter(|plugin| sees_all || !plugin.buckets.is_empty());
         Ok(Response::new(proto::ListPluginsResponse {
             plugins: plugins.collect(),
         }))
@@ -88,11 +95,13 @@ impl Plugins for PluginsService {
             .map_err(|error| status::missing("NO_SUCH_PLUGIN", error))?;
         let removed = self.node.membership.remove_plugin(digest).await;
         let nodes_reached = removed.map_err(status::of_membership)? as u32;
-        Ok(Response::new(proto::RemovePluginResponse {
+        let removed = proto::RemovePluginResponse {
             plugin: catalog.plugin(digest).map(|facts| encode(digest, facts)),
             nodes_reached,
             nodes_total: self.node.nodes_total() as u32,
-        }))
+        };
+        let digest = removed.plugin.as_ref().map(|plugin| plugin.digest.clone());
+        Ok(about_plugin(digest, removed))
     }
 
     type DownloadStream = download::Download;
@@ -119,7 +128,9 @@ impl Plugins for PluginsService {
         &self,
         request: Request<proto::PluginStatsRequest>,
     ) -> Result<Response<proto::PluginStatsResponse>, Status> {
-        let stats = guests::stats(&self.node, request.into_inner())?;
+        let permission = Permission::of(&request)?;
+        let mut stats = guests::stats(&self.node, request.into_inner())?;
+        stats.stats.retain(|of| permission.shows(&of.bucket));
         Ok(Response::new(stats))
     }
 
@@ -127,7 +138,11 @@ impl Plugins for PluginsService {
         &self,
         request: Request<proto::PluginLogsRequest>,
     ) -> Result<Response<proto::PluginLogsResponse>, Status> {
-        let logs = guests::logs(&self.node, request.into_inner())?;
+        let permission = Permission::of(&request)?;
+        let mut logs = guests::logs(&self.node, request.into_inner())?;
+        // A plugin may log what it sees.
+        logs.lines
+            .retain(|line| permission.may(Role::Plugin, &line.bucket));
         Ok(Response::new(logs))
     }
 
@@ -135,8 +150,8 @@ impl Plugins for PluginsService {
         &self,
         request: Request<proto::ActivateRequest>,
     ) -> Result<Response<proto::ActivateResponse>, Status> {
-        let activated = activation::activate(&self.node, request.into_inner()).await;
-        activated.map(Response::new)
+        let activated = activation::activate(&self.node, request.into_inner()).await?;
+        Ok(about_plugin(Some(activated.digest.clone()), activated))
     }
 
     async fn rollback(

@@ -7,13 +7,12 @@
 
 use super::chunked_body::ChunkedBody;
 use super::request_body::{Arrival, RequestReservation};
+use crate::api::access::rules::only_reads;
 use crate::api::admission::connection::Arrived;
 use crate::api::status;
 use crate::connections::budget::{ConnectionBudget, Reservation, UnderWay, Unread};
 use crate::connections::slots::OpenRequest;
 use http_body::Body as _;
-use rejoin_security::policy::{AuditLevel, Requirement, rule};
-use rejoin_security::roles::Role;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -93,20 +92,6 @@ fn refusal(why: Unread) -> http::Response<Body> {
     status::of_unread(why).into_http()
 }
 
-/// Whether a request can safely be refused after its response is built.
-pub(in crate::api) fn only_reads(path: &str) -> bool {
-    let reads = |need| {
-        matches!(
-            need,
-            Requirement::Known
-                | Requirement::AnyRole
-                | Requirement::In(Role::Read)
-                | Requirement::InEach(Role::Read)
-        )
-    };
-    rule(path).is_some_and(|rule| reads(rule.need) && rule.noted == AuditLevel::No)
-}
-
 /// Produces the start of a response, which is all of it unless it is a stream, and reserves its bytes.
 async fn counted(
     response: http::Response<Body>,
@@ -139,22 +124,4 @@ async fn counted(
     drop(under_way); // Its response is reserved from here on.
     pieces.request = Some(open);
     http::Response::from_parts(parts, Body::new(pieces))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use rejoin_security::policy::POLICY;
-
-    #[test]
-    fn whoever_writes_is_always_told_what_became_of_it() {
-        for path in ["Kv/Put", "Kv/BatchPut", "Kv/Delete", "Buckets/Create"] {
-            assert!(!only_reads(&format!("/rejoin.v1.{path}")), "{path}");
-        }
-        for path in ["Kv/Get", "Kv/BatchGet", "Kv/ListKeys", "Cluster/Explain"] {
-            assert!(only_reads(&format!("/rejoin.v1.{path}")), "{path}");
-        }
-        let noted = POLICY.iter().filter(|rule| rule.noted == AuditLevel::Yes);
-        assert!(noted.map(|rule| rule.path).all(|path| !only_reads(path)));
-    }
 }
