@@ -2,7 +2,6 @@
 //!
 //! Invariant: every default is within the bounds that `check` demands.
 
-use super::storage_engine::StorageEngine;
 use rejoin_core::limits::disk::SYNC_TIMEOUT_MS;
 use rejoin_core::limits::resolving::AUDIT_ONE_IN;
 use rejoin_core::limits::{
@@ -27,10 +26,6 @@ pub fn yes() -> bool {
 
 pub fn cluster() -> String {
     "rejoin".to_owned()
-}
-
-pub fn storage() -> StorageEngine {
-    StorageEngine::Sled
 }
 
 pub fn client() -> SocketAddr {

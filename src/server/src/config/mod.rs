@@ -2,30 +2,24 @@
 //!
 //! Everything else is a constant in `limits`. Starts nothing.
 //!
-//! Invariant: a `Config` that exists has been checked as a whole; an error names the field and the fix.
+//! Invariant: a `Config` that exists has been checked as a whole; an error names the field and the fix. A node without
+//! certificates says that it is insecure and listens on loopback only. A token file that other users may read is not used.
 
-mod access;
 mod defaults;
 mod error;
-mod join_token;
-mod listeners;
-mod members;
-mod plain;
-mod storage_engine;
-mod tls;
+mod tables;
 
-pub use access::AccessConfig;
 pub use error::ConfigError;
-pub use members::MemberConfig;
-pub use storage_engine::StorageEngine;
-pub use tls::TlsConfig;
+pub use tables::{AccessConfig, MemberConfig, StorageEngine, TlsConfig};
 
+use bytes::Bytes;
 use rejoin_core::limits::disk::{SYNC_TIMEOUT_MS_MAX, SYNC_TIMEOUT_MS_MIN};
 use rejoin_core::limits::{
     ANTI_ENTROPY_INTERVAL_MS_MAX, CLOCK_OFFSET_MS_MAX, CONVERGE_QUIET_MS_MAX, DEADLINE_MAX_MS,
     FIRST_CONTACT_MS, HINT_BYTES_SET_MAX, HINT_RETRY_MS_MAX, HINT_RETRY_MS_MIN, HINTS_SET_MAX,
     PLUGIN_BYTES_MAX, PROBE_MS_MIN, REAP_INTERVAL_MS_MAX, STAND_IN_AFTER_MS_MIN, SUSPECT_MS_MAX,
-    SUSPECT_MS_MIN, TOMBSTONE_HORIZON_MS_MAX, TOMBSTONE_HORIZON_MS_MIN, WEIGHT_MAX,
+    SUSPECT_MS_MIN, TOKEN_BYTES_MAX, TOMBSTONE_HORIZON_MS_MAX, TOMBSTONE_HORIZON_MS_MIN,
+    WEIGHT_MAX,
 };
 use rejoin_core::metadata::facts::{PROTOCOL_MAX, PROTOCOL_MIN};
 use rejoin_core::names::{JoinToken, NodeId};
@@ -33,9 +27,12 @@ use rejoin_core::repair::schedule::ShardShare;
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::ring::member::{Member, check_members};
 use rejoin_core::ring::partition::Partitions;
+use rejoin_security::secret::Secret;
+use rejoin_security::transport::TransportFiles;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// The configuration of one node.
@@ -49,7 +46,7 @@ pub struct Config {
     pub node: String,
     /// The folder of everything that this node keeps.
     pub data: PathBuf,
-    #[serde(default = "defaults::storage")]
+    #[serde(default)]
     pub storage: StorageEngine,
     /// Listens for clients here.
     #[serde(default = "defaults::client")]
@@ -210,6 +207,52 @@ const FROM_ENVIRONMENT: &[&str] = &[
 ];
 
 impl Config {
+    /// An insecure node with default settings. It names no other node yet, so `check` refuses it.
+    pub fn plain(node: String, data: PathBuf) -> Self {
+        Self {
+            cluster: defaults::cluster(),
+            node,
+            data,
+            storage: StorageEngine::default(),
+            client: defaults::client(),
+            peer: defaults::peer(),
+            metrics: None,
+            advertise_client: None,
+            advertise_peer: None,
+            members: Vec::new(),
+            seeds: Vec::new(),
+            join_token_file: None,
+            weight: defaults::one(),
+            zone: String::new(),
+            routes: BTreeMap::new(),
+            partitions: defaults::partitions(),
+            shards: 0,
+            guest_threads: 0,
+            plugin_bytes_max: defaults::plugin_bytes(),
+            cache_bytes: defaults::cache_bytes(),
+            quarantine: defaults::yes(),
+            anti_entropy_interval_ms: defaults::anti_entropy_interval(),
+            foreground_p99_ms: defaults::foreground_p99(),
+            suspect_ms: defaults::suspect(),
+            audit_one_in: defaults::audit_one_in(),
+            probe_ms: defaults::probe(),
+            stand_in_after_ms: defaults::stand_in_after(),
+            hint_retry_ms: defaults::hint_retry(),
+            hints_max: defaults::hints_max(),
+            hint_bytes_max: defaults::hint_bytes_max(),
+            sync_timeout_ms: defaults::sync_timeout(),
+            clock_offset_ms: 0,
+            protocol_max: defaults::protocol(),
+            reap_interval_ms: defaults::reap_interval(),
+            tombstone_horizon_ms: defaults::tombstone_horizon(),
+            converge_quiet_ms: defaults::converge_quiet(),
+            take_over: false,
+            insecure: true,
+            tls: None,
+            access: AccessConfig::default(),
+        }
+    }
+
     /// Reads a file, then the environment (`REJOIN_NODE`, `REJOIN_DATA`, ...), then the given overrides.
     ///
     /// Only variables that name a field are read: `REJOIN_CONFIG` and `REJOIN_SERVER` are not about the node, and an unknown
@@ -221,7 +264,7 @@ impl Config {
             let variable = format!("REJOIN_{}", name.to_uppercase().replace('.', "_"));
             builder = builder.set_override_option(*name, std::env::var(variable).ok())?;
         }
-        for (variable, name) in access::FROM_ENVIRONMENT {
+        for (variable, name) in tables::FROM_ENVIRONMENT {
             builder = builder.set_override_option(name, std::env::var(variable).ok())?;
         }
         if let Ok(seeds) = std::env::var("REJOIN_SEEDS") {
@@ -283,6 +326,38 @@ impl Config {
         }
         self.check_listeners()?;
         self.access.check(self.client)
+    }
+
+    /// The certificate files; `None` on an insecure node.
+    pub fn transport_files(&self) -> Result<Option<TransportFiles>, ConfigError> {
+        match (&self.tls, self.insecure) {
+            (Some(_), true) => Err(ConfigError::TlsAndInsecure),
+            (None, false) => Err(ConfigError::NeitherTlsNorInsecure),
+            (Some(tls), false) => Ok(Some(tls.files()?)),
+            (None, true) => Ok(None),
+        }
+    }
+
+    fn check_listeners(&self) -> Result<(), ConfigError> {
+        let is_secured = self.transport_files()?.is_some();
+        let bound = [
+            ("client", self.client, &self.advertise_client),
+            ("peer", self.peer, &self.advertise_peer),
+        ];
+        for (field, found, advertised) in bound {
+            if !is_secured && !found.ip().is_loopback() {
+                return Err(ConfigError::NotLoopback { field, found });
+            }
+            if found.ip().is_unspecified() && advertised.is_none() {
+                return Err(ConfigError::Nameless { field, found });
+            }
+        }
+        // These pages have neither encryption nor authentication.
+        let is_near = |found: &SocketAddr| found.ip().is_loopback();
+        match self.metrics.filter(|found| !is_near(found)) {
+            Some(found) => Err(ConfigError::MetricsNotLoopback { found }),
+            None => Ok(()),
+        }
     }
 
     /// Fields that are numbers within bounds: name, value, least, most.
@@ -359,7 +434,7 @@ impl Config {
         let Some(file) = &self.join_token_file else {
             return Ok(None);
         };
-        let token = join_token::read(file).map_err(|why| ConfigError::Token {
+        let token = read_join_token(file).map_err(|why| ConfigError::Token {
             file: file.clone(),
             why,
         })?;
@@ -401,4 +476,28 @@ fn or_cores(asked: u16) -> usize {
         0 => std::thread::available_parallelism().map_or(1, usize::from),
         asked => usize::from(asked),
     }
+}
+
+/// The fewest bytes that cannot be guessed.
+const TOKEN_BYTES_MIN: usize = 16;
+/// The size limit of the file: a token, and white space around it.
+const TOKEN_FILE_BYTES_MAX: usize = 16 * TOKEN_BYTES_MAX;
+
+/// The token without the white space around it, or why it is not used, and the fix.
+fn read_join_token(file: &Path) -> Result<JoinToken, String> {
+    let facts = std::fs::metadata(file).map_err(|error| error.to_string())?;
+    if facts.permissions().mode() & 0o077 != 0 {
+        return Err("others than its owner may read it; use `chmod 600`".to_owned());
+    }
+    let open = std::fs::File::open(file).map_err(|error| error.to_string())?;
+    let secret = Secret::read(open, TOKEN_FILE_BYTES_MAX).map_err(|error| error.to_string())?;
+    let token = secret.trim_ascii();
+    if !(TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&token.len()) {
+        let found = token.len();
+        return Err(format!(
+            "the token has {found} bytes; give {TOKEN_BYTES_MIN} to {TOKEN_BYTES_MAX}"
+        ));
+    }
+    let token = Secret::from(token.to_vec());
+    Ok(Bytes::from_owner(token).into())
 }

@@ -1,0 +1,157 @@
+//! The parts of the configuration that have types of their own: founding members, `[tls]`, `[access]` and the storage engine.
+//!
+//! Names files; `security` reads them.
+//!
+//! Invariant: an incomplete table is refused, and a node that does not authenticate callers listens on loopback only.
+
+use super::defaults;
+use super::error::ConfigError;
+use rejoin_core::names::NodeId;
+use rejoin_core::ring::member::Member;
+use rejoin_security::tls::Pair;
+use rejoin_security::transport::TransportFiles;
+use rejoin_security::trust::TrustFiles;
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+/// One founding member of a cluster, as the configuration file lists it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MemberConfig {
+    /// Its name.
+    pub node: String,
+    /// Where this node dials it: `host:port` of its peer listener.
+    pub peer: String,
+    #[serde(default = "defaults::one")]
+    pub weight: u16,
+    #[serde(default)]
+    pub zone: String,
+}
+
+impl MemberConfig {
+    pub(super) fn member(&self) -> Result<Member, ConfigError> {
+        Ok(Member {
+            id: NodeId::new(&self.node).map_err(ConfigError::Member)?,
+            weight: self.weight,
+            zone: self.zone.clone(),
+        })
+    }
+}
+
+/// Files in PEM form. All of them belong together; only `client_ca` and the lists may be left out.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TlsConfig {
+    /// The certificate that this node presents to clients, with its chain.
+    pub certificate: Option<PathBuf>,
+    pub key: Option<PathBuf>,
+    /// The authorities for client certificates; without it a client presents none.
+    pub client_ca: Option<PathBuf>,
+    /// The revocation lists for client certificates.
+    pub client_crl: Option<PathBuf>,
+    /// The certificate that this node presents to other nodes; it names this node.
+    pub peer_certificate: Option<PathBuf>,
+    pub peer_key: Option<PathBuf>,
+    /// The authorities for node certificates.
+    pub peer_ca: Option<PathBuf>,
+    /// The revocation lists for node certificates.
+    pub peer_crl: Option<PathBuf>,
+}
+
+impl TlsConfig {
+    /// All files, or an error that names the missing one.
+    pub fn files(&self) -> Result<TransportFiles, ConfigError> {
+        let given = |field: &'static str, file: &Option<PathBuf>| {
+            file.clone().ok_or(ConfigError::HalfTls { field })
+        };
+        Ok(TransportFiles {
+            client: Pair {
+                certificate: given("certificate", &self.certificate)?,
+                key: given("key", &self.key)?,
+            },
+            client_trust: self.client_trust()?,
+            peer: Pair {
+                certificate: given("peer_certificate", &self.peer_certificate)?,
+                key: given("peer_key", &self.peer_key)?,
+            },
+            peer_trust: TrustFiles {
+                authorities: given("peer_ca", &self.peer_ca)?,
+                revoked: self.peer_crl.clone(),
+            },
+        })
+    }
+
+    fn client_trust(&self) -> Result<Option<TrustFiles>, ConfigError> {
+        match (&self.client_ca, &self.client_crl) {
+            (None, None) => Ok(None),
+            (None, Some(_)) => Err(ConfigError::ListWithoutAuthority),
+            (Some(authorities), revoked) => Ok(Some(TrustFiles {
+                authorities: authorities.clone(),
+                revoked: revoked.clone(),
+            })),
+        }
+    }
+}
+
+/// The paths of the access file and the audit log.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AccessConfig {
+    /// Callers, the hashes of their tokens, and their roles. Without it every request is allowed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<PathBuf>,
+    /// The audit log; with an access file, it defaults to a file in the data folder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit_file: Option<PathBuf>,
+}
+
+/// Variables, and the fields that they set.
+pub const FROM_ENVIRONMENT: [(&str, &str); 2] = [
+    ("REJOIN_ACCESS_FILE", "access.file"),
+    ("REJOIN_AUDIT_FILE", "access.audit_file"),
+];
+
+impl AccessConfig {
+    /// The audit log of a node with this data folder, if it has one.
+    pub fn audit_file_in(&self, data: &Path) -> Option<PathBuf> {
+        let said = self.audit_file.clone();
+        said.or_else(|| self.file.as_ref().map(|_| data.join("audit.log")))
+    }
+
+    /// Requires authentication unless the client listener is on loopback.
+    pub(super) fn check(&self, client: SocketAddr) -> Result<(), ConfigError> {
+        match self.file {
+            None if !client.ip().is_loopback() => Err(ConfigError::OpenToAll { found: client }),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Where a node keeps its records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase", try_from = "String")]
+pub enum StorageEngine {
+    /// Embedded sled database in the data folder.
+    #[default]
+    Sled,
+    /// Embedded redb database in the data folder.
+    Redb,
+    /// Nothing survives the process; refuses durable buckets.
+    Memory,
+}
+
+impl TryFrom<String> for StorageEngine {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        match name.as_str() {
+            "sled" => Ok(Self::Sled),
+            "redb" => Ok(Self::Redb),
+            "memory" => Ok(Self::Memory),
+            _ => Err(format!(
+                "`storage` is {name:?}; give \"sled\", \"redb\" or \"memory\""
+            )),
+        }
+    }
+}
