@@ -57,8 +57,8 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 
 /// The server from the ground up. A module imports from lower floors only, never from its own floor.
 const SERVER: &[&[&str]] = &[
-    &["config", "connections", "telemetry"],
-    &["runtime"],
+    &["config", "status", "telemetry"],
+    &["admission", "runtime"],
     &["cluster"],
     &["ops", "plugins"],
     &["shard"],
@@ -145,7 +145,7 @@ const STARTS: &[(&str, &str)] = &[
         "the requests of one batch: their stream joins them, and tells its client of one that panics",
     ),
     (
-        "src/server/src/api/admission/acceptor.rs",
+        "src/server/src/admission/acceptor.rs",
         "connections that are not ready yet: the accept loop joins them and ends with them",
     ),
     ("src/testkit/src/local.rs", "starts processes"),

@@ -14,7 +14,7 @@ use rejoin_cli::plugin::push;
 use rejoin_client::{BearerToken, Client, Options};
 use rejoin_security::policy::Requirement;
 use rejoin_security::roles::Role;
-use rejoin_server::api::access::rules::POLICY;
+use rejoin_server::admission::rules::POLICY;
 use rejoin_wire::proto::DESCRIPTORS;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};

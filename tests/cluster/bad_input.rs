@@ -1,7 +1,7 @@
 //! Bad input of every kind to every RPC of `rejoin.v1`: its own code, its own reason, the numbers, and the fix.
 //!
 //! One table, because that is what it is. What a plugin can do wrong beyond its upload is in `tests/sandbox`;
-//! a `grpc-timeout` of zero never leaves a client of ours, so `api::deadline` tests it.
+//! a `grpc-timeout` of zero never leaves a client of ours, so `admission::deadline` tests it.
 //!
 //! Invariant: after the whole table the cluster is as it was: same metadata, no write, no file more.
 

@@ -4,13 +4,14 @@
 //!
 //! Invariant: a shard never waits for the disk, a peer or a guest; each result comes back to it as an event.
 
+pub mod admission;
 pub mod api;
 pub mod cluster;
 pub mod config;
-pub mod connections;
 pub mod node;
 pub mod ops;
 pub mod plugins;
 pub mod runtime;
 pub mod shard;
+pub mod status;
 pub mod telemetry;

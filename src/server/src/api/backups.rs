@@ -4,9 +4,10 @@
 //!
 //! Invariant: at most one record of each stream is held whole, and a few streams are served at a time.
 
-use super::{lookup, status};
+use super::lookup;
 use crate::node::server::Node;
 use crate::runtime::inbox::RestoreOutcome;
+use crate::status;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -144,7 +145,7 @@ impl Backups for BackupsService {
         &self,
         request: Request<Streaming<proto::RecordPiece>>,
     ) -> Result<Response<proto::RestoreResponse>, Status> {
-        status::check_takes_part(&self.node)?;
+        lookup::check_takes_part(&self.node)?;
         let _place = self.place()?;
         let mut pieces = request.into_inner();
         let mut records = 0;

@@ -4,16 +4,16 @@
 //!
 //! Invariant: a key is in the inbox exactly if a get returns several values for it.
 
-use super::buckets::BucketsService;
-use super::buckets::conflicts;
-use super::deadline::Deadline;
+use super::buckets::{BucketsService, conflicts};
 use super::kv::watch::watch;
-use super::{lookup, status};
+use super::lookup;
+use crate::admission::deadline::Deadline;
 use crate::cluster::peer_client::client;
 use crate::node::server::Node;
+use crate::status;
 use bytes::Bytes;
-use futures_util::stream::{self, BoxStream};
-use futures_util::{StreamExt as _, TryStreamExt as _};
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use rejoin_core::bucket::activation::QUARANTINED;
 use rejoin_core::bucket::binding::Binding;
 use rejoin_core::causality::version::Version;
@@ -25,13 +25,13 @@ use rejoin_core::limits::{DEADLINE_DEFAULT_MS, TTL_MS_MAX};
 use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_core::names::Key;
-use rejoin_core::reconcile::question::canonical;
-use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_core::reconcile::verdict::{Verdict, believe};
 use rejoin_wire::bucket::decode_unbound;
 use rejoin_wire::key_value::{decode_key, encode_value};
 use rejoin_wire::proto::peer::{ClaimRequest, ClaimResponse};
-use rejoin_wire::proto::v1::{self as proto, inbox_server::Inbox};
+use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::proto::v1::inbox_server::Inbox;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tonic::{Request, Response, Status};

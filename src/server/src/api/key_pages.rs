@@ -6,9 +6,10 @@
 //! Invariant: a page's token names the first position that the page did not show, so pages neither overlap nor leave anything
 //! out.
 
-use super::{lookup, status};
+use super::lookup;
 use crate::node::server::Node;
 use crate::runtime::inbox::ListOutcome;
+use crate::status;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use rejoin_core::coordinator::listing::LiveKeys;

@@ -5,22 +5,22 @@
 //!
 //! Invariant: each listener bounds its connections, streams, headers, messages, unread bytes and waiting.
 
-use super::access::authentication::AuthenticationLayer;
-use super::access::rules::services;
-use super::admission::acceptor::{Acceptor, incoming};
-use super::admission::budget::layer::BudgetLayer;
-use super::admission::connection_limit::LimitedListener;
-use super::admission::request_limit::RequestLimitLayer;
-use super::admission::shutdown::ShutdownLayer;
-use super::authorization::Guarded;
 use super::backups::BackupsService;
 use super::buckets::BucketsService;
 use super::cluster::ClusterService;
-use super::deadline::intercept;
+use super::inbox::InboxService;
 use super::kv::KvService;
 use super::metrics;
 use super::plugins::PluginsService;
-use crate::api::inbox::InboxService;
+use crate::admission::acceptor::{Acceptor, incoming};
+use crate::admission::authentication::AuthenticationLayer;
+use crate::admission::authorization::Guarded;
+use crate::admission::budget::layer::BudgetLayer;
+use crate::admission::connection_limit::LimitedListener;
+use crate::admission::deadline::intercept;
+use crate::admission::request_limit::RequestLimitLayer;
+use crate::admission::rules::services;
+use crate::admission::shutdown::ShutdownLayer;
 use crate::node::server::Node;
 use rejoin_core::limits::transport::{
     CONNECTION_WINDOW_BYTES, PEER_CONNECTION_WINDOW_BYTES, PEER_STREAM_WINDOW_BYTES,

@@ -5,13 +5,13 @@
 //!
 //! Invariant: a node says `NO_SUCH_BUCKET` only if it has a cluster and has heard from another member since it started.
 
-use super::status;
 use crate::node::server::Node;
+use crate::status;
 use rejoin_core::bucket::Properties;
 use rejoin_core::coordinator::request::{GetError, GetReply, GetRequest, PutError};
 use rejoin_core::coordinator::restore::RestoreError;
-use rejoin_core::names::{BucketName, Key};
-use tonic::Status;
+use rejoin_core::names::{BucketName, Key, NodeId};
+use tonic::{Code, Status};
 
 /// The bucket of this name, and its properties.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
@@ -35,7 +35,7 @@ pub fn unknown(node: &Node, name: &BucketName) -> Status {
     if !node.has_cluster() {
         return status::no_cluster();
     }
-    match status::check_heard(node, name) {
+    match check_heard(node, name) {
         Err(cannot_know) => cannot_know,
         Ok(()) => status::no_such_bucket(name),
     }
@@ -44,7 +44,7 @@ pub fn unknown(node: &Node, name: &BucketName) -> Status {
 /// A get with the bucket's quorum, as a step of another request.
 pub async fn get(node: &Node, key: &Key, timeout_ms: u64) -> Result<GetReply, Status> {
     properties_of(node, key.bucket())?;
-    status::check_takes_part(node)?;
+    check_takes_part(node)?;
     let found = node
         .get(
             GetRequest {
@@ -94,4 +94,65 @@ pub fn of_restore(node: &Node, error: RestoreError) -> Status {
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn bucket_name(name: &str) -> Result<BucketName, Status> {
     BucketName::new(name).map_err(|error| status::invalid("BAD_NAME", error))
+}
+
+/// A node that has left the cluster cannot reach other replicas, and its own records may have been deleted since.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+pub fn check_takes_part(node: &Node) -> Result<(), Status> {
+    if node.takes_part() || !node.has_cluster() {
+        return Ok(());
+    }
+    let snapshot = node.snapshot();
+    if !snapshot.placement.has_departed(node.id()) {
+        return Err(no_member(node.id()));
+    }
+    let me = node.id();
+    let error = match snapshot.departed(me) {
+        Some(departure) => format!(
+            "{me} left the cluster by {departure} and serves no keys; ask a member (`rejoin cluster departed` here lists what it holds)"
+        ),
+        None => format!(
+            "{me} left the cluster and serves no keys before it has joined again (`rejoin cluster join {me}`); ask a member"
+        ),
+    };
+    let (code, reason) = (Code::FailedPrecondition, "DEPARTED");
+    Err(status::new(code, reason, Some("not-stored"), error))
+}
+
+/// A node that waits to join: the members do not answer its replica requests.
+fn no_member(me: &NodeId) -> Status {
+    let error = format!(
+        "{me} is no member of its cluster yet and serves no keys; ask a member, or let it join with `rejoin cluster join {me}`"
+    );
+    status::new(Code::Unavailable, "NO_CLUSTER", Some("not-stored"), error)
+}
+
+/// A node may report a missing bucket only after it has learned the buckets from other nodes. A shard may have answered just
+/// before it received that update.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+fn check_heard(node: &Node, bucket: &BucketName) -> Result<(), Status> {
+    check_takes_part(node)?;
+    let is_known = node.membership.catalog().bucket(bucket).is_some();
+    match node.membership.has_heard() && !is_known {
+        true => Ok(()),
+        false => Err(no_news()),
+    }
+}
+
+/// A node that has just started may lack what the others know.
+fn no_news() -> Status {
+    let error = "this node does not know the bucket, and has not heard from another member since it started; try again, or ask another node";
+    status::new(Code::Unavailable, "NO_NEWS", Some("not-stored"), error)
+}
+
+/// An edit on a node without a cluster would reach no other node, and would be lost when the node finds its cluster.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+pub fn check_editable(node: &Node) -> Result<(), Status> {
+    check_takes_part(node)?;
+    if node.has_cluster() {
+        return Ok(());
+    }
+    let error = "this node belongs to no cluster yet, so it creates no buckets and takes no plugins; wait until it has joined (look at its seeds and its join token), or ask a member";
+    let (code, reason) = (Code::FailedPrecondition, "NO_CLUSTER");
+    Err(status::new(code, reason, Some("not-stored"), error))
 }

@@ -4,14 +4,15 @@
 //!
 //! Invariant: connections are limited in number and duration, so that no client can lock out others.
 
-use super::access::metrics::write_access;
-use super::admission::budget::metrics::write_unread;
 use super::counters::counters;
+use crate::admission::budget::{ListenerBudget, ListenerBudgets};
 use crate::node::readiness::Readiness;
 use crate::node::server::Node;
 use crate::plugins::guests::meter;
 use crate::telemetry::log;
 use crate::telemetry::metrics::definitions as metric;
+use crate::telemetry::metrics::definitions::Metric;
+use crate::telemetry::metrics::label::Label;
 use crate::telemetry::metrics::page::Page;
 use axum::Router;
 use axum::extract::State;
@@ -20,8 +21,11 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
 use rejoin_core::names::BucketId;
+use rejoin_security::access::Access;
+use rejoin_security::authority::Realm;
 use rejoin_storage::space::Space;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Both pages of a node.
 pub fn router(node: Arc<Node>) -> Router {
@@ -121,4 +125,56 @@ fn write_disk(node: &Node, page: &mut Page) {
     };
     page.single(&metric::DISK_FREE, space.free);
     page.single(&metric::DISK_SIZE, space.total);
+}
+
+/// Writes the access metrics; a node without an access file and an audit log reports only refusals.
+fn write_access(access: &Access, page: &mut Page) {
+    let refused = access.strangers.counts().into_iter();
+    let refused = refused.map(|(listener, count)| ([Label::listener(listener)], count));
+    page.samples(&metric::CONNECTIONS_REFUSED, refused);
+    page.single(
+        &metric::CONNECTIONS_REFUSED_UNLISTED,
+        access.strangers.without_line(),
+    );
+    let denied = access.denied();
+    let denied = denied.map(|(reason, count)| ([Label::reason(reason)], count));
+    page.samples(&metric::ACCESS_DENIED, denied);
+    if let Some((callers, is_broken, failed)) = access.file_state() {
+        page.single(&metric::ACCESS_CALLERS, callers as u64);
+        page.single(&metric::ACCESS_FILE_BROKEN, u64::from(is_broken));
+        page.single(&metric::ACCESS_FILE_FAILURES, failed);
+    }
+    if let Some(audit) = &access.audit {
+        let counts = &audit.counts;
+        for (metric, count) in [
+            (&metric::AUDIT_LINES, &counts.written),
+            (&metric::AUDIT_FAILURES, &counts.failed),
+            (&metric::AUDIT_UNLISTED, &counts.unlisted),
+        ] {
+            page.single(metric, count.load(Ordering::Relaxed));
+        }
+    }
+}
+
+/// Writes the budget metrics of all listeners.
+fn write_unread(unread: &ListenerBudgets, page: &mut Page) {
+    let mut write = |metric: &'static Metric, count: fn(&ListenerBudget) -> u64| {
+        let listeners = [
+            (Realm::Clients, &unread.clients),
+            (Realm::Peers, &unread.peers),
+        ];
+        let samples =
+            listeners.map(|(of, listener_budget)| ([Label::listener(of)], count(listener_budget)));
+        page.samples(metric, samples);
+    };
+    write(&metric::UNREAD_ANSWERS, |listener_budget| {
+        listener_budget.bytes() as u64
+    });
+    write(&metric::ARRIVING_REQUESTS, |listener_budget| {
+        listener_budget
+            .requests()
+            .map_or(0, |requests| requests.bytes()) as u64
+    });
+    write(&metric::UNREAD_REFUSED, ListenerBudget::refused);
+    write(&metric::UNREAD_CLOSED, ListenerBudget::closed);
 }

@@ -1,17 +1,13 @@
 //! The gRPC services for clients and operators: translate, call the node, translate back.
 //!
-//! Decides nothing about keys. Errors become status codes in `status`, and nowhere else.
+//! Decides nothing about keys.
 //!
 //! Invariant: a request that is refused here has changed nothing.
 
-pub mod access;
-pub mod admission;
-pub mod authorization;
 pub mod backups;
 pub mod buckets;
 pub mod cluster;
 mod counters;
-pub mod deadline;
 pub mod inbox;
 pub mod key_pages;
 pub mod kv;
@@ -19,5 +15,3 @@ pub mod listeners;
 mod lookup;
 pub mod metrics;
 pub mod plugins;
-mod request_trace;
-pub mod status;

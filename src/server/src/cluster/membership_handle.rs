@@ -6,6 +6,7 @@
 //! Invariant: state is published only after it is on this node's disk.
 
 use super::peers::Peers;
+use crate::status;
 use rejoin_core::bucket::Properties;
 use rejoin_core::limits::PLUGINS_MAX;
 use rejoin_core::membership::gossip::Gossip;
@@ -23,6 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
+use tonic::{Code, Status};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// How long an edit waits for the other nodes to have it.
@@ -498,5 +500,41 @@ impl MembershipHandle {
         drop(tokio::time::timeout(SPREAD_TIMEOUT, all).await);
         let agreeing = self.agreeing.borrow().now;
         agreeing.min(nodes)
+    }
+}
+
+impl From<MembershipError> for Status {
+    fn from(error: MembershipError) -> Self {
+        let (code, reason, outcome) = match &error {
+            MembershipError::Exists(_) => (Code::AlreadyExists, "BUCKET_EXISTS", "not-stored"),
+            MembershipError::NoSuchBucket(_) => (Code::NotFound, "NO_SUCH_BUCKET", "not-stored"),
+            MembershipError::NoSuchPlugin(_) => (Code::NotFound, "NO_SUCH_PLUGIN", "not-stored"),
+            MembershipError::PluginInUse { .. } => {
+                (Code::FailedPrecondition, "PLUGIN_IN_USE", "not-stored")
+            }
+            MembershipError::Edit(_) | MembershipError::Commit(CommitError::Edit(_)) => {
+                (Code::ResourceExhausted, "METADATA_FULL", "not-stored")
+            }
+            MembershipError::Storage(_) => (Code::Internal, "STORAGE", "unknown"),
+            MembershipError::Plan(_) | MembershipError::Commit(CommitError::Plan(_)) => {
+                (Code::FailedPrecondition, "NO_SUCH_CHANGE", "not-stored")
+            }
+            MembershipError::Commit(CommitError::Outsider(_)) => {
+                (Code::FailedPrecondition, "NOT_A_MEMBER", "not-stored")
+            }
+            MembershipError::Commit(CommitError::Minority { .. }) => {
+                (Code::FailedPrecondition, "MINORITY", "not-stored")
+            }
+            MembershipError::Commit(CommitError::Busy(_)) => {
+                (Code::ResourceExhausted, "CHANGES", "not-stored")
+            }
+            MembershipError::Commit(CommitError::Overtaken { .. })
+            | MembershipError::Overtaken(_) => (Code::Aborted, "OVERTAKEN", "not-stored"),
+            MembershipError::Policy(_) => (Code::InvalidArgument, "BAD_POLICY", "not-stored"),
+            MembershipError::Superseded(_) => (Code::Aborted, "OVERTAKEN", "unknown"),
+            MembershipError::Stopped => (Code::Unavailable, "STOPPING", "not-stored"),
+            MembershipError::Unanswered => (Code::Unavailable, "STOPPING", "unknown"),
+        };
+        status::new(code, reason, Some(outcome), error)
     }
 }

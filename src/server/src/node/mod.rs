@@ -2,7 +2,6 @@
 //!
 //! Knows nothing of clients and their connections.
 
-mod access_file;
 pub mod backups;
 mod binding;
 mod bootstrap;

@@ -5,13 +5,13 @@
 //! Invariant: a stream is served only after its peer has named this cluster and the size of its ring, and every other call only
 //! if the certificate names a node that takes part. `peer_filter` decides which messages of a stream are accepted.
 
+use crate::admission::slots::ConnectionUse;
 use crate::cluster::handshake::{PeerIdentity, PeerProcess, check_named};
 use crate::cluster::membership_handle::{Hearing, MembershipHandle};
 use crate::cluster::message_age::{FrameAge, Queued};
 use crate::cluster::peer_client::{frames, letters};
 use crate::cluster::peer_filter::PeerFilter;
 use crate::cluster::peers::{NameClaim, OutgoingMessage, PeerLink, Peers};
-use crate::connections::slots::ConnectionUse;
 use crate::ops::claims::Claims;
 use crate::ops::inspect::{Inspected, Inspector};
 use crate::ops::unmerge::key_range;

@@ -5,10 +5,12 @@
 //! Invariant: the supervisor owns every thread and task; after `stop` returns no service, shard or dialled stream is left, and
 //! all applied writes are synced.
 
-use super::access_file::keep_reading;
 pub use super::bootstrap::Addresses;
 use super::bootstrap::Bootstrap;
 use super::peer_server::PeerService;
+use crate::admission::authentication::keep_reading;
+use crate::admission::budget::ListenerBudgets;
+use crate::admission::slots::ListenerSlots;
 use crate::cluster::certificates::keep_fresh;
 use crate::cluster::handshake::PeerIdentity;
 use crate::cluster::membership_handle::MembershipHandle;
@@ -17,8 +19,6 @@ use crate::cluster::peer_client::PeerContext;
 use crate::cluster::peer_connector::meet_everybody;
 use crate::cluster::peers::Peers;
 use crate::config::Config;
-use crate::connections::budget::Listeners;
-use crate::connections::slots::ListenerSlots;
 use crate::ops::claims::Claims;
 use crate::ops::scrub::Scrubber;
 use crate::plugins::auditor::Auditor;
@@ -98,7 +98,7 @@ pub struct NodeState {
     pub scrubber: Arc<Scrubber>,
     pub transport: Arc<Transport>,
     pub access: Arc<Access>,
-    pub unread: Listeners,
+    pub unread: ListenerBudgets,
     pub slots: ListenerSlots,
     pub(super) shard_router: ShardRouter,
     failed: watch::Receiver<Option<NodeFailure>>,
@@ -199,7 +199,7 @@ impl Node {
             scrubber: Arc::new(scrubber),
             transport: bootstrap.transport,
             access: bootstrap.access,
-            unread: Listeners::default(),
+            unread: ListenerBudgets::default(),
             slots,
             shard_router: shard_router.clone(),
             failed,

@@ -9,6 +9,7 @@ use super::law_check::LawCheckRunner;
 use crate::cluster::membership_handle::MembershipHandle;
 use crate::cluster::peer_client::client;
 use crate::cluster::peers::Peers;
+use crate::status;
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, RwLock, Semaphore, watch};
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 /// How long a fetch from one peer may take.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
@@ -260,6 +262,19 @@ async fn fetch_from(channel: Channel, digest: Digest) -> anyhow::Result<Bytes> {
         bytes.extend_from_slice(&chunk.chunk);
     }
     Ok(bytes.freeze())
+}
+
+impl From<PushError> for Status {
+    fn from(error: PushError) -> Self {
+        match error {
+            PushError::Upload(error) => status::of_upload(error),
+            PushError::Registry(error) => error.into(),
+            PushError::TooMany => status::too_many("UPLOADS", error),
+            PushError::Taken { .. } => {
+                status::new(Code::AlreadyExists, "P063", Some("not-stored"), error)
+            }
+        }
+    }
 }
 
 #[cfg(test)]

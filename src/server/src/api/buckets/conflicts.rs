@@ -5,8 +5,9 @@
 //!
 //! Invariant: it resolves nothing and writes nothing.
 
-use crate::api::{key_pages, status};
+use crate::api::key_pages;
 use crate::node::server::Node;
+use crate::status;
 use bytes::Bytes;
 use rejoin_core::replica::key_range::KeyFilter;
 use rejoin_wire::keys::decode_page;

@@ -4,8 +4,9 @@
 //!
 //! Invariant: it stores nothing, and one node makes one dry run at a time.
 
-use crate::api::{key_pages, lookup, status};
+use crate::api::{key_pages, lookup};
 use crate::node::server::Node;
+use crate::status;
 use bytes::Bytes;
 use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::Version;

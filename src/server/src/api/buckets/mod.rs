@@ -4,11 +4,12 @@ pub(crate) mod conflicts;
 pub(crate) mod dry_run;
 pub(crate) mod fuel;
 
-use super::access::permission::Permission;
-use super::deadline::timeout_ms;
 use super::lookup::{bucket_name, known_bucket};
-use super::{key_pages, status};
+use super::{key_pages, lookup};
+use crate::admission::deadline::timeout_ms;
+use crate::admission::permission::Permission;
 use crate::node::server::Node;
+use crate::status;
 use fuel::{grant_new, grant_updated};
 use rejoin_core::bucket::{Ack, Binding, Policy, Properties};
 use rejoin_core::limits::versions::STAGE_TIMEOUT_MS;
@@ -36,7 +37,7 @@ impl Buckets for BucketsService {
         &self,
         request: Request<proto::CreateBucketRequest>,
     ) -> Result<Response<proto::CreateBucketResponse>, Status> {
-        status::check_editable(&self.node)?;
+        lookup::check_editable(&self.node)?;
         let request = request.into_inner();
         let name = bucket_name(&request.bucket)?;
         let asked = request.properties.unwrap_or_default();
@@ -47,7 +48,7 @@ impl Buckets for BucketsService {
         self.check_laws(&name, merge_on_put, &mut properties)
             .await?;
         let created = self.node.membership.create_bucket(&name, properties).await;
-        let (properties, nodes_reached) = created.map_err(status::of_membership)?;
+        let (properties, nodes_reached) = created.map_err(Status::from)?;
         let nodes_reached = nodes_reached as u32;
         Ok(Response::new(proto::CreateBucketResponse {
             bucket: Some(encode_bucket_at(&self.node.snapshot(), &name, &properties)),
@@ -60,7 +61,7 @@ impl Buckets for BucketsService {
         &self,
         request: Request<proto::UpdateBucketRequest>,
     ) -> Result<Response<proto::UpdateBucketResponse>, Status> {
-        status::check_editable(&self.node)?;
+        lookup::check_editable(&self.node)?;
         let request = request.into_inner();
         let (name, before) = known_bucket(&self.node, &request.bucket)?;
         let given = request.properties.unwrap_or_default();
@@ -80,7 +81,7 @@ impl Buckets for BucketsService {
             .membership
             .edit_bucket(&name, &before, after)
             .await;
-        let (after, nodes_reached) = edited.map_err(status::of_membership)?;
+        let (after, nodes_reached) = edited.map_err(Status::from)?;
         Ok(Response::new(proto::UpdateBucketResponse {
             before: Some(encode_bucket_at(&self.node.snapshot(), &name, &before)),
             after: Some(encode_bucket_at(&self.node.snapshot(), &name, &after)),
@@ -119,7 +120,7 @@ impl Buckets for BucketsService {
         &self,
         request: Request<proto::RemoveBucketRequest>,
     ) -> Result<Response<proto::RemoveBucketResponse>, Status> {
-        status::check_editable(&self.node)?;
+        lookup::check_editable(&self.node)?;
         let timeout_ms = timeout_ms(request.metadata())?;
         let proto::RemoveBucketRequest { bucket, force } = request.into_inner();
         let (name, properties) = known_bucket(&self.node, &bucket)?;
@@ -135,7 +136,7 @@ impl Buckets for BucketsService {
             .remove(name, properties.generation)
             .await;
         Ok(Response::new(proto::RemoveBucketResponse {
-            nodes_reached: removed.map_err(status::of_membership)? as u32,
+            nodes_reached: removed.map_err(Status::from)? as u32,
             nodes_total: self.node.nodes_total() as u32,
         }))
     }

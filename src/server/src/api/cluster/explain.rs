@@ -6,9 +6,9 @@
 
 use super::inspection::encode_retained;
 use crate::api::lookup::properties_of;
-use crate::api::status;
 use crate::node::server::Node;
 use crate::ops::inspect::Inspected;
+use crate::status;
 use futures_util::future::join_all;
 use rejoin_core::causality::object::Object;
 use rejoin_core::coordinator::request::GetRequest;

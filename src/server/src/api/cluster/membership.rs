@@ -1,9 +1,9 @@
 //! The part of `rejoin.v1.Cluster` that shows and changes the members.
 
-use crate::api::status;
 use crate::cluster::membership_handle::Suspected;
 use crate::cluster::peers::PeerLink;
 use crate::node::server::Node;
+use crate::status;
 use proto::change_request::Wish as Asks;
 use rejoin_core::membership::plan::{ChangePlan, Requester, Wish};
 use rejoin_core::membership::snapshot::Snapshot;
@@ -164,7 +164,7 @@ pub async fn change(
             node.membership.plan(wish, asked).await
         }
     };
-    let plan = plan.map_err(status::of_membership)?;
+    let plan = plan.map_err(Status::from)?;
     Ok(encode_plan(&plan, what, request.commit))
 }
 
@@ -239,7 +239,7 @@ pub async fn set_policy(
         replace_after_ms,
     };
     let policy = node.membership.change_policy(change).await;
-    Ok(encode_policy(&policy.map_err(status::of_membership)?))
+    Ok(encode_policy(&policy.map_err(Status::from)?))
 }
 
 fn encode_policy(policy: &MembershipPolicy) -> proto::MembershipPolicy {

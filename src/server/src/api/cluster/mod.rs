@@ -6,11 +6,11 @@ pub(crate) mod membership;
 pub(crate) mod shortages;
 
 use super::counters::counters;
-use super::deadline::timeout_ms;
 use super::lookup::properties_of;
-use super::status;
+use crate::admission::deadline::timeout_ms;
 use crate::node::repairs::{reaping, together};
 use crate::node::server::Node;
+use crate::status;
 use explain::explain;
 use rejoin_core::machine::activity::Activity;
 use rejoin_core::membership::snapshot::Snapshot;

@@ -6,9 +6,9 @@
 //! Invariant: a failed request ends neither its batch nor another request, and a batch ends: when all requests are answered, at
 //! its own deadline, or when its client sends nothing more.
 
-use crate::api::deadline::RETURN_MS;
-use crate::api::status;
-use crate::connections::budget::{ConnectionBudget, Reservation};
+use crate::admission::budget::{ConnectionBudget, Reservation, of_unread};
+use crate::admission::deadline::RETURN_MS;
+use crate::status;
 use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, unfold};
 use prost::Message;
@@ -57,7 +57,7 @@ impl<P: Message> Scale<P> {
         match self.account.try_charge(bytes) {
             Ok(charge) => Made { reply, charge },
             Err(why) => {
-                let reply = turned_away(index, status::of_item(&status::of_unread(why)));
+                let reply = turned_away(index, status::of_item(&of_unread(why)));
                 let charge = self.account.charge(reply.encoded_len());
                 Made { reply, charge }
             }

@@ -5,8 +5,9 @@
 //!
 //! Invariant: a condition that was not checked, for whatever reason, stores nothing.
 
-use crate::api::{lookup, status};
+use crate::api::lookup;
 use crate::node::server::Node;
+use crate::status;
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::version::Version;

@@ -6,15 +6,13 @@ mod preview;
 pub(crate) mod request_timer;
 pub mod watch;
 
-use super::access::permission::{Permission, each, each_put};
-use super::deadline::{asked_ms, timeout_ms};
-use super::key_pages;
-use super::lookup;
-use super::request_trace::traced;
-use super::status;
-use crate::api::deadline::Deadline;
-use crate::connections::budget::ConnectionBudget;
+use super::{key_pages, lookup};
+use crate::admission::budget::{ConnectionBudget, of_unread};
+use crate::admission::deadline::{Deadline, asked_ms, timeout_ms};
+use crate::admission::permission::{Permission, each, each_put};
+use crate::admission::request_trace::traced;
 use crate::node::server::Node;
+use crate::status;
 use crate::telemetry::metrics::label::Operation;
 use batch::{BatchItem, Replies, Scale, answer_all};
 use prost::Message;
@@ -56,7 +54,7 @@ impl Kv for KvService {
         // Reserve before encoding, which needs the same amount of memory again.
         if let Some(account) = account {
             let charge = account.try_charge(response.get_ref().encoded_len());
-            let charge = charge.map_err(status::of_unread)?;
+            let charge = charge.map_err(of_unread)?;
             response.extensions_mut().insert(Arc::new(charge));
         }
         Ok(response)
@@ -289,7 +287,7 @@ impl KvService {
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     fn check_cluster(&self) -> Result<(), Status> {
         match self.node.has_cluster() {
-            true => status::check_takes_part(&self.node),
+            true => lookup::check_takes_part(&self.node),
             false => Err(status::no_cluster()),
         }
     }

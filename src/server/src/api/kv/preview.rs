@@ -3,9 +3,10 @@
 //! Invariant: validation and merge are the put's own code (`coordinator::put::preview`).
 
 use super::condition;
-use crate::api::deadline::Deadline;
-use crate::api::{lookup, status};
+use crate::admission::deadline::Deadline;
+use crate::api::lookup;
 use crate::node::server::Node;
+use crate::status;
 use rejoin_core::causality::object::Object;
 use rejoin_core::coordinator::put::preview::{PreviewReply, PreviewStep, PutPreview};
 use rejoin_core::coordinator::request::{PutError, Resolved};

@@ -6,10 +6,10 @@
 //! never receives the changes of another bucket of the same name.
 
 use crate::api::lookup::known_bucket;
-use crate::api::status;
 use crate::node::server::Node;
 use crate::runtime::change_feed::watcher::Watcher;
 use crate::runtime::clock::Clock;
+use crate::status;
 use rejoin_core::bucket::read_policy::ReadPolicy;
 use rejoin_core::limits::WATCHERS_MAX;
 use rejoin_core::membership::snapshot::Snapshot;

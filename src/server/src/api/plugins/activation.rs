@@ -6,10 +6,11 @@
 //! task that writes it compares.
 
 use crate::api::buckets::BucketsService;
+use crate::api::lookup;
 use crate::api::lookup::known_bucket;
-use crate::api::status;
 use crate::node::server::Node;
 use crate::node::stage::{StageError, Staged, judge};
+use crate::status;
 use rejoin_core::bucket::{Binding, Policy, Properties};
 use rejoin_core::metadata::incident::Incident;
 use rejoin_core::names::{BucketName, Digest, NodeId};
@@ -152,7 +153,7 @@ pub async fn pause(
 
 /// Closes all incidents of a plugin.
 pub async fn release(node: &Node, plugin: &str) -> Result<proto::ReleaseResponse, Status> {
-    status::check_editable(node)?;
+    lookup::check_editable(node)?;
     let catalog = node.membership.catalog();
     let digest = catalog
         .find_plugin(plugin)
@@ -173,7 +174,7 @@ pub async fn release(node: &Node, plugin: &str) -> Result<proto::ReleaseResponse
                 },
             )
             .await;
-        nodes_reached = Ok(closed.map_err(status::of_membership)? as u32);
+        nodes_reached = Ok(closed.map_err(Status::from)? as u32);
     }
     Ok(proto::ReleaseResponse {
         digest: digest.to_string(),
@@ -190,7 +191,7 @@ pub async fn edit(
     after: Properties,
 ) -> Result<(Properties, u32), Status> {
     let edited = node.membership.edit_bucket(name, before, after).await;
-    let (after, nodes_reached) = edited.map_err(status::of_membership)?;
+    let (after, nodes_reached) = edited.map_err(Status::from)?;
     Ok((after, nodes_reached as u32))
 }
 

@@ -2,8 +2,9 @@
 //!
 //! Invariant: a caller gets only plugins of the bucket for which it was authorized.
 
-use crate::api::{lookup, status};
+use crate::api::lookup;
 use crate::node::server::Node;
+use crate::status;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;

@@ -2,9 +2,9 @@
 //!
 //! Invariant: reports only this node's own data; no other node is asked.
 
-use crate::api::status;
 use crate::node::server::Node;
 use crate::plugins::guests::meter::{LaneMeter, is_of};
+use crate::status;
 use rejoin_core::limits::PLUGIN_LOG_LINES_MAX;
 use rejoin_core::names::{BucketId, BucketName, Digest};
 use rejoin_sandbox::guest::Level;

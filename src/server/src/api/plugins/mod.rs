@@ -7,10 +7,11 @@ pub(crate) mod shadow;
 pub(crate) mod unmerge;
 pub(crate) mod uploads;
 
-use super::status;
-use crate::api::access::audit_hook::about_plugin;
-use crate::api::access::permission::Permission;
+use super::lookup;
+use crate::admission::audit_hook::about_plugin;
+use crate::admission::permission::Permission;
 use crate::node::server::Node;
+use crate::status;
 use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_security::roles::Role;
 use rejoin_wire::proto::v1 as proto;
@@ -30,7 +31,7 @@ impl Plugins for PluginsService {
         &self,
         request: Request<Streaming<proto::PushRequest>>,
     ) -> Result<Response<proto::PushResponse>, Status> {
-        status::check_editable(&self.node)?;
+        lookup::check_editable(&self.node)?;
         let author = Arc::clone(&Permission::of(&request)?.caller.name);
         let bytes = uploads::receive(&self.node, request.into_inner()).await?;
         let pushed = uploads::push(&self.node, bytes, author).await?;
@@ -44,7 +45,7 @@ impl Plugins for PluginsService {
         &self,
         request: Request<Streaming<proto::PushRequest>>,
     ) -> Result<Response<Self::UploadStream>, Status> {
-        status::check_editable(&self.node)?;
+        lookup::check_editable(&self.node)?;
         let author = Arc::clone(&Permission::of(&request)?.caller.name);
         let bytes = uploads::receive(&self.node, request.into_inner()).await?;
         uploads::upload(&self.node, bytes, author).map(Response::new)
@@ -88,13 +89,13 @@ impl Plugins for PluginsService {
         &self,
         request: Request<proto::RemovePluginRequest>,
     ) -> Result<Response<proto::RemovePluginResponse>, Status> {
-        status::check_editable(&self.node)?;
+        lookup::check_editable(&self.node)?;
         let catalog = self.node.membership.catalog();
         let digest = catalog
             .find_plugin(&request.into_inner().plugin)
             .map_err(|error| status::missing("NO_SUCH_PLUGIN", error))?;
         let removed = self.node.membership.remove_plugin(digest).await;
-        let nodes_reached = removed.map_err(status::of_membership)? as u32;
+        let nodes_reached = removed.map_err(Status::from)? as u32;
         let removed = proto::RemovePluginResponse {
             plugin: catalog.plugin(digest).map(|facts| encode(digest, facts)),
             nodes_reached,

@@ -7,11 +7,11 @@
 use super::activation::{edit, find};
 use crate::api::buckets::BucketsService;
 use crate::api::lookup::known_bucket;
-use crate::api::status;
 use crate::cluster::peer_client::client;
 use crate::node::peer_server::{encode_replayed, encode_report};
 use crate::node::server::Node;
 use crate::plugins::guests::meter::percentile;
+use crate::status;
 use bytes::Bytes;
 use rejoin_core::bucket::activation::Shadow;
 use rejoin_core::bucket::{Binding, Policy, Properties};

@@ -6,9 +6,9 @@
 //! Invariant: primaries are asked to restore a key one at a time, and the next only if the previous one left it unchanged.
 
 use crate::api::lookup::{known_bucket, properties_of};
-use crate::api::status;
 use crate::node::server::Node;
 use crate::ops::unmerge::key_range;
+use crate::status;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use rejoin_core::bucket::Policy;
 use rejoin_core::bucket::activation::Blame;

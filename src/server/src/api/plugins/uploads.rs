@@ -4,10 +4,10 @@
 //!
 //! Invariant: an incomplete upload leaves nothing behind.
 
-use crate::api::status;
 use crate::node::server::Node;
 use crate::plugins::distribution::PushError;
 use crate::plugins::uploads::{Phase, Upload, UploadProgress};
+use crate::status;
 use bytes::{Bytes, BytesMut};
 use rejoin_core::metadata::row::PluginFacts;
 use rejoin_core::names::Digest;
@@ -97,7 +97,7 @@ fn check_room(node: &Node) -> Result<(), Status> {
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 fn finished(ended: Result<Result<(), PushError>, JoinError>) -> Result<(), Status> {
     match ended {
-        Ok(ended) => ended.map_err(status::of_push),
+        Ok(ended) => ended.map_err(Status::from),
         Err(error) => Err(status::broken(format!("the upload ended early: {error}"))),
     }
 }
@@ -150,7 +150,7 @@ pub async fn receive(
     node: &Node,
     parts: Streaming<proto::PushRequest>,
 ) -> Result<Received, Status> {
-    let place = node.plugins.place().map_err(status::of_push)?;
+    let place = node.plugins.place().map_err(Status::from)?;
     let received = tokio::time::timeout(RECEIVE_TIMEOUT, receive_parts(node, parts)).await;
     match received {
         Ok(received) => Ok((received?, place)),

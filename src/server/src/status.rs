@@ -1,21 +1,17 @@
-//! The one place where errors become gRPC statuses.
+//! Builds the gRPC statuses that clients get, and maps the errors of the other crates to them.
 //!
 //! Every status carries a `google.rpc.ErrorInfo` (domain `rejoin`) with a stable reason, and for writes the
-//! `outcome`: `not-stored` or `unknown` (law 8).
+//! `outcome`: `not-stored` or `unknown` (law 8). An error type of the server has its mapping beside it, and calls this module.
 //!
 //! Invariant: a status without `outcome: unknown` means that nothing was stored.
 
-use crate::cluster::membership_handle::MembershipError;
-use crate::connections::budget::Unread;
-use crate::node::server::Node;
-use crate::plugins::distribution::PushError;
 use rejoin_core::coordinator::request::{GetError, PutError, UnknownCause};
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::escape::escape;
 use rejoin_core::limits::transport::{REQUESTS_PER_CONNECTION_MAX, STATUS_MESSAGE_BYTES_MAX};
 use rejoin_core::limits::{BATCH_IDLE_MS, BATCHES_MAX};
-use rejoin_core::membership::snapshot::{CommitError, TooEarly};
-use rejoin_core::names::{BucketName, NodeId};
+use rejoin_core::membership::snapshot::TooEarly;
+use rejoin_core::names::BucketName;
 use rejoin_core::replica::storage::StorageError;
 use rejoin_sandbox::upload_error::UploadError;
 use rejoin_security::audit::AuditError;
@@ -31,7 +27,8 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 
 const DOMAIN: &str = "rejoin";
 
-fn status(code: Code, reason: &str, outcome: Option<&str>, error: impl ToString) -> Status {
+/// A status with its reason, and for a write its outcome.
+pub(crate) fn new(code: Code, reason: &str, outcome: Option<&str>, error: impl ToString) -> Status {
     let metadata: HashMap<String, String> = outcome
         .map(|outcome| ("outcome".to_owned(), outcome.to_owned()))
         .into_iter()
@@ -52,12 +49,12 @@ fn shortened(mut message: String) -> String {
 
 /// An invalid request; a retry cannot succeed.
 pub fn invalid(reason: &str, error: impl ToString) -> Status {
-    status(Code::InvalidArgument, reason, Some("not-stored"), error)
+    new(Code::InvalidArgument, reason, Some("not-stored"), error)
 }
 
 /// The requested item does not exist.
 pub fn missing(reason: &str, error: impl ToString) -> Status {
-    status(Code::NotFound, reason, Some("not-stored"), error)
+    new(Code::NotFound, reason, Some("not-stored"), error)
 }
 
 pub fn of_request(error: RequestDecodeError) -> Status {
@@ -106,7 +103,7 @@ fn of_read(error: GetError, outcome: Option<&str>) -> Status {
         GetError::Overloaded { .. } => (Code::ResourceExhausted, "OVERLOADED"),
         GetError::Stopping => (Code::Unavailable, "STOPPING"),
     };
-    status(code, reason, outcome, error)
+    new(code, reason, outcome, error)
 }
 
 /// A failed restore; some owners may have stored the record.
@@ -119,7 +116,7 @@ pub fn of_restore(error: RestoreError) -> Status {
         RestoreError::Stopping { .. } => (Code::Unavailable, "STOPPING", "unknown"),
         RestoreError::Silent { .. } => (Code::DeadlineExceeded, "NOT_RESTORED", "unknown"),
     };
-    status(code, reason, Some(outcome), error)
+    new(code, reason, Some(outcome), error)
 }
 
 pub fn of_put(error: PutError) -> Status {
@@ -141,7 +138,7 @@ pub fn of_put(error: PutError) -> Status {
             (of_cause(*cause), "OUTCOME_UNKNOWN", "unknown")
         }
     };
-    status(code, reason, Some(outcome), error)
+    new(code, reason, Some(outcome), error)
 }
 
 /// DEADLINE_EXCEEDED only when a deadline passed: a shortage ends the same way however much time a client allows.
@@ -149,50 +146,6 @@ fn of_cause(cause: UnknownCause) -> Code {
     match cause {
         UnknownCause::Deadline => Code::DeadlineExceeded,
         UnknownCause::Shortage => Code::Unavailable,
-    }
-}
-
-pub fn of_membership(error: MembershipError) -> Status {
-    let (code, reason, outcome) = match &error {
-        MembershipError::Exists(_) => (Code::AlreadyExists, "BUCKET_EXISTS", "not-stored"),
-        MembershipError::NoSuchBucket(_) => (Code::NotFound, "NO_SUCH_BUCKET", "not-stored"),
-        MembershipError::NoSuchPlugin(_) => (Code::NotFound, "NO_SUCH_PLUGIN", "not-stored"),
-        MembershipError::PluginInUse { .. } => {
-            (Code::FailedPrecondition, "PLUGIN_IN_USE", "not-stored")
-        }
-        MembershipError::Edit(_) | MembershipError::Commit(CommitError::Edit(_)) => {
-            (Code::ResourceExhausted, "METADATA_FULL", "not-stored")
-        }
-        MembershipError::Storage(_) => (Code::Internal, "STORAGE", "unknown"),
-        MembershipError::Plan(_) | MembershipError::Commit(CommitError::Plan(_)) => {
-            (Code::FailedPrecondition, "NO_SUCH_CHANGE", "not-stored")
-        }
-        MembershipError::Commit(CommitError::Outsider(_)) => {
-            (Code::FailedPrecondition, "NOT_A_MEMBER", "not-stored")
-        }
-        MembershipError::Commit(CommitError::Minority { .. }) => {
-            (Code::FailedPrecondition, "MINORITY", "not-stored")
-        }
-        MembershipError::Commit(CommitError::Busy(_)) => {
-            (Code::ResourceExhausted, "CHANGES", "not-stored")
-        }
-        MembershipError::Commit(CommitError::Overtaken { .. }) | MembershipError::Overtaken(_) => {
-            (Code::Aborted, "OVERTAKEN", "not-stored")
-        }
-        MembershipError::Policy(_) => (Code::InvalidArgument, "BAD_POLICY", "not-stored"),
-        MembershipError::Superseded(_) => (Code::Aborted, "OVERTAKEN", "unknown"),
-        MembershipError::Stopped => (Code::Unavailable, "STOPPING", "not-stored"),
-        MembershipError::Unanswered => (Code::Unavailable, "STOPPING", "unknown"),
-    };
-    status(code, reason, Some(outcome), error)
-}
-
-pub fn of_push(error: PushError) -> Status {
-    match error {
-        PushError::Upload(error) => of_upload(error),
-        PushError::Registry(error) => of_membership(error),
-        PushError::TooMany => too_many("UPLOADS", error),
-        PushError::Taken { .. } => status(Code::AlreadyExists, "P063", Some("not-stored"), error),
     }
 }
 
@@ -204,7 +157,7 @@ pub fn of_upload(error: UploadError) -> Status {
         error if error.is_hosts_fault() => Code::Internal,
         _ => Code::InvalidArgument,
     };
-    status(code, error.code(), Some("not-stored"), &error)
+    new(code, error.code(), Some("not-stored"), &error)
 }
 
 /// A resolver that may not decide what is stored.
@@ -212,7 +165,7 @@ pub fn unlawful(finding: &str) -> Status {
     let error = format!(
         "this resolver may not merge on put. Law check: {finding}. Bind it with merge-on-put off: reads then show what it merges, and every sibling stays stored"
     );
-    status(
+    new(
         Code::FailedPrecondition,
         "UNLAWFUL_RESOLVER",
         Some("not-stored"),
@@ -221,30 +174,12 @@ pub fn unlawful(finding: &str) -> Status {
 }
 
 pub fn of_storage(error: StorageError) -> Status {
-    status(Code::Internal, "STORAGE", None, error)
+    new(Code::Internal, "STORAGE", None, error)
 }
 
 /// A limit on the number of items is reached.
 pub fn too_many(reason: &str, error: impl ToString) -> Status {
-    status(Code::ResourceExhausted, reason, Some("not-stored"), error)
-}
-
-/// The client has too many unread responses.
-pub fn of_unread(why: Unread) -> Status {
-    too_many("UNREAD_ANSWERS", why)
-}
-
-/// One connection, or all together, exceed the request budget. The request was not processed.
-pub fn of_arrival(why: Unread) -> Status {
-    let error = match why {
-        Unread::Here { unread, max } => format!(
-            "this connection has requests of {unread} bytes under way, and {max} are the most; wait for some of their answers, and try again"
-        ),
-        Unread::Everywhere { unread, max } => format!(
-            "the connections of this node have requests of {unread} bytes under way, and {max} are the most, of which this one has its share; retry after a pause, or at another node"
-        ),
-    };
-    too_many("OVERLOADED", error)
+    new(Code::ResourceExhausted, reason, Some("not-stored"), error)
 }
 
 /// The condition of a put does not hold; `found` is machine-readable detail beside the outcome.
@@ -266,14 +201,14 @@ pub fn not_empty(bucket: &BucketName, key: &[u8]) -> Status {
         "bucket {bucket} still holds keys, e.g. `{key}`; delete them, or pass `force` to remove it with all of them"
     );
     let (code, reason) = (Code::FailedPrecondition, "BUCKET_NOT_EMPTY");
-    status(code, reason, Some("not-stored"), error)
+    new(code, reason, Some("not-stored"), error)
 }
 
 /// A batch whose deadline passed with `unanswered` requests still in flight.
 pub fn batch_timeout(unanswered: usize) -> Status {
     let error = format!("the batch's deadline passed; {}", not_answered(unanswered));
     let outcome = Some(outcome_of_rest(unanswered));
-    status(Code::DeadlineExceeded, "DEADLINE", outcome, error)
+    new(Code::DeadlineExceeded, "DEADLINE", outcome, error)
 }
 
 /// A batch whose client sends nothing, with `unanswered` requests still in flight.
@@ -283,7 +218,7 @@ pub fn batch_idle(unanswered: usize) -> Status {
         not_answered(unanswered)
     );
     let outcome = Some(outcome_of_rest(unanswered));
-    status(Code::Cancelled, "BATCH_IDLE", outcome, error)
+    new(Code::Cancelled, "BATCH_IDLE", outcome, error)
 }
 
 fn not_answered(count: usize) -> String {
@@ -302,7 +237,7 @@ pub fn too_many_batches() -> Status {
     let error = format!(
         "this node answers {BATCHES_MAX} batches already; retry after a pause, or at another node"
     );
-    status(
+    new(
         Code::ResourceExhausted,
         "OVERLOADED",
         Some("not-stored"),
@@ -329,7 +264,7 @@ pub fn too_slow(stall_timeout: Duration, only_reads: bool) -> Status {
 
 /// A deadline that has passed.
 pub fn expired(error: impl ToString, outcome: Option<&str>) -> Status {
-    status(Code::DeadlineExceeded, "DEADLINE", outcome, error)
+    new(Code::DeadlineExceeded, "DEADLINE", outcome, error)
 }
 
 /// Adds a reason to the gRPC library's status for an unreadable message; `None` for other statuses. Such a message was not
@@ -344,7 +279,7 @@ pub fn of_bare(bare: &Status) -> Option<Status> {
         _ => return None,
     };
     let outcome = Some("not-stored");
-    let mut reasoned = status(code, reason, outcome, bare.message());
+    let mut reasoned = new(code, reason, outcome, bare.message());
     for (name, value) in bare.metadata().as_ref() {
         reasoned.metadata_mut().as_mut().append(name, value.clone());
     }
@@ -354,13 +289,13 @@ pub fn of_bare(bare: &Status) -> Option<Status> {
 /// A restore that an error of the gRPC library interrupted; earlier records may be stored.
 pub fn of_restored_part(bare: &Status) -> Status {
     match bare.code() {
-        Code::Internal => status(
+        Code::Internal => new(
             Code::InvalidArgument,
             "BAD_MESSAGE",
             Some("unknown"),
             bare.message(),
         ),
-        code => status(code, "NOT_RESTORED", Some("unknown"), bare.message()),
+        code => new(code, "NOT_RESTORED", Some("unknown"), bare.message()),
     }
 }
 
@@ -381,7 +316,7 @@ pub fn of_item(status: &Status) -> ItemError {
 
 /// Some nodes run an earlier release.
 pub fn of_too_early(error: TooEarly) -> Status {
-    status(
+    new(
         Code::FailedPrecondition,
         "CLUSTER_VERSION",
         Some("not-stored"),
@@ -392,44 +327,13 @@ pub fn of_too_early(error: TooEarly) -> Status {
 /// A request stream that the stopping node ends; the requests that it accepted have been answered.
 pub fn stopping(outcome: &str) -> Status {
     let error = "this node is stopping and takes nothing more; go on at another node";
-    status(Code::Unavailable, "STOPPING", Some(outcome), error)
+    new(Code::Unavailable, "STOPPING", Some(outcome), error)
 }
 
 /// A node that knows no cluster knows no buckets.
 pub fn no_cluster() -> Status {
     let error = "this node has not found its cluster yet; look at its seeds and its join token, or ask a member";
-    status(Code::Unavailable, "NO_CLUSTER", Some("not-stored"), error)
-}
-
-/// A node that has left the cluster cannot reach other replicas, and its own records may have been deleted since.
-#[allow(clippy::result_large_err)] // Its callers return it as it is.
-pub fn check_takes_part(node: &Node) -> Result<(), Status> {
-    if node.takes_part() || !node.has_cluster() {
-        return Ok(());
-    }
-    let snapshot = node.snapshot();
-    if !snapshot.placement.has_departed(node.id()) {
-        return Err(no_member(node.id()));
-    }
-    let me = node.id();
-    let error = match snapshot.departed(me) {
-        Some(departure) => format!(
-            "{me} left the cluster by {departure} and serves no keys; ask a member (`rejoin cluster departed` here lists what it holds)"
-        ),
-        None => format!(
-            "{me} left the cluster and serves no keys before it has joined again (`rejoin cluster join {me}`); ask a member"
-        ),
-    };
-    let (code, reason) = (Code::FailedPrecondition, "DEPARTED");
-    Err(status(code, reason, Some("not-stored"), error))
-}
-
-/// A node that waits to join: the members do not answer its replica requests.
-fn no_member(me: &NodeId) -> Status {
-    let error = format!(
-        "{me} is no member of its cluster yet and serves no keys; ask a member, or let it join with `rejoin cluster join {me}`"
-    );
-    status(Code::Unavailable, "NO_CLUSTER", Some("not-stored"), error)
+    new(Code::Unavailable, "NO_CLUSTER", Some("not-stored"), error)
 }
 
 /// A bucket that the cluster does not have.
@@ -438,44 +342,14 @@ pub fn no_such_bucket(name: &BucketName) -> Status {
     missing("NO_SUCH_BUCKET", error)
 }
 
-/// A node may report a missing bucket only after it has learned the buckets from other nodes. A shard may have answered just
-/// before it received that update.
-#[allow(clippy::result_large_err)] // Its callers return it as it is.
-pub fn check_heard(node: &Node, bucket: &BucketName) -> Result<(), Status> {
-    check_takes_part(node)?;
-    let is_known = node.membership.catalog().bucket(bucket).is_some();
-    match node.membership.has_heard() && !is_known {
-        true => Ok(()),
-        false => Err(no_news()),
-    }
-}
-
-/// A node that has just started may lack what the others know.
-fn no_news() -> Status {
-    let error = "this node does not know the bucket, and has not heard from another member since it started; try again, or ask another node";
-    status(Code::Unavailable, "NO_NEWS", Some("not-stored"), error)
-}
-
-/// An edit on a node without a cluster would reach no other node, and would be lost when the node finds its cluster.
-#[allow(clippy::result_large_err)] // Its callers return it as it is.
-pub fn check_editable(node: &Node) -> Result<(), Status> {
-    check_takes_part(node)?;
-    if node.has_cluster() {
-        return Ok(());
-    }
-    let error = "this node belongs to no cluster yet, so it creates no buckets and takes no plugins; wait until it has joined (look at its seeds and its join token), or ask a member";
-    let (code, reason) = (Code::FailedPrecondition, "NO_CLUSTER");
-    Err(status(code, reason, Some("not-stored"), error))
-}
-
 /// A failure of this node that has no type of its own, before it did anything.
 pub fn internal(error: String) -> Status {
-    status(Code::Internal, "NODE", Some("not-stored"), error)
+    new(Code::Internal, "NODE", Some("not-stored"), error)
 }
 
 /// The same in the middle of an operation, which may have taken effect.
 pub fn broken(error: impl ToString) -> Status {
-    status(Code::Internal, "NODE", Some("unknown"), error)
+    new(Code::Internal, "NODE", Some("unknown"), error)
 }
 
 /// An HTTP request that is not gRPC.
@@ -488,19 +362,19 @@ pub fn not_grpc() -> Status {
 pub fn no_such_method() -> Status {
     let error = "this node has no such method on this port; its services are listed by reflection, e.g. `grpcurl -plaintext HOST:PORT list`";
     let outcome = Some("not-stored");
-    status(Code::Unimplemented, "NO_SUCH_METHOD", outcome, error)
+    new(Code::Unimplemented, "NO_SUCH_METHOD", outcome, error)
 }
 
 /// A method without an access rule.
 pub fn no_rule() -> Status {
     let error = "this request has no rule that says who may send it, so nobody may";
     let outcome = Some("not-stored");
-    status(Code::PermissionDenied, "NO_RULE", outcome, error)
+    new(Code::PermissionDenied, "NO_RULE", outcome, error)
 }
 
 /// An operation that the current state of the cluster does not allow.
 pub fn not_now(reason: &str, error: impl ToString) -> Status {
-    status(Code::FailedPrecondition, reason, Some("not-stored"), error)
+    new(Code::FailedPrecondition, reason, Some("not-stored"), error)
 }
 
 /// A caller that is unknown, or lacks the role; `role` and `bucket` are machine-readable details.
@@ -526,5 +400,5 @@ pub fn of_audit(error: AuditError) -> Status {
     let error = format!(
         "nothing was done, because the audit log of this node cannot be written: {error}; make room where it lies, or ask another node"
     );
-    status(Code::Unavailable, "AUDIT", Some("not-stored"), error)
+    new(Code::Unavailable, "AUDIT", Some("not-stored"), error)
 }

@@ -5,8 +5,7 @@
 //!
 //! Invariant: the bytes of a request are released when its response is built or, in a stream, with the next message.
 
-use crate::api::status;
-use crate::connections::budget::{ConnectionBudget, Reservation};
+use super::{ConnectionBudget, Reservation, of_arrival};
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use std::pin::Pin;
@@ -23,14 +22,14 @@ pub struct RequestReservation {
 }
 
 /// The body of a request.
-pub struct Arrival {
+pub struct RequestBody {
     body: Body,
     account: Arc<ConnectionBudget>,
     held: RequestReservation,
     cuts: Cuts,
 }
 
-impl Arrival {
+impl RequestBody {
     /// Counts the body against the request budget of a connection.
     pub fn of(body: Body, account: Arc<ConnectionBudget>, held: RequestReservation) -> Self {
         Self {
@@ -49,7 +48,7 @@ impl Arrival {
             *charge = None;
         }
         let more = self.account.try_charge(data.len());
-        let more = more.map_err(status::of_arrival)?;
+        let more = more.map_err(of_arrival)?;
         match charge.as_mut() {
             Some(charge) => charge.add(more),
             None => *charge = Some(more),
@@ -58,7 +57,7 @@ impl Arrival {
     }
 }
 
-impl http_body::Body for Arrival {
+impl http_body::Body for RequestBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -123,7 +122,7 @@ impl Cuts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::connections::budget::{BudgetBounds, ListenerBudget};
+    use crate::admission::budget::{BudgetBounds, ListenerBudget};
     use http_body::Body as _;
     use std::future::poll_fn;
     use tonic::Code;
@@ -160,7 +159,7 @@ mod tests {
             .into_iter()
             .map(|piece| Ok::<_, Status>(Bytes::from(piece)));
         let body = Body::new(Frames(frames.collect()));
-        let mut arrival = Arrival::of(body, Arc::clone(account), RequestReservation::default());
+        let mut arrival = RequestBody::of(body, Arc::clone(account), RequestReservation::default());
         let mut counted = Vec::new();
         while let Some(come) = poll_fn(|cx| Pin::new(&mut arrival).poll_frame(cx)).await {
             match come {

@@ -4,7 +4,7 @@
 
 use super::permission::Permission;
 use super::request_scope::RequestScope;
-use crate::api::status;
+use crate::status;
 use rejoin_security::access::Access;
 use rejoin_security::audit::{AuditLine, shown};
 use rejoin_security::policy::AuditLevel;
@@ -113,7 +113,7 @@ fn word_for<R>(outcome: &Result<Response<R>, Status>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::access::rules::rule;
+    use crate::admission::rules::rule;
     use rejoin_security::caller::{Caller, Proof};
     use rejoin_system::supervisor::Supervisor;
     use rejoin_wire::proto::v1 as proto;

@@ -6,9 +6,10 @@
 //!
 //! Invariant: no status leaves this listener without a reason, but those of health and reflection.
 
+use super::budget::layer::HttpResult;
 use super::connection::Arrived;
-use crate::api::access::rules::only_reads;
-use crate::api::status;
+use super::rules::only_reads;
+use crate::status;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -50,8 +51,6 @@ pub struct Bounded<S> {
     stall_timeout: Duration,
 }
 
-type Answer<E> = Result<http::Response<Body>, E>;
-
 impl<S, B> Service<http::Request<B>> for Bounded<S>
 where
     S: Service<http::Request<B>, Response = http::Response<Body>>,
@@ -60,7 +59,7 @@ where
 {
     type Response = http::Response<Body>;
     type Error = S::Error;
-    type Future = Pin<Box<dyn Future<Output = Answer<S::Error>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = HttpResult<S::Error>> + Send>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(cx)
@@ -130,8 +129,8 @@ fn reasoned(response: http::Response<Body>) -> http::Response<Body> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::connections::budget::{BudgetBounds, ListenerBudget};
-    use crate::connections::slots::ConnectionUse;
+    use crate::admission::budget::{BudgetBounds, ListenerBudget};
+    use crate::admission::slots::ConnectionUse;
     use rejoin_core::limits::transport::REQUESTS_PER_CONNECTION_MAX;
     use rejoin_security::connection::ConnectionInfo;
     use std::convert::Infallible;
@@ -202,7 +201,8 @@ mod tests {
             places: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX)),
             connection: Arc::new(ConnectionUse::begun(Instant::now())),
         };
-        let stuck = service_fn(|_: http::Request<()>| std::future::pending::<Answer<Infallible>>());
+        let stuck =
+            service_fn(|_: http::Request<()>| std::future::pending::<HttpResult<Infallible>>());
         let stuck = RequestLimitLayer {
             stall_timeout: LONG,
         }
@@ -210,7 +210,7 @@ mod tests {
         let ask = || {
             let mut request = asking(PUT);
             request.extensions_mut().insert(arrived.clone());
-            let answering: Pin<Box<dyn Future<Output = Answer<Infallible>> + Send>> =
+            let answering: Pin<Box<dyn Future<Output = HttpResult<Infallible>> + Send>> =
                 stuck.clone().call(request);
             answering
         };

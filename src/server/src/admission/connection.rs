@@ -5,9 +5,9 @@
 //! Invariant: it holds one of the listener's slots until it is dropped, and ends when another connection needs that slot, or when
 //! its other end reads none of the data sent to it.
 
+use super::budget::ConnectionBudget;
 use super::budget::stall_timeout::StallTimeout;
-use crate::connections::budget::ConnectionBudget;
-use crate::connections::slots::{ConnectionSlot, ConnectionUse};
+use super::slots::{ConnectionSlot, ConnectionUse};
 use rejoin_core::limits::transport::REQUESTS_PER_CONNECTION_MAX;
 use rejoin_security::connection::ConnectionInfo;
 use rejoin_security::revocation_guard::RevocationGuard;

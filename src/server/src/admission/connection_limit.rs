@@ -5,7 +5,7 @@
 //! Invariant: a connection gives its slot back after `METRIC_CONNECTION_MS`, whatever is done on it, and earlier if it is the oldest of
 //! too many.
 
-use crate::connections::slots::{ConnectionSlot, ConnectionSlots, SlotBounds};
+use super::slots::{ConnectionSlot, ConnectionSlots, SlotBounds};
 use axum::serve::Listener;
 use rejoin_core::limits::{METRIC_CONNECTION_MS, METRIC_CONNECTIONS_MAX};
 use std::io;

@@ -6,12 +6,12 @@
 //! Invariant: a request proceeds only with its connection budget and its `ConnectionInfo` in its extensions.
 
 use super::chunked_body::ChunkedBody;
-use super::request_body::{Arrival, RequestReservation};
-use crate::api::access::rules::only_reads;
-use crate::api::admission::connection::Arrived;
-use crate::api::status;
-use crate::connections::budget::{ConnectionBudget, Reservation, UnderWay, Unread};
-use crate::connections::slots::OpenRequest;
+use super::request_body::{RequestBody, RequestReservation};
+use super::{ConnectionBudget, Reservation, UnderWay, Unread, of_unread};
+use crate::admission::connection::Arrived;
+use crate::admission::rules::only_reads;
+use crate::admission::slots::OpenRequest;
+use crate::status;
 use http_body::Body as _;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
@@ -38,7 +38,7 @@ pub struct Counted<S> {
     inner: S,
 }
 
-type Answer<E> = Result<http::Response<Body>, E>;
+pub(crate) type HttpResult<E> = Result<http::Response<Body>, E>;
 
 impl<S> Service<http::Request<Body>> for Counted<S>
 where
@@ -48,7 +48,7 @@ where
 {
     type Response = http::Response<Body>;
     type Error = S::Error;
-    type Future = Pin<Box<dyn Future<Output = Answer<S::Error>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = HttpResult<S::Error>> + Send>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(cx)
@@ -77,7 +77,7 @@ where
         let held = RequestReservation::default();
         if let Some(requests) = account.requests().cloned() {
             let held = held.clone();
-            request = request.map(|body| Body::new(Arrival::of(body, requests, held)));
+            request = request.map(|body| Body::new(RequestBody::of(body, requests, held)));
         }
         let answering = self.inner.call(request);
         Box::pin(async move {
@@ -89,7 +89,7 @@ where
 }
 
 fn refusal(why: Unread) -> http::Response<Body> {
-    status::of_unread(why).into_http()
+    of_unread(why).into_http()
 }
 
 /// Produces the start of a response, which is all of it unless it is a stream, and reserves its bytes.

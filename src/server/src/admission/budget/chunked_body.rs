@@ -5,8 +5,8 @@
 //! Invariant: a response stays reserved in full until its last chunk is dropped, since its chunks share one allocation; and a
 //! stream is polled for more only when its connection has budget left.
 
-use crate::connections::budget::{ConnectionBudget, Reservation, Waiter};
-use crate::connections::slots::OpenRequest;
+use super::{ConnectionBudget, Reservation, Waiter};
+use crate::admission::slots::OpenRequest;
 use bytes::Bytes;
 use http_body::Frame;
 use rejoin_core::limits::transport::ANSWER_PIECE_BYTES;
@@ -19,14 +19,14 @@ use tonic::body::Body;
 /// A unary response has a data frame and trailers; a response with more frames is a stream.
 const FRAMES_OF_ONE_ANSWER: u32 = 2;
 
-type Made = Result<Frame<Bytes>, Status>;
+type BodyFrame = Result<Frame<Bytes>, Status>;
 
 /// The body of a response.
 pub struct ChunkedBody {
     /// Data that waits to be taken.
     rest: Option<(Bytes, Arc<Reservation>)>,
     /// A result that was already polled and is not data.
-    made: Option<Made>,
+    made: Option<BodyFrame>,
     body: Body,
     account: Arc<ConnectionBudget>,
     frames: u32,
@@ -50,7 +50,7 @@ impl ChunkedBody {
     }
 
     /// A response without data so far.
-    pub fn after(made: Option<Made>, body: Body, account: &Arc<ConnectionBudget>) -> Self {
+    pub fn after(made: Option<BodyFrame>, body: Body, account: &Arc<ConnectionBudget>) -> Self {
         Self {
             rest: None,
             made,
@@ -77,7 +77,7 @@ impl http_body::Body for ChunkedBody {
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Made>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<BodyFrame>> {
         if let Some(piece) = self.next_piece() {
             return Poll::Ready(Some(Ok(Frame::data(piece))));
         }
@@ -128,7 +128,7 @@ impl Drop for Piece {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::connections::budget::{BudgetBounds, ListenerBudget};
+    use crate::admission::budget::{BudgetBounds, ListenerBudget};
     use http_body::Body as _;
     use std::future::poll_fn;
 

@@ -5,9 +5,9 @@
 //!
 //! Invariant: nothing of a service runs before its request is admitted.
 
-use super::access::audit_hook::{Record, about_plugin};
-use super::access::permission::Permission;
-use super::access::request_scope::RequestScope;
+use super::audit_hook::{Record, about_plugin};
+use super::permission::Permission;
+use super::request_scope::RequestScope;
 use futures_util::stream::BoxStream;
 use rejoin_wire::proto::v1 as proto;
 use tokio_stream::{Stream, StreamExt as _};

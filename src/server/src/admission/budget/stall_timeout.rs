@@ -5,7 +5,7 @@
 //!
 //! Invariant: checks are counted, not time, so that a pause of the node itself closes no connection.
 
-use crate::connections::budget::ConnectionBudget;
+use super::ConnectionBudget;
 use rejoin_core::limits::transport::UNREAD_LOOK_MS;
 use std::future::Future as _;
 use std::net::SocketAddr;

@@ -1,28 +1,34 @@
-//! Byte budgets for unread responses and incoming requests, per connection and per listener.
+//! Byte budgets, per connection and per listener, that keep unread responses and incoming requests from filling the node's memory.
 //!
-//! Counts bytes and checks limits. Holds no response and closes nothing: `api::admission::budget` does.
+//! This file counts bytes and checks the limits in `bounds`. `layer` wraps all services of a listener: it refuses a request whose
+//! connection has too many unread bytes, and reserves the bytes of each response. `chunked_body` is the outgoing response,
+//! `request_body` is the incoming request, and `stall_timeout` closes a connection that reads nothing.
 //!
-//! Invariant: a reservation is released once, when the last of its bytes is dropped, regardless of its owner.
+//! Invariant: every byte of a response is reserved from when it is produced until HTTP/2 drops it, and released once. A stream
+//! that registers a waiter before it checks the budget again is woken when budget next becomes free.
 
 mod bounds;
-mod waiters;
+mod chunked_body;
+pub mod layer;
+mod request_body;
+pub mod stall_timeout;
 
-pub use bounds::{BudgetBounds, Unread};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
-use std::task::{Context, Poll};
+pub use bounds::{BudgetBounds, Unread, of_arrival, of_unread};
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
 use std::time::Instant;
-pub use waiters::Waiter;
-use waiters::Waiters;
 
 /// The budgets of a node's listeners.
 #[derive(Debug)]
-pub struct Listeners {
+pub struct ListenerBudgets {
     pub clients: Arc<ListenerBudget>,
     pub peers: Arc<ListenerBudget>,
 }
 
-impl Default for Listeners {
+impl Default for ListenerBudgets {
     fn default() -> Self {
         Self {
             clients: ListenerBudget::beside(
@@ -309,6 +315,63 @@ impl Drop for Reservation {
         }
         account.listener_budget.bytes.fetch_sub(bytes, SeqCst);
         account.listener_budget.waiting.wake_all();
+    }
+}
+
+/// The waiting streams of one listener.
+#[derive(Debug, Default)]
+struct Waiters {
+    next: AtomicU64,
+    count: AtomicUsize,
+    /// Guards the wakers by waiter, at most one for each open stream; they are taken out before they are woken.
+    wakers: Mutex<BTreeMap<u64, Waker>>,
+}
+
+impl Waiters {
+    /// Wakes all waiters, because budget may be free.
+    pub fn wake_all(&self) {
+        if self.count.load(SeqCst) == 0 {
+            return;
+        }
+        let mut wakers = self.lock();
+        let woken = std::mem::take(&mut *wakers);
+        self.count.store(0, SeqCst);
+        drop(wakers);
+        woken.into_values().for_each(Waker::wake);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Waker>> {
+        self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The registration of one waiting stream.
+#[derive(Debug)]
+pub struct Waiter {
+    waiting: Arc<Waiters>,
+    number: u64,
+}
+
+impl Waiter {
+    fn of(waiting: &Arc<Waiters>) -> Self {
+        Self {
+            waiting: Arc::clone(waiting),
+            number: waiting.next.fetch_add(1, SeqCst),
+        }
+    }
+
+    pub fn wait(&self, waker: &Waker) {
+        let mut wakers = self.waiting.lock();
+        wakers.insert(self.number, waker.clone());
+        self.waiting.count.store(wakers.len(), SeqCst);
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        let mut wakers = self.waiting.lock();
+        wakers.remove(&self.number);
+        self.waiting.count.store(wakers.len(), SeqCst);
     }
 }
 

@@ -3,7 +3,7 @@
 //! Invariant: a request has between 1 ms and `DEADLINE_MAX_MS`, whatever its client asked for; the stream of a
 //! batch may have longer, each of its requests may not.
 
-use super::status::invalid;
+use crate::status::invalid;
 use rejoin_core::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS};
 use std::time::{Duration, Instant};
 use tonic::metadata::MetadataMap;

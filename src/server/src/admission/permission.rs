@@ -5,8 +5,8 @@
 //! Invariant: a request without a rule is refused.
 
 use super::request_scope::RequestScope;
-use crate::api::request_trace::say_name;
-use crate::api::status;
+use super::request_trace::say_name;
+use crate::status;
 use rejoin_security::access::Access;
 use rejoin_security::caller::{AccessRefusal, Attempt, Caller};
 use rejoin_security::policy::{Requirement, Rule};

@@ -6,9 +6,9 @@
 //! Invariant: a connection holds one of the listener's slots before any of its bytes are read; a connection that is passed on has
 //! sent the HTTP/2 preface, and carries only a name that its certificate proves.
 
+use super::budget::ListenerBudget;
 use super::connection::{FirstWords, OpenedConnection, PREFACE, ServedConnection};
-use crate::connections::budget::ListenerBudget;
-use crate::connections::slots::{ConnectionSlot, ConnectionSlots};
+use super::slots::{ConnectionSlot, ConnectionSlots};
 use rejoin_core::limits::transport::OPENING_TIMEOUT_MS;
 use rejoin_security::access::Access;
 use rejoin_security::authority::Realm;
@@ -157,12 +157,12 @@ struct Opening {
     unread: Arc<ListenerBudget>,
     slots: Arc<ConnectionSlots>,
     /// An accepted connection that has no slot yet.
-    waiting: Option<Arrival>,
+    waiting: Option<NewConnection>,
     tasks: JoinSet<Option<ServedConnection>>,
 }
 
 /// A newly accepted connection.
-struct Arrival {
+struct NewConnection {
     stream: TcpStream,
     remote: SocketAddr,
     at: Instant,
@@ -189,8 +189,8 @@ impl Opening {
         }
     }
 
-    fn open(&mut self, arrival: Arrival, slot: ConnectionSlot) {
-        let Arrival { stream, remote, .. } = arrival;
+    fn open(&mut self, arrival: NewConnection, slot: ConnectionSlot) {
+        let NewConnection { stream, remote, .. } = arrival;
         let (acceptor, unread) = (self.acceptor.clone(), Arc::clone(&self.unread));
         self.tasks.spawn(async move {
             let limit = Duration::from_millis(OPENING_TIMEOUT_MS);
@@ -215,12 +215,12 @@ impl Opening {
 async fn arrive(
     listener: &TcpListener,
     slots: &Arc<ConnectionSlots>,
-    waiting: &mut Option<Arrival>,
-) -> io::Result<(Arrival, Option<ConnectionSlot>)> {
+    waiting: &mut Option<NewConnection>,
+) -> io::Result<(NewConnection, Option<ConnectionSlot>)> {
     if waiting.is_none() {
         let (stream, remote) = listener.accept().await?;
         let at = Instant::now();
-        *waiting = Some(Arrival { stream, remote, at });
+        *waiting = Some(NewConnection { stream, remote, at });
     }
     let came_at = waiting
         .as_ref()
@@ -292,8 +292,8 @@ async fn read_first_words(stream: &mut (impl AsyncRead + Unpin)) -> Result<First
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::connections::budget::Listeners;
-    use crate::connections::slots::SlotBounds;
+    use crate::admission::budget::ListenerBudgets;
+    use crate::admission::slots::SlotBounds;
     use tonic::transport::server::Connected as _;
 
     async fn refusal(bytes: &'static [u8]) -> Option<Refusal> {
@@ -331,7 +331,7 @@ mod tests {
             listener,
             slots,
             acceptor,
-            Listeners::default().clients,
+            ListenerBudgets::default().clients,
         ));
         let mut silent = Vec::new();
         let dialled = async {
@@ -404,7 +404,7 @@ mod tests {
             listener,
             slots,
             acceptor,
-            Listeners::default().clients,
+            ListenerBudgets::default().clients,
         ));
         let anna = clients.for_client("anna", 1).expect("issued");
         let trusting = Tls::trusting(ca.clone()).expect("an authority");

@@ -6,7 +6,7 @@
 //!
 //! Invariant: a body passes on every byte that arrived before its end, and changes none.
 
-use crate::api::status;
+use crate::status;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Fuse};

@@ -4,12 +4,14 @@
 //!
 //! Invariant: a connection that has read everything may have a full load of requests under way.
 
+use crate::status::too_many;
 use rejoin_core::limits::transport::{
     ARRIVING_BYTES_MAX, ARRIVING_NODE_BYTES, ARRIVING_NODE_BYTES_MAX, PEER_ARRIVING_BYTES_MAX,
     PEER_UNREAD_BYTES, PEER_UNREAD_LOOKS_MAX, PEER_UNREAD_NODE_BYTES, UNREAD_BYTES,
     UNREAD_BYTES_MAX, UNREAD_LOOKS_MAX, UNREAD_NODE_BYTES, UNREAD_NODE_BYTES_MAX,
     UNREAD_PROMISED_BYTES,
 };
+use tonic::Status;
 
 /// The limits of a budget.
 #[derive(Debug, Clone, Copy)]
@@ -77,4 +79,22 @@ pub enum Unread {
         "the connections of this node have {unread} bytes of answers to read, and {max} are the most, of which this one has its share; read its answers, and ask again, or ask another node"
     )]
     Everywhere { unread: usize, max: usize },
+}
+
+/// The client has too many unread responses.
+pub fn of_unread(why: Unread) -> Status {
+    too_many("UNREAD_ANSWERS", why)
+}
+
+/// One connection, or all together, exceed the request budget. The request was not processed.
+pub fn of_arrival(why: Unread) -> Status {
+    let error = match why {
+        Unread::Here { unread, max } => format!(
+            "this connection has requests of {unread} bytes under way, and {max} are the most; wait for some of their answers, and try again"
+        ),
+        Unread::Everywhere { unread, max } => format!(
+            "the connections of this node have requests of {unread} bytes under way, and {max} are the most, of which this one has its share; retry after a pause, or at another node"
+        ),
+    };
+    too_many("OVERLOADED", error)
 }

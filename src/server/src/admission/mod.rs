@@ -1,0 +1,24 @@
+//! What a connection and its requests pass before a service sees them.
+//!
+//! In order: `acceptor` (a slot, the handshake), `shutdown`, `request_limit`, `budget`, `authentication` (before a byte of the body
+//! is read), `deadline`, and `authorization` (when the request is decoded and its bucket is known). Knows nothing of what a service
+//! does.
+//!
+//! Invariant: a request that is refused here has changed nothing. No service is served without authorization, and the audit line
+//! of an administrator's action is on the disk before the action begins.
+
+pub(crate) mod acceptor;
+pub(crate) mod audit_hook;
+pub mod authentication;
+pub mod authorization;
+pub mod budget;
+pub(crate) mod connection;
+pub(crate) mod connection_limit;
+pub mod deadline;
+pub mod permission;
+pub(crate) mod request_limit;
+pub mod request_scope;
+pub(crate) mod request_trace;
+pub mod rules;
+pub(crate) mod shutdown;
+pub mod slots;
