@@ -56,14 +56,18 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 ];
 
 /// The server from the ground up. A module imports from lower floors only, never from its own floor.
+///
+/// The slices above `node` share two things: all of them call or check plugins, and `buckets` and `conflicts` list keys as `kv` does.
 const SERVER: &[&[&str]] = &[
     &["config", "status", "telemetry"],
     &["admission", "runtime"],
-    &["cluster"],
-    &["ops", "plugins"],
-    &["shard"],
+    &["peers"],
+    &["membership"],
     &["node"],
-    &["api"],
+    &["plugins"],
+    &["kv", "ops", "shard"],
+    &["buckets", "conflicts"],
+    &["server"],
 ];
 
 /// The core from the ground up. Membership changes catalogs, so it is above them; shards know nothing of it.
@@ -110,13 +114,13 @@ const CORE_BANS: &[&str] = &[
 /// Where errors are only told to people, or logged: the binary and the shell that starts a node.
 const ANYHOW: &[(&str, &str)] = &[
     (
-        "src/server/src/api/listeners.rs",
+        "src/server/src/server/listeners.rs",
         "a listener that ends, ends the process",
     ),
     ("src/cli/", "the only caller is a person"),
     ("src/testkit/", "the only callers are people and tests"),
     (
-        "src/server/src/cluster/peer_client.rs",
+        "src/server/src/membership/dialer.rs",
         "every error means: log it and dial again",
     ),
     (
@@ -124,15 +128,15 @@ const ANYHOW: &[(&str, &str)] = &[
         "every error of a fetch means: try the next peer",
     ),
     (
-        "src/server/src/node/bootstrap.rs",
+        "src/server/src/server/bootstrap.rs",
         "whoever starts a node is a person",
     ),
     (
-        "src/server/src/cluster/membership_task.rs",
+        "src/server/src/membership/task.rs",
         "a catalog that cannot be read ends the start of the node, before a person",
     ),
     (
-        "src/server/src/node/server.rs",
+        "src/server/src/server/mod.rs",
         "a node that does not start says why to its operator",
     ),
 ];
@@ -141,7 +145,7 @@ const ANYHOW: &[(&str, &str)] = &[
 const STARTS: &[(&str, &str)] = &[
     ("src/system/src/supervisor.rs", "it starts all others"),
     (
-        "src/server/src/api/kv/batch.rs",
+        "src/server/src/kv/batch.rs",
         "the requests of one batch: their stream joins them, and tells its client of one that panics",
     ),
     (

@@ -5,13 +5,17 @@
 //! Invariant: a shard never waits for the disk, a peer or a guest; each result comes back to it as an event.
 
 pub mod admission;
-pub mod api;
-pub mod cluster;
+pub mod buckets;
 pub mod config;
+pub mod conflicts;
+pub mod kv;
+pub mod membership;
 pub mod node;
 pub mod ops;
+pub mod peers;
 pub mod plugins;
 pub mod runtime;
+pub mod server;
 pub mod shard;
 pub mod status;
 pub mod telemetry;

@@ -11,10 +11,11 @@ pub(crate) mod restart;
 use crate::arguments::Serve;
 use crate::streams;
 use anyhow::Context as _;
-use rejoin_server::api::listeners::{serve_clients, serve_metrics, serve_peers};
 use rejoin_server::config::{Config, StorageEngine};
-use rejoin_server::node::server::{Addresses, Node, Running};
+use rejoin_server::node::Node;
 use rejoin_server::runtime::failure::NodeFailure;
+use rejoin_server::server::listeners::{serve_clients, serve_metrics, serve_peers};
+use rejoin_server::server::{Addresses, Running, Services};
 use rejoin_server::telemetry::log;
 use rejoin_system::running_time::timeout;
 use rejoin_system::supervisor::{Ended, for_request};
@@ -94,7 +95,7 @@ pub async fn run(serve: Serve, json: bool) -> anyhow::Result<()> {
     let listeners = Listeners::bind(&config).await?;
     let addresses = listeners.advertised(&config);
     // An engine that looks through a large database blocks; signals are heard meanwhile.
-    let starting = for_request("the start of the node", Node::start(config, addresses));
+    let starting = for_request("the start of the node", Services::start(config, addresses));
     let started = tokio::select! {
         started = starting => started.context("the start of the node panicked")?,
         reason = signals.received() => {
@@ -102,7 +103,7 @@ pub async fn run(serve: Serve, json: bool) -> anyhow::Result<()> {
             return Ok(());
         }
     };
-    let (node, running) = match started {
+    let (services, running) = match started {
         Ok(started) => started,
         Err(error) if is_full(&error) => {
             drop(listeners); // Nobody shall wait for an answer here.
@@ -110,14 +111,15 @@ pub async fn run(serve: Serve, json: bool) -> anyhow::Result<()> {
         }
         Err(error) => return Err(error),
     };
+    let node = Arc::clone(&services.node);
     let (cutting, cut) = watch::channel(false);
     let supervisor = &node.supervisor;
-    let serving = serve_clients(Arc::clone(&node), listeners.clients, closed(&node));
+    let serving = serve_clients(Arc::clone(&services), listeners.clients, closed(&node));
     let clients = supervisor.server("clients", until_cut(serving, cut.clone()));
-    let serving = serve_peers(Arc::clone(&node), listeners.peers, closed(&node));
+    let serving = serve_peers(Arc::clone(&services), listeners.peers, closed(&node));
     let peers = supervisor.server("nodes", until_cut(serving, cut.clone()));
     if let Some(listener) = listeners.metrics {
-        let serving = serve_metrics(Arc::clone(&node), listener, closed(&node));
+        let serving = serve_metrics(Arc::clone(&services), listener, closed(&node));
         drop(supervisor.server("metrics", until_cut(serving, cut)));
     }
     print_ready(&node, &listeners.bound, json);

@@ -1,17 +1,240 @@
-//! The node as a whole: starts and stops its parts, serves its peers, and offers the operations that `api` calls.
+//! The node as its slices see it: the parts that they share, and whether the node can serve clients.
 //!
-//! Knows nothing of clients and their connections.
+//! Starts nothing, and holds no state of a slice: `server` does. A member that is alone still serves what it can.
+//!
+//! Invariant: a node is ready only after it has tried to reach every other node since it started: the fallbacks for a node that
+//! was not tried have none of its data. It has also learned the buckets from another node, if one is reachable. A node that takes
+//! no part in a cluster accepts no value: before it has joined and after it has left, it cannot reach other replicas.
 
-pub mod backups;
-mod binding;
-mod bootstrap;
-mod disk;
-pub mod explain;
-pub mod keys;
-pub mod peer_server;
-pub mod readiness;
-pub mod repairs;
-pub mod server;
-pub mod stage;
-mod suspects;
-mod unmerge;
+pub mod lookup;
+
+use crate::admission::budget::ListenerBudgets;
+use crate::admission::slots::ListenerSlots;
+use crate::config::Config;
+use crate::membership::handle::MembershipHandle;
+use crate::peers::links::Peers;
+use crate::runtime::change_feed::ChangeFeed;
+use crate::runtime::clock::Clock;
+use crate::runtime::failure::NodeFailure;
+use crate::runtime::shard_router::ShardRouter;
+use crate::runtime::store::Store;
+use crate::telemetry::metrics::requests::Requests;
+use rejoin_core::limits::FIRST_CONTACT_MS;
+use rejoin_core::membership::snapshot::Snapshot;
+use rejoin_core::names::NodeId;
+use rejoin_security::access::Access;
+use rejoin_security::transport::Transport;
+use rejoin_storage::space::Watermark;
+use rejoin_system::opaque::Opaque;
+use rejoin_system::supervisor::Supervisor;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The interval between checks of which peers were dialled, while a node starts.
+const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// What the services and the operator see of a node.
+pub struct Node(pub(crate) Opaque<NodeState>);
+
+impl Deref for Node {
+    type Target = NodeState;
+
+    fn deref(&self) -> &NodeState {
+        &self.0
+    }
+}
+
+/// The parts of a [`Node`].
+pub struct NodeState {
+    pub config: Config,
+    pub clock: Clock,
+    pub peers: Arc<Peers>,
+    pub membership: Arc<MembershipHandle>,
+    pub store: Store,
+    pub feed: Arc<ChangeFeed>,
+    pub requests: Requests,
+    pub transport: Arc<Transport>,
+    pub access: Arc<Access>,
+    pub unread: ListenerBudgets,
+    pub slots: ListenerSlots,
+    pub shards: ShardRouter,
+    pub(crate) failed: watch::Receiver<Option<NodeFailure>>,
+    /// Supervises all threads and tasks of the node.
+    pub supervisor: Supervisor,
+    /// Whether the node has stopped accepting new work.
+    pub(crate) closing: watch::Sender<bool>,
+    /// It has tried to reach every other node since it started.
+    pub(crate) has_dialled: AtomicBool,
+    pub(crate) has_news: AtomicBool,
+    /// How full the disk is.
+    pub(crate) watermark: watch::Sender<Watermark>,
+}
+
+/// What clients can expect of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Readiness {
+    Serving,
+    /// It has not found its cluster yet, or takes no part in it.
+    NoCluster,
+    /// It has not tried to reach every other node yet, so it does not know which nodes could answer.
+    Dialling,
+    /// It has not learned the buckets from another node yet, so it could report an existing bucket as unknown.
+    NoNews,
+    /// Its disk is nearly full: it stores no new values, and clients should use another node.
+    ReadOnly,
+    /// It is stopping, or is about to stop because a component has failed.
+    Stopping,
+}
+
+impl Node {
+    pub fn id(&self) -> &NodeId {
+        self.peers.me()
+    }
+
+    /// What this node knows of the cluster.
+    pub fn snapshot(&self) -> Arc<Snapshot> {
+        self.membership.snapshot()
+    }
+
+    /// The nodes that take part, as this one knows them.
+    pub fn nodes_total(&self) -> usize {
+        self.snapshot().placement.nodes().len()
+    }
+
+    /// Stops accepting new work, and ends the streams of clients.
+    pub fn close(&self) {
+        self.supervisor.stop();
+        self.closing.send_replace(true);
+    }
+
+    /// A receiver that becomes true when the node is closed.
+    pub fn closing(&self) -> watch::Receiver<bool> {
+        self.closing.subscribe()
+    }
+
+    /// Whether the node has a permanent failure and must stop.
+    pub fn is_failing(&self) -> bool {
+        matches!(
+            *self.failed.borrow(),
+            Some(NodeFailure::Disk(_) | NodeFailure::Ended(_))
+        )
+    }
+
+    /// Resolves with a failure other than `known`, so that a failure after a full disk is reported too.
+    pub async fn failure(&self, known: Option<&NodeFailure>) -> NodeFailure {
+        let mut failed = self.failed.clone();
+        let is_news = |told: &Option<NodeFailure>| told.is_some() && told.as_ref() != known;
+        match failed.wait_for(is_news).await.map(|told| told.clone()) {
+            Ok(Some(failure)) => failure,
+            _ => std::future::pending().await, // It stopped without failing.
+        }
+    }
+
+    /// Resolves when a permanent failure is reported.
+    async fn fails(&self) {
+        let mut failed = self.failed.clone();
+        let is_final = |told: &Option<NodeFailure>| {
+            matches!(told, Some(NodeFailure::Disk(_) | NodeFailure::Ended(_)))
+        };
+        if failed.wait_for(is_final).await.is_err() {
+            std::future::pending::<()>().await; // It stopped without failing.
+        }
+    }
+
+    /// Whether clients' values are left to other nodes; deletes and repairs are still accepted, up to a limit.
+    pub fn is_disk_full(&self) -> bool {
+        *self.watermark.borrow() >= Watermark::Full
+    }
+
+    pub fn has_cluster(&self) -> bool {
+        self.membership.catalog().change().is_some()
+    }
+
+    pub fn readiness(&self) -> Readiness {
+        if self.is_failing() || *self.closing().borrow() {
+            return Readiness::Stopping;
+        }
+        match (self.takes_part(), self.is_disk_full()) {
+            (false, _) => Readiness::NoCluster,
+            (true, _) if !self.has_dialled() => Readiness::Dialling,
+            (true, _) if !self.has_news() => Readiness::NoNews,
+            (true, true) => Readiness::ReadOnly,
+            (true, false) => Readiness::Serving,
+        }
+    }
+
+    /// Whether it is a member, or is joining or leaving while others wait for it. Only then do peers answer its replica requests.
+    pub fn takes_part(&self) -> bool {
+        takes_part(&self.snapshot(), self.id())
+    }
+
+    /// Whether it knows the buckets: from another node since it started, or from its own disk if no node is reachable. Once true,
+    /// it stays true.
+    fn has_news(&self) -> bool {
+        if self.has_news.load(Ordering::Relaxed) {
+            return true;
+        }
+        let is_alone = self.peers.connected().is_empty();
+        let waits_in_vain = self.clock.uptime_ms() >= 2 * FIRST_CONTACT_MS;
+        let has_buckets = self.membership.catalog().buckets().next().is_some();
+        let has_news = self.membership.has_heard() || (has_buckets && (is_alone || waits_in_vain));
+        self.has_news.fetch_or(has_news, Ordering::Relaxed);
+        has_news
+    }
+
+    /// Whether every node that takes part was connected, has refused, or has timed out. Once true, it stays true: a node that
+    /// joins later is no reason to refuse clients.
+    pub fn has_dialled(&self) -> bool {
+        if self.has_dialled.load(Ordering::Relaxed) {
+            return true;
+        }
+        let snapshot = self.snapshot();
+        let nodes = snapshot.placement.nodes().iter();
+        let mut others = nodes.filter(|node| *node != self.id());
+        let is_known = |node: &NodeId| self.peers.link(node).is_some_and(|link| link.was_dialled());
+        let is_over = self.clock.uptime_ms() >= FIRST_CONTACT_MS;
+        let has_dialled = self.has_cluster() && (is_over || others.all(is_known));
+        self.has_dialled.fetch_or(has_dialled, Ordering::Relaxed);
+        has_dialled
+    }
+
+    /// Resolves when the node takes part in its cluster, has tried to reach all other nodes, and knows its buckets.
+    pub async fn has_started(&self) {
+        self.turns(true).await;
+        while !self.has_dialled() || !self.has_news() {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    /// Resolves when the node takes part in no cluster any more.
+    pub async fn leaves(&self) {
+        self.turns(false).await;
+    }
+
+    /// Resolves when the node's participation equals `is_member`.
+    async fn turns(&self, is_member: bool) {
+        let mut watch = self.membership.watch();
+        let turned = watch.wait_for(|snapshot| takes_part(snapshot, self.id()) == is_member);
+        if turned.await.is_err() {
+            std::future::pending::<()>().await; // The node is going down.
+        }
+    }
+
+    /// Resolves when the node has stopped serving, or is about to stop.
+    pub async fn no_longer_serves(&self) {
+        let mut closing = self.closing();
+        tokio::select! {
+            _ = closing.wait_for(|closing| *closing) => {}
+            () = self.fails() => {}
+        }
+    }
+}
+
+fn takes_part(snapshot: &Snapshot, me: &NodeId) -> bool {
+    snapshot.catalog.change().is_some()
+        && snapshot.is_heard(me)
+        && !snapshot.placement.has_departed(me)
+}

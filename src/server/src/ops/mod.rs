@@ -1,6 +1,11 @@
-//! Work on the local replicas that operators ask for: inspecting a key, scrubbing, and undoing bad merges.
+//! What operators ask of a node: status, explanations, repairs, scrubbing, backups and the page of metrics.
+//!
+//! Serves `rejoin.v1.Cluster` and `rejoin.v1.Backups`. The shards do the repairs; this module starts them and reports on them.
 
-pub mod claims;
-pub mod inspect;
+pub mod backups;
+pub mod cluster;
+mod counters;
+pub mod explain;
+pub mod metrics;
+mod repairs;
 pub mod scrub;
-pub mod unmerge;

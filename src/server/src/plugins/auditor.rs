@@ -6,7 +6,7 @@
 
 use super::distribution::Plugins;
 use super::guests::Guests;
-use crate::cluster::peer_client::client;
+use crate::peers::client::client;
 use bytes::Bytes;
 use rand::seq::SliceRandom as _;
 use rejoin_core::causality::ancestry::common_ancestor;
@@ -14,9 +14,7 @@ use rejoin_core::limits::DEADLINE_DEFAULT_MS;
 use rejoin_core::metadata::grade::Grade;
 use rejoin_core::metadata::incident::{Incident, IncidentScope};
 use rejoin_core::names::{BucketId, BucketName, Key, NodeId};
-use rejoin_core::reconcile::answer::Resolution;
-use rejoin_core::reconcile::answer::shown;
-use rejoin_core::reconcile::answer::{Answer, GuestFailure};
+use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution, shown};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_sandbox::laws::written::{JsonBytes, WrittenSibling};
 use rejoin_sandbox::library::digest_of;

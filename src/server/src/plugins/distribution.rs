@@ -1,4 +1,4 @@
-//! Fetches the cluster's plugins from peers and makes them ready on this node. `uploads` accepts them from clients.
+//! Fetches the cluster's plugins from peers and makes them ready on this node. `upload` accepts them from clients.
 //!
 //! Checks, compiles and runs nothing itself: `sandbox` does. A plugin is known by the digest of its bytes, so
 //! it does not matter which peer they come from.
@@ -6,12 +6,14 @@
 //! Invariant: bytes from a peer pass the same checks as bytes from a client.
 
 use super::law_check::LawCheckRunner;
-use crate::cluster::membership_handle::MembershipHandle;
-use crate::cluster::peer_client::client;
-use crate::cluster::peers::Peers;
+use crate::admission::authorization::ResponseStream;
+use crate::membership::handle::MembershipHandle;
+use crate::peers::client::client;
+use crate::peers::links::Peers;
 use crate::status;
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
+use rejoin_core::codec::Reader;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_core::limits::versions::UPLOADS_MAX;
 use rejoin_core::metadata::incident::{Incident, IncidentScope};
@@ -31,6 +33,8 @@ use tonic::{Code, Status};
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 /// The retry interval after a failed fetch.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Bytes of a plugin in one message.
+const CHUNK_BYTES: usize = 512 * 1024;
 
 /// The plugins of one node.
 pub struct Plugins {
@@ -55,7 +59,7 @@ pub enum PushError {
     #[error(transparent)]
     Upload(#[from] UploadError),
     #[error(transparent)]
-    Registry(#[from] crate::cluster::membership_handle::MembershipError),
+    Registry(#[from] crate::membership::handle::MembershipError),
     /// Nothing was begun.
     #[error(
         "this node has {UPLOADS_MAX} uploads under way; retry when one has ended, or push at another node"
@@ -277,10 +281,36 @@ impl From<PushError> for Status {
     }
 }
 
+/// The bytes of a plugin, for a peer that fetches it.
+pub async fn serve_fetch(
+    library: &Arc<Library>,
+    request: proto::FetchPluginRequest,
+) -> Result<ResponseStream<proto::FetchPluginResponse>, Status> {
+    let digest = decode_digest(request.digest)?;
+    let bytes = library.upload(digest);
+    let bytes = bytes
+        .await
+        .map_err(|error| Status::not_found(error.to_string()))?;
+    let size_bytes = bytes.len() as u64;
+    let chunks = (0..bytes.len()).step_by(CHUNK_BYTES).map(move |start| {
+        let end = bytes.len().min(start + CHUNK_BYTES);
+        Ok(proto::FetchPluginResponse {
+            size_bytes,
+            chunk: bytes.slice(start..end),
+        })
+    });
+    Ok(Box::pin(tokio_stream::iter(chunks)))
+}
+
+pub(super) fn decode_digest(bytes: Bytes) -> Result<Digest, Status> {
+    let digest = Reader::new(bytes).digest();
+    digest.map_err(|error| Status::invalid_argument(format!("the digest {error}")))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::membership_task::tests::working;
+    use crate::membership::task::tests::working;
     use crate::runtime::shard_router::ShardRouter;
     use rejoin_core::metadata::row::PluginFacts;
     use rejoin_core::names::NodeId;

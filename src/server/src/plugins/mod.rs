@@ -1,13 +1,19 @@
-//! The plugins of the cluster on this node: upload, law check, distribution, calls and shadow runs.
+//! The plugins of the cluster on this node, and `rejoin.v1.Plugins`: upload, law check, distribution, activation, calls, shadow runs
+//! and undoing bad merges.
 //!
 //! The sandbox runs their code; this module decides when, and keeps the results.
 
+mod activation;
 pub(crate) mod auditor;
-pub(crate) mod conflicts;
+pub mod binding;
 pub mod distribution;
+mod download;
 pub mod guests;
+pub mod host;
 pub mod law_check;
 pub(crate) mod monitor;
-pub mod replay;
-pub mod shadows;
-pub mod uploads;
+pub mod service;
+pub mod shadow;
+pub mod stage;
+pub(crate) mod unmerge;
+pub mod upload;

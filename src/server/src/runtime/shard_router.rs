@@ -1,15 +1,24 @@
-//! Which shard of this node a key or a reply belongs to.
+//! Passes requests and messages to the shard of their key, and waits for the answers.
 //!
-//! Invariant: a key always goes to the same shard, so one shard alone writes its record.
+//! Invariant: a key always goes to the same shard, so one shard alone writes its record. A request gets an answer or a timeout.
 
-use super::inbox::{Inbox, Input};
+use super::inbox::{
+    GetOutcome, INBOX_MAX, Inbox, Input, Inspection, ListOutcome, PutOutcome, RestoreOutcome,
+};
+use crate::telemetry::traces::Trace;
+use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, PutRequest, UnknownCause};
+use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::limits::INBOX_BYTES_MAX;
 use rejoin_core::machine::message::{Message, Route};
 use rejoin_core::names::{Key, NodeId};
+use rejoin_core::replica::backup_record::BackupRecord;
+use rejoin_core::replica::key_range::KeyRange;
+use rejoin_core::replica::storage::StorageError;
 use rejoin_core::ring::partition::{PartitionId, Partitions, Token};
 use std::sync::Arc;
-use std::time::Instant;
-use tokio::sync::Semaphore;
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{Semaphore, oneshot};
 
 /// The shards of this node.
 #[derive(Clone)]
@@ -20,6 +29,10 @@ pub struct ShardRouter {
     room: Arc<Semaphore>,
 }
 
+/// How long to wait beyond a request's deadline before it counts as lost.
+pub(crate) const GRACE: Duration = Duration::from_secs(1);
+/// The error message of a node whose shards have stopped.
+const STOPPING: &str = "the node is going down";
 const ROOM_KIB: usize = INBOX_BYTES_MAX / 1024;
 
 /// How to reach one shard.
@@ -49,6 +62,136 @@ impl ShardRouter {
 
     pub fn all(&self) -> impl Iterator<Item = &Inbox> {
         self.shards.iter().map(|line| &line.inbox)
+    }
+
+    /// A get, coordinated by the shard of its key.
+    pub async fn get(&self, request: GetRequest, timeout_ms: u64) -> GetOutcome {
+        let (reply, outcome) = oneshot::channel();
+        let inbox = self.of_key(&request.key);
+        let input = Input::Get {
+            request,
+            timeout_ms,
+            reply,
+            trace: Trace::current(),
+        };
+        match inbox.try_send(input) {
+            Ok(()) => {}
+            Err(TrySendError::Full(_)) => return Err(GetError::Overloaded { limit: INBOX_MAX }),
+            Err(TrySendError::Closed(_)) => return Err(GetError::Stopping),
+        }
+        match tokio::time::timeout(Duration::from_millis(timeout_ms) + GRACE, outcome).await {
+            Ok(outcome) => outcome.unwrap_or(Err(GetError::Stopping)),
+            Err(_) => Err(GetError::NoAnswer),
+        }
+    }
+
+    /// A put or delete, coordinated or forwarded by the shard of its key.
+    pub async fn put(&self, request: PutRequest, timeout_ms: u64) -> PutOutcome {
+        let (reply, outcome) = oneshot::channel();
+        let inbox = self.of_key(&request.key);
+        let input = Input::Put {
+            request: Box::new(request),
+            timeout_ms,
+            reply,
+            trace: Trace::current(),
+        };
+        match inbox.try_send(input) {
+            Ok(()) => {}
+            Err(TrySendError::Full(_)) => return Err(PutError::Overloaded { limit: INBOX_MAX }),
+            Err(TrySendError::Closed(_)) => return Err(PutError::NotStored(STOPPING.to_owned())),
+        }
+        match tokio::time::timeout(Duration::from_millis(timeout_ms) + GRACE, outcome).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_)) => Err(PutError::Unheard {
+                cause: UnknownCause::Shortage,
+                reason: STOPPING.to_owned(),
+            }),
+            Err(_) => Err(PutError::Unheard {
+                cause: UnknownCause::Deadline,
+                reason: "the node did not answer before the deadline".to_owned(),
+            }),
+        }
+    }
+
+    /// One step of a listing, coordinated by the shard of its partition.
+    pub async fn list(&self, key_range: KeyRange, timeout_ms: u64) -> ListOutcome {
+        let (reply, outcome) = oneshot::channel();
+        let inbox = self.of_partition(key_range.partition);
+        let input = Input::List {
+            key_range,
+            timeout_ms,
+            reply,
+        };
+        match inbox.try_send(input) {
+            Ok(()) => {}
+            Err(TrySendError::Full(_)) => return Err(GetError::Overloaded { limit: INBOX_MAX }),
+            Err(TrySendError::Closed(_)) => return Err(GetError::Stopping),
+        }
+        match tokio::time::timeout(Duration::from_millis(timeout_ms) + GRACE, outcome).await {
+            Ok(outcome) => outcome.unwrap_or(Err(GetError::Stopping)),
+            Err(_) => Err(GetError::NoAnswer),
+        }
+    }
+
+    /// Restores a backup record to all its owners.
+    pub async fn restore(
+        &self,
+        me: &NodeId,
+        saved: BackupRecord,
+        timeout_ms: u64,
+    ) -> RestoreOutcome {
+        let key = saved.key.clone();
+        let (reply, outcome) = oneshot::channel();
+        let inbox = self.of_key(&key);
+        let input = Input::Restore {
+            saved: Box::new(saved),
+            timeout_ms,
+            reply,
+        };
+        let stopping = || RestoreError::Stopping { key: key.clone() };
+        // Wait for space in the inbox: a restore is not urgent.
+        inbox.send(input).await.map_err(|_| stopping())?;
+        let limit = Duration::from_millis(timeout_ms) + GRACE;
+        match tokio::time::timeout(limit, outcome).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_)) => Err(stopping()),
+            Err(_) => Err(RestoreError::Silent {
+                key: key.clone(),
+                missing: vec![me.clone()],
+            }),
+        }
+    }
+
+    /// This node's own record of a key.
+    pub async fn inspect(&self, key: Key) -> Inspection {
+        let (reply, inspection) = oneshot::channel();
+        let inbox = self.of_key(&key);
+        let stopped = || StorageError::Failed(STOPPING.to_owned());
+        if inbox.send(Input::Inspect { key, reply }).await.is_err() {
+            return Err(stopped());
+        }
+        inspection.await.unwrap_or_else(|_| Err(stopped()))
+    }
+
+    /// Sends an input to every shard. A shard that has stopped needs none: the node is going down.
+    pub async fn tell_all(&self, input: impl Fn() -> Input) {
+        for inbox in self.all() {
+            drop(inbox.send(input()).await);
+        }
+    }
+
+    /// The answers of all shards that still run.
+    pub async fn ask_all<T>(&self, question: impl Fn(oneshot::Sender<T>) -> Input) -> Vec<T> {
+        let mut all = Vec::new();
+        for inbox in self.all() {
+            let (reply, answer) = oneshot::channel();
+            if inbox.send(question(reply)).await.is_ok()
+                && let Ok(answer) = answer.await
+            {
+                all.push(answer);
+            }
+        }
+        all
     }
 
     /// Hands a peer's message to its shard; waits while that shard is busy, or has too much to read.
@@ -83,11 +226,11 @@ impl ShardRouter {
 
     /// Tells all shards that the connection to a peer came up or broke.
     pub async fn tell_of(&self, peer: &NodeId, is_connected: bool) {
-        for inbox in self.all() {
-            let node = peer.clone();
-            // A shard that has stopped needs no notification.
-            drop(inbox.send(Input::Peer { node, is_connected }).await);
-        }
+        let input = || Input::Peer {
+            node: peer.clone(),
+            is_connected,
+        };
+        self.tell_all(input).await;
     }
 
     fn of_reply(&self, message: &Message) -> Option<&Inbox> {

@@ -6,7 +6,7 @@
 //! never returned, nothing is released any more, and the node stops: a retry could report success for data that is not on the
 //! disk.
 
-use crate::cluster::peers::Peers;
+use crate::peers::links::Peers;
 use crate::runtime::failure::NodeFailure;
 use crate::runtime::inbox::{Inbox, Input};
 use futures_util::future::{BoxFuture, ready};

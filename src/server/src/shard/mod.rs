@@ -5,11 +5,12 @@
 //! Invariant: a shard never blocks on another thread, so no sender blocks on its inbox for ever.
 
 pub mod commit;
+pub mod disk;
 
-use crate::cluster::message_age::refused;
-use crate::cluster::peers::Peers;
+use crate::peers::links::Peers;
+use crate::peers::queue::refused;
 use crate::plugins::guests::Guests;
-use crate::plugins::shadows::Shadows;
+use crate::plugins::shadow::Shadows;
 use crate::runtime::change_feed::shard_log::ShardLog;
 use crate::runtime::clock::Clock;
 use crate::runtime::inbox::{
@@ -68,7 +69,7 @@ pub struct Shard {
 
 /// How a turn of a shard ended.
 #[derive(PartialEq, Eq)]
-enum Turn {
+enum TurnEnd {
     Done,
     /// The shard was told to stop.
     Last,
@@ -120,14 +121,14 @@ impl Shard {
             let turn = self.turn(&mut inbox).await;
             // Also before a stop: clients and peers still get the answers to earlier inputs.
             self.carry_out();
-            if turn == Turn::Last {
+            if turn == TurnEnd::Last {
                 return;
             }
         }
     }
 
     /// Waits for something to happen and tells the machine. Every input that leaves the queue is taken.
-    async fn turn(&mut self, inbox: &mut mpsc::Receiver<Input>) -> Turn {
+    async fn turn(&mut self, inbox: &mut mpsc::Receiver<Input>) -> TurnEnd {
         let mut next = match self.machine.next_deadline() {
             None => inbox.recv().await,
             Some(at) => {
@@ -138,7 +139,7 @@ impl Shard {
                     input = inbox.recv() => input,
                     () = clock.sleep_until(at) => {
                         self.step(Event::Tick);
-                        return Turn::Done;
+                        return TurnEnd::Done;
                     }
                 }
             }
@@ -146,7 +147,7 @@ impl Shard {
         let mut taken = 0;
         loop {
             match next {
-                None | Some(Input::Stop) => return Turn::Last,
+                None | Some(Input::Stop) => return TurnEnd::Last,
                 Some(input) => self.take(input),
             }
             taken += 1;
@@ -162,7 +163,7 @@ impl Shard {
             self.step(Event::Tick);
         }
         self.look_at_queue(inbox.len());
-        Turn::Done
+        TurnEnd::Done
     }
 
     /// The machine is told when the queue becomes too long, and when it is not any more.

@@ -9,7 +9,8 @@
 use rejoin_core::escape::printable;
 use rejoin_core::limits::{LOG_FLUSH_MS, LOG_LINE_BYTES_MAX, LOG_LINES_MAX};
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::io::{self, IsTerminal as _, Write};
+use std::io;
+use std::io::{IsTerminal as _, Write};
 use std::panic::PanicHookInfo;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,10 +19,10 @@ use std::time::{Duration, Instant};
 use tracing_subscriber::EnvFilter;
 
 /// The queue of the thread that writes.
-static QUEUE: OnceLock<SyncSender<Entry>> = OnceLock::new();
+static QUEUE: OnceLock<SyncSender<LogEntry>> = OnceLock::new();
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 
-enum Entry {
+enum LogEntry {
     Line(Vec<u8>),
     /// Answered when all lines before it are written.
     Flush(SyncSender<()>),
@@ -74,7 +75,7 @@ pub fn flush() {
     let Some(queue) = QUEUE.get() else { return };
     let end = Instant::now() + Duration::from_millis(LOG_FLUSH_MS);
     let (done, written) = sync_channel(1);
-    let mut entry = Entry::Flush(done);
+    let mut entry = LogEntry::Flush(done);
     while let Err(TrySendError::Full(refused)) = queue.try_send(entry) {
         if Instant::now() >= end {
             return;
@@ -91,7 +92,9 @@ fn push(mut line: Vec<u8>) {
         line.truncate(LOG_LINE_BYTES_MAX);
         line.push(b'\n');
     }
-    let taken = QUEUE.get().map(|queue| queue.try_send(Entry::Line(line)));
+    let taken = QUEUE
+        .get()
+        .map(|queue| queue.try_send(LogEntry::Line(line)));
     if !matches!(taken, Some(Ok(()))) {
         DROPPED.fetch_add(1, Ordering::Relaxed);
     }
@@ -128,11 +131,11 @@ impl Write for QueuedLine {
     }
 }
 
-fn write_out(lines: &Receiver<Entry>, mut output: impl Write, dropped: &AtomicU64) {
+fn write_out(lines: &Receiver<LogEntry>, mut output: impl Write, dropped: &AtomicU64) {
     let mut told = 0;
     while let Ok(entry) = lines.recv() {
         match entry {
-            Entry::Line(line) => {
+            LogEntry::Line(line) => {
                 let lost = dropped.load(Ordering::Relaxed);
                 if lost > told && output.write_all(gap(lost - told).as_bytes()).is_ok() {
                     told = lost;
@@ -141,7 +144,7 @@ fn write_out(lines: &Receiver<Entry>, mut output: impl Write, dropped: &AtomicU6
                     dropped.fetch_add(1, Ordering::Relaxed);
                 }
             }
-            Entry::Flush(done) => {
+            LogEntry::Flush(done) => {
                 // Nothing waits for it any more if this fails.
                 let _ = done.try_send(());
             }
@@ -179,8 +182,8 @@ mod tests {
         }
     }
 
-    fn line(text: &str) -> Entry {
-        Entry::Line(text.as_bytes().to_vec())
+    fn line(text: &str) -> LogEntry {
+        LogEntry::Line(text.as_bytes().to_vec())
     }
 
     #[test]
@@ -193,7 +196,7 @@ mod tests {
         let writer = std::thread::spawn(move || write_out(&lines, output, dropped));
         let push = |entry| queue.send(entry).expect("it reads");
         let settle = || {
-            push(Entry::Flush(done.clone()));
+            push(LogEntry::Flush(done.clone()));
             flushed.recv().expect("it answers");
         };
         push(line("first\n"));

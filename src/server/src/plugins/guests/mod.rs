@@ -6,6 +6,7 @@
 
 pub mod meter;
 pub mod plugin_log;
+pub(crate) mod rpc;
 pub mod sampler;
 
 use crate::runtime::clock::Clock;

@@ -1,0 +1,151 @@
+//! The part of `rejoin.v1.Buckets` that reports which stored values a validator would refuse, before it is bound.
+//!
+//! Reads like any client, and calls the plugin outside the guest threads and their breakers, one key at a time.
+//!
+//! Invariant: it stores nothing, and one node makes one dry run at a time.
+
+use crate::kv::listing;
+use crate::node::lookup;
+use crate::plugins::host::PluginHost;
+use crate::status;
+use bytes::Bytes;
+use rejoin_core::bucket::Binding;
+use rejoin_core::causality::version::Version;
+use rejoin_core::limits::DRY_RUN_SHOWN_MAX;
+use rejoin_core::names::Key;
+use rejoin_core::reconcile::answer::{Answer, Judgement, shown};
+use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_system::supervisor::blocking;
+use rejoin_wire::bucket::decode_unbound;
+use rejoin_wire::keys::decode_page;
+use rejoin_wire::proto::v1 as proto;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::OwnedMutexGuard;
+use tonic::Status;
+
+/// The lock that allows one dry run per node. A plugin call holds it too, and may outlive the request.
+type DryRunLock = Arc<OwnedMutexGuard<()>>;
+
+/// The result for one key.
+enum Word {
+    Good,
+    Bad(proto::DryRunFinding),
+}
+
+/// Validates one page of keys. Ends early when most of the time is used; the token says where to continue.
+pub async fn page(
+    host: &PluginHost,
+    asked: proto::DryRunRequest,
+    timeout_ms: u64,
+) -> Result<proto::DryRunResponse, Status> {
+    let node = &host.node;
+    lookup::known_bucket(node, &asked.bucket)?;
+    let Ok(turn) = Arc::clone(&host.guests.dry_run).try_lock_owned() else {
+        let error = "this node makes a dry run already; retry after a pause, or at another node";
+        return Err(status::too_many("DRY_RUN", error));
+    };
+    let turn = Arc::new(turn);
+    let until = Instant::now() + Duration::from_millis(timeout_ms);
+    let validator = asked.validator.unwrap_or_default();
+    let is_fuel_open = validator.fuel == 0;
+    let validator = decode_unbound("validator", &validator);
+    let mut binding = validator.map_err(status::of_properties)?;
+    if is_fuel_open {
+        binding.fuel = node.membership.catalog().fuel_for(binding.digest, None);
+    }
+    let staged = host.plugins.stage(binding.digest).await;
+    staged.map_err(|error| status::missing("NO_SUCH_PLUGIN", format!("{error:#}")))?;
+    let partitions = node.snapshot().placement.partitions();
+    let listed = proto::ListKeysRequest {
+        bucket: asked.bucket,
+        prefix: Bytes::new(),
+        page_size: asked.page_size,
+        page_token: asked.page_token,
+    };
+    let listed = decode_page(listed, partitions).map_err(status::of_page)?;
+    let page = listing::page(node, &listed, timeout_ms / 4).await?;
+    let mut response = proto::DryRunResponse {
+        next_page_token: page.next_page_token,
+        ..proto::DryRunResponse::default()
+    };
+    for key in page.keys {
+        let key = Key::new(listed.bucket.clone(), key);
+        let key = key.map_err(|error| status::invalid("BAD_NAME", error))?;
+        let Some(left) = until.checked_duration_since(Instant::now()) else {
+            let error =
+                "the deadline passed before all keys of the page were judged; ask for fewer";
+            return Err(status::expired(error, Some("not-stored")));
+        };
+        let word = judge(host, &binding, key, left, &turn).await?;
+        response.keys_judged += 1;
+        if let Word::Bad(finding) = word {
+            match finding.code.is_empty() {
+                true => response.keys_unjudged += 1,
+                false => response.keys_refused += 1,
+            }
+            if response.findings.len() < DRY_RUN_SHOWN_MAX {
+                response.findings.push(finding);
+            }
+        }
+    }
+    Ok(response)
+}
+
+async fn judge(
+    host: &PluginHost,
+    binding: &Binding,
+    key: Key,
+    left: Duration,
+    turn: &DryRunLock,
+) -> Result<Word, Status> {
+    let node = &host.node;
+    let found = lookup::get(node, &key, left.as_millis().max(1) as u64).await?;
+    let versions = found.siblings.into_iter().map(|(_, version)| version);
+    for version in versions.filter(|version| !version.is_tombstone()) {
+        if let Some((code, message)) = refusal(host, binding, &key, version, turn).await {
+            let key = key.bytes().clone();
+            return Ok(Word::Bad(proto::DryRunFinding { key, code, message }));
+        }
+    }
+    Ok(Word::Good)
+}
+
+/// The code and message of a value's refusal; no code means that the validator gave no usable answer.
+async fn refusal(
+    host: &PluginHost,
+    binding: &Binding,
+    key: &Key,
+    version: Version,
+    turn: &DryRunLock,
+) -> Option<(String, String)> {
+    let library = Arc::clone(host.plugins.library());
+    let question = Question {
+        key: key.clone(),
+        binding: binding.clone(),
+        ask: Ask::Validate(version),
+    };
+    let turn = Arc::clone(turn);
+    let asked = blocking("a dry run", move || {
+        let _turn = turn;
+        library.answer(&question).answer
+    });
+    let asked = asked.await;
+    match asked {
+        Ok(Answer::Judged { judgement, .. }) => match judgement {
+            Judgement::Accepted => None,
+            Judgement::Refused { code, message } => Some((named(&code), shown(&message))),
+        },
+        Ok(Answer::Failed(failure)) => Some((String::new(), failure.to_string())),
+        Ok(Answer::Resolved { .. }) => Some((String::new(), "it resolved instead".to_owned())),
+        Err(error) => Some((String::new(), error.to_string())),
+    }
+}
+
+/// A refusal without a code is still a refusal.
+fn named(code: &str) -> String {
+    match code {
+        "" => "(no code)".to_owned(),
+        code => shown(code),
+    }
+}

@@ -1,0 +1,262 @@
+//! `rejoin.v1.Buckets`: checks the properties of a bucket against this cluster, and edits its row in the catalog.
+//!
+//! `plugins::binding` checks the plugins that the properties name.
+
+mod dry_run;
+
+use crate::admission::deadline::timeout_ms;
+use crate::admission::permission::Permission;
+use crate::kv::listing;
+use crate::node::lookup::{bucket_name, known_bucket};
+use crate::node::{Node, lookup};
+use crate::plugins::host::PluginHost;
+use crate::status;
+use rejoin_core::bucket::{Binding, Policy, Properties};
+use rejoin_core::metadata::catalog::Catalog;
+use rejoin_wire::activation::encode_bucket_at;
+use rejoin_wire::bucket as wire;
+use rejoin_wire::bucket_update::update;
+use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::proto::v1::buckets_server::Buckets;
+use std::sync::Arc;
+use tonic::{Request, Response, Status};
+
+/// Creates, changes, describes and removes buckets.
+pub struct BucketsService {
+    pub node: Arc<Node>,
+    pub host: Arc<PluginHost>,
+}
+
+#[tonic::async_trait]
+impl Buckets for BucketsService {
+    async fn create(
+        &self,
+        request: Request<proto::CreateBucketRequest>,
+    ) -> Result<Response<proto::CreateBucketResponse>, Status> {
+        lookup::check_editable(&self.node)?;
+        let request = request.into_inner();
+        let name = bucket_name(&request.bucket)?;
+        let asked = request.properties.unwrap_or_default();
+        let merge_on_put = asked.merge_on_put;
+        let mut properties = wire::decode(asked.clone()).map_err(status::of_properties)?;
+        grant_new(&self.node.membership.catalog(), &asked, &mut properties);
+        self.host.checks().check(&properties).await?;
+        self.host
+            .checks()
+            .check_laws(&name, merge_on_put, &mut properties)
+            .await?;
+        let created = self.node.membership.create_bucket(&name, properties).await;
+        let (properties, nodes_reached) = created.map_err(Status::from)?;
+        let nodes_reached = nodes_reached as u32;
+        Ok(Response::new(proto::CreateBucketResponse {
+            bucket: Some(encode_bucket_at(&self.node.snapshot(), &name, &properties)),
+            nodes_reached,
+            nodes_total: self.node.nodes_total() as u32,
+        }))
+    }
+
+    async fn update(
+        &self,
+        request: Request<proto::UpdateBucketRequest>,
+    ) -> Result<Response<proto::UpdateBucketResponse>, Status> {
+        lookup::check_editable(&self.node)?;
+        let request = request.into_inner();
+        let (name, before) = known_bucket(&self.node, &request.bucket)?;
+        let given = request.properties.unwrap_or_default();
+        let paths = request.update_mask.unwrap_or_default().paths;
+        let update = update(&before, &given, &paths).map_err(status::of_properties)?;
+        let mut wanted = update.properties;
+        let catalog = self.node.membership.catalog();
+        grant_updated(&catalog, &before, (&given, &paths), &mut wanted);
+        self.check_change(&before, &wanted).await?;
+        if update.touches_merging {
+            self.host
+                .checks()
+                .check_laws(&name, update.merge_on_put, &mut wanted)
+                .await?;
+        }
+        let after = wanted.after(&before);
+        let edited = self
+            .node
+            .membership
+            .edit_bucket(&name, &before, after)
+            .await;
+        let (after, nodes_reached) = edited.map_err(Status::from)?;
+        Ok(Response::new(proto::UpdateBucketResponse {
+            before: Some(encode_bucket_at(&self.node.snapshot(), &name, &before)),
+            after: Some(encode_bucket_at(&self.node.snapshot(), &name, &after)),
+            nodes_reached: nodes_reached as u32,
+            nodes_total: self.node.nodes_total() as u32,
+        }))
+    }
+
+    async fn describe(
+        &self,
+        request: Request<proto::DescribeBucketRequest>,
+    ) -> Result<Response<proto::DescribeBucketResponse>, Status> {
+        let (name, properties) = known_bucket(&self.node, &request.into_inner().bucket)?;
+
+        Ok(Response::new(proto::DescribeBucketResponse {
+            bucket: Some(encode_bucket_at(&self.node.snapshot(), &name, &properties)),
+        }))
+    }
+
+    async fn list(
+        &self,
+        request: Request<proto::ListBucketsRequest>,
+    ) -> Result<Response<proto::ListBucketsResponse>, Status> {
+        let snapshot = self.node.snapshot();
+        let permission = Permission::of(&request)?;
+        let buckets = snapshot.catalog.buckets();
+        let buckets = buckets.filter(|(name, _)| permission.shows(name.as_str()));
+        let buckets =
+            buckets.map(|(name, properties)| encode_bucket_at(&snapshot, name, properties));
+        Ok(Response::new(proto::ListBucketsResponse {
+            buckets: buckets.collect(),
+        }))
+    }
+
+    async fn remove(
+        &self,
+        request: Request<proto::RemoveBucketRequest>,
+    ) -> Result<Response<proto::RemoveBucketResponse>, Status> {
+        lookup::check_editable(&self.node)?;
+        let timeout_ms = timeout_ms(request.metadata())?;
+        let proto::RemoveBucketRequest { bucket, force } = request.into_inner();
+        let (name, properties) = known_bucket(&self.node, &bucket)?;
+        if !force {
+            let first = listing::first(&self.node, &name, timeout_ms).await?;
+            if let Some(key) = first {
+                return Err(status::not_empty(&name, &key));
+            }
+        }
+        let removed = self
+            .node
+            .membership
+            .remove(name, properties.generation)
+            .await;
+        Ok(Response::new(proto::RemoveBucketResponse {
+            nodes_reached: removed.map_err(Status::from)? as u32,
+            nodes_total: self.node.nodes_total() as u32,
+        }))
+    }
+
+    async fn list_conflicts(
+        &self,
+        request: Request<proto::ListConflictsRequest>,
+    ) -> Result<Response<proto::ListConflictsResponse>, Status> {
+        let timeout_ms = timeout_ms(request.metadata())?;
+        let page = listing::conflicts(&self.node, request.into_inner(), timeout_ms);
+        Ok(Response::new(page.await?))
+    }
+
+    async fn dry_run(
+        &self,
+        request: Request<proto::DryRunRequest>,
+    ) -> Result<Response<proto::DryRunResponse>, Status> {
+        let timeout_ms = timeout_ms(request.metadata())?;
+        let page = dry_run::page(&self.host, request.into_inner(), timeout_ms);
+        Ok(Response::new(page.await?))
+    }
+}
+
+impl BucketsService {
+    /// Checks what an update changes. The rest was checked when it was set, and the cluster may have another size
+    /// now.
+    async fn check_change(&self, before: &Properties, wanted: &Properties) -> Result<(), Status> {
+        lookup::check_version(&self.node, wanted)?;
+        if wanted.n != before.n {
+            self.check_size(wanted)?;
+        }
+        if (wanted.ack, wanted.dw) != (before.ack, before.dw) {
+            lookup::check_durability(&self.node, wanted)?;
+        }
+        if let Some(binding) = wanted.policy.resolver()
+            && before.policy.resolver() != Some(binding)
+        {
+            self.host
+                .checks()
+                .check_binding("resolver", binding)
+                .await?;
+        }
+        match &wanted.validator {
+            Some(binding) if before.validator.as_ref() != Some(binding) => {
+                self.host.checks().check_binding("validator", binding).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    #[allow(clippy::result_large_err)] // Its callers return it as it is.
+    fn check_size(&self, properties: &Properties) -> Result<(), Status> {
+        let nodes = self.node.nodes_total();
+        if usize::from(properties.n) <= nodes {
+            return Ok(());
+        }
+        let error = format!(
+            "n is {}, but the cluster has {nodes} nodes; give 1 to {nodes}",
+            properties.n
+        );
+        Err(status::invalid("BAD_PROPERTIES", error))
+    }
+}
+
+/// What a request says of the fuel of one plugin. The fuel becomes a part of the bucket's row, so that it is the same on every
+/// node (law 7).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum FuelChoice {
+    /// An explicit amount.
+    Chosen,
+    /// The amount that the plugin needs.
+    AsNeeded,
+    /// Not specified: the fuel stays unless the plugin changes.
+    Unnamed,
+}
+
+impl FuelChoice {
+    /// The choice in a request that names these fields; `role` is the field of the plugin.
+    fn of(given: Option<&proto::Binding>, role: &str, paths: &[String]) -> Self {
+        let fuel = format!("{role}.fuel");
+        let is_named = paths.iter().any(|path| *path == role || *path == fuel);
+        match (is_named, given.map_or(0, |binding| binding.fuel)) {
+            (false, _) => Self::Unnamed,
+            (true, 0) => Self::AsNeeded,
+            (true, _) => Self::Chosen,
+        }
+    }
+
+    fn grant(self, catalog: &Catalog, before: Option<&Binding>, wanted: Option<&mut Binding>) {
+        let Some(wanted) = wanted else {
+            return;
+        };
+        match self {
+            Self::Chosen => {}
+            Self::AsNeeded => wanted.fuel = catalog.fuel_for(wanted.digest, None),
+            Self::Unnamed => wanted.fuel = catalog.fuel_for(wanted.digest, before),
+        }
+    }
+}
+
+/// Grants the plugins of a new bucket what they need, where the request does not choose.
+fn grant_new(catalog: &Catalog, asked: &proto::Properties, wanted: &mut Properties) {
+    let all = ["resolver".to_owned(), "validator".to_owned()];
+    grant_updated(catalog, &Properties::default(), (asked, &all), wanted);
+}
+
+/// The same for an update, which names the fields that it sets.
+fn grant_updated(
+    catalog: &Catalog,
+    before: &Properties,
+    (given, paths): (&proto::Properties, &[String]),
+    wanted: &mut Properties,
+) {
+    let resolver = match &mut wanted.policy {
+        Policy::Resolver(binding) => Some(binding),
+        Policy::Siblings | Policy::LastWriteWins => None,
+    };
+    let choice = FuelChoice::of(given.resolver.as_ref(), "resolver", paths);
+    choice.grant(catalog, before.policy.resolver(), resolver);
+    let choice = FuelChoice::of(given.validator.as_ref(), "validator", paths);
+    let validator = before.validator.as_ref();
+    choice.grant(catalog, validator, wanted.validator.as_mut());
+}

@@ -1,0 +1,351 @@
+//! `rejoin.v1.Kv`: decodes gets, puts and deletes, passes them to the shard of their key, and encodes the answers.
+//!
+//! Decides nothing about keys.
+
+pub mod batch;
+mod condition;
+pub mod listing;
+mod preview;
+pub mod watch;
+
+use crate::admission::budget::{ConnectionBudget, of_unread};
+use crate::admission::deadline::{Deadline, asked_ms, timeout_ms};
+use crate::admission::permission::{Permission, each, each_put};
+use crate::admission::request_trace::traced;
+use crate::node::{Node, lookup};
+use crate::plugins::host::PluginHost;
+use crate::status;
+use crate::telemetry::metrics::label::{Operation, Outcome};
+use batch::{BatchItem, Replies, Scale, answer_all};
+use prost::Message;
+use rejoin_core::bucket::Ack;
+use rejoin_core::coordinator::request::{PutReply, PutRequest};
+use rejoin_core::limits::BATCHES_MAX;
+use rejoin_core::names::BucketName;
+use rejoin_wire::key_value as wire;
+use rejoin_wire::keys::decode_page;
+use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::proto::v1::kv_server::Kv;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Instant;
+use tokio::sync::Semaphore;
+use tonic::{Code, Request, Response, Status, Streaming};
+use watch::WatchEvents;
+
+/// Gets, puts, deletes, listings and batches.
+#[derive(Clone)]
+pub struct KvService {
+    node: Arc<Node>,
+    host: Arc<PluginHost>,
+    /// Permits for batches.
+    batches: Arc<Semaphore>,
+}
+
+#[tonic::async_trait]
+impl Kv for KvService {
+    type BatchGetStream = Replies<proto::BatchGetResponse>;
+    type BatchPutStream = Replies<proto::BatchPutResponse>;
+
+    async fn get(
+        &self,
+        request: Request<proto::GetRequest>,
+    ) -> Result<Response<proto::GetResponse>, Status> {
+        let timeout_ms = timeout_ms(request.metadata())?;
+        let account = ConnectionBudget::of(&request);
+        let (metadata, _, asked) = request.into_parts();
+        let mut response = traced("get", &metadata, self.get_one(asked, timeout_ms)).await?;
+        // Reserve before encoding, which needs the same amount of memory again.
+        if let Some(account) = account {
+            let charge = account.try_charge(response.get_ref().encoded_len());
+            let charge = charge.map_err(of_unread)?;
+            response.extensions_mut().insert(Arc::new(charge));
+        }
+        Ok(response)
+    }
+
+    async fn put(
+        &self,
+        request: Request<proto::PutRequest>,
+    ) -> Result<Response<proto::PutResponse>, Status> {
+        let timeout_ms = timeout_ms(request.metadata())?;
+        let permission = Permission::of(&request)?;
+        let (metadata, _, asked) = request.into_parts();
+        let bucket = asked.bucket.clone();
+        let response = traced("put", &metadata, self.put_one(asked, timeout_ms)).await?;
+        Ok(response.map(|reply| permission.veiled(&bucket, reply)))
+    }
+
+    async fn preview(
+        &self,
+        request: Request<proto::PutRequest>,
+    ) -> Result<Response<proto::PreviewResponse>, Status> {
+        let deadline = Deadline::of(&request)?;
+        preview::preview(&self.host, request.into_inner(), deadline)
+            .await
+            .map(Response::new)
+    }
+
+    async fn delete(
+        &self,
+        request: Request<proto::DeleteRequest>,
+    ) -> Result<Response<proto::DeleteResponse>, Status> {
+        let timeout_ms = timeout_ms(request.metadata())?;
+        let (metadata, _, asked) = request.into_parts();
+        traced("delete", &metadata, self.delete_one(asked, timeout_ms)).await
+    }
+
+    type WatchStream = WatchEvents;
+
+    async fn watch(
+        &self,
+        request: Request<proto::WatchRequest>,
+    ) -> Result<Response<WatchEvents>, Status> {
+        Ok(Response::new(watch::watch(
+            &self.node,
+            request.into_inner(),
+        )?))
+    }
+
+    async fn list_keys(
+        &self,
+        request: Request<proto::ListKeysRequest>,
+    ) -> Result<Response<proto::ListKeysResponse>, Status> {
+        let timeout_ms = timeout_ms(request.metadata())?;
+        let partitions = self.node.snapshot().placement.partitions();
+        let asked = decode_page(request.into_inner(), partitions).map_err(status::of_page)?;
+        let page = listing::page(&self.node, &asked, timeout_ms).await?;
+        Ok(Response::new(page))
+    }
+
+    async fn batch_get(
+        &self,
+        request: Request<Streaming<proto::GetRequest>>,
+    ) -> Result<Response<Self::BatchGetStream>, Status> {
+        use proto::batch_get_response::Outcome;
+        let (service, permission) = (self.clone(), Permission::of(&request)?);
+        let turned_away = |index, error| proto::BatchGetResponse {
+            index,
+            outcome: Some(Outcome::Error(error)),
+        };
+        self.batch(request, Some(turned_away), move |item| {
+            let (service, index) = (service.clone(), item.index);
+            let permission = permission.clone();
+            async move {
+                let serve = |asked| service.get_one(asked, item.timeout_ms);
+                let outcome = match each(&permission, item.request, serve).await {
+                    Ok(response) => Outcome::Response(response),
+                    Err(status) => Outcome::Error(status::of_item(&status)),
+                };
+                proto::BatchGetResponse {
+                    index,
+                    outcome: Some(outcome),
+                }
+            }
+        })
+    }
+
+    async fn batch_put(
+        &self,
+        request: Request<Streaming<proto::PutRequest>>,
+    ) -> Result<Response<Self::BatchPutStream>, Status> {
+        use proto::batch_put_response::Outcome;
+        let (service, permission) = (self.clone(), Permission::of(&request)?);
+        self.batch(request, None, move |item| {
+            let (service, index) = (service.clone(), item.index);
+            let permission = permission.clone();
+            async move {
+                let serve = |asked| service.put_one(asked, item.timeout_ms);
+                let outcome = match each_put(&permission, item.request, serve).await {
+                    Ok(response) => Outcome::Response(response),
+                    Err(status) => Outcome::Error(status::of_item(&status)),
+                };
+                proto::BatchPutResponse {
+                    index,
+                    outcome: Some(outcome),
+                }
+            }
+        })
+    }
+}
+
+impl KvService {
+    pub fn new(node: Arc<Node>, host: Arc<PluginHost>) -> Self {
+        let batches = Arc::new(Semaphore::new(BATCHES_MAX));
+        Self {
+            node,
+            host,
+            batches,
+        }
+    }
+
+    #[allow(clippy::result_large_err)] // Its callers return it as it is.
+    fn batch<Q, P, F>(
+        &self,
+        request: Request<Streaming<Q>>,
+        turned_away: Option<fn(u64, proto::ItemError) -> P>,
+        answer: impl Fn(BatchItem<Q>) -> F + Send + 'static,
+    ) -> Result<Response<Replies<P>>, Status>
+    where
+        Q: Message + 'static,
+        P: Message + 'static,
+        F: Future<Output = P> + Send + 'static,
+    {
+        let Some(account) = ConnectionBudget::of(&request) else {
+            let error = "nobody counts what this connection leaves unread";
+            return Err(status::internal(error.to_owned()));
+        };
+        let scale = Scale {
+            account,
+            turned_away,
+        };
+        let call_ms = asked_ms(request.metadata())?;
+        let place = Arc::clone(&self.batches).try_acquire_owned();
+        let place = place.map_err(|_| status::too_many_batches())?;
+        let replies = answer_all(request.into_inner(), place, call_ms, scale, answer);
+        Ok(Response::new(replies))
+    }
+
+    async fn get_one(
+        &self,
+        request: proto::GetRequest,
+        timeout_ms: u64,
+    ) -> Result<proto::GetResponse, Status> {
+        let begun = RequestTimer::new(&request.bucket, Operation::Get);
+        let outcome = self.try_get(request, timeout_ms).await;
+        begun.end(&self.node, &outcome);
+        outcome
+    }
+
+    async fn try_get(
+        &self,
+        request: proto::GetRequest,
+        timeout_ms: u64,
+    ) -> Result<proto::GetResponse, Status> {
+        self.check_cluster()?;
+        let with_siblings = request.with_siblings;
+        let request = wire::decode_get(request).map_err(status::of_request)?;
+        let key = request.key.clone();
+        let reply = self.node.shards.get(request, timeout_ms).await;
+        let reply = reply.map_err(|error| lookup::of_get(&self.node, error))?;
+        Ok(proto::GetResponse {
+            ring_hash: self.node.snapshot().placement.hash(),
+            ..wire::encode_get(&key, *reply, with_siblings)
+        })
+    }
+
+    async fn put_one(
+        &self,
+        request: proto::PutRequest,
+        timeout_ms: u64,
+    ) -> Result<proto::PutResponse, Status> {
+        let begun = RequestTimer::new(&request.bucket, Operation::Put);
+        let outcome = self.try_put(request, timeout_ms).await;
+        begun.end(&self.node, &outcome);
+        outcome
+    }
+
+    async fn try_put(
+        &self,
+        request: proto::PutRequest,
+        mut timeout_ms: u64,
+    ) -> Result<proto::PutResponse, Status> {
+        self.check_cluster()?;
+        let condition = wire::decode_condition(request.condition).map_err(status::of_request)?;
+        let mut request = wire::decode_put(request).map_err(status::of_request)?;
+        if let Some(condition) = condition {
+            let checked = condition::check(&self.node, &request, condition, timeout_ms);
+            (request.context, timeout_ms) = checked.await?;
+        }
+        let key = request.key.clone();
+        let reply = self.store(request, timeout_ms).await?;
+        Ok(proto::PutResponse {
+            ring_hash: self.node.snapshot().placement.hash(),
+            ..wire::encode_put(&key, reply)
+        })
+    }
+
+    async fn delete_one(
+        &self,
+        request: proto::DeleteRequest,
+        timeout_ms: u64,
+    ) -> Result<proto::DeleteResponse, Status> {
+        let begun = RequestTimer::new(&request.bucket, Operation::Delete);
+        let outcome = self.try_delete(request, timeout_ms).await;
+        begun.end(&self.node, &outcome);
+        outcome
+    }
+
+    async fn try_delete(
+        &self,
+        request: proto::DeleteRequest,
+        timeout_ms: u64,
+    ) -> Result<proto::DeleteResponse, Status> {
+        self.check_cluster()?;
+        let request = wire::decode_delete(request).map_err(status::of_request)?;
+        let key = request.key.clone();
+        let reply = self.store(request, timeout_ms).await?;
+        Ok(proto::DeleteResponse {
+            ring_hash: self.node.snapshot().placement.hash(),
+            ..wire::encode_delete(&key, reply)
+        })
+    }
+
+    /// A node outside of a cluster knows no buckets, and must not say that there are none.
+    #[allow(clippy::result_large_err)] // Its callers return it as it is.
+    fn check_cluster(&self) -> Result<(), Status> {
+        match self.node.has_cluster() {
+            true => lookup::check_takes_part(&self.node),
+            false => Err(status::no_cluster()),
+        }
+    }
+
+    async fn store(&self, request: PutRequest, timeout_ms: u64) -> Result<PutReply, Status> {
+        let is_durable = request.ack == Some(Ack::Durable) || request.dw.is_some_and(|dw| dw > 0);
+        if is_durable && !self.node.store.is_durable() {
+            let error = "this node keeps its data in memory and cannot acknowledge durably; ask for `buffered`, and for no dw";
+            return Err(status::invalid("NOT_DURABLE", error));
+        }
+        let reply = self.node.shards.put(request, timeout_ms).await;
+        let reply = reply.map_err(|error| lookup::of_put(&self.node, error))?;
+        Ok(*reply)
+    }
+}
+
+/// Records the duration and the outcome of a request in the metrics. Only the name of an existing bucket becomes a label.
+struct RequestTimer {
+    bucket: String,
+    operation: Operation,
+    at: Instant,
+}
+
+impl RequestTimer {
+    fn new(bucket: &str, operation: Operation) -> Self {
+        Self {
+            bucket: bucket.to_owned(),
+            operation,
+            at: Instant::now(),
+        }
+    }
+
+    /// Notes the request as answered now.
+    fn end<T>(self, node: &Node, answer: &Result<T, Status>) {
+        let taken = self.at.elapsed();
+        let name = BucketName::new(&self.bucket).ok();
+        let bucket = name.and_then(|name| node.membership.catalog().bucket_id(&name));
+        let outcome = outcome(answer.as_ref().err().map(Status::code));
+        node.requests
+            .on_request(bucket.as_ref(), self.operation, outcome, taken);
+    }
+}
+
+fn outcome(code: Option<Code>) -> Outcome {
+    match code {
+        None | Some(Code::Ok) => Outcome::Ok,
+        Some(Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition) => Outcome::Refused,
+        Some(Code::Unavailable) => Outcome::Unavailable,
+        Some(Code::ResourceExhausted) => Outcome::Overloaded,
+        Some(Code::DeadlineExceeded) => Outcome::Deadline,
+        Some(_) => Outcome::Failed,
+    }
+}

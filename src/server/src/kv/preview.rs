@@ -1,0 +1,80 @@
+//! `Kv.Preview`: runs a put on the result of a quorum get, and stores nothing.
+//!
+//! Invariant: validation and merge are the put's own code (`coordinator::put::preview`).
+
+use super::condition;
+use crate::admission::deadline::Deadline;
+use crate::node::lookup;
+use crate::plugins::host::PluginHost;
+use crate::status;
+use rejoin_core::causality::object::Object;
+use rejoin_core::coordinator::put::preview::{PreviewReply, PreviewStep, PutPreview};
+use rejoin_core::coordinator::request::{PutError, Resolved};
+use rejoin_wire::key_value as wire;
+use rejoin_wire::proto::v1 as proto;
+use tonic::Status;
+
+pub async fn preview(
+    host: &PluginHost,
+    request: proto::PutRequest,
+    deadline: Deadline,
+) -> Result<proto::PreviewResponse, Status> {
+    let node = &host.node;
+    let (name, properties) = lookup::known_bucket(node, &request.bucket)?;
+    let mut properties = node.membership.catalog().restricted(&properties);
+    let condition = wire::decode_condition(request.condition).map_err(status::of_request)?;
+    let mut request = wire::decode_put(request).map_err(status::of_request)?;
+    let found = lookup::get(node, &request.key, deadline.left_ms()).await?;
+    let object = Object::from_parts(&found.context, found.siblings.clone());
+    let wall_ms = node.clock.now().wall_ms;
+    if let Some(condition) = condition {
+        request.context = condition::judge(condition, &request.context, found, wall_ms)?;
+    }
+    request.key = request.key.within(name.of(properties.generation));
+    let start = |properties| {
+        PutPreview::new(
+            request.clone(),
+            properties,
+            object.clone(),
+            node.id(),
+            wall_ms,
+        )
+    };
+    let mut reply = run(host, start(properties.clone()), deadline)
+        .await
+        .map_err(status::of_put)?;
+    if reply.is_concurrent && !properties.merge_on_put {
+        // Each get will make the merge that this put does not store, without a validator.
+        (properties.merge_on_put, properties.validator) = (true, None);
+        let view = run(host, start(properties), deadline)
+            .await
+            .map_err(status::of_put)?;
+        (reply.stored, reply.resolved) = (view.stored, view.resolved);
+    }
+    let is_merged =
+        matches!(reply.resolved, Resolved::Merged { .. }) && !reply.stored.is_tombstone();
+    Ok(proto::PreviewResponse {
+        is_concurrent: reply.is_concurrent,
+        siblings: reply.siblings as u32,
+        merged: is_merged.then(|| wire::encode_value(reply.stored)),
+        resolved: Some(wire::encode_resolved(reply.resolved)),
+        warnings: reply.warnings.iter().map(ToString::to_string).collect(),
+    })
+}
+
+async fn run(
+    host: &PluginHost,
+    preview: Result<PutPreview, PutError>,
+    deadline: Deadline,
+) -> Result<PreviewReply, PutError> {
+    let mut preview = preview?;
+    let mut step = preview.begin()?;
+    loop {
+        match step {
+            PreviewStep::Ask(question) => {
+                step = preview.on_answer(host.guests.ask(*question, deadline.left_ms()).await)?
+            }
+            PreviewStep::Done(reply) => return Ok(*reply),
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Keeps this node connected to all nodes that take part in the cluster, and to its seeds until it takes part itself.
+//!
+//! Follows the published catalog: joining nodes are dialled, departed nodes are not dialled again. Dials nothing itself.
+//!
+//! A connected node keeps its address even if another is advertised: a connected process is not dropped for another one.
+//!
+//! Invariant: one task per address that is dialled; each ends when its node is not wanted any more, or this one ends.
+
+use super::dialer::{DialTarget, keep_connected};
+use super::streams::PeerContext;
+use crate::config::Config;
+use rejoin_core::membership::snapshot::Snapshot;
+use rejoin_core::names::NodeId;
+use rejoin_system::supervisor::Supervisor;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The interval between checks of the addresses.
+const AGAIN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Keeps the wanted nodes and seeds dialled until told to stop.
+pub async fn meet_everybody(
+    config: Config,
+    exchange: PeerContext,
+    supervisor: Supervisor,
+    mut stopping: watch::Receiver<bool>,
+) {
+    let mut meeting = Meeting {
+        config,
+        exchange,
+        supervisor,
+        dialled: BTreeMap::new(),
+    };
+    meeting.dial_seeds(&stopping);
+    let mut published = meeting.exchange.membership.watch();
+    loop {
+        let wanted = meeting.wanted(&published.borrow_and_update());
+        meeting.dial(wanted);
+        tokio::select! {
+            changed = published.changed() => {
+                if changed.is_err() {
+                    break;
+                }
+            }
+            // A node that was connected at an address other than its advertised one may have disconnected.
+            () = tokio::time::sleep(AGAIN_INTERVAL) => {}
+            _ = stopping.wait_for(|stop| *stop) => break,
+        }
+    }
+}
+
+struct Meeting {
+    config: Config,
+    exchange: PeerContext,
+    /// For each node, the dialled address and the sender that stops its task.
+    dialled: BTreeMap<NodeId, (String, watch::Sender<bool>)>,
+    supervisor: Supervisor,
+}
+
+impl Meeting {
+    fn dial_seeds(&mut self, stopping: &watch::Receiver<bool>) {
+        for seed in &self.config.seeds {
+            let stopping = stopping.clone();
+            let (address, exchange) = (seed.clone(), self.exchange.clone());
+            let name = format!("dialling the seed {seed}");
+            let dialling = keep_connected(DialTarget::Seed, address, exchange, stopping);
+            drop(self.supervisor.task(name, dialling));
+        }
+    }
+
+    /// All nodes that take part or want to join, with the address to dial.
+    fn wanted(&self, snapshot: &Snapshot) -> BTreeMap<NodeId, String> {
+        let nodes = snapshot.placement.nodes().iter();
+        let wanting = snapshot.catalog.nodes();
+        let wanting = wanting.filter(|(_, facts)| facts.wants_to_join);
+        let all = nodes.chain(wanting.map(|(node, _)| node));
+        let me = self.exchange.peers.me();
+        all.filter(|node| *node != me)
+            .filter_map(|node| Some((node.clone(), self.address(node, snapshot)?)))
+            .collect()
+    }
+
+    /// Prefers a configured route, then the node's advertised address, then its founding address.
+    fn address(&self, node: &NodeId, snapshot: &Snapshot) -> Option<String> {
+        let route = self.config.routes.get(node.as_str()).cloned();
+        let said = snapshot.catalog.node(node);
+        let said = said.map(|facts| facts.peer_address.clone());
+        let founded = self.config.members.iter().find(|m| m.node == node.as_str());
+        let founded = founded.map(|member| member.peer.clone());
+        route
+            .or(said.filter(|address| !address.is_empty()))
+            .or(founded)
+    }
+
+    fn dial(&mut self, wanted: BTreeMap<NodeId, String>) {
+        let peers = &self.exchange.peers;
+        let is_connected = |node: &NodeId| peers.link(node).is_some_and(|link| link.is_connected());
+        self.dialled
+            .retain(|node, (address, _)| match wanted.get(node) {
+                Some(wanted) => wanted == address || is_connected(node),
+                None => false,
+            });
+        for (node, address) in wanted {
+            if self.dialled.contains_key(&node) {
+                continue;
+            }
+            // The task ends when its sender is dropped or says so.
+            let (ending, ended) = watch::channel(false);
+            let target = DialTarget::Node(node.clone());
+            let exchange = self.exchange.clone();
+            let name = format!("dialling {node}");
+            let dialling = keep_connected(target, address.clone(), exchange, ended);
+            drop(self.supervisor.task(name, dialling));
+            self.dialled.insert(node, (address, ending));
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! The part of `rejoin.v1.Cluster` that shows and changes the members.
+
+use super::handle::{MembershipHandle, Suspected};
+use crate::peers::links::{PeerLink, Peers};
+use crate::runtime::clock::Clock;
+use crate::status;
+use proto::change_request::Wish as Asks;
+use rejoin_core::membership::plan::{ChangePlan, Requester, Wish};
+use rejoin_core::membership::snapshot::Snapshot;
+use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts, PolicyChange};
+use rejoin_core::names::NodeId;
+use rejoin_wire::proto::v1 as proto;
+use std::collections::{BTreeMap, BTreeSet};
+use tonic::Status;
+
+/// The parts of a node that these methods use.
+pub struct Observer<'a> {
+    pub membership: &'a MembershipHandle,
+    pub peers: &'a Peers,
+    pub clock: Clock,
+    pub is_disk_full: bool,
+}
+
+/// All nodes that the cluster knows of.
+pub fn members(node: &Observer<'_>) -> proto::MembersResponse {
+    let snapshot = node.membership.snapshot();
+    let suspected = node.membership.suspected();
+    let awaited = snapshot.awaited();
+    let placement = &snapshot.placement;
+    let known = snapshot.catalog.nodes().map(|(id, _)| id);
+    let all: BTreeSet<&NodeId> = known.chain(placement.nodes()).collect();
+    let change = snapshot.catalog.change();
+    let log = change.map_or(&[][..], |change| &change.log);
+    proto::MembersResponse {
+        nodes: all
+            .into_iter()
+            .map(|id| info(node, &snapshot, (&suspected, &awaited), id))
+            .collect(),
+        version: placement.version(),
+        partitions_moving: placement.unsettled().count() as u32,
+        partitions_total: u32::from(placement.partitions().count()),
+        nodes_draining: placement.owing().iter().map(NodeId::to_string).collect(),
+        log: log
+            .iter()
+            .map(|entry| proto::ChangeEntry {
+                version: entry.version,
+                issued_at_ms: entry.issued_at_ms,
+                by: entry.by.to_string(),
+                what: entry.what.clone(),
+            })
+            .collect(),
+        policy: Some(encode_policy(&snapshot.catalog.policy())),
+        cluster_version: snapshot.cluster_version(),
+        unknown_rows: snapshot.catalog.unknown_rows() as u32,
+        node: node.peers.me().to_string(),
+    }
+}
+
+fn info(
+    node: &Observer<'_>,
+    snapshot: &Snapshot,
+    (suspected, awaited): (&Suspected, &BTreeMap<&NodeId, usize>),
+    id: &NodeId,
+) -> proto::NodeInfo {
+    let placement = &snapshot.placement;
+    let nothing = NodeFacts::default();
+    let facts = snapshot.catalog.node(id).unwrap_or(&nothing);
+    let member = placement.members().iter().find(|member| member.id == *id);
+    let copies = snapshot
+        .catalog
+        .buckets()
+        .map(|(_, properties)| properties.n);
+    let copies = copies.max().unwrap_or(3);
+    let held = |n: u8| {
+        let all = placement.partitions().all();
+        all.filter(|p| placement.primaries(*p, n).contains(id))
+            .count() as u32
+    };
+    let is_me = id == node.peers.me();
+    let link = node.peers.link(id);
+    let link = link.as_deref();
+    let process = match is_me {
+        true => Some(node.peers.process()),
+        false => link.and_then(PeerLink::process),
+    };
+    proto::NodeInfo {
+        node: id.to_string(),
+        role: role(snapshot, id, facts).into(),
+        weight: u32::from(member.map_or(facts.weight, |member| member.weight)),
+        zone: member.map_or(&facts.zone, |member| &member.zone).clone(),
+        peer_address: facts.peer_address.clone(),
+        client_address: facts.client_address.clone(),
+        is_connected: is_me || link.is_some_and(|link| link.is_connected()),
+        partitions_first: held(1),
+        partitions_held: held(copies),
+        suspected_by: suspected
+            .get(id)
+            .into_iter()
+            .flatten()
+            .map(|(observer, missed_ms)| proto::Suspicion {
+                observer: observer.to_string(),
+                missed_ms: *missed_ms,
+            })
+            .collect(),
+        protocol_min: snapshot.speaks(id).min,
+        protocol_max: snapshot.speaks(id).max,
+        departed: departed(snapshot, id),
+        partitions_awaited: awaited.get(id).copied().unwrap_or(0) as u32,
+        is_read_only: match is_me {
+            true => node.is_disk_full,
+            false => link.is_some_and(PeerLink::is_full),
+        },
+        process: process.unwrap_or(0),
+    }
+}
+
+/// How a node left, if it is not a member or is back with its old disk; empty if it did not leave.
+fn departed(snapshot: &Snapshot, id: &NodeId) -> String {
+    let members = snapshot.placement.members();
+    let is_member = members.iter().any(|member| member.id == *id);
+    let disk = snapshot.catalog.disk(id);
+    if is_member && snapshot.catalog.departed(id, disk).is_none() {
+        return String::new();
+    }
+    let mut departures: Vec<_> = snapshot.catalog.departures_of(id).collect();
+    departures.sort_by_key(|(_, departure)| departure.version);
+    match departures.last() {
+        Some((_, departure)) if departure.is_complete => format!("left by {departure}"),
+        Some((_, departure)) => format!("left by {departure}, and hands over the rest"),
+        None => String::new(),
+    }
+}
+
+fn role(snapshot: &Snapshot, id: &NodeId, facts: &NodeFacts) -> proto::Role {
+    let placement = &snapshot.placement;
+    let is_member = placement.members().iter().any(|member| member.id == *id);
+    let change = snapshot.catalog.change();
+    let was_member =
+        change.is_some_and(|change| change.members_before.iter().any(|member| member.id == *id));
+    if !is_member && placement.owing().contains(id) {
+        return proto::Role::Draining;
+    }
+    match (is_member, placement.nodes().contains(id)) {
+        (true, _) if !was_member && !placement.is_settled() => proto::Role::Joining,
+        (true, _) => proto::Role::Member,
+        (false, true) => proto::Role::Leaving,
+        (false, false) if snapshot.catalog.draining_nodes().contains(id) => proto::Role::Leaving,
+        (false, false) if facts.wants_to_join => proto::Role::WantsToJoin,
+        (false, false) => proto::Role::Past,
+    }
+}
+
+/// Plans a change, and commits it if asked to.
+pub async fn change(
+    node: &Observer<'_>,
+    request: proto::ChangeRequest,
+) -> Result<proto::ChangeResponse, Status> {
+    let wish = decode_wish(request.wish)?;
+    let what = wish.to_string();
+    let plan = match request.commit {
+        true => {
+            let expected = Some(request.expected_version).filter(|version| *version > 0);
+            node.membership.commit(wish, expected, request.force).await
+        }
+        false => {
+            let asked = Requester {
+                by: node.peers.me().clone(),
+                at_ms: node.clock.now().wall_ms,
+                force: request.force,
+                has_majority: true,
+            };
+            node.membership.plan(wish, asked).await
+        }
+    };
+    let plan = plan.map_err(Status::from)?;
+    Ok(encode_plan(&plan, what, request.commit))
+}
+
+fn decode_wish(wish: Option<Asks>) -> Result<Wish, Status> {
+    match wish {
+        Some(Asks::Join(nodes)) => {
+            let nodes: Result<BTreeSet<NodeId>, Status> =
+                nodes.nodes.iter().map(|name| decode_node(name)).collect();
+            Ok(Wish::Join(nodes?))
+        }
+        Some(Asks::Leave(name)) => Ok(Wish::Leave(decode_node(&name)?)),
+        Some(Asks::Remove(name)) => Ok(Wish::Remove(decode_node(&name)?)),
+        Some(Asks::Replace(names)) => Ok(Wish::Replace {
+            gone: decode_node(&names.gone)?,
+            new: decode_node(&names.new)?,
+        }),
+        Some(Asks::Resize(to)) if to.weight.is_none() && to.zone.is_none() => {
+            let error = format!("{} stays as it is; set a weight or a zone", to.node);
+            Err(status::invalid("NO_WISH", error))
+        }
+        Some(Asks::Resize(to)) => Ok(Wish::Resize {
+            node: decode_node(&to.node)?,
+            weight: to
+                .weight
+                .map(|weight| u16::try_from(weight).unwrap_or(u16::MAX)),
+            zone: to.zone,
+        }),
+        Some(Asks::Cancel(true)) => Ok(Wish::Cancel),
+        Some(Asks::Cancel(false)) | None => {
+            let error = "the request names no change; set one of join, leave, remove, replace, resize or cancel";
+            Err(status::invalid("NO_WISH", error))
+        }
+    }
+}
+
+fn decode_node(name: &str) -> Result<NodeId, Status> {
+    NodeId::new(name).map_err(|error| status::invalid("BAD_NAME", error))
+}
+
+fn encode_plan(plan: &ChangePlan, what: String, is_committed: bool) -> proto::ChangeResponse {
+    let shares = plan.shares.iter();
+    proto::ChangeResponse {
+        version: plan.change.version,
+        what,
+        shares: shares
+            .map(|(node, share)| proto::Share {
+                node: node.to_string(),
+                before: share.before as u32,
+                after: share.after as u32,
+                gained: share.gained as u32,
+            })
+            .collect(),
+        copies_moved: plan.copies_moved as u32,
+        copies_total: plan.copies_total as u32,
+        is_committed,
+    }
+}
+
+/// Changes what is set, and leaves the rest.
+pub async fn set_policy(
+    node: &Observer<'_>,
+    request: proto::SetPolicyRequest,
+) -> Result<proto::MembershipPolicy, Status> {
+    let proto::SetPolicyRequest {
+        auto_join,
+        replace_after_ms,
+        paused,
+    } = request;
+    let change = PolicyChange {
+        auto_join,
+        paused,
+        replace_after_ms,
+    };
+    let policy = node.membership.change_policy(change).await;
+    Ok(encode_policy(&policy.map_err(Status::from)?))
+}
+
+fn encode_policy(policy: &MembershipPolicy) -> proto::MembershipPolicy {
+    proto::MembershipPolicy {
+        auto_join: policy.auto_join,
+        replace_after_ms: policy.replace_after_ms.unwrap_or(0),
+        paused: policy.paused,
+    }
+}

@@ -1,0 +1,228 @@
+//! Accepts the streams that peers dial, and filters the messages of all streams by the peer's membership.
+//!
+//! Invariant: a stream is served only after its peer has named this cluster and the size of its ring. Shards receive messages only
+//! from members; the membership node receives them from all but departed disks, and decides itself which to trust. No peer controls
+//! how many lines are logged about it.
+
+use super::handle::{Hearing, MembershipHandle};
+use crate::admission::authorization::ResponseStream;
+use crate::admission::slots::ConnectionUse;
+use crate::peers::client::{frames, letters};
+use crate::peers::handshake::{PeerIdentity, PeerProcess, check_named};
+use crate::peers::links::{NameClaim, OutgoingMessage, PeerLink, Peers};
+use crate::peers::queue::{FrameAge, Queued};
+use crate::runtime::shard_router::ShardRouter;
+use futures_util::{FutureExt as _, StreamExt as _};
+use rejoin_core::machine::message::Message;
+use rejoin_core::names::NodeId;
+use rejoin_security::access::Access;
+use rejoin_security::connection::ConnectionInfo;
+use rejoin_security::transport::Transport;
+use rejoin_system::supervisor::Supervisor;
+use rejoin_wire::proto::peer as proto;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+use tonic::{Request, Response, Status, Streaming};
+
+const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The components that the stream of a peer uses.
+#[derive(Clone)]
+pub struct PeerContext {
+    pub identity: PeerIdentity,
+    pub peers: Arc<Peers>,
+    pub shard_router: ShardRouter,
+    pub membership: Arc<MembershipHandle>,
+    pub transport: Arc<Transport>,
+    pub access: Arc<Access>,
+}
+
+/// Serves a stream that a peer dialled.
+pub async fn accept(
+    context: &PeerContext,
+    supervisor: &Supervisor,
+    request: Request<Streaming<proto::Frame>>,
+) -> Result<Response<ResponseStream<proto::Frame>>, Status> {
+    let connection = connection(&request);
+    let used = request.extensions().get::<Arc<ConnectionUse>>().cloned();
+    let mut incoming = request.into_inner();
+    let first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message())
+        .await
+        .map_err(|_| Status::deadline_exceeded("no hello within 5 s"))??;
+    let peer = context.identity.check(first.unwrap_or_default())?;
+    if let Some(named) = &connection.certificate {
+        check_named(&peer.node, named).inspect_err(|refusal| {
+            context
+                .access
+                .refused_peer(connection.remote, refusal.message());
+        })?;
+    }
+    let Some(link) = context.peers.meet(&peer.node) else {
+        return Err(Status::resource_exhausted("too many nodes are known"));
+    };
+    let claim = claim_name(context, &link, &peer)?;
+    let hearing = context.membership.hearing(&peer.node, peer.disk);
+    if let (Some(used), Hearing::Known) = (used, hearing) {
+        used.note_known();
+    }
+    let (replies, queue) = link.accept();
+    let (shard_router, membership) = (
+        context.shard_router.clone(),
+        Arc::clone(&context.membership),
+    );
+    let access = Arc::clone(&context.access);
+    let closed = context.peers.closed();
+    let name = format!("a stream of {}", peer.node);
+    // Not awaited: the job ends with the stream, which ends with the connection or the node.
+    drop(supervisor.job(name, async move {
+        let reception = PeerFilter {
+            peer: &peer,
+            link: &link,
+            remote: connection.remote,
+            shard_router: &shard_router,
+            membership: &membership,
+            access: &access,
+        };
+        let displaced = async move {
+            match claim {
+                Some(mut claim) => claim.displaced().await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = receive(incoming, &replies, reception) => {}
+            () = displaced => {}
+            _ = closed => {}
+        }
+        link.abandon(&replies);
+    }));
+    let disk = context.membership.snapshot().disk;
+    let hello = tokio_stream::once(context.identity.hello(disk));
+    let frames = hello.chain(frames(queue)).map(Ok);
+    let (me, closed) = (
+        context.identity.node.clone(),
+        context.peers.closed().shared(),
+    );
+    let last = closed.clone();
+    // A stream that ends for another reason, as when its name was taken, has nothing to wait for.
+    let goodbye = async move {
+        let why = last.now_or_never();
+        let ends = |why| Err(Status::unavailable(format!("{me} ends: {why}")));
+        futures_util::stream::iter(why.map(ends))
+    };
+    let frames = frames.take_until(closed).chain(goodbye.flatten_stream());
+    Ok(Response::new(Box::pin(frames)))
+}
+
+/// Claims the peer's name while the stream lasts. A process that has left the cluster does not block the name.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+fn claim_name(
+    context: &PeerContext,
+    link: &Arc<PeerLink>,
+    peer: &PeerProcess,
+) -> Result<Option<NameClaim>, Status> {
+    let membership = &context.membership;
+    if let Hearing::Departed = membership.hearing(&peer.node, peer.disk) {
+        return Ok(None);
+    }
+    let claim = link.claim(peer, |disk| membership.has_departed(&peer.node, disk));
+    match claim {
+        Ok(claim) => Ok(Some(claim)),
+        Err(taken) => Err(Status::already_exists(taken.to_string())),
+    }
+}
+
+/// A node that has a certificate but does not take part in the cluster may neither read nor write. Without certificates,
+/// callers cannot be distinguished.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+pub fn check_known<T>(context: &PeerContext, request: &Request<T>) -> Result<(), Status> {
+    let connection = connection(request);
+    let Some(named) = &connection.certificate else {
+        return Ok(());
+    };
+    let is_known = NodeId::new(named).is_ok_and(|node| context.membership.knows(&node));
+    if is_known {
+        return Ok(());
+    }
+    let why = format!("node {named} is not in this cluster");
+    context.access.refused_peer(connection.remote, &why);
+    Err(Status::permission_denied(why))
+}
+
+/// Information about the connection of a request.
+fn connection<T>(request: &Request<T>) -> ConnectionInfo {
+    let connection = request.extensions().get::<ConnectionInfo>();
+    connection.cloned().unwrap_or_default()
+}
+
+/// Receives the messages of a stream that a peer dialled, until it ends.
+async fn receive(
+    mut incoming: Streaming<proto::Frame>,
+    replies: &mpsc::Sender<Queued<OutgoingMessage>>,
+    reception: PeerFilter<'_>,
+) {
+    let mut age = FrameAge::new(Instant::now());
+    while let Ok(Some(frame)) = incoming.message().await {
+        let since = age.read(Instant::now(), frame.waited_ms);
+        reception.link.on_spoken(replies);
+        for letter in letters(frame) {
+            if let Some(refusal) = reception.take(letter, since).await {
+                // A peer that does not read its replies misses this one.
+                drop(reception.link.send_reply(refusal));
+            }
+        }
+        age.done(Instant::now());
+    }
+}
+
+/// The filter of one stream.
+pub struct PeerFilter<'a> {
+    pub peer: &'a PeerProcess,
+    pub link: &'a PeerLink,
+    /// The remote address, if the peer dialled the stream.
+    pub remote: Option<SocketAddr>,
+    pub shard_router: &'a ShardRouter,
+    pub membership: &'a MembershipHandle,
+    pub access: &'a Access,
+}
+
+impl PeerFilter<'_> {
+    /// Delivers a peer message to its recipient. Returns the reply to a refused request: its sender may have just become a
+    /// member, and this node may not know it yet.
+    pub async fn take(
+        &self,
+        letter: Result<OutgoingMessage, String>,
+        since: Instant,
+    ) -> Option<Message> {
+        let (peer, disk) = (&self.peer.node, self.peer.disk);
+        match (letter, self.membership.hearing(peer, disk)) {
+            (Ok(OutgoingMessage::Gossip { .. }), Hearing::Departed) => {
+                self.membership.on_departed(peer.clone(), disk);
+                None
+            }
+            (Ok(OutgoingMessage::Gossip { gossip, is_full }), _) => {
+                self.link.note_full(is_full);
+                self.membership.hear(peer.clone(), gossip);
+                None
+            }
+            (Ok(OutgoingMessage::Message(message)), Hearing::Known) => {
+                self.shard_router.deliver_since(peer, message, since).await;
+                None
+            }
+            (Ok(OutgoingMessage::Message(message)), _) => {
+                self.refuse(&format!("{peer} takes no part in this cluster"));
+                message.undelivered()
+            }
+            (Err(error), _) => {
+                self.refuse(&format!("a message of {peer} cannot be read: {error}"));
+                None
+            }
+        }
+    }
+
+    fn refuse(&self, why: &str) {
+        self.access.refused_peer(self.remote, why);
+    }
+}

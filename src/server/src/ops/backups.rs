@@ -1,0 +1,421 @@
+//! `rejoin.v1.Backups`: streams this node's records, and passes restored records to the owners of their keys.
+//!
+//! Merges nothing itself; the client combines the records of several nodes.
+//!
+//! Invariant: at most one record of each stream is held whole, and a few streams are served at a time.
+
+use crate::admission::authorization::ResponseStream;
+use crate::node::{Node, lookup};
+use crate::plugins::host::PluginHost;
+use crate::runtime::inbox::RestoreOutcome;
+use crate::status;
+use bytes::{Bytes, BytesMut};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use rejoin_core::limits::DEADLINE_MAX_MS;
+use rejoin_core::limits::operations::{
+    BACKUP_BUCKETS_MAX, BACKUP_PIECE_BYTES, BACKUP_STREAMS_MAX, RESTORE_RECORDS_MAX,
+    RESTORE_WINDOW, RESTORE_WINDOW_BYTES, SAVED_BYTES_MAX,
+};
+use rejoin_core::metadata::catalog::Catalog;
+use rejoin_core::metadata::row::Subject;
+use rejoin_core::names::{BucketName, Digest, Key};
+use rejoin_core::replica::backup_record::{
+    BackupPage, BackupRecord, behind_key, copies_page, hints_page,
+};
+use rejoin_core::replica::storage::StorageError;
+use rejoin_core::ring::partition::PartitionId;
+use rejoin_system::running_time::timeout;
+use rejoin_system::supervisor::blocking;
+use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::proto::v1::backups_server::Backups;
+use std::collections::{BTreeSet, VecDeque};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::{Request, Response, Status, Streaming};
+
+/// How long a client may take between two chunks.
+const PIECE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Serves backup and restore requests.
+pub struct BackupsService {
+    node: Arc<Node>,
+    host: Arc<PluginHost>,
+    places: Arc<Semaphore>,
+}
+
+impl BackupsService {
+    pub fn new(node: Arc<Node>, host: Arc<PluginHost>) -> Self {
+        let places = Arc::new(Semaphore::new(BACKUP_STREAMS_MAX));
+        Self { node, host, places }
+    }
+
+    #[allow(clippy::result_large_err)] // Its callers return it as it is.
+    fn place(&self) -> Result<OwnedSemaphorePermit, Status> {
+        let place = Arc::clone(&self.places).try_acquire_owned();
+        place.map_err(|_| {
+            let error = format!(
+                "this node serves {BACKUP_STREAMS_MAX} backups and restores already; retry when one has ended"
+            );
+            status::too_many("TOO_MANY_BACKUPS", error)
+        })
+    }
+}
+
+#[tonic::async_trait]
+impl Backups for BackupsService {
+    type ReadStream = ResponseStream<proto::RecordPiece>;
+    type ReadPluginStream = ResponseStream<proto::ReadPluginResponse>;
+
+    async fn outline(
+        &self,
+        _: Request<proto::OutlineRequest>,
+    ) -> Result<Response<proto::OutlineResponse>, Status> {
+        let node = &self.node;
+        let snapshot = node.snapshot();
+        let placement = &snapshot.placement;
+        let has_departed = snapshot.departed(node.id()).is_some();
+        // A node that has left shows what it holds itself.
+        let sources = match has_departed {
+            true => std::slice::from_ref(node.id()),
+            false => placement.nodes(),
+        };
+        let nodes = sources.iter().map(|id| proto::OutlineNode {
+            node: id.as_str().to_owned(),
+            address: match snapshot.catalog.node(id) {
+                Some(facts) => facts.client_address.clone(),
+                None => String::new(),
+            },
+        });
+        Ok(Response::new(proto::OutlineResponse {
+            node: node.id().as_str().to_owned(),
+            cluster: node.config.cluster.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            partition_count: u32::from(placement.partitions().count()),
+            ring_hash: placement.hash(),
+            partitions_moving: placement.unsettled().count() as u32,
+            catalog: definitions(&snapshot.catalog).encode(),
+            nodes: nodes.collect(),
+            now_ms: node.clock.now().wall_ms,
+        }))
+    }
+
+    async fn read(
+        &self,
+        request: Request<proto::ReadRequest>,
+    ) -> Result<Response<Self::ReadStream>, Status> {
+        let asked = request.into_inner();
+        let next = first_place(&self.node, &asked)?;
+        let reading = Reading {
+            node: Arc::clone(&self.node),
+            next,
+            buckets: bucket_names(&asked.buckets)?,
+            records: VecDeque::new(),
+            pieces: VecDeque::new(),
+            _place: self.place()?,
+        };
+        let pieces = futures_util::stream::unfold(reading, async |mut reading| {
+            let piece = reading.piece().await.transpose()?;
+            Some((piece, reading))
+        });
+        Ok(Response::new(Box::pin(pieces)))
+    }
+
+    async fn read_plugin(
+        &self,
+        request: Request<proto::ReadPluginRequest>,
+    ) -> Result<Response<Self::ReadPluginStream>, Status> {
+        let asked = request.into_inner().digest;
+        let Some(digest) = Digest::parse(&asked) else {
+            let error = "the digest has to be 64 hexadecimal digits";
+            return Err(status::invalid("BAD_DIGEST", error));
+        };
+        let bytes = self.host.plugins.library().upload(digest);
+        let bytes = bytes
+            .await
+            .map_err(|error| status::missing("NO_SUCH_PLUGIN", error))?;
+        let chunks = (0..bytes.len()).step_by(BACKUP_PIECE_BYTES).map(move |at| {
+            let chunk = bytes.slice(at..bytes.len().min(at + BACKUP_PIECE_BYTES));
+            Ok(proto::ReadPluginResponse { chunk })
+        });
+        Ok(Response::new(Box::pin(tokio_stream::iter(chunks))))
+    }
+
+    async fn restore(
+        &self,
+        request: Request<Streaming<proto::RecordPiece>>,
+    ) -> Result<Response<proto::RestoreResponse>, Status> {
+        lookup::check_takes_part(&self.node)?;
+        let _place = self.place()?;
+        let mut pieces = request.into_inner();
+        let mut records = 0;
+        let mut window = Window::default();
+        while let Some((saved, bytes)) = next_record(&mut pieces).await? {
+            records += 1;
+            if records > RESTORE_RECORDS_MAX {
+                let error = format!("send at most {RESTORE_RECORDS_MAX} records in one request");
+                return Err(status::invalid("TOO_MANY_RECORDS", error));
+            }
+            while window.is_full() {
+                window.next(&self.node).await?;
+            }
+            let node = Arc::clone(&self.node);
+            window.bytes += bytes;
+            window.under_way.push(Box::pin(async move {
+                (
+                    node.shards.restore(node.id(), saved, DEADLINE_MAX_MS).await,
+                    bytes,
+                )
+            }));
+        }
+        while !window.under_way.is_empty() {
+            window.next(&self.node).await?;
+        }
+        let records = records as u64;
+        Ok(Response::new(proto::RestoreResponse { records }))
+    }
+}
+
+/// The rows of buckets and plugins, without what belongs to this cluster alone.
+fn definitions(catalog: &Catalog) -> Catalog {
+    let buckets = catalog
+        .buckets()
+        .map(|(name, _)| Subject::Bucket(name.clone()));
+    let plugins = catalog.plugins().map(|(digest, _)| Subject::Plugin(digest));
+    let subjects: Vec<Subject> = buckets.chain(plugins).collect();
+    catalog.only(&subjects)
+}
+
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+fn bucket_names(names: &[String]) -> Result<BTreeSet<BucketName>, Status> {
+    if names.len() > BACKUP_BUCKETS_MAX {
+        let error = format!("name at most {BACKUP_BUCKETS_MAX} buckets, or none for all");
+        return Err(status::invalid("TOO_MANY_BUCKETS", error));
+    }
+    let names = names.iter().map(|name| BucketName::new(name));
+    let names: Result<_, _> = names.collect();
+    names.map_err(|error| status::invalid("BAD_NAME", error))
+}
+
+/// What is read next.
+enum Place {
+    Hints(Option<Bytes>),
+    Copies(PartitionId, Option<Bytes>),
+    End,
+}
+
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+fn first_place(node: &Node, asked: &proto::ReadRequest) -> Result<Place, Status> {
+    if asked.hints {
+        return Ok(Place::Hints(None));
+    }
+    let count = node.snapshot().placement.partitions().count();
+    if asked.partition >= u32::from(count) {
+        let found = asked.partition;
+        let error = format!("there is no partition {found}, the ring has {count}");
+        return Err(status::invalid("BAD_PARTITION", error));
+    }
+    let partition = PartitionId(asked.partition as u16);
+    let from = match &asked.after {
+        Some(after) => {
+            let bucket = BucketName::stored(&after.bucket);
+            let key = bucket.and_then(|bucket| Key::new(bucket, after.key.clone()));
+            let key = key.map_err(|error| status::invalid("BAD_NAME", error))?;
+            Some(behind_key(partition, &key))
+        }
+        None => None,
+    };
+    Ok(Place::Copies(partition, from))
+}
+
+/// One stream of records on its way out.
+struct Reading {
+    node: Arc<Node>,
+    next: Place,
+    /// `None`: all buckets.
+    buckets: BTreeSet<BucketName>,
+    /// The remaining records of the last page read.
+    records: VecDeque<Told>,
+    /// The remaining chunks of the record that is being sent.
+    pieces: VecDeque<proto::RecordPiece>,
+    _place: OwnedSemaphorePermit,
+}
+
+enum Told {
+    Record(PartitionId, BackupRecord),
+    End(PartitionId),
+}
+
+impl Reading {
+    async fn piece(&mut self) -> Result<Option<proto::RecordPiece>, Status> {
+        loop {
+            if let Some(piece) = self.pieces.pop_front() {
+                return Ok(Some(piece));
+            }
+            match self.records.pop_front() {
+                Some(Told::Record(partition, saved)) => {
+                    self.pieces = cut(partition, &saved.encode()).collect();
+                }
+                Some(Told::End(partition)) => return Ok(Some(end_of(partition))),
+                None if matches!(self.next, Place::End) => return Ok(None),
+                None => self.read_page().await.map_err(status::of_storage)?,
+            }
+        }
+    }
+
+    async fn read_page(&mut self) -> Result<(), StorageError> {
+        let partitions = self.node.snapshot().placement.partitions();
+        let (page, next) = match &self.next {
+            Place::End => return Ok(()),
+            Place::Hints(from) => {
+                let mut page = saved_hints(&self.node, from.clone()).await?;
+                let next = page.next.take();
+                (
+                    page,
+                    next.map_or(Place::End, |from| Place::Hints(Some(from))),
+                )
+            }
+            Place::Copies(partition, from) => {
+                let partition = *partition;
+                let mut page = saved_copies(&self.node, partition, from.clone()).await?;
+                let next = match page.next.take() {
+                    Some(from) => Place::Copies(partition, Some(from)),
+                    None if partition.0 + 1 < partitions.count() => {
+                        Place::Copies(PartitionId(partition.0 + 1), None)
+                    }
+                    None => Place::End,
+                };
+                (page, next)
+            }
+        };
+        self.show(page);
+        if let Place::Copies(partition, _) = self.next
+            && !matches!(next, Place::Copies(same, _) if same == partition)
+        {
+            self.records.push_back(Told::End(partition));
+        }
+        self.next = next;
+        Ok(())
+    }
+
+    /// Skips records that a removed bucket left on the disk; selects other buckets by the names that clients know.
+    fn show(&mut self, page: BackupPage) {
+        let placement = &self.node.snapshot().placement;
+        let removed = self.node.membership.catalog().removed_buckets();
+        let is_wanted = |bucket: &BucketName| {
+            !removed.contains(bucket)
+                && (self.buckets.is_empty() || self.buckets.contains(&bucket.of(0)))
+        };
+        let wanted = page.items.into_iter();
+        let wanted = wanted.filter(|saved| is_wanted(saved.key.bucket()));
+        let told = wanted.map(|saved| Told::Record(placement.partition_of(&saved.key), saved));
+        self.records.extend(told);
+    }
+}
+
+fn cut(partition: PartitionId, bytes: &Bytes) -> impl Iterator<Item = proto::RecordPiece> {
+    let length = bytes.len();
+    (0..length).step_by(BACKUP_PIECE_BYTES).map(move |at| {
+        let end = length.min(at + BACKUP_PIECE_BYTES);
+        proto::RecordPiece {
+            partition: u32::from(partition.0),
+            bytes: bytes.slice(at..end),
+            more: end < length,
+        }
+    })
+}
+
+fn end_of(partition: PartitionId) -> proto::RecordPiece {
+    proto::RecordPiece {
+        partition: u32::from(partition.0),
+        ..proto::RecordPiece::default()
+    }
+}
+
+type PendingRestore = Pin<Box<dyn Future<Output = (RestoreOutcome, usize)> + Send>>;
+
+/// Records that are on their way to their owners.
+#[derive(Default)]
+struct Window {
+    under_way: FuturesUnordered<PendingRestore>,
+    bytes: usize,
+}
+
+impl Window {
+    fn is_full(&self) -> bool {
+        let is_heavy = self.bytes >= RESTORE_WINDOW_BYTES && !self.under_way.is_empty();
+        is_heavy || self.under_way.len() >= RESTORE_WINDOW
+    }
+
+    async fn next(&mut self, node: &Node) -> Result<(), Status> {
+        if let Some((outcome, bytes)) = self.under_way.next().await {
+            self.bytes -= bytes;
+            outcome.map_err(|error| lookup::of_restore(node, error))?;
+        }
+        Ok(())
+    }
+}
+
+/// The next record of a restore, and its bytes; none at the end of the stream.
+async fn next_record(
+    pieces: &mut Streaming<proto::RecordPiece>,
+) -> Result<Option<(BackupRecord, usize)>, Status> {
+    let mut bytes = BytesMut::new();
+    loop {
+        let Ok(piece) = timeout(PIECE_TIMEOUT, pieces.message()).await else {
+            let error = "no piece of a record came for 10 s; restore again";
+            return Err(status::expired(error, Some("unknown")));
+        };
+        let piece = piece.map_err(|error| {
+            // Records before it may be stored by now.
+            status::of_restored_part(&error)
+        })?;
+        let Some(piece) = piece else {
+            return match bytes.is_empty() {
+                true => Ok(None),
+                false => Err(status::invalid("TRUNCATED", "the stream ends in a record")),
+            };
+        };
+        if bytes.len() + piece.bytes.len() > SAVED_BYTES_MAX {
+            let error = format!("a record has more than {SAVED_BYTES_MAX} bytes");
+            return Err(status::invalid("BAD_RECORD", error));
+        }
+        bytes.extend_from_slice(&piece.bytes);
+        if !piece.more {
+            let length = bytes.len();
+            let saved = BackupRecord::decode(bytes.freeze());
+            let saved = saved.map_err(|error| {
+                status::invalid("BAD_RECORD", format!("a record of the backup {error}"))
+            })?;
+            return Ok(Some((saved, length)));
+        }
+    }
+}
+
+/// A page of a partition's backup records, from a given position.
+async fn saved_copies(
+    node: &Node,
+    partition: PartitionId,
+    from: Option<Bytes>,
+) -> Result<BackupPage, StorageError> {
+    let store = node.store.clone();
+    apart(move || copies_page(&store, partition, from)).await
+}
+
+/// A page of this node's hints, from a given position.
+async fn saved_hints(node: &Node, from: Option<Bytes>) -> Result<BackupPage, StorageError> {
+    let store = node.store.clone();
+    apart(move || hints_page(&store, from)).await
+}
+
+/// Reads the store directly, away from the asynchronous threads and the shards, so that no request waits for it.
+async fn apart(
+    read: impl FnOnce() -> Result<BackupPage, StorageError> + Send + 'static,
+) -> Result<BackupPage, StorageError> {
+    match blocking("reading for a backup", read).await {
+        Ok(page) => page,
+        Err(error) => Err(StorageError::Failed(error.to_string())),
+    }
+}

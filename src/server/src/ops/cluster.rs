@@ -1,0 +1,321 @@
+//! `rejoin.v1.Cluster`: the status of this node and of its view of the ring, for operators and tests.
+//!
+//! `membership::rpc` has the methods that show and change the members.
+
+use super::counters::counters;
+use super::explain::{encode_retained, explain};
+use super::repairs;
+use super::repairs::{reaping, together};
+use super::scrub::Scrubber;
+use crate::admission::deadline::timeout_ms;
+use crate::membership::rpc as membership;
+use crate::membership::rpc::Observer;
+use crate::node::Node;
+use crate::node::lookup::properties_of;
+use crate::plugins::host::PluginHost;
+use crate::runtime::inbox::Input;
+use crate::status;
+use rejoin_core::machine::activity::Activity;
+use rejoin_core::membership::snapshot::Snapshot;
+use rejoin_core::names::NodeId;
+use rejoin_core::ring::member::Member;
+use rejoin_system::opaque::Opaque;
+use rejoin_wire::key_value::{decode_key, encode_stored};
+use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::proto::v1::cluster_server::Cluster;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tonic::{Request, Response, Status};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Reports the state and the activity of this node.
+pub struct ClusterService {
+    pub node: Arc<Node>,
+    pub host: Arc<PluginHost>,
+    pub scrubber: Opaque<Arc<Scrubber>>,
+}
+
+impl ClusterService {
+    fn observer(&self) -> Observer<'_> {
+        Observer {
+            membership: &self.node.membership,
+            peers: &self.node.peers,
+            clock: self.node.clock,
+            is_disk_full: self.node.is_disk_full(),
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl Cluster for ClusterService {
+    async fn status(
+        &self,
+        _: Request<proto::StatusRequest>,
+    ) -> Result<Response<proto::StatusResponse>, Status> {
+        let node = &self.node;
+        let snapshot = node.snapshot();
+        let doubted = node.shards.ask_all(Input::Doubted).await;
+        let suspected: BTreeSet<NodeId> = doubted.into_iter().flatten().collect();
+        let counters = counters(&self.host).await.into_iter();
+        let links = node.peers.all();
+        let reached = links
+            .iter()
+            .filter(|(id, link)| link.is_connected() && !suspected.contains(id))
+            .map(|(id, _)| id.clone());
+        let reached = reached.chain([node.id().clone()]).collect();
+        let peers = links.into_iter().map(|(id, link)| proto::Peer {
+            node: id.as_str().to_owned(),
+            address: match snapshot.catalog.node(&id) {
+                Some(facts) => facts.peer_address.clone(),
+                None => String::new(),
+            },
+            is_connected: link.is_connected(),
+            is_suspected: suspected.contains(&id),
+        });
+        Ok(Response::new(proto::StatusResponse {
+            node: node.id().as_str().to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            uptime_ms: node.clock.uptime_ms(),
+            peers: peers.collect(),
+            ring_hash: snapshot.placement.hash(),
+            metadata_hash: snapshot.hash,
+            storage: node.store.name().to_owned(),
+            durable_available: node.store.is_durable(),
+            counters: counters
+                .map(|(metric, value)| (metric.key(), value))
+                .collect(),
+            departed: match snapshot.departed(node.id()) {
+                Some(departure) => departure.to_string(),
+                None => String::new(),
+            },
+            shortages: shortages(&snapshot, &reached),
+        }))
+    }
+
+    async fn ring(
+        &self,
+        _: Request<proto::RingRequest>,
+    ) -> Result<Response<proto::RingResponse>, Status> {
+        let snapshot = self.node.snapshot();
+        let placement = &snapshot.placement;
+        let owners = |partition| proto::Owners {
+            nodes: names(&placement.holders(partition)),
+        };
+        Ok(Response::new(proto::RingResponse {
+            members: members(&snapshot),
+            partitions: placement.partitions().all().map(owners).collect(),
+            ring_hash: placement.hash(),
+            partition_count: u32::from(placement.partitions().count()),
+            node: self.node.id().as_str().to_owned(),
+        }))
+    }
+
+    async fn preference_list(
+        &self,
+        request: Request<proto::PreferenceListRequest>,
+    ) -> Result<Response<proto::PreferenceListResponse>, Status> {
+        let request = request.into_inner();
+        let key = decode_key(&request.bucket, request.key).map_err(status::of_request)?;
+        let snapshot = self.node.snapshot();
+        let properties = properties_of(&self.node, key.bucket())?;
+        let partition = snapshot.placement.partition_of(&key);
+        let seats = snapshot.placement.preference_list(partition, properties.n);
+        let mut nodes = names(&seats.primaries);
+        nodes.extend(names(&seats.fallbacks));
+        Ok(Response::new(proto::PreferenceListResponse {
+            partition: u32::from(partition.0),
+            nodes,
+            n: u32::from(properties.n),
+            pending: names(&seats.pending),
+        }))
+    }
+
+    async fn members(
+        &self,
+        _: Request<proto::MembersRequest>,
+    ) -> Result<Response<proto::MembersResponse>, Status> {
+        Ok(Response::new(membership::members(&self.observer())))
+    }
+
+    async fn change(
+        &self,
+        request: Request<proto::ChangeRequest>,
+    ) -> Result<Response<proto::ChangeResponse>, Status> {
+        let changed = membership::change(&self.observer(), request.into_inner()).await;
+        changed.map(Response::new)
+    }
+
+    async fn set_policy(
+        &self,
+        request: Request<proto::SetPolicyRequest>,
+    ) -> Result<Response<proto::SetPolicyResponse>, Status> {
+        let policy = membership::set_policy(&self.observer(), request.into_inner()).await;
+        let policy = Some(policy?);
+        Ok(Response::new(proto::SetPolicyResponse { policy }))
+    }
+
+    async fn anti_entropy(
+        &self,
+        request: Request<proto::AntiEntropyRequest>,
+    ) -> Result<Response<proto::AntiEntropyResponse>, Status> {
+        if request.into_inner().now {
+            self.node.shards.tell_all(|| Input::ExchangeNow).await;
+        }
+        let status = together(&self.node.shards.ask_all(Input::Repairs).await);
+        Ok(Response::new(proto::AntiEntropyResponse {
+            rounds_finished: status.rounds_finished,
+            finished_at_ms: status.finished_at_ms,
+            keys_repaired: status.keys_repaired,
+            exchanges: status.exchanges,
+            exchanges_failed: status.exchanges_failed,
+            is_in_progress: status.is_in_progress,
+            exchanges_left: status.exchanges_left,
+        }))
+    }
+
+    async fn hints(
+        &self,
+        _: Request<proto::HintsRequest>,
+    ) -> Result<Response<proto::HintsResponse>, Status> {
+        let hints = repairs::hints(&self.node.shards.ask_all(Input::Repairs).await);
+        Ok(Response::new(hints))
+    }
+
+    async fn transfers(
+        &self,
+        _: Request<proto::TransfersRequest>,
+    ) -> Result<Response<proto::TransfersResponse>, Status> {
+        let transfers = repairs::transfers(self.node.shards.ask_all(Input::Repairs).await);
+        Ok(Response::new(transfers))
+    }
+
+    async fn reap(
+        &self,
+        request: Request<proto::ReapRequest>,
+    ) -> Result<Response<proto::ReapResponse>, Status> {
+        if request.into_inner().now {
+            self.node.shards.tell_all(|| Input::ReapNow).await;
+        }
+        let status = reaping(&self.node.shards.ask_all(Input::Repairs).await);
+        let activity = self.node.shards.ask_all(Input::Activity).await;
+        let sum = |of: fn(&Activity) -> u64| activity.iter().map(of).sum();
+        Ok(Response::new(proto::ReapResponse {
+            walks_finished: status.walks_finished,
+            is_walking: status.is_walking,
+            pending: status.pending as u64,
+            granted: status.granted,
+            refused: status.refused,
+            tombstones_reaped: sum(|shard| shard.copies.tombstones_reaped),
+            actors_retired: sum(|shard| shard.copies.actors_retired),
+        }))
+    }
+
+    async fn explain(
+        &self,
+        request: Request<proto::ExplainRequest>,
+    ) -> Result<Response<proto::ExplainResponse>, Status> {
+        let timeout_ms = timeout_ms(request.metadata())?;
+        let explained = explain(&self.node, request.into_inner(), timeout_ms).await;
+        explained.map(Response::new)
+    }
+
+    async fn scrub(
+        &self,
+        request: Request<proto::ScrubRequest>,
+    ) -> Result<Response<proto::ScrubResponse>, Status> {
+        if request.into_inner().now {
+            self.scrubber.begin();
+        }
+        let progress = self.scrubber.progress();
+        Ok(Response::new(proto::ScrubResponse {
+            walks_finished: progress.walks_finished,
+            is_walking: progress.is_walking,
+            items: progress.items,
+            corrupt: progress.corrupt,
+            failed: progress.failed,
+        }))
+    }
+
+    async fn local_record(
+        &self,
+        request: Request<proto::LocalRecordRequest>,
+    ) -> Result<Response<proto::LocalRecordResponse>, Status> {
+        let request = request.into_inner();
+        let key = decode_key(&request.bucket, request.key).map_err(status::of_request)?;
+        let inspection = self
+            .node
+            .shards
+            .inspect(key)
+            .await
+            .map_err(status::of_storage)?;
+        let (record, retained) = inspection;
+        let versions = record.object.versions();
+        Ok(Response::new(proto::LocalRecordResponse {
+            siblings: versions
+                .map(|(dot, version)| encode_stored(dot, version.clone()))
+                .collect(),
+            object_hash: xxh3_64(&record.object.encode()),
+            actors: record.object.actors() as u32,
+            retained: retained.into_iter().map(encode_retained).collect(),
+        }))
+    }
+}
+
+fn names(nodes: &[NodeId]) -> Vec<String> {
+    nodes.iter().map(|node| node.as_str().to_owned()).collect()
+}
+
+fn members(snapshot: &Snapshot) -> Vec<proto::Member> {
+    let member = |member: &Member| proto::Member {
+        node: member.id.as_str().to_owned(),
+        weight: u32::from(member.weight),
+        zone: member.zone.clone(),
+        address: match snapshot.catalog.node(&member.id) {
+            Some(facts) => facts.client_address.clone(),
+            None => String::new(),
+        },
+    };
+    snapshot.placement.members().iter().map(member).collect()
+}
+
+/// Partitions with fewer owners than required replicas, and the fewest owners in one of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Missing {
+    partitions: u32,
+    owners_min: u32,
+}
+
+/// The buckets whose keys have fewer than n owners among the nodes that are reached.
+fn shortages(snapshot: &Snapshot, reached: &BTreeSet<NodeId>) -> Vec<proto::Shortage> {
+    let partitions_total = u32::from(snapshot.placement.partitions().count());
+    let mut by_copies: BTreeMap<u8, Option<Missing>> = BTreeMap::new();
+    let mut shortages = Vec::new();
+    for (bucket, properties) in snapshot.catalog.buckets() {
+        let n = properties.n;
+        let missing = by_copies.entry(n);
+        let missing = missing.or_insert_with(|| missing_of(snapshot, reached, n));
+        if let Some(missing) = missing {
+            shortages.push(proto::Shortage {
+                bucket: bucket.to_string(),
+                n: n.into(),
+                partitions: missing.partitions,
+                partitions_total,
+                owners_min: missing.owners_min,
+            });
+        }
+    }
+    shortages
+}
+
+fn missing_of(snapshot: &Snapshot, reached: &BTreeSet<NodeId>, n: u8) -> Option<Missing> {
+    let placement = &snapshot.placement;
+    let owners = placement.partitions().all().map(|partition| {
+        let primaries = placement.primaries(partition, n).into_iter();
+        primaries.filter(|node| reached.contains(node)).count() as u32
+    });
+    let few: Vec<u32> = owners.filter(|count| *count < n.into()).collect();
+    Some(Missing {
+        partitions: few.len() as u32,
+        owners_min: few.iter().copied().min()?,
+    })
+}

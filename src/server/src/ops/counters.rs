@@ -1,0 +1,92 @@
+//! The counters of a node's shards, engine and membership handle, each with its metric.
+//!
+//! `Cluster.Status` and the page for Prometheus show the same numbers. Counts nothing itself.
+
+use crate::plugins::host::PluginHost;
+use crate::runtime::inbox::Input;
+use crate::telemetry::metrics::definitions as metric;
+use crate::telemetry::metrics::definitions::Metric;
+use rejoin_core::machine::activity::Activity;
+use std::sync::atomic::Ordering::Relaxed;
+
+type Count = fn(&Activity) -> u64;
+
+/// Per-shard counters; the node reports their sums.
+static SUMS: [(&Metric, Count); 29] = [
+    (&metric::GETS, |shard| shard.gets),
+    (&metric::PUTS, |shard| shard.puts),
+    (&metric::LISTS, |shard| shard.lists),
+    (&metric::FORWARDS, |shard| shard.forwards),
+    (&metric::STAND_INS, |shard| shard.stand_ins),
+    (&metric::PUT_WARNINGS, |shard| shard.put_warnings),
+    (&metric::CONFLICTS_OPEN, |shard| shard.conflicts_open),
+    (&metric::SIBLINGS_WARNINGS, |shard| {
+        shard.copies.siblings_warnings
+    }),
+    (&metric::BACKGROUND_MERGES, |shard| shard.background_merges),
+    (&metric::BACKGROUND_MERGES_FAILED, |shard| {
+        shard.background_merges_failed
+    }),
+    (&metric::MERGES_RETAINED, |shard| {
+        shard.copies.merges_retained
+    }),
+    (&metric::GUEST_CALLS, |shard| shard.guest_calls),
+    (&metric::GUEST_FAILURES, |shard| shard.guest_failures),
+    (&metric::READ_REPAIRS, |shard| shard.read_repairs),
+    (&metric::ANTI_ENTROPY_REPAIRS, |shard| {
+        shard.anti_entropy_repairs
+    }),
+    (&metric::BACKGROUND_RATE, |shard| shard.background_rate),
+    (&metric::HINTS_PENDING, |shard| shard.hints_pending),
+    (&metric::HINTS_SIZE, |shard| shard.hint_bytes),
+    (&metric::HINTS_DELIVERED, |shard| shard.hints_delivered),
+    (&metric::HINTS_DROPPED, |shard| shard.copies.hints_dropped),
+    (&metric::AMNESIA_DETECTED, |shard| {
+        shard.copies.amnesia_detected
+    }),
+    (&metric::TOMBSTONES_REAPED, |shard| {
+        shard.copies.tombstones_reaped
+    }),
+    (&metric::REAPS_REFUSED, |shard| shard.reaps_refused),
+    (&metric::ACTORS_RETIRED, |shard| shard.copies.actors_retired),
+    (&metric::RECORDS_CLEARED, |shard| {
+        shard.copies.records_cleared
+    }),
+    (&metric::KEYS_TRANSFERRED, |shard| shard.keys_transferred),
+    (&metric::STRAYS_HANDED_OVER, |shard| {
+        shard.strays_handed_over
+    }),
+    (&metric::STORAGE_WRITES, |shard| shard.copies.storage_writes),
+    (&metric::CHECKSUM_ERRORS, |shard| {
+        shard.copies.checksum_errors
+    }),
+];
+
+/// This node's counters since it started, and the current values of its gauges.
+pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
+    let node = &host.node;
+    let shards = node.shards.ask_all(Input::Activity).await;
+    let sums = SUMS.iter().map(|(metric, of)| {
+        let sum: u64 = shards.iter().map(of).sum();
+        (*metric, sum)
+    });
+    let most = shards.iter().map(|shard| shard.copies.siblings_max).max();
+    let health = node.store.health();
+    let (catalog, sampler) = (node.membership.catalog(), &host.guests.sampler);
+    let incidents = catalog
+        .buckets()
+        .filter_map(|(_, bucket)| catalog.incident_of(bucket.policy.resolver()?));
+    let others = [
+        (&metric::RESOLVER_INCIDENTS, incidents.count() as u64),
+        (
+            &metric::MERGES_AUDITED,
+            sampler.merges_audited.load(Relaxed),
+        ),
+        (&metric::KEYS_MONITORED, sampler.keys_checked.load(Relaxed)),
+        (&metric::SIBLINGS_MAX, most.unwrap_or(0)),
+        (&metric::STORAGE_SYNCS, health.syncs),
+        (&metric::STORAGE_CORRUPT_ITEMS, health.corrupt_items),
+        (&metric::EDITS_OVERRULED, node.membership.edits_overruled()),
+    ];
+    sums.chain(others).collect()
+}

@@ -1,0 +1,78 @@
+//! What this node sends to a peer: frames of messages on a stream, and calls beside the stream.
+//!
+//! Queued messages share a frame. Does not interpret the messages.
+
+use super::links::OutgoingMessage;
+use super::queue::Queued;
+use rejoin_core::limits::PEER_MESSAGE_BYTES_MAX;
+use rejoin_core::membership::gossip::Gossip;
+use rejoin_wire::peer::{decode, encode};
+use rejoin_wire::proto::peer::Frame;
+use rejoin_wire::proto::peer::peer_client::PeerClient;
+use tokio::sync::mpsc;
+use tokio_stream::Stream;
+use tonic::transport::Channel;
+
+/// Messages of one frame.
+const BATCH_MAX: usize = 256;
+/// The size at which a frame is full.
+const BATCH_BYTES: usize = 1024 * 1024;
+
+/// A client for the calls beside the stream.
+pub fn client(channel: Channel) -> PeerClient<Channel> {
+    PeerClient::new(channel)
+        .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
+}
+
+/// Batches queued peer messages into frames.
+pub fn frames(
+    queue: mpsc::Receiver<Queued<OutgoingMessage>>,
+) -> impl Stream<Item = Frame> + Send + 'static {
+    futures_util::stream::unfold(queue, async |mut queue| {
+        let mut frame = Frame::default();
+        let first = queue.recv().await?;
+        frame.waited_ms = first.waited_ms(); // Later messages have waited less.
+        let mut bytes = enclose(&mut frame, first.letter);
+        let mut letters = 1;
+        while letters < BATCH_MAX && bytes < BATCH_BYTES {
+            let Ok(next) = queue.try_recv() else { break };
+            bytes += enclose(&mut frame, next.letter);
+            letters += 1;
+        }
+        Some((frame, queue))
+    })
+}
+
+/// Adds a peer message to a frame; returns its size.
+fn enclose(frame: &mut Frame, letter: OutgoingMessage) -> usize {
+    match letter {
+        OutgoingMessage::Message(message) => {
+            frame.envelopes.push(encode(&message));
+            message.size_bytes()
+        }
+        OutgoingMessage::Gossip { gossip, is_full } => {
+            frame.is_full = is_full;
+            let gossip = gossip.encode();
+            let bytes = gossip.len();
+            frame.gossip.push(gossip);
+            bytes
+        }
+    }
+}
+
+/// The peer messages of a frame, with an error for each one that cannot be decoded.
+pub fn letters(frame: Frame) -> impl Iterator<Item = Result<OutgoingMessage, String>> {
+    let message = |envelope| match decode(envelope) {
+        Ok(message) => Ok(OutgoingMessage::Message(message)),
+        Err(error) => Err(error.to_string()),
+    };
+    let is_full = frame.is_full;
+    let gossip = move |bytes| match Gossip::decode(bytes) {
+        Ok(gossip) => Ok(OutgoingMessage::Gossip { gossip, is_full }),
+        Err(error) => Err(format!("gossip {error}")),
+    };
+    let messages = frame.envelopes.into_iter().map(message);
+    let gossip = frame.gossip.into_iter().map(gossip);
+    messages.chain(gossip)
+}

@@ -1,0 +1,710 @@
+//! The links to the other nodes: connection state and send queues.
+//!
+//! Links are added from the membership and stay for the life of the process: a late answer may still be in flight.
+//!
+//! A request goes out on the stream that this node dialled, a reply on the stream on which its request
+//! came. Connects nothing itself: `peer_client` and `peer_server` do.
+//!
+//! A node name belongs to one process at a time: the first to connect keeps it until its last stream has ended, unless an
+//! operator has started another in its place.
+//!
+//! Invariant: a request that is refused here certainly never left the node; an accepted request is answered, or fails when its
+//! stream breaks.
+
+use super::handshake::PeerProcess;
+use super::pending_requests::Unanswered;
+use super::queue::{Load, Queued};
+use crate::runtime::shard_router::ShardRouter;
+use rejoin_core::coordinator::replica_slot::Standing;
+use rejoin_core::coordinator::request::{PutError, UnknownCause};
+use rejoin_core::limits::access::STRANGERS_PER_SECOND_MAX;
+use rejoin_core::limits::{NODES_KNOWN_MAX, PEER_QUEUE_MAX};
+use rejoin_core::machine::message::{Message, ReplicaFailure};
+use rejoin_core::membership::gossip::Gossip;
+use rejoin_core::metadata::departure::DiskId;
+use rejoin_core::names::{NodeId, RequestId};
+use rejoin_core::repair::inquiry::{TreeAnswer, TreeRefusal};
+use rejoin_security::rate_limit::RateLimit;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Instant;
+use tokio::sync::{mpsc, watch};
+use tonic::transport::Channel;
+
+/// The most streams held for one peer; more means that the peer dials without closing old streams.
+const STREAMS_MAX: usize = 8;
+
+/// All other nodes.
+pub struct Peers {
+    me: NodeId,
+    /// Identifies this process to peers.
+    process: u64,
+    /// Held to look a link up or to add one; never over an await.
+    links: RwLock<BTreeMap<NodeId, Arc<PeerLink>>>,
+    /// Bytes queued for all peers.
+    waiting: Arc<AtomicUsize>,
+    /// The reason for closing all streams, once they are closed.
+    closed: watch::Sender<Option<String>>,
+    /// Whether this node's disk takes no new values; peers display it.
+    is_full: AtomicBool,
+}
+
+/// A peer message, sent to one other node over its stream.
+#[derive(Debug)]
+pub enum OutgoingMessage {
+    /// From shard to shard.
+    Message(Message),
+    /// From membership node to membership node.
+    Gossip {
+        gossip: Gossip,
+        /// The disk of the sender takes no new values.
+        is_full: bool,
+    },
+}
+
+/// One other node.
+#[derive(Default)]
+pub struct PeerLink {
+    /// Guards the streams' queues and the pending requests; never held over an await.
+    state: Mutex<LinkState>,
+    load: Load,
+    /// Held while the shards are told that the connection came up or broke: they are told in that order.
+    telling: tokio::sync::Mutex<()>,
+}
+
+/// The process that has the name of a node.
+struct Holder {
+    process: u64,
+    disk: DiskId,
+    takes_over_ms: u64,
+    /// The open streams of this process, dialled by either side.
+    streams: usize,
+    /// Ends those streams.
+    displaced: watch::Sender<bool>,
+}
+
+/// One stream of the process that has the name of its node; the name is free when the last of them is dropped.
+pub struct NameClaim {
+    link: Arc<PeerLink>,
+    process: u64,
+    displaced: watch::Receiver<bool>,
+}
+
+/// Why a stream is not served: another process has the name.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "node {node} runs already, as process {holder:016x}; this is process {newcomer:016x}: give each node its own name, or end the other process, or start this one with `rejoin serve --take-over`"
+)]
+pub struct NameTaken {
+    pub node: NodeId,
+    pub holder: u64,
+    pub newcomer: u64,
+}
+
+#[derive(Default)]
+struct LinkState {
+    /// The queue of the stream that this node dialled; `None` while it is not connected.
+    requests: Option<mpsc::Sender<Queued<OutgoingMessage>>>,
+    /// For other calls over the same connection.
+    channel: Option<Channel>,
+    /// The queues of the streams that the peer dialled, latest last. There are briefly several when it reconnects.
+    replies: Vec<mpsc::Sender<Queued<OutgoingMessage>>>,
+    /// It was dialled since the process started, however that ended.
+    was_dialled: bool,
+    /// The queue of the stream that the peer used last: an opened but unused stream gets no reply.
+    spoken: Option<mpsc::Sender<Queued<OutgoingMessage>>>,
+    /// Requests that were sent and not answered.
+    asked: Unanswered<Asked>,
+    holder: Option<Holder>,
+    /// Its disk takes no new values, as it last said.
+    is_full: bool,
+    /// The last process that was refused the name, so that it is logged only once.
+    refused: Option<u64>,
+    /// Limits log lines about the name's holder: a process with the certificate can connect at any rate.
+    lines: Option<RateLimit>,
+}
+
+#[derive(Clone, Copy)]
+enum Asked {
+    Read,
+    Write,
+    Forward,
+    List,
+    Repair,
+}
+
+impl Peers {
+    pub fn new(me: NodeId) -> Self {
+        Self {
+            me,
+            process: rand::random::<u64>().max(1),
+            links: RwLock::default(),
+            waiting: Arc::default(),
+            closed: watch::Sender::new(None),
+            is_full: AtomicBool::new(false),
+        }
+    }
+
+    /// Sets whether the disk is full; peers learn it with the next gossip.
+    pub fn tell_full(&self, is_full: bool) {
+        self.is_full.store(is_full, Ordering::Relaxed);
+    }
+
+    pub fn me(&self) -> &NodeId {
+        &self.me
+    }
+
+    /// Ends all streams and sends the reason, so that peers switch to other nodes at once.
+    pub fn close(&self, why: &str) {
+        self.closed.send_if_modified(|closed| {
+            let is_first = closed.is_none();
+            closed.get_or_insert_with(|| why.to_owned());
+            is_first
+        });
+    }
+
+    /// Whether no stream is served any more.
+    pub fn is_closed(&self) -> bool {
+        self.closed.borrow().is_some()
+    }
+
+    /// Resolves with the reason when the streams have to end.
+    pub fn closed(&self) -> impl Future<Output = String> + Send + 'static {
+        let mut closed = self.closed.subscribe();
+        async move {
+            match closed.wait_for(Option::is_some).await {
+                Ok(why) => why.clone().unwrap_or_default(),
+                Err(_) => "the node is gone".to_owned(),
+            }
+        }
+    }
+
+    pub fn process(&self) -> u64 {
+        self.process
+    }
+
+    pub fn all(&self) -> Vec<(NodeId, Arc<PeerLink>)> {
+        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        let pair = |(id, link): (&NodeId, &Arc<PeerLink>)| (id.clone(), Arc::clone(link));
+        links.iter().map(pair).collect()
+    }
+
+    pub fn link(&self, node: &NodeId) -> Option<Arc<PeerLink>> {
+        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        links.get(node).cloned()
+    }
+
+    /// The link to a node, new or not; none if there are too many.
+    pub fn meet(&self, node: &NodeId) -> Option<Arc<PeerLink>> {
+        if let Some(link) = self.link(node) {
+            return Some(link);
+        }
+        let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
+        if links.len() >= 2 * NODES_KNOWN_MAX {
+            return None;
+        }
+        let link = links.entry(node.clone()).or_insert_with(|| {
+            let load = Load::beside(&self.waiting);
+            Arc::new(PeerLink {
+                load,
+                ..PeerLink::default()
+            })
+        });
+        Some(Arc::clone(link))
+    }
+
+    /// Queues a message. The error is the reply for the sender: the request certainly did not leave.
+    pub fn send(&self, to: &NodeId, message: Message) -> Result<(), Option<Box<Message>>> {
+        let Some(link) = self.link(to) else {
+            return Err(message.undelivered().map(Box::new));
+        };
+        match asked(&message) {
+            Some(kind) => link.send_request(kind, message),
+            None if matches!(message, Message::Ping { .. }) => link.send_probe(message),
+            None => link.send_reply(message),
+        }
+    }
+
+    /// Queues gossip on any open stream. Without a stream it is dropped; the next round repeats it.
+    pub fn send_gossip(&self, to: &NodeId, gossip: Gossip) {
+        if let Some(link) = self.link(to) {
+            let is_full = self.is_full.load(Ordering::Relaxed);
+            link.send_gossip(gossip, is_full);
+        }
+    }
+
+    /// The peers that this node is connected to, with a channel to each.
+    pub fn connected(&self) -> Vec<(NodeId, Channel)> {
+        let channel = |(id, link): (NodeId, Arc<PeerLink>)| Some((id, link.channel()?));
+        self.all().into_iter().filter_map(channel).collect()
+    }
+}
+
+impl PeerLink {
+    fn lock(&self) -> MutexGuard<'_, LinkState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn send_request(&self, kind: Asked, message: Message) -> Result<(), Option<Box<Message>>> {
+        let weight = self.load.take(message.size_bytes());
+        let mut state = self.lock();
+        let request_id = message.request_id();
+        let (Some(requests), Some(weight)) = (&state.requests, weight) else {
+            return Err(message.undelivered().map(Box::new));
+        };
+        match requests.try_send(Queued::now(OutgoingMessage::Message(message), weight)) {
+            Ok(()) => {
+                state.asked.insert(request_id, kind, Instant::now());
+                Ok(())
+            }
+            Err(error) => match error.into_inner().letter {
+                OutgoingMessage::Message(message) => Err(message.undelivered().map(Box::new)),
+                OutgoingMessage::Gossip { .. } => Err(None),
+            },
+        }
+    }
+
+    /// Probes are not tracked as pending: a lost probe is not reported.
+    fn send_probe(&self, message: Message) -> Result<(), Option<Box<Message>>> {
+        let Some(weight) = self.load.take(message.size_bytes()) else {
+            return Err(None);
+        };
+        match &self.lock().requests {
+            Some(requests) => requests
+                .try_send(Queued::now(OutgoingMessage::Message(message), weight))
+                .map_err(|_| None),
+            None => Err(None),
+        }
+    }
+
+    /// Queues a reply. If there is no room for it, the peer is told so, and can ask other nodes.
+    pub fn send_reply(&self, message: Message) -> Result<(), Option<Box<Message>>> {
+        let weigh = |message: Message| Some((self.load.take(message.size_bytes())?, message));
+        let refusal = message.withheld();
+        let Some((weight, message)) = weigh(message).or_else(|| weigh(refusal?)) else {
+            return Err(None);
+        };
+        match self.lock().reply_queue() {
+            Some(replies) => replies
+                .try_send(Queued::now(OutgoingMessage::Message(message), weight))
+                .map_err(|_| None),
+            None => Err(None),
+        }
+    }
+
+    fn send_gossip(&self, gossip: Gossip, is_full: bool) {
+        let weight = self.load.take(gossip.size_bytes());
+        let state = self.lock();
+        let stream = state.requests.as_ref().or(state.reply_queue());
+        let sent = stream.zip(weight).map(|(stream, weight)| {
+            let queued = Queued::now(OutgoingMessage::Gossip { gossip, is_full }, weight);
+            stream.try_send(queued).is_ok()
+        });
+        if sent != Some(true) {
+            tracing::trace!("gossip had nowhere to go");
+        }
+    }
+
+    pub fn is_connected(&self) -> bool {
+        self.lock().requests.is_some()
+    }
+
+    /// The id of the process that holds the node's name, if one is connected and has sent its id.
+    pub fn process(&self) -> Option<u64> {
+        let state = self.lock();
+        let process = state.holder.as_ref().map(|holder| holder.process);
+        process.filter(|process| *process > 0)
+    }
+
+    /// The peer has said whether its disk takes new values.
+    pub fn note_full(&self, is_full: bool) {
+        self.lock().is_full = is_full;
+    }
+
+    /// Whether its disk takes no new values, as it last said.
+    pub fn is_full(&self) -> bool {
+        self.lock().is_full
+    }
+
+    /// Whether it is known if the peer can be reached: it was connected, or it refused, or it did not answer in time.
+    pub fn was_dialled(&self) -> bool {
+        self.lock().was_dialled
+    }
+
+    /// Records a failed attempt to reach the peer. Returns whether it was the first.
+    pub fn on_not_reached(&self) -> bool {
+        !std::mem::replace(&mut self.lock().was_dialled, true)
+    }
+
+    pub fn channel(&self) -> Option<Channel> {
+        self.lock().channel.clone()
+    }
+
+    /// Claims the node's name for a peer process, for as long as it has an open stream. `is_departed` says whether a disk has
+    /// left the cluster: the process of such a disk yields the name.
+    pub fn claim(
+        self: &Arc<Self>,
+        peer: &PeerProcess,
+        is_departed: impl Fn(DiskId) -> bool,
+    ) -> Result<NameClaim, NameTaken> {
+        let mut state = self.lock();
+        let rival = state
+            .holder
+            .as_ref()
+            .filter(|holder| holder.process != peer.process);
+        if let Some(holder) = rival {
+            let gives_way = peer.takes_over_ms > holder.takes_over_ms || is_departed(holder.disk);
+            if !gives_way {
+                let taken = NameTaken {
+                    node: peer.node.clone(),
+                    holder: holder.process,
+                    newcomer: peer.process,
+                };
+                let is_news = state.refused.replace(peer.process) != Some(peer.process);
+                if is_news && let Some(unlisted) = state.take_line() {
+                    tracing::warn!(error = %taken, unlisted, "a second process was not let in");
+                }
+                return Err(taken);
+            }
+            let displaced = format!("{:016x}", holder.process);
+            holder.displaced.send_replace(true);
+            state.holder = None;
+            if let Some(unlisted) = state.take_line() {
+                let process = format!("{:016x}", peer.process);
+                tracing::warn!(peer = %peer.node, process, displaced, unlisted, "a process takes the place of another");
+            }
+        }
+        let holder = state.holder.get_or_insert_with(|| Holder {
+            process: peer.process,
+            disk: peer.disk,
+            takes_over_ms: peer.takes_over_ms,
+            streams: 0,
+            displaced: watch::Sender::new(false),
+        });
+        holder.streams += 1;
+        Ok(NameClaim {
+            link: Arc::clone(self),
+            process: peer.process,
+            displaced: holder.displaced.subscribe(),
+        })
+    }
+
+    /// Registers the stream that this node dialled and notifies the shards. Returns its send queue; `None` if there is a stream
+    /// already. `met` receives the link to disconnect when the stream ends, even if this future is cancelled.
+    pub async fn connect(
+        self: &Arc<Self>,
+        peer: &NodeId,
+        channel: Channel,
+        shard_router: &ShardRouter,
+        met: &mut Option<(NodeId, Arc<Self>)>,
+    ) -> Option<mpsc::Receiver<Queued<OutgoingMessage>>> {
+        let _told = self.telling.lock().await;
+        let (requests, queue) = mpsc::channel(PEER_QUEUE_MAX);
+        {
+            let mut state = self.lock();
+            if state.requests.is_some() {
+                return None;
+            }
+            state.was_dialled = true;
+            state.requests = Some(requests);
+            state.channel = Some(channel);
+        }
+        *met = Some((peer.clone(), Arc::clone(self)));
+        shard_router.tell_of(peer, true).await;
+        Some(queue)
+    }
+
+    /// Requests that were sent and have neither been answered nor failed.
+    pub fn unanswered(&self) -> usize {
+        self.lock().asked.len()
+    }
+
+    pub fn on_answer(&self, message: &Message) {
+        self.lock().asked.remove(message.request_id());
+    }
+
+    /// The stream that this node dialled has ended: fails all its pending requests.
+    pub async fn disconnect(&self, peer: &NodeId, shard_router: &ShardRouter) {
+        let _told = self.telling.lock().await;
+        let asked = {
+            let mut state = self.lock();
+            state.requests = None;
+            state.channel = None;
+            state.asked.take()
+        };
+        shard_router.tell_of(peer, false).await;
+        for (request_id, kind) in asked {
+            shard_router.deliver(peer, broken(request_id, kind)).await;
+        }
+    }
+
+    /// Registers a stream that the peer dialled. Returns its reply queue.
+    pub fn accept(
+        &self,
+    ) -> (
+        mpsc::Sender<Queued<OutgoingMessage>>,
+        mpsc::Receiver<Queued<OutgoingMessage>>,
+    ) {
+        let (replies, queue) = mpsc::channel(PEER_QUEUE_MAX);
+        let mut state = self.lock();
+        if state.replies.len() >= STREAMS_MAX {
+            state.replies.remove(0);
+        }
+        state.replies.push(replies.clone());
+        (replies, queue)
+    }
+
+    /// Records traffic on a stream that the peer dialled, which marks it as the stream in use.
+    pub fn on_spoken(&self, replies: &mpsc::Sender<Queued<OutgoingMessage>>) {
+        let mut state = self.lock();
+        let is_known = state.spoken.as_ref();
+        if is_known.is_none_or(|spoken| !spoken.same_channel(replies)) {
+            state.spoken = Some(replies.clone());
+        }
+    }
+
+    /// A stream that the peer dialled is gone; the others stay.
+    pub fn abandon(&self, replies: &mpsc::Sender<Queued<OutgoingMessage>>) {
+        let mut state = self.lock();
+        state.spoken.take_if(|spoken| spoken.same_channel(replies));
+        state.replies.retain(|other| !other.same_channel(replies));
+    }
+}
+
+impl LinkState {
+    /// If a line is allowed now, returns the number of lines suppressed before it.
+    fn take_line(&mut self) -> Option<u64> {
+        let lines = self
+            .lines
+            .get_or_insert_with(|| RateLimit::of(STRANGERS_PER_SECOND_MAX));
+        lines.take()
+    }
+
+    /// Where the peer waits for replies.
+    fn reply_queue(&self) -> Option<&mpsc::Sender<Queued<OutgoingMessage>>> {
+        self.spoken.as_ref().or(self.replies.last())
+    }
+}
+
+impl NameClaim {
+    /// Resolves when another process has taken the name.
+    pub async fn displaced(&mut self) {
+        if self.displaced.wait_for(|is| *is).await.is_err() {
+            std::future::pending::<()>().await; // The name is free, and this stream ends.
+        }
+    }
+}
+
+impl Drop for NameClaim {
+    fn drop(&mut self) {
+        let mut state = self.link.lock();
+        let mine = state.holder.as_mut();
+        if let Some(holder) = mine.filter(|holder| holder.process == self.process) {
+            holder.streams -= 1;
+            if holder.streams == 0 {
+                state.holder = None;
+            }
+        }
+    }
+}
+
+fn asked(message: &Message) -> Option<Asked> {
+    match message {
+        Message::Read { .. } => Some(Asked::Read),
+        Message::Write { .. } => Some(Asked::Write),
+        Message::Forward { .. } => Some(Asked::Forward),
+        Message::List { .. } => Some(Asked::List),
+        Message::Repair { .. } => Some(Asked::Repair),
+        Message::Repaired { .. } => None,
+        Message::ReadReply { .. } | Message::WriteReply { .. } | Message::ForwardReply { .. } => {
+            None
+        }
+        Message::ListReply { .. } => None,
+        Message::Ping { .. } | Message::Pong { .. } => None,
+    }
+}
+
+/// A request whose stream broke may or may not have been served.
+fn broken(request_id: RequestId, kind: Asked) -> Message {
+    let unreachable = ReplicaFailure::Unreachable;
+    match kind {
+        Asked::Read => Message::ReadReply {
+            request_id,
+            outcome: Err(unreachable),
+            standing: Standing::Asked,
+        },
+        Asked::Write => Message::WriteReply {
+            request_id,
+            outcome: Err(unreachable),
+        },
+        Asked::List => Message::ListReply {
+            request_id,
+            outcome: Err(unreachable),
+            standing: Standing::Asked,
+        },
+        Asked::Repair => Message::Repaired {
+            request_id,
+            answer: Box::new(TreeAnswer::Refused(TreeRefusal::Unreachable)),
+        },
+        Asked::Forward => Message::ForwardReply {
+            request_id,
+            outcome: Err(PutError::Unheard {
+                cause: UnknownCause::Shortage,
+                reason: "the connection to the coordinator broke".to_owned(),
+            }),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::inbox::Input;
+    use crate::runtime::shard_router::ShardHandle;
+    use rejoin_core::causality::dot::{Actor, Incarnation};
+    use rejoin_core::causality::object::Object;
+    use rejoin_core::causality::version::Version;
+    use rejoin_core::limits::PEER_QUEUE_BYTES_MAX;
+    use rejoin_core::ring::partition::Partitions;
+    use tonic::transport::Endpoint;
+
+    fn node(name: &str) -> NodeId {
+        NodeId::new(name).expect("a good name")
+    }
+
+    fn process(process: u64, takes_over_ms: u64) -> PeerProcess {
+        PeerProcess {
+            node: node("n2"),
+            disk: DiskId(process),
+            process,
+            takes_over_ms,
+        }
+    }
+
+    fn pong(count: u64) -> Message {
+        let request_id = RequestId { life: 1, count };
+        Message::Pong { request_id }
+    }
+
+    #[test]
+    fn replies_go_to_the_stream_that_the_peer_uses_not_to_the_latest() {
+        let peers = Peers::new(node("n1"));
+        let link = peers.meet(&node("n2")).expect("there is room");
+        let (used, mut used_queue) = link.accept();
+        link.on_spoken(&used);
+        let (unused, mut unused_queue) = link.accept();
+        assert!(peers.send(&node("n2"), pong(1)).is_ok());
+        assert!(used_queue.try_recv().is_ok() && unused_queue.try_recv().is_err());
+        link.abandon(&unused);
+        assert!(peers.send(&node("n2"), pong(2)).is_ok());
+        assert!(used_queue.try_recv().is_ok());
+        let (next, mut next_queue) = link.accept();
+        link.abandon(&used);
+        assert!(peers.send(&node("n2"), pong(3)).is_ok());
+        assert!(next_queue.try_recv().is_ok());
+        link.abandon(&next);
+        assert!(peers.send(&node("n2"), pong(4)).is_err());
+    }
+
+    #[test]
+    fn a_reply_that_there_is_no_room_for_is_told_as_overload_and_acknowledgements_pass() {
+        let peers = Peers::new(node("n1"));
+        let link = peers.meet(&node("n2")).expect("there is room");
+        let (replies, mut queue) = link.accept();
+        link.on_spoken(&replies);
+        let reply = |count: u64| {
+            let mut object = Object::default();
+            let actor = Actor {
+                incarnation: Incarnation(1),
+                epoch: 1,
+            };
+            object.event(actor, Version::value(vec![0; PEER_QUEUE_BYTES_MAX / 2], 1));
+            Message::ReadReply {
+                request_id: RequestId { life: 1, count },
+                outcome: Ok(object),
+                standing: Standing::Asked,
+            }
+        };
+        for count in 0..3 {
+            assert!(peers.send(&node("n2"), reply(count)).is_ok());
+        }
+        assert!(peers.send(&node("n2"), pong(3)).is_ok());
+        let mut told = Vec::new();
+        while let Ok(queued) = queue.try_recv() {
+            let OutgoingMessage::Message(message) = queued.letter else {
+                panic!("nobody gossips");
+            };
+            told.push(match message {
+                Message::ReadReply { outcome, .. } => outcome.err(),
+                _ => None,
+            });
+        }
+        let overloaded = Some(ReplicaFailure::Overloaded);
+        assert_eq!(told, [None, overloaded.clone(), overloaded, None]);
+        assert!(peers.send(&node("n2"), reply(4)).is_ok());
+        let next = queue.try_recv().expect("there is room again").letter;
+        assert!(matches!(next, OutgoingMessage::Message(message) if !message.is_failure()));
+    }
+
+    #[test]
+    fn a_name_belongs_to_the_first_process_until_its_last_stream_ends() {
+        let link: Arc<PeerLink> = Arc::default();
+        let stays = |_: DiskId| false;
+        let dialled = link.claim(&process(1, 0), stays).expect("it is free");
+        let accepted = link.claim(&process(1, 0), stays).expect("the same process");
+        assert!(link.claim(&process(2, 0), stays).is_err());
+        drop(dialled);
+        assert!(link.claim(&process(2, 0), stays).is_err());
+        drop(accepted);
+        let second = link.claim(&process(2, 0), stays).expect("it is free again");
+        // The disk of the holder has left the cluster.
+        let third = link.claim(&process(3, 0), |disk| disk == DiskId(2));
+        let third = third.expect("nobody keeps it");
+        drop(second); // Takes nothing away from the third.
+        assert!(link.claim(&process(4, 0), stays).is_err());
+        drop(third);
+    }
+
+    #[tokio::test]
+    async fn of_two_processes_that_take_over_the_one_started_later_has_the_name() {
+        let link: Arc<PeerLink> = Arc::default();
+        let stays = |_: DiskId| false;
+        let mut first = link.claim(&process(1, 0), stays).expect("it is free");
+        let mut second = link.claim(&process(2, 5), stays).expect("it takes over");
+        first.displaced().await;
+        let _third = link.claim(&process(3, 6), stays).expect("it takes over");
+        second.displaced().await;
+        assert!(link.claim(&process(2, 5), stays).is_err());
+    }
+
+    #[tokio::test]
+    async fn shards_hear_of_the_end_of_a_connection_before_they_hear_of_the_next() {
+        let (inbox, mut queue) = mpsc::channel(1);
+        let partitions = Partitions::new(4).expect("in bounds");
+        let shard_router = ShardRouter::new(partitions, vec![ShardHandle { inbox, life: 1 }]);
+        let channel = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
+        let link: Arc<PeerLink> = Arc::default();
+        let peer = node("n2");
+        let (mut met, mut met_again) = (None, None);
+        let first = link.connect(&peer, channel.clone(), &shard_router, &mut met);
+        assert!(first.await.is_some());
+        // The inbox is full, so notifying the shards waits.
+        let ending = link.disconnect(&peer, &shard_router);
+        let starting = link.connect(&peer, channel, &shard_router, &mut met_again);
+        let listening = async {
+            let mut heard = Vec::new();
+            while heard.len() < 3 {
+                tokio::task::yield_now().await;
+                match queue.recv().await {
+                    Some(Input::Peer { is_connected, .. }) => heard.push(is_connected),
+                    _ => break,
+                }
+            }
+            heard
+        };
+        let ((), started, heard) = tokio::join!(ending, starting, listening);
+        assert!(started.is_some());
+        assert_eq!(heard, [true, false, true]);
+    }
+}

@@ -1,0 +1,12 @@
+//! The links to the other nodes: certificates, handshake, send queues and frames.
+//!
+//! Knows nothing of who is a member: `membership` decides which nodes to dial and which messages to accept.
+//!
+//! Invariant: a request that `links` refused never left the node; one that it accepted is answered, or fails when its stream breaks.
+
+pub mod certificates;
+pub mod client;
+pub mod handshake;
+pub mod links;
+mod pending_requests;
+pub mod queue;

@@ -1,0 +1,225 @@
+//! The part of `rejoin.v1.Plugins` that binds plugins to buckets: activation in two phases, rollback, pause.
+//!
+//! The first phase is `plugins::stage`; the second is an edit of the bucket's row.
+//!
+//! Invariant: a binding was checked against this cluster, and the row is edited only if it is unchanged since that check: the
+//! task that writes it compares.
+
+use super::host::PluginHost;
+use super::stage::{StageError, Staged, judge, stage_everywhere};
+use crate::node::lookup::known_bucket;
+use crate::node::{Node, lookup};
+use crate::status;
+use rejoin_core::bucket::{Binding, Policy, Properties};
+use rejoin_core::metadata::incident::Incident;
+use rejoin_core::names::{BucketName, Digest, NodeId};
+use rejoin_wire::activation::encode_bucket_at;
+use rejoin_wire::proto::v1 as proto;
+use std::collections::BTreeSet;
+use tonic::Status;
+
+/// Binds a plugin to a bucket, once all members have it and their sample runs agree.
+pub async fn activate(
+    host: &PluginHost,
+    request: proto::ActivateRequest,
+) -> Result<proto::ActivateResponse, Status> {
+    let node = &host.node;
+    let (name, before) = known_bucket(node, &request.bucket)?;
+    let digest = find(node, &request.plugin)?;
+    let mut wanted = bound(node, &request, digest, &before)?;
+    let checks = host.checks();
+    checks.check(&wanted).await?;
+    let had_resolver = before.policy.resolver().is_some();
+    let merge_on_put = request.merge_on_put;
+    let merge_on_put = merge_on_put.or(had_resolver.then_some(before.merge_on_put));
+    checks.check_laws(&name, merge_on_put, &mut wanted).await?;
+    let binding = match wanted.policy.resolver() {
+        Some(binding) if binding.digest == digest => binding.clone(),
+        _ => wanted.validator.clone().unwrap_or(Binding::new(digest)),
+    };
+    let without = members(&request.without)?;
+    let staged = stage_everywhere(host, &binding).await;
+    let verdict = judge(&staged, &without);
+    verdict.map_err(|error| match &error {
+        StageError::Late(_) => status::not_now("STAGING", error),
+        _ => status::not_now("NOT_STAGED", error),
+    })?;
+    let (after, nodes_reached) = match request.dry_run {
+        true => (before.clone(), 0),
+        false => edit(node, &name, &before, wanted.after(&before)).await?,
+    };
+    Ok(proto::ActivateResponse {
+        digest: digest.to_string(),
+        epoch: after.activation.epoch,
+        previous_epoch: before.activation.epoch,
+        members: staged.into_iter().map(encode_staged).collect(),
+        nodes_reached,
+        nodes_total: node.nodes_total() as u32,
+        dry_run: request.dry_run,
+    })
+}
+
+/// The bucket's properties with the plugin bound; what the request leaves out stays as it is.
+#[allow(clippy::result_large_err)] // Its caller returns it as it is.
+fn bound(
+    node: &Node,
+    request: &proto::ActivateRequest,
+    digest: Digest,
+    before: &Properties,
+) -> Result<Properties, Status> {
+    use proto::PluginRole as Role;
+    let catalog = node.membership.catalog();
+    let resolves = catalog
+        .plugin(digest)
+        .is_some_and(|facts| facts.is_resolver);
+    let (as_resolver, as_validator) = match Role::try_from(request.role) {
+        Ok(Role::Unspecified) => (resolves, !resolves),
+        Ok(Role::Resolver) => (true, false),
+        Ok(Role::Validator) => (false, true),
+        Ok(Role::Both) => (true, true),
+        Err(_) => {
+            let error = "give the role 1 (resolver), 2 (validator), 3 (both), or none";
+            return Err(status::invalid("BAD_ROLE", error));
+        }
+    };
+    let binding = |now: Option<&Binding>| Binding {
+        digest,
+        params: match (&request.params, now) {
+            (Some(params), _) => params.clone(),
+            (None, Some(now)) => now.params.clone(),
+            (None, None) => Default::default(),
+        },
+        fuel: match request.fuel {
+            0 => catalog.fuel_for(digest, now),
+            fuel => fuel,
+        },
+        limits: now.map(|now| now.limits).unwrap_or_default(),
+    };
+    let mut wanted = before.clone();
+    if as_resolver {
+        wanted.policy = Policy::Resolver(binding(before.policy.resolver()));
+        // Last-write-wins merges by itself; a resolver has to be asked for it.
+        if before.policy == Policy::LastWriteWins {
+            wanted.merge_on_put = false;
+        }
+    }
+    if as_validator {
+        wanted.validator = Some(binding(before.validator.as_ref()));
+    }
+    wanted.merge_on_put = request.merge_on_put.unwrap_or(wanted.merge_on_put);
+    let checked = wanted.check();
+    checked.map_err(|error| status::invalid("BAD_PROPERTIES", error))?;
+    Ok(wanted)
+}
+
+/// Restores the previous binding.
+pub async fn rollback(
+    node: &Node,
+    request: proto::RollbackRequest,
+) -> Result<proto::RollbackResponse, Status> {
+    let (name, before) = known_bucket(node, &request.bucket)?;
+    let back = before.rolled_back(request.to_epoch);
+    let back = back.map_err(|error| status::not_now("NO_WAY_BACK", error))?;
+    let (after, nodes_reached) = edit(node, &name, &before, back).await?;
+    Ok(proto::RollbackResponse {
+        bucket: Some(encode_bucket_at(&node.snapshot(), &name, &after)),
+        nodes_reached,
+        nodes_total: node.nodes_total() as u32,
+    })
+}
+
+/// Pauses or resumes a bucket's resolver.
+pub async fn pause(
+    node: &Node,
+    request: proto::PauseRequest,
+) -> Result<proto::PauseResponse, Status> {
+    let (name, before) = known_bucket(node, &request.bucket)?;
+    if before.policy.resolver().is_none() {
+        let error = format!("{name} has no resolver that could be paused");
+        return Err(status::not_now("NO_RESOLVER", error));
+    }
+    let mut after = before.clone();
+    after.activation.is_paused = request.is_paused;
+    let (after, nodes_reached) = edit(node, &name, &before, after).await?;
+    Ok(proto::PauseResponse {
+        bucket: Some(encode_bucket_at(&node.snapshot(), &name, &after)),
+        nodes_reached,
+        nodes_total: node.nodes_total() as u32,
+    })
+}
+
+/// Closes all incidents of a plugin.
+pub async fn release(node: &Node, plugin: &str) -> Result<proto::ReleaseResponse, Status> {
+    lookup::check_editable(node)?;
+    let catalog = node.membership.catalog();
+    let digest = catalog
+        .find_plugin(plugin)
+        .map_err(|error| status::missing("NO_SUCH_PLUGIN", error))?;
+    let mut nodes_reached = Err(status::not_now(
+        "NO_INCIDENT",
+        "this plugin has no incident; see `rejoin bucket list`",
+    ));
+    for (scope, incident) in Vec::from_iter(catalog.incidents(digest)) {
+        let closed = node
+            .membership
+            .set_incident(
+                digest,
+                scope,
+                Incident {
+                    is_open: false,
+                    ..incident.clone()
+                },
+            )
+            .await;
+        nodes_reached = Ok(closed.map_err(Status::from)? as u32);
+    }
+    Ok(proto::ReleaseResponse {
+        digest: digest.to_string(),
+        nodes_reached: nodes_reached?,
+        nodes_total: node.nodes_total() as u32,
+    })
+}
+
+/// Edits the row of a bucket if it is unchanged since it was read. Returns how many nodes have the edit.
+pub async fn edit(
+    node: &Node,
+    name: &BucketName,
+    before: &Properties,
+    after: Properties,
+) -> Result<(Properties, u32), Status> {
+    let edited = node.membership.edit_bucket(name, before, after).await;
+    let (after, nodes_reached) = edited.map_err(Status::from)?;
+    Ok((after, nodes_reached as u32))
+}
+
+/// Resolves a user's reference to a plugin into its digest.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+pub fn find(node: &Node, wanted: &str) -> Result<Digest, Status> {
+    let found = node.membership.catalog().find_newest(wanted);
+    found.map_err(|error| status::missing("NO_SUCH_PLUGIN", error))
+}
+
+#[allow(clippy::result_large_err)] // Its caller returns it as it is.
+fn members(names: &[String]) -> Result<BTreeSet<NodeId>, Status> {
+    let members = names.iter().map(|name| NodeId::new(name));
+    let members: Result<_, _> = members.collect();
+    members.map_err(|error| status::invalid("BAD_NAME", error))
+}
+
+fn encode_staged((node, said): (NodeId, Staged)) -> proto::StagedMember {
+    let (rehearsal, message) = match said {
+        Staged::Ready(rehearsal) => (Some(rehearsal), String::new()),
+        Staged::Down => (None, "it cannot be reached".to_owned()),
+        Staged::Late => (None, "it is still compiling the plugin".to_owned()),
+        Staged::Failed(why) => (None, why),
+    };
+    proto::StagedMember {
+        node: node.to_string(),
+        agrees: rehearsal.is_some(),
+        rehearsal: rehearsal
+            .map(|found| found.hash.to_string())
+            .unwrap_or_default(),
+        calls: rehearsal.map_or(0, |found| found.calls),
+        message,
+    }
+}

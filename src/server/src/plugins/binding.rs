@@ -1,0 +1,216 @@
+//! Checks whether a bucket may use its plugins with the settings that an operator asks for.
+//!
+//! Invariant: a resolver is checked with the bucket's params, fuel and validator, and on the bucket's stored values.
+
+use super::distribution::Plugins;
+use crate::node::{Node, lookup};
+use crate::runtime::store::Store;
+use crate::status;
+use bytes::Bytes;
+use rejoin_core::bucket::{Binding, Policy, Properties};
+use rejoin_core::limits::versions::STAGE_TIMEOUT_MS;
+use rejoin_core::metadata::facts::LINEAGE_SINCE;
+use rejoin_core::metadata::grade::Action;
+use rejoin_core::names::{BucketId, BucketName};
+use rejoin_core::replica::layout::{ReplicaRole, keys_range};
+use rejoin_core::replica::record::Record;
+use rejoin_core::replica::storage::{Storage as _, StorageError};
+use rejoin_core::ring::partition::Partitions;
+use rejoin_sandbox::laws::bounds::LIVE_CASES_MAX;
+use rejoin_sandbox::laws::gate::{LiveSet, Terms};
+use rejoin_sandbox::laws::report::LawReport;
+use rejoin_sandbox::upload_error::UploadError;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::Status;
+
+/// The checks of a bucket's properties on one node.
+pub struct BindingChecks<'a> {
+    pub(super) node: &'a Node,
+    pub(super) plugins: &'a Arc<Plugins>,
+}
+
+impl BindingChecks<'_> {
+    /// Checks properties against this cluster: its disks and its plugins. A bucket may ask for more replicas than there are
+    /// nodes: it gets one per node, and more when nodes join.
+    pub async fn check(&self, properties: &Properties) -> Result<(), Status> {
+        lookup::check_durability(self.node, properties)?;
+        lookup::check_version(self.node, properties)?;
+        if let Policy::Resolver(binding) = &properties.policy {
+            self.check_binding("resolver", binding).await?;
+        }
+        match &properties.validator {
+            Some(binding) => self.check_binding("validator", binding).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Enables merge on put only for a lawful resolver, and only if the operator has not disabled it.
+    pub async fn check_laws(
+        &self,
+        bucket: &BucketName,
+        merge_on_put: Option<bool>,
+        properties: &mut Properties,
+    ) -> Result<(), Status> {
+        if merge_on_put == Some(false) {
+            return Ok(()); // A merge that is shown but not stored needs no laws.
+        }
+        let catalog = self.node.membership.catalog();
+        if merge_on_put == Some(true)
+            && let Some((_, incident)) = properties
+                .policy
+                .resolver()
+                .and_then(|resolver| catalog.incident_of(resolver))
+        {
+            return Err(status::unlawful(&incident.finding));
+        }
+        let report = match self.check_resolver(bucket, properties).await {
+            Ok(Some(report)) => report,
+            Ok(None) => return Ok(()),
+            // The time limit came before the fuel limit, so the laws are unchecked: merges are shown but not stored.
+            Err(UploadError::LawsUnchecked { .. }) if merge_on_put.is_none() => {
+                properties.merge_on_put = false;
+                return Ok(());
+            }
+            Err(error) => return Err(status::of_upload(error)),
+        };
+        let is_lawful = report
+            .grade()
+            .is_some_and(|grade| grade.allows(Action::MergeOnPut));
+        if merge_on_put == Some(true) && !is_lawful {
+            return Err(status::unlawful(&report.finding().unwrap_or_default()));
+        }
+        properties.merge_on_put = is_lawful;
+        Ok(())
+    }
+
+    pub async fn check_binding(&self, role: &str, binding: &Binding) -> Result<(), Status> {
+        let digest = binding.digest;
+        let catalog = self.node.membership.catalog();
+        let Some(facts) = catalog.plugin(digest) else {
+            let error = format!("there is no plugin {digest}; upload it with `rejoin plugin push`");
+            return Err(status::missing("NO_SUCH_PLUGIN", error));
+        };
+        let fits = if role == "resolver" {
+            facts.is_resolver
+        } else {
+            facts.is_validator
+        };
+        if !fits {
+            let error = format!(
+                "the plugin {} exports no {role}; the operator has to bind one that does",
+                facts.name
+            );
+            return Err(status::invalid("WRONG_ROLE", error));
+        }
+        let limit = Duration::from_millis(STAGE_TIMEOUT_MS);
+        let stage = tokio::time::timeout(limit, self.plugins.stage(digest)).await;
+        let Ok(stage) = stage else {
+            let error = "this node is still compiling the plugin, which goes on; try again";
+            return Err(status::not_now("STAGING", error));
+        };
+        stage.map_err(|error| status::internal(format!("{error:#}")))?;
+        // An earlier release would merge without upgrading, and get other bytes (law 7).
+        let library = self.plugins.library();
+        if library
+            .admitted(digest)
+            .is_ok_and(|admitted| admitted.is_upcaster)
+        {
+            self.node
+                .snapshot()
+                .require("binding an upcaster", LINEAGE_SINCE)
+                .map_err(status::of_too_early)?;
+        }
+        self.check_params(role, binding.clone()).await
+    }
+
+    /// Asks the plugin itself, away from the asynchronous threads.
+    async fn check_params(&self, role: &str, binding: Binding) -> Result<(), Status> {
+        let gate = self.plugins.gate();
+        let asked =
+            gate.in_turn(move |library| library.check_params(binding.digest, &binding.params));
+        match asked.await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(error)) => {
+                let error = format!("the params of the {role} were not accepted: {error}");
+                Err(status::invalid("BAD_PARAMS", error))
+            }
+            Err(error) => Err(status::internal(error.to_string())),
+        }
+    }
+
+    /// Grades the resolver of a bucket under its terms; none without a resolver. The plugins have to be ready here.
+    async fn check_resolver(
+        &self,
+        bucket: &BucketName,
+        properties: &Properties,
+    ) -> Result<Option<LawReport>, UploadError> {
+        let Policy::Resolver(resolver) = properties.policy.clone() else {
+            return Ok(None);
+        };
+        let catalog = self.node.membership.catalog();
+        let graded = catalog
+            .plugin(resolver.digest)
+            .and_then(|facts| facts.graded.as_ref());
+        let terms = Terms {
+            grade_at_upload: graded.map(|graded| graded.grade),
+            resolver,
+            validator: properties.validator.clone(),
+            value_bytes_max: properties.value_bytes_max,
+        };
+        // A bucket that does not exist yet has no siblings, even if a removed bucket of the same name had some.
+        let (store, bucket) = (self.node.store.clone(), catalog.bucket_id(bucket));
+        let partitions = self.node.snapshot().placement.partitions();
+        let wall_ms = self.node.clock.now().wall_ms;
+        let live = move || {
+            let Some(bucket) = bucket else {
+                return Ok(Vec::new());
+            };
+            let live = live_siblings(&store, partitions, &bucket, wall_ms);
+            live.map_err(|error| UploadError::LawsUnchecked {
+                message: error.to_string(),
+            })
+        };
+        let checked = self.plugins.gate().check_binding(terms, live).await;
+        checked.map(Some)
+    }
+}
+
+/// Records of one partition that are looked at: a sample of the bucket, not a listing.
+const RECORDS_PER_PARTITION: usize = 64;
+/// Bytes of siblings that are kept for the check.
+const SIBLING_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// A bounded sample of sibling sets from all partitions. Reads this node's storage directly, not through the shards.
+fn live_siblings(
+    store: &Store,
+    partitions: Partitions,
+    bucket: &BucketId,
+    wall_ms: u64,
+) -> Result<Vec<LiveSet>, StorageError> {
+    let mut found: Vec<LiveSet> = Vec::new();
+    let mut bytes = 0;
+    for partition in partitions.all() {
+        let head = ReplicaRole::Home.head(partition, bucket.stored());
+        let records = store.scan(keys_range(&head, &[], &[]), RECORDS_PER_PARTITION)?;
+        for (place, record) in records {
+            let Ok(record) = Record::decode(record) else {
+                continue; // The other replicas have it.
+            };
+            let live: Vec<_> = record.object.live(wall_ms).cloned().collect();
+            if live.len() < 2 {
+                continue;
+            }
+            bytes += live
+                .iter()
+                .filter_map(|v| v.bytes())
+                .map(Bytes::len)
+                .sum::<usize>();
+            found.push((place.slice(head.len()..), live));
+            if found.len() >= LIVE_CASES_MAX || bytes >= SIBLING_BYTES_MAX {
+                return Ok(found);
+            }
+        }
+    }
+    Ok(found)
+}

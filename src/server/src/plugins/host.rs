@@ -1,0 +1,63 @@
+//! The plugin state of one node, as the methods of this slice and the other slices use it.
+
+use super::binding::BindingChecks;
+use super::distribution::Plugins;
+use super::guests::Guests;
+use super::guests::meter::Measured;
+use super::shadow::Shadows;
+use super::shadow::replay::Replayer;
+use crate::node::Node;
+use rejoin_core::metadata::catalog::plugins::needs;
+use rejoin_sandbox::workers::{Lane, WorkersStatus};
+use rejoin_system::opaque::Opaque;
+use std::sync::Arc;
+
+/// Stores, checks and calls the plugins of a node.
+pub struct PluginHost {
+    pub node: Arc<Node>,
+    pub plugins: Opaque<Arc<Plugins>>,
+    pub guests: Opaque<Arc<Guests>>,
+    pub shadows: Arc<Shadows>,
+}
+
+impl PluginHost {
+    /// The checks that a bucket's properties pass before they are stored.
+    pub fn checks(&self) -> BindingChecks<'_> {
+        BindingChecks {
+            node: &self.node,
+            plugins: &self.plugins,
+        }
+    }
+
+    /// The replayer that runs a shadow resolver on the recorded conflicts of its bucket.
+    pub fn replayer(&self) -> Replayer {
+        Replayer {
+            me: self.node.id().clone(),
+            store: self.node.store.clone(),
+            library: Arc::clone(self.plugins.library()),
+            membership: Arc::clone(&self.node.membership),
+            turn: Arc::clone(&self.guests.replay),
+        }
+    }
+
+    /// Guest measurements for existing buckets and the plugins that they need; other rows are dropped.
+    pub fn measured_guests(&self) -> Vec<Measured> {
+        let catalog = self.node.membership.catalog();
+        let is_there = |lane: &Lane| {
+            let properties = catalog.bucket(&lane.bucket.name());
+            catalog.has_bucket(&lane.bucket)
+                && properties.is_some_and(|properties| needs(properties, lane.digest))
+        };
+        self.guests.measured(is_there)
+    }
+
+    /// The status of the guest threads, with the breakers of existing buckets.
+    pub fn guests_status(&self) -> WorkersStatus {
+        let catalog = self.node.membership.catalog();
+        let mut status = self.guests.status();
+        status
+            .breakers
+            .retain(|(lane, _)| catalog.has_bucket(&lane.bucket));
+        status
+    }
+}

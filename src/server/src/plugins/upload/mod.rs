@@ -1,0 +1,235 @@
+//! Uploads in progress: admitted, checked, announced, and staged at the other nodes, independently of their request.
+//!
+//! Compiling a large plugin takes longer than a request may last. A started upload finishes even if its client disconnects; a
+//! second upload of the same bytes waits for it instead of starting again. `sandbox` defines what a valid upload is.
+//!
+//! Invariant: at most `UPLOADS_MAX` are under way, and each ends.
+
+pub(crate) mod rpc;
+
+use super::distribution::{Plugins, PushError};
+use crate::peers::client::client;
+use bytes::Bytes;
+use rejoin_core::limits::versions::{STAGE_TIMEOUT_MS, UPLOAD_STAGE_MS_MAX};
+use rejoin_core::metadata::row::PluginFacts;
+use rejoin_core::names::{Digest, NodeId};
+use rejoin_sandbox::laws::evidence::Evidence;
+use rejoin_sandbox::laws::report::LawReport;
+use rejoin_sandbox::library::{Admitted, name_of};
+use rejoin_system::supervisor::for_request;
+use rejoin_wire::proto::peer as proto;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::task::JoinHandle;
+use tonic::transport::Channel;
+
+/// The current phase of an upload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Phase {
+    /// This node inspects and compiles it, or waits for its turn to.
+    #[default]
+    Compiling,
+    /// This node checks its laws.
+    Checking,
+    /// The others fetch and compile it.
+    Staging,
+}
+
+/// The description of an accepted plugin.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Accepted {
+    pub digest: Digest,
+    pub facts: PluginFacts,
+    /// A replayable file for each law that it breaks; empty if the plugin was already here.
+    pub evidence: Vec<Evidence>,
+}
+
+/// The progress of an upload.
+#[derive(Debug, Clone, Default)]
+pub struct UploadProgress {
+    pub phase: Phase,
+    /// From `Staging` on.
+    pub accepted: Option<Arc<Accepted>>,
+    /// Nodes that have it ready, this one included.
+    pub nodes_ready: usize,
+    /// Nodes that do not have it when the upload ends, and why; they go on trying by themselves.
+    pub refusals: Vec<(NodeId, String)>,
+}
+
+/// An upload that goes on when this is dropped.
+pub struct Upload {
+    pub progress: watch::Receiver<UploadProgress>,
+    pub end: JoinHandle<Result<(), PushError>>,
+}
+
+impl Plugins {
+    /// An upload permit, taken before the first byte: each upload may hold as many bytes as the operator allows.
+    pub fn place(&self) -> Result<OwnedSemaphorePermit, PushError> {
+        let place = Arc::clone(&self.uploads).try_acquire_owned();
+        place.map_err(|_| PushError::TooMany)
+    }
+
+    /// Starts processing a client's plugin.
+    pub fn upload(
+        self: &Arc<Self>,
+        (bytes, place): (Bytes, OwnedSemaphorePermit),
+        author: Arc<str>,
+    ) -> Upload {
+        let (told, progress) = watch::channel(UploadProgress::default());
+        let plugins = Arc::clone(self);
+        let end = for_request("an upload", async move {
+            let _place = place;
+            plugins.take_in(bytes, &author, &told).await
+        });
+        Upload { progress, end }
+    }
+
+    /// Checks a plugin and its laws, makes it known, and waits for the nodes that can be reached.
+    async fn take_in(
+        &self,
+        bytes: Bytes,
+        author: &str,
+        told: &watch::Sender<UploadProgress>,
+    ) -> Result<(), PushError> {
+        let arriving = self.arriving.read().await;
+        let was_here = self.library().has(name_of(&bytes).await?).await?;
+        let admitted = self.library().admit(bytes).await?;
+        let digest = admitted.digest;
+        told.send_modify(|progress| progress.phase = Phase::Checking);
+        let accepted = Arc::new(self.accept(&admitted, author, was_here).await?);
+        drop(arriving); // The catalog names it now.
+        told.send_modify(|progress| {
+            progress.phase = Phase::Staging;
+            progress.nodes_ready = 1;
+            progress.accepted = Some(accepted);
+        });
+        self.stage_at_peers(digest, told).await;
+        Ok(())
+    }
+
+    async fn accept(
+        &self,
+        admitted: &Admitted,
+        author: &str,
+        was_here: bool,
+    ) -> Result<Accepted, PushError> {
+        let digest = admitted.digest;
+        let known = self.membership.catalog().plugin(digest).cloned();
+        if let Some(facts) = &known
+            && (facts.graded.is_some() || !facts.is_resolver)
+        {
+            let (facts, evidence) = (facts.clone(), Vec::new());
+            return Ok(Accepted {
+                digest,
+                facts,
+                evidence,
+            });
+        }
+        if let Err(taken) = self.check_name(admitted, known.is_some()) {
+            if !was_here {
+                self.forget(digest).await?;
+            }
+            return Err(taken);
+        }
+        let graded = self.gate().check_upload(admitted.clone()).await;
+        if graded.is_err() && known.is_none() {
+            self.forget(digest).await?;
+        }
+        let report = graded?;
+        let facts = facts(admitted, &report);
+        {
+            let _naming = self.naming.lock().await;
+            // Another push may have taken the name during the check.
+            if let Err(taken) = self.check_name(admitted, known.is_some()) {
+                self.forget(digest).await?;
+                return Err(taken);
+            }
+            self.membership
+                .add_plugin(digest, facts.clone(), author)
+                .await?;
+        }
+        // Or at another node, at the same time.
+        if let Err(taken) = self.check_name(admitted, known.is_some()) {
+            self.membership.remove_plugin(digest).await?;
+            return Err(taken);
+        }
+        Ok(Accepted {
+            digest,
+            facts,
+            evidence: report.failures.iter().map(Evidence::of).collect(),
+        })
+    }
+
+    /// Removes a refused plugin, unless the catalog names it by now: another node may have accepted the same bytes while they
+    /// were checked here.
+    async fn forget(&self, digest: Digest) -> Result<(), PushError> {
+        let is_unused = || self.membership.catalog().plugin(digest).is_none();
+        Ok(self.library().remove_if(digest, is_unused).await?)
+    }
+
+    /// A name and version name one plugin for good.
+    fn check_name(&self, admitted: &Admitted, is_known: bool) -> Result<(), PushError> {
+        let (name, version) = (&admitted.description.name, &admitted.description.version);
+        let catalog = self.membership.catalog();
+        match catalog.holder_of(name, version) {
+            Some(holder) if !is_known && holder != admitted.digest => Err(PushError::Taken {
+                name: name.clone(),
+                version: version.clone(),
+                holder,
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    async fn stage_at_peers(&self, digest: Digest, told: &watch::Sender<UploadProgress>) {
+        let end = Instant::now() + Duration::from_millis(UPLOAD_STAGE_MS_MAX);
+        let connected = self.peers.connected().into_iter();
+        // A node that waits to join gets no plugins, and fetches them once it takes part.
+        let connected = connected.filter(|(peer, _)| self.membership.knows(peer));
+        let staged = connected.map(|(peer, channel)| async move {
+            match stage_until(channel, digest, end).await {
+                Ok(()) => told.send_modify(|progress| progress.nodes_ready += 1),
+                Err(why) => {
+                    tracing::warn!(%peer, ?digest, why, "a peer does not have the plugin yet");
+                    told.send_modify(|progress| progress.refusals.push((peer, why)));
+                }
+            }
+        });
+        futures_util::future::join_all(staged).await;
+    }
+}
+
+/// Polls a peer, which keeps compiling between requests.
+async fn stage_until(channel: Channel, digest: Digest, end: Instant) -> Result<(), String> {
+    let mut client = client(channel);
+    while Instant::now() < end {
+        let request = proto::StagePluginRequest {
+            digest: Bytes::copy_from_slice(&digest.0),
+            rehearse: None,
+        };
+        let limit = Duration::from_millis(STAGE_TIMEOUT_MS);
+        match tokio::time::timeout(limit, client.stage_plugin(request)).await {
+            Ok(Ok(reply)) if reply.get_ref().is_ready => return Ok(()),
+            Ok(Ok(reply)) => return Err(reply.into_inner().message),
+            Ok(Err(status)) => return Err(status.message().to_owned()),
+            Err(_) => {} // Still compiling, or down; if down, the next request fails.
+        }
+    }
+    Err(format!(
+        "it has not compiled the plugin within {UPLOAD_STAGE_MS_MAX} ms"
+    ))
+}
+
+fn facts(admitted: &Admitted, report: &LawReport) -> PluginFacts {
+    PluginFacts {
+        name: admitted.description.name.clone(),
+        version: admitted.description.version.clone(),
+        size_bytes: admitted.size_bytes,
+        is_resolver: admitted.roles.resolver,
+        is_validator: admitted.roles.validator,
+        laws: admitted.description.laws.names(),
+        graded: report.graded(),
+        fuel: report.fuel_granted(),
+    }
+}

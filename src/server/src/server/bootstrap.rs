@@ -1,0 +1,135 @@
+//! Bootstrap: opens the store, the plugins and the cluster state that a node starts with.
+//!
+//! Starts nothing but the threads of guests and of the audit log.
+//!
+//! Invariant: a catalog on the disk takes precedence over the members in the configuration.
+
+use crate::config::Config;
+use crate::membership::task::{stored_catalog, stored_disk};
+use crate::peers::certificates;
+use crate::peers::links::Peers;
+use crate::plugins::guests::Guests;
+use crate::plugins::guests::sampler::Sampler;
+use crate::runtime::change_feed::ChangeFeed;
+use crate::runtime::clock::Clock;
+use crate::runtime::store::Store;
+use anyhow::Context as _;
+use rejoin_core::membership::snapshot::NodeIdentity;
+use rejoin_core::metadata::catalog::Catalog;
+use rejoin_core::metadata::facts::{NodeFacts, Speaks};
+use rejoin_core::metadata::journal::CatalogJournal;
+use rejoin_core::metadata::row::{Fact, Subject};
+use rejoin_core::ring::change::RingChange;
+use rejoin_core::ring::partition::Partitions;
+use rejoin_sandbox::library::{Library, LibrarySettings};
+use rejoin_sandbox::workers::Workers;
+use rejoin_security::access::Access;
+use rejoin_security::transport::Transport;
+use rejoin_system::supervisor::Supervisor;
+use std::sync::Arc;
+
+/// The most calls queued per guest thread.
+const GUEST_QUEUE_PER_THREAD: usize = 64;
+
+/// The advertised addresses of this node.
+#[derive(Debug, Clone)]
+pub struct Addresses {
+    pub client: String,
+    pub peer: String,
+}
+
+/// The components that a node starts with.
+pub(super) struct Bootstrap {
+    pub(super) identity: NodeIdentity,
+    pub(super) catalog: (CatalogJournal, Catalog),
+    pub(super) store: Store,
+    pub(super) peers: Arc<Peers>,
+    pub(super) guests: Arc<Guests>,
+    pub(super) library: Arc<Library>,
+    pub(super) feed: Arc<ChangeFeed>,
+    pub(super) transport: Arc<Transport>,
+    pub(super) access: Arc<Access>,
+}
+
+impl Bootstrap {
+    pub(super) fn lay(
+        config: &Config,
+        addresses: &Addresses,
+        clock: Clock,
+        supervisor: &Supervisor,
+    ) -> anyhow::Result<Self> {
+        let me = config.node_id()?;
+        let transport = Arc::new(certificates::load(config)?); // Before anything is made on the disk.
+        let mut store = Store::open(config)
+            .with_context(|| format!("opening the data folder {}", config.data.display()))?;
+        let stored = stored_catalog(&store)?;
+        let disk = stored_disk(&mut store, stored.is_some())?;
+        let catalog = match stored {
+            Some(catalog) => catalog,
+            None => (CatalogJournal::default(), founding_catalog(config)?),
+        };
+        let identity = NodeIdentity {
+            me: me.clone(),
+            facts: NodeFacts {
+                peer_address: addresses.peer.clone(),
+                client_address: addresses.client.clone(),
+                weight: config.weight,
+                zone: config.zone.clone(),
+                wants_to_join: false,
+                speaks: Speaks::upto(config.protocol_max),
+                disk,
+            },
+            token: config.join_token()?,
+            partitions: Partitions::new(config.partitions)?,
+        };
+        let threads = config.guest_threads();
+        let compiler = std::env::current_exe().context("finding the compiler of plugins")?;
+        let settings = LibrarySettings {
+            supervisor: supervisor.clone(),
+            ..LibrarySettings::new(compiler, threads, config.plugin_bytes_max)
+        };
+        let library = Arc::new(Library::open(&config.data, settings)?);
+        let waiting_max = threads * GUEST_QUEUE_PER_THREAD;
+        let workers = Workers::start(Arc::clone(&library), threads, waiting_max, supervisor)
+            .context("starting the guest threads")?;
+        let access = open_access(config, supervisor)?;
+        Ok(Self {
+            identity,
+            catalog,
+            store,
+            peers: Arc::new(Peers::new(me)),
+            guests: Arc::new(Guests::new(
+                Arc::new(workers),
+                clock,
+                Sampler::new(config.audit_one_in),
+            )),
+            library,
+            feed: Arc::default(),
+            transport,
+            access: Arc::new(access),
+        })
+    }
+}
+
+/// The initial catalog of a new cluster, the same on all founding members. Empty for a node that joins.
+fn founding_catalog(config: &Config) -> anyhow::Result<Catalog> {
+    let mut catalog = Catalog::default();
+    if let Some(members) = config.founders()? {
+        let first = members[0].id.clone();
+        let partitions = Partitions::new(config.partitions)?;
+        let change = RingChange::first(partitions, members)?;
+        catalog.edit(Subject::Change, Fact::Change(Box::new(change)), first)?;
+    }
+    Ok(catalog)
+}
+
+fn open_access(config: &Config, supervisor: &Supervisor) -> anyhow::Result<Access> {
+    let audit = config.access.audit_file_in(&config.data);
+    let file = config.access.file.as_deref();
+    Ok(Access::open(
+        file,
+        audit.as_deref(),
+        &config.node,
+        supervisor,
+    )?)
+}

@@ -1,0 +1,324 @@
+//! A whole node: opens the stored data, starts the shards and the communication with peers, and stops them.
+//!
+//! Everything is started in `Services::start` and ended in `Running::stop`, in the opposite order.
+//!
+//! Invariant: the supervisor owns every thread and task; after `stop` returns no service, shard or dialled stream is left, and
+//! all applied writes are synced.
+
+mod bootstrap;
+pub mod listeners;
+mod peer_service;
+
+use crate::admission::authentication::keep_reading;
+use crate::admission::budget::ListenerBudgets;
+use crate::admission::slots::ListenerSlots;
+use crate::config::Config;
+use crate::conflicts::claims::Claims;
+use crate::membership::connector::meet_everybody;
+use crate::membership::streams::PeerContext;
+use crate::membership::suspects::report_suspects;
+use crate::membership::task::MembershipTask;
+use crate::node::{Node, NodeState};
+use crate::ops::scrub::Scrubber;
+use crate::peers::certificates::keep_fresh;
+use crate::peers::handshake::PeerIdentity;
+use crate::peers::links::Peers;
+use crate::plugins::auditor::Auditor;
+use crate::plugins::distribution::Plugins;
+use crate::plugins::host::PluginHost;
+use crate::plugins::monitor::LawMonitor;
+use crate::plugins::shadow::Shadows;
+use crate::runtime::clock::Clock;
+use crate::runtime::failure::NodeFailure;
+use crate::runtime::inbox::{INBOX_MAX, Input, ShardProgress};
+use crate::runtime::shard_router::{ShardHandle, ShardRouter};
+use crate::shard::commit::Committer;
+use crate::shard::disk::watch_disk;
+use crate::shard::{Shard, ShardIo};
+use crate::telemetry::metrics::requests::Requests;
+use anyhow::Context as _;
+pub use bootstrap::Addresses;
+use bootstrap::Bootstrap;
+use rejoin_core::causality::dot::Incarnation;
+use rejoin_core::limits::transport::DESCRIPTORS_WANTED;
+use rejoin_core::limits::{BUCKETS_MAX, PARTITIONS_MAX};
+use rejoin_core::machine::event::Event;
+use rejoin_core::machine::router::Machine;
+use rejoin_core::metadata::facts::Speaks;
+use rejoin_core::repair::schedule::ShardShare;
+use rejoin_core::ring::placement::Placement;
+use rejoin_sandbox::library::Library;
+use rejoin_storage::space::Watermark;
+use rejoin_system::descriptors::raise_limit;
+use rejoin_system::opaque::Opaque;
+use rejoin_system::supervisor::{Supervisor, blocking, until_stopped};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::thread::JoinHandle;
+use tokio::sync::{mpsc, watch};
+
+/// The capacity for queued progress reports: all three transfer stages of every partition.
+const PROGRESS_MAX: usize = 3 * PARTITIONS_MAX as usize + 4 * BUCKETS_MAX;
+
+/// A started node with the state of its slices: what the listeners serve.
+pub struct Services {
+    pub node: Arc<Node>,
+    host: Arc<PluginHost>,
+    claims: Arc<Claims>,
+    scrubber: Opaque<Arc<Scrubber>>,
+    streams: PeerContext,
+}
+
+/// The running components that have to be stopped.
+pub struct Running {
+    stopping: watch::Sender<bool>,
+    supervisor: Supervisor,
+    peers: Arc<Peers>,
+    shards: Vec<JoinHandle<()>>,
+    shard_router: ShardRouter,
+    committer: Committer,
+}
+
+impl Services {
+    /// Starts everything but the listeners, which are bound to `addresses` already.
+    pub async fn start(
+        config: Config,
+        addresses: Addresses,
+    ) -> anyhow::Result<(Arc<Self>, Running)> {
+        let slots = ListenerSlots::within(raise_limit(DESCRIPTORS_WANTED))?;
+        let clock = Clock::start(config.clock_offset_ms);
+        let (failing, failed) = watch::channel(None);
+        let telling = failing.clone();
+        let supervisor = Supervisor::on_runtime(move |why| NodeFailure::Ended(why).tell(&telling));
+        let bootstrap = Bootstrap::lay(&config, &addresses, clock, &supervisor)?;
+        let peers = Arc::clone(&bootstrap.peers);
+        let committer = Committer::start(
+            bootstrap.store.clone(),
+            Arc::clone(&peers),
+            failing.clone(),
+            &supervisor,
+        )
+        .context("starting the committing thread")?;
+        let committing = committer.handle();
+        bootstrap.store.when_full(move || committing.sync_soon());
+        let (progress, progressed) = mpsc::channel(PROGRESS_MAX);
+        let shadows = Arc::new(Shadows::default());
+        let io = (progress, Arc::clone(&shadows));
+        let watermark = bootstrap
+            .store
+            .watermark(&config.data)
+            .unwrap_or(Watermark::Ok);
+        let (shard_router, shards) = start_shards(
+            &config,
+            clock,
+            &bootstrap,
+            &committer,
+            (&io, watermark),
+            &supervisor,
+        )?;
+        let (membership_task, membership) = MembershipTask::open(
+            bootstrap.identity,
+            bootstrap.catalog,
+            clock,
+            bootstrap.store.clone(),
+            Arc::clone(&bootstrap.peers),
+            shard_router.clone(),
+            progressed,
+        );
+        let membership = Arc::new(membership);
+        let plugins = Arc::new(Plugins::new(
+            Arc::clone(&bootstrap.library),
+            Arc::clone(&bootstrap.peers),
+            Arc::clone(&membership),
+            &config.data,
+        ));
+        let scrubber = Scrubber::new(bootstrap.store.clone(), shard_router.clone());
+        let node = Arc::new(Node(Opaque::new(NodeState {
+            config,
+            clock,
+            peers: bootstrap.peers,
+            membership,
+            store: bootstrap.store,
+            feed: bootstrap.feed,
+            requests: Requests::default(),
+            transport: bootstrap.transport,
+            access: bootstrap.access,
+            unread: ListenerBudgets::default(),
+            slots,
+            shards: shard_router.clone(),
+            failed,
+            supervisor: supervisor.clone(),
+            closing: watch::Sender::new(false),
+            has_dialled: AtomicBool::new(false),
+            has_news: AtomicBool::new(false),
+            watermark: watch::Sender::new(watermark),
+        })));
+        node.peers.tell_full(node.is_disk_full());
+        let (stopping, stop) = watch::channel(false);
+        let host = Arc::new(PluginHost {
+            node: Arc::clone(&node),
+            plugins: Opaque::new(plugins),
+            guests: Opaque::new(bootstrap.guests),
+            shadows,
+        });
+        let services = Arc::new(Self {
+            streams: peer_context(&node),
+            node: Arc::clone(&node),
+            host,
+            claims: Arc::default(),
+            scrubber: Opaque::new(Arc::new(scrubber)),
+        });
+        services.start_tasks(&stop);
+        // The task returns by itself after it has reported a disk failure.
+        drop(supervisor.task(
+            "steward",
+            membership_task.run(failing.clone(), stop.clone()),
+        ));
+        let watch = watch_disk(Arc::clone(&node), committer.handle(), failing, stop.clone());
+        drop(supervisor.service("disk-watch", watch));
+        let running = Running {
+            stopping,
+            supervisor,
+            peers,
+            shards,
+            shard_router,
+            committer,
+        };
+        Ok((services, running))
+    }
+
+    /// Starts the background work of the slices.
+    fn start_tasks(&self, stop: &watch::Receiver<bool>) {
+        let (node, supervisor) = (&self.node, &self.node.supervisor);
+        let (plugins, guests) = (
+            Arc::clone(&self.host.plugins),
+            Arc::clone(&self.host.guests),
+        );
+        let fresh = keep_fresh(Arc::clone(&node.transport), stop.clone());
+        drop(supervisor.service("certificates", fresh));
+        let (config, streams) = (node.config.clone(), self.streams.clone());
+        let meeting = meet_everybody(config, streams, supervisor.clone(), stop.clone());
+        drop(supervisor.service("dialler", meeting));
+        let ready = Arc::clone(&plugins).keep_as_listed(stop.clone());
+        drop(supervisor.service("plugins", ready));
+        let reading = keep_reading(Arc::clone(&node.access), stop.clone());
+        drop(supervisor.service("access-file", reading));
+        let monitor = LawMonitor {
+            plugins: Arc::clone(&plugins),
+            guests: Arc::clone(&guests),
+            store: node.store.clone(),
+            clock: node.clock,
+        };
+        drop(supervisor.service("law-monitor", until_stopped(monitor.run(), stop.clone())));
+        let stopping = stop_long_work(Arc::clone(plugins.library()), stop.clone());
+        drop(supervisor.service("stop of long work", stopping));
+        let auditor = Auditor { plugins, guests };
+        drop(supervisor.service("auditor", until_stopped(auditor.run(), stop.clone())));
+        let scrubbing = Arc::clone(&self.scrubber).run(stop.clone());
+        drop(supervisor.service("scrubber", scrubbing));
+        let (shards, membership) = (node.shards.clone(), Arc::clone(&node.membership));
+        let telling = report_suspects(node.id().clone(), shards, membership, stop.clone());
+        drop(supervisor.service("suspicions", telling));
+    }
+}
+
+fn peer_context(node: &Node) -> PeerContext {
+    let identity = PeerIdentity {
+        cluster: node.config.cluster.clone(),
+        node: node.id().clone(),
+        partitions: node.snapshot().placement.partitions(),
+        speaks: Speaks::upto(node.config.protocol_max),
+        process: node.peers.process(),
+        takes_over_ms: match node.config.take_over {
+            true => node.clock.now().wall_ms,
+            false => 0,
+        },
+    };
+    PeerContext {
+        identity,
+        peers: Arc::clone(&node.peers),
+        shard_router: node.shards.clone(),
+        membership: Arc::clone(&node.membership),
+        transport: Arc::clone(&node.transport),
+        access: Arc::clone(&node.access),
+    }
+}
+
+/// Ends law checks, sample runs and replays when the node stops: their callers may have disconnected long ago.
+async fn stop_long_work(library: Arc<Library>, mut stop: watch::Receiver<bool>) {
+    // A dropped sender also means stop.
+    drop(stop.wait_for(|stop| *stop).await);
+    library.stop();
+}
+
+fn start_shards(
+    config: &Config,
+    clock: Clock,
+    bootstrap: &Bootstrap,
+    committer: &Committer,
+    ((progress, shadows), watermark): (&(mpsc::Sender<ShardProgress>, Arc<Shadows>), Watermark),
+    supervisor: &Supervisor,
+) -> anyhow::Result<(ShardRouter, Vec<JoinHandle<()>>)> {
+    let partitions = bootstrap.identity.partitions;
+    let alone = Placement::alone(partitions, bootstrap.identity.me.clone());
+    let alone = Arc::new(alone); // Until the membership node publishes the placement.
+    let mut lines = Vec::new();
+    let mut threads = Vec::new();
+    for number in 0..config.shards() {
+        let (inbox, queue) = mpsc::channel(INBOX_MAX);
+        let incarnation = Incarnation(rand::random());
+        let me = bootstrap.peers.me().clone();
+        let mut machine =
+            Machine::new(me, incarnation, bootstrap.store.clone(), Arc::clone(&alone));
+        let share = ShardShare {
+            shard: number as u16,
+            shards: config.shards() as u16,
+        };
+        // The shard counts its hints before any request can ask for one.
+        let room = watermark.room();
+        let settings = Event::Settings(config.settings(share));
+        for event in [settings, Event::Room(room), Event::Tick] {
+            machine.step(clock.now(), event, &mut Vec::new());
+        }
+        let io = ShardIo {
+            inbox: inbox.clone(),
+            peers: Arc::clone(&bootstrap.peers),
+            committing: committer.handle(),
+            guests: Arc::clone(&bootstrap.guests),
+            progress: progress.clone(),
+            shadows: Arc::clone(shadows),
+            tail: bootstrap.feed.open(incarnation.0),
+            supervisor: supervisor.clone(),
+        };
+        let shard = Shard::new(machine, io, clock);
+        threads.push(shard.start(number, queue).context("starting a shard")?);
+        lines.push(ShardHandle {
+            inbox,
+            life: incarnation.0,
+        });
+    }
+    let shard_router = ShardRouter::new(partitions, lines);
+    Ok((shard_router, threads))
+}
+
+impl Running {
+    /// Ends services, then shards, then syncs for the last time, then the streams of peers. Call it when the listeners
+    /// are closed.
+    pub async fn stop(mut self) {
+        self.supervisor.stop();
+        self.stopping.send_replace(true);
+        self.supervisor.all_ended().await;
+        self.shard_router.tell_all(|| Input::Stop).await;
+        let shards = std::mem::take(&mut self.shards);
+        let ended = blocking("the end of the shards", move || {
+            for shard in shards {
+                let _ = shard.join(); // The supervisor has reported any panic.
+            }
+            self.committer.stop();
+        });
+        if let Err(error) = ended.await {
+            tracing::error!(%error, "stopping");
+        }
+        self.peers.close("the node has stopped");
+    }
+}

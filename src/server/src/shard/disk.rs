@@ -1,0 +1,165 @@
+//! Monitors the node's disk: whether syncs complete, whether the engine works, and how much space is left.
+//!
+//! Repairs nothing, and decides nothing about requests: it reports the disk space to the shards.
+//!
+//! Invariant: a disk that cannot be synced ends the node; a full disk only stops writes.
+
+use super::commit::Committing;
+use crate::node::Node;
+use crate::runtime::failure::NodeFailure;
+use crate::runtime::inbox::Input;
+use rejoin_core::limits::disk::{DISK_LOOK_MS, DISK_LOOK_NEAR_MS};
+use rejoin_core::replica::storage::StorageError;
+use rejoin_storage::space::Watermark;
+use rejoin_system::running_time::RunningTime;
+use rejoin_system::supervisor::blocking;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+/// How long to wait for a disk check, which runs on a blocking thread, before the other checks are repeated.
+const LOOK_TIMEOUT_MS: u64 = 1_000;
+/// The longest interval between two checks, when the disk answers as late as allowed.
+const LOOKED_EVERY: Duration = Duration::from_millis(DISK_LOOK_MS + LOOK_TIMEOUT_MS);
+/// How long an increase of free space must last before it counts.
+const ROOMIER_FOR: Duration = Duration::from_millis(DISK_LOOK_MS);
+
+/// Detects a sync that hangs because the engine's thread or the disk has died. Time in which the process was suspended does not
+/// count.
+#[derive(Debug, Default)]
+struct SyncWatch {
+    seen: Option<(u64, RunningTime)>,
+}
+
+impl SyncWatch {
+    /// How long the current sync has been running, given a check every `look_every`.
+    fn look(&mut self, under_way: Option<u64>, now: Instant, look_every: Duration) -> Duration {
+        let known = self
+            .seen
+            .take()
+            .filter(|(sync, _)| under_way == Some(*sync));
+        let Some(sync) = under_way else {
+            return Duration::ZERO;
+        };
+        let (_, mut time) = known.unwrap_or((sync, RunningTime::since(now, look_every)));
+        let taken = time.look(now);
+        self.seen = Some((sync, time));
+        taken
+    }
+}
+
+/// Notices a sync that does not end, an engine that has failed, and a disk that is nearly full.
+pub async fn watch_disk(
+    node: Arc<Node>,
+    committing: Committing,
+    failing: watch::Sender<Option<NodeFailure>>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let sync_timeout = Duration::from_millis(node.config.sync_timeout_ms);
+    let mut syncs = SyncWatch::default();
+    let mut roomier_since = None;
+    let mut looking: Option<JoinHandle<_>> = None;
+    loop {
+        tokio::select! {
+            () = tokio::time::sleep(look_interval(&node)) => {}
+            _ = stop.wait_for(|stop| *stop) => return,
+        }
+        let under_way = committing.sync_under_way();
+        if syncs.look(under_way, Instant::now(), LOOKED_EVERY) >= sync_timeout {
+            let ms = node.config.sync_timeout_ms;
+            NodeFailure::Disk(format!("a sync of the disk has taken {ms} ms")).tell(&failing);
+        }
+        let (store, data) = (node.store.clone(), node.config.data.clone());
+        let looked = looking.get_or_insert_with(|| {
+            blocking("a look at the disk", move || {
+                (store.check(), store.watermark(&data))
+            })
+        });
+        // A hanging disk does not answer; the check above then detects the hanging sync.
+        let Ok(looked) = tokio::time::timeout(Duration::from_millis(LOOK_TIMEOUT_MS), looked).await
+        else {
+            continue;
+        };
+        looking = None;
+        let (checked, found) = match looked {
+            Ok(looked) => looked,
+            Err(error) => (Err(StorageError::Failed(error.to_string())), None),
+        };
+        // Buffered writes request no sync that could reveal the failure.
+        if let Err(error) = checked {
+            NodeFailure::of(error).tell(&failing);
+        }
+        if let Some(found) = found {
+            let noted = note_watermark(&node, found, &committing, &mut roomier_since);
+            noted.await;
+        }
+    }
+}
+
+/// A nearly full disk is checked more often, because it may be full soon.
+fn look_interval(node: &Node) -> Duration {
+    Duration::from_millis(match *node.watermark.borrow() {
+        Watermark::Ok => DISK_LOOK_MS,
+        Watermark::Warn | Watermark::Full | Watermark::Critical => DISK_LOOK_NEAR_MS,
+    })
+}
+
+/// Less space counts at once; more space only when it lasts, or a disk near a watermark would cross it at every check.
+async fn note_watermark(
+    node: &Node,
+    found: Watermark,
+    committing: &Committing,
+    roomier_since: &mut Option<Instant>,
+) {
+    let before = *node.watermark.borrow();
+    if found >= Watermark::Full && before < Watermark::Critical {
+        committing.sync_soon(); // Buffered data has to be written while there is space for it.
+    }
+    if found >= before {
+        *roomier_since = None;
+    } else if roomier_since.get_or_insert_with(Instant::now).elapsed() < ROOMIER_FOR {
+        return;
+    }
+    if before == found {
+        return;
+    }
+    node.watermark.send_replace(found);
+    node.peers.tell_full(node.is_disk_full());
+    tracing::warn!(watermark = ?found, "the disk of the data folder");
+    if before.room() != found.room() {
+        node.shards.tell_all(|| Input::Room(found.room())).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn a_pause_of_the_process_is_no_time_of_the_disk_and_a_sync_that_hangs_is_found() {
+        let mut watch = SyncWatch::default();
+        let mut now = Instant::now();
+        let mut look = |sync, passed| {
+            now += passed;
+            watch.look(sync, now, SECOND)
+        };
+        assert_eq!(
+            look(Some(1), SECOND),
+            Duration::ZERO,
+            "it may have begun just now"
+        );
+        assert!(
+            look(Some(1), 3_600 * SECOND) < 2 * SECOND,
+            "the process stood still"
+        );
+        assert_eq!(look(Some(2), SECOND), Duration::ZERO, "another one");
+        assert_eq!(look(None, SECOND), Duration::ZERO);
+        for _ in 0..=30 {
+            look(Some(3), SECOND);
+        }
+        assert_eq!(look(Some(3), SECOND), 31 * SECOND);
+    }
+}
