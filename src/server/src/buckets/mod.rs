@@ -46,7 +46,7 @@ impl Buckets for BucketsService {
             .check_laws(&name, merge_on_put, &mut properties)
             .await?;
         let created = self.node.membership.create_bucket(&name, properties).await;
-        let (properties, nodes_reached) = created.map_err(Status::from)?;
+        let (properties, nodes_reached) = created?;
         let nodes_reached = nodes_reached as u32;
         Ok(Response::new(proto::CreateBucketResponse {
             bucket: Some(encode_bucket_at(&self.node.snapshot(), &name, &properties)),
@@ -81,7 +81,7 @@ impl Buckets for BucketsService {
             .membership
             .edit_bucket(&name, &before, after)
             .await;
-        let (after, nodes_reached) = edited.map_err(Status::from)?;
+        let (after, nodes_reached) = edited?;
         Ok(Response::new(proto::UpdateBucketResponse {
             before: Some(encode_bucket_at(&self.node.snapshot(), &name, &before)),
             after: Some(encode_bucket_at(&self.node.snapshot(), &name, &after)),
@@ -136,7 +136,7 @@ impl Buckets for BucketsService {
             .remove(name, properties.generation)
             .await;
         Ok(Response::new(proto::RemoveBucketResponse {
-            nodes_reached: removed.map_err(Status::from)? as u32,
+            nodes_reached: removed? as u32,
             nodes_total: self.node.nodes_total() as u32,
         }))
     }

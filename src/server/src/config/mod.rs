@@ -35,6 +35,11 @@ use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+/// The fewest bytes that cannot be guessed.
+const TOKEN_BYTES_MIN: usize = 16;
+/// The size limit of the file: a token, and white space around it.
+const TOKEN_FILE_BYTES_MAX: usize = 16 * TOKEN_BYTES_MAX;
+
 /// The configuration of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -477,11 +482,6 @@ fn or_cores(asked: u16) -> usize {
         asked => usize::from(asked),
     }
 }
-
-/// The fewest bytes that cannot be guessed.
-const TOKEN_BYTES_MIN: usize = 16;
-/// The size limit of the file: a token, and white space around it.
-const TOKEN_FILE_BYTES_MAX: usize = 16 * TOKEN_BYTES_MAX;
 
 /// The token without the white space around it, or why it is not used, and the fix.
 fn read_join_token(file: &Path) -> Result<JoinToken, String> {

@@ -172,7 +172,7 @@ pub async fn change(
             node.membership.plan(wish, asked).await
         }
     };
-    let plan = plan.map_err(Status::from)?;
+    let plan = plan?;
     Ok(encode_plan(&plan, what, request.commit))
 }
 
@@ -247,7 +247,7 @@ pub async fn set_policy(
         replace_after_ms,
     };
     let policy = node.membership.change_policy(change).await;
-    Ok(encode_policy(&policy.map_err(Status::from)?))
+    Ok(encode_policy(&policy?))
 }
 
 fn encode_policy(policy: &MembershipPolicy) -> proto::MembershipPolicy {

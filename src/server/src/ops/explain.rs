@@ -26,6 +26,9 @@ use std::time::Duration;
 use tonic::Status;
 use xxhash_rust::xxh3::xxh3_64;
 
+/// How long another node may take to answer.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(2);
+
 pub async fn explain(
     node: &Node,
     asked: proto::ExplainRequest,
@@ -172,9 +175,6 @@ async fn inspect_here(node: &Node, key: Key) -> Result<Inspected, StorageError> 
         hints: hints.await.map_err(|_| stopped())?,
     })
 }
-
-/// How long another node may take to answer.
-const INSPECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Another node's data for a key, or why it could not be fetched.
 async fn inspect_at(node: &Node, peer: &NodeId, key: &Key) -> Result<Inspected, String> {

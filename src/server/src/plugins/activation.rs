@@ -171,7 +171,7 @@ pub async fn release(node: &Node, plugin: &str) -> Result<proto::ReleaseResponse
                 },
             )
             .await;
-        nodes_reached = Ok(closed.map_err(Status::from)? as u32);
+        nodes_reached = Ok(closed? as u32);
     }
     Ok(proto::ReleaseResponse {
         digest: digest.to_string(),
@@ -188,7 +188,7 @@ pub async fn edit(
     after: Properties,
 ) -> Result<(Properties, u32), Status> {
     let edited = node.membership.edit_bucket(name, before, after).await;
-    let (after, nodes_reached) = edited.map_err(Status::from)?;
+    let (after, nodes_reached) = edited?;
     Ok((after, nodes_reached as u32))
 }
 

@@ -24,6 +24,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
 
+/// Records of one partition that are looked at: a sample of the bucket, not a listing.
+const RECORDS_PER_PARTITION: usize = 64;
+/// Bytes of siblings that are kept for the check.
+const SIBLING_BYTES_MAX: usize = 16 * 1024 * 1024;
+
 /// The checks of a bucket's properties on one node.
 pub struct BindingChecks<'a> {
     pub(super) node: &'a Node,
@@ -175,11 +180,6 @@ impl BindingChecks<'_> {
         checked.map(Some)
     }
 }
-
-/// Records of one partition that are looked at: a sample of the bucket, not a listing.
-const RECORDS_PER_PARTITION: usize = 64;
-/// Bytes of siblings that are kept for the check.
-const SIBLING_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A bounded sample of sibling sets from all partitions. Reads this node's storage directly, not through the shards.
 fn live_siblings(

@@ -93,7 +93,7 @@ impl Plugins for PluginsService {
             .find_plugin(&request.into_inner().plugin)
             .map_err(|error| status::missing("NO_SUCH_PLUGIN", error))?;
         let removed = self.node.membership.remove_plugin(digest).await;
-        let nodes_reached = removed.map_err(Status::from)? as u32;
+        let nodes_reached = removed? as u32;
         let removed = proto::RemovePluginResponse {
             plugin: catalog.plugin(digest).map(|facts| encode(digest, facts)),
             nodes_reached,

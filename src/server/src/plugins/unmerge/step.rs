@@ -28,6 +28,9 @@ use tokio::sync::oneshot;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
+/// The timeout of a step on any member, including this node: it covers the deadlines of all keys, one window at a time.
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// How long a key may wait while client requests take priority.
 const LATER_MAX: Duration = Duration::from_secs(20);
 
@@ -134,9 +137,6 @@ impl ShardRouter {
         }
     }
 }
-
-/// The timeout of a step on any member, including this node: it covers the deadlines of all keys, one window at a time.
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn in_time<T>(
     reply: impl Future<Output = Result<Response<T>, Status>>,

@@ -154,7 +154,7 @@ pub async fn receive(
     parts: Streaming<proto::PushRequest>,
 ) -> Result<Received, Status> {
     let node = &host.node;
-    let place = host.plugins.place().map_err(Status::from)?;
+    let place = host.plugins.place()?;
     let received = tokio::time::timeout(RECEIVE_TIMEOUT, receive_parts(node, parts)).await;
     match received {
         Ok(received) => Ok((received?, place)),
