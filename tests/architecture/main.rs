@@ -335,6 +335,29 @@ fn a_public_type_name_occurs_once() {
 }
 
 #[test]
+fn a_type_name_occurs_once_in_the_server() {
+    let mut places = BTreeMap::<String, Vec<String>>::new();
+    for file in sources(&["src/server/src"]) {
+        let code = without_tests(&code_of(&file.text));
+        // An indented type belongs to an impl or a function.
+        for line in code.lines().filter(|line| !line.starts_with(' ')) {
+            let words = words(line).skip_while(|word| ["pub", "crate", "super"].contains(word));
+            if let ["struct" | "enum" | "trait" | "type", name] =
+                words.take(2).collect::<Vec<_>>()[..]
+            {
+                places
+                    .entry(name.to_owned())
+                    .or_default()
+                    .push(file.path.clone());
+            }
+        }
+    }
+    assert!(places.contains_key("Bootstrap"), "types are found");
+    places.retain(|_, files| files.len() > 1);
+    assert!(places.is_empty(), "one word names one thing: {places:#?}");
+}
+
+#[test]
 fn the_core_is_pure() {
     let mut broken = Vec::new();
     for file in sources(&["src/core/src"]) {
