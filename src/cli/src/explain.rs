@@ -2,60 +2,101 @@
 
 use crate::arguments::Server;
 use crate::connection::Connection;
-use crate::output::{print_json, resolved, resolved_line, sibling, sibling_line};
+use crate::output::{MergeView, ResolvedView, SiblingView, ValueView, each, hex64, lines};
 use bytes::Bytes;
-use rejoin_core::escape::{escape, one_line};
+use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
-use serde_json::{Value, json};
+use std::fmt::{self, Display, Formatter};
 
 pub async fn run(bucket: String, key: Bytes, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
     let asked = connection.request(proto::ExplainRequest { bucket, key });
     let reply = connection.cluster().explain(asked).await?.into_inner();
-    match server.json {
-        true => print_json(&as_json(&reply)),
-        false => print(&reply),
-    }
+    server
+        .format()
+        .print(&Explanation::new(&reply, reply.answer.as_ref()));
     Ok(())
 }
 
-fn as_json(reply: &proto::ExplainResponse) -> Value {
-    let replicas = reply.replicas.iter().map(|replica| {
-        let hints = replica.hints.iter().map(|hint| {
-            let siblings: Vec<Value> = hint.siblings.iter().map(sibling).collect();
-            json!({"home": hint.home, "siblings": siblings})
-        });
-        json!({
-            "node": replica.node,
-            "seat": seat(replica),
-            "unreached": replica.unreached,
-            "object_hash": format!("{:016x}", replica.object_hash),
-            "actors": replica.actors,
-            "actor": replica.actor,
-            "siblings": replica.siblings.iter().map(sibling).collect::<Vec<_>>(),
-            "retained": replica.retained.iter().map(merge).collect::<Vec<_>>(),
-            "hints": hints.collect::<Vec<_>>(),
-        })
-    });
-    let answer = reply.answer.as_ref();
-    json!({
-        "partition": reply.partition,
-        "n": reply.n,
-        "is_equal": reply.is_equal,
-        "replicas": replicas.collect::<Vec<_>>(),
-        "resolved": answer.map(|answer| resolved(answer.resolved.as_ref())),
-        "values": answer.map(|a| a.values.iter().map(crate::output::value).collect::<Vec<_>>()),
-        "unanswered": reply.unanswered,
-    })
+views! {
+    struct Explanation from (reply: &proto::ExplainResponse, answer: Option<&proto::GetResponse>) {
+        partition: u32,
+        n: u32,
+        is_equal: bool,
+        replicas: Vec<ReplicaView> = each(&reply.replicas, ReplicaView::new),
+        resolved: Option<ResolvedView> = answer.map(|answer| ResolvedView::of(&answer.resolved)),
+        values: Option<Vec<ValueView>> = answer.map(|answer| each(&answer.values, ValueView::new)),
+        unanswered: String,
+    }
+
+    struct ReplicaView from (replica: &proto::ReplicaView) {
+        node: String,
+        seat: &'static str = seat(replica),
+        unreached: String,
+        object_hash: String = hex64(replica.object_hash),
+        actors: u32,
+        actor: String,
+        siblings: Vec<SiblingView> = each(&replica.siblings, SiblingView::new),
+        retained: Vec<MergeView> = each(&replica.retained, MergeView::new),
+        hints: Vec<HintView> = each(&replica.hints, HintView::new),
+    }
+
+    struct HintView from (hint: &proto::HintView) {
+        home: String,
+        siblings: Vec<SiblingView> = each(&hint.siblings, SiblingView::new),
+    }
 }
 
-fn merge(merge: &proto::RetainedMerge) -> Value {
-    json!({
-        "dot": merge.dot,
-        "merged_by": merge.merged_by,
-        "merged_at_ms": merge.merged_at_ms,
-        "inputs": merge.inputs.iter().map(sibling).collect::<Vec<_>>(),
-    })
+impl Display for Explanation {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let equal = match self.is_equal {
+            true => "all primaries hold the same",
+            false => "the primaries differ, or not all answer",
+        };
+        writeln!(
+            f,
+            "partition {}, {} copies; {equal}",
+            self.partition, self.n
+        )?;
+        for replica in &self.replicas {
+            replica.fmt(f)?;
+        }
+        let (Some(resolved), Some(values)) = (&self.resolved, &self.values) else {
+            return writeln!(f, "no answer: {}", one_line(&self.unanswered));
+        };
+        let how = resolved.line.as_deref().unwrap_or("what is stored");
+        writeln!(f, "answer: {how}")?;
+        lines(f, "  ", values)
+    }
+}
+
+impl Display for ReplicaView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}  {}  {}", self.node, self.seat, self.state())?;
+        lines(f, "  ", &self.siblings)?;
+        for hint in &self.hints {
+            writeln!(f, "  for {}:", hint.home)?;
+            lines(f, "    ", &hint.siblings)?;
+        }
+        for merge in &self.retained {
+            let (dot, at_ms) = (&merge.dot, merge.merged_at_ms);
+            writeln!(f, "  {dot} was merged at {at_ms} ms from")?;
+            lines(f, "    ", &merge.inputs())?;
+        }
+        Ok(())
+    }
+}
+
+impl ReplicaView {
+    fn state(&self) -> String {
+        let (hash, actors) = (&self.object_hash, self.actors);
+        match (self.unreached.as_str(), self.actor.as_str()) {
+            ("", _) if self.siblings.is_empty() => "has nothing".to_owned(),
+            ("", "") => format!("object {hash}  {actors} actors  writes as a new actor"),
+            ("", actor) => format!("object {hash}  {actors} actors  writes as {actor}"),
+            (why, _) => format!("NOT REACHED: {}", one_line(why)),
+        }
+    }
 }
 
 fn seat(replica: &proto::ReplicaView) -> &'static str {
@@ -64,62 +105,5 @@ fn seat(replica: &proto::ReplicaView) -> &'static str {
         proto::Seat::Fallback => "fallback",
         proto::Seat::Pending => "pending",
         proto::Seat::Unspecified => "unknown",
-    }
-}
-
-fn print(reply: &proto::ExplainResponse) {
-    let equal = match reply.is_equal {
-        true => "all primaries hold the same",
-        false => "the primaries differ, or not all answer",
-    };
-    outln!("partition {}, {} copies; {equal}", reply.partition, reply.n);
-    for replica in &reply.replicas {
-        outln!("{}  {}  {}", replica.node, seat(replica), state(replica));
-        for sibling in &replica.siblings {
-            outln!("  {}", sibling_line(sibling));
-        }
-        for hint in &replica.hints {
-            outln!("  for {}:", hint.home);
-            for sibling in &hint.siblings {
-                outln!("    {}", sibling_line(sibling));
-            }
-        }
-        for merge in &replica.retained {
-            outln!(
-                "  {} was merged at {} ms from",
-                merge.dot,
-                merge.merged_at_ms
-            );
-            for input in &merge.inputs {
-                outln!("    {}", sibling_line(input).trim_start());
-            }
-        }
-    }
-    match &reply.answer {
-        None => outln!("no answer: {}", one_line(&reply.unanswered)),
-        Some(answer) => {
-            let how = resolved_line(answer.resolved.as_ref());
-            outln!("answer: {}", how.as_deref().unwrap_or("what is stored"));
-            for value in &answer.values {
-                outln!("  {}", escape(&value.value));
-            }
-        }
-    }
-}
-
-fn state(replica: &proto::ReplicaView) -> String {
-    match (replica.unreached.as_str(), replica.siblings.is_empty()) {
-        ("", true) => "has nothing".to_owned(),
-        ("", false) => {
-            let actor = match replica.actor.as_str() {
-                "" => "a new actor".to_owned(),
-                actor => actor.to_owned(),
-            };
-            format!(
-                "object {:016x}  {} actors  writes as {actor}",
-                replica.object_hash, replica.actors
-            )
-        }
-        (why, _) => format!("NOT REACHED: {}", one_line(why)),
     }
 }

@@ -3,13 +3,17 @@
 use crate::arguments::Server;
 use crate::arguments::inbox::{ConflictArgs, InboxCommand};
 use crate::connection::Connection;
-use crate::output::{self, print_json};
-use crate::{bucket, streams};
+use crate::output::{BytesView, Format, ValueView};
+use crate::plugin::list::binding;
+use crate::streams;
+use bytes::Bytes;
+use jiff::SignedDuration;
 use rejoin_client::placement::{scheme_of, url};
-use rejoin_core::escape::{escape, one_line};
+use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1::{self as proto, inbox_watch_response::Event};
-use serde_json::json;
+use serde::Serialize;
 use std::collections::BTreeMap;
+use std::fmt::{self, Display, Formatter};
 use tokio_stream::{StreamExt as _, StreamMap};
 
 /// Conflicts that a watch remembers, so that the reports of several replicas make one line.
@@ -17,9 +21,10 @@ const REMEMBERED_MAX: usize = 10_000;
 
 pub async fn run(command: InboxCommand, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
+    let format = server.format();
     match command {
         InboxCommand::List { bucket, age_ms_min } => {
-            list(bucket, age_ms_min, &connection, server.json).await?
+            list(bucket, age_ms_min, &connection, format).await?
         }
         InboxCommand::Watch { bucket, limit } => {
             watch(&bucket, limit.unwrap_or(u64::MAX), &connection, server).await?
@@ -36,7 +41,7 @@ pub async fn run(command: InboxCommand, server: &Server) -> anyhow::Result<()> {
                 lease_ms: Some(lease_ms),
             });
             let reply = connection.inbox().claim(request).await?.into_inner();
-            print(&reply.conflict.unwrap_or_default(), server.json);
+            format.print(&ConflictView::new(&reply.conflict.unwrap_or_default()));
         }
         InboxCommand::Resolve {
             conflict: ConflictArgs { bucket, key },
@@ -45,27 +50,18 @@ pub async fn run(command: InboxCommand, server: &Server) -> anyhow::Result<()> {
             dry_run,
         } => {
             let resolver =
-                bucket::binding(Some(&plugin), params_file.as_deref(), None, &connection).await?;
+                binding(Some(&plugin), params_file.as_deref(), None, &connection).await?;
             let request = connection.request(proto::InboxResolveRequest {
                 bucket,
                 key,
                 resolver,
                 dry_run,
             });
-            let value = connection
-                .inbox()
-                .resolve(request)
-                .await?
-                .into_inner()
-                .value;
-            let verb = if dry_run { "would store" } else { "stored" };
-            match (server.json, value) {
-                (true, value) => print_json(
-                    &json!({ "stored": !dry_run, "value": value.as_ref().map(output::value) }),
-                ),
-                (false, Some(value)) => outln!("{verb}: {}", escape(&value.value)),
-                (false, None) => outln!("{verb} a delete"),
-            }
+            let reply = connection.inbox().resolve(request).await?.into_inner();
+            format.print(&ResolveView {
+                stored: !dry_run,
+                value: reply.value.as_ref().map(ValueView::new),
+            });
         }
     }
     Ok(())
@@ -75,7 +71,7 @@ async fn list(
     bucket: String,
     age_ms_min: u64,
     connection: &Connection,
-    json: bool,
+    format: Format,
 ) -> anyhow::Result<()> {
     let mut request = proto::InboxListRequest {
         bucket,
@@ -90,16 +86,16 @@ async fn list(
             .await?
             .into_inner();
         is_empty &= page.conflicts.is_empty();
-        page.conflicts
-            .iter()
-            .for_each(|conflict| print(conflict, json));
+        for conflict in &page.conflicts {
+            format.print(&ConflictView::new(conflict));
+        }
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() || streams::is_closed() {
             break;
         }
     }
-    if is_empty && !json {
-        errln!("no unresolved conflicts");
+    if is_empty {
+        format.note("no unresolved conflicts");
     }
     Ok(())
 }
@@ -135,6 +131,7 @@ async fn watch(
         );
     }
     errln!("watching the inbox of {bucket}");
+    let format = server.format();
     let mut open = BTreeMap::new();
     while lines_left > 0 && !streams::is_closed() {
         let Some((_, Some(response))) = events.next().await else {
@@ -148,21 +145,12 @@ async fn watch(
                     open.pop_first();
                 }
                 open.insert(conflict.key.to_vec(), conflict.siblings);
-                print(&conflict, server.json);
+                format.print(&ConflictView::new(&conflict));
             }
             Some(Event::Clear(key)) if open.remove(&key[..]).is_some() => {
-                let mut shown = output::key(&key);
-                shown["resolved"] = json!(true);
-                if server.json {
-                    print_json(&shown)
-                } else {
-                    outln!("{}  resolved", escape(&key))
-                }
+                format.print(&ClearView::new(&key));
             }
-            Some(Event::Resync(_)) if server.json => print_json(&json!({ "resync": true })),
-            Some(Event::Resync(_)) => {
-                outln!("(changes were missed, or the resolver changed: list the inbox)")
-            }
+            Some(Event::Resync(event)) => format.print(&ResyncView::new(event)),
             _ => continue,
         }
         lines_left -= 1;
@@ -170,41 +158,60 @@ async fn watch(
     Ok(())
 }
 
-fn print(conflict: &proto::Conflict, json: bool) {
-    let proto::Conflict {
-        key,
-        siblings,
-        age_ms,
-        reason,
-        context,
-        claimed_by,
-        claim_left_ms,
-    } = conflict;
-    if json {
-        let mut shown = output::key(key);
-        shown["siblings"] = json!(siblings);
-        shown["age_ms"] = json!(age_ms);
-        shown["reason"] = json!(reason);
-        shown["context"] = json!(hex::encode(context));
-        shown["claim"] = json!(
-            (!claimed_by.is_empty())
-                .then(|| json!({ "owner": claimed_by, "left_ms": claim_left_ms }))
-        );
-        return print_json(&shown);
+views! {
+    struct ConflictView from (conflict: &proto::Conflict) {
+        #[serde(flatten)]
+        key: BytesView = BytesView::key(&conflict.key),
+        siblings: u32,
+        age_ms: u64,
+        reason: String,
+        context: String = hex::encode(&conflict.context),
+        claim: Option<ClaimView> = (!conflict.claimed_by.is_empty()).then(|| ClaimView::new(conflict)),
     }
-    let duration = |ms: &u64| jiff::SignedDuration::from_secs((ms / 1000).cast_signed());
-    let claim = match claimed_by.as_str() {
-        "" => String::new(),
-        owner => format!(
-            "  claimed by {} for {:#}",
-            one_line(owner),
-            duration(claim_left_ms)
-        ),
-    };
-    outln!(
-        "{}  {siblings} siblings  {:#} old{claim}  {}",
-        escape(key),
-        duration(age_ms),
-        one_line(reason)
-    );
+
+    struct ClaimView from (conflict: &proto::Conflict) {
+        owner: String = conflict.claimed_by.clone(),
+        left_ms: u64 = conflict.claim_left_ms,
+    }
+
+    /// A watched key that is in conflict no more.
+    struct ClearView from (key: &Bytes) {
+        #[serde(flatten)]
+        key: BytesView = BytesView::key(key),
+        resolved: bool = true,
+    } => "{key}  resolved"
+
+    struct ResyncView from (_event: proto::Resync) {
+        resync: bool = true,
+    } => "(changes were missed, or the resolver changed: list the inbox)"
+}
+
+#[derive(Serialize)]
+struct ResolveView {
+    stored: bool,
+    /// None if the resolver deletes the key.
+    value: Option<ValueView>,
+}
+
+impl Display for ConflictView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let seconds = |ms: u64| SignedDuration::from_secs((ms / 1000).cast_signed());
+        let age = seconds(self.age_ms);
+        write!(f, "{}  {} siblings  {age:#} old", self.key, self.siblings)?;
+        if let Some(claim) = &self.claim {
+            let (owner, left) = (one_line(&claim.owner), seconds(claim.left_ms));
+            write!(f, "  claimed by {owner} for {left:#}")?;
+        }
+        write!(f, "  {}", one_line(&self.reason))
+    }
+}
+
+impl Display for ResolveView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let verb = if self.stored { "stored" } else { "would store" };
+        match &self.value {
+            Some(value) => write!(f, "{verb}: {value}"),
+            None => write!(f, "{verb} a delete"),
+        }
+    }
 }

@@ -1,16 +1,79 @@
-//! `rejoin get`, `put` and `delete`.
+//! `rejoin get`, `put`, `delete` and `keys`.
 
-use crate::arguments::{AckChoice, DeleteArgs, GetArgs, PutArgs, Server, WriteArgs};
+use crate::arguments::{AckChoice, DeleteArgs, GetArgs, KeysArgs, PutArgs, Server};
 use crate::connection::Connection;
-use crate::output::{print_json, resolved, resolved_line, sibling, sibling_line, value};
+use crate::output::{BytesView, Format, ResolvedView, SiblingView, ValueView, each, lines};
 use crate::streams;
 use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_core::escape::{escape, one_line, printable_bytes};
-use rejoin_core::limits::VALUE_BYTES_MAX;
+use rejoin_core::limits::{PAGE_KEYS_MAX, VALUE_BYTES_MAX};
 use rejoin_wire::proto::v1 as proto;
-use serde_json::json;
+use std::fmt::{self, Display, Formatter};
 use std::io::Read as _;
+
+views! {
+    struct GetView from (reply: &proto::GetResponse) {
+        found: bool = !reply.values.is_empty(),
+        values: Vec<ValueView> = each(&reply.values, ValueView::new),
+        context: String = hex::encode(&reply.context),
+        resolved: ResolvedView = ResolvedView::of(&reply.resolved),
+        siblings: Vec<SiblingView> = each(&reply.siblings, SiblingView::new),
+        replicas_answered: u32,
+        primaries_answered: u32,
+    }
+
+    struct PutView from (reply: &proto::PutResponse) {
+        context: String = hex::encode(&reply.context),
+        siblings: u32,
+        resolved: ResolvedView = ResolvedView::of(&reply.resolved),
+        merged: Option<ValueView> = reply.merged.as_ref().map(ValueView::new),
+        replicas_answered: u32,
+        primaries_answered: u32,
+        durable_answered: u32,
+        coordinator: String,
+        dot: String,
+        warnings: Vec<String>,
+    } => "stored on {replicas_answered} replicas by {coordinator}"
+
+    struct PreviewView from (reply: &proto::PreviewResponse) {
+        is_concurrent: bool,
+        siblings: u32,
+        resolved: ResolvedView = ResolvedView::of(&reply.resolved),
+        merged: Option<ValueView> = reply.merged.as_ref().map(ValueView::new),
+        warnings: Vec<String>,
+    }
+
+    struct DeleteView from (reply: &proto::DeleteResponse) {
+        context: String = hex::encode(&reply.context),
+        siblings: u32,
+        replicas_answered: u32,
+        primaries_answered: u32,
+        durable_answered: u32,
+        coordinator: String,
+        dot: String,
+    } => "deleted on {replicas_answered} replicas by {coordinator}"
+}
+
+impl Display for GetView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        lines(f, "", &self.values)
+    }
+}
+
+impl Display for PreviewView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match &self.merged {
+            Some(merged) => write!(f, "would be merged into: {merged}"),
+            None if self.is_concurrent => write!(
+                f,
+                "would meet concurrent values, and leave {} under the key",
+                self.siblings
+            ),
+            None => write!(f, "would be stored without a conflict"),
+        }
+    }
+}
 
 pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
@@ -23,65 +86,39 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
     };
     let reply = connection.kv().get(connection.request(asked)).await;
     let reply = connection.shown(reply)?;
-    if server.json {
-        print_json(&json!({
-            "found": !reply.values.is_empty(),
-            "values": reply.values.iter().map(value).collect::<Vec<_>>(),
-            "context": hex::encode(&reply.context),
-            "resolved": resolved(reply.resolved.as_ref()),
-            "siblings": reply.siblings.iter().map(sibling).collect::<Vec<_>>(),
-            "replicas_answered": reply.replicas_answered,
-            "primaries_answered": reply.primaries_answered,
-        }));
-    } else {
-        print_values(&reply.values, &get)?;
-        print_get(&reply);
+    let (view, format) = (GetView::new(&reply), server.format());
+    let name = format!("{}/{}", get.bucket, escape(&get.key));
+    match (format, &reply.values[..]) {
+        (Format::Text, []) => {}
+        (Format::Text, [value]) => write_value(&value.value, &get)?,
+        (Format::Text, values) if get.raw || get.out.is_some() => anyhow::bail!(
+            "{} values stand under {name}; print them with --json, or put one that replaces them",
+            values.len()
+        ),
+        _ => format.print(&view),
     }
-    anyhow::ensure!(
-        !reply.values.is_empty(),
-        "{}/{} is not found",
-        get.bucket,
-        escape(&get.key)
-    );
+    note_resolution(&view.resolved, format);
+    for sibling in &view.siblings {
+        format.note(format_args!("stored: {sibling}"));
+    }
+    note_context(&view.context, format);
+    anyhow::ensure!(view.found, "{name} is not found");
     Ok(())
 }
 
-/// One value as its bytes, or as text on a terminal. Several that stand beside each other as a line each, escaped.
-fn print_values(values: &[proto::Value], get: &GetArgs) -> anyhow::Result<()> {
-    let needs_one = get.raw || get.out.is_some();
-    match (values, &get.out) {
-        ([], _) => {}
-        ([value], Some(file)) => std::fs::write(file, &value.value)
-            .with_context(|| format!("writing {}", file.display()))?,
-        ([value], None) if get.raw || !streams::is_terminal() => streams::write(&value.value),
-        ([value], None) => {
-            let text = printable_bytes(&value.value);
+/// The only value of a key: its bytes, or safe text on a terminal.
+fn write_value(value: &[u8], get: &GetArgs) -> anyhow::Result<()> {
+    match &get.out {
+        Some(file) => {
+            std::fs::write(file, value).with_context(|| format!("writing {}", file.display()))?
+        }
+        None if get.raw || !streams::is_terminal() => streams::write(value),
+        None => {
+            let text = printable_bytes(value);
             outln!("{}", text.strip_suffix('\n').unwrap_or(&text));
         }
-        (values, _) if needs_one => anyhow::bail!(
-            "{} values stand under {}/{}; print them with --json, or put one that replaces them",
-            values.len(),
-            get.bucket,
-            escape(&get.key)
-        ),
-        (values, _) => values
-            .iter()
-            .for_each(|value| outln!("{}", escape(&value.value))),
     }
     Ok(())
-}
-
-/// What is said of a value goes to standard error.
-fn print_get(reply: &proto::GetResponse) {
-    if let Some(line) = resolved_line(reply.resolved.as_ref()) {
-        errln!("{line}");
-    }
-    for sibling in &reply.siblings {
-        errln!("stored: {}", sibling_line(sibling));
-    }
-    if !reply.context.is_empty() {
-        errln!("context: {}", hex::encode(&reply.context));
-    }
 }
 
 pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
@@ -107,78 +144,34 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         w: put.write.w,
         pw: put.write.pw,
         dw: put.write.dw,
-        ack: ack(&put.write).into(),
+        ack: ack_choice(put.write.ack).into(),
         ttl_ms: put.ttl_ms,
         condition: condition.into(),
     };
+    let format = server.format();
     if put.dry_run {
         let reply = connection.kv().preview(connection.request(asked)).await?;
-        print_preview(reply.get_ref(), server.json);
+        let view = PreviewView::new(reply.get_ref());
+        format.print(&view);
+        note_resolution(&view.resolved, format);
+        note_warnings(&view.warnings, format);
         return Ok(());
     }
     let reply = connection.kv().put(connection.request(asked)).await;
-    let reply = connection.shown(reply)?;
-    if server.json {
-        print_json(&json!({
-            "context": hex::encode(&reply.context),
-            "siblings": reply.siblings,
-            "resolved": resolved(reply.resolved.as_ref()),
-            "merged": reply.merged.as_ref().map(crate::output::value),
-            "replicas_answered": reply.replicas_answered,
-            "primaries_answered": reply.primaries_answered,
-            "durable_answered": reply.durable_answered,
-            "coordinator": reply.coordinator,
-            "dot": reply.dot,
-            "warnings": reply.warnings,
-        }));
-        return Ok(());
+    let view = PutView::new(&connection.shown(reply)?);
+    format.print(&view);
+    note_resolution(&view.resolved, format);
+    if let Some(merged) = &view.merged {
+        format.note(format_args!("stored: {merged}"));
     }
-    outln!(
-        "stored on {} replicas by {}",
-        reply.replicas_answered,
-        reply.coordinator
-    );
-    if let Some(line) = resolved_line(reply.resolved.as_ref()) {
-        errln!("{line}");
+    note_warnings(&view.warnings, format);
+    if let siblings @ 2.. = view.siblings {
+        format.note(format_args!(
+            "it stands beside others ({siblings} values in all); get the key, or use --replace"
+        ));
     }
-    if let Some(merged) = &reply.merged {
-        errln!("stored: {}", escape(&merged.value));
-    }
-    for warning in &reply.warnings {
-        errln!("warning: {}", one_line(warning));
-    }
-    print_standing(&reply.context, reply.siblings);
+    note_context(&view.context, format);
     Ok(())
-}
-
-fn print_preview(reply: &proto::PreviewResponse, json: bool) {
-    if json {
-        return print_json(&json!({
-            "is_concurrent": reply.is_concurrent,
-            "siblings": reply.siblings,
-            "resolved": resolved(reply.resolved.as_ref()),
-            "merged": reply.merged.as_ref().map(value),
-            "warnings": reply.warnings,
-        }));
-    }
-    match &reply.merged {
-        Some(merged) => outln!("would be merged into: {}", escape(&merged.value)),
-        None if reply.is_concurrent => outln!(
-            "would meet concurrent values, and leave {} under the key",
-            reply.siblings
-        ),
-        None => outln!("would be stored without a conflict"),
-    }
-    let warnings = reply
-        .warnings
-        .iter()
-        .map(|warning| format!("warning: {}", one_line(warning)));
-    for line in resolved_line(reply.resolved.as_ref())
-        .into_iter()
-        .chain(warnings)
-    {
-        errln!("{line}");
-    }
 }
 
 pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
@@ -194,42 +187,73 @@ pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         w: delete.write.w,
         pw: delete.write.pw,
         dw: delete.write.dw,
-        ack: ack(&delete.write).into(),
+        ack: ack_choice(delete.write.ack).into(),
     };
     let reply = connection.kv().delete(connection.request(asked)).await;
-    let reply = connection.shown(reply)?;
-    if server.json {
-        print_json(&json!({
-            "context": hex::encode(&reply.context),
-            "siblings": reply.siblings,
-            "replicas_answered": reply.replicas_answered,
-            "primaries_answered": reply.primaries_answered,
-            "durable_answered": reply.durable_answered,
-            "coordinator": reply.coordinator,
-            "dot": reply.dot,
-        }));
-        return Ok(());
-    }
-    outln!(
-        "deleted on {} replicas by {}",
-        reply.replicas_answered,
-        reply.coordinator
-    );
-    match reply.siblings {
-        0 => {}
-        remaining => errln!(
+    let (view, format) = (DeleteView::new(&connection.shown(reply)?), server.format());
+    format.print(&view);
+    if let remaining @ 1.. = view.siblings {
+        format.note(format_args!(
             "{remaining} values remain: they were written concurrently; get the key to see them"
-        ),
+        ));
     }
     Ok(())
 }
 
-fn print_standing(context: &[u8], siblings: u32) {
-    if siblings > 1 {
-        errln!("it stands beside others ({siblings} values in all); get the key, or use --replace");
+pub async fn keys(keys: KeysArgs, server: &Server) -> anyhow::Result<()> {
+    let connection = Connection::open(server).await?;
+    let page = async |wanted: u64, page_token| {
+        let asked = connection.request(proto::ListKeysRequest {
+            bucket: keys.bucket.clone(),
+            prefix: keys.prefix.clone(),
+            page_size: Some(wanted.min(PAGE_KEYS_MAX as u64) as u32),
+            page_token,
+        });
+        let page = connection.kv().list_keys(asked).await?.into_inner();
+        Ok((page.keys, page.next_page_token))
+    };
+    print_keys(page, keys.limit, server.format()).await
+}
+
+/// Prints each page when it has come, so a listing that fails half-way has shown the rest.
+///
+/// `page` takes the number of keys still wanted and a page token, and returns keys and the next token.
+pub async fn print_keys(
+    page: impl AsyncFn(u64, Bytes) -> anyhow::Result<(Vec<Bytes>, Bytes)>,
+    limit: Option<u64>,
+    format: Format,
+) -> anyhow::Result<()> {
+    let mut wanted = limit.unwrap_or(u64::MAX);
+    let mut page_token = Bytes::new();
+    while wanted > 0 {
+        let keys;
+        (keys, page_token) = page(wanted, page_token).await?;
+        wanted = wanted.saturating_sub(keys.len() as u64);
+        for key in &keys {
+            format.print(&BytesView::key(key));
+        }
+        if page_token.is_empty() || streams::is_closed() {
+            break;
+        }
     }
+    Ok(())
+}
+
+fn note_resolution(resolved: &ResolvedView, format: Format) {
+    if let Some(line) = &resolved.line {
+        format.note(line);
+    }
+}
+
+fn note_warnings(warnings: &[String], format: Format) {
+    for warning in warnings {
+        format.note(format_args!("warning: {}", one_line(warning)));
+    }
+}
+
+fn note_context(context: &str, format: Format) {
     if !context.is_empty() {
-        errln!("context: {}", hex::encode(context));
+        format.note(format_args!("context: {context}"));
     }
 }
 
@@ -268,10 +292,6 @@ fn read_value(text: &str) -> anyhow::Result<Bytes> {
         "standard input has more than {VALUE_BYTES_MAX} bytes, the limit of a value"
     );
     Ok(value.into())
-}
-
-fn ack(write: &WriteArgs) -> proto::Ack {
-    ack_choice(write.ack)
 }
 
 /// The wire's word for a choice; nothing chosen is the bucket's.

@@ -7,6 +7,8 @@
 
 #[macro_use]
 pub mod streams;
+#[macro_use]
+pub mod output;
 
 pub mod arguments;
 pub mod backup;
@@ -18,8 +20,6 @@ pub mod dev;
 pub mod explain;
 pub mod inbox;
 pub mod key_value;
-pub mod keys;
-pub mod output;
 pub mod plugin;
 mod progress;
 pub mod serve;
@@ -100,21 +100,21 @@ fn run(arguments: Arguments) -> anyhow::Result<()> {
 async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
     let Arguments { command, server } = arguments;
     match command {
-        Command::Serve(serve) => serve::run(serve, server.json).await,
-        Command::Dev(dev) => dev::run(dev, server.json).await,
+        Command::Serve(serve) => serve::run(serve, server.format()).await,
+        Command::Dev(dev) => dev::run(dev, server.format()).await,
         Command::Get(get) => key_value::get(get, &server).await,
         Command::Put(put) => key_value::put(put, &server).await,
         Command::Delete(delete) => key_value::delete(delete, &server).await,
         Command::Watch(watch) => watch::run(watch, &server).await,
         Command::Inbox(command) => inbox::run(command, &server).await,
-        Command::Keys(keys) => keys::run(keys, &server).await,
+        Command::Keys(keys) => key_value::keys(keys, &server).await,
         Command::Bucket(bucket) => bucket::run(bucket, &server).await,
         Command::Plugin(plugin) => plugin::run(plugin, &server).await,
         Command::Explain { bucket, key } => explain::run(bucket, key, &server).await,
         Command::Backup(backup) => backup::run(backup, &server).await,
         Command::Cluster(cluster) => cluster::run(cluster, &server).await,
-        Command::Cert(asked) => certificates::run(asked, server.json),
-        Command::Token(token) => tokens::run(token, server.json),
+        Command::Cert(asked) => certificates::run(asked, server.format()),
+        Command::Token(token) => tokens::run(token, server.format()),
     }
 }
 

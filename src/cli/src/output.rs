@@ -1,78 +1,250 @@
-//! How answers are printed: for people, or as JSON.
+//! Views, and the one function that prints them as text or as JSON.
+//!
+//! A command builds one view of its answer: a struct whose `Serialize` is the JSON and whose `Display` is the text. Fields
+//! that only the text needs are `#[serde(skip)]`. The views here are parts of the answers of several commands.
+//!
+//! Invariant: the JSON of a view is one line, with its fields in alphabetical order.
 
-use crate::streams;
-use rejoin_core::escape::{escape, one_line};
+use bytes::Bytes;
+use rejoin_core::escape::{escape, one_line, printable_json};
 use rejoin_wire::proto::v1 as proto;
-use serde_json::{Value, json};
+use serde::{Serialize, Serializer};
+use std::collections::HashMap;
+use std::fmt::{self, Display, Formatter};
 
-/// A key: `key` if it is text, else `key_hex`.
-pub fn key(bytes: &[u8]) -> Value {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => json!({ "key": text }),
-        Err(_) => json!({ "key_hex": hex::encode(bytes) }),
-    }
-}
-
-/// A value: `value` if it is text, else `value_hex`.
-pub fn value(value: &proto::Value) -> Value {
-    let mut object = json!({
-        "content_type": value.content_type,
-        "metadata": value.metadata,
-        "written_at_ms": value.written_at_ms,
-    });
-    if let Some(at) = value.expires_at_ms {
-        object["expires_at_ms"] = json!(at);
-    }
-    match std::str::from_utf8(&value.value) {
-        Ok(text) => object["value"] = json!(text),
-        Err(_) => object["value_hex"] = json!(hex::encode(&value.value)),
-    }
-    object
-}
-
-/// A stored version.
-pub fn sibling(sibling: &proto::Sibling) -> Value {
-    json!({
-        "dot": sibling.dot,
-        "tombstone": sibling.tombstone,
-        "merged_by": sibling.merged_by,
-        "value": sibling.value.as_ref().map(value),
-    })
-}
-
-/// A stored version in one line.
-pub fn sibling_line(sibling: &proto::Sibling) -> String {
-    let text = match (&sibling.value, sibling.tombstone) {
-        (_, true) => "(deleted)".to_owned(),
-        (Some(value), false) => escape(&value.value),
-        (None, false) => String::new(),
+/// Declares views of messages: for each, a struct that derives `Serialize`, and a `new` with the arguments after `from`.
+///
+/// A field without `= value` is a copy of the first argument's field of the same name. A view whose text is a plain
+/// format string of its fields has it after `=>`; the others implement `Display`.
+macro_rules! views {
+    (@value $source:ident.$field:ident) => { Clone::clone(&$source.$field) };
+    (@value $source:ident.$field:ident = $value:expr) => { $value };
+    (@text $name:ident [$($field:ident)+]) => {};
+    (@text $name:ident [$($field:ident)+] $text:literal) => {
+        impl std::fmt::Display for $name {
+            #[allow(unused_variables, reason = "the text need not show every field")]
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                let Self { $($field),+ } = self;
+                write!(f, $text)
+            }
+        }
     };
-    match sibling.merged_by.as_str() {
-        "" => format!("{}  {text}", sibling.dot),
-        digest => format!("{}  {text}  (merged by {})", sibling.dot, short(digest)),
+    ($(
+        $(#[$attribute:meta])*
+        $visibility:vis struct $name:ident from ($source:ident: $source_type:ty $(, $more:ident: $more_type:ty)*) {
+            $($(#[$field_attribute:meta])* $field_visibility:vis $field:ident: $type:ty $(= $value:expr)?,)+
+        } $(=> $text:literal)?
+    )+) => {$(
+        #[derive(serde::Serialize)]
+        $(#[$attribute])*
+        $visibility struct $name {
+            $($(#[$field_attribute])* $field_visibility $field: $type,)+
+        }
+
+        impl $name {
+            $visibility fn new($source: $source_type $(, $more: $more_type)*) -> Self {
+                Self { $($field: views!(@value $source.$field $(= $value)?),)+ }
+            }
+        }
+
+        views!(@text $name [$($field)+] $($text)?);
+    )+};
+}
+
+/// What can be printed in both formats. The text may end with a line feed or without.
+pub trait Printable: Serialize + Display {}
+
+impl<T: Serialize + Display> Printable for T {}
+
+/// How answers are printed: for people, or for programs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    Text,
+    Json,
+}
+
+impl Format {
+    /// Prints a view on standard output.
+    pub fn print(self, view: &impl Printable) {
+        outln!("{}", self.render(view));
+    }
+
+    /// Prints each view. Where there is none, the text says `if_empty` and the JSON has no line.
+    pub fn print_all(self, views: impl Iterator<Item: Printable>, if_empty: impl Display) {
+        let mut views = views.peekable();
+        if views.peek().is_none() && self == Self::Text {
+            outln!("{if_empty}");
+        }
+        views.for_each(|view| self.print(&view));
+    }
+
+    /// Prints a line for people on standard error; nothing with JSON.
+    pub fn note(self, line: impl Display) {
+        if self == Self::Text {
+            errln!("{line}");
+        }
+    }
+
+    /// A view without its last line feed.
+    pub fn render(self, view: &impl Printable) -> String {
+        match self {
+            Self::Text => {
+                let text = view.to_string();
+                text.strip_suffix('\n').unwrap_or(&text).to_owned()
+            }
+            Self::Json => printable_json(&to_json(view).to_string()).into_owned(),
+        }
     }
 }
 
-/// How an answer came about.
-pub fn resolved(resolved: Option<&proto::Resolved>) -> Value {
-    let resolved = resolved.cloned().unwrap_or_default();
-    let resolution = match resolved.resolution() {
+/// The JSON of a view.
+pub fn to_json(view: &impl Serialize) -> serde_json::Value {
+    serde_json::to_value(view).expect("the maps of views have text as their keys")
+}
+
+/// The view of each item.
+pub fn each<T, V>(items: &[T], view: impl Fn(&T) -> V) -> Vec<V> {
+    items.iter().map(view).collect()
+}
+
+/// Writes each item in a line of its own, after `indent`.
+pub fn lines(f: &mut Formatter<'_>, indent: &str, items: &[impl Display]) -> fmt::Result {
+    let mut items = items.iter();
+    items.try_for_each(|item| writeln!(f, "{indent}{item}"))
+}
+
+/// Enough of a digest to tell plugins apart.
+pub fn short(digest: &str) -> &str {
+    digest.get(..12).unwrap_or(digest)
+}
+
+/// A hash or an identifier of 64 bits, with all its digits.
+pub fn hex64(number: u64) -> String {
+    format!("{number:016x}")
+}
+
+/// Warns if some nodes do not know of an edit of the catalog yet.
+pub fn warn_unreached(reached: u32, total: u32) {
+    if reached < total {
+        errln!("{reached} of {total} nodes know it; the others learn it when they can be reached");
+    }
+}
+
+/// A key or a value. The text is escaped; the JSON has the field `NAME` if the bytes are UTF-8, else `NAME_hex`.
+pub struct BytesView {
+    name: &'static str,
+    bytes: Bytes,
+}
+
+impl BytesView {
+    pub fn key(key: &Bytes) -> Self {
+        let (name, bytes) = ("key", key.clone());
+        Self { name, bytes }
+    }
+
+    fn value(value: &Bytes) -> Self {
+        let (name, bytes) = ("value", value.clone());
+        Self { name, bytes }
+    }
+}
+
+impl Serialize for BytesView {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { name, bytes } = self;
+        match std::str::from_utf8(bytes) {
+            Ok(text) => serializer.collect_map([(name, text)]),
+            Err(_) => serializer.collect_map([(format!("{name}_hex"), hex::encode(bytes))]),
+        }
+    }
+}
+
+impl Display for BytesView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(&escape(&self.bytes))
+    }
+}
+
+views! {
+    /// A value with what is stored beside it; the text has the bytes only.
+    pub struct ValueView from (value: &proto::Value) {
+        #[serde(flatten)]
+        bytes: BytesView = BytesView::value(&value.value),
+        content_type: String,
+        metadata: HashMap<String, String>,
+        written_at_ms: u64,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        expires_at_ms: Option<u64>,
+    } => "{bytes}"
+
+    /// A stored version.
+    pub struct SiblingView from (sibling: &proto::Sibling) {
+        dot: String,
+        tombstone: bool,
+        merged_by: String,
+        value: Option<ValueView> = sibling.value.as_ref().map(ValueView::new),
+    }
+
+    /// A merge whose inputs a replica retains.
+    pub struct MergeView from (merge: &proto::RetainedMerge) {
+        pub dot: String,
+        merged_by: String,
+        pub merged_at_ms: u64,
+        inputs: Vec<SiblingView> = each(&merge.inputs, SiblingView::new),
+    }
+
+    /// How the bucket's policy arrived at an answer.
+    pub struct ResolvedView from (resolved: &proto::Resolved) {
+        resolution: &'static str = resolution_name(resolved.resolution()),
+        plugin: String,
+        fuel: u64,
+        reason: String,
+        /// All that in one line; none if there was nothing to decide.
+        #[serde(skip)]
+        pub line: Option<String> = resolution_line(resolved),
+    }
+}
+
+impl Display for SiblingView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{}  ", self.dot)?;
+        match (&self.value, self.tombstone) {
+            (_, true) => f.write_str("(deleted)")?,
+            (Some(value), false) => value.fmt(f)?,
+            (None, false) => {}
+        }
+        match self.merged_by.as_str() {
+            "" => Ok(()),
+            digest => write!(f, "  (merged by {})", short(digest)),
+        }
+    }
+}
+
+impl MergeView {
+    /// A line for each input, aligned although inputs may lack a dot.
+    pub fn inputs(&self) -> Vec<String> {
+        each(&self.inputs, |input| {
+            input.to_string().trim_start().to_owned()
+        })
+    }
+}
+
+impl ResolvedView {
+    /// Of the field of a reply, which a node may leave out.
+    pub fn of(resolved: &Option<proto::Resolved>) -> Self {
+        Self::new(&resolved.clone().unwrap_or_default())
+    }
+}
+
+fn resolution_name(resolution: proto::Resolution) -> &'static str {
+    match resolution {
         proto::Resolution::Unspecified => "unspecified",
         proto::Resolution::Single => "single",
         proto::Resolution::Merged => "merged",
         proto::Resolution::Siblings => "siblings",
-    };
-    json!({
-        "resolution": resolution,
-        "plugin": resolved.plugin,
-        "fuel": resolved.fuel,
-        "reason": resolved.reason,
-    })
+    }
 }
 
-/// How an answer came about, in one line; none if there was nothing to decide.
-pub fn resolved_line(resolved: Option<&proto::Resolved>) -> Option<String> {
-    let resolved = resolved?;
+fn resolution_line(resolved: &proto::Resolved) -> Option<String> {
     match resolved.resolution() {
         proto::Resolution::Merged if resolved.plugin.is_empty() => {
             Some("the latest of several versions".to_owned())
@@ -85,14 +257,4 @@ pub fn resolved_line(resolved: Option<&proto::Resolved>) -> Option<String> {
         proto::Resolution::Siblings => Some(format!("siblings: {}", one_line(&resolved.reason))),
         proto::Resolution::Single | proto::Resolution::Unspecified => None,
     }
-}
-
-/// Enough of a digest to tell plugins apart.
-pub fn short(digest: &str) -> &str {
-    digest.get(..12).unwrap_or(digest)
-}
-
-/// Prints JSON on one line, so that lines are records.
-pub fn print_json(value: &Value) {
-    streams::answer_json(value);
 }

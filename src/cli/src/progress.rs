@@ -4,6 +4,7 @@
 //!
 //! Invariant: whoever waits asks soon after the beginning, and then less and less often.
 
+use crate::output::Format;
 use crate::streams;
 use std::time::{Duration, Instant};
 
@@ -23,9 +24,9 @@ pub struct ProgressLine {
 }
 
 impl ProgressLine {
-    pub fn new(json: bool) -> Self {
+    pub fn new(format: Format) -> Self {
         Self {
-            is_silent: json,
+            is_silent: format == Format::Json,
             is_terminal: streams::has_watcher(),
             pause: FIRST_PAUSE,
             shown: None,

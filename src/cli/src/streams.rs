@@ -6,7 +6,7 @@
 //!
 //! Invariant: no write panics, and text reaches a terminal only through `escape::printable`.
 
-use rejoin_core::escape::{printable, printable_json};
+use rejoin_core::escape::printable;
 use std::fmt::Arguments;
 use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
 use std::sync::OnceLock;
@@ -47,14 +47,6 @@ pub fn rewrite(line: &str) {
 /// Whether a person reads standard error.
 pub fn has_watcher() -> bool {
     io::stderr().is_terminal()
-}
-
-/// Writes JSON on one line.
-pub fn answer_json(value: &serde_json::Value) {
-    let line = format!("{value}\n");
-    // A line feed within a string is escaped already.
-    let (body, end) = line.split_at(line.len() - 1);
-    write(&[printable_json(body).as_bytes(), end.as_bytes()].concat());
 }
 
 /// Writes bytes as they are.

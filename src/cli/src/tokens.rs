@@ -5,7 +5,7 @@
 //! Invariant: a token is shown once, or written once into a file that only its owner can read.
 
 use crate::arguments::token::{Credential, TokenCommand};
-use crate::output::print_json;
+use crate::output::Format;
 use anyhow::Context as _;
 use rejoin_client::token::BearerToken;
 use rejoin_core::limits::access::{ACCESS_FILE_BYTES_MAX, CREDENTIAL_BYTES_MAX};
@@ -14,7 +14,8 @@ use rejoin_security::rfc3339;
 use rejoin_security::secret::Secret;
 use rejoin_security::tokens::TokenText;
 use rejoin_system::files;
-use serde_json::json;
+use serde::Serialize;
+use std::fmt::{self, Display, Formatter};
 use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
@@ -24,14 +25,19 @@ use zeroize::Zeroizing;
 
 const VARIABLE: &str = "REJOIN_TOKEN";
 
-pub fn run(token: TokenCommand, json: bool) -> anyhow::Result<()> {
+pub fn run(token: TokenCommand, format: Format) -> anyhow::Result<()> {
     match token {
-        TokenCommand::New { name, expires, out } => new(&name, expires, out.as_deref(), json),
-        TokenCommand::Check { file } => check(&file, json),
+        TokenCommand::New { name, expires, out } => new(&name, expires, out.as_deref(), format),
+        TokenCommand::Check { file } => check(&file, format),
     }
 }
 
-fn new(name: &str, life: Option<Duration>, out: Option<&Path>, json: bool) -> anyhow::Result<()> {
+fn new(
+    name: &str,
+    life: Option<Duration>,
+    out: Option<&Path>,
+    format: Format,
+) -> anyhow::Result<()> {
     check_name(name).map_err(anyhow::Error::msg)?;
     let token = TokenText::draw().context("the operating system gave no random bytes")?;
     let expires = life.map(|life| {
@@ -41,22 +47,40 @@ fn new(name: &str, life: Option<Duration>, out: Option<&Path>, json: bool) -> an
     if let Some(out) = out {
         write(out, &token)?;
     }
-    let shown = out.is_none().then(|| token.text());
-    let hash = token.hash().to_string();
-    if json {
-        print_json(&json!({"name": name, "token": shown, "sha256": hash, "expires": expires}));
-        return Ok(());
-    }
-    match shown {
-        Some(text) => outln!("the token of {name}, shown only now:\n\n  {text}\n"),
-        None => outln!("the token of {name} was written"),
-    }
-    let expires = expires.map_or(String::new(), |at| format!(", expires = {at}"));
-    outln!("for the access file of every node:\n");
-    outln!("  [callers.\"{name}\"]");
-    outln!("  tokens = [{{ sha256 = \"{hash}\"{expires} }}]");
-    outln!("  grants = [{{ bucket = \"...\", may = [\"read\", \"write\"] }}]");
+    format.print(&TokenView {
+        name,
+        token: out.is_none().then(|| token.text()),
+        sha256: token.hash().to_string(),
+        expires,
+    });
     Ok(())
+}
+
+#[derive(Serialize)]
+struct TokenView<'a> {
+    name: &'a str,
+    /// None if it was written to a file.
+    token: Option<&'a str>,
+    sha256: String,
+    expires: Option<String>,
+}
+
+impl Display for TokenView<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Self { name, sha256, .. } = self;
+        match self.token {
+            Some(text) => writeln!(f, "the token of {name}, shown only now:\n\n  {text}\n")?,
+            None => writeln!(f, "the token of {name} was written")?,
+        }
+        writeln!(f, "for the access file of every node:\n")?;
+        writeln!(f, "  [callers.\"{name}\"]")?;
+        write!(f, "  tokens = [{{ sha256 = \"{sha256}\"")?;
+        if let Some(at) = &self.expires {
+            write!(f, ", expires = {at}")?;
+        }
+        writeln!(f, " }}]")?;
+        f.write_str(r#"  grants = [{ bucket = "...", may = ["read", "write"] }]"#)
+    }
 }
 
 fn write(out: &Path, token: &TokenText) -> anyhow::Result<()> {
@@ -67,15 +91,17 @@ fn write(out: &Path, token: &TokenText) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn check(file: &Path, json: bool) -> anyhow::Result<()> {
+fn check(file: &Path, format: Format) -> anyhow::Result<()> {
     let bytes = read(file, ACCESS_FILE_BYTES_MAX)?;
-    let book = AccessList::parse(&bytes).with_context(|| file.display().to_string())?;
-    let callers = book.callers();
-    match json {
-        true => print_json(&json!({"callers": callers})),
-        false => outln!("{callers} callers; a node would take it"),
-    }
+    let list = AccessList::parse(&bytes).with_context(|| file.display().to_string())?;
+    format.print(&CheckView::new(&list));
     Ok(())
+}
+
+views! {
+    struct CheckView from (list: &AccessList) {
+        callers: usize = list.callers(),
+    } => "{callers} callers; a node would take it"
 }
 
 /// At most one byte more than the limit.

@@ -1,12 +1,12 @@
 //! `rejoin watch`.
 
 use crate::arguments::{Server, WatchArgs};
-use crate::output::{key as key_json, print_json};
+use crate::output::BytesView;
 use crate::streams;
 use rejoin_client::cluster::{Client, Options};
 use rejoin_client::watch::WatchEvent;
-use rejoin_core::escape::escape;
-use serde_json::json;
+use serde::Serialize;
+use std::fmt::{self, Display, Formatter};
 
 /// Prints what changes until it is ended, or nobody reads it any more.
 pub async fn run(asked: WatchArgs, server: &Server) -> anyhow::Result<()> {
@@ -19,11 +19,7 @@ pub async fn run(asked: WatchArgs, server: &Server) -> anyhow::Result<()> {
     let mut watch = client.watch(&asked.bucket).await?;
     errln!("watching {}", asked.bucket);
     for _ in 0..asked.limit.unwrap_or(u64::MAX) {
-        let event = watch.next().await?;
-        match server.json {
-            true => print_json(&json_of(&event)),
-            false => outln!("{}", line_of(&event)),
-        }
+        server.format().print(&EventView::new(watch.next().await?));
         if streams::is_closed() {
             return Ok(());
         }
@@ -31,48 +27,70 @@ pub async fn run(asked: WatchArgs, server: &Server) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn line_of(event: &WatchEvent) -> String {
-    match event {
-        WatchEvent::Resync { told_by } => {
-            format!("(changes at {told_by} were missed, or the resolver changed: list the keys)")
-        }
-        WatchEvent::Changed {
-            key,
-            dots,
-            standing,
-            is_live,
-            ..
-        } => {
-            let state = match (is_live, standing) {
-                (false, _) => "deleted".to_owned(),
-                (true, 1) => "stored".to_owned(),
-                (true, standing) => format!("{standing} versions"),
-            };
-            format!("{}  {state}  {}", escape(key), dots.join(" "))
+#[derive(Serialize)]
+#[serde(tag = "event", rename_all = "lowercase")]
+enum EventView {
+    Resync {
+        told_by: String,
+    },
+    Changed {
+        #[serde(flatten)]
+        key: BytesView,
+        /// Also of a key that is text.
+        key_hex: String,
+        dots: Vec<String>,
+        standing: u32,
+        is_live: bool,
+        live_until_ms: Option<u64>,
+        told_by: String,
+    },
+}
+
+impl EventView {
+    fn new(event: WatchEvent) -> Self {
+        match event {
+            WatchEvent::Resync { told_by } => Self::Resync { told_by },
+            WatchEvent::Changed {
+                key,
+                dots,
+                standing,
+                is_live,
+                live_until_ms,
+                told_by,
+            } => Self::Changed {
+                key_hex: hex::encode(&key),
+                key: BytesView::key(&key),
+                dots,
+                standing,
+                is_live,
+                live_until_ms,
+                told_by,
+            },
         }
     }
 }
 
-fn json_of(event: &WatchEvent) -> serde_json::Value {
-    match event {
-        WatchEvent::Resync { told_by } => json!({"event": "resync", "told_by": told_by}),
-        WatchEvent::Changed {
-            key,
-            dots,
-            standing,
-            is_live,
-            live_until_ms,
-            told_by,
-        } => {
-            let mut shown = key_json(key);
-            shown["event"] = json!("changed");
-            shown["key_hex"] = json!(hex::encode(key));
-            shown["is_live"] = json!(is_live);
-            shown["live_until_ms"] = json!(live_until_ms);
-            shown["standing"] = json!(standing);
-            shown["dots"] = json!(dots);
-            shown["told_by"] = json!(told_by);
-            shown
+impl Display for EventView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Resync { told_by } => write!(
+                f,
+                "(changes at {told_by} were missed, or the resolver changed: list the keys)"
+            ),
+            Self::Changed {
+                key,
+                dots,
+                standing,
+                is_live,
+                ..
+            } => {
+                let dots = dots.join(" ");
+                match (is_live, standing) {
+                    (false, _) => write!(f, "{key}  deleted  {dots}"),
+                    (true, 1) => write!(f, "{key}  stored  {dots}"),
+                    (true, _) => write!(f, "{key}  {standing} versions  {dots}"),
+                }
+            }
         }
     }
 }

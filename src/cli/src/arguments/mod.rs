@@ -11,6 +11,7 @@ pub mod plugin;
 pub mod serve;
 pub mod token;
 
+use crate::output::Format;
 pub use author::{BuildPlugin, NewPlugin, TestPlugin};
 use backup::Backup;
 use bucket::name_and_value;
@@ -56,11 +57,21 @@ pub struct Server {
     pub trace: bool,
     /// Print JSON, for programs.
     #[arg(long, global = true)]
-    pub json: bool,
+    json: bool,
     #[command(flatten)]
     pub trust: TlsArgs,
     #[command(flatten)]
     pub credential: Credential,
+}
+
+impl Server {
+    /// How the answer is to be printed.
+    pub fn format(&self) -> Format {
+        match self.json {
+            true => Format::Json,
+            false => Format::Text,
+        }
+    }
 }
 
 #[derive(Debug, Subcommand)]

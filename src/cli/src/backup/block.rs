@@ -33,7 +33,7 @@ pub struct Header {
 }
 
 /// What a backup holds. A key of which a node kept something for another is there more than once.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize)]
 pub struct Totals {
     pub plugins: u64,
     pub records: u64,

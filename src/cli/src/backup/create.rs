@@ -8,12 +8,11 @@
 use super::block::{Block, Header};
 use super::file::{FileOffset, FileReader, FileWriter};
 use super::sources::{BackupSource, unite_partition};
-use super::verify::describe;
+use super::verify::ContentsView;
 use crate::arguments::Server;
 use crate::arguments::backup::Create;
 use crate::cluster::change_progress::settle;
 use crate::connection::Connection;
-use crate::output::print_json;
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
 use rejoin_client::placement::{scheme_of, url};
@@ -26,7 +25,6 @@ use rejoin_system::files;
 use rejoin_wire::proto::v1 as proto;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
-use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::io::{BufReader, BufWriter, Seek as _, SeekFrom, Write as _};
@@ -43,7 +41,7 @@ type Output = FileWriter<BufWriter<File>>;
 pub async fn run(create: Create, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
     if create.wait {
-        settle(None, &connection, server.json).await?;
+        settle(None, &connection, server.format()).await?;
     }
     let outline = outline(&connection).await?;
     if outline.partitions_moving > 0 && !create.while_members_change {
@@ -76,7 +74,8 @@ pub async fn run(create: Create, server: &Server) -> anyhow::Result<()> {
     check_still(&connection, &outline, create.while_members_change).await?;
     let catalog = run.catalog.clone();
     let place = run.end(&part, &file)?;
-    print(&file, &catalog, &place, server.json);
+    let view = CreateView::new(&place, &file, &catalog);
+    server.format().print(&view);
     Ok(())
 }
 
@@ -399,25 +398,13 @@ async fn plugin_of(digest: Digest, connection: &Connection) -> anyhow::Result<By
     Ok(bytes.freeze())
 }
 
-fn print(file: &Path, catalog: &Catalog, place: &FileOffset, json: bool) {
-    let totals = place.totals;
-    match json {
-        true => print_json(&json!({
-            "file": file.display().to_string(),
-            "bytes": place.bytes,
-            "plugins": totals.plugins,
-            "records": totals.records,
-            "values": totals.values,
-            "tombstones": totals.tombstones,
-            "merges": totals.merges,
-        })),
-        false => outln!(
-            "{}: {} bytes, {}",
-            file.display(),
-            place.bytes,
-            describe(catalog, &totals)
-        ),
-    }
+views! {
+    struct CreateView from (end: &FileOffset, file: &Path, catalog: &Catalog) {
+        file: String = file.display().to_string(),
+        bytes: u64,
+        #[serde(flatten)]
+        contents: ContentsView = ContentsView::new(catalog, end.totals),
+    } => "{file}: {bytes} bytes, {contents}"
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ use std::io::Read;
 const SHOWN_MAX: u64 = 20;
 
 /// What became of the merges of a backup.
-#[derive(Debug, Default, serde::Serialize)]
+#[derive(Debug, Clone, Copy, Default, serde::Serialize)]
 pub struct MergeCounts {
     pub equal: u64,
     pub different: u64,

@@ -31,7 +31,11 @@ pub async fn run(command: Backup, server: &Server) -> anyhow::Result<()> {
                         .await?,
                 ),
             };
-            verify::print(&verified, merges.as_ref(), server.json);
+            server.format().print(&verify::VerifyView::new(
+                &verified.header,
+                &verified,
+                merges,
+            ));
             merges.map_or(Ok(()), |counts| counts.verdict())
         }
         Backup::Restore { file } => restore::run(&file, server).await,

@@ -7,10 +7,9 @@
 
 use super::block::Block;
 use super::file::FileReader;
-use super::verify::{Verified, describe, verify_file};
+use super::verify::{ContentsView, Verified, verify_file};
 use crate::arguments::Server;
 use crate::connection::Connection;
-use crate::output::print_json;
 use crate::plugin::push;
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -22,7 +21,6 @@ use rejoin_core::names::{BucketName, Digest};
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_wire::bucket as wire;
 use rejoin_wire::proto::v1 as proto;
-use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::BufReader;
@@ -40,7 +38,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 pub async fn run(file: &Path, server: &Server) -> anyhow::Result<()> {
     let verified = verify_file(file)?;
-    errln!("whole: {}", describe(&verified.catalog, &verified.totals));
+    let contents = ContentsView::new(&verified.catalog, verified.totals);
+    errln!("whole: {contents}");
     let connection = Connection::open(server).await?;
     let mut restore = Restore {
         connection,
@@ -53,29 +52,23 @@ pub async fn run(file: &Path, server: &Server) -> anyhow::Result<()> {
         told: Instant::now(),
     };
     let outcome = restore.file(file, &verified).await;
-    let Restore {
-        records,
-        buckets_created,
-        plugins_pushed,
-        ..
-    } = restore;
+    let records = restore.records;
     outcome.with_context(|| {
         format!(
             "{records} of {} records are restored; restore again, which repeats nothing that matters",
             verified.totals.records
         )
     })?;
-    match server.json {
-        true => print_json(&json!({
-            "records": records,
-            "buckets_created": buckets_created,
-            "plugins_pushed": plugins_pushed,
-        })),
-        false => outln!(
-            "restored: {records} records, {buckets_created} buckets and {plugins_pushed} plugins that were missing"
-        ),
-    }
+    server.format().print(&RestoreView::new(&restore));
     Ok(())
+}
+
+views! {
+    struct RestoreView from (restore: &Restore) {
+        records: u64,
+        buckets_created: u64,
+        plugins_pushed: u64,
+    } => "restored: {records} records, {buckets_created} buckets and {plugins_pushed} plugins that were missing"
 }
 
 struct Restore {

@@ -7,13 +7,12 @@
 use super::block::{Block, Header, Totals};
 use super::file::FileReader;
 use crate::backup::merges::MergeCounts;
-use crate::output::print_json;
 use anyhow::Context as _;
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::Digest;
 use rejoin_sandbox::library::digest_of;
-use serde_json::json;
 use std::collections::BTreeSet;
+use std::fmt::{self, Display, Formatter};
 use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::Path;
@@ -28,61 +27,60 @@ pub struct Verified {
     pub bytes: u64,
 }
 
-pub(super) fn print(verified: &Verified, merges: Option<&MergeCounts>, json: bool) {
-    let Verified {
-        header,
-        catalog,
-        totals,
-        bytes,
-    } = verified;
-    if json {
-        print_json(&json!({
-            "cluster": header.cluster,
-            "version": header.version,
-            "created_at_ms": header.created_at_ms,
-            "nodes": header.nodes,
-            "without": header.without,
-            "buckets": catalog.buckets().map(|(name, _)| name.as_str()).collect::<Vec<_>>(),
-            "plugins": totals.plugins,
-            "records": totals.records,
-            "values": totals.values,
-            "tombstones": totals.tombstones,
-            "merges": totals.merges,
-            "merges_repeated": merges,
-            "bytes": bytes,
-        }));
-        return;
+views! {
+    pub(super) struct VerifyView from (header: &Header, backup: &Verified, merges: Option<MergeCounts>) {
+        cluster: String,
+        version: String,
+        created_at_ms: u64,
+        nodes: Vec<String>,
+        without: Vec<String>,
+        buckets: Vec<String> = backup.catalog.buckets().map(|(name, _)| name.as_str().to_owned()).collect(),
+        #[serde(flatten)]
+        contents: ContentsView = ContentsView::new(&backup.catalog, backup.totals),
+        merges_repeated: Option<MergeCounts> = merges,
+        bytes: u64 = backup.bytes,
     }
-    outln!(
-        "whole: {bytes} bytes of the cluster {:?}, read from {}",
-        header.cluster,
-        header.nodes.join(", ")
-    );
-    if !header.without.is_empty() {
-        outln!("done without {}", header.without.join(", "));
-    }
-    outln!("{}", describe(catalog, totals));
-    if let Some(MergeCounts {
-        equal,
-        different,
-        skipped,
-    }) = merges
-    {
-        outln!("merges made again: {equal} equal, {different} different, {skipped} skipped");
+
+    /// What is in a backup; one line of text.
+    pub(super) struct ContentsView from (catalog: &Catalog, totals: Totals) {
+        #[serde(skip)]
+        buckets: usize = catalog.buckets().count(),
+        #[serde(flatten)]
+        totals: Totals = totals,
     }
 }
 
-/// What is in a backup, in one line.
-pub fn describe(catalog: &Catalog, totals: &Totals) -> String {
-    format!(
-        "{} buckets, {} plugins, {} records with {} values and {} tombstones, {} merges that can be undone",
-        catalog.buckets().count(),
-        totals.plugins,
-        totals.records,
-        totals.values,
-        totals.tombstones,
-        totals.merges
-    )
+impl Display for VerifyView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (bytes, cluster, nodes) = (self.bytes, &self.cluster, self.nodes.join(", "));
+        writeln!(
+            f,
+            "whole: {bytes} bytes of the cluster {cluster:?}, read from {nodes}"
+        )?;
+        if !self.without.is_empty() {
+            writeln!(f, "done without {}", self.without.join(", "))?;
+        }
+        writeln!(f, "{}", self.contents)?;
+        if let Some(merges) = &self.merges_repeated {
+            writeln!(
+                f,
+                "merges made again: {} equal, {} different, {} skipped",
+                merges.equal, merges.different, merges.skipped
+            )?;
+        }
+        Ok(())
+    }
+}
+
+impl Display for ContentsView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Self { buckets, totals } = self;
+        write!(
+            f,
+            "{buckets} buckets, {} plugins, {} records with {} values and {} tombstones, {} merges that can be undone",
+            totals.plugins, totals.records, totals.values, totals.tombstones, totals.merges
+        )
+    }
 }
 
 /// Reads a file to its end.

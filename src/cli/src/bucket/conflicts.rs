@@ -4,15 +4,13 @@
 
 use crate::arguments::bucket::{Conflicts, Validate};
 use crate::connection::Connection;
-use crate::output::{key, print_json};
-use crate::plugin::find;
-use crate::streams;
-use anyhow::Context as _;
-use bytes::Bytes;
-use rejoin_core::escape::{escape, one_line};
+use crate::key_value::print_keys;
+use crate::output::{BytesView, Format, each};
+use crate::plugin::list::binding;
+use rejoin_core::escape::one_line;
 use rejoin_core::limits::{CONFLICTS_PAGE_MAX, DRY_RUN_SHOWN_MAX};
 use rejoin_wire::proto::v1 as proto;
-use serde_json::json;
+use std::fmt::{self, Display, Formatter};
 
 /// Keys that are judged in one request, within its deadline.
 const DRY_RUN_PAGE: u64 = 100;
@@ -20,14 +18,12 @@ const DRY_RUN_PAGE: u64 = 100;
 pub async fn conflicts(
     conflicts: Conflicts,
     connection: &Connection,
-    json: bool,
+    format: Format,
 ) -> anyhow::Result<()> {
-    let mut left = conflicts.limit.unwrap_or(u64::MAX);
-    let mut page_token = Bytes::new();
-    while left > 0 {
+    let page = async |wanted: u64, page_token| {
         let asked = connection.request(proto::ListConflictsRequest {
             bucket: conflicts.bucket.clone(),
-            page_size: Some(left.min(CONFLICTS_PAGE_MAX as u64) as u32),
+            page_size: Some(wanted.min(CONFLICTS_PAGE_MAX as u64) as u32),
             page_token,
         });
         let page = connection
@@ -35,41 +31,24 @@ pub async fn conflicts(
             .list_conflicts(asked)
             .await?
             .into_inner();
-        left = left.saturating_sub(page.keys.len() as u64);
-        for bytes in &page.keys {
-            match json {
-                true => print_json(&key(bytes)),
-                false => outln!("{}", escape(bytes)),
-            }
-        }
-        page_token = page.next_page_token;
-        if page_token.is_empty() || streams::is_closed() {
-            return Ok(());
-        }
-    }
-    Ok(())
+        Ok((page.keys, page.next_page_token))
+    };
+    print_keys(page, conflicts.limit, format).await
 }
 
 pub async fn validate(
     validate: Validate,
     connection: &Connection,
-    json: bool,
+    format: Format,
 ) -> anyhow::Result<()> {
-    let params = match &validate.params {
-        Some(file) => std::fs::read(file).with_context(|| format!("reading {}", file.display()))?,
-        None => Vec::new(),
-    };
-    let validator = proto::Binding {
-        plugin: find(&validate.plugin, connection).await?,
-        params: params.into(),
-        fuel: validate.fuel.unwrap_or(0),
-    };
+    let (plugin, params) = (Some(&*validate.plugin), validate.params.as_deref());
+    let validator = binding(plugin, params, validate.fuel, connection).await?;
     let mut sum = proto::DryRunResponse::default();
     let mut left = validate.sample;
     while left > 0 {
         let asked = connection.request(proto::DryRunRequest {
             bucket: validate.bucket.clone(),
-            validator: Some(validator.clone()),
+            validator: validator.clone(),
             page_size: Some(left.min(DRY_RUN_PAGE) as u32),
             page_token: sum.next_page_token.clone(),
         });
@@ -85,34 +64,36 @@ pub async fn validate(
             break;
         }
     }
-    print(&sum, json);
+    format.print(&DryRunView::new(&sum));
     Ok(())
 }
 
-fn print(sum: &proto::DryRunResponse, json: bool) {
-    let (refused, judged) = (sum.keys_refused, sum.keys_judged);
-    if json {
-        let findings = sum.findings.iter().map(|finding| {
-            let mut shown = key(&finding.key);
-            shown["code"] = json!(finding.code);
-            shown["message"] = json!(finding.message);
-            shown
-        });
-        return print_json(&json!({
-            "keys_judged": judged,
-            "keys_refused": refused,
-            "keys_unjudged": sum.keys_unjudged,
-            "findings": findings.collect::<Vec<_>>(),
-        }));
+views! {
+    struct DryRunView from (sum: &proto::DryRunResponse) {
+        keys_judged: u64,
+        keys_refused: u64,
+        keys_unjudged: u64,
+        findings: Vec<FindingView> = each(&sum.findings, FindingView::new),
     }
-    outln!("{refused} of {judged} existing keys would fail");
-    if sum.keys_unjudged > 0 {
-        let unjudged = sum.keys_unjudged;
-        outln!("{unjudged} more could not be judged");
+
+    struct FindingView from (finding: &proto::DryRunFinding) {
+        #[serde(flatten)]
+        key: BytesView = BytesView::key(&finding.key),
+        code: String,
+        message: String,
     }
-    for finding in &sum.findings {
-        let key = escape(&finding.key);
-        let (code, message) = (one_line(&finding.code), one_line(&finding.message));
-        outln!("{key}  {code} {message}");
+}
+
+impl Display for DryRunView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (refused, judged) = (self.keys_refused, self.keys_judged);
+        writeln!(f, "{refused} of {judged} existing keys would fail")?;
+        if self.keys_unjudged > 0 {
+            writeln!(f, "{} more could not be judged", self.keys_unjudged)?;
+        }
+        for FindingView { key, code, message } in &self.findings {
+            writeln!(f, "{key}  {} {}", one_line(code), one_line(message))?;
+        }
+        Ok(())
     }
 }

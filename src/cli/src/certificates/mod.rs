@@ -9,7 +9,7 @@ pub(crate) mod authority_files;
 pub(crate) mod revocation;
 
 use crate::arguments::certificate::{Certificate, Issue, TlsArgs};
-use crate::output::print_json;
+use crate::output::Format;
 use anyhow::Context as _;
 use authority_files::{
     Holder, REALMS, Register, Signed, certificate, key, list, load, name as called,
@@ -21,21 +21,22 @@ use rejoin_security::authority::{Authority, Issued, Realm, found};
 use rejoin_security::files::{read, read_secret};
 use rejoin_security::names::check_client;
 use rejoin_system::files;
-use serde_json::json;
+use serde::{Serialize, Serializer};
+use std::fmt::{self, Display, Formatter};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-pub fn run(asked: Certificate, json: bool) -> anyhow::Result<()> {
+pub fn run(asked: Certificate, format: Format) -> anyhow::Result<()> {
     match asked {
-        Certificate::Authority { out, days } => authority(&out, days, json),
-        Certificate::Node { name, hosts, issue } => node(&name, &hosts, &issue, json),
-        Certificate::Client { name, issue } => client(&name, &issue, json),
-        Certificate::Revoke { which, authority } => revocation::run(&which, &authority, json),
+        Certificate::Authority { out, days } => authority(&out, days, format),
+        Certificate::Node { name, hosts, issue } => node(&name, &hosts, &issue, format),
+        Certificate::Client { name, issue } => client(&name, &issue, format),
+        Certificate::Revoke { which, authority } => revocation::run(&which, &authority, format),
     }
 }
 
-fn authority(out: &Path, days: u32, json: bool) -> anyhow::Result<()> {
+fn authority(out: &Path, days: u32, format: Format) -> anyhow::Result<()> {
     let mut files = Files::default();
     for realm in REALMS {
         let issued = found(realm, days)?;
@@ -46,18 +47,18 @@ fn authority(out: &Path, days: u32, json: bool) -> anyhow::Result<()> {
         files.0.push((list, loaded.revoke(None, &[])?.into()));
     }
     files.write(out)?;
-    let out = out.display();
-    match json {
-        true => print_json(&json!({ "folder": out.to_string() })),
-        false => outln!(
-            "the authorities are in {out}; keep their keys away from the nodes\n\
-             next: rejoin cert node NAME --host HOST --authority {out} --out FOLDER"
-        ),
-    }
+    format.print(&AuthorityView::new(out));
     Ok(())
 }
 
-fn node(name: &str, hosts: &[String], issue: &Issue, json: bool) -> anyhow::Result<()> {
+views! {
+    struct AuthorityView from (out: &Path) {
+        folder: String = out.display().to_string(),
+    } => "the authorities are in {folder}; keep their keys away from the nodes\n\
+          next: rejoin cert node NAME --host HOST --authority {folder} --out FOLDER"
+}
+
+fn node(name: &str, hosts: &[String], issue: &Issue, format: Format) -> anyhow::Result<()> {
     let node = NodeId::new(name)?;
     anyhow::ensure!(
         hosts.len() <= CERTIFICATE_HOSTS_MAX,
@@ -84,35 +85,45 @@ fn node(name: &str, hosts: &[String], issue: &Issue, json: bool) -> anyhow::Resu
     let lists = files.lists(folder, out)?;
     Register::open(folder)?.add(&signed)?;
     files.write(out)?;
-    let at = |file: PathBuf| std::path::absolute(&file).unwrap_or(file);
     let fields = [
-        ("certificate", at(certificate(out, name))),
-        ("key", at(key(out, name))),
-        ("client_ca", at(certificate(out, called(Realm::Clients)))),
-        ("peer_certificate", at(certificate(out, &peer_name))),
-        ("peer_key", at(key(out, &peer_name))),
-        ("peer_ca", at(certificate(out, called(Realm::Peers)))),
+        ("certificate", certificate(out, name)),
+        ("key", key(out, name)),
+        ("client_ca", certificate(out, called(Realm::Clients))),
+        ("peer_certificate", certificate(out, &peer_name)),
+        ("peer_key", key(out, &peer_name)),
+        ("peer_ca", certificate(out, called(Realm::Peers))),
     ];
-    let lists = lists.into_iter().map(|(field, file)| (field, at(file)));
-    let fields = fields.into_iter().chain(lists);
-    let fields = fields.map(|(field, file)| (field, file.display().to_string()));
-    match json {
-        true => {
-            let fields = fields.map(|(field, file)| (field.to_owned(), file.into()));
-            let table: serde_json::Map<String, serde_json::Value> = fields.collect();
-            print_json(&json!({ "tls": table }));
-        }
-        false => {
-            outln!("for the configuration of {name}:\n\n[tls]");
-            for (field, file) in fields {
-                outln!("{field} = {file:?}");
-            }
-        }
-    }
+    let tls = fields.into_iter().chain(lists).map(|(field, file)| {
+        let file = std::path::absolute(&file).unwrap_or(file);
+        (field, file.display().to_string())
+    });
+    let tls = tls.collect();
+    format.print(&NodeView { node, tls });
     Ok(())
 }
 
-fn client(name: &str, issue: &Issue, json: bool) -> anyhow::Result<()> {
+#[derive(Serialize)]
+struct NodeView {
+    #[serde(skip)]
+    node: NodeId,
+    /// The table `[tls]` of the node's configuration, in the order of the text.
+    #[serde(serialize_with = "as_map")]
+    tls: Vec<(&'static str, String)>,
+}
+
+impl Display for NodeView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        writeln!(f, "for the configuration of {}:\n\n[tls]", self.node)?;
+        let mut fields = self.tls.iter();
+        fields.try_for_each(|(field, file)| writeln!(f, "{field} = {file:?}"))
+    }
+}
+
+fn as_map<S: Serializer>(fields: &[(&str, String)], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(fields.iter().cloned())
+}
+
+fn client(name: &str, issue: &Issue, format: Format) -> anyhow::Result<()> {
     check_client(name).map_err(anyhow::Error::msg)?;
     let out = &issue.out;
     let authority = called(Realm::Clients);
@@ -123,14 +134,16 @@ fn client(name: &str, issue: &Issue, json: bool) -> anyhow::Result<()> {
     files.copy(&certificate(&issue.authority, authority), out)?;
     Register::open(&issue.authority)?.add(&[signed])?;
     files.write(out)?;
-    let ca = certificate(out, authority).display().to_string();
-    let shown = certificate(out, name).display().to_string();
-    let key = key(out, name).display().to_string();
-    match json {
-        true => print_json(&json!({ "ca": ca, "cert": shown, "key": key })),
-        false => outln!("rejoin --server https://HOST:PORT --ca {ca} --cert {shown} --key {key}"),
-    }
+    format.print(&ClientView::new(out, name));
     Ok(())
+}
+
+views! {
+    struct ClientView from (out: &Path, name: &str) {
+        ca: String = certificate(out, called(Realm::Clients)).display().to_string(),
+        cert: String = certificate(out, name).display().to_string(),
+        key: String = key(out, name).display().to_string(),
+    } => "rejoin --server https://HOST:PORT --ca {ca} --cert {cert} --key {key}"
 }
 
 /// Files that are to be made, for their owner alone: whoever needs a certificate elsewhere is given it with its key.

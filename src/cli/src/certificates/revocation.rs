@@ -8,19 +8,20 @@ use super::authority_files::{
     Holder, REALMS, Register, Signed, certificate, list, load, name, replace,
 };
 use crate::arguments::certificate::Which;
-use crate::output::print_json;
+use crate::output::Format;
 use anyhow::Context as _;
 use rejoin_security::authority::Realm;
 use rejoin_security::files::{certificates, read};
 use rejoin_security::revocation::{Shown, number};
-use serde_json::json;
+use serde::Serialize;
 use std::collections::BTreeSet;
+use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
 /// An authority and a serial number, hexadecimal.
 type Revoked = BTreeSet<(Realm, String)>;
 
-pub fn run(which: &Which, folder: &Path, json: bool) -> anyhow::Result<()> {
+pub fn run(which: &Which, folder: &Path, format: Format) -> anyhow::Result<()> {
     // Both have to be there before anything is written.
     for realm in REALMS {
         let file = certificate(folder, name(realm));
@@ -50,23 +51,38 @@ pub fn run(which: &Which, folder: &Path, json: bool) -> anyhow::Result<()> {
         replace(&file, &text)?;
         lists.push(file.display().to_string());
     }
-    let shown: Vec<_> = revoked
-        .iter()
-        .map(|(realm, serial)| json!({ "authority": name(*realm), "serial": serial }))
-        .collect();
-    match json {
-        true => print_json(&json!({ "revoked": shown, "lists": lists })),
-        false => {
-            for (realm, serial) in &revoked {
-                outln!("revoked {serial} of {}", name(*realm));
-            }
-            outln!(
-                "next: copy {} to every node, where `client_crl` and `peer_crl` say",
-                lists.join(" and ")
-            );
-        }
-    }
+    let revoked = revoked.into_iter().map(|(realm, serial)| SerialView {
+        authority: name(realm),
+        serial,
+    });
+    let revoked = revoked.collect();
+    format.print(&RevocationView { revoked, lists });
     Ok(())
+}
+
+#[derive(Serialize)]
+struct RevocationView {
+    revoked: Vec<SerialView>,
+    lists: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct SerialView {
+    authority: &'static str,
+    serial: String,
+}
+
+impl Display for RevocationView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        for SerialView { authority, serial } in &self.revoked {
+            writeln!(f, "revoked {serial} of {authority}")?;
+        }
+        write!(
+            f,
+            "next: copy {} to every node, where `client_crl` and `peer_crl` say",
+            self.lists.join(" and ")
+        )
+    }
 }
 
 fn found(which: &Which, folder: &Path, register: &mut Register) -> anyhow::Result<Revoked> {

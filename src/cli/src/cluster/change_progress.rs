@@ -5,6 +5,7 @@
 //! Invariant: a wait ends: with the change, or with an error when nothing has moved for too long.
 
 use crate::connection::Connection;
+use crate::output::Format;
 use crate::progress::ProgressLine;
 use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, Instant};
@@ -19,8 +20,12 @@ const AWAY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits until nothing moves any more and everybody who left has handed over all. `plan`: the change that is waited for; an
 /// error if another one came after it.
-pub async fn settle(plan: Option<u64>, connection: &Connection, json: bool) -> anyhow::Result<()> {
-    let mut progress = ProgressLine::new(json);
+pub async fn settle(
+    plan: Option<u64>,
+    connection: &Connection,
+    format: Format,
+) -> anyhow::Result<()> {
+    let mut progress = ProgressLine::new(format);
     let mut last: Option<proto::MembersResponse> = None;
     let mut moved_at = Instant::now();
     let mut heard_at = Instant::now();

@@ -9,14 +9,14 @@
 use crate::arguments::Server;
 use crate::backup::sources::{BackupSource, unite_partition};
 use crate::connection::Connection;
-use crate::output::print_json;
+use crate::output::each;
 use rejoin_core::causality::context::Context;
 use rejoin_core::escape::escape;
 use rejoin_core::names::Key;
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_wire::proto::v1 as proto;
-use serde_json::json;
 use std::collections::BTreeSet;
+use std::fmt::{self, Display, Formatter};
 use tonic::Code;
 
 pub async fn run(
@@ -61,7 +61,8 @@ pub async fn run(
             count += 1;
         }
     }
-    print(&status, count, &only_here, server.json);
+    let view = DepartureView::new(&status, count, &only_here);
+    server.format().print(&view);
     Ok(())
 }
 
@@ -89,37 +90,37 @@ async fn is_missing(saved: &BackupRecord, member: Option<&Connection>) -> anyhow
         .any(|(dot, version)| !version.is_tombstone() && context.count_of(dot.actor) < dot.counter))
 }
 
-fn print(status: &proto::StatusResponse, count: u64, keys: &[Key], json: bool) {
-    let name = |key: &Key| {
-        (
-            key.bucket().of(0).to_string(),
-            escape(key.bytes()).to_string(),
-        )
-    };
-    if json {
-        let keys = keys.iter().map(|key| {
-            let (bucket, key) = name(key);
-            json!({"bucket": bucket, "key": key})
-        });
-        return print_json(&json!({
-            "node": status.node,
-            "departed": status.departed,
-            "records": count,
-            "keys": keys.collect::<Vec<_>>(),
-        }));
+views! {
+    struct DepartureView from (status: &proto::StatusResponse, records: u64, keys: &[Key]) {
+        node: String,
+        departed: String,
+        records: u64 = records,
+        keys: Vec<KeyView> = each(keys, KeyView::new),
     }
-    match status.departed.as_str() {
-        "" => outln!("{} has not left the cluster", status.node),
-        how => outln!("{} left the cluster by {how}", status.node),
+
+    struct KeyView from (key: &Key) {
+        bucket: String = key.bucket().of(0).to_string(),
+        key: String = escape(key.bytes()),
     }
-    outln!("{count} records are held by {} alone", status.node);
-    for key in keys {
-        let (bucket, key) = name(key);
-        outln!("{bucket}  {key}");
-    }
-    if count > 0 {
-        outln!(
-            "to merge them into the cluster: `rejoin backup create` at this node, then `rejoin backup restore` at a member; keys that were deleted since come back as well"
-        );
+}
+
+impl Display for DepartureView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Self { node, records, .. } = self;
+        match self.departed.as_str() {
+            "" => writeln!(f, "{node} has not left the cluster")?,
+            how => writeln!(f, "{node} left the cluster by {how}")?,
+        }
+        writeln!(f, "{records} records are held by {node} alone")?;
+        for KeyView { bucket, key } in &self.keys {
+            writeln!(f, "{bucket}  {key}")?;
+        }
+        if *records > 0 {
+            writeln!(
+                f,
+                "to merge them into the cluster: `rejoin backup create` at this node, then `rejoin backup restore` at a member; keys that were deleted since come back as well"
+            )?;
+        }
+        Ok(())
     }
 }

@@ -3,15 +3,15 @@
 use super::change_progress::{awaited, settle};
 use crate::arguments::{ClusterCommand, Commit, PolicyArgs};
 use crate::connection::Connection;
-use crate::output::print_json;
+use crate::output::{Format, each, hex64};
 use proto::change_request::Wish;
 use rejoin_wire::proto::v1 as proto;
-use serde_json::json;
+use std::fmt::{self, Display, Formatter};
 
 pub async fn run(
     command: ClusterCommand,
     connection: &Connection,
-    json: bool,
+    format: Format,
 ) -> anyhow::Result<()> {
     let (wish, commit) = match command {
         ClusterCommand::Join { nodes, commit } => (Wish::Join(proto::Nodes { nodes }), commit),
@@ -30,21 +30,21 @@ pub async fn run(
             (Wish::Resize(to), commit)
         }
         ClusterCommand::Cancel { commit } => (Wish::Cancel(true), commit),
-        ClusterCommand::Policy(policy) => return set_policy(policy, connection, json).await,
+        ClusterCommand::Policy(policy) => return set_policy(policy, connection, format).await,
         ClusterCommand::Members { wait: true } => {
-            settle(None, connection, json).await?;
-            return members(connection, json).await;
+            settle(None, connection, format).await?;
+            return members(connection, format).await;
         }
-        _ => return members(connection, json).await,
+        _ => return members(connection, format).await,
     };
-    change(wish, commit, connection, json).await
+    change(wish, commit, connection, format).await
 }
 
 async fn change(
     wish: Wish,
     commit: Commit,
     connection: &Connection,
-    json: bool,
+    format: Format,
 ) -> anyhow::Result<()> {
     let asked = proto::ChangeRequest {
         wish: Some(wish),
@@ -54,186 +54,227 @@ async fn change(
     };
     let asked = connection.request(asked);
     let plan = connection.cluster().change(asked).await?.into_inner();
-    print_plan(&plan, commit.wait, json);
-    match commit.wait {
-        true => {
-            settle(Some(plan.version), connection, json).await?;
-            if !json {
-                outln!("done: nothing moves any more");
-            }
-            Ok(())
+    format.print(&PlanView::new(&plan, &commit));
+    if commit.wait {
+        settle(Some(plan.version), connection, format).await?;
+        if format == Format::Text {
+            outln!("done: nothing moves any more");
         }
-        false => Ok(()),
     }
+    Ok(())
 }
 
-fn print_plan(plan: &proto::ChangeResponse, is_awaited: bool, json: bool) {
-    if json {
-        let shares = plan.shares.iter().map(|share| {
-            json!({"node": share.node, "before": share.before, "after": share.after, "gained": share.gained})
-        });
-        print_json(&json!({
-            "plan": plan.version,
-            "what": plan.what,
-            "is_committed": plan.is_committed,
-            "copies_moved": plan.copies_moved,
-            "copies_total": plan.copies_total,
-            "shares": shares.collect::<Vec<_>>(),
-        }));
-        return;
-    }
-    let percent = 100.0 * f64::from(plan.copies_moved) / f64::from(plan.copies_total.max(1));
-    outln!("{}: plan {}", plan.what, plan.version);
-    outln!(
-        "{} of {} copies of partitions move ({percent:.1} %)",
-        plan.copies_moved,
-        plan.copies_total
-    );
-    for share in &plan.shares {
-        let Share { node, change } = describe(share);
-        outln!("{node}  {change}");
-    }
-    match plan.is_committed {
-        true if is_awaited => outln!("committed"),
-        true => outln!(
-            "committed; `rejoin cluster members` shows how far it is, and with --wait waits for its end"
-        ),
-        false => outln!(
-            "nothing is changed yet; to commit, add `--commit {}`",
-            plan.version
-        ),
-    }
-}
-
-struct Share<'a> {
-    node: &'a str,
-    change: String,
-}
-
-fn describe(share: &proto::Share) -> Share<'_> {
-    let proto::Share {
-        node,
-        before,
-        after,
-        gained,
-    } = share;
-    Share {
-        node,
-        change: format!("{before} copies -> {after}, {gained} of them new"),
-    }
-}
-
-async fn members(connection: &Connection, json: bool) -> anyhow::Result<()> {
+async fn members(connection: &Connection, format: Format) -> anyhow::Result<()> {
     let asked = connection.request(proto::MembersRequest {});
-    let reply = connection.cluster().members(asked).await?.into_inner();
-    let policy = reply.policy.unwrap_or_default();
-    if json {
-        let nodes = reply.nodes.iter().map(|node| {
-            json!({
-                "node": node.node,
-                "role": role(node),
-                "weight": node.weight,
-                "zone": node.zone,
-                "peer_address": node.peer_address,
-                "client_address": node.client_address,
-                "is_connected": node.is_connected,
-                "partitions_first": node.partitions_first,
-                "partitions_held": node.partitions_held,
-                "suspected_by": suspected_by(node),
-                "protocol": [node.protocol_min, node.protocol_max],
-                "departed": node.departed,
-                "partitions_awaited": node.partitions_awaited,
-                "is_read_only": node.is_read_only,
-                "process": (node.process != 0).then(|| format!("{:016x}", node.process)),
-            })
-        });
-        let log = reply.log.iter().map(|entry| {
-            json!({"plan": entry.version, "issued_at_ms": entry.issued_at_ms, "by": entry.by, "what": entry.what})
-        });
-        print_json(&json!({
-            "plan": reply.version,
-            "next_plan": reply.version + 1,
-            "partitions_moving": reply.partitions_moving,
-            "partitions_total": reply.partitions_total,
-            "nodes_draining": reply.nodes_draining,
-            "cluster_version": reply.cluster_version,
-            "unknown_rows": reply.unknown_rows,
-            "nodes": nodes.collect::<Vec<_>>(),
-            "log": log.collect::<Vec<_>>(),
-            "policy": policy_json(&policy),
-        }));
-        return Ok(());
+    let reply = connection.cluster().members(asked).await?;
+    format.print(&MembersView::new(reply.get_ref()));
+    Ok(())
+}
+
+async fn set_policy(
+    policy: PolicyArgs,
+    connection: &Connection,
+    format: Format,
+) -> anyhow::Result<()> {
+    let asked = proto::SetPolicyRequest {
+        auto_join: policy.auto_join,
+        replace_after_ms: policy
+            .replace_after
+            .map(|seconds| seconds.saturating_mul(1000)),
+        paused: policy.paused,
+    };
+    let asked = connection.request(asked);
+    let reply = connection.cluster().set_policy(asked).await?;
+    let policy = reply.into_inner().policy.unwrap_or_default();
+    format.print(&PolicyView::new(&policy));
+    Ok(())
+}
+
+views! {
+    struct PlanView from (plan: &proto::ChangeResponse, commit: &Commit) {
+        plan: u64 = plan.version,
+        what: String,
+        is_committed: bool,
+        copies_moved: u32,
+        copies_total: u32,
+        shares: Vec<ShareView> = each(&plan.shares, ShareView::new),
+        #[serde(skip)]
+        is_awaited: bool = commit.wait,
     }
-    for node in &reply.nodes {
-        let reached = match (node.node == reply.node, node.is_connected) {
+
+    struct ShareView from (share: &proto::Share) {
+        node: String,
+        before: u32,
+        after: u32,
+        gained: u32,
+    }
+
+    struct MembersView from (reply: &proto::MembersResponse) {
+        plan: u64 = reply.version,
+        next_plan: u64 = reply.version + 1,
+        partitions_moving: u32,
+        partitions_total: u32,
+        nodes_draining: Vec<String>,
+        cluster_version: u32,
+        unknown_rows: u32,
+        nodes: Vec<NodeView> = each(&reply.nodes, |node| NodeView::new(node, &reply.node)),
+        log: Vec<LogEntryView> = each(&reply.log, LogEntryView::new),
+        policy: PolicyView = PolicyView::new(&reply.policy.unwrap_or_default()),
+        #[serde(skip)]
+        awaited: Option<String> = awaited(reply),
+    }
+
+    struct NodeView from (node: &proto::NodeInfo, asked_node: &str) {
+        node: String,
+        role: &'static str = role(node),
+        weight: u32,
+        zone: String,
+        peer_address: String,
+        client_address: String,
+        is_connected: bool,
+        partitions_first: u32,
+        partitions_held: u32,
+        suspected_by: Vec<SuspicionView> = each(&node.suspected_by, SuspicionView::new),
+        protocol: [u32; 2] = [node.protocol_min, node.protocol_max],
+        departed: String,
+        partitions_awaited: u32,
+        is_read_only: bool,
+        process: Option<String> = (node.process != 0).then(|| hex64(node.process)),
+        #[serde(skip)]
+        was_asked: bool = node.node == asked_node,
+    }
+
+    struct SuspicionView from (suspicion: &proto::Suspicion) {
+        observer: String,
+        missed_ms: u64,
+    }
+
+    struct LogEntryView from (entry: &proto::ChangeEntry) {
+        plan: u64 = entry.version,
+        issued_at_ms: u64,
+        by: String,
+        what: String,
+    }
+
+    struct PolicyView from (policy: &proto::MembershipPolicy) {
+        auto_join: bool,
+        replace_after_ms: u64,
+        paused: bool,
+    }
+}
+
+impl Display for PlanView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (plan, moved, total) = (self.plan, self.copies_moved, self.copies_total);
+        let percent = 100.0 * f64::from(moved) / f64::from(total.max(1));
+        writeln!(f, "{}: plan {plan}", self.what)?;
+        writeln!(
+            f,
+            "{moved} of {total} copies of partitions move ({percent:.1} %)"
+        )?;
+        for share in &self.shares {
+            writeln!(
+                f,
+                "{}  {} copies -> {}, {} of them new",
+                share.node, share.before, share.after, share.gained
+            )?;
+        }
+        match self.is_committed {
+            true if self.is_awaited => write!(f, "committed"),
+            true => write!(
+                f,
+                "committed; `rejoin cluster members` shows how far it is, and with --wait waits for its end"
+            ),
+            false => write!(
+                f,
+                "nothing is changed yet; to commit, add `--commit {plan}`"
+            ),
+        }
+    }
+}
+
+impl Display for MembersView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (plan, next, total) = (self.plan, self.next_plan, self.partitions_total);
+        for node in &self.nodes {
+            node.fmt(f)?;
+        }
+        match self.partitions_moving {
+            0 => writeln!(f, "change {plan} is over: nothing moves")?,
+            moving => writeln!(
+                f,
+                "change {plan}: {moving} of {total} partitions still move"
+            )?,
+        }
+        if let Some(awaited) = &self.awaited {
+            writeln!(f, "{awaited}")?;
+        }
+        if !self.nodes_draining.is_empty() {
+            writeln!(
+                f,
+                "not settled: {} took part in a change that lost against another one, and hand over what they hold; keep them up",
+                self.nodes_draining.join(", ")
+            )?;
+        }
+        writeln!(
+            f,
+            "everybody speaks version {} of the protocol between nodes",
+            self.cluster_version
+        )?;
+        for entry in &self.log {
+            writeln!(f, "change {} by {}: {}", entry.plan, entry.by, entry.what)?;
+        }
+        writeln!(
+            f,
+            "the next plan has the number {next}; `rejoin cluster leave NODE` shows one, and --commit {next} carries it out"
+        )?;
+        self.policy.fmt(f)
+    }
+}
+
+impl Display for NodeView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let link = match (self.was_asked, self.is_connected) {
             (true, _) => "was asked",
             (false, true) => "connected",
             (false, false) => "NOT CONNECTED",
         };
-        outln!(
-            "{}  {}  weight {}  zone {:?}  {} partitions  {}  protocol {} to {}  {reached}",
-            node.node,
-            role(node),
-            node.weight,
-            node.zone,
-            node.partitions_held,
-            node.peer_address,
-            node.protocol_min,
-            node.protocol_max
-        );
-        match (node.process, node.is_read_only) {
-            (0, _) => {}
-            (process, false) => outln!("  process {process:016x}, takes writes"),
-            (process, true) => outln!(
-                "  process {process:016x}, TAKES NO NEW VALUES: its disk is nearly full, and others keep them"
-            ),
+        let [oldest, newest] = self.protocol;
+        writeln!(
+            f,
+            "{}  {}  weight {}  zone {:?}  {} partitions  {}  protocol {oldest} to {newest}  {link}",
+            self.node, self.role, self.weight, self.zone, self.partitions_held, self.peer_address
+        )?;
+        if let Some(process) = &self.process {
+            let writes = match self.is_read_only {
+                true => "TAKES NO NEW VALUES: its disk is nearly full, and others keep them",
+                false => "takes writes",
+            };
+            writeln!(f, "  process {process}, {writes}")?;
         }
-        if !node.departed.is_empty() {
-            outln!("  {}", node.departed);
+        if !self.departed.is_empty() {
+            writeln!(f, "  {}", self.departed)?;
         }
-        for suspicion in &node.suspected_by {
+        for suspicion in &self.suspected_by {
             let seconds = suspicion.missed_ms / 1000;
-            outln!("  missed by {} for {seconds} s", suspicion.observer);
+            writeln!(f, "  missed by {} for {seconds} s", suspicion.observer)?;
         }
+        Ok(())
     }
-    match reply.partitions_moving {
-        0 => outln!("change {} is over: nothing moves", reply.version),
-        moving => outln!(
-            "change {}: {moving} of {} partitions still move",
-            reply.version,
-            reply.partitions_total
-        ),
-    }
-    if let Some(awaited) = awaited(&reply) {
-        outln!("{awaited}");
-    }
-    if !reply.nodes_draining.is_empty() {
-        outln!(
-            "not settled: {} took part in a change that lost against another one, and hand over what they hold; keep them up",
-            reply.nodes_draining.join(", ")
-        );
-    }
-    outln!(
-        "everybody speaks version {} of the protocol between nodes",
-        reply.cluster_version
-    );
-    for entry in &reply.log {
-        outln!("change {} by {}: {}", entry.version, entry.by, entry.what);
-    }
-    outln!(
-        "the next plan has the number {}; `rejoin cluster leave NODE` shows one, and --commit {} carries it out",
-        reply.version + 1,
-        reply.version + 1
-    );
-    print_policy(&policy);
-    Ok(())
 }
 
-fn suspected_by(node: &proto::NodeInfo) -> Vec<serde_json::Value> {
-    let suspicions = node.suspected_by.iter();
-    let suspicions =
-        suspicions.map(|said| json!({"observer": said.observer, "missed_ms": said.missed_ms}));
-    suspicions.collect()
+impl Display for PolicyView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let replace = match self.replace_after_ms {
+            0 => "never".to_owned(),
+            ms => format!("after {} s", ms / 1000),
+        };
+        write!(
+            f,
+            "policy: auto-join {}, replace {replace}, paused {}",
+            self.auto_join, self.paused
+        )
+    }
 }
 
 fn role(node: &proto::NodeInfo) -> &'static str {
@@ -246,42 +287,4 @@ fn role(node: &proto::NodeInfo) -> &'static str {
         proto::Role::Past => "past",
         proto::Role::Draining => "draining",
     }
-}
-
-async fn set_policy(policy: PolicyArgs, connection: &Connection, json: bool) -> anyhow::Result<()> {
-    let asked = proto::SetPolicyRequest {
-        auto_join: policy.auto_join,
-        replace_after_ms: policy
-            .replace_after
-            .map(|seconds| seconds.saturating_mul(1000)),
-        paused: policy.paused,
-    };
-    let asked = connection.request(asked);
-    let reply = connection.cluster().set_policy(asked).await?;
-    let policy = reply.into_inner().policy.unwrap_or_default();
-    match json {
-        true => print_json(&policy_json(&policy)),
-        false => print_policy(&policy),
-    }
-    Ok(())
-}
-
-fn policy_json(policy: &proto::MembershipPolicy) -> serde_json::Value {
-    json!({
-        "auto_join": policy.auto_join,
-        "replace_after_ms": policy.replace_after_ms,
-        "paused": policy.paused,
-    })
-}
-
-fn print_policy(policy: &proto::MembershipPolicy) {
-    let replace = match policy.replace_after_ms {
-        0 => "never".to_owned(),
-        ms => format!("after {} s", ms / 1000),
-    };
-    outln!(
-        "policy: auto-join {}, replace {replace}, paused {}",
-        policy.auto_join,
-        policy.paused
-    );
 }

@@ -4,7 +4,7 @@
 //! checked; the first that does not go as told ends the story.
 
 use crate::connection::Connection;
-use crate::output::{short, sibling_line};
+use crate::output::{SiblingView, short};
 use crate::plugin::push;
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
@@ -190,7 +190,7 @@ fn values(reply: &proto::GetResponse) -> Vec<String> {
 
 fn show_merge(merged: &proto::GetResponse, plugin: &proto::Plugin) -> anyhow::Result<()> {
     for sibling in &merged.siblings {
-        say(&format!("went in   {}", sibling_line(sibling)));
+        say(&format!("went in   {}", SiblingView::new(sibling)));
     }
     let resolved = merged.resolved.clone().unwrap_or_default();
     ensure!(
@@ -259,7 +259,7 @@ async fn converged(nodes: &[Connection]) -> anyhow::Result<()> {
         }
         let same = hashes.iter().all(|hash| *hash == hashes[0]);
         if same && versions.iter().all(|stored| stored.len() == 1) {
-            say(&format!("stored  {}", sibling_line(&versions[0][0])));
+            say(&format!("stored  {}", SiblingView::new(&versions[0][0])));
             say(&format!(
                 "the record of each node hashes to {:016x}",
                 hashes[0]

@@ -3,15 +3,17 @@
 pub mod demo;
 
 use crate::arguments::Dev;
-use crate::output::print_json;
+use crate::output::Format;
 use crate::serve::Signals;
 use anyhow::Context as _;
 use rejoin_server::config::StorageEngine;
 use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring, nodes_in};
-use serde_json::json;
+use std::fmt::{self, Display, Formatter};
 use std::path::{Path, PathBuf};
 
-pub async fn run(dev: Dev, json: bool) -> anyhow::Result<()> {
+const PLUGIN_FILE: &str = "shopping-cart.wasm";
+
+pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
     if dev.demo {
         return play(dev).await;
     }
@@ -28,10 +30,13 @@ pub async fn run(dev: Dev, json: bool) -> anyhow::Result<()> {
         (None, there) => there,
     };
     let mut cluster = LocalCluster::start(plan(folder.clone(), nodes, wiring)?).await?;
-    match json {
-        true => print_addresses(&cluster),
-        false => print_hints(&cluster, &folder)?,
+    if format == Format::Text {
+        // The commands in the text upload it.
+        let plugin = folder.join(PLUGIN_FILE);
+        std::fs::write(&plugin, demo::CART_PLUGIN)
+            .with_context(|| format!("writing {}", plugin.display()))?;
     }
+    format.print(&DevView::new(&cluster, &folder, program()?));
     let failed_node = loop {
         let ended = tokio::select! {
             _ = signals.received() => break None,
@@ -66,46 +71,55 @@ fn plan(folder: PathBuf, nodes: usize, wiring: Wiring) -> anyhow::Result<Cluster
     })
 }
 
-fn print_addresses(cluster: &LocalCluster) {
-    let urls: Vec<String> = (0..cluster.names().count())
-        .map(|place| cluster.url(place))
-        .collect();
-    let names: Vec<&str> = cluster.names().collect();
-    print_json(&json!({"nodes": names, "urls": urls}));
+views! {
+    /// The addresses; the text adds commands that work as they are printed, wherever the other terminal is.
+    struct DevView from (cluster: &LocalCluster, folder: &Path, program: String) {
+        nodes: Vec<String> = cluster.names().map(str::to_owned).collect(),
+        urls: Vec<String> = (0..cluster.names().count()).map(|place| cluster.url(place)).collect(),
+        #[serde(skip)]
+        folder: PathBuf = folder.to_owned(),
+        #[serde(skip)]
+        program: String = program,
+    }
 }
 
-/// Commands that work as they are printed, wherever the other terminal is.
-fn print_hints(cluster: &LocalCluster, folder: &Path) -> anyhow::Result<()> {
-    let plugin = folder.join("shopping-cart.wasm");
-    std::fs::write(&plugin, demo::CART_PLUGIN)
-        .with_context(|| format!("writing {}", plugin.display()))?;
-    let plugin = quoted(&plugin);
-    for (place, name) in cluster.names().enumerate() {
-        outln!("{name}  {}", cluster.url(place));
+impl Display for DevView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        for (name, url) in self.nodes.iter().zip(&self.urls) {
+            writeln!(f, "{name}  {url}")?;
+        }
+        writeln!(f, "data and logs: {}", self.folder.display())?;
+        let plugin = quoted(&self.folder.join(PLUGIN_FILE));
+        let rejoin = match self.urls[0].as_str() {
+            "http://127.0.0.1:7001" => self.program.clone(),
+            url => format!("{} --server {url}", self.program),
+        };
+        // A bucket keeps three copies, and two of them answer each request, unless it says otherwise.
+        let alone = match self.nodes.len() {
+            1 => " --r 1 --w 1",
+            _ => "",
+        };
+        writeln!(f, "\nin another terminal:")?;
+        writeln!(f, "  {rejoin} bucket create notes{alone}")?;
+        writeln!(f, "  {rejoin} put notes hello 'world'")?;
+        writeln!(f, "  {rejoin} get notes hello")?;
+        writeln!(f, "  {rejoin} plugin push {plugin}")?;
+        writeln!(
+            f,
+            "  {rejoin} bucket create carts --resolver shopping-cart{alone}"
+        )?;
+        writeln!(
+            f,
+            "  {rejoin} put carts anna '{{\"items\":{{\"milk\":1}}}}'"
+        )?;
+        writeln!(
+            f,
+            "  {rejoin} put carts anna '{{\"items\":{{\"bread\":2}}}}'"
+        )?;
+        writeln!(f, "  {rejoin} get carts anna --siblings")?;
+        writeln!(f, "  {rejoin} cluster status")?;
+        writeln!(f, "\nCtrl-C ends the cluster; its data stays.")
     }
-    outln!("data and logs: {}", folder.display());
-    let server = match cluster.url(0).as_str() {
-        "http://127.0.0.1:7001" => String::new(),
-        url => format!(" --server {url}"),
-    };
-    let rejoin = format!("{}{server}", program()?);
-    // A bucket keeps three copies, and two of them answer each request, unless it says otherwise.
-    let alone = match cluster.names().count() {
-        1 => " --r 1 --w 1",
-        _ => "",
-    };
-    outln!("\nin another terminal:");
-    outln!("  {rejoin} bucket create notes{alone}");
-    outln!("  {rejoin} put notes hello 'world'");
-    outln!("  {rejoin} get notes hello");
-    outln!("  {rejoin} plugin push {plugin}");
-    outln!("  {rejoin} bucket create carts --resolver shopping-cart{alone}");
-    outln!("  {rejoin} put carts anna '{{\"items\":{{\"milk\":1}}}}'");
-    outln!("  {rejoin} put carts anna '{{\"items\":{{\"bread\":2}}}}'");
-    outln!("  {rejoin} get carts anna --siblings");
-    outln!("  {rejoin} cluster status");
-    outln!("\nCtrl-C ends the cluster; its data stays.");
-    Ok(())
 }
 
 /// How this program is called: by its name if a shell finds it by that, else with its folder.

@@ -1,14 +1,12 @@
 //! `rejoin plugin activate`, `rollback`, `history`, `pause` and `resume`.
 
+use super::offline::read;
 use crate::arguments::plugin::{Activate, RoleChoice};
 use crate::connection::Connection;
-use crate::output::{print_json, short};
-use anyhow::Context as _;
-use bytes::Bytes;
+use crate::output::{Format, each, lines, short, warn_unreached};
 use rejoin_core::limits::versions::UPLOAD_STAGE_MS_MAX;
 use rejoin_wire::proto::v1 as proto;
-use serde_json::{Value, json};
-use std::path::Path;
+use std::fmt::{self, Display, Formatter};
 use std::time::{Duration, Instant};
 use tonic_types::StatusExt as _;
 
@@ -18,7 +16,7 @@ const STAGING_PATIENCE: Duration = Duration::from_millis(UPLOAD_STAGE_MS_MAX);
 pub async fn activate(
     activate: Activate,
     connection: &Connection,
-    json: bool,
+    format: Format,
 ) -> anyhow::Result<()> {
     let role = match activate.role {
         None => proto::PluginRole::Unspecified,
@@ -31,40 +29,18 @@ pub async fn activate(
         bucket: activate.bucket,
         plugin: activate.plugin,
         role: role.into(),
-        params: params(activate.params_file.as_deref())?,
+        params: activate.params_file.as_deref().map(read).transpose()?,
         fuel: activate.fuel.unwrap_or(0),
         merge_on_put: activate.merge_on_put,
         without: activate.without,
         dry_run: activate.dry_run,
     };
     let reply = when_staged(asked, connection).await?;
-    if json {
-        print_json(&json!({
-            "bucket": bucket,
-            "digest": reply.digest,
-            "epoch": reply.epoch,
-            "previous_epoch": reply.previous_epoch,
-            "dry_run": reply.dry_run,
-            "members": reply.members.iter().map(member_as_json).collect::<Vec<_>>(),
-            "nodes_reached": reply.nodes_reached,
-            "nodes_total": reply.nodes_total,
-        }));
-        return Ok(());
+    format.print(&ActivationView::new(&reply, &bucket));
+    if format == Format::Text && !reply.dry_run {
+        warn_unreached(reply.nodes_reached, reply.nodes_total);
+        errln!("way back: rejoin plugin rollback {bucket}");
     }
-    for member in &reply.members {
-        outln!("{}", member_as_line(member));
-    }
-    if reply.dry_run {
-        outln!("nothing was changed: a dry run");
-        return Ok(());
-    }
-    outln!(
-        "{bucket}: {} is active in epoch {}",
-        short(&reply.digest),
-        reply.epoch
-    );
-    warn_unreached(reply.nodes_reached, reply.nodes_total);
-    errln!("way back: rejoin plugin rollback {bucket}");
     Ok(())
 }
 
@@ -95,47 +71,11 @@ async fn when_staged(
     }
 }
 
-/// What is in a file, if one is named.
-pub fn params(file: Option<&Path>) -> anyhow::Result<Option<Bytes>> {
-    let Some(file) = file else { return Ok(None) };
-    let bytes = std::fs::read(file).with_context(|| format!("reading {}", file.display()))?;
-    Ok(Some(bytes.into()))
-}
-
-fn member_as_json(member: &proto::StagedMember) -> Value {
-    json!({
-        "node": member.node,
-        "agrees": member.agrees,
-        "rehearsal": member.rehearsal,
-        "calls": member.calls,
-        "message": member.message,
-    })
-}
-
-fn member_as_line(member: &proto::StagedMember) -> String {
-    match member.agrees {
-        true => format!(
-            "{}: ready, {} calls gave {}",
-            member.node,
-            member.calls,
-            short(&member.rehearsal)
-        ),
-        false => format!("{}: left out, {}", member.node, member.message),
-    }
-}
-
-/// Says who has yet to hear of an edit.
-pub fn warn_unreached(reached: u32, total: u32) {
-    if reached < total {
-        errln!("{reached} of {total} nodes know it; the others learn it when they can be reached");
-    }
-}
-
 pub async fn rollback(
     bucket: String,
     to_epoch: Option<u64>,
     connection: &Connection,
-    json: bool,
+    format: Format,
 ) -> anyhow::Result<()> {
     let asked = proto::RollbackRequest {
         bucket: bucket.clone(),
@@ -143,11 +83,11 @@ pub async fn rollback(
     };
     let asked = connection.request(asked);
     let reply = connection.plugins().rollback(asked).await?.into_inner();
-    print(&reply.bucket.unwrap_or_default(), json);
+    print_history(reply.bucket, format);
     warn_unreached(reply.nodes_reached, reply.nodes_total);
-    if !json {
-        errln!("what was merged meanwhile: rejoin plugin unmerge {bucket} --dry-run");
-    }
+    format.note(format_args!(
+        "what was merged meanwhile: rejoin plugin unmerge {bucket} --dry-run"
+    ));
     Ok(())
 }
 
@@ -155,39 +95,42 @@ pub async fn pause(
     bucket: String,
     is_paused: bool,
     connection: &Connection,
-    json: bool,
+    format: Format,
 ) -> anyhow::Result<()> {
     let asked = connection.request(proto::PauseRequest { bucket, is_paused });
     let reply = connection.plugins().pause(asked).await?.into_inner();
-    print(&reply.bucket.unwrap_or_default(), json);
+    print_history(reply.bucket, format);
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     Ok(())
 }
 
-pub async fn release(plugin: String, connection: &Connection, json: bool) -> anyhow::Result<()> {
-    let reply = connection
-        .plugins()
-        .release(connection.request(proto::ReleaseRequest { plugin }))
-        .await?
-        .into_inner();
-    match json {
-        true => print_json(&json!({ "digest": reply.digest, "is_quarantined": false })),
-        false => outln!("{} may merge again", short(&reply.digest)),
-    }
+pub async fn release(
+    plugin: String,
+    connection: &Connection,
+    format: Format,
+) -> anyhow::Result<()> {
+    let asked = connection.request(proto::ReleaseRequest { plugin });
+    let reply = connection.plugins().release(asked).await?.into_inner();
+    format.print(&ReleaseView::new(&reply));
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     Ok(())
 }
 
-pub async fn history(bucket: String, connection: &Connection, json: bool) -> anyhow::Result<()> {
+pub async fn history(
+    bucket: String,
+    connection: &Connection,
+    format: Format,
+) -> anyhow::Result<()> {
     let asked = connection.request(proto::DescribeBucketRequest { bucket });
     let reply = connection.buckets().describe(asked).await?.into_inner();
-    print(&reply.bucket.unwrap_or_default(), json);
+    print_history(reply.bucket, format);
     Ok(())
 }
 
-fn print(bucket: &proto::Bucket, json: bool) {
-    let properties = bucket.properties.clone().unwrap_or_default();
-    let activation = bucket.activation.clone().unwrap_or_default();
+fn print_history(bucket: Option<proto::Bucket>, format: Format) {
+    let bucket = bucket.unwrap_or_default();
+    let properties = bucket.properties.unwrap_or_default();
+    let activation = bucket.activation.unwrap_or_default();
     let now = proto::PastBinding {
         epoch: activation.epoch,
         policy: properties.policy,
@@ -195,49 +138,110 @@ fn print(bucket: &proto::Bucket, json: bool) {
         validator: properties.validator,
         merge_on_put: properties.merge_on_put.unwrap_or(false),
     };
-    if json {
-        print_json(&json!({
-            "bucket": bucket.bucket,
-            "is_paused": activation.is_paused,
-            "now": as_json(&now),
-            "shadow": activation.shadow.map(|shadow| shadow.plugin),
-            "past": activation.past.iter().map(as_json).collect::<Vec<_>>(),
-        }));
-        return;
+    format.print(&HistoryView::new(&activation, bucket.bucket, &now));
+}
+
+views! {
+    struct ActivationView from (reply: &proto::ActivateResponse, bucket: &str) {
+        bucket: String = bucket.to_owned(),
+        digest: String,
+        epoch: u64,
+        previous_epoch: u64,
+        dry_run: bool,
+        members: Vec<MemberView> = each(&reply.members, MemberView::new),
+        nodes_reached: u32,
+        nodes_total: u32,
     }
-    let paused = if activation.is_paused { ", paused" } else { "" };
-    outln!("{}: {}{paused}", bucket.bucket, as_line(&now));
-    if let Some(shadow) = activation.shadow {
-        let percent = activation.shadow_percent;
-        outln!("  tried beside it: {} ({percent} %)", short(&shadow.plugin));
+
+    struct MemberView from (member: &proto::StagedMember) {
+        node: String,
+        agrees: bool,
+        rehearsal: String,
+        calls: u32,
+        message: String,
     }
-    for past in &activation.past {
-        outln!("  before: {}", as_line(past));
+
+    struct ReleaseView from (reply: &proto::ReleaseResponse) {
+        digest: String,
+        is_quarantined: bool = false,
+    }
+
+    struct HistoryView from (activation: &proto::Activation, bucket: String, now: &proto::PastBinding) {
+        bucket: String = bucket,
+        is_paused: bool,
+        now: EpochView = EpochView::new(now),
+        shadow: Option<String> = digest(&activation.shadow),
+        #[serde(skip)]
+        shadow_percent: u32,
+        past: Vec<EpochView> = each(&activation.past, EpochView::new),
+    }
+
+    struct EpochView from (binding: &proto::PastBinding) {
+        epoch: u64,
+        policy: &'static str = binding.policy().as_str_name(),
+        resolver: Option<String> = digest(&binding.resolver),
+        validator: Option<String> = digest(&binding.validator),
+        merge_on_put: bool,
     }
 }
 
-fn as_json(past: &proto::PastBinding) -> Value {
-    json!({
-        "epoch": past.epoch,
-        "policy": past.policy().as_str_name(),
-        "resolver": past.resolver.as_ref().map(|bound| &bound.plugin),
-        "validator": past.validator.as_ref().map(|bound| &bound.plugin),
-        "merge_on_put": past.merge_on_put,
-    })
+impl Display for ActivationView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        lines(f, "", &self.members)?;
+        let (bucket, digest, epoch) = (&self.bucket, short(&self.digest), self.epoch);
+        match self.dry_run {
+            true => write!(f, "nothing was changed: a dry run"),
+            false => write!(f, "{bucket}: {digest} is active in epoch {epoch}"),
+        }
+    }
 }
 
-fn as_line(past: &proto::PastBinding) -> String {
-    let mut line = format!("epoch {}, ", past.epoch);
-    line += &match (past.policy(), &past.resolver) {
-        (_, Some(resolver)) => format!("resolver {}", short(&resolver.plugin)),
-        (proto::Policy::LastWriteWins, None) => "last write wins".to_owned(),
-        _ => "siblings".to_owned(),
-    };
-    if let Some(validator) = &past.validator {
-        line += &format!(", validator {}", short(&validator.plugin));
+impl Display for MemberView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (node, calls, result) = (&self.node, self.calls, short(&self.rehearsal));
+        match self.agrees {
+            true => write!(f, "{node}: ready, {calls} calls gave {result}"),
+            false => write!(f, "{node}: left out, {}", self.message),
+        }
     }
-    if past.merge_on_put {
-        line += ", merges on put";
+}
+
+impl Display for ReleaseView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{} may merge again", short(&self.digest))
     }
-    line
+}
+
+impl Display for HistoryView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let paused = if self.is_paused { ", paused" } else { "" };
+        writeln!(f, "{}: {}{paused}", self.bucket, self.now)?;
+        if let Some(shadow) = &self.shadow {
+            let percent = self.shadow_percent;
+            writeln!(f, "  tried beside it: {} ({percent} %)", short(shadow))?;
+        }
+        lines(f, "  before: ", &self.past)
+    }
+}
+
+impl Display for EpochView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "epoch {}, ", self.epoch)?;
+        match (&self.resolver, proto::Policy::from_str_name(self.policy)) {
+            (Some(resolver), _) => write!(f, "resolver {}", short(resolver))?,
+            (None, Some(proto::Policy::LastWriteWins)) => write!(f, "last write wins")?,
+            (None, _) => write!(f, "siblings")?,
+        }
+        if let Some(validator) = &self.validator {
+            write!(f, ", validator {}", short(validator))?;
+        }
+        if self.merge_on_put {
+            write!(f, ", merges on put")?;
+        }
+        Ok(())
+    }
+}
+
+fn digest(binding: &Option<proto::Binding>) -> Option<String> {
+    binding.as_ref().map(|binding| binding.plugin.clone())
 }

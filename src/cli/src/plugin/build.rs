@@ -5,22 +5,23 @@
 //!
 //! Invariant: what is written would be taken in by a node with the limit that is printed.
 
+use super::list::role_names;
 use super::manifest::Manifest;
 use super::recipe;
 use crate::arguments::author::BuildPlugin;
-use crate::output::print_json;
+use crate::output::Format;
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use rejoin_core::limits::{PLUGIN_BYTES_DEFAULT, PLUGIN_BYTES_MAX};
 use rejoin_sandbox::inspection::{Names, inspect};
 use rejoin_sandbox::library::{Admitted, Library, LibrarySettings};
 use rejoin_sandbox::upload_error::UploadError;
-use serde_json::json;
+use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-pub async fn run(build: &BuildPlugin, json: bool) -> anyhow::Result<()> {
+pub async fn run(build: &BuildPlugin, format: Format) -> anyhow::Result<()> {
     let is_module = build.path.is_file();
     let (built, default, manifest) = match is_module {
         true => (
@@ -45,10 +46,8 @@ pub async fn run(build: &BuildPlugin, json: bool) -> anyhow::Result<()> {
     }
     let out = build.out.clone().unwrap_or(default);
     write(&out, &judged.component)?;
-    match json {
-        true => print_json(&judged.as_json(&out)),
-        false => judged.print(&out),
-    }
+    format.print(&BuildView::new(&judged, &judged.admitted, &out));
+    format.note(format_args!("next: rejoin plugin push {}", out.display()));
     Ok(())
 }
 
@@ -141,64 +140,52 @@ fn compare(manifest: &Manifest, admitted: &Admitted) -> anyhow::Result<()> {
     Ok(())
 }
 
-impl Judged {
-    fn as_json(&self, out: &Path) -> serde_json::Value {
-        let said = &self.admitted.description;
-        json!({
-            "file": out,
-            "name": said.name,
-            "version": said.version,
-            "roles": self.roles(),
-            "laws_claimed": said.laws.names(),
-            "size_bytes": self.component.len(),
-            "sha256": self.admitted.digest.to_string(),
-            "imports": self.names.imports,
-            "exports": self.names.exports,
-            "plugin_bytes_max": self.plugin_bytes_max,
-            "native_bytes": self.admitted.native_bytes,
-            "admission_ms": self.admission_ms,
-        })
-    }
-
-    fn roles(&self) -> Vec<&'static str> {
-        let roles = self.admitted.roles;
-        let named = [(roles.resolver, "resolver"), (roles.validator, "validator")];
-        let held = named.into_iter().filter(|(held, _)| *held);
-        held.map(|(_, name)| name).collect()
-    }
-
-    fn print(&self, out: &Path) {
-        let said = &self.admitted.description;
-        let shown = out.display();
-        let claims = match said.laws.names() {
-            none if none.is_empty() => "no laws".to_owned(),
-            laws => laws.join(", "),
-        };
-        outln!("{shown}");
-        outln!(
-            "  plugin   {} {}, {}; claims {claims}",
-            said.name,
-            said.version,
-            self.roles().join("+")
-        );
-        outln!("  size     {} bytes", self.component.len());
-        outln!("  sha256   {}", self.admitted.digest);
-        outln!("  imports  {}", listed(&self.names.imports));
-        outln!("  exports  {}", listed(&self.names.exports));
-        outln!("  ready    after {} ms on this machine", self.admission_ms);
-        if self.plugin_bytes_max > PLUGIN_BYTES_DEFAULT {
-            outln!(
-                "  limits   nodes need plugin_bytes_max = {} (the default is {PLUGIN_BYTES_DEFAULT})",
-                self.plugin_bytes_max
-            );
-        }
-        errln!("next: rejoin plugin push {shown}");
+views! {
+    struct BuildView from (judged: &Judged, admitted: &Admitted, out: &Path) {
+        file: String = out.display().to_string(),
+        name: String = admitted.description.name.clone(),
+        version: String = admitted.description.version.clone(),
+        roles: Vec<&'static str> = role_names(admitted.roles),
+        laws_claimed: Vec<String> = admitted.description.laws.names(),
+        size_bytes: usize = judged.component.len(),
+        sha256: String = admitted.digest.to_string(),
+        imports: Vec<String> = judged.names.imports.clone(),
+        exports: Vec<String> = judged.names.exports.clone(),
+        plugin_bytes_max: usize,
+        native_bytes: usize = admitted.native_bytes,
+        admission_ms: u128,
     }
 }
 
-fn listed(names: &[String]) -> String {
+impl Display for BuildView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Self { name, version, .. } = self;
+        let (roles, claims) = (self.roles.join("+"), join_or(&self.laws_claimed, "no laws"));
+        writeln!(f, "{}", self.file)?;
+        writeln!(f, "  plugin   {name} {version}, {roles}; claims {claims}")?;
+        writeln!(f, "  size     {} bytes", self.size_bytes)?;
+        writeln!(f, "  sha256   {}", self.sha256)?;
+        writeln!(f, "  imports  {}", join_or(&self.imports, "none"))?;
+        writeln!(f, "  exports  {}", join_or(&self.exports, "none"))?;
+        writeln!(
+            f,
+            "  ready    after {} ms on this machine",
+            self.admission_ms
+        )?;
+        if self.plugin_bytes_max > PLUGIN_BYTES_DEFAULT {
+            writeln!(
+                f,
+                "  limits   nodes need plugin_bytes_max = {} (the default is {PLUGIN_BYTES_DEFAULT})",
+                self.plugin_bytes_max
+            )?;
+        }
+        Ok(())
+    }
+}
+
+fn join_or(names: &[String], if_empty: &str) -> String {
     match names.is_empty() {
-        true => "none".to_owned(),
+        true => if_empty.to_owned(),
         false => names.join(", "),
     }
 }

@@ -16,7 +16,7 @@ use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_sandbox::laws::outcome::shown;
 use rejoin_sandbox::laws::written::{JsonBytes, WrittenSibling};
 use rejoin_sandbox::library::Library;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Deserialize)]
@@ -44,6 +44,7 @@ enum Expect {
 }
 
 /// What became of one fixture.
+#[derive(Serialize)]
 pub struct FixtureResult {
     pub name: String,
     /// Units of fuel; none if the call failed.

@@ -4,35 +4,35 @@
 //!
 //! Invariant: nothing is uploaded.
 
-use super::list::{as_json, as_line, find, listed};
+use super::list::{PluginView, find, listed};
 use super::offline::OfflineLibrary;
 use crate::arguments::Server;
 use crate::connection::Connection;
-use crate::output::print_json;
+use crate::output::Format;
 use rejoin_core::escape::one_line;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
+use rejoin_sandbox::library::Admitted;
 use rejoin_wire::proto::v1 as proto;
-use serde_json::json;
+use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
 pub async fn run(plugin: &str, server: &Server) -> anyhow::Result<()> {
     let file = Path::new(plugin);
     if file.is_file() {
-        return inspect_file(file, server.json).await;
+        return inspect_file(file, server.format()).await;
     }
     let connection = Connection::open(server).await?;
     let digest = find(plugin, &connection).await?;
-    let statuses = listed(&connection).await?;
-    for status in statuses {
-        let found = status.plugin.clone().unwrap_or_default();
-        if found.digest == digest {
-            print_status(&found, &status, server.json);
+    for status in listed(&connection).await? {
+        let view = StatusView::new(&status);
+        if view.plugin.digest == digest {
+            server.format().print(&view);
         }
     }
     Ok(())
 }
 
-async fn inspect_file(file: &Path, json: bool) -> anyhow::Result<()> {
+async fn inspect_file(file: &Path, format: Format) -> anyhow::Result<()> {
     let admitted = OfflineLibrary::open(PLUGIN_BYTES_MAX)?.admit(file).await?;
     let plugin = proto::Plugin {
         digest: admitted.digest.to_string(),
@@ -44,44 +44,55 @@ async fn inspect_file(file: &Path, json: bool) -> anyhow::Result<()> {
         laws: admitted.description.laws.names(),
         law_check: None,
     };
-    let samples = admitted.description.samples.len();
-    if json {
-        let mut object = as_json(&plugin);
-        object["samples"] = json!(samples);
-        object["native_bytes"] = json!(admitted.native_bytes);
-        print_json(&object);
-        return Ok(());
-    }
-    outln!("{}", as_line(&plugin));
-    outln!("sha256: {}", plugin.digest);
-    outln!("laws claimed: {}", plugin.laws.join(", "));
-    outln!("samples: {samples}");
-    outln!("native code: {} bytes", admitted.native_bytes);
-    errln!("next: rejoin plugin test {}", file.display());
+    format.print(&FileView::new(&admitted, &plugin));
+    format.note(format_args!("next: rejoin plugin test {}", file.display()));
     Ok(())
 }
 
-fn print_status(plugin: &proto::Plugin, status: &proto::PluginStatus, json: bool) {
-    if json {
-        let mut object = as_json(plugin);
-        object["is_ready"] = json!(status.is_ready);
-        object["buckets"] = json!(status.buckets);
-        return print_json(&object);
+views! {
+    struct FileView from (admitted: &Admitted, plugin: &proto::Plugin) {
+        #[serde(flatten)]
+        plugin: PluginView = PluginView::new(plugin),
+        samples: usize = admitted.description.samples.len(),
+        native_bytes: usize,
     }
-    outln!("{}", as_line(plugin));
-    outln!("sha256: {}", plugin.digest);
-    outln!("laws claimed: {}", plugin.laws.join(", "));
-    if let Some(check) = &plugin.law_check {
-        outln!(
-            "law check: grade {} on {} cases; fuel {} in the middle, {} at most",
-            check.grade,
-            check.cases,
-            check.fuel_median,
-            check.fuel_most
-        );
-        if !check.finding.is_empty() {
-            outln!("found: {}", one_line(&check.finding));
+
+    struct StatusView from (status: &proto::PluginStatus) {
+        #[serde(flatten)]
+        plugin: PluginView = PluginView::of(&status.plugin),
+        is_ready: bool,
+        buckets: Vec<String>,
+        #[serde(skip)]
+        law_check: Option<proto::LawCheck> = status.plugin.clone().and_then(|plugin| plugin.law_check),
+    }
+}
+
+impl Display for FileView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write_head(f, &self.plugin)?;
+        writeln!(f, "samples: {}", self.samples)?;
+        writeln!(f, "native code: {} bytes", self.native_bytes)
+    }
+}
+
+impl Display for StatusView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write_head(f, &self.plugin)?;
+        if let Some(check) = &self.law_check {
+            writeln!(
+                f,
+                "law check: grade {} on {} cases; fuel {} in the middle, {} at most",
+                check.grade, check.cases, check.fuel_median, check.fuel_most
+            )?;
+            if !check.finding.is_empty() {
+                writeln!(f, "found: {}", one_line(&check.finding))?;
+            }
         }
+        writeln!(f, "buckets: {}", self.buckets.join(", "))
     }
-    outln!("buckets: {}", status.buckets.join(", "));
+}
+
+fn write_head(f: &mut Formatter<'_>, plugin: &PluginView) -> fmt::Result {
+    writeln!(f, "{plugin}\nsha256: {}", plugin.digest)?;
+    writeln!(f, "laws claimed: {}", plugin.laws_claimed.join(", "))
 }

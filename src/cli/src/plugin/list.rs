@@ -1,65 +1,28 @@
-//! The cluster's plugins: found by name or digest, and told in lines and in JSON.
+//! The cluster's plugins: listed, removed, and found by name or digest.
 //!
 //! Invariant: which version a name means is the node's decision.
 
+use super::offline::read;
 use crate::connection::Connection;
-use crate::output::{print_json, short};
+use crate::output::{Format, short};
+use rejoin_sandbox::guest::Roles;
 use rejoin_wire::proto::v1 as proto;
-use serde_json::{Value, json};
+use std::fmt::{self, Display, Formatter};
+use std::path::Path;
 
 /// Prints them all.
-pub async fn list(connection: &Connection, json: bool) -> anyhow::Result<()> {
+pub async fn list(connection: &Connection, format: Format) -> anyhow::Result<()> {
     let plugins = listed(connection).await?;
-    for status in &plugins {
-        let plugin = status.plugin.clone().unwrap_or_default();
-        if json {
-            let mut object = as_json(&plugin);
-            object["is_ready"] = json!(status.is_ready);
-            object["is_quarantined"] = json!(status.is_quarantined);
-            object["references"] = json!(status.references);
-            object["buckets"] = json!(status.buckets);
-            print_json(&object);
-        } else {
-            let ready = if status.is_quarantined {
-                "quarantined"
-            } else if status.is_ready {
-                "ready"
-            } else {
-                "not ready here"
-            };
-            outln!(
-                "{}  {ready}  buckets: {}",
-                as_line(&plugin),
-                status.buckets.join(", ")
-            );
-        }
-    }
-    if plugins.is_empty() && !json {
-        outln!("no plugins; upload one with `rejoin plugin push FILE`");
-    }
+    let if_empty = "no plugins; upload one with `rejoin plugin push FILE`";
+    format.print_all(plugins.iter().map(StatusView::new), if_empty);
     Ok(())
 }
 
 /// Removes one from the cluster.
-pub async fn remove(plugin: String, connection: &Connection, json: bool) -> anyhow::Result<()> {
+pub async fn remove(plugin: String, connection: &Connection, format: Format) -> anyhow::Result<()> {
     let asked = connection.request(proto::RemovePluginRequest { plugin });
     let reply = connection.plugins().remove(asked).await?.into_inner();
-    let plugin = reply.plugin.unwrap_or_default();
-    if json {
-        let mut object = as_json(&plugin);
-        object["nodes_reached"] = json!(reply.nodes_reached);
-        object["nodes_total"] = json!(reply.nodes_total);
-        print_json(&object);
-    } else {
-        outln!(
-            "removed {} {} ({}); {} of {} nodes know it",
-            plugin.name,
-            plugin.version,
-            short(&plugin.digest),
-            reply.nodes_reached,
-            reply.nodes_total
-        );
-    }
+    format.print(&RemovalView::new(&reply));
     Ok(())
 }
 
@@ -104,44 +67,99 @@ pub async fn find(wanted: &str, connection: &Connection) -> anyhow::Result<Strin
     }
 }
 
-fn roles(plugin: &proto::Plugin) -> Vec<&'static str> {
-    let roles = [
-        (plugin.is_resolver, "resolver"),
-        (plugin.is_validator, "validator"),
-    ];
-    roles
-        .into_iter()
-        .filter(|(has, _)| *has)
-        .map(|(_, name)| name)
-        .collect()
+/// The binding that the flags of a command describe; none without any of them.
+pub async fn binding(
+    plugin: Option<&str>,
+    params: Option<&Path>,
+    fuel: Option<u64>,
+    connection: &Connection,
+) -> anyhow::Result<Option<proto::Binding>> {
+    if plugin.is_none() && params.is_none() && fuel.is_none() {
+        return Ok(None);
+    }
+    Ok(Some(proto::Binding {
+        params: params.map(read).transpose()?.unwrap_or_default(),
+        plugin: match plugin {
+            Some(plugin) => find(plugin, connection).await?,
+            None => String::new(), // An update of the other parts names only them.
+        },
+        fuel: fuel.unwrap_or(0),
+    }))
 }
 
-/// A plugin as one record.
-pub fn as_json(plugin: &proto::Plugin) -> Value {
-    json!({
-        "digest": plugin.digest,
-        "name": plugin.name,
-        "version": plugin.version,
-        "size_bytes": plugin.size_bytes,
-        "roles": roles(plugin),
-        "laws_claimed": plugin.laws,
-        "grade": plugin.law_check.as_ref().map(|check| check.grade),
-        "finding": plugin.law_check.as_ref().map(|check| &check.finding),
-    })
+pub fn role_names(roles: Roles) -> Vec<&'static str> {
+    let resolver = roles.resolver.then_some("resolver");
+    let validator = roles.validator.then_some("validator");
+    resolver.into_iter().chain(validator).collect()
 }
 
-/// A plugin in one line.
-pub fn as_line(plugin: &proto::Plugin) -> String {
-    let grade = match &plugin.law_check {
-        Some(check) => format!("  grade {}", check.grade),
-        None => String::new(),
-    };
-    format!(
-        "{}  {} {}  {}  {} bytes{grade}",
-        short(&plugin.digest),
-        plugin.name,
-        plugin.version,
-        roles(plugin).join("+"),
-        plugin.size_bytes
-    )
+views! {
+    /// What every answer about one plugin has; one line of text.
+    pub struct PluginView from (plugin: &proto::Plugin) {
+        pub digest: String,
+        pub name: String,
+        version: String,
+        size_bytes: u64,
+        pub roles: Vec<&'static str> = role_names(Roles { resolver: plugin.is_resolver, validator: plugin.is_validator }),
+        pub laws_claimed: Vec<String> = plugin.laws.clone(),
+        grade: Option<u32> = plugin.law_check.as_ref().map(|check| check.grade),
+        pub finding: Option<String> = plugin.law_check.as_ref().map(|check| check.finding.clone()),
+    }
+
+    struct StatusView from (status: &proto::PluginStatus) {
+        #[serde(flatten)]
+        plugin: PluginView = PluginView::of(&status.plugin),
+        is_ready: bool,
+        is_quarantined: bool,
+        references: Vec<String>,
+        buckets: Vec<String>,
+    }
+
+    struct RemovalView from (reply: &proto::RemovePluginResponse) {
+        #[serde(flatten)]
+        plugin: PluginView = PluginView::of(&reply.plugin),
+        nodes_reached: u32,
+        nodes_total: u32,
+    }
+}
+
+impl PluginView {
+    /// Of the field of a reply, which a node may leave out.
+    pub fn of(plugin: &Option<proto::Plugin>) -> Self {
+        Self::new(&plugin.clone().unwrap_or_default())
+    }
+}
+
+impl Display for PluginView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (digest, roles) = (short(&self.digest), self.roles.join("+"));
+        let (name, version, size) = (&self.name, &self.version, self.size_bytes);
+        write!(f, "{digest}  {name} {version}  {roles}  {size} bytes")?;
+        self.grade
+            .map_or(Ok(()), |grade| write!(f, "  grade {grade}"))
+    }
+}
+
+impl Display for StatusView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let state = match (self.is_quarantined, self.is_ready) {
+            (true, _) => "quarantined",
+            (false, true) => "ready",
+            (false, false) => "not ready here",
+        };
+        let buckets = self.buckets.join(", ");
+        write!(f, "{}  {state}  buckets: {buckets}", self.plugin)
+    }
+}
+
+impl Display for RemovalView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let PluginView { name, version, .. } = &self.plugin;
+        let digest = short(&self.plugin.digest);
+        write!(
+            f,
+            "removed {name} {version} ({digest}); {} of {} nodes know it",
+            self.nodes_reached, self.nodes_total
+        )
+    }
 }

@@ -6,14 +6,13 @@
 
 use super::template::Template;
 use crate::arguments::author::NewPlugin;
-use crate::output::print_json;
+use crate::output::{Format, each};
 use anyhow::{Context as _, bail, ensure};
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
-use serde_json::json;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pub fn run(new: &NewPlugin, json: bool) -> anyhow::Result<()> {
+pub fn run(new: &NewPlugin, format: Format) -> anyhow::Result<()> {
     check_name(&new.name)?;
     let template = Template::of(new.lang);
     let files = template.files(new.lang, &new.name);
@@ -22,24 +21,30 @@ pub fn run(new: &NewPlugin, json: bool) -> anyhow::Result<()> {
         None => PathBuf::from(&new.name),
     };
     write(&folder, &files)?;
-    if json {
-        let paths: Vec<&str> = files.iter().map(|(path, _)| *path).collect();
-        print_json(&json!({"folder": folder, "lang": new.lang.word(), "files": paths}));
-        return Ok(());
-    }
-    let shown = folder.display();
-    outln!(
-        "{shown} has a resolver in {}: the union of lines",
-        template.language
-    );
-    outln!("  {}  the rule", folder.join(template.source).display());
-    outln!("  {shown}/fixtures  what is asked, and what has to come out");
-    outln!("the build needs {}", template.needs);
-    let name = &new.name;
-    errln!(
-        "next: rejoin plugin build {shown} && rejoin plugin push {shown}/build/{name}.wasm && rejoin bucket create NAME --resolver {name}"
-    );
+    let view = ProjectView::new(template, new, &folder, each(&files, |(path, _)| *path));
+    format.print(&view);
+    let (folder, name) = (view.folder, &new.name);
+    format.note(format_args!(
+        "next: rejoin plugin build {folder} && rejoin plugin push {folder}/build/{name}.wasm && rejoin bucket create NAME --resolver {name}"
+    ));
     Ok(())
+}
+
+views! {
+    struct ProjectView from (template: &Template, new: &NewPlugin, folder: &Path, files: Vec<&'static str>) {
+        folder: String = folder.display().to_string(),
+        lang: &'static str = new.lang.word(),
+        files: Vec<&'static str> = files,
+        #[serde(skip)]
+        source: String = folder.join(template.source).display().to_string(),
+        #[serde(skip)]
+        language: &'static str,
+        #[serde(skip)]
+        needs: &'static str,
+    } => "{folder} has a resolver in {language}: the union of lines\n  \
+          {source}  the rule\n  \
+          {folder}/fixtures  what is asked, and what has to come out\n\
+          the build needs {needs}"
 }
 
 /// Names become folders, crates and rows of listings.

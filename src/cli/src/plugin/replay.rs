@@ -3,20 +3,20 @@
 //! Invariant: exit status 0 means that the law holds; a plugin that still breaks it ends with 1.
 
 use super::offline::{OfflineLibrary, read};
-use crate::output::print_json;
+use crate::output::Format;
 use anyhow::Context as _;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_core::names::Digest;
 use rejoin_sandbox::laws::evidence::{Evidence, EvidenceReplay};
+use rejoin_sandbox::laws::law::Law;
 use rejoin_sandbox::library::digest_of;
-use serde_json::json;
 use std::path::{Path, PathBuf};
 
 pub async fn run(
     file: &Path,
     plugin: Option<PathBuf>,
     validator: Option<PathBuf>,
-    json: bool,
+    format: Format,
 ) -> anyhow::Result<()> {
     let text =
         std::fs::read_to_string(file).with_context(|| format!("reading {}", file.display()))?;
@@ -35,25 +35,29 @@ pub async fn run(
     let replayed =
         replayed.map_err(|halt| anyhow::anyhow!("it cannot be replayed here: {halt:?}"))?;
     let law = evidence.law()?;
-    if json {
-        print_json(&json!({
-            "law": law.name(),
-            "plugin": admitted.digest.to_string(),
-            "is_the_same_plugin": admitted.digest == wanted,
-            "holds": replayed == EvidenceReplay::Holds,
-            "outcome": replayed.to_string(),
-        }));
-    } else {
-        outln!("{} ({}): {replayed}", law.name(), plugin.display());
-    }
+    let digest = admitted.digest;
+    let view = ReplayView::new(&replayed, law, &plugin, digest, digest == wanted);
+    format.print(&view);
     anyhow::ensure!(
-        replayed == EvidenceReplay::Holds,
+        view.holds,
         "the plugin is not {}: {}; {}",
         law.name(),
         law.broken(),
         law.fix()
     );
     Ok(())
+}
+
+views! {
+    struct ReplayView from (replay: &EvidenceReplay, law: Law, file: &Path, digest: Digest, is_same: bool) {
+        law: &'static str = law.name(),
+        plugin: String = digest.to_string(),
+        is_the_same_plugin: bool = is_same,
+        holds: bool = *replay == EvidenceReplay::Holds,
+        outcome: String = replay.to_string(),
+        #[serde(skip)]
+        file: String = file.display().to_string(),
+    } => "{law} ({file}): {outcome}"
 }
 
 /// The plugin of the evidence beside its file, in `build`, or here.

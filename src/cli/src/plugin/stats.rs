@@ -2,108 +2,99 @@
 //!
 //! Invariant: what is printed is the asked node's own, and says so.
 
+use super::list::find;
 use crate::connection::Connection;
-use crate::output::{print_json, short};
+use crate::output::{Format, short};
 use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
-use serde_json::json;
 use std::collections::BTreeMap;
+use std::fmt::{self, Display, Formatter};
 
 pub async fn stats(
     bucket: Option<String>,
     connection: &Connection,
-    json: bool,
+    format: Format,
 ) -> anyhow::Result<()> {
     let asked = connection.request(proto::PluginStatsRequest {
         bucket: bucket.unwrap_or_default(),
         plugin: String::new(),
     });
     let reply = connection.plugins().stats(asked).await?.into_inner();
-    for stats in &reply.stats {
-        let outcomes: BTreeMap<_, _> = stats.outcomes.iter().collect();
-        if json {
-            print_json(&json!({
-                "node": reply.node,
-                "bucket": stats.bucket,
-                "plugin": stats.plugin,
-                "role": stats.role,
-                "calls": stats.calls,
-                "remembered": stats.remembered,
-                "outcomes": outcomes,
-                "fuel": stats.fuel,
-                "fuel_p50": stats.fuel_p50,
-                "fuel_p99": stats.fuel_p99,
-                "wall_us_p50": stats.wall_us_p50,
-                "wall_us_p99": stats.wall_us_p99,
-                "memory_bytes_max": stats.memory_bytes_max,
-                "breaker": stats.breaker,
-            }));
-            continue;
-        }
-        let outcomes = outcomes
-            .iter()
-            .map(|(name, count)| format!("{name} {count}"));
-        outln!(
-            "{} {} {}  {} calls, {} remembered  fuel p50 {} p99 {}  {} us p50 {} us p99  {} bytes  breaker {}",
-            stats.bucket,
-            short(&stats.plugin),
-            stats.role,
-            stats.calls,
-            stats.remembered,
-            stats.fuel_p50,
-            stats.fuel_p99,
-            stats.wall_us_p50,
-            stats.wall_us_p99,
-            stats.memory_bytes_max,
-            stats.breaker,
-        );
-        outln!("  {}", outcomes.collect::<Vec<_>>().join(", "));
-    }
-    if reply.stats.is_empty() && !json {
-        outln!(
-            "no plugin was asked on node {} since it started",
-            reply.node
-        );
-    }
+    let node = &reply.node;
+    format.print_all(
+        reply.stats.iter().map(|stats| StatsView::new(stats, node)),
+        format_args!("no plugin was asked on node {node} since it started"),
+    );
     Ok(())
 }
 
-/// Of the plugin with this digest.
 pub async fn logs(
-    plugin: String,
+    plugin: &str,
     lines: u32,
     connection: &Connection,
-    json: bool,
+    format: Format,
 ) -> anyhow::Result<()> {
     let asked = connection.request(proto::PluginLogsRequest {
-        plugin,
+        plugin: find(plugin, connection).await?,
         lines_max: lines,
     });
     let reply = connection.plugins().logs(asked).await?.into_inner();
-    for line in &reply.lines {
-        if json {
-            print_json(&json!({
-                "node": reply.node,
-                "at_ms": line.at_ms,
-                "bucket": line.bucket,
-                "level": line.level,
-                "text": line.text,
-            }));
-            continue;
-        }
-        let level = match line.level.as_str() {
+    let node = &reply.node;
+    format.print_all(
+        reply.lines.iter().map(|line| LogLineView::new(line, node)),
+        format_args!("node {node} has no lines of this plugin"),
+    );
+    Ok(())
+}
+
+views! {
+    struct StatsView from (stats: &proto::GuestStats, node: &str) {
+        node: String = node.to_owned(),
+        bucket: String,
+        plugin: String,
+        role: String,
+        calls: u64,
+        remembered: u64,
+        outcomes: BTreeMap<String, u64> = stats.outcomes.clone().into_iter().collect(),
+        fuel: u64,
+        fuel_p50: u64,
+        fuel_p99: u64,
+        wall_us_p50: u64,
+        wall_us_p99: u64,
+        memory_bytes_max: u64,
+        breaker: String,
+    }
+
+    struct LogLineView from (line: &proto::PluginLogLine, node: &str) {
+        node: String = node.to_owned(),
+        at_ms: u64,
+        bucket: String,
+        level: String,
+        text: String,
+    }
+}
+
+impl Display for StatsView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.bucket, short(&self.plugin), self.role)?;
+        write!(f, "  {} calls, {} remembered", self.calls, self.remembered)?;
+        write!(f, "  fuel p50 {} p99 {}", self.fuel_p50, self.fuel_p99)?;
+        let (p50, p99, bytes) = (self.wall_us_p50, self.wall_us_p99, self.memory_bytes_max);
+        write!(f, "  {p50} us p50 {p99} us p99  {bytes} bytes")?;
+        writeln!(f, "  breaker {}", self.breaker)?;
+        let outcomes = self.outcomes.iter();
+        let outcomes = outcomes.map(|(name, count)| format!("{name} {count}"));
+        writeln!(f, "  {}", outcomes.collect::<Vec<_>>().join(", "))
+    }
+}
+
+impl Display for LogLineView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let level = match self.level.as_str() {
             "" => "node",
             level => level,
         };
-        let (at_ms, bucket) = (line.at_ms, &line.bucket);
-        outln!(
-            "{at_ms} {} {bucket} {level}: {}",
-            reply.node,
-            one_line(&line.text)
-        );
+        let (at_ms, text) = (self.at_ms, one_line(&self.text));
+        write!(f, "{at_ms} {} {} {level}: {text}", self.node, self.bucket)
     }
-    if reply.lines.is_empty() && !json {
-        outln!("node {} has no lines of this plugin", reply.node);
-    }
-    Ok(())
 }

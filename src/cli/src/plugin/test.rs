@@ -6,11 +6,12 @@
 //! fixture gave what it expects.
 
 use super::fixtures::{self, FixtureResult, binding};
+use super::list::role_names;
 use super::manifest::Manifest;
 use super::offline::{OfflineLibrary, read};
 use super::unit_test::{UnitTest, render};
 use crate::arguments::TestPlugin;
-use crate::output::{print_json, short};
+use crate::output::{Format, each, short};
 use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_core::limits::{PLUGIN_BYTES_DEFAULT, VALUE_BYTES_MAX};
@@ -19,25 +20,14 @@ use rejoin_sandbox::guest::Laws;
 use rejoin_sandbox::laws::equation::Equation;
 use rejoin_sandbox::laws::evidence::Evidence;
 use rejoin_sandbox::laws::gate::{Terms, examine_binding, examine_upload, refused};
-use rejoin_sandbox::laws::report::LawReport;
+use rejoin_sandbox::laws::report::{Counterexample, LawReport, SearchCoverage};
 use rejoin_sandbox::library::Admitted;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use std::fmt::{self, Display, Formatter};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Everything that was found.
-struct Findings {
-    admitted: Admitted,
-    compiled_in: Duration,
-    laws: LawReport,
-    /// One entry for each of its failures.
-    unit_tests: Vec<Option<UnitTest>>,
-    fixtures: Vec<FixtureResult>,
-    fuel: u64,
-}
-
-pub async fn run(test: TestPlugin, json: bool) -> anyhow::Result<()> {
+pub async fn run(test: TestPlugin, format: Format) -> anyhow::Result<()> {
     let (file, beside) = locate(&test.path)?;
     let bench = OfflineLibrary::open(test.plugin_bytes_max.unwrap_or(PLUGIN_BYTES_DEFAULT))?;
     let started = Instant::now();
@@ -62,21 +52,22 @@ pub async fn run(test: TestPlugin, json: bool) -> anyhow::Result<()> {
         .and_then(|manifest| manifest.language())
         .ok()
         .filter(|_| !admitted.is_upcaster);
-    let unit_test = |found| render(language?, &Equation::of(&*bench.library, found)?);
-    let findings = Findings {
-        unit_tests: laws.failures.iter().map(unit_test).collect(),
-        fixtures: tried.collect::<Result<_, _>>()?,
-        admitted,
+    let failures = each(&laws.failures, |failure| {
+        let unit_test = language
+            .and_then(|language| render(language, &Equation::of(&*bench.library, failure)?));
+        FailureView::new(failure, unit_test)
+    });
+    let fixtures = tried.collect::<Result<_, _>>()?;
+    let trials = Trials {
         compiled_in,
-        laws,
         fuel,
+        failures,
+        fixtures,
     };
-    keep_evidence(&findings.laws, test.evidence.as_deref())?;
-    match json {
-        true => print_json(&findings.as_json()),
-        false => findings.print(),
-    }
-    findings.verdict()
+    keep_evidence(&laws, test.evidence.as_deref())?;
+    let view = TestView::new(&laws, &admitted, trials);
+    format.print(&view);
+    verdict(&laws, admitted.description.laws, &view.fixtures)
 }
 
 /// As for an upload; with params or fuel of its own, as for a bucket that grants them.
@@ -149,137 +140,117 @@ fn keep_evidence(report: &LawReport, folder: Option<&Path>) -> anyhow::Result<()
     Ok(())
 }
 
-impl Findings {
-    fn print(&self) {
-        let Admitted {
-            digest,
-            description,
-            roles,
-            size_bytes,
-            ..
-        } = &self.admitted;
-        let roles = [(roles.resolver, "resolver"), (roles.validator, "validator")];
-        let roles = roles
-            .into_iter()
-            .filter(|(has, _)| *has)
-            .map(|(_, name)| name);
-        let roles: Vec<&str> = roles.collect();
-        outln!(
-            "{}  {} {}  {}  {size_bytes} bytes, compiled in {} ms",
-            short(&digest.to_string()),
-            description.name,
-            description.version,
-            roles.join("+"),
-            self.compiled_in.as_millis()
-        );
-        for tried in &self.fixtures {
-            match &tried.failure {
-                None => outln!("fixture {}: ok", tried.name),
-                Some(failure) => outln!("fixture {}: FAILED: {failure}", tried.name),
-            }
-        }
-        let report = &self.laws;
-        for failure in &report.failures {
-            outln!("laws: {failure}");
-        }
-        if let Some(UnitTest {
-            file,
-            command,
-            code,
-        }) = self.unit_tests.iter().flatten().next()
-        {
-            outln!("laws: to reproduce it, append this to {file} and run `{command}`:\n\n{code}");
-        }
-        let grade = report.grade().filter(|_| report.is_resolver);
-        if let Some(grade) = grade {
-            outln!(
-                "laws: grade {} ({}) on {} of {} cases",
-                grade.number(),
-                grade.name(),
-                report.cases_run,
-                report.cases_total
-            );
-            if report.failures.is_empty() && grade < Grade::Lawful {
-                outln!("laws: {}", report.finding().unwrap_or_default());
-            }
-        }
-        if let Some(coverage) = report.coverage {
-            outln!("search: {coverage}");
-        }
-        outln!(
-            "fuel: {} of {} in the middle, {} at most",
-            report.fuel_median(),
-            self.fuel,
-            report.fuel_most()
-        );
+/// What the command has measured and tried beside the law check.
+struct Trials {
+    compiled_in: Duration,
+    fuel: u64,
+    failures: Vec<FailureView>,
+    fixtures: Vec<FixtureResult>,
+}
+
+views! {
+    struct TestView from (report: &LawReport, admitted: &Admitted, trials: Trials) {
+        digest: String = admitted.digest.to_string(),
+        name: String = admitted.description.name.clone(),
+        version: String = admitted.description.version.clone(),
+        is_resolver: bool = admitted.roles.resolver,
+        is_validator: bool = admitted.roles.validator,
+        #[serde(skip)]
+        roles: Vec<&'static str> = role_names(admitted.roles),
+        size_bytes: usize = admitted.size_bytes,
+        native_bytes: usize = admitted.native_bytes,
+        compiled_in_ms: u128 = trials.compiled_in.as_millis(),
+        grade: Option<u8> = grade(report).map(Grade::number),
+        refused: Option<String> = refused(report).map(|error| error.to_string()),
+        finding: Option<String> = report.finding(),
+        cases_run: u64,
+        cases_total: u64,
+        search: Option<SearchCoverage> = report.coverage,
+        fuel_median: u64 = report.fuel_median(),
+        fuel_most: u64 = report.fuel_most(),
+        fuel_granted: u64 = trials.fuel,
+        failures: Vec<FailureView> = trials.failures,
+        fixtures: Vec<FixtureResult> = trials.fixtures,
     }
 
-    fn as_json(&self) -> Value {
-        let report = &self.laws;
-        let failures = report
-            .failures
-            .iter()
-            .zip(&self.unit_tests)
-            .map(|(failure, test)| {
-                let test = test.as_ref().map(
-                    |test| json!({ "file": test.file, "command": test.command, "code": test.code }),
-                );
-                json!({
-                    "law": failure.law.name(),
-                    "message": failure.to_string(),
-                    "evidence": Evidence::of(failure),
-                    "unit_test": test,
-                })
-            });
-        let fixtures = self.fixtures.iter().map(
-            |tried| json!({ "name": tried.name, "fuel": tried.fuel, "failure": tried.failure }),
-        );
-        json!({
-            "digest": self.admitted.digest.to_string(),
-            "name": self.admitted.description.name,
-            "version": self.admitted.description.version,
-            "is_resolver": self.admitted.roles.resolver,
-            "is_validator": self.admitted.roles.validator,
-            "size_bytes": self.admitted.size_bytes,
-            "native_bytes": self.admitted.native_bytes,
-            "compiled_in_ms": self.compiled_in.as_millis() as u64,
-            "grade": report.grade().filter(|_| report.is_resolver).map(Grade::number),
-            "refused": refused(report).map(|error| error.to_string()),
-            "finding": report.finding(),
-            "cases_run": report.cases_run,
-            "cases_total": report.cases_total,
-            "search": report.coverage,
-            "fuel_median": report.fuel_median(),
-            "fuel_most": report.fuel_most(),
-            "fuel_granted": self.fuel,
-            "failures": failures.collect::<Vec<_>>(),
-            "fixtures": fixtures.collect::<Vec<_>>(),
-        })
+    struct FailureView from (failure: &Counterexample, unit_test: Option<UnitTest>) {
+        law: &'static str = failure.law.name(),
+        message: String = failure.to_string(),
+        evidence: Evidence = Evidence::of(failure),
+        unit_test: Option<UnitTest> = unit_test,
     }
+}
 
-    fn verdict(&self) -> anyhow::Result<()> {
-        if let Some(error) = refused(&self.laws) {
-            return Err(error.into());
+impl Display for TestView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (digest, roles) = (short(&self.digest), self.roles.join("+"));
+        writeln!(
+            f,
+            "{digest}  {} {}  {roles}  {} bytes, compiled in {} ms",
+            self.name, self.version, self.size_bytes, self.compiled_in_ms
+        )?;
+        for FixtureResult { name, failure, .. } in &self.fixtures {
+            match failure {
+                None => writeln!(f, "fixture {name}: ok")?,
+                Some(failure) => writeln!(f, "fixture {name}: FAILED: {failure}")?,
+            }
         }
-        let failed = self.fixtures.iter().filter(|tried| tried.failure.is_some());
-        let failed = failed.count();
-        anyhow::ensure!(
-            failed == 0,
-            "P053 {failed} of {} fixtures got another answer; mend the plugin, or the fixtures",
-            self.fixtures.len()
-        );
-        let claimed = claimed(self.admitted.description.laws);
-        let found = self.laws.grade().filter(|_| self.laws.is_resolver);
-        match found {
-            Some(found) if found < claimed => anyhow::bail!(
-                "P072 the plugin claims the laws of grade {} and has grade {}: {}",
-                claimed.number(),
-                found.number(),
-                self.laws.finding().unwrap_or_default()
-            ),
-            _ => Ok(()),
+        for failure in &self.failures {
+            writeln!(f, "laws: {}", failure.message)?;
         }
+        let mut failures = self.failures.iter();
+        if let Some(test) = failures.find_map(|failure| failure.unit_test.as_ref()) {
+            writeln!(
+                f,
+                "laws: to reproduce it, append this to {} and run `{}`:\n\n{}",
+                test.file, test.command, test.code
+            )?;
+        }
+        if let Some(grade) = self.grade.and_then(Grade::from_number) {
+            let (number, name) = (grade.number(), grade.name());
+            let (run, total) = (self.cases_run, self.cases_total);
+            writeln!(f, "laws: grade {number} ({name}) on {run} of {total} cases")?;
+            if self.failures.is_empty() && grade < Grade::Lawful {
+                writeln!(f, "laws: {}", self.finding.as_deref().unwrap_or_default())?;
+            }
+        }
+        if let Some(coverage) = self.search {
+            writeln!(f, "search: {coverage}")?;
+        }
+        let (median, most, granted) = (self.fuel_median, self.fuel_most, self.fuel_granted);
+        writeln!(
+            f,
+            "fuel: {median} of {granted} in the middle, {most} at most"
+        )
     }
+}
+
+fn verdict(report: &LawReport, claims: Laws, fixtures: &[FixtureResult]) -> anyhow::Result<()> {
+    if let Some(error) = refused(report) {
+        return Err(error.into());
+    }
+    let failed = fixtures.iter().filter(|fixture| fixture.failure.is_some());
+    let failed = failed.count();
+    anyhow::ensure!(
+        failed == 0,
+        "P053 {failed} of {} fixtures got another answer; mend the plugin, or the fixtures",
+        fixtures.len()
+    );
+    let claimed = claimed(claims);
+    match grade(report) {
+        Some(found) if found < claimed => anyhow::bail!(
+            "P072 the plugin claims the laws of grade {} and has grade {}: {}",
+            claimed.number(),
+            found.number(),
+            report.finding().unwrap_or_default()
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// None for a plugin that is no resolver.
+fn grade(report: &LawReport) -> Option<Grade> {
+    report.grade().filter(|_| report.is_resolver)
 }
 
 /// The grade that a plugin's own claims amount to.

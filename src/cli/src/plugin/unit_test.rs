@@ -11,6 +11,7 @@ use rejoin_sandbox::laws::equation::{Equation, Term};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 /// A test that fails while the two sides of an equation differ.
+#[derive(serde::Serialize)]
 pub struct UnitTest {
     /// The file to append the code to, relative to the project. It may not exist yet.
     pub file: &'static str,

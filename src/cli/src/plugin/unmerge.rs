@@ -2,11 +2,10 @@
 
 use crate::arguments::plugin::Unmerge;
 use crate::connection::Connection;
-use crate::output::print_json;
+use crate::output::Format;
 use anyhow::Context as _;
 use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
-use serde_json::json;
 use std::time::Duration;
 
 /// It works through a whole bucket.
@@ -14,7 +13,7 @@ const UNMERGE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 /// A number with fewer digits than a digest's prefix has is an epoch.
 const EPOCH_DIGITS_MAX: usize = rejoin_core::limits::versions::DIGEST_PREFIX_MIN - 1;
 
-pub async fn run(unmerge: Unmerge, connection: &Connection, json: bool) -> anyhow::Result<()> {
+pub async fn run(unmerge: Unmerge, connection: &Connection, format: Format) -> anyhow::Result<()> {
     let (from_epoch, plugin) = match unmerge.from {
         None => (None, String::new()),
         Some(from) => match from.parse() {
@@ -33,20 +32,16 @@ pub async fn run(unmerge: Unmerge, connection: &Connection, json: bool) -> anyho
     asked.set_timeout(UNMERGE_TIMEOUT);
     let mut steps = connection.plugins().unmerge(asked).await?.into_inner();
     let mut sum = proto::UnmergeProgress::default();
-    loop {
+    let end = loop {
         match steps.message().await {
             Ok(Some(step)) => add(&mut sum, step),
-            Ok(None) => break,
-            Err(error) => {
-                print(&sum, unmerge.dry_run, json);
-                let token = hex::encode(&sum.token);
-                return Err(error).with_context(|| {
-                    format!("it broke off; go on with `--token {token}`, or begin again")
-                });
-            }
+            end => break end,
         }
-    }
-    print(&sum, unmerge.dry_run, json);
+    };
+    let view = UnmergeView::new(&sum, unmerge.dry_run);
+    format.print(&view);
+    let token = view.token_hex;
+    end.with_context(|| format!("it broke off; go on with `--token {token}`, or begin again"))?;
     anyhow::ensure!(
         sum.failed == 0,
         "{} keys were left as they were",
@@ -69,31 +64,19 @@ fn add(sum: &mut proto::UnmergeProgress, step: proto::UnmergeProgress) {
     sum.partitions_total = step.partitions_total;
 }
 
-fn print(sum: &proto::UnmergeProgress, is_dry_run: bool, json: bool) {
-    if json {
-        return print_json(&json!({
-            "rewritten": sum.rewritten,
-            "rewritten_in_part": sum.rewritten_in_part,
-            "unchanged": sum.unchanged,
-            "not_retained": sum.not_retained,
-            "failed": sum.failed,
-            "dry_run": is_dry_run,
-            "partitions_done": sum.partitions_done,
-            "partitions_total": sum.partitions_total,
-            "token_hex": hex::encode(&sum.token),
-        }));
-    }
-    let done = if is_dry_run {
-        "to rewrite"
-    } else {
-        "rewritten"
-    };
-    outln!(
-        "{} {done} ({} only in part), {} unchanged, {} whose inputs are no longer retained, {} failed",
-        sum.rewritten,
-        sum.rewritten_in_part,
-        sum.unchanged,
-        sum.not_retained,
-        sum.failed
-    );
+views! {
+    struct UnmergeView from (sum: &proto::UnmergeProgress, dry_run: bool) {
+        rewritten: u64,
+        rewritten_in_part: u64,
+        unchanged: u64,
+        not_retained: u64,
+        failed: u64,
+        dry_run: bool = dry_run,
+        partitions_done: u32,
+        partitions_total: u32,
+        #[serde(skip)]
+        verb: &'static str = if dry_run { "to rewrite" } else { "rewritten" },
+        token_hex: String = hex::encode(&sum.token),
+    } => "{rewritten} {verb} ({rewritten_in_part} only in part), {unchanged} unchanged, \
+          {not_retained} whose inputs are no longer retained, {failed} failed"
 }

@@ -4,12 +4,18 @@
 //!
 //! Invariant: it ends when the node has been silent for `SILENCE`, however long the work may take.
 
+use super::list::PluginView;
+use super::offline::read;
 use crate::connection::Connection;
+use crate::output::{Format, each};
 use anyhow::Context as _;
 use bytes::Bytes;
 use proto::push_request::Part;
+use rejoin_core::escape::one_line;
 use rejoin_sandbox::library::digest_of;
 use rejoin_wire::proto::v1 as proto;
+use std::fmt::{self, Display, Formatter};
+use std::path::Path;
 use std::time::{Duration, Instant};
 use tonic::{Code, Request};
 
@@ -27,11 +33,9 @@ pub async fn push(bytes: Bytes, connection: &Connection) -> anyhow::Result<proto
     upload(bytes, connection, |_| {}).await
 }
 
-/// Uploads a plugin, and says on standard error how far it is.
-pub async fn push_and_tell(
-    bytes: Bytes,
-    connection: &Connection,
-) -> anyhow::Result<proto::PushResponse> {
+/// Uploads a file, and says on standard error how far it is.
+pub async fn run(file: &Path, connection: &Connection, format: Format) -> anyhow::Result<()> {
+    let bytes = read(file)?;
     let begun = Instant::now();
     let mut said = String::new();
     let tell = |progress: &proto::UploadProgress| {
@@ -41,7 +45,35 @@ pub async fn push_and_tell(
             said = line;
         }
     };
-    upload(bytes, connection, tell).await
+    let view = PushView::new(&upload(bytes, connection, tell).await?);
+    format.print(&view);
+    let PluginView { name, roles, .. } = &view.plugin;
+    let role = roles.first().unwrap_or(&"validator");
+    format.note(format_args!(
+        "next: rejoin bucket create NAME --{role} {name}"
+    ));
+    Ok(())
+}
+
+views! {
+    struct PushView from (reply: &proto::PushResponse) {
+        #[serde(flatten)]
+        plugin: PluginView = PluginView::of(&reply.plugin),
+        nodes_ready: u32,
+        nodes_total: u32,
+        evidence: Vec<String> = each(&reply.evidence, |file| file.json.clone()),
+    }
+}
+
+impl Display for PushView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (ready, total) = (self.nodes_ready, self.nodes_total);
+        writeln!(f, "{}\nready on {ready} of {total} nodes", self.plugin)?;
+        match self.plugin.finding.as_deref() {
+            None | Some("") => Ok(()),
+            Some(finding) => writeln!(f, "law check: {}", one_line(finding)),
+        }
+    }
 }
 
 async fn upload(

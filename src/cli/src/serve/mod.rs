@@ -9,6 +9,7 @@
 pub(crate) mod restart;
 
 use crate::arguments::Serve;
+use crate::output::Format;
 use crate::streams;
 use anyhow::Context as _;
 use rejoin_server::config::{Config, StorageEngine};
@@ -20,7 +21,6 @@ use rejoin_server::telemetry::log;
 use rejoin_system::running_time::timeout;
 use rejoin_system::supervisor::{Ended, for_request};
 use restart::{Listening, is_full, lacks_room, start_over, wait_for_room};
-use serde_json::json;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -79,7 +79,7 @@ impl Serve {
     }
 }
 
-pub async fn run(serve: Serve, json: bool) -> anyhow::Result<()> {
+pub async fn run(serve: Serve, format: Format) -> anyhow::Result<()> {
     log::install().context("starting the thread of the log")?;
     let config = serve.load()?;
     let mut signals = Signals::listen()?;
@@ -122,7 +122,11 @@ pub async fn run(serve: Serve, json: bool) -> anyhow::Result<()> {
         let serving = serve_metrics(Arc::clone(&services), listener, closed(&node));
         drop(supervisor.server("metrics", until_cut(serving, cut)));
     }
-    print_ready(&node, &listeners.bound, json);
+    let ready = format.render(&ReadyView::new(&listeners.bound, &node));
+    // A node does not end because nobody waited for this line.
+    if let Err(error) = streams::announce(&ready) {
+        tracing::warn!(%error, "the ready line could not be printed");
+    }
     let end = end_of(&node, &folder, &mut signals).await;
     let stop = Stop {
         node,
@@ -288,33 +292,15 @@ async fn bind(field: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
     })
 }
 
-fn print_ready(node: &Node, bound: &Listening, json: bool) {
-    let name = node.id();
-    let Listening {
-        client,
-        peer,
-        metrics,
-    } = bound;
-    let line = match json {
-        true => json!({
-            "ready": name.as_str(),
-            "client": client.to_string(),
-            "peer": peer.to_string(),
-            "metrics": metrics.map(|address| address.to_string()),
-        })
-        .to_string(),
-        false => {
-            let scheme = match node.transport.clients() {
-                Some(_) => "https",
-                None => "http",
-            };
-            format!("{name} is ready: clients at {scheme}://{client}, nodes at {peer}")
-        }
-    };
-    // A node does not end because nobody waited for this line.
-    if let Err(error) = streams::announce(&line) {
-        tracing::warn!(%error, "the ready line could not be printed");
-    }
+views! {
+    struct ReadyView from (addresses: &Listening, node: &Node) {
+        ready: String = node.id().as_str().to_owned(),
+        client: SocketAddr,
+        peer: SocketAddr,
+        metrics: Option<SocketAddr>,
+        #[serde(skip)]
+        scheme: &'static str = if node.transport.clients().is_some() { "https" } else { "http" },
+    } => "{ready} is ready: clients at {scheme}://{client}, nodes at {peer}"
 }
 
 /// Resolves when the node takes nothing new any more.

@@ -1,0 +1,154 @@
+//! `rejoin cluster repair`, `reap` and `scrub`: the work that a node does in rounds, in the background.
+//!
+//! Each prints the state of its work. `--now` starts a round; `--now` and `--wait` wait for the end of the round.
+//!
+//! Invariant: only a command that has waited for a round fails because of that round.
+
+use crate::arguments::cluster::Round;
+use crate::connection::Connection;
+use crate::output::Format;
+use crate::progress::ProgressLine;
+use rejoin_wire::proto::v1 as proto;
+use std::fmt::{self, Display, Formatter};
+
+pub async fn repair(round: Round, connection: &Connection, format: Format) -> anyhow::Result<()> {
+    let ask = async |now| {
+        let asked = connection.request(proto::AntiEntropyRequest { now });
+        let reply = connection.cluster().anti_entropy(asked).await?;
+        anyhow::Ok(RepairView::new(reply.get_ref()))
+    };
+    let before = ask(false).await?;
+    let progress = |view: &RepairView| {
+        let done = view.exchanges.saturating_sub(before.exchanges);
+        let line = format!("{done} comparisons done, {} left", view.exchanges_left);
+        view.is_in_progress.then_some(line)
+    };
+    let view = follow(&round, ask, progress, format).await?;
+    format.print(&view);
+    let failed = view
+        .exchanges_failed
+        .saturating_sub(before.exchanges_failed);
+    anyhow::ensure!(
+        failed == 0 || !round.waits(),
+        "{failed} comparisons failed, with nodes that are down or busy; repair again when they are back"
+    );
+    Ok(())
+}
+
+/// The tombstones that a walk has found are removed later.
+pub async fn reap(round: Round, connection: &Connection, format: Format) -> anyhow::Result<()> {
+    let ask = async |now| {
+        let asked = connection.request(proto::ReapRequest { now });
+        let reply = connection.cluster().reap(asked).await?;
+        Ok(ReapView::new(reply.get_ref()))
+    };
+    let progress = |view: &ReapView| {
+        let line = format!("looking for tombstones: {} keys pending", view.pending);
+        view.is_walking.then_some(line)
+    };
+    format.print(&follow(&round, ask, progress, format).await?);
+    Ok(())
+}
+
+pub async fn scrub(round: Round, connection: &Connection, format: Format) -> anyhow::Result<()> {
+    let ask = async |now| {
+        let asked = connection.request(proto::ScrubRequest { now });
+        let reply = connection.cluster().scrub(asked).await?;
+        Ok(ScrubView::new(reply.get_ref()))
+    };
+    let progress = |view: &ScrubView| view.is_walking.then(|| view.counts());
+    let view = follow(&round, ask, progress, format).await?;
+    format.print(&view);
+    if round.waits() && !view.failed.is_empty() {
+        anyhow::bail!("the scrub ended early: {}", view.failed);
+    }
+    Ok(())
+}
+
+/// The state of some work, after its round if the command waits. `ask(true)` starts a round; `progress` is none when no
+/// round is under way.
+async fn follow<V>(
+    round: &Round,
+    ask: impl AsyncFn(bool) -> anyhow::Result<V>,
+    progress: impl Fn(&V) -> Option<String>,
+    format: Format,
+) -> anyhow::Result<V> {
+    let mut view = ask(round.now).await?;
+    let mut line = ProgressLine::new(format);
+    while let Some(how_far) = progress(&view).filter(|_| round.waits()) {
+        line.pause(&how_far).await;
+        view = ask(false).await?;
+    }
+    Ok(view)
+}
+
+impl Round {
+    fn waits(&self) -> bool {
+        self.now || self.wait
+    }
+}
+
+views! {
+    struct RepairView from (reply: &proto::AntiEntropyResponse) {
+        rounds_finished: u64,
+        finished_at_ms: u64,
+        keys_repaired: u64,
+        exchanges: u64,
+        exchanges_failed: u64,
+        exchanges_left: u64,
+        is_in_progress: bool,
+        #[serde(skip)]
+        state: &'static str = if reply.is_in_progress { "in progress" } else { "idle" },
+    } => "{state}  {rounds_finished} rounds finished\n\
+          {keys_repaired} keys repaired\n\
+          {exchanges} comparisons, {exchanges_failed} of them failed"
+
+    struct ReapView from (reply: &proto::ReapResponse) {
+        walks_finished: u64,
+        is_walking: bool,
+        pending: u64,
+        granted: u64,
+        refused: u64,
+        tombstones_reaped: u64,
+        actors_retired: u64,
+        #[serde(skip)]
+        state: &'static str = if reply.is_walking { "looking for tombstones" } else { "idle" },
+    } => "{state}  {walks_finished} walks finished\n\
+          {pending} keys pending, {granted} granted by every node, {refused} refused\n\
+          {tombstones_reaped} tombstones removed here, {actors_retired} actors retired"
+
+    struct ScrubView from (reply: &proto::ScrubResponse) {
+        walks_finished: u64,
+        is_walking: bool,
+        items: u64,
+        corrupt: u64,
+        failed: String,
+    }
+}
+
+impl ScrubView {
+    fn counts(&self) -> String {
+        format!(
+            "{} items read, {} of them corrupt",
+            self.items, self.corrupt
+        )
+    }
+}
+
+impl Display for ScrubView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let state = match self.is_walking {
+            true => "reading all items",
+            false => "idle",
+        };
+        writeln!(f, "{state}  {} scrubs finished", self.walks_finished)?;
+        writeln!(f, "{}", self.counts())?;
+        if self.corrupt > 0 {
+            writeln!(
+                f,
+                "corrupt records count as missing; the other replicas were asked for them"
+            )?;
+        }
+        Ok(())
+    }
+}
