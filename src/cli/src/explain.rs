@@ -1,14 +1,13 @@
 //! `rejoin explain`: why a key reads as it does.
 
-use crate::arguments::Server;
+use crate::arguments::{KeyArgs, Server};
 use crate::connection::Connection;
 use crate::output::{MergeView, ResolvedView, SiblingView, ValueView, each, hex64, lines};
-use bytes::Bytes;
 use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
 
-pub async fn run(bucket: String, key: Bytes, server: &Server) -> anyhow::Result<()> {
+pub async fn run(KeyArgs { bucket, key }: KeyArgs, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
     let asked = connection.request(proto::ExplainRequest { bucket, key });
     let reply = connection.cluster().explain(asked).await?.into_inner();

@@ -110,7 +110,7 @@ async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
         Command::Keys(keys) => key_value::keys(keys, &server).await,
         Command::Bucket(bucket) => bucket::run(bucket, &server).await,
         Command::Plugin(plugin) => plugin::run(plugin, &server).await,
-        Command::Explain { bucket, key } => explain::run(bucket, key, &server).await,
+        Command::Explain(key) => explain::run(key, &server).await,
         Command::Backup(backup) => backup::run(backup, &server).await,
         Command::Cluster(cluster) => cluster::run(cluster, &server).await,
         Command::Cert(asked) => certificates::run(asked, server.format()),

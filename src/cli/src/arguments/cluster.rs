@@ -13,19 +13,9 @@ pub enum ClusterCommand {
     /// Show the members, and how the partitions are shared among them.
     Ring,
     /// Show the preference list of a key: its nodes, in the order in which they are contacted.
-    Preference {
-        bucket: String,
-        /// `\xHH` stands for a byte, `\\` for a backslash.
-        #[arg(value_parser = unescape)]
-        key: Bytes,
-    },
+    Preference(KeyArgs),
     /// Show the node's local record of a key.
-    Record {
-        bucket: String,
-        /// `\xHH` stands for a byte, `\\` for a backslash.
-        #[arg(value_parser = unescape)]
-        key: Bytes,
-    },
+    Record(KeyArgs),
     /// Show how the node's replicas compare with those of other nodes, and the repairs made. Example:
     /// `rejoin cluster repair --now`.
     Repair(Round),
@@ -141,4 +131,12 @@ pub struct PolicyArgs {
     /// Pause all automatic membership changes and all transfers.
     #[arg(long, value_name = "BOOL")]
     pub paused: Option<bool>,
+}
+
+#[derive(Debug, Args)]
+pub struct KeyArgs {
+    pub bucket: String,
+    /// `\xHH` stands for a byte, `\\` for a backslash.
+    #[arg(value_parser = unescape)]
+    pub key: Bytes,
 }

@@ -19,7 +19,7 @@ pub use bucket::{AckChoice, BucketProperties, CreateBucket, SetBucket};
 use bytes::Bytes;
 use certificate::{Certificate, TlsArgs};
 use clap::{Args, Parser, Subcommand};
-pub use cluster::{ClusterCommand, Commit, PolicyArgs};
+pub use cluster::{ClusterCommand, Commit, KeyArgs, PolicyArgs};
 pub use dev::Dev;
 use plugin::Versions;
 use rejoin_core::escape::unescape;
@@ -91,12 +91,7 @@ pub enum Command {
     /// Print the keys of a bucket.
     Keys(KeysArgs),
     /// Explain the result of a get: the versions on each of the key's nodes, and how the policy resolves them.
-    Explain {
-        bucket: String,
-        /// `\xHH` stands for a byte, `\\` for a backslash.
-        #[arg(value_parser = unescape)]
-        key: Bytes,
-    },
+    Explain(KeyArgs),
     /// List, watch, claim and resolve the conflicts that a bucket's policy leaves open.
     #[command(subcommand)]
     Inbox(inbox::InboxCommand),

@@ -3,9 +3,9 @@
 //!
 //! Invariant: each sends one request, and changes nothing.
 
+use crate::arguments::KeyArgs;
 use crate::connection::Connection;
 use crate::output::{Format, MergeView, SiblingView, each, hex64, lines};
-use bytes::Bytes;
 use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
@@ -135,8 +135,7 @@ impl Display for RingView {
 }
 
 pub async fn preference(
-    bucket: String,
-    key: Bytes,
+    KeyArgs { bucket, key }: KeyArgs,
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
@@ -168,8 +167,7 @@ impl Display for PreferenceView {
 }
 
 pub async fn record(
-    bucket: String,
-    key: Bytes,
+    KeyArgs { bucket, key }: KeyArgs,
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {

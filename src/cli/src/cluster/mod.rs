@@ -15,12 +15,8 @@ pub async fn run(command: ClusterCommand, server: &Server) -> anyhow::Result<()>
     match command {
         ClusterCommand::Status => inspection::status(connection, format).await,
         ClusterCommand::Ring => inspection::ring(connection, format).await,
-        ClusterCommand::Preference { bucket, key } => {
-            inspection::preference(bucket, key, connection, format).await
-        }
-        ClusterCommand::Record { bucket, key } => {
-            inspection::record(bucket, key, connection, format).await
-        }
+        ClusterCommand::Preference(key) => inspection::preference(key, connection, format).await,
+        ClusterCommand::Record(key) => inspection::record(key, connection, format).await,
         ClusterCommand::Hints => inspection::hints(connection, format).await,
         ClusterCommand::Transfers => inspection::transfers(connection, format).await,
         ClusterCommand::Departed { member, keys } => {

@@ -7,6 +7,7 @@
 
 use super::list::role_names;
 use super::manifest::Manifest;
+use super::offline::read;
 use super::recipe;
 use crate::arguments::author::BuildPlugin;
 use crate::output::Format;
@@ -39,14 +40,13 @@ pub async fn run(build: &BuildPlugin, format: Format) -> anyhow::Result<()> {
             (built, default, Some(manifest))
         }
     };
-    let bytes = std::fs::read(&built).with_context(|| format!("reading {}", built.display()))?;
-    let judged = judge(bytes).await?;
+    let component = check(&read(&built)?).await?;
     if let Some(manifest) = &manifest {
-        compare(manifest, &judged.admitted)?;
+        compare(manifest, &component.admitted)?;
     }
     let out = build.out.clone().unwrap_or(default);
-    write(&out, &judged.component)?;
-    format.print(&BuildView::new(&judged, &judged.admitted, &out));
+    write(&out, &component.bytes)?;
+    format.print(&BuildView::new(&component, &component.admitted, &out));
     format.note(format_args!("next: rejoin plugin push {}", out.display()));
     Ok(())
 }
@@ -60,8 +60,8 @@ fn write(out: &Path, component: &[u8]) -> anyhow::Result<()> {
 }
 
 /// A component, and what a node would say of it.
-struct Judged {
-    component: Bytes,
+struct Component {
+    bytes: Bytes,
     admitted: Admitted,
     names: Names,
     /// The least `plugin_bytes_max` with which a node takes it.
@@ -71,54 +71,38 @@ struct Judged {
 }
 
 /// Tries the default limit first, and then larger ones as long as a limit is what is wrong.
-async fn judge(bytes: Vec<u8>) -> anyhow::Result<Judged> {
+async fn check(bytes: &[u8]) -> anyhow::Result<Component> {
     let compiler = std::env::current_exe().context("finding this program")?;
     let mut limit = PLUGIN_BYTES_DEFAULT;
     loop {
         let settings = LibrarySettings::new(compiler.clone(), 1, limit);
-        match try_with(&bytes, settings).await {
-            Err(Refused::Upload(error)) if is_a_limit(&error) && limit < PLUGIN_BYTES_MAX => {
+        match check_with(bytes, settings).await {
+            Err(error) if is_a_limit(&error) && limit < PLUGIN_BYTES_MAX => {
                 limit = (2 * limit).min(PLUGIN_BYTES_MAX);
             }
-            Err(Refused::Upload(error)) => return Err(error.into()),
-            Err(Refused::Other(error)) => return Err(error),
-            Ok(judged) => return Ok(judged),
+            result => return result,
         }
     }
 }
 
-fn is_a_limit(error: &UploadError) -> bool {
+fn is_a_limit(error: &anyhow::Error) -> bool {
+    use UploadError::{CompileBudget, Structure, TooLarge};
     matches!(
-        error,
-        UploadError::TooLarge { .. }
-            | UploadError::Structure { .. }
-            | UploadError::CompileBudget { .. }
+        error.downcast_ref(),
+        Some(TooLarge { .. } | Structure { .. } | CompileBudget { .. })
     )
 }
 
-enum Refused {
-    Upload(UploadError),
-    Other(anyhow::Error),
-}
-
-impl From<UploadError> for Refused {
-    fn from(error: UploadError) -> Self {
-        Self::Upload(error)
-    }
-}
-
-async fn try_with(bytes: &[u8], settings: LibrarySettings) -> Result<Judged, Refused> {
+async fn check_with(bytes: &[u8], settings: LibrarySettings) -> anyhow::Result<Component> {
     let plugin_bytes_max = settings.structure.plugin_bytes;
     let component: Bytes = inspect(bytes, &settings.structure)?.into_owned().into();
     let names = Names::read(&component)?;
-    let folder = tempfile::tempdir().context("making a temporary folder");
-    let folder = folder.map_err(Refused::Other)?;
-    let library = Library::open(folder.path(), settings);
-    let library = Arc::new(library.map_err(|error| Refused::Other(error.into()))?);
+    let folder = tempfile::tempdir().context("making a temporary folder")?;
+    let library = Arc::new(Library::open(folder.path(), settings)?);
     let begun = Instant::now();
     let admitted = library.admit(component.clone()).await?;
-    Ok(Judged {
-        component,
+    Ok(Component {
+        bytes: component,
         admitted,
         names,
         plugin_bytes_max,
@@ -141,16 +125,16 @@ fn compare(manifest: &Manifest, admitted: &Admitted) -> anyhow::Result<()> {
 }
 
 views! {
-    struct BuildView from (judged: &Judged, admitted: &Admitted, out: &Path) {
+    struct BuildView from (component: &Component, admitted: &Admitted, out: &Path) {
         file: String = out.display().to_string(),
         name: String = admitted.description.name.clone(),
         version: String = admitted.description.version.clone(),
         roles: Vec<&'static str> = role_names(admitted.roles),
         laws_claimed: Vec<String> = admitted.description.laws.names(),
-        size_bytes: usize = judged.component.len(),
+        size_bytes: usize = component.bytes.len(),
         sha256: String = admitted.digest.to_string(),
-        imports: Vec<String> = judged.names.imports.clone(),
-        exports: Vec<String> = judged.names.exports.clone(),
+        imports: Vec<String> = component.names.imports.clone(),
+        exports: Vec<String> = component.names.exports.clone(),
         plugin_bytes_max: usize,
         native_bytes: usize = admitted.native_bytes,
         admission_ms: u128,
