@@ -9,8 +9,8 @@ use std::fmt::{self, Display, Formatter};
 
 pub async fn run(KeyArgs { bucket, key }: KeyArgs, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
-    let asked = connection.request(proto::ExplainRequest { bucket, key });
-    let reply = connection.cluster().explain(asked).await?.into_inner();
+    let request = connection.request(proto::ExplainRequest { bucket, key });
+    let reply = connection.cluster().explain(request).await?.into_inner();
     server
         .format()
         .print(&Explanation::new(&reply, reply.answer.as_ref()));

@@ -77,14 +77,14 @@ impl Display for PreviewView {
 
 pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
-    let asked = proto::GetRequest {
+    let request = proto::GetRequest {
         bucket: get.bucket.clone(),
         key: get.key.clone(),
         r: get.r,
         pr: get.pr,
         with_siblings: get.siblings,
     };
-    let reply = connection.kv().get(connection.request(asked)).await;
+    let reply = connection.kv().get(connection.request(request)).await;
     let reply = connection.shown(reply)?;
     let (view, format) = (GetView::new(&reply), server.format());
     let name = format!("{}/{}", get.bucket, escape(&get.key));
@@ -126,7 +126,7 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
     let context = match (&put.context, put.replace) {
         (Some(context), _) => decode_context(context)?,
-        (None, true) => seen(&connection, &put.bucket, &put.key).await?,
+        (None, true) => current_context(&connection, &put.bucket, &put.key).await?,
         (None, false) => Bytes::new(),
     };
     let condition = match (put.if_absent, put.if_context) {
@@ -134,7 +134,7 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         (false, true) => proto::Condition::IfContext,
         (false, false) => proto::Condition::Unspecified,
     };
-    let asked = proto::PutRequest {
+    let request = proto::PutRequest {
         bucket: put.bucket,
         key: put.key,
         value,
@@ -150,14 +150,14 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
     };
     let format = server.format();
     if put.dry_run {
-        let reply = connection.kv().preview(connection.request(asked)).await?;
+        let reply = connection.kv().preview(connection.request(request)).await?;
         let view = PreviewView::new(reply.get_ref());
         format.print(&view);
         note_resolution(&view.resolved, format);
         note_warnings(&view.warnings, format);
         return Ok(());
     }
-    let reply = connection.kv().put(connection.request(asked)).await;
+    let reply = connection.kv().put(connection.request(request)).await;
     let view = PutView::new(&connection.shown(reply)?);
     format.print(&view);
     note_resolution(&view.resolved, format);
@@ -178,9 +178,9 @@ pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
     let context = match &delete.context {
         Some(context) => decode_context(context)?,
-        None => seen(&connection, &delete.bucket, &delete.key).await?,
+        None => current_context(&connection, &delete.bucket, &delete.key).await?,
     };
-    let asked = proto::DeleteRequest {
+    let request = proto::DeleteRequest {
         bucket: delete.bucket,
         key: delete.key,
         context,
@@ -189,7 +189,7 @@ pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         dw: delete.write.dw,
         ack: ack_choice(delete.write.ack).into(),
     };
-    let reply = connection.kv().delete(connection.request(asked)).await;
+    let reply = connection.kv().delete(connection.request(request)).await;
     let (view, format) = (DeleteView::new(&connection.shown(reply)?), server.format());
     format.print(&view);
     if let remaining @ 1.. = view.siblings {
@@ -203,13 +203,13 @@ pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
 pub async fn keys(keys: KeysArgs, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
     let page = async |wanted: u64, page_token| {
-        let asked = connection.request(proto::ListKeysRequest {
+        let request = connection.request(proto::ListKeysRequest {
             bucket: keys.bucket.clone(),
             prefix: keys.prefix.clone(),
             page_size: Some(wanted.min(PAGE_KEYS_MAX as u64) as u32),
             page_token,
         });
-        let page = connection.kv().list_keys(asked).await?.into_inner();
+        let page = connection.kv().list_keys(request).await?.into_inner();
         Ok((page.keys, page.next_page_token))
     };
     print_keys(page, keys.limit, server.format()).await
@@ -258,15 +258,19 @@ fn note_context(context: &str, format: Format) {
 }
 
 /// The context of what is there now.
-async fn seen(connection: &Connection, bucket: &str, key: &Bytes) -> anyhow::Result<Bytes> {
-    let asked = proto::GetRequest {
+async fn current_context(
+    connection: &Connection,
+    bucket: &str,
+    key: &Bytes,
+) -> anyhow::Result<Bytes> {
+    let request = proto::GetRequest {
         bucket: bucket.to_owned(),
         key: key.clone(),
         ..proto::GetRequest::default()
     };
     Ok(connection
         .kv()
-        .get(connection.request(asked))
+        .get(connection.request(request))
         .await?
         .into_inner()
         .context)

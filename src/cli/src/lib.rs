@@ -113,7 +113,7 @@ async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
         Command::Explain(key) => explain::run(key, &server).await,
         Command::Backup(backup) => backup::run(backup, &server).await,
         Command::Cluster(cluster) => cluster::run(cluster, &server).await,
-        Command::Cert(asked) => certificates::run(asked, server.format()),
+        Command::Cert(command) => certificates::run(command, server.format()),
         Command::Token(token) => tokens::run(token, server.format()),
     }
 }

@@ -27,7 +27,7 @@ impl ProgressLine {
     pub fn new(format: Format) -> Self {
         Self {
             is_silent: format == Format::Json,
-            is_terminal: streams::has_watcher(),
+            is_terminal: streams::is_error_terminal(),
             pause: FIRST_PAUSE,
             shown: None,
             begun: Instant::now(),

@@ -45,7 +45,7 @@ pub fn rewrite(line: &str) {
 }
 
 /// Whether a person reads standard error.
-pub fn has_watcher() -> bool {
+pub fn is_error_terminal() -> bool {
     io::stderr().is_terminal()
 }
 

@@ -9,16 +9,16 @@ use serde::Serialize;
 use std::fmt::{self, Display, Formatter};
 
 /// Prints what changes until it is ended, or nobody reads it any more.
-pub async fn run(asked: WatchArgs, server: &Server) -> anyhow::Result<()> {
+pub async fn run(arguments: WatchArgs, server: &Server) -> anyhow::Result<()> {
     let options = Options {
         tls: server.trust.load()?,
         token: server.credential.load()?,
         ..Options::default()
     };
     let client = Client::with_options([&server.server], options).await?;
-    let mut watch = client.watch(&asked.bucket).await?;
-    errln!("watching {}", asked.bucket);
-    for _ in 0..asked.limit.unwrap_or(u64::MAX) {
+    let mut watch = client.watch(&arguments.bucket).await?;
+    errln!("watching {}", arguments.bucket);
+    for _ in 0..arguments.limit.unwrap_or(u64::MAX) {
         server.format().print(&EventView::new(watch.next().await?));
         if streams::is_closed() {
             return Ok(());

@@ -65,8 +65,8 @@ pub async fn run(create: Create, server: &Server) -> anyhow::Result<()> {
     };
     let part = part_of(&file);
     let out = claim(&part)?;
-    let mut run = match Left::read(&out, &part, &header)? {
-        Some(left) => Run::go_on(out, &part, left, &header)?,
+    let mut run = match Checkpoint::read(&out, &part, &header)? {
+        Some(left) => Run::resume(out, &part, left, &header)?,
         None => Run::begin(out, header, catalog, &connection, &sources).await?,
     };
     run.hints(&sources).await?;
@@ -80,8 +80,8 @@ pub async fn run(create: Create, server: &Server) -> anyhow::Result<()> {
 }
 
 async fn outline(connection: &Connection) -> anyhow::Result<proto::OutlineResponse> {
-    let asked = connection.request(proto::OutlineRequest {});
-    Ok(connection.backups().outline(asked).await?.into_inner())
+    let request = connection.request(proto::OutlineRequest {});
+    Ok(connection.backups().outline(request).await?.into_inner())
 }
 
 async fn check_still(
@@ -218,7 +218,7 @@ struct Run {
     buckets: BTreeSet<BucketName>,
     /// Partitions that are written to their end.
     done: u32,
-    told: Instant,
+    progress_at: Instant,
 }
 
 impl Run {
@@ -229,7 +229,7 @@ impl Run {
             catalog,
             buckets,
             done,
-            told: Instant::now(),
+            progress_at: Instant::now(),
         }
     }
 
@@ -253,7 +253,12 @@ impl Run {
     }
 
     /// Goes on with what an interrupted run of the same backup has left.
-    fn go_on(mut out: File, part: &Path, left: Left, header: &Header) -> anyhow::Result<Self> {
+    fn resume(
+        mut out: File,
+        part: &Path,
+        left: Checkpoint,
+        header: &Header,
+    ) -> anyhow::Result<Self> {
         errln!(
             "going on with {}: {} of {} partitions are there",
             part.display(),
@@ -262,21 +267,21 @@ impl Run {
         );
         out.set_len(left.place.bytes)?;
         out.seek(SeekFrom::End(0))?;
-        let output = FileWriter::go_on(BufWriter::new(out), left.place);
+        let output = FileWriter::resume(BufWriter::new(out), left.place);
         Ok(Self::new(output, left.catalog, left.done))
     }
 
-    fn take(&mut self, saved: BackupRecord) -> anyhow::Result<()> {
+    fn take(&mut self, record: BackupRecord) -> anyhow::Result<()> {
         // A bucket that was created since is not described, so its keys could not be restored.
-        if self.buckets.contains(&saved.key.bucket().of(0)) {
-            self.output.record(saved)?;
+        if self.buckets.contains(&record.key.bucket().of(0)) {
+            self.output.record(record)?;
         }
         Ok(())
     }
 
     async fn hints(&mut self, sources: &[BackupSource]) -> anyhow::Result<()> {
         for source in sources {
-            let read = source.hints(|saved| self.take(saved)).await;
+            let read = source.hints(|record| self.take(record)).await;
             read.with_context(|| format!("reading what {} keeps for others", source.node))?;
         }
         Ok(())
@@ -289,11 +294,11 @@ impl Run {
     ) -> anyhow::Result<()> {
         while self.done < partitions {
             let partition = self.done;
-            unite_partition(sources, partition, |saved| self.take(saved)).await?;
+            unite_partition(sources, partition, |record| self.take(record)).await?;
             self.done += 1;
             self.output.block(&Block::Mark(u64::from(self.done)))?;
-            if self.told.elapsed() >= PROGRESS_INTERVAL || self.done == partitions {
-                self.told = Instant::now();
+            if self.progress_at.elapsed() >= PROGRESS_INTERVAL || self.done == partitions {
+                self.progress_at = Instant::now();
                 let place = self.output.place();
                 errln!(
                     "{} of {partitions} partitions, {} records, {} bytes",
@@ -317,13 +322,13 @@ impl Run {
 }
 
 /// What an interrupted run has left: as far as the last partition that is complete.
-struct Left {
+struct Checkpoint {
     catalog: Catalog,
     done: u32,
     place: FileOffset,
 }
 
-impl Left {
+impl Checkpoint {
     /// None: it left nothing of use.
     fn read(out: &File, part: &Path, wanted: &Header) -> anyhow::Result<Option<Self>> {
         let Ok((mut reader, header)) = FileReader::open(BufReader::new(out)) else {
@@ -384,11 +389,15 @@ async fn plugin(
 }
 
 async fn plugin_of(digest: Digest, connection: &Connection) -> anyhow::Result<Bytes> {
-    let asked = proto::ReadPluginRequest {
+    let request = proto::ReadPluginRequest {
         digest: digest.to_string(),
     };
-    let asked = Request::new(asked);
-    let mut chunks = connection.backups().read_plugin(asked).await?.into_inner();
+    let request = Request::new(request);
+    let mut chunks = connection
+        .backups()
+        .read_plugin(request)
+        .await?
+        .into_inner();
     let mut bytes = BytesMut::new();
     while let Some(chunk) = chunks.message().await? {
         let length = bytes.len() + chunk.chunk.len();
@@ -470,23 +479,24 @@ mod tests {
             std::fs::write(&part, bytes).expect("written");
             claim(&part).expect("nobody writes it")
         };
-        let done = |left: anyhow::Result<Option<Left>>| left.map(|left| left.map(|left| left.done));
+        let done =
+            |left: anyhow::Result<Option<Checkpoint>>| left.map(|left| left.map(|left| left.done));
         let file = begun(Some(7));
         assert_eq!(
-            done(Left::read(&file, &part, &header(Some(7)))).ok(),
+            done(Checkpoint::read(&file, &part, &header(Some(7)))).ok(),
             Some(Some(3))
         );
         drop(file);
         for ring_hash in [Some(7), None] {
             let file = begun(ring_hash);
             let refused =
-                done(Left::read(&file, &part, &header(Some(8)))).expect_err("another ring");
+                done(Checkpoint::read(&file, &part, &header(Some(8)))).expect_err("another ring");
             assert!(format!("{refused:#}").contains("the members have changed"));
         }
         // Who goes on although members change has said so.
         let file = begun(Some(7));
         assert_eq!(
-            done(Left::read(&file, &part, &header(None))).ok(),
+            done(Checkpoint::read(&file, &part, &header(None))).ok(),
             Some(Some(3))
         );
     }

@@ -80,14 +80,14 @@ pub struct FileWriter<W> {
 impl<W: Write> FileWriter<W> {
     /// Begins a new backup.
     pub fn begin(out: W, header: Header) -> io::Result<Self> {
-        let mut writer = Self::go_on(out, FileOffset::default());
+        let mut writer = Self::resume(out, FileOffset::default());
         writer.raw(MAGIC)?;
         writer.block(&Block::Header(header))?;
         Ok(writer)
     }
 
     /// Goes on behind what was read of an interrupted one; `out` stands there.
-    pub fn go_on(out: W, place: FileOffset) -> Self {
+    pub fn resume(out: W, place: FileOffset) -> Self {
         Self {
             out,
             place,

@@ -7,7 +7,7 @@
 
 use super::block::Block;
 use super::file::FileReader;
-use super::verify::{ContentsView, Verified, verify_file};
+use super::verify::{ContentsView, VerifiedBackup, verify_file};
 use crate::arguments::Server;
 use crate::connection::Connection;
 use crate::plugin::push;
@@ -49,7 +49,7 @@ pub async fn run(file: &Path, server: &Server) -> anyhow::Result<()> {
         records: 0,
         buckets_created: 0,
         plugins_pushed: 0,
-        told: Instant::now(),
+        progress_at: Instant::now(),
     };
     let outcome = restore.file(file, &verified).await;
     let records = restore.records;
@@ -80,11 +80,11 @@ struct Restore {
     records: u64,
     buckets_created: u64,
     plugins_pushed: u64,
-    told: Instant,
+    progress_at: Instant,
 }
 
 impl Restore {
-    async fn file(&mut self, file: &Path, verified: &Verified) -> anyhow::Result<()> {
+    async fn file(&mut self, file: &Path, verified: &VerifiedBackup) -> anyhow::Result<()> {
         self.there = self.plugins().await?;
         let open = File::open(file)?;
         let (mut reader, _) = FileReader::open(BufReader::new(open))?;
@@ -119,8 +119,8 @@ impl Restore {
 
     async fn plugins(&self) -> anyhow::Result<BTreeSet<Digest>> {
         let listed = patiently(async || {
-            let asked = self.connection.request(proto::ListPluginsRequest {});
-            Ok(self.connection.plugins().list(asked).await?.into_inner())
+            let request = self.connection.request(proto::ListPluginsRequest {});
+            Ok(self.connection.plugins().list(request).await?.into_inner())
         });
         let plugins = listed.await?.plugins.into_iter();
         let digest = |status: proto::PluginStatus| Digest::parse(&status.plugin?.digest);
@@ -162,12 +162,12 @@ impl Restore {
 
     /// Whether the bucket had to be created.
     async fn bucket(&self, name: &BucketName, properties: &Properties) -> anyhow::Result<bool> {
-        let asked = proto::DescribeBucketRequest {
+        let request = proto::DescribeBucketRequest {
             bucket: name.as_str().to_owned(),
         };
-        let asked = self.connection.request(asked);
+        let request = self.connection.request(request);
         let wanted = wire::encode(properties);
-        match self.connection.buckets().describe(asked).await {
+        match self.connection.buckets().describe(request).await {
             Ok(found) => {
                 let found = found.into_inner().bucket.unwrap_or_default();
                 if found.properties.as_ref() != Some(&wanted) {
@@ -178,13 +178,13 @@ impl Restore {
             Err(status) if status.code() == Code::NotFound => {}
             Err(status) => return Err(status.into()),
         }
-        let asked = proto::CreateBucketRequest {
+        let request = proto::CreateBucketRequest {
             bucket: name.as_str().to_owned(),
             properties: Some(wanted),
         };
-        let mut asked = Request::new(asked);
-        asked.set_timeout(BATCH_TIMEOUT); // It may have a plugin compiled.
-        self.connection.buckets().create(asked).await?;
+        let mut request = Request::new(request);
+        request.set_timeout(BATCH_TIMEOUT); // It may have a plugin compiled.
+        self.connection.buckets().create(request).await?;
         Ok(true)
     }
 
@@ -194,8 +194,8 @@ impl Restore {
         self.batch.push(bytes);
         if self.batch_bytes >= BATCH_BYTES || self.batch.len() == RESTORE_RECORDS_MAX {
             self.send().await?;
-            if self.told.elapsed() >= PROGRESS_INTERVAL {
-                self.told = Instant::now();
+            if self.progress_at.elapsed() >= PROGRESS_INTERVAL {
+                self.progress_at = Instant::now();
                 errln!("{} of {total} records", self.records);
             }
         }
@@ -215,9 +215,9 @@ impl Restore {
 
     async fn try_send(&self, batch: &[Bytes]) -> Result<(), Status> {
         let pieces: Vec<proto::RecordPiece> = batch.iter().flat_map(pieces).collect();
-        let mut asked = Request::new(tokio_stream::iter(pieces));
-        asked.set_timeout(BATCH_TIMEOUT);
-        self.connection.backups().restore(asked).await?;
+        let mut request = Request::new(tokio_stream::iter(pieces));
+        request.set_timeout(BATCH_TIMEOUT);
+        self.connection.backups().restore(request).await?;
         Ok(())
     }
 }

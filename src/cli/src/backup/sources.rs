@@ -20,7 +20,7 @@ use tonic::{Request, Streaming};
 const ATTEMPTS_MAX: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(500);
 /// How long a node may be silent. It reads its disk in between, and skips what was not asked for.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One node that is read.
 pub struct BackupSource {
@@ -35,7 +35,7 @@ pub struct BackupSource {
     head: Option<BackupRecord>,
 }
 
-enum Told {
+enum StreamItem {
     Record(BackupRecord),
     EndOfPartition(u32),
     End,
@@ -63,15 +63,15 @@ impl BackupSource {
         &self,
         mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let asked = proto::ReadRequest {
+        let request = proto::ReadRequest {
             hints: true,
             buckets: self.buckets.clone(),
             ..proto::ReadRequest::default()
         };
-        let asked = Request::new(asked);
-        let mut stream = self.connection.backups().read(asked).await?.into_inner();
-        while let Told::Record(saved) = next(&mut stream).await? {
-            take(saved)?;
+        let request = Request::new(request);
+        let mut stream = self.connection.backups().read(request).await?.into_inner();
+        while let StreamItem::Record(record) = next(&mut stream).await? {
+            take(record)?;
         }
         Ok(())
     }
@@ -113,54 +113,56 @@ impl BackupSource {
                     bucket: key.bucket().as_str().to_owned(),
                     key: key.bytes().clone(),
                 });
-                let asked = proto::ReadRequest {
+                let request = proto::ReadRequest {
                     hints: false,
                     partition: self.partition,
                     after,
                     buckets: self.buckets.clone(),
                 };
-                let asked = Request::new(asked);
-                let stream = self.connection.backups().read(asked).await?.into_inner();
+                let request = Request::new(request);
+                let stream = self.connection.backups().read(request).await?.into_inner();
                 self.stream.insert(stream)
             }
         };
         match next(stream).await? {
-            Told::Record(saved) => {
+            StreamItem::Record(record) => {
                 if let Some(after) = &self.after {
-                    let is_later = order(&saved.key) > order(after);
+                    let is_later = order(&record.key) > order(after);
                     anyhow::ensure!(is_later, "its records are not in their order");
                 }
-                self.after = Some(saved.key.clone());
-                Ok(Some(saved))
+                self.after = Some(record.key.clone());
+                Ok(Some(record))
             }
-            Told::EndOfPartition(ended) if ended == self.partition => {
+            StreamItem::EndOfPartition(ended) if ended == self.partition => {
                 // The stream stands before the next one.
                 self.partition += 1;
                 Ok(None)
             }
-            Told::EndOfPartition(_) | Told::End => anyhow::bail!("it left a partition out"),
+            StreamItem::EndOfPartition(_) | StreamItem::End => {
+                anyhow::bail!("it left a partition out")
+            }
         }
     }
 }
 
-async fn next(stream: &mut Streaming<proto::RecordPiece>) -> anyhow::Result<Told> {
+async fn next(stream: &mut Streaming<proto::RecordPiece>) -> anyhow::Result<StreamItem> {
     let mut bytes = BytesMut::new();
     loop {
-        let piece = tokio::time::timeout(SILENCE_MAX, stream.message()).await;
+        let piece = tokio::time::timeout(SILENCE_TIMEOUT, stream.message()).await;
         let piece = piece.context("the node is silent")??;
         let Some(piece) = piece else {
             anyhow::ensure!(bytes.is_empty(), "the stream ended within a record");
-            return Ok(Told::End);
+            return Ok(StreamItem::End);
         };
         if bytes.is_empty() && piece.bytes.is_empty() {
-            return Ok(Told::EndOfPartition(piece.partition));
+            return Ok(StreamItem::EndOfPartition(piece.partition));
         }
         let length = bytes.len() + piece.bytes.len();
         anyhow::ensure!(length <= SAVED_BYTES_MAX, "a record of {length} bytes");
         bytes.extend_from_slice(&piece.bytes);
         if !piece.more {
-            let saved = BackupRecord::decode(bytes.freeze()).context("a record")?;
-            return Ok(Told::Record(saved));
+            let record = BackupRecord::decode(bytes.freeze()).context("a record")?;
+            return Ok(StreamItem::Record(record));
         }
     }
 }
@@ -177,11 +179,11 @@ pub async fn unite_partition(
     while let Some(first) = first_key(sources) {
         let mut united: Option<BackupRecord> = None;
         for source in sources.iter_mut() {
-            let head = source.head.take_if(|saved| saved.key == first);
-            let Some(saved) = head else { continue };
+            let head = source.head.take_if(|record| record.key == first);
+            let Some(record) = head else { continue };
             match &mut united {
-                Some(united) => united.unite(saved),
-                None => united = Some(saved),
+                Some(united) => united.unite(record),
+                None => united = Some(record),
             }
             source.advance().await?;
         }
@@ -194,6 +196,6 @@ pub async fn unite_partition(
 
 fn first_key(sources: &[BackupSource]) -> Option<Key> {
     let heads = sources.iter().filter_map(|source| source.head.as_ref());
-    let first = heads.map(|saved| &saved.key).min_by_key(|key| order(key));
+    let first = heads.map(|record| &record.key).min_by_key(|key| order(key));
     first.cloned()
 }

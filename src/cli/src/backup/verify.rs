@@ -19,7 +19,7 @@ use std::path::Path;
 
 /// A file that is whole.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Verified {
+pub struct VerifiedBackup {
     pub header: Header,
     /// The definitions of the buckets and plugins.
     pub catalog: Catalog,
@@ -28,7 +28,7 @@ pub struct Verified {
 }
 
 views! {
-    pub(super) struct VerifyView from (header: &Header, backup: &Verified, merges: Option<MergeCounts>) {
+    pub(super) struct VerifyView from (header: &Header, backup: &VerifiedBackup, merges: Option<MergeCounts>) {
         cluster: String,
         version: String,
         created_at_ms: u64,
@@ -84,13 +84,13 @@ impl Display for ContentsView {
 }
 
 /// Reads a file to its end.
-pub fn verify_file(file: &Path) -> anyhow::Result<Verified> {
+pub fn verify_file(file: &Path) -> anyhow::Result<VerifiedBackup> {
     let open = File::open(file).with_context(|| format!("opening {}", file.display()))?;
     verify(BufReader::new(open)).with_context(|| format!("{} is not whole", file.display()))
 }
 
 /// Reads a backup to its end.
-pub fn verify(input: impl Read) -> anyhow::Result<Verified> {
+pub fn verify(input: impl Read) -> anyhow::Result<VerifiedBackup> {
     let (mut reader, header) = FileReader::open(input)?;
     let mut catalog = None;
     let mut plugins = BTreeSet::new();
@@ -125,7 +125,7 @@ pub fn verify(input: impl Read) -> anyhow::Result<Verified> {
     if let Some(lacking) = needed(&catalog).find(|digest| !plugins.contains(digest)) {
         anyhow::bail!("it lacks the plugin {lacking}, which one of its buckets uses");
     }
-    Ok(Verified {
+    Ok(VerifiedBackup {
         header,
         catalog,
         totals: reader.place().totals,

@@ -21,14 +21,14 @@ pub async fn conflicts(
     format: Format,
 ) -> anyhow::Result<()> {
     let page = async |wanted: u64, page_token| {
-        let asked = connection.request(proto::ListConflictsRequest {
+        let request = connection.request(proto::ListConflictsRequest {
             bucket: conflicts.bucket.clone(),
             page_size: Some(wanted.min(CONFLICTS_PAGE_MAX as u64) as u32),
             page_token,
         });
         let page = connection
             .buckets()
-            .list_conflicts(asked)
+            .list_conflicts(request)
             .await?
             .into_inner();
         Ok((page.keys, page.next_page_token))
@@ -46,13 +46,13 @@ pub async fn validate(
     let mut sum = proto::DryRunResponse::default();
     let mut left = validate.sample;
     while left > 0 {
-        let asked = connection.request(proto::DryRunRequest {
+        let request = connection.request(proto::DryRunRequest {
             bucket: validate.bucket.clone(),
             validator: validator.clone(),
             page_size: Some(left.min(DRY_RUN_PAGE) as u32),
             page_token: sum.next_page_token.clone(),
         });
-        let page = connection.buckets().dry_run(asked).await?.into_inner();
+        let page = connection.buckets().dry_run(request).await?.into_inner();
         left = left.saturating_sub(page.keys_judged);
         sum.keys_judged = sum.keys_judged.saturating_add(page.keys_judged);
         sum.keys_refused = sum.keys_refused.saturating_add(page.keys_refused);

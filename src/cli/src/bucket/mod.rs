@@ -20,25 +20,29 @@ pub async fn run(command: BucketCommand, server: &Server) -> anyhow::Result<()> 
         BucketCommand::Create(create) => self::create(*create, &connection, format).await?,
         BucketCommand::Set(set) => self::set(*set, &connection, format).await?,
         BucketCommand::Describe { bucket } => {
-            let asked = connection.request(proto::DescribeBucketRequest { bucket });
-            let reply = connection.buckets().describe(asked).await?.into_inner();
+            let request = connection.request(proto::DescribeBucketRequest { bucket });
+            let reply = connection.buckets().describe(request).await?.into_inner();
             format.print(&BucketView::new(&reply.bucket.unwrap_or_default()));
         }
         BucketCommand::List => {
-            let asked = connection.request(proto::ListBucketsRequest {});
-            let reply = connection.buckets().list(asked).await?.into_inner();
+            let request = connection.request(proto::ListBucketsRequest {});
+            let reply = connection.buckets().list(request).await?.into_inner();
             let if_empty = "no buckets; create one with `rejoin bucket create NAME`";
             format.print_all(reply.buckets.iter().map(BucketView::new), if_empty);
         }
         BucketCommand::Remove { bucket, force } => {
             let name = bucket.clone();
-            let asked = connection.request(proto::RemoveBucketRequest { bucket, force });
-            let reply = connection.buckets().remove(asked).await?.into_inner();
+            let request = connection.request(proto::RemoveBucketRequest { bucket, force });
+            let reply = connection.buckets().remove(request).await?.into_inner();
             format.print(&RemovalView::new(&reply, name));
             warn_unreached(reply.nodes_reached, reply.nodes_total);
         }
-        BucketCommand::Conflicts(asked) => conflicts::conflicts(asked, &connection, format).await?,
-        BucketCommand::Validate(asked) => conflicts::validate(asked, &connection, format).await?,
+        BucketCommand::Conflicts(arguments) => {
+            conflicts::conflicts(arguments, &connection, format).await?
+        }
+        BucketCommand::Validate(arguments) => {
+            conflicts::validate(arguments, &connection, format).await?
+        }
     }
     Ok(())
 }
@@ -52,14 +56,14 @@ async fn create(
     properties.check_bound()?;
     let has_resolver = properties.resolver.is_some();
     let properties = Some(self::properties(properties, connection).await?);
-    let asked = proto::CreateBucketRequest { bucket, properties };
+    let request = proto::CreateBucketRequest { bucket, properties };
     let mut buckets = connection.buckets();
     let reply = if has_resolver {
-        let reply = buckets.create(connection.binding_request(asked));
+        let reply = buckets.create(connection.binding_request(request));
         let progress = ProgressLine::new(format);
         progress.during("checking the resolver", reply).await
     } else {
-        buckets.create(connection.request(asked)).await
+        buckets.create(connection.request(request)).await
     };
     let reply = reply?.into_inner();
     let bucket = reply.bucket.unwrap_or_default();
@@ -93,12 +97,12 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
         set.bucket
     );
     let properties = properties(set.properties, connection).await?;
-    let asked = connection.binding_request(proto::UpdateBucketRequest {
+    let request = connection.binding_request(proto::UpdateBucketRequest {
         bucket: set.bucket.clone(),
         properties: Some(properties),
         update_mask: Some(prost_types::FieldMask { paths }),
     });
-    let reply = connection.buckets().update(asked).await?.into_inner();
+    let reply = connection.buckets().update(request).await?.into_inner();
     format.print(&ChangesView::new(&reply, set.bucket));
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     Ok(())

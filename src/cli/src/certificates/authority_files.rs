@@ -61,7 +61,7 @@ pub enum Holder {
 
 /// One certificate that was signed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Signed {
+pub struct RegisterEntry {
     pub at: String,
     /// By which authority: the name of its files.
     pub authority: String,
@@ -71,7 +71,7 @@ pub struct Signed {
     pub serial: String,
 }
 
-impl Signed {
+impl RegisterEntry {
     /// Of a certificate in PEM form.
     pub fn now(realm: Realm, holder: Holder, holder_name: &str, pem: &str) -> anyhow::Result<Self> {
         let found = certificates(Path::new(holder_name), pem.as_bytes())?;
@@ -105,7 +105,7 @@ impl Register {
     }
 
     /// Before the certificates are there: one that nobody knows of could not be revoked by name.
-    pub fn add(&mut self, signed: &[Signed]) -> anyhow::Result<()> {
+    pub fn add(&mut self, signed: &[RegisterEntry]) -> anyhow::Result<()> {
         let mut text = String::new();
         for line in signed {
             text.push_str(&serde_json::to_string(line)?);
@@ -117,7 +117,7 @@ impl Register {
     }
 
     /// All of it.
-    pub fn read(&mut self) -> anyhow::Result<Vec<Signed>> {
+    pub fn read(&mut self) -> anyhow::Result<Vec<RegisterEntry>> {
         let path = self.path.display();
         let mut text = String::new();
         let file = File::open(&self.path).with_context(|| path.to_string())?;
@@ -160,7 +160,7 @@ mod tests {
     #[test]
     fn what_was_signed_is_found_again_and_a_broken_line_is_told() {
         let folder = tempfile::tempdir().expect("a folder");
-        let signed = |serial: &str| Signed {
+        let signed = |serial: &str| RegisterEntry {
             at: "2026-11-22T00:00:00Z".to_owned(),
             authority: "client-ca".to_owned(),
             holder: Holder::Client,

@@ -12,7 +12,7 @@ use crate::arguments::certificate::{Certificate, Issue, TlsArgs};
 use crate::output::Format;
 use anyhow::Context as _;
 use authority_files::{
-    Holder, REALMS, Register, Signed, certificate, key, list, load, name as called,
+    Holder, REALMS, Register, RegisterEntry, certificate, key, list, load, name as called,
 };
 use rejoin_client::tls::Tls;
 use rejoin_core::limits::transport::CERTIFICATE_HOSTS_MAX;
@@ -27,8 +27,8 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-pub fn run(asked: Certificate, format: Format) -> anyhow::Result<()> {
-    match asked {
+pub fn run(command: Certificate, format: Format) -> anyhow::Result<()> {
+    match command {
         Certificate::Authority { out, days } => authority(&out, days, format),
         Certificate::Node { name, hosts, issue } => node(&name, &hosts, &issue, format),
         Certificate::Client { name, issue } => client(&name, &issue, format),
@@ -73,8 +73,8 @@ fn node(name: &str, hosts: &[String], issue: &Issue, format: Format) -> anyhow::
     let server = clients.for_server(&node, hosts, *days)?;
     let peer = peers.for_peer(&node, *days)?;
     let signed = [
-        Signed::now(Realm::Clients, Holder::Node, name, &server.certificate)?,
-        Signed::now(Realm::Peers, Holder::Node, name, &peer.certificate)?,
+        RegisterEntry::now(Realm::Clients, Holder::Node, name, &server.certificate)?,
+        RegisterEntry::now(Realm::Peers, Holder::Node, name, &peer.certificate)?,
     ];
     let mut files = Files::default();
     files.pair(out, name, server);
@@ -128,7 +128,7 @@ fn client(name: &str, issue: &Issue, format: Format) -> anyhow::Result<()> {
     let out = &issue.out;
     let authority = called(Realm::Clients);
     let issued = load(Realm::Clients, &issue.authority)?.for_client(name, issue.days)?;
-    let signed = Signed::now(Realm::Clients, Holder::Client, name, &issued.certificate)?;
+    let signed = RegisterEntry::now(Realm::Clients, Holder::Client, name, &issued.certificate)?;
     let mut files = Files::default();
     files.pair(out, name, issued);
     files.copy(&certificate(&issue.authority, authority), out)?;

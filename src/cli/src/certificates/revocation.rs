@@ -5,7 +5,7 @@
 //! Invariant: what is on a list stays there.
 
 use super::authority_files::{
-    Holder, REALMS, Register, Signed, certificate, list, load, name, replace,
+    Holder, REALMS, Register, RegisterEntry, certificate, list, load, name, replace,
 };
 use crate::arguments::certificate::Which;
 use crate::output::Format;
@@ -19,7 +19,7 @@ use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
 /// An authority and a serial number, hexadecimal.
-type Revoked = BTreeSet<(Realm, String)>;
+type Serials = BTreeSet<(Realm, String)>;
 
 pub fn run(which: &Which, folder: &Path, format: Format) -> anyhow::Result<()> {
     // Both have to be there before anything is written.
@@ -85,7 +85,7 @@ impl Display for RevocationView {
     }
 }
 
-fn found(which: &Which, folder: &Path, register: &mut Register) -> anyhow::Result<Revoked> {
+fn found(which: &Which, folder: &Path, register: &mut Register) -> anyhow::Result<Serials> {
     if let Some(file) = &which.certificate {
         return of_file(file, folder);
     }
@@ -105,9 +105,10 @@ fn found(which: &Which, folder: &Path, register: &mut Register) -> anyhow::Resul
         (None, None) => anyhow::bail!("give --client, --node, --certificate or --serial"),
     };
     let signed = register.read()?;
-    let of_theirs = |signed: &&Signed| signed.holder == holder && signed.name == *holder_name;
+    let of_theirs =
+        |signed: &&RegisterEntry| signed.holder == holder && signed.name == *holder_name;
     let realm_of = |authority: &str| REALMS.into_iter().find(|realm| name(*realm) == authority);
-    let found: Revoked = signed
+    let found: Serials = signed
         .iter()
         .filter(of_theirs)
         .filter_map(|signed| Some((realm_of(&signed.authority)?, signed.serial.clone())))
@@ -121,7 +122,7 @@ fn found(which: &Which, folder: &Path, register: &mut Register) -> anyhow::Resul
 }
 
 /// The certificate of a file, without its chain.
-fn of_file(file: &Path, folder: &Path) -> anyhow::Result<Revoked> {
+fn of_file(file: &Path, folder: &Path) -> anyhow::Result<Serials> {
     let chain = certificates(file, &read(file)?)?;
     let shown =
         Shown::of(&chain[0]).with_context(|| format!("{} is unreadable", file.display()))?;

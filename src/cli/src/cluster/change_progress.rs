@@ -30,8 +30,8 @@ pub async fn settle(
     let mut moved_at = Instant::now();
     let mut heard_at = Instant::now();
     loop {
-        let asked = connection.request(proto::MembersRequest {});
-        let reply = match connection.cluster().members(asked).await {
+        let request = connection.request(proto::MembersRequest {});
+        let reply = match connection.cluster().members(request).await {
             Ok(reply) => reply.into_inner(),
             Err(_) if last.as_ref().is_some_and(is_leaving_itself) => return Ok(()), // It has left, and ended.
             Err(error) if heard_at.elapsed() < AWAY_TIMEOUT && is_away(&error) => {

@@ -25,10 +25,10 @@ pub async fn run(
     member: Option<&str>,
     keys_max: usize,
 ) -> anyhow::Result<()> {
-    let asked = connection.request(proto::StatusRequest {});
-    let status = connection.cluster().status(asked).await?.into_inner();
-    let asked = connection.request(proto::OutlineRequest {});
-    let outline = connection.backups().outline(asked).await?.into_inner();
+    let request = connection.request(proto::StatusRequest {});
+    let status = connection.cluster().status(request).await?.into_inner();
+    let request = connection.request(proto::OutlineRequest {});
+    let outline = connection.backups().outline(request).await?.into_inner();
     let member = match member {
         Some(url) => Some(Connection::open_at(url, server).await?),
         None => None,
@@ -40,8 +40,8 @@ pub async fn run(
     let mut count = 0_u64;
     for partition in 0..=outline.partition_count {
         let mut records = Vec::new();
-        let take = |saved: BackupRecord| {
-            records.push(saved);
+        let take = |record: BackupRecord| {
+            records.push(record);
             Ok(())
         };
         // Last comes what it keeps for others.
@@ -49,14 +49,14 @@ pub async fn run(
             true => sources[0].hints(take).await?,
             false => unite_partition(&mut sources, partition, take).await?,
         }
-        for saved in records {
-            if saved.object.values().next().is_none()
-                || !is_missing(&saved, member.as_ref()).await?
+        for record in records {
+            if record.object.values().next().is_none()
+                || !is_missing(&record, member.as_ref()).await?
             {
                 continue;
             }
-            if held.len() < keys_max && held.insert(saved.key.clone()) {
-                only_here.push(saved.key.clone());
+            if held.len() < keys_max && held.insert(record.key.clone()) {
+                only_here.push(record.key.clone());
             }
             count += 1;
         }
@@ -67,25 +67,25 @@ pub async fn run(
 }
 
 /// Whether the cluster does not know some version of the record.
-async fn is_missing(saved: &BackupRecord, member: Option<&Connection>) -> anyhow::Result<bool> {
+async fn is_missing(record: &BackupRecord, member: Option<&Connection>) -> anyhow::Result<bool> {
     let Some(member) = member else {
         return Ok(true);
     };
-    let key = saved.key.clone().within(saved.key.bucket().of(0));
-    let asked = member.request(proto::GetRequest {
+    let key = record.key.clone().within(record.key.bucket().of(0));
+    let request = member.request(proto::GetRequest {
         bucket: key.bucket().to_string(),
         key: key.bytes().clone(),
         r: None,
         pr: None,
         with_siblings: true,
     });
-    let found = match member.kv().get(asked).await {
+    let found = match member.kv().get(request).await {
         Ok(found) => found.into_inner(),
         Err(status) if status.code() == Code::NotFound => return Ok(true), // There is no such bucket.
         Err(status) => return Err(status.into()),
     };
     let context = Context::decode(found.context, &key).unwrap_or_default();
-    let mut versions = saved.object.versions();
+    let mut versions = record.object.versions();
     Ok(versions
         .any(|(dot, version)| !version.is_tombstone() && context.count_of(dot.actor) < dot.counter))
 }

@@ -15,8 +15,8 @@ use std::fmt::{self, Display, Formatter};
 const SHORTAGES_SHOWN: usize = 10;
 
 pub async fn status(connection: &Connection, format: Format) -> anyhow::Result<()> {
-    let asked = connection.request(proto::StatusRequest {});
-    let reply = connection.cluster().status(asked).await?;
+    let request = connection.request(proto::StatusRequest {});
+    let reply = connection.cluster().status(request).await?;
     format.print(&StatusView::new(reply.get_ref()));
     Ok(())
 }
@@ -96,8 +96,8 @@ impl Display for StatusView {
 }
 
 pub async fn ring(connection: &Connection, format: Format) -> anyhow::Result<()> {
-    let asked = connection.request(proto::RingRequest {});
-    let reply = connection.cluster().ring(asked).await?;
+    let request = connection.request(proto::RingRequest {});
+    let reply = connection.cluster().ring(request).await?;
     format.print(&RingView::new(reply.get_ref()));
     Ok(())
 }
@@ -139,8 +139,8 @@ pub async fn preference(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let asked = connection.request(proto::PreferenceListRequest { bucket, key });
-    let reply = connection.cluster().preference_list(asked).await?;
+    let request = connection.request(proto::PreferenceListRequest { bucket, key });
+    let reply = connection.cluster().preference_list(request).await?;
     format.print(&PreferenceView::new(reply.get_ref()));
     Ok(())
 }
@@ -171,8 +171,8 @@ pub async fn record(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let asked = connection.request(proto::LocalRecordRequest { bucket, key });
-    let reply = connection.cluster().local_record(asked).await?;
+    let request = connection.request(proto::LocalRecordRequest { bucket, key });
+    let reply = connection.cluster().local_record(request).await?;
     format.print(&RecordView::new(reply.get_ref()));
     Ok(())
 }
@@ -199,8 +199,8 @@ impl Display for RecordView {
 }
 
 pub async fn hints(connection: &Connection, format: Format) -> anyhow::Result<()> {
-    let asked = connection.request(proto::HintsRequest {});
-    let reply = connection.cluster().hints(asked).await?;
+    let request = connection.request(proto::HintsRequest {});
+    let reply = connection.cluster().hints(request).await?;
     format.print(&HintsView::new(reply.get_ref()));
     Ok(())
 }
@@ -236,8 +236,8 @@ impl Display for HintsView {
 }
 
 pub async fn transfers(connection: &Connection, format: Format) -> anyhow::Result<()> {
-    let asked = connection.request(proto::TransfersRequest {});
-    let reply = connection.cluster().transfers(asked).await?;
+    let request = connection.request(proto::TransfersRequest {});
+    let reply = connection.cluster().transfers(request).await?;
     format.print(&TransfersView::new(reply.get_ref()));
     Ok(())
 }

@@ -46,14 +46,14 @@ async fn change(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let asked = proto::ChangeRequest {
+    let request = proto::ChangeRequest {
         wish: Some(wish),
         commit: commit.commit.is_some(),
         expected_version: commit.commit.unwrap_or(0),
         force: commit.force,
     };
-    let asked = connection.request(asked);
-    let plan = connection.cluster().change(asked).await?.into_inner();
+    let request = connection.request(request);
+    let plan = connection.cluster().change(request).await?.into_inner();
     format.print(&PlanView::new(&plan, &commit));
     if commit.wait {
         settle(Some(plan.version), connection, format).await?;
@@ -65,8 +65,8 @@ async fn change(
 }
 
 async fn members(connection: &Connection, format: Format) -> anyhow::Result<()> {
-    let asked = connection.request(proto::MembersRequest {});
-    let reply = connection.cluster().members(asked).await?;
+    let request = connection.request(proto::MembersRequest {});
+    let reply = connection.cluster().members(request).await?;
     format.print(&MembersView::new(reply.get_ref()));
     Ok(())
 }
@@ -76,15 +76,15 @@ async fn set_policy(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let asked = proto::SetPolicyRequest {
+    let request = proto::SetPolicyRequest {
         auto_join: policy.auto_join,
         replace_after_ms: policy
             .replace_after
             .map(|seconds| seconds.saturating_mul(1000)),
         paused: policy.paused,
     };
-    let asked = connection.request(asked);
-    let reply = connection.cluster().set_policy(asked).await?;
+    let request = connection.request(request);
+    let reply = connection.cluster().set_policy(request).await?;
     let policy = reply.into_inner().policy.unwrap_or_default();
     format.print(&PolicyView::new(&policy));
     Ok(())

@@ -13,8 +13,8 @@ use std::fmt::{self, Display, Formatter};
 
 pub async fn repair(round: Round, connection: &Connection, format: Format) -> anyhow::Result<()> {
     let ask = async |now| {
-        let asked = connection.request(proto::AntiEntropyRequest { now });
-        let reply = connection.cluster().anti_entropy(asked).await?;
+        let request = connection.request(proto::AntiEntropyRequest { now });
+        let reply = connection.cluster().anti_entropy(request).await?;
         anyhow::Ok(RepairView::new(reply.get_ref()))
     };
     let before = ask(false).await?;
@@ -38,8 +38,8 @@ pub async fn repair(round: Round, connection: &Connection, format: Format) -> an
 /// The tombstones that a walk has found are removed later.
 pub async fn reap(round: Round, connection: &Connection, format: Format) -> anyhow::Result<()> {
     let ask = async |now| {
-        let asked = connection.request(proto::ReapRequest { now });
-        let reply = connection.cluster().reap(asked).await?;
+        let request = connection.request(proto::ReapRequest { now });
+        let reply = connection.cluster().reap(request).await?;
         Ok(ReapView::new(reply.get_ref()))
     };
     let progress = |view: &ReapView| {
@@ -52,8 +52,8 @@ pub async fn reap(round: Round, connection: &Connection, format: Format) -> anyh
 
 pub async fn scrub(round: Round, connection: &Connection, format: Format) -> anyhow::Result<()> {
     let ask = async |now| {
-        let asked = connection.request(proto::ScrubRequest { now });
-        let reply = connection.cluster().scrub(asked).await?;
+        let request = connection.request(proto::ScrubRequest { now });
+        let reply = connection.cluster().scrub(request).await?;
         Ok(ScrubView::new(reply.get_ref()))
     };
     let progress = |view: &ScrubView| view.is_walking.then(|| view.counts());

@@ -125,21 +125,21 @@ async fn create_bucket(node: &Connection, plugin: &proto::Plugin) -> anyhow::Res
         resolver: Some(resolver),
         ..proto::Properties::default()
     };
-    let asked = node.request(proto::CreateBucketRequest {
+    let request = node.request(proto::CreateBucketRequest {
         bucket: BUCKET.to_owned(),
         properties: Some(properties.clone()),
     });
-    let nodes_reached = match node.buckets().create(asked).await {
+    let nodes_reached = match node.buckets().create(request).await {
         // Of an earlier demo in the same folder.
         Err(status) if status.code() == Code::AlreadyExists => {
             let paths = ["n", "r", "w", "resolver"].map(str::to_owned).to_vec();
-            let asked = node.request(proto::UpdateBucketRequest {
+            let request = node.request(proto::UpdateBucketRequest {
                 bucket: BUCKET.to_owned(),
                 properties: Some(properties),
                 update_mask: Some(prost_types::FieldMask { paths }),
             });
             node.buckets()
-                .update(asked)
+                .update(request)
                 .await?
                 .into_inner()
                 .nodes_reached
@@ -158,7 +158,7 @@ async fn create_bucket(node: &Connection, plugin: &proto::Plugin) -> anyhow::Res
 }
 
 async fn put(node: &Connection, cart: &str, context: Bytes) -> anyhow::Result<proto::PutResponse> {
-    let asked = proto::PutRequest {
+    let request = proto::PutRequest {
         bucket: BUCKET.to_owned(),
         key: KEY.into(),
         value: Bytes::copy_from_slice(cart.as_bytes()),
@@ -166,18 +166,18 @@ async fn put(node: &Connection, cart: &str, context: Bytes) -> anyhow::Result<pr
         content_type: "application/json".to_owned(),
         ..proto::PutRequest::default()
     };
-    Ok(node.kv().put(node.request(asked)).await?.into_inner())
+    Ok(node.kv().put(node.request(request)).await?.into_inner())
 }
 
 async fn get(node: &Connection, r: u32) -> anyhow::Result<proto::GetResponse> {
-    let asked = proto::GetRequest {
+    let request = proto::GetRequest {
         bucket: BUCKET.to_owned(),
         key: KEY.into(),
         r: Some(r),
         pr: None,
         with_siblings: true,
     };
-    Ok(node.kv().get(node.request(asked)).await?.into_inner())
+    Ok(node.kv().get(node.request(request)).await?.into_inner())
 }
 
 fn values(reply: &proto::GetResponse) -> Vec<String> {
@@ -225,8 +225,8 @@ async fn connected(nodes: &[Connection], peers: usize) -> anyhow::Result<()> {
     let end = Instant::now() + HEAL_TIMEOUT;
     for node in nodes {
         loop {
-            let asked = node.request(proto::StatusRequest {});
-            let status = node.cluster().status(asked).await?.into_inner();
+            let request = node.request(proto::StatusRequest {});
+            let status = node.cluster().status(request).await?.into_inner();
             let reached = status.peers.iter().filter(|peer| peer.is_connected).count();
             if reached == peers {
                 break;
@@ -249,11 +249,11 @@ async fn converged(nodes: &[Connection]) -> anyhow::Result<()> {
         let mut hashes = Vec::new();
         let mut versions = Vec::new();
         for node in nodes {
-            let asked = node.request(proto::LocalRecordRequest {
+            let request = node.request(proto::LocalRecordRequest {
                 bucket: BUCKET.to_owned(),
                 key: KEY.into(),
             });
-            let record = node.cluster().local_record(asked).await?.into_inner();
+            let record = node.cluster().local_record(request).await?.into_inner();
             hashes.push(record.object_hash);
             versions.push(record.siblings);
         }

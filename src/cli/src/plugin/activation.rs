@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tonic_types::StatusExt as _;
 
 /// As long as the nodes themselves wait for each other after an upload.
-const STAGING_PATIENCE: Duration = Duration::from_millis(UPLOAD_STAGE_MS_MAX);
+const STAGING_TIMEOUT: Duration = Duration::from_millis(UPLOAD_STAGE_MS_MAX);
 
 pub async fn activate(
     activate: Activate,
@@ -25,7 +25,7 @@ pub async fn activate(
         Some(RoleChoice::Both) => proto::PluginRole::Both,
     };
     let bucket = activate.bucket.clone();
-    let asked = proto::ActivateRequest {
+    let request = proto::ActivateRequest {
         bucket: activate.bucket,
         plugin: activate.plugin,
         role: role.into(),
@@ -35,7 +35,7 @@ pub async fn activate(
         without: activate.without,
         dry_run: activate.dry_run,
     };
-    let reply = when_staged(asked, connection).await?;
+    let reply = when_staged(request, connection).await?;
     format.print(&ActivationView::new(&reply, &bucket));
     if format == Format::Text && !reply.dry_run {
         warn_unreached(reply.nodes_reached, reply.nodes_total);
@@ -51,8 +51,8 @@ async fn when_staged(
 ) -> anyhow::Result<proto::ActivateResponse> {
     let begun = Instant::now();
     loop {
-        let asked = connection.binding_request(wanted.clone());
-        let status = match connection.plugins().activate(asked).await {
+        let request = connection.binding_request(wanted.clone());
+        let status = match connection.plugins().activate(request).await {
             Ok(reply) => return Ok(reply.into_inner()),
             Err(status) => status,
         };
@@ -60,7 +60,7 @@ async fn when_staged(
         let is_staging = details
             .error_info()
             .is_some_and(|info| info.reason == "STAGING");
-        if !is_staging || begun.elapsed() > STAGING_PATIENCE {
+        if !is_staging || begun.elapsed() > STAGING_TIMEOUT {
             return Err(status.into());
         }
         errln!(
@@ -77,12 +77,12 @@ pub async fn rollback(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let asked = proto::RollbackRequest {
+    let request = proto::RollbackRequest {
         bucket: bucket.clone(),
         to_epoch,
     };
-    let asked = connection.request(asked);
-    let reply = connection.plugins().rollback(asked).await?.into_inner();
+    let request = connection.request(request);
+    let reply = connection.plugins().rollback(request).await?.into_inner();
     print_history(reply.bucket, format);
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     format.note(format_args!(
@@ -97,8 +97,8 @@ pub async fn pause(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let asked = connection.request(proto::PauseRequest { bucket, is_paused });
-    let reply = connection.plugins().pause(asked).await?.into_inner();
+    let request = connection.request(proto::PauseRequest { bucket, is_paused });
+    let reply = connection.plugins().pause(request).await?.into_inner();
     print_history(reply.bucket, format);
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     Ok(())
@@ -109,8 +109,8 @@ pub async fn release(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let asked = connection.request(proto::ReleaseRequest { plugin });
-    let reply = connection.plugins().release(asked).await?.into_inner();
+    let request = connection.request(proto::ReleaseRequest { plugin });
+    let reply = connection.plugins().release(request).await?.into_inner();
     format.print(&ReleaseView::new(&reply));
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     Ok(())
@@ -121,8 +121,8 @@ pub async fn history(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let asked = connection.request(proto::DescribeBucketRequest { bucket });
-    let reply = connection.buckets().describe(asked).await?.into_inner();
+    let request = connection.request(proto::DescribeBucketRequest { bucket });
+    let reply = connection.buckets().describe(request).await?.into_inner();
     print_history(reply.bucket, format);
     Ok(())
 }

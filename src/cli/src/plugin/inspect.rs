@@ -4,7 +4,7 @@
 //!
 //! Invariant: nothing is uploaded.
 
-use super::list::{PluginView, find, listed};
+use super::list::{PluginView, fetch_all, find};
 use super::offline::OfflineLibrary;
 use crate::arguments::Server;
 use crate::connection::Connection;
@@ -23,7 +23,7 @@ pub async fn run(plugin: &str, server: &Server) -> anyhow::Result<()> {
     }
     let connection = Connection::open(server).await?;
     let digest = find(plugin, &connection).await?;
-    for status in listed(&connection).await? {
+    for status in fetch_all(&connection).await? {
         let view = StatusView::new(&status);
         if view.plugin.digest == digest {
             server.format().print(&view);

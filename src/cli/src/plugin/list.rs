@@ -12,7 +12,7 @@ use std::path::Path;
 
 /// Prints them all.
 pub async fn list(connection: &Connection, format: Format) -> anyhow::Result<()> {
-    let plugins = listed(connection).await?;
+    let plugins = fetch_all(connection).await?;
     let if_empty = "no plugins; upload one with `rejoin plugin push FILE`";
     format.print_all(plugins.iter().map(StatusView::new), if_empty);
     Ok(())
@@ -20,21 +20,26 @@ pub async fn list(connection: &Connection, format: Format) -> anyhow::Result<()>
 
 /// Removes one from the cluster.
 pub async fn remove(plugin: String, connection: &Connection, format: Format) -> anyhow::Result<()> {
-    let asked = connection.request(proto::RemovePluginRequest { plugin });
-    let reply = connection.plugins().remove(asked).await?.into_inner();
+    let request = connection.request(proto::RemovePluginRequest { plugin });
+    let reply = connection.plugins().remove(request).await?.into_inner();
     format.print(&RemovalView::new(&reply));
     Ok(())
 }
 
 /// All of them.
-pub async fn listed(connection: &Connection) -> anyhow::Result<Vec<proto::PluginStatus>> {
-    let asked = connection.request(proto::ListPluginsRequest {});
-    Ok(connection.plugins().list(asked).await?.into_inner().plugins)
+pub async fn fetch_all(connection: &Connection) -> anyhow::Result<Vec<proto::PluginStatus>> {
+    let request = connection.request(proto::ListPluginsRequest {});
+    Ok(connection
+        .plugins()
+        .list(request)
+        .await?
+        .into_inner()
+        .plugins)
 }
 
 /// The digest of the one plugin of this name, or whose digest starts so.
 pub async fn find(wanted: &str, connection: &Connection) -> anyhow::Result<String> {
-    let mut plugins = listed(connection).await?;
+    let mut plugins = fetch_all(connection).await?;
     let is_meant = |status: &proto::PluginStatus| {
         status
             .references

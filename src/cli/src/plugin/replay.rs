@@ -26,12 +26,12 @@ pub async fn run(
         Some(plugin) => plugin,
         None => find(wanted, file)?,
     };
-    let bench = OfflineLibrary::open(PLUGIN_BYTES_MAX)?;
-    let admitted = bench.admit(&plugin).await?;
+    let offline = OfflineLibrary::open(PLUGIN_BYTES_MAX)?;
+    let admitted = offline.admit(&plugin).await?;
     if let Some(validator) = validator {
-        bench.admit(&validator).await?;
+        offline.admit(&validator).await?;
     }
-    let replayed = evidence.replay(&*bench.library, admitted.digest)?;
+    let replayed = evidence.replay(&*offline.library, admitted.digest)?;
     let replayed =
         replayed.map_err(|halt| anyhow::anyhow!("it cannot be replayed here: {halt:?}"))?;
     let law = evidence.law()?;

@@ -18,14 +18,14 @@ pub async fn shadow(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let asked = connection.request(proto::ShadowRequest {
+    let request = connection.request(proto::ShadowRequest {
         bucket: shadow.bucket.clone(),
         plugin: shadow.plugin.unwrap_or_default(),
         params: shadow.params_file.as_deref().map(read).transpose()?,
         fuel: shadow.fuel.unwrap_or(0),
         percent: u32::from(shadow.percent),
     });
-    let reply = connection.plugins().shadow(asked).await?.into_inner();
+    let reply = connection.plugins().shadow(request).await?.into_inner();
     let view = ShadowView::new(&reply, shadow.bucket);
     format.print(&view);
     if view.shadow.is_some() {
@@ -44,11 +44,11 @@ pub async fn report(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let mut asked = connection.request(proto::ShadowReportRequest { bucket, replay });
+    let mut request = connection.request(proto::ShadowReportRequest { bucket, replay });
     if replay {
-        asked.set_timeout(REPLAY_TIMEOUT);
+        request.set_timeout(REPLAY_TIMEOUT);
     }
-    let report = connection.plugins().shadow_report(asked).await?;
+    let report = connection.plugins().shadow_report(request).await?;
     let view = ReportView::new(report.get_ref());
     format.print(&view);
     if let nodes @ 1.. = view.nodes_cut {

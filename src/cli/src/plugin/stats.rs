@@ -15,11 +15,11 @@ pub async fn stats(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let asked = connection.request(proto::PluginStatsRequest {
+    let request = connection.request(proto::PluginStatsRequest {
         bucket: bucket.unwrap_or_default(),
         plugin: String::new(),
     });
-    let reply = connection.plugins().stats(asked).await?.into_inner();
+    let reply = connection.plugins().stats(request).await?.into_inner();
     let node = &reply.node;
     format.print_all(
         reply.stats.iter().map(|stats| StatsView::new(stats, node)),
@@ -34,11 +34,11 @@ pub async fn logs(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let asked = connection.request(proto::PluginLogsRequest {
+    let request = connection.request(proto::PluginLogsRequest {
         plugin: find(plugin, connection).await?,
         lines_max: lines,
     });
-    let reply = connection.plugins().logs(asked).await?.into_inner();
+    let reply = connection.plugins().logs(request).await?.into_inner();
     let node = &reply.node;
     format.print_all(
         reply.lines.iter().map(|line| LogLineView::new(line, node)),

@@ -29,15 +29,15 @@ use std::time::{Duration, Instant};
 
 pub async fn run(test: TestPlugin, format: Format) -> anyhow::Result<()> {
     let (file, beside) = locate(&test.path)?;
-    let bench = OfflineLibrary::open(test.plugin_bytes_max.unwrap_or(PLUGIN_BYTES_DEFAULT))?;
+    let offline = OfflineLibrary::open(test.plugin_bytes_max.unwrap_or(PLUGIN_BYTES_DEFAULT))?;
     let started = Instant::now();
-    let admitted = bench.admit(&file).await?;
+    let admitted = offline.admit(&file).await?;
     let compiled_in = started.elapsed();
     let params = match &test.params_file {
         Some(file) => read(file)?,
         None => Bytes::new(),
     };
-    let laws = tokio::task::block_in_place(|| examine(&bench, &admitted, &test, &params))?;
+    let laws = tokio::task::block_in_place(|| examine(&offline, &admitted, &test, &params))?;
     let folder = test.fixtures.clone().unwrap_or(beside);
     if test.fixtures.is_some() {
         anyhow::ensure!(folder.is_dir(), "there is no folder {}", folder.display());
@@ -46,7 +46,7 @@ pub async fn run(test: TestPlugin, format: Format) -> anyhow::Result<()> {
     let plugin = binding(admitted.digest, params, Some(fuel));
     let tried = fixtures::files(&folder)?;
     let tried = tried.iter();
-    let tried = tried.map(|file| fixtures::try_file(&bench.library, &plugin, file));
+    let tried = tried.map(|file| fixtures::try_file(&offline.library, &plugin, file));
     // A native test calls `resolve` alone, without the upcaster.
     let language = Manifest::read(&test.path)
         .and_then(|manifest| manifest.language())
@@ -54,7 +54,7 @@ pub async fn run(test: TestPlugin, format: Format) -> anyhow::Result<()> {
         .filter(|_| !admitted.is_upcaster);
     let failures = each(&laws.failures, |failure| {
         let unit_test = language
-            .and_then(|language| render(language, &Equation::of(&*bench.library, failure)?));
+            .and_then(|language| render(language, &Equation::of(&*offline.library, failure)?));
         FailureView::new(failure, unit_test)
     });
     let fixtures = tried.collect::<Result<_, _>>()?;
@@ -72,17 +72,17 @@ pub async fn run(test: TestPlugin, format: Format) -> anyhow::Result<()> {
 
 /// As for an upload; with params or fuel of its own, as for a bucket that grants them.
 fn examine(
-    bench: &OfflineLibrary,
+    offline: &OfflineLibrary,
     admitted: &Admitted,
     test: &TestPlugin,
     params: &Bytes,
 ) -> anyhow::Result<LawReport> {
-    let report = examine_upload(&bench.library, admitted)?;
+    let report = examine_upload(&offline.library, admitted)?;
     let is_plain = test.params_file.is_none() && test.fuel.is_none();
     if is_plain || !admitted.roles.resolver || refused(&report).is_some() {
         return Ok(report);
     }
-    bench.library.check_params(admitted.digest, params)?;
+    offline.library.check_params(admitted.digest, params)?;
     let terms = Terms {
         resolver: binding(
             admitted.digest,
@@ -93,7 +93,7 @@ fn examine(
         grade_at_upload: report.grade(),
         value_bytes_max: VALUE_BYTES_MAX,
     };
-    Ok(examine_binding(&bench.library, &terms, Vec::new())?)
+    Ok(examine_binding(&offline.library, &terms, Vec::new())?)
 }
 
 /// The plugin's file, and the folder of its fixtures.

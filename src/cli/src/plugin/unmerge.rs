@@ -22,15 +22,15 @@ pub async fn run(unmerge: Unmerge, connection: &Connection, format: Format) -> a
         },
     };
     let token = hex::decode(unmerge.token.unwrap_or_default()).context("the token")?;
-    let mut asked = connection.request(proto::UnmergeRequest {
+    let mut request = connection.request(proto::UnmergeRequest {
         bucket: unmerge.bucket.clone(),
         from_epoch,
         plugin,
         dry_run: unmerge.dry_run,
         token: token.into(),
     });
-    asked.set_timeout(UNMERGE_TIMEOUT);
-    let mut steps = connection.plugins().unmerge(asked).await?.into_inner();
+    request.set_timeout(UNMERGE_TIMEOUT);
+    let mut steps = connection.plugins().unmerge(request).await?.into_inner();
     let mut sum = proto::UnmergeProgress::default();
     let end = loop {
         match steps.message().await {

@@ -2,7 +2,7 @@
 //!
 //! Nodes of an earlier release do not tell; with them it waits for the end.
 //!
-//! Invariant: it ends when the node has been silent for `SILENCE`, however long the work may take.
+//! Invariant: it ends when the node has been silent for `SILENCE_TIMEOUT`, however long the work may take.
 
 use super::list::PluginView;
 use super::offline::read;
@@ -24,9 +24,9 @@ const CHUNK_BYTES: usize = 512 * 1024;
 /// Until the node has all bytes; one of an earlier release has compiled them by then.
 const SEND_TIMEOUT: Duration = Duration::from_secs(180);
 /// A node at work says so every second.
-const SILENCE: Duration = Duration::from_secs(30);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// What is over sooner needs no words meanwhile.
-const TOLD_AFTER: Duration = Duration::from_secs(3);
+const PROGRESS_DELAY: Duration = Duration::from_secs(3);
 
 /// Uploads a plugin.
 pub async fn push(bytes: Bytes, connection: &Connection) -> anyhow::Result<proto::PushResponse> {
@@ -38,14 +38,14 @@ pub async fn run(file: &Path, connection: &Connection, format: Format) -> anyhow
     let bytes = read(file)?;
     let begun = Instant::now();
     let mut said = String::new();
-    let tell = |progress: &proto::UploadProgress| {
+    let on_progress = |progress: &proto::UploadProgress| {
         let line = line(progress);
-        if begun.elapsed() > TOLD_AFTER && line != said {
+        if begun.elapsed() > PROGRESS_DELAY && line != said {
             errln!("after {} s: {line}", begun.elapsed().as_secs());
             said = line;
         }
     };
-    let view = PushView::new(&upload(bytes, connection, tell).await?);
+    let view = PushView::new(&upload(bytes, connection, on_progress).await?);
     format.print(&view);
     let PluginView { name, roles, .. } = &view.plugin;
     let role = roles.first().unwrap_or(&"validator");
@@ -79,11 +79,11 @@ impl Display for PushView {
 async fn upload(
     bytes: Bytes,
     connection: &Connection,
-    mut tell: impl FnMut(&proto::UploadProgress),
+    mut on_progress: impl FnMut(&proto::UploadProgress),
 ) -> anyhow::Result<proto::PushResponse> {
     let begun = connection.plugins().upload(parts(&bytes)).await;
-    let mut told = match begun {
-        Ok(told) => told.into_inner(),
+    let mut updates = match begun {
+        Ok(updates) => updates.into_inner(),
         Err(status) if status.code() == Code::Unimplemented => {
             let pushed = connection.plugins().push(parts(&bytes)).await;
             return Ok(pushed?.into_inner());
@@ -91,12 +91,12 @@ async fn upload(
         Err(status) => return Err(status.into()),
     };
     loop {
-        let waited = tokio::time::timeout(SILENCE, told.message()).await;
+        let waited = tokio::time::timeout(SILENCE_TIMEOUT, updates.message()).await;
         let message =
             waited.context("the node says nothing any more; push again to join its work")?;
         let progress =
             message?.context("the node ended the upload without a result; push again")?;
-        tell(&progress);
+        on_progress(&progress);
         if let Some(pushed) = progress.pushed {
             return Ok(pushed);
         }
@@ -116,9 +116,9 @@ fn parts(bytes: &Bytes) -> Request<impl tokio_stream::Stream<Item = proto::PushR
     let parts: Vec<_> = parts
         .map(|part| proto::PushRequest { part: Some(part) })
         .collect();
-    let mut asked = Request::new(tokio_stream::iter(parts));
-    asked.set_timeout(SEND_TIMEOUT);
-    asked
+    let mut request = Request::new(tokio_stream::iter(parts));
+    request.set_timeout(SEND_TIMEOUT);
+    request
 }
 
 fn line(progress: &proto::UploadProgress) -> String {

@@ -20,7 +20,7 @@ use rejoin_server::server::{Addresses, Running, Services};
 use rejoin_server::telemetry::log;
 use rejoin_system::running_time::timeout;
 use rejoin_system::supervisor::{Ended, for_request};
-use restart::{Listening, is_full, lacks_room, start_over, wait_for_room};
+use restart::{ListenAddresses, is_full, lacks_room, restart, wait_for_room};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -152,7 +152,7 @@ struct Stop {
     peers: Ended,
     /// Ends the listeners that have not ended by themselves.
     cutting: watch::Sender<bool>,
-    bound: Listening,
+    bound: ListenAddresses,
 }
 
 impl Stop {
@@ -160,7 +160,7 @@ impl Stop {
     async fn after(self, end: End) -> anyhow::Result<()> {
         self.node.close();
         let drain_timeout = match &end {
-            End::Told | End::Left | End::Room => DRAIN_TIMEOUT,
+            End::Signal | End::Left | End::Room => DRAIN_TIMEOUT,
             End::Failed(failure) => {
                 self.node.peers.close(failure.reason()); // They turn to others at once.
                 FAILED_DRAIN_TIMEOUT
@@ -170,7 +170,7 @@ impl Stop {
             tracing::warn!("open requests were cut off");
         }
         match end {
-            End::Told | End::Left => {}
+            End::Signal | End::Left => {}
             End::Failed(failure) => {
                 if let NodeFailure::Ended(_) = &failure {
                     // What the other parts have applied shall be on the disk.
@@ -183,7 +183,7 @@ impl Stop {
                 // A disk that has failed may never answer again, so nothing else is waited for.
                 anyhow::bail!("the node stopped itself: {}", failure.reason());
             }
-            End::Room => return Err(start_over(Some(&self.bound))),
+            End::Room => return Err(restart(Some(&self.bound))),
         }
         let stopped = timeout(STOP_TIMEOUT, self.running.stop()).await;
         stopped.context("the node did not stop in time; what was not synced is lost")?;
@@ -198,7 +198,7 @@ impl Stop {
 /// Why a node does not go on.
 enum End {
     /// Somebody said so.
-    Told,
+    Signal,
     /// It has left the cluster.
     Left,
     Failed(NodeFailure),
@@ -231,7 +231,7 @@ async fn end_of(node: &Node, folder: &Path, signals: &mut Signals) -> End {
 
 fn told(reason: &str) -> End {
     tracing::info!(reason, "stopping");
-    End::Told
+    End::Signal
 }
 
 /// A node that cannot start for want of room waits, and starts then.
@@ -241,7 +241,7 @@ async fn outlast(folder: &Path, why: &str, signals: &mut Signals) -> anyhow::Res
             told(reason);
             Ok(())
         }
-        () = wait_for_room(folder, why) => Err(start_over(None)),
+        () = wait_for_room(folder, why) => Err(restart(None)),
     }
 }
 
@@ -249,7 +249,7 @@ struct Listeners {
     clients: TcpListener,
     peers: TcpListener,
     metrics: Option<TcpListener>,
-    bound: Listening,
+    bound: ListenAddresses,
 }
 
 impl Listeners {
@@ -260,7 +260,7 @@ impl Listeners {
             Some(address) => Some(bind("metrics", address).await?),
             None => None,
         };
-        let bound = Listening {
+        let bound = ListenAddresses {
             client: clients.local_addr()?,
             peer: peers.local_addr()?,
             metrics: metrics.as_ref().map(TcpListener::local_addr).transpose()?,
@@ -293,7 +293,7 @@ async fn bind(field: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
 }
 
 views! {
-    struct ReadyView from (addresses: &Listening, node: &Node) {
+    struct ReadyView from (addresses: &ListenAddresses, node: &Node) {
         ready: String = node.id().as_str().to_owned(),
         client: SocketAddr,
         peer: SocketAddr,

@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Where the node listened, so that it is found there again.
-pub struct Listening {
+pub struct ListenAddresses {
     pub client: SocketAddr,
     pub peer: SocketAddr,
     pub metrics: Option<SocketAddr>,
@@ -78,7 +78,7 @@ pub async fn wait_for_room(folder: &Path, why: &str) {
 }
 
 /// Puts a new process in the place of this one, with the same arguments. Comes back only with an error.
-pub fn start_over(at: Option<&Listening>) -> anyhow::Error {
+pub fn restart(at: Option<&ListenAddresses>) -> anyhow::Error {
     tracing::info!("there is room again: starting over");
     let mut arguments = std::env::args_os();
     let name = arguments.next();
