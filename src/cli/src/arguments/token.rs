@@ -3,12 +3,12 @@
 //! Invariant: the command line names the file that holds a secret, never the secret itself.
 
 use clap::{Args, Subcommand};
+use jiff::{Span, SpanRelativeTo};
 use std::path::PathBuf;
 use std::time::Duration;
 
-const DAY_S: u64 = 24 * 60 * 60;
 /// The maximum lifetime of a token: ten years.
-const LIFE_DAYS_MAX: u64 = 3_650;
+const LIFETIME_DAYS_MAX: u64 = 3_650;
 
 /// The caller's credentials.
 #[derive(Debug, Clone, Default, Args)]
@@ -25,7 +25,7 @@ pub enum TokenCommand {
         /// Name of the caller; the access file defines its grants.
         name: String,
         /// Lifetime of the token in days (`90d`) or hours (`12h`) [default: until it is removed from the access file].
-        #[arg(long, value_name = "TIME", value_parser = life)]
+        #[arg(long, value_name = "TIME", value_parser = lifetime)]
         expires: Option<Duration>,
         /// Write the token to this new file, readable only by its owner, instead of printing it.
         #[arg(long, value_name = "FILE")]
@@ -35,15 +35,25 @@ pub enum TokenCommand {
     Check { file: PathBuf },
 }
 
-fn life(text: &str) -> Result<Duration, String> {
-    let seconds = |digits: &str, unit: u64| digits.parse::<u64>().ok()?.checked_mul(unit);
-    let found = match (text.strip_suffix('d'), text.strip_suffix('h')) {
-        (Some(days), _) => seconds(days, DAY_S),
-        (_, Some(hours)) => seconds(hours, 60 * 60),
-        _ => None,
-    };
-    match found {
-        Some(found @ 1..) if found <= LIFE_DAYS_MAX * DAY_S => Ok(Duration::from_secs(found)),
-        _ => Err(format!("give 1h to {LIFE_DAYS_MAX}d")),
+fn lifetime(text: &str) -> Result<Duration, String> {
+    let duration = |span: Span| span.to_duration(SpanRelativeTo::days_are_24_hours());
+    let lifetime = text.parse().and_then(duration).and_then(Duration::try_from);
+    let allowed = Duration::from_hours(1)..=Duration::from_hours(24 * LIFETIME_DAYS_MAX);
+    let lifetime = lifetime.ok().filter(|lifetime| allowed.contains(lifetime));
+    lifetime.ok_or_else(|| format!("give 1h to {LIFETIME_DAYS_MAX}d"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lifetime_is_an_hour_to_ten_years() {
+        for (text, hours) in [("1h", 1), ("1d12h", 36), ("3650d", 87_600)] {
+            assert_eq!(lifetime(text), Ok(Duration::from_hours(hours)));
+        }
+        for text in ["", "90", "0d", "59m", "-1d", "3651d", "1mo"] {
+            assert!(lifetime(text).is_err(), "{text}");
+        }
     }
 }
