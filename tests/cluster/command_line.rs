@@ -11,6 +11,16 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
+/// The exit statuses of docs/configuration.md.
+pub mod exit {
+    pub const OTHER: i32 = 1;
+    pub const NOT_FOUND: i32 = 3;
+    pub const SIBLINGS: i32 = 4;
+    pub const UNKNOWN_OUTCOME: i32 = 5;
+    pub const UNAVAILABLE: i32 = 6;
+    pub const REFUSED: i32 = 7;
+}
+
 /// `rejoin` against one node.
 pub struct Shell {
     pub url: String,
@@ -58,11 +68,23 @@ impl Shell {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// What a command that fails says.
-    pub async fn error(&self, arguments: &[&str]) -> String {
+    /// What a command that fails with this status says.
+    pub async fn error(&self, status: i32, arguments: &[&str]) -> String {
         let output = self.run(arguments, "").await;
-        assert_eq!(output.status.code(), Some(1), "{arguments:?}");
+        assert_eq!(output.status.code(), Some(status), "{arguments:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
+    }
+
+    /// The `error` and `reason` of a command that fails with this status, as text and as JSON with the same message.
+    async fn failure(&self, status: i32, line: &str) -> Value {
+        let arguments: Vec<&str> = line.split(' ').collect();
+        let text = self.error(status, &arguments).await;
+        let arguments = [&arguments[..], &["--json"]].concat();
+        let error = self.error(status, &arguments).await;
+        let error: Value = serde_json::from_str(&error).expect("one line of JSON");
+        let message = error["message"].as_str().expect("a message");
+        assert_eq!(text, format!("rejoin: {message}\n"));
+        json!([error["error"], error["reason"]])
     }
 }
 
@@ -128,7 +150,7 @@ async fn put_get_and_delete_speak_json_and_their_contexts_fit_each_other() {
     let deleted = shell.line(&["delete", "notes", "key", "--w", "3"]).await;
     assert_eq!(deleted["siblings"], json!(0));
     let gone = shell.run(&["get", "notes", "key", "--json"], "").await;
-    assert_eq!(gone.status.code(), Some(1), "not found");
+    assert_eq!(gone.status.code(), Some(exit::NOT_FOUND));
     assert_eq!(lines(&gone)[0]["found"], json!(false));
     stage.end().await;
 }
@@ -143,7 +165,7 @@ async fn keys_are_listed_one_in_a_line_and_puts_can_be_conditional_and_temporary
         shell.line(&stored).await;
     }
     let refused = shell
-        .error(&["put", "notes", "anna", "w", "--if-absent"])
+        .error(exit::REFUSED, &["put", "notes", "anna", "w", "--if-absent"])
         .await;
     assert!(refused.contains("the key was to be absent"), "{refused}");
     shell
@@ -281,30 +303,42 @@ async fn check_cluster(shell: &Shell) {
 }
 
 #[tokio::test]
-async fn what_fails_exits_with_1_and_says_what_to_do() {
+async fn what_fails_exits_with_its_status_and_says_what_to_do() {
     let (stage, shell) = shell().await;
     // Once another node knows the same, this one can say what there is not.
     let node = stage.node(1).await;
     node.create("notes", proto::Properties::default()).await;
-    let missing = shell.error(&["get", "nowhere", "key"]).await;
+    let missing = shell
+        .error(exit::NOT_FOUND, &["get", "nowhere", "key"])
+        .await;
     assert!(
         missing.contains("rejoin bucket create nowhere"),
         "{missing}"
     );
     let missing = shell
-        .error(&["bucket", "create", "carts", "--resolver", "nobody"])
+        .error(
+            exit::NOT_FOUND,
+            &["bucket", "create", "carts", "--resolver", "nobody"],
+        )
         .await;
     assert!(missing.contains("rejoin plugin push"), "{missing}");
-    let text = shell.error(&["plugin", "push", file!()]).await;
+    let text = shell
+        .error(exit::REFUSED, &["plugin", "push", file!()])
+        .await;
     assert!(text.contains("P003") && text.contains("build it"), "{text}");
     let context = shell
-        .error(&["put", "notes", "key", "value", "--context", "xyz"])
+        .error(
+            exit::OTHER,
+            &["put", "notes", "key", "value", "--context", "xyz"],
+        )
         .await;
     assert!(context.contains("not hexadecimal"), "{context}");
     let nobody = Shell {
         url: "http://127.0.0.1:1".to_owned(),
     };
-    let silence = nobody.error(&["cluster", "status"]).await;
+    let silence = nobody
+        .error(exit::UNAVAILABLE, &["cluster", "status"])
+        .await;
     assert!(
         silence.contains("no node answers at http://127.0.0.1:1"),
         "{silence}"
@@ -312,6 +346,50 @@ async fn what_fails_exits_with_1_and_says_what_to_do() {
     assert!(silence.contains("rejoin dev"), "{silence}");
     let misused = shell.run(&["put", "notes"], "").await;
     assert_eq!(misused.status.code(), Some(2));
+    stage.end().await;
+}
+
+#[tokio::test]
+async fn a_script_tells_failures_apart_by_their_exit_status_and_their_json() {
+    let (stage, shell) = shell().await;
+    shell.line(&["bucket", "create", "notes"]).await;
+    for value in ["apple", "pear"] {
+        shell
+            .line(&["put", "notes", "key", value, "--w", "3"])
+            .await;
+    }
+    shell
+        .error(exit::SIBLINGS, &["get", "notes", "key", "--raw"])
+        .await;
+    let failure = shell.failure(exit::NOT_FOUND, "get notes none").await;
+    assert_eq!(failure, json!(["not-found", null]));
+    for line in ["get nowhere key", "watch nowhere"] {
+        let failure = shell.failure(exit::NOT_FOUND, line).await;
+        assert_eq!(failure, json!(["not-found", "NO_SUCH_BUCKET"]));
+    }
+    let failure = shell.failure(exit::REFUSED, "bucket create notes").await;
+    assert_eq!(failure, json!(["refused", "BUCKET_EXISTS"]));
+    let failure = shell.failure(exit::OTHER, "token check /nowhere").await;
+    assert_eq!(failure, json!(["other", null]));
+
+    // With one replica silent, the others store a put and cannot confirm it.
+    stage.cluster.pause(2);
+    let put = ["put", "notes", "key", "plum", "--w", "3", "--json"];
+    let put = [&put[..], &["--timeout-ms", "1000"]].concat();
+    let error = shell.error(exit::UNKNOWN_OUTCOME, &put).await;
+    assert!(
+        error.starts_with(r#"{"error":"unknown-outcome","#),
+        "{error}"
+    );
+    let get = ["get", "notes", "key", "--r", "3", "--timeout-ms", "1000"];
+    shell.error(exit::UNAVAILABLE, &get).await;
+    stage.cluster.resume(2);
+
+    let nobody = Shell {
+        url: "http://127.0.0.1:1".to_owned(),
+    };
+    let failure = nobody.failure(exit::UNAVAILABLE, "put notes key fig").await;
+    assert_eq!(failure, json!(["unavailable", null]));
     stage.end().await;
 }
 
@@ -496,7 +574,10 @@ async fn guests_are_limited_measured_quoted_and_tried_out_from_the_command_line(
     );
     let beyond = ["bucket", "create", "other", "--resolver", "shopping-cart"];
     let refused = shell
-        .error(&[&beyond[..], &["--resolver-limit", "wall_ms=9000"]].concat())
+        .error(
+            exit::REFUSED,
+            &[&beyond[..], &["--resolver-limit", "wall_ms=9000"]].concat(),
+        )
         .await;
     assert!(
         refused.contains("wall_ms = 9000; give 20 to 2000"),

@@ -3,6 +3,7 @@
 //! Claims: a node logs without waiting for its reader, a command ends quietly with its reader, values come out byte by
 //! byte, and nothing that is stored reaches a terminal as a command to it.
 
+use super::command_line::exit;
 use super::metrics::ask;
 use super::stage::{Node, PATIENCE, Stage, getting, putting, rejoin_binary, texts, until};
 use rejoin_wire::proto::v1 as proto;
@@ -288,7 +289,7 @@ async fn commands_end_quietly_when_nobody_reads_what_they_print() {
         .kill_on_drop(true)
         .spawn()
         .expect("it starts");
-    assert_eq!(ended(missing).await.code(), Some(1));
+    assert_eq!(ended(missing).await.code(), Some(exit::NOT_FOUND));
     stage.end().await;
 }
 
@@ -375,7 +376,7 @@ async fn any_bytes_come_out_of_a_get_as_they_went_in_and_any_key_can_be_typed() 
     .await;
     assert_eq!(
         (refused.status.code(), refused.stdout),
-        (Some(1), Vec::new())
+        (Some(exit::SIBLINGS), Vec::new())
     );
     stage.end().await;
 }

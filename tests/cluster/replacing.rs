@@ -1,6 +1,6 @@
 //! A member that stays away is replaced by a node that waits, if the policy says so; one that comes back is not.
 
-use super::command_line::Shell;
+use super::command_line::{Shell, exit};
 use super::stage::{Node, PATIENCE, Stage, getting, putting, rejoin_binary, until};
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
@@ -250,6 +250,8 @@ async fn a_node_that_is_joining_takes_the_place_of_a_dead_member_that_the_join_w
     })
     .await;
     // A member that has been one for longer takes nobody's place, and the error says what to do instead.
-    let refused = shell.error(&["cluster", "replace", "n2", "n4"]).await;
+    let refused = shell
+        .error(exit::REFUSED, &["cluster", "replace", "n2", "n4"])
+        .await;
     assert!(refused.contains("rejoin cluster remove n2"), "{refused}");
 }

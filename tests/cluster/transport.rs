@@ -5,6 +5,7 @@
 mod membership;
 mod revocation;
 
+use super::command_line::exit;
 use super::stage::{Node, PATIENCE, bound, plugin_bytes, putting, rejoin_binary, texts, until};
 use rejoin_cli::connection::Connection;
 use rejoin_client::{Client, Found, Tls};
@@ -129,8 +130,12 @@ async fn succeeds(arguments: &[&str]) -> Output {
 }
 
 async fn fails(arguments: &[&str]) -> String {
+    fails_with(exit::OTHER, arguments).await
+}
+
+async fn fails_with(status: i32, arguments: &[&str]) -> String {
     let output = run(arguments).await;
-    assert_eq!(output.status.code(), Some(1), "{arguments:?}");
+    assert_eq!(output.status.code(), Some(status), "{arguments:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
@@ -355,7 +360,8 @@ async fn command_line(stage: &Secured) {
     let refused = fails(&get).await;
     assert!(refused.contains("--ca"), "{refused}");
     let peer_ca = file("authority/peer-ca.crt");
-    let refused = fails(&[&get[..], &["--ca", &peer_ca]].concat()).await;
+    let trusting_peers = [&get[..], &["--ca", &peer_ca]].concat();
+    let refused = fails_with(exit::UNAVAILABLE, &trusting_peers).await;
     assert!(refused.contains("UnknownIssuer"), "{refused}");
     let refused = fails(&[&get[..], &["--ca", &ca, "--cert", &certificate]].concat()).await;
     assert!(
@@ -365,7 +371,7 @@ async fn command_line(stage: &Secured) {
     // A node's certificate is no client's.
     let (certificate, key) = (file("n1/n1.crt"), file("n1/n1.key"));
     let shown = ["--ca", &ca, "--cert", &certificate, "--key", &key];
-    fails(&[&get[..], &shown].concat()).await;
+    fails_with(exit::UNAVAILABLE, &[&get[..], &shown].concat()).await;
     stage.logs(1, "client-refused").await;
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644)).expect("set");
     let refused = fails(&[&get[..], &shown].concat()).await;

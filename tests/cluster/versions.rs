@@ -1,7 +1,7 @@
 //! Versions of a bucket's resolver on real nodes: activation in two phases, the way back, what a bad one merged, and
 //! one that is only tried.
 
-use super::command_line::Shell;
+use super::command_line::{Shell, exit};
 use super::stage::{Node, Stage, bound, error_info, texts, until};
 use super::written_plugins::{chooser, resolver, versioned};
 use bytes::Bytes;
@@ -459,11 +459,14 @@ async fn the_command_line_goes_from_one_version_to_the_next_and_back() {
     let resumed = shell.line(&["plugin", "resume", "carts"]).await;
     assert_eq!(resumed["is_paused"], json!(false));
     let bound = shell
-        .error(&["plugin", "unmerge", "carts", "--from", &first])
+        .error(
+            exit::REFUSED,
+            &["plugin", "unmerge", "carts", "--from", &first],
+        )
         .await;
     assert!(bound.contains("rejoin plugin rollback"), "{bound}");
     let unknown = shell
-        .error(&["plugin", "rollback", "carts", "--to", "9"])
+        .error(exit::REFUSED, &["plugin", "rollback", "carts", "--to", "9"])
         .await;
     assert!(unknown.contains("epoch 9 is not remembered"), "{unknown}");
     stage.end().await;

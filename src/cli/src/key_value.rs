@@ -2,6 +2,7 @@
 
 use crate::arguments::{AckChoice, DeleteArgs, GetArgs, KeysArgs, PutArgs, Server};
 use crate::connection::Connection;
+use crate::failure::FailureKind;
 use crate::output::{BytesView, Format, ResolvedView, SiblingView, ValueView, each, lines};
 use crate::streams;
 use anyhow::Context as _;
@@ -91,10 +92,13 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
     match (format, &reply.values[..]) {
         (Format::Text, []) => {}
         (Format::Text, [value]) => write_value(&value.value, &get)?,
-        (Format::Text, values) if get.raw || get.out.is_some() => anyhow::bail!(
-            "{} values stand under {name}; print them with --json, or put one that replaces them",
-            values.len()
-        ),
+        (Format::Text, values) if get.raw || get.out.is_some() => {
+            let message = format!(
+                "{} values stand under {name}; print them with --json, or put one that replaces them",
+                values.len()
+            );
+            return Err(FailureKind::Siblings.error(message));
+        }
         _ => format.print(&view),
     }
     note_resolution(&view.resolved, format);
@@ -102,8 +106,10 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
         format.note(format_args!("stored: {sibling}"));
     }
     note_context(&view.context, format);
-    anyhow::ensure!(view.found, "{name} is not found");
-    Ok(())
+    match view.found {
+        true => Ok(()),
+        false => Err(FailureKind::NotFound.error(format!("{name} is not found"))),
+    }
 }
 
 /// The only value of a key: its bytes, or safe text on a terminal.

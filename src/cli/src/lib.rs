@@ -18,6 +18,7 @@ pub mod cluster;
 pub mod connection;
 pub mod dev;
 pub mod explain;
+mod failure;
 pub mod inbox;
 pub mod key_value;
 pub mod plugin;
@@ -28,7 +29,8 @@ pub mod watch;
 
 use arguments::{Arguments, Command};
 use clap::Parser as _;
-use rejoin_core::escape::one_line;
+use failure::{CommandEffect, FailureView};
+use output::Format;
 use rejoin_sandbox::compiler::child;
 use rejoin_server::telemetry::log;
 use rejoin_storage::durability;
@@ -46,12 +48,18 @@ pub fn main() -> ExitCode {
         return child::main(words);
     }
     let arguments = Arguments::parse();
+    let effect = CommandEffect::of(&arguments.command);
+    let format = match arguments.command {
+        Command::Serve(_) => Format::Text, // Its standard error is its log.
+        _ => arguments.server.format(),
+    };
     let end = run(arguments).and_then(|()| streams::finish());
     let code = match end {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            complain(&format!("rejoin: {}", explain(&error)));
-            ExitCode::FAILURE
+            let view = FailureView::new(&error, effect);
+            complain(&format.render(&view));
+            ExitCode::from(view.kind as u8)
         }
     };
     log::flush();
@@ -116,36 +124,4 @@ async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
         Command::Cert(command) => certificates::run(command, server.format()),
         Command::Token(token) => tokens::run(token, server.format()),
     }
-}
-
-/// Of a refusal, how the node's log names the request: whoever is refused can ask its operator about it.
-fn named(status: &tonic::Status) -> String {
-    let is_refusal = matches!(
-        status.code(),
-        tonic::Code::Unauthenticated | tonic::Code::PermissionDenied
-    );
-    let id = status.metadata().get("x-request-id");
-    match id.and_then(|id| id.to_str().ok()) {
-        Some(id) if is_refusal => format!(", request {id}"),
-        _ => String::new(),
-    }
-}
-
-/// The error and its causes in one line; of a gRPC status only what its author wrote.
-fn explain(error: &anyhow::Error) -> String {
-    let causes = error
-        .chain()
-        .map(|cause| match cause.downcast_ref::<tonic::Status>() {
-            Some(status) => format!(
-                "{} ({:?}{})",
-                one_line(status.message()),
-                status.code(),
-                named(status)
-            ),
-            None => cause.to_string(),
-        });
-    let mut lines: Vec<String> = causes.collect();
-    // Many errors end with their cause already.
-    lines.dedup_by(|cause, error| error.ends_with(cause.as_str()));
-    lines.join(": ")
 }

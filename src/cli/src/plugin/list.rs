@@ -4,6 +4,7 @@
 
 use super::offline::read;
 use crate::connection::Connection;
+use crate::failure::FailureKind;
 use crate::output::{Format, short};
 use rejoin_sandbox::guest::Roles;
 use rejoin_wire::proto::v1 as proto;
@@ -59,9 +60,9 @@ pub async fn find(wanted: &str, connection: &Connection) -> anyhow::Result<Strin
     let found: Vec<proto::Plugin> = plugins.filter(fits).collect();
     match found.as_slice() {
         [plugin] => Ok(plugin.digest.clone()),
-        [] => anyhow::bail!(
+        [] => Err(FailureKind::NotFound.error(format!(
             "there is no plugin {wanted:?}; see `rejoin plugin list`, or upload it with `rejoin plugin push FILE`"
-        ),
+        ))),
         several => {
             let digests: Vec<&str> = several.iter().map(|p| short(&p.digest)).collect();
             anyhow::bail!(
