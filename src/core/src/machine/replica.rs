@@ -165,7 +165,11 @@ impl ReplicaCall {
         replaced: &[MergeLogEntry],
     ) -> Result<(), ReplicaFailure> {
         let is_kept = match self.role {
-            ReplicaRole::Home => self.is_owner(&cx.view, cx.view.partition_of(key), key.bucket()),
+            ReplicaRole::Home => {
+                let (partition, bucket) = (cx.view.partition_of(key), key.bucket());
+                self.is_owner(&cx.view, partition, bucket)
+                    && !self.is_former_owner(&cx.view, partition, bucket)
+            }
             ReplicaRole::Hint(_) => !cx.view.has_left(),
         };
         if !is_kept {
@@ -193,13 +197,7 @@ impl ReplicaCall {
         if !cx.store.removed().contains(bucket)
             && (!is_home || self.is_owner(view, partition, bucket))
         {
-            let is_pending = |known: &Properties| {
-                view.preference_list(partition, known.n)
-                    .pending
-                    .contains(view.me())
-            };
-            // An earlier view takes this node for a primary, but it has given the partition away since, and missed writes.
-            return match is_home && self.their_view.is_lt() && properties.is_some_and(is_pending) {
+            return match is_home && self.is_former_owner(view, partition, bucket) {
                 true => Standing::Outsider,
                 false => Standing::Asked,
             };
@@ -219,6 +217,21 @@ impl ReplicaCall {
     /// has left takes nobody's word: if the coordinator is wrong, nothing would hand the write over (law 1).
     fn is_owner(&self, view: &ShardView, partition: PartitionId, bucket: &BucketName) -> bool {
         (self.their_view.is_gt() && !view.has_left()) || view.keeps(partition, bucket)
+    }
+
+    /// Whether an earlier view may take this node for a primary, while it has given the partition away since and is only getting
+    /// it back. It has missed writes, and current readers do not ask it, so it must count for no quorum.
+    fn is_former_owner(
+        &self,
+        view: &ShardView,
+        partition: PartitionId,
+        bucket: &BucketName,
+    ) -> bool {
+        let is_pending = |known: &Properties| {
+            let list = view.preference_list(partition, known.n);
+            list.pending.contains(view.me())
+        };
+        self.their_view.is_lt() && view.buckets().get(bucket).is_some_and(is_pending)
     }
 
     /// Whether this node is asked as a fallback for owners that have been replaced. The new ones may have the key.

@@ -130,8 +130,8 @@ fn at_rest(plan: Plan, mutant: Mutant) -> (World, usize) {
 /// What was broken, and how many records the node that came back had.
 fn run(plan: Plan, mutant: Mutant) -> (Report, usize) {
     let (mut world, gone) = at_rest(plan, mutant);
+    world.crash(gone); // It may lose what it had not synced.
     let held = world.holds(gone);
-    world.crash(gone);
     world.nodes[gone].member.is_gone = true;
     world.reunite();
     world.settle();

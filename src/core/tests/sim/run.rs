@@ -269,13 +269,13 @@ impl World {
     }
 
     /// Whether the bucket of a key went with the disks of all founders. Its records can be neither read nor repaired.
-    fn is_bucket_lost(&self, key: usize) -> bool {
+    pub fn is_bucket_lost(&self, key: usize) -> bool {
         let plan = &self.stage.plan;
         let bucket = plan.keys[key].bucket();
         plan.changes_members
             && self.nodes[..plan.founders]
                 .iter()
-                .all(|node| node.harm.wiped)
+                .all(|node| node.harm.wiped || node.member.is_gone)
             && self
                 .memberships()
                 .all(|node| node.snapshot().catalog.bucket(bucket).is_none())

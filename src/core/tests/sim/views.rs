@@ -187,7 +187,7 @@ impl World {
                 let name = &self.stage.plan.keys[*key];
                 let n = self.replicas_by(membership.snapshot(), *key);
                 let primaries = placement.primaries(placement.partition_of(name), n);
-                if is_stored && !primaries.contains(&node.id) {
+                if is_stored && !primaries.contains(&node.id) && !self.is_bucket_lost(*key) {
                     strays.push(format!("key {key} is still on {}", node.id));
                 }
             }
