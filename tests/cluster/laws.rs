@@ -218,6 +218,15 @@ async fn the_grade_stands_in_the_catalog_of_every_node() {
 }
 
 #[tokio::test]
+async fn a_push_says_how_much_of_the_plugin_the_search_has_reached() {
+    let stage = Stage::of(1).await;
+    let node = stage.node(0).await;
+    let pushed = node.push(super::stage::plugin_bytes("max.wasm")).await;
+    assert!(pushed.coverage.contains(" blocks and "), "{pushed:?}");
+    stage.end().await;
+}
+
+#[tokio::test]
 async fn of_two_pushes_of_one_version_one_wins_everywhere_and_a_name_means_the_newest() {
     let stage = Stage::of(2).await;
     let nodes = stage.nodes().await;

@@ -62,6 +62,7 @@ views! {
         nodes_ready: u32,
         nodes_total: u32,
         evidence: Vec<String> = each(&reply.evidence, |file| file.json.clone()),
+        coverage: String,
     }
 }
 
@@ -69,6 +70,9 @@ impl Display for PushView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (ready, total) = (self.nodes_ready, self.nodes_total);
         writeln!(f, "{}\nready on {ready} of {total} nodes", self.plugin)?;
+        if !self.coverage.is_empty() {
+            writeln!(f, "search: {}", one_line(&self.coverage))?;
+        }
         match self.plugin.finding.as_deref() {
             None | Some("") => Ok(()),
             Some(finding) => writeln!(f, "law check: {}", one_line(finding)),

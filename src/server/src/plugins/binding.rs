@@ -72,11 +72,6 @@ impl BindingChecks<'_> {
         let report = match self.check_resolver(bucket, properties).await {
             Ok(Some(report)) => report,
             Ok(None) => return Ok(()),
-            // The time limit came before the fuel limit, so the laws are unchecked: merges are shown but not stored.
-            Err(UploadError::LawsUnchecked { .. }) if merge_on_put.is_none() => {
-                properties.merge_on_put = false;
-                return Ok(());
-            }
             Err(error) => return Err(status::of_upload(error)),
         };
         let is_lawful = report

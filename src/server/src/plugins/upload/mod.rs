@@ -14,7 +14,7 @@ use rejoin_core::limits::versions::{STAGE_TIMEOUT_MS, UPLOAD_STAGE_MS_MAX};
 use rejoin_core::metadata::row::PluginFacts;
 use rejoin_core::names::{Digest, NodeId};
 use rejoin_sandbox::laws::evidence::Evidence;
-use rejoin_sandbox::laws::report::LawReport;
+use rejoin_sandbox::laws::report::{LawReport, SearchCoverage};
 use rejoin_sandbox::library::{Admitted, name_of};
 use rejoin_system::supervisor::for_request;
 use rejoin_wire::proto::peer as proto;
@@ -43,6 +43,7 @@ pub struct Accepted {
     pub facts: PluginFacts,
     /// A replayable file for each law that it breaks; empty if the plugin was already here.
     pub evidence: Vec<Evidence>,
+    pub coverage: Option<SearchCoverage>,
 }
 
 /// The progress of an upload.
@@ -124,6 +125,7 @@ impl Plugins {
                 digest,
                 facts,
                 evidence,
+                coverage: None,
             });
         }
         if let Err(taken) = self.check_name(admitted, known.is_some()) {
@@ -158,6 +160,7 @@ impl Plugins {
             digest,
             facts,
             evidence: report.failures.iter().map(Evidence::of).collect(),
+            coverage: report.coverage,
         })
     }
 
