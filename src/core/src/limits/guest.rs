@@ -1,6 +1,11 @@
-//! The bounds of one call of a guest.
+//! Bounds of guests: of one call, of their share of a deadline, of threads and memory, and of the state kept about them.
 //!
-//! Invariant: whatever decides an outcome is the same on every node (law 7).
+//! Knows nothing of uploads; those bounds are in `limits`.
+//!
+//! Invariant: what decides an outcome (fuel, memory, output) is the same on every node (law 7); what only this node bounds
+//! (wall clock, queues, rates) yields errors that are never stored.
+
+use super::{DEADLINE_DEFAULT_MS, OBJECT_BYTES_MAX, VALUE_BYTES_MAX};
 
 /// Fuel of one guest call, refilled after instantiation; the same number on every node (law 7).
 pub const FUEL_DEFAULT: u64 = 50_000_000;
@@ -36,3 +41,83 @@ pub const GUEST_LOG_LINES_MAX: usize = 16;
 pub const GUEST_LOG_LINE_BYTES_MAX: usize = 256;
 /// Fuel that a logged line costs, besides one unit per byte.
 pub const GUEST_LOG_FUEL: u64 = 1_000;
+
+/// The longest wall-clock backstop that a bucket may choose: the waiting reader has a deadline.
+pub const GUEST_WALL_MS_MAX: u64 = 2_000;
+/// The shortest: a tick of the guests' clock, and a pause of the scheduler.
+pub const GUEST_WALL_MS_MIN: u64 = 20;
+/// A guest gets the request's remaining time divided by this number; the rest is for the later steps.
+pub const GUEST_DEADLINE_PARTS: u64 = 2;
+/// The least memory that a bucket may grant: what an allocator and a small stack want to start with.
+pub const GUEST_MEMORY_BYTES_MIN: usize = 1024 * 1024;
+/// The least output that a bucket may grant.
+pub const GUEST_OUTPUT_BYTES_MIN: usize = 1;
+/// The most lines of one call that a bucket may keep.
+pub const GUEST_LOG_LINES_SET_MAX: usize = 256;
+/// Fuel that a plugin may burn in a second for one bucket on one node: about a core's worth.
+pub const GUEST_FUEL_PER_SECOND_DEFAULT: u64 = 1_000_000_000;
+/// The most that a bucket may grant in a second: a large machine's worth.
+pub const GUEST_FUEL_PER_SECOND_MAX: u64 = 1_000_000_000_000;
+/// Pairs of bucket and plugin of which a node remembers budget and breaker; the idle ones make room.
+pub const GUEST_LANES_MAX: usize = 1_024;
+/// Failures in a row, all by the plugin's fault, after which it is not asked for a while.
+pub const BREAKER_FAILURES: u32 = 5;
+/// How long it is not asked.
+pub const BREAKER_REST_MS: u64 = 30_000;
+/// Merges that a node remembers.
+pub const MEMO_ENTRIES_MAX: usize = 4_096;
+/// Bytes of their results.
+pub const MEMO_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Bytes of siblings that are hashed for a memo key; beyond it the merge is made anew, which costs little more.
+pub const MEMO_QUESTION_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The latest calls whose fuel and time are remembered exactly, per bucket and plugin.
+pub const METER_WINDOW: usize = 512;
+/// Lines of the process's log that wait to be written: a reader that has stopped costs no more memory than these.
+pub const LOG_LINES_MAX: usize = 4 * 1024;
+/// Bytes of one of them; longer lines are cut.
+pub const LOG_LINE_BYTES_MAX: usize = 16 * 1024;
+/// How long an end of the process waits until they are written.
+pub const LOG_FLUSH_MS: u64 = 1_000;
+/// Lines that a node keeps of one plugin's log.
+pub const PLUGIN_LOG_LINES_MAX: usize = 512;
+/// Plugins whose logs a node keeps; the one that was silent for longest makes room.
+pub const PLUGIN_LOGS_MAX: usize = 64;
+/// Pairs of bucket and plugin that have labels of their own in the metrics.
+pub const METRIC_LANES_MAX: usize = 64;
+/// Keys in conflict that one shard knows; beyond it the rest is found by the next walk.
+/// Each is in two ordered indexes, which takes several times the bytes of a short key.
+pub const CONFLICTS_KNOWN_MAX: usize = 16 * 1024;
+/// Memory for the keys in conflict of one shard, and for each other kind of key that it remembers. It bounds long keys.
+pub const KEYS_KNOWN_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// How long a key has to be left alone before its siblings are merged in the background: a client that reads it is
+/// likely to write it.
+pub const CONVERGE_QUIET_MS_DEFAULT: u64 = 10_000;
+/// The longest that an operator may choose.
+pub const CONVERGE_QUIET_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
+/// Background merges of one shard that are in progress.
+pub const CONVERGE_WINDOW: usize = 8;
+/// How long one of them may take.
+pub const CONVERGE_TIMEOUT_MS: u64 = 5_000;
+/// The delay before a background merge that stored nothing is tried again; doubled with each failure.
+pub const CONVERGE_RETRY_MS: u64 = 5_000;
+/// The longest pause between two tries.
+pub const CONVERGE_RETRY_MS_MAX: u64 = 10 * 60 * 1_000;
+/// Keys of one page of a list of conflicts.
+pub const CONFLICTS_PAGE_MAX: usize = 1_000;
+/// Keys that one dry run of a validator judges.
+pub const DRY_RUN_KEYS_MAX: usize = 10_000;
+/// Keys of a dry run if no sample size is given.
+pub const DRY_RUN_KEYS_DEFAULT: usize = 1_000;
+/// Refusals that a dry run shows.
+pub const DRY_RUN_SHOWN_MAX: usize = 20;
+
+const _: () = assert!(GUEST_WALL_MS_MIN <= GUEST_WALL_MS && GUEST_WALL_MS <= GUEST_WALL_MS_MAX);
+const _: () = assert!(GUEST_WALL_MS_MAX < DEADLINE_DEFAULT_MS);
+const _: () = assert!(GUEST_MEMORY_BYTES_MIN <= GUEST_MEMORY_BYTES_MAX);
+const _: () = assert!(GUEST_OUTPUT_BYTES_MIN <= VALUE_BYTES_MAX);
+const _: () = assert!(GUEST_LOG_LINES_MAX <= GUEST_LOG_LINES_SET_MAX);
+const _: () = assert!(GUEST_FUEL_PER_SECOND_DEFAULT <= GUEST_FUEL_PER_SECOND_MAX);
+const _: () = assert!(VALUE_BYTES_MAX < MEMO_BYTES_MAX);
+const _: () = assert!(MEMO_QUESTION_BYTES_MAX < OBJECT_BYTES_MAX);
+const _: () = assert!(CONVERGE_RETRY_MS <= CONVERGE_RETRY_MS_MAX);
+const _: () = assert!(DRY_RUN_KEYS_DEFAULT <= DRY_RUN_KEYS_MAX);

@@ -9,13 +9,10 @@ pub mod access;
 pub mod disk;
 mod guest;
 pub mod operations;
-mod relations;
 pub mod resolving;
-mod running;
 pub mod transport;
 pub mod versions;
 pub use guest::*;
-pub use running::*;
 
 /// A key is an index entry on every replica; Dynamo's keys are short (4.1).
 pub const KEY_BYTES_MAX: usize = 4 * 1024;

@@ -275,7 +275,7 @@ impl World {
         plan.changes_members
             && self.nodes[..plan.founders]
                 .iter()
-                .all(|node| node.harm.wiped || node.member.is_gone)
+                .all(|node| node.harm.wiped)
             && self
                 .memberships()
                 .all(|node| node.snapshot().catalog.bucket(bucket).is_none())

@@ -10,7 +10,6 @@
 //! Invariant: after a fault of redb no write is acknowledged until the database is opened again.
 
 mod buffer;
-mod fault;
 mod file;
 
 use crate::changes::last_changes;
@@ -263,5 +262,22 @@ impl Iterator for Stored<'_> {
             }
         }
         None
+    }
+}
+
+/// An error that contradicts what redb itself wrote is `Broken`, never `System`.
+impl From<redb::Error> for Fault {
+    fn from(error: redb::Error) -> Self {
+        let text = format!("redb: {error}");
+        match error {
+            redb::Error::Io(error) => Self::of_system(&error, text),
+            redb::Error::PreviousIo
+            | redb::Error::DatabaseAlreadyOpen
+            | redb::Error::DatabaseClosed => Self::System(text),
+            redb::Error::UpgradeRequired(_) | redb::Error::ValueTooLarge(_) => {
+                Self::Unsupported(text)
+            }
+            _ => Self::Broken(text),
+        }
     }
 }

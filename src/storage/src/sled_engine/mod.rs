@@ -10,7 +10,6 @@
 
 mod database;
 mod extent;
-mod fault;
 mod garbage;
 mod journal;
 pub(crate) mod probe;
@@ -232,5 +231,19 @@ impl Engine {
     /// Runs sled; a fault halts the engine for good.
     fn call<T>(&self, call: impl FnOnce(&Self) -> sled::Result<T>) -> Result<T, StorageError> {
         self.engine_guard.call(|| call(self))
+    }
+}
+
+/// An error that contradicts what sled itself wrote is `Broken`, never `System`.
+impl From<sled::Error> for Fault {
+    fn from(error: sled::Error) -> Self {
+        let text = format!("sled: {error}");
+        match error {
+            sled::Error::Io(error) => Self::of_system(&error, text),
+            sled::Error::Unsupported(_) => Self::Unsupported(text),
+            sled::Error::CollectionNotFound(_)
+            | sled::Error::ReportableBug(_)
+            | sled::Error::Corruption { .. } => Self::Broken(text),
+        }
     }
 }
