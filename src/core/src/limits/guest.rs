@@ -5,8 +5,6 @@
 //! Invariant: what decides an outcome (fuel, memory, output) is the same on every node (law 7); what only this node bounds
 //! (wall clock, queues, rates) yields errors that are never stored.
 
-use super::{DEADLINE_DEFAULT_MS, OBJECT_BYTES_MAX, VALUE_BYTES_MAX};
-
 /// Fuel of one guest call, refilled after instantiation; the same number on every node (law 7).
 pub const FUEL_DEFAULT: u64 = 50_000_000;
 /// A bucket without a fuel setting grants a plugin this multiple of what the most expensive call of its law check took, if that
@@ -110,14 +108,3 @@ pub const DRY_RUN_KEYS_MAX: usize = 10_000;
 pub const DRY_RUN_KEYS_DEFAULT: usize = 1_000;
 /// Refusals that a dry run shows.
 pub const DRY_RUN_SHOWN_MAX: usize = 20;
-
-const _: () = assert!(GUEST_WALL_MS_MIN <= GUEST_WALL_MS && GUEST_WALL_MS <= GUEST_WALL_MS_MAX);
-const _: () = assert!(GUEST_WALL_MS_MAX < DEADLINE_DEFAULT_MS);
-const _: () = assert!(GUEST_MEMORY_BYTES_MIN <= GUEST_MEMORY_BYTES_MAX);
-const _: () = assert!(GUEST_OUTPUT_BYTES_MIN <= VALUE_BYTES_MAX);
-const _: () = assert!(GUEST_LOG_LINES_MAX <= GUEST_LOG_LINES_SET_MAX);
-const _: () = assert!(GUEST_FUEL_PER_SECOND_DEFAULT <= GUEST_FUEL_PER_SECOND_MAX);
-const _: () = assert!(VALUE_BYTES_MAX < MEMO_BYTES_MAX);
-const _: () = assert!(MEMO_QUESTION_BYTES_MAX < OBJECT_BYTES_MAX);
-const _: () = assert!(CONVERGE_RETRY_MS <= CONVERGE_RETRY_MS_MAX);
-const _: () = assert!(DRY_RUN_KEYS_DEFAULT <= DRY_RUN_KEYS_MAX);

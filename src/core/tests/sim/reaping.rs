@@ -81,7 +81,7 @@ impl World {
         self.queue.push(self.now_ms, answer);
     }
 
-    fn reaped(&self) -> u64 {
+    pub fn reaped(&self) -> u64 {
         let machines = self.nodes.iter().filter_map(|node| node.machine.as_ref());
         let counts = machines.map(|machine| machine.activity().copies.tombstones_reaped);
         counts.sum()

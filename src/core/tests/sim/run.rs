@@ -99,7 +99,12 @@ pub fn run_unread_with(plan: Plan, mutant: Mutant, trace: Trace) -> Report {
     }
     let is_lawful =
         |key| world.stage.is_lawful(key) && world.stage.plan.properties(key).merge_on_put;
-    if world.stage.plan.converge_quiet_ms > 0 && (0..world.stage.plan.keys.len()).all(is_lawful) {
+    // A merge is a put, and members may have left until there are fewer than W.
+    let is_writable =
+        |key| world.stage.replicas(key).len() >= usize::from(world.stage.plan.properties(key).w);
+    let mut keys = 0..world.stage.plan.keys.len();
+    if world.stage.plan.converge_quiet_ms > 0 && keys.all(|key| is_lawful(key) && is_writable(key))
+    {
         world.check_converged();
         world.check_merges();
     }
@@ -217,13 +222,20 @@ impl World {
             // Reads have repaired a record that a disk forgot; the inputs of its merges come with the next comparison.
             self.run_to(self.now_ms + 2 * self.stage.plan.anti_entropy_interval_ms);
         }
-        let before = (self.batches(), self.repairs());
-        self.run_to(self.now_ms + REST_MS);
-        let after = (self.batches(), self.repairs());
-        if before != after {
-            let what = format!("{before:?} batches and repairs became {after:?} while at rest");
-            self.history.accuse(Check::Restless, what);
+        // A cluster that still has a tombstone to reap is not at rest yet. Each key has one at most.
+        for _ in 0..=self.stage.plan.keys.len() {
+            let (before, reaped) = ((self.batches(), self.repairs()), self.reaped());
+            self.run_to(self.now_ms + REST_MS);
+            let after = (self.batches(), self.repairs());
+            if before == after {
+                return;
+            } else if reaped == self.reaped() {
+                let what = format!("{before:?} batches and repairs became {after:?} while at rest");
+                return self.history.accuse(Check::Restless, what);
+            }
         }
+        self.history
+            .accuse(Check::Restless, "tombstones are reaped without end");
     }
 
     fn batches(&self) -> u64 {
