@@ -1,6 +1,8 @@
 //! Guests in production: deadlines, remembered merges, what is measured, conflicts that go by themselves, dry runs.
 
-use super::stage::{Node, Stage, bound, getting, plugin_bytes, putting, resolved, texts, until};
+use super::stage::{
+    Node, Stage, bound, error_info, getting, plugin_bytes, putting, resolved, texts, until,
+};
 use super::written_plugins::{KEEP, LOOP, TRAP, resolver, resolver_with};
 use bytes::Bytes;
 use rejoin_cli::connection::Connection;
@@ -109,7 +111,24 @@ async fn a_get_whose_plugin_loops_answers_siblings_within_its_deadline() {
         }),
         ..proto::Properties::default()
     };
-    node.create("endless", properties).await;
+    // The clock ends its law check before the fuel does. That must not decide silently what the bucket stores (law 15).
+    let unchecked = node
+        .try_create(proto::CreateBucketRequest {
+            bucket: "endless".to_owned(),
+            properties: Some(properties.clone()),
+        })
+        .await;
+    let unchecked = unchecked.expect_err("no verdict");
+    assert_eq!(error_info(&unchecked).0, "P071");
+    assert!(
+        unchecked.message().contains("merge-on-put off"),
+        "{unchecked}"
+    );
+    let shown_only = proto::Properties {
+        merge_on_put: Some(false),
+        ..properties
+    };
+    node.create("endless", shown_only).await;
     node.put("endless", "key", "apple").await;
     stage.node(1).await.put("endless", "key", "pear").await;
     // Longer than the slice of a guest, and shorter.

@@ -160,6 +160,14 @@ pub fn of_upload(error: UploadError) -> Status {
     new(code, error.code(), Some("not-stored"), &error)
 }
 
+/// A binding whose law check did not finish. With very much fuel, a resolver that loops meets the clock on every attempt.
+pub fn unchecked(error: &UploadError) -> Status {
+    let text = format!(
+        "{error}. If this repeats, grant less fuel, or bind it with merge-on-put off, which needs no check"
+    );
+    new(Code::Internal, error.code(), Some("not-stored"), text)
+}
+
 /// A resolver that may not decide what is stored.
 pub fn unlawful(finding: &str) -> Status {
     let error = format!(

@@ -72,6 +72,9 @@ impl BindingChecks<'_> {
         let report = match self.check_resolver(bucket, properties).await {
             Ok(Some(report)) => report,
             Ok(None) => return Ok(()),
+            Err(error @ UploadError::LawsUnchecked { .. }) => {
+                return Err(status::unchecked(&error));
+            }
             Err(error) => return Err(status::of_upload(error)),
         };
         let is_lawful = report
