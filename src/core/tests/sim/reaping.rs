@@ -33,10 +33,11 @@ const IDLE_MS: u64 = 40_000;
 const WORK_MS_MAX: u64 = 3_600_000;
 
 impl World {
-    /// What a batch takes away from the copies of the owners. Where owners change, nothing is reaped, and whoever is
-    /// none any more lets go of what the others have; whether they do is seen at the end.
+    /// What a batch takes away from the copies of the owners. Where owners change, whoever is none any more lets go
+    /// of what the others have; whether they do is seen at the end. There only tombstones count, and only if nodes reap.
     pub fn on_removed(&mut self, node: usize, applied: &Applied) {
-        if self.stage.plan.changes_members {
+        let owners_change = self.stage.plan.changes_members;
+        if owners_change && self.stage.plan.reaping_ms.0 == 0 {
             return;
         }
         for change in &applied.batch.changes {
@@ -48,7 +49,14 @@ impl World {
             };
             let before = applied.before.get(place).cloned();
             let before = before.and_then(|bytes| Record::decode(bytes).ok());
-            if let Some(before) = before.filter(|_| self.stage.replicas(key).contains(&node)) {
+            let is_reaped = |record: &Record| match owners_change {
+                true => record
+                    .object
+                    .versions()
+                    .all(|(_, version)| version.is_tombstone()),
+                false => self.stage.replicas(key).contains(&node),
+            };
+            if let Some(before) = before.filter(is_reaped) {
                 self.trace.note(self.now_ms, place, || {
                     format!("n{node} lets go of key {key}: {before:?}")
                 });
