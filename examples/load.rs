@@ -125,7 +125,7 @@ struct Client {
     arguments: Arguments,
     /// With the context of the last put; none if that is not known.
     keys: Vec<(Bytes, Option<Bytes>)>,
-    dice: StdRng,
+    rng: StdRng,
     value: Vec<u8>,
     measured: Measured,
 }
@@ -142,13 +142,13 @@ impl Client {
             let key = format!("{run:016x}-{number}-{key}");
             (Bytes::from(key), Some(Bytes::new()))
         });
-        let mut dice = StdRng::seed_from_u64(run ^ u64::from(number));
+        let mut rng = StdRng::seed_from_u64(run ^ u64::from(number));
         let mut value = vec![0; arguments.value_bytes];
-        dice.fill_bytes(&mut value);
+        rng.fill_bytes(&mut value);
         Ok(Self {
             way: Way::open(driven, url, &arguments.bucket).await?,
             keys: keys.collect(),
-            dice,
+            rng,
             value,
             measured: Measured::new()?,
             arguments,
@@ -166,11 +166,11 @@ impl Client {
 
     async fn run(mut self, end: Instant) -> anyhow::Result<Self> {
         while Instant::now() < end {
-            let place = self.dice.random_range(0..self.keys.len());
+            let place = self.rng.random_range(0..self.keys.len());
             let writes = match self.arguments.mode {
                 Mode::Put => true,
                 Mode::Get => false,
-                Mode::Mixed => self.dice.random(),
+                Mode::Mixed => self.rng.random(),
             };
             let outcome = if writes {
                 self.measure_put(place).await

@@ -41,7 +41,7 @@ struct Arguments {
     /// The folder of the page and its plots.
     #[arg(long, default_value = "docs")]
     into: PathBuf,
-    /// Of the gossip's dice.
+    /// Of the gossip's random generator.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// The most partitions where whole clusters gossip: every one of the nodes computes its own ring.

@@ -26,12 +26,12 @@ mod sandbox {
         pub mod bounds;
         pub mod case;
         mod convergence;
-        mod dice;
         pub mod evidence;
         pub mod examiner;
         pub mod law;
         pub mod outcome;
         pub mod report;
+        mod rng;
         mod trial;
         pub mod written;
     }

@@ -84,7 +84,7 @@ fn everything() -> Range<Bytes> {
 }
 
 /// Values of all sizes, written, overwritten and deleted; what stands in the end.
-fn fill(storage: &mut impl Storage, dice: &mut StdRng) -> BTreeMap<Bytes, Bytes> {
+fn fill(storage: &mut impl Storage, rng: &mut StdRng) -> BTreeMap<Bytes, Bytes> {
     let mut model = BTreeMap::new();
     for round in 0..3 {
         for number in 0..KEYS {
@@ -94,16 +94,16 @@ fn fill(storage: &mut impl Storage, dice: &mut StdRng) -> BTreeMap<Bytes, Bytes>
                 number,
                 width = 4 + number as usize % 60
             ));
-            if round > 0 && dice.random_bool(0.2) {
+            if round > 0 && rng.random_bool(0.2) {
                 model.remove(&key);
                 batch.delete(key);
             } else {
-                let length = match dice.random_range(0..40) {
-                    0 => dice.random_range(8_000..40_000),
-                    _ => dice.random_range(0..1_500),
+                let length = match rng.random_range(0..40) {
+                    0 => rng.random_range(8_000..40_000),
+                    _ => rng.random_range(0..1_500),
                 };
                 let mut value = vec![0; length];
-                dice.fill_bytes(&mut value);
+                rng.fill_bytes(&mut value);
                 let value = Bytes::from(value);
                 model.insert(key.clone(), value.clone());
                 batch.put(key, value);
@@ -134,13 +134,13 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// The place of a byte that is not zero, or of any if those are rare.
-fn used(bytes: &[u8], dice: &mut StdRng) -> usize {
-    let mut places = (0..1_000).map(|_| dice.random_range(0..bytes.len()));
+fn used(bytes: &[u8], rng: &mut StdRng) -> usize {
+    let mut places = (0..1_000).map(|_| rng.random_range(0..bytes.len()));
     places.find(|at| bytes[*at] != 0).unwrap_or(0)
 }
 
 /// A byte, some bytes, a sector of zeroes, or two pages swapped: of what is not zero already.
-fn damage(folder: &Path, dice: &mut StdRng) -> String {
+fn damage(folder: &Path, rng: &mut StdRng) -> String {
     let files = files(folder);
     let lengths = files
         .iter()
@@ -151,19 +151,19 @@ fn damage(folder: &Path, dice: &mut StdRng) -> String {
         .zip(lengths)
         .filter(|(_, n)| *n > 0)
         .collect();
-    let chosen = files.choose_weighted(dice, |(_, length)| (*length as f64).sqrt());
+    let chosen = files.choose_weighted(rng, |(_, length)| (*length as f64).sqrt());
     let (path, _) = chosen.expect("a database has files");
     let mut bytes = fs::read(path).expect("reads");
-    let at = used(&bytes, dice);
-    let what = match dice.random_range(0..4) {
+    let at = used(&bytes, rng);
+    let what = match rng.random_range(0..4) {
         0 => {
-            bytes[at] ^= 1 << dice.random_range(0..8);
+            bytes[at] ^= 1 << rng.random_range(0..8);
             "a bit"
         }
         1 => {
-            for _ in 0..dice.random_range(1..64) {
-                let at = used(&bytes, dice);
-                bytes[at] = dice.random();
+            for _ in 0..rng.random_range(1..64) {
+                let at = used(&bytes, rng);
+                bytes[at] = rng.random();
             }
             "some bytes"
         }
@@ -174,7 +174,7 @@ fn damage(folder: &Path, dice: &mut StdRng) -> String {
             "a sector"
         }
         _ => {
-            let (one, other) = (at / 4096 * 4096, used(&bytes, dice) / 4096 * 4096);
+            let (one, other) = (at / 4096 * 4096, used(&bytes, rng) / 4096 * 4096);
             let pages = bytes.len() / 4096 * 4096;
             if one != other && one < pages && other < pages {
                 let page = bytes[one..one + 4096].to_vec();
@@ -251,9 +251,9 @@ fn flipped_bytes_are_harmless_or_noticed<E: Engine>() {
     let trials = number_from("REJOIN_CORRUPTION_TRIALS").unwrap_or(TRIALS);
     let (room, started) = (room(), Instant::now());
     let sound = room.path().join("sound");
-    let mut dice = StdRng::seed_from_u64(seed);
+    let mut rng = StdRng::seed_from_u64(seed);
     let (mut storage, _) = E::open(&sound).expect("a new folder opens");
-    let model = fill(&mut storage, &mut dice);
+    let model = fill(&mut storage, &mut rng);
     drop(storage);
     drop(E::open(&sound).expect("opens again")); // sled makes its snapshot now.
     let mut counts: BTreeMap<Outcome, u64> = BTreeMap::new();
@@ -261,7 +261,7 @@ fn flipped_bytes_are_harmless_or_noticed<E: Engine>() {
     for trial in 0..trials {
         let folder = room.path().join("broken");
         copy(&sound, &folder);
-        let what = damage(&folder.join(E::FOLDER), &mut dice);
+        let what = damage(&folder.join(E::FOLDER), &mut rng);
         let outcome = outcome::<E>(&folder, &model);
         *counts.entry(outcome).or_default() += 1;
         if outcome >= Outcome::Refused {

@@ -8,18 +8,18 @@
 
 #[allow(
     dead_code,
-    reason = "this test needs only some of what the stage offers"
+    reason = "this test needs only some of what the harness offers"
 )]
-#[path = "cluster/stage.rs"]
-mod stage;
+#[path = "cluster/harness.rs"]
+mod harness;
 #[allow(dead_code, reason = "nothing is read from the followed process here")]
 #[path = "power_loss/tracer.rs"]
 mod tracer;
 
 use anyhow::{Context, Result, ensure};
+use harness::{Node, getting, putting, rejoin_binary, texts, until};
 use nix::errno::Errno;
 use rejoin_wire::proto::v1 as proto;
-use stage::{Node, getting, putting, rejoin_binary, texts, until};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;

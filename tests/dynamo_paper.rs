@@ -14,7 +14,7 @@
 //!
 //! Invariant: a test that carries a section proves what that section says, on the real machines.
 
-mod stage;
+mod scripted;
 
 use bytes::Bytes;
 use rejoin_core::causality::dot::{Actor, Incarnation};
@@ -30,7 +30,7 @@ use rejoin_storage::memory::MemoryStorage;
 use rejoin_storage::open::{Durability, EngineOptions};
 use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::sled_engine::SledStorage;
-use stage::{play, play_on};
+use scripted::{play, play_on};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -302,7 +302,7 @@ fn s4_6_d20_with_w_of_one_a_write_fails_only_if_no_node_at_all_can_be_reached() 
 }
 
 #[test]
-fn s4_6_d21_copies_and_their_stand_ins_are_spread_over_data_centres() {
+fn s4_6_d21_copies_and_their_fallbacks_are_spread_over_data_centres() {
     let members = (0..9).map(|number| Member {
         zone: format!("dc-{}", number % 3),
         ..member(number, 1)
@@ -310,10 +310,10 @@ fn s4_6_d21_copies_and_their_stand_ins_are_spread_over_data_centres() {
     let zones: BTreeMap<NodeId, String> = members.clone().map(|m| (m.id, m.zone)).collect();
     let placement = Placement::still(ring(members));
     for partition in placement.partitions().all() {
-        let seats = placement.preference_list(partition, 3);
-        let held: BTreeSet<_> = seats.primaries.iter().map(|node| &zones[node]).collect();
+        let list = placement.preference_list(partition, 3);
+        let held: BTreeSet<_> = list.primaries.iter().map(|node| &zones[node]).collect();
         assert_eq!(held.len(), 3, "a whole data centre may go");
-        let others: BTreeSet<_> = seats.fallbacks.iter().map(|node| &zones[node]).collect();
+        let others: BTreeSet<_> = list.fallbacks.iter().map(|node| &zones[node]).collect();
         assert_eq!(others.len(), 3);
     }
 }

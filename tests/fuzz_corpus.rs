@@ -58,14 +58,14 @@ fn mutations_of_real_bytes_break_nothing() {
     let seed = number("REJOIN_SEED").unwrap_or(0x5eed);
     let rounds = number("REJOIN_FUZZ_ROUNDS").map_or(ROUNDS, |rounds| rounds as usize);
     println!("REJOIN_SEED={seed} REJOIN_FUZZ_ROUNDS={rounds}");
-    let mut dice = StdRng::seed_from_u64(seed);
+    let mut rng = StdRng::seed_from_u64(seed);
     for target in TARGETS {
         let inputs = inputs(target);
         for input in &inputs {
             for _ in 0..rounds {
                 let mut bytes = input.clone();
-                for _ in 0..dice.random_range(1..4) {
-                    mutate(&mut bytes, &inputs, &mut dice);
+                for _ in 0..rng.random_range(1..4) {
+                    mutate(&mut bytes, &inputs, &mut rng);
                 }
                 run(target, &bytes);
             }
@@ -76,27 +76,27 @@ fn mutations_of_real_bytes_break_nothing() {
 /// Numbers that lie where something ends.
 const EDGES: [u8; 8] = [0, 1, 0x7f, 0x80, 0xfe, 0xff, b'0', b'-'];
 
-fn mutate(bytes: &mut Vec<u8>, others: &[Vec<u8>], dice: &mut StdRng) {
-    let place = |bytes: &[u8], dice: &mut StdRng| dice.random_range(0..=bytes.len());
-    let (at, to) = (place(bytes, dice), place(bytes, dice));
+fn mutate(bytes: &mut Vec<u8>, others: &[Vec<u8>], rng: &mut StdRng) {
+    let place = |bytes: &[u8], rng: &mut StdRng| rng.random_range(0..=bytes.len());
+    let (at, to) = (place(bytes, rng), place(bytes, rng));
     let (from, to) = (at.min(to), at.max(to));
-    match dice.random_range(0..7) {
+    match rng.random_range(0..7) {
         0 => bytes.truncate(at),
         1 => drop(bytes.drain(from..to.min(from + 16))),
-        2 => bytes.insert(at, dice.next_u32() as u8),
+        2 => bytes.insert(at, rng.next_u32() as u8),
         3 => {
             let again = bytes[from..to.min(from + 64)].to_vec();
             bytes.splice(at..at, again);
         }
         4 => {
-            let other = &others[dice.random_range(0..others.len())];
-            let piece = place(other, dice);
+            let other = &others[rng.random_range(0..others.len())];
+            let piece = place(other, rng);
             bytes.truncate(at);
             bytes.extend_from_slice(&other[piece..]);
         }
         kind if at < bytes.len() => match kind {
-            5 => bytes[at] = EDGES[dice.random_range(0..EDGES.len())],
-            _ => bytes[at] ^= 1 << dice.random_range(0..8),
+            5 => bytes[at] = EDGES[rng.random_range(0..EDGES.len())],
+            _ => bytes[at] ^= 1 << rng.random_range(0..8),
         },
         _ => bytes.push(0xff),
     }

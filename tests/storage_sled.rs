@@ -256,23 +256,23 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-fn random_value(dice: &mut StdRng) -> Bytes {
-    let length = match dice.random_range(0..10) {
-        0 => dice.random_range(0..6 * 1024 * 1024),
-        1 | 2 => dice.random_range(0..1024 * 1024),
-        3..6 => dice.random_range(8_100..40_000),
-        _ => dice.random_range(0..2_000),
+fn random_value(rng: &mut StdRng) -> Bytes {
+    let length = match rng.random_range(0..10) {
+        0 => rng.random_range(0..6 * 1024 * 1024),
+        1 | 2 => rng.random_range(0..1024 * 1024),
+        3..6 => rng.random_range(8_100..40_000),
+        _ => rng.random_range(0..2_000),
     };
     let mut value = vec![0; length];
-    dice.fill_bytes(&mut value);
+    rng.fill_bytes(&mut value);
     value.into()
 }
 
 /// Keys of up to the longest, that share long prefixes, so that index pages hold long keys too.
-fn random_key(dice: &mut StdRng) -> Bytes {
-    let length = dice.random_range(0..rejoin_storage::changes::KEY_BYTES_MAX - 8);
+fn random_key(rng: &mut StdRng) -> Bytes {
+    let length = rng.random_range(0..rejoin_storage::changes::KEY_BYTES_MAX - 8);
     let mut key = vec![b'k'; length];
-    key.extend_from_slice(&dice.random_range(0..400u64).to_be_bytes());
+    key.extend_from_slice(&rng.random_range(0..400u64).to_be_bytes());
     key.into()
 }
 
@@ -280,16 +280,16 @@ fn random_key(dice: &mut StdRng) -> Bytes {
 fn nothing_is_ever_put_beside_the_log() {
     let folder = folder();
     let Opened { mut storage, .. } = open(folder.path());
-    let mut dice = StdRng::seed_from_u64(seed());
+    let mut rng = StdRng::seed_from_u64(seed());
     for _ in 0..60 {
         let mut batch = Batch::default();
-        for _ in 0..dice.random_range(1..40) {
-            match dice.random_bool(0.3) {
-                true => batch.delete(random_key(&mut dice)),
-                false if dice.random_bool(0.2) => {
-                    batch.put(random_key(&mut dice), random_value(&mut dice));
+        for _ in 0..rng.random_range(1..40) {
+            match rng.random_bool(0.3) {
+                true => batch.delete(random_key(&mut rng)),
+                false if rng.random_bool(0.2) => {
+                    batch.put(random_key(&mut rng), random_value(&mut rng));
                 }
-                false => batch.put(random_key(&mut dice), Bytes::from(vec![7; 8 * 1024])),
+                false => batch.put(random_key(&mut rng), Bytes::from(vec![7; 8 * 1024])),
             }
         }
         storage.apply(batch).expect("applies");

@@ -5,7 +5,7 @@
 //!
 //! Invariant: a file that is not played fails the test, as does one that plays differently.
 
-mod stage;
+mod scripted;
 
 use std::path::{Path, PathBuf};
 
@@ -37,7 +37,7 @@ fn every_transcript_plays_as_it_is_written() {
     let mut failures = Vec::new();
     for path in scripts() {
         let wanted = std::fs::read_to_string(&path).expect("readable");
-        let played = stage::play(&wanted);
+        let played = scripted::play(&wanted);
         if blesses {
             std::fs::write(&path, &played).expect("writable");
         } else if played != wanted {
@@ -55,5 +55,5 @@ fn every_transcript_plays_as_it_is_written() {
 #[test]
 fn a_transcript_that_differs_is_noticed() {
     let script = "cluster nodes=a n=1 r=1 w=1\n\nget via=a key=k\n----\nanswer milk\n";
-    assert!(difference(script, &stage::play(script)).contains("line 5"));
+    assert!(difference(script, &scripted::play(script)).contains("line 5"));
 }

@@ -57,8 +57,8 @@ pub fn partitions(nodes: usize) -> Partitions {
 fn tokens(seed: u64, numbers: &[u16]) -> Vec<(u64, u16)> {
     let mut tokens = Vec::new();
     for number in numbers {
-        let mut dice = ChaCha8Rng::seed_from_u64(seed << 32 | u64::from(*number));
-        tokens.extend((0..T).map(|_| (dice.next_u64(), *number)));
+        let mut rng = ChaCha8Rng::seed_from_u64(seed << 32 | u64::from(*number));
+        tokens.extend((0..T).map(|_| (rng.next_u64(), *number)));
     }
     tokens.sort_unstable();
     tokens

@@ -32,7 +32,7 @@ pub struct Town {
     pub now_ms: u64,
     pub sent: Sent,
     loss: f64,
-    dice: ChaCha8Rng,
+    rng: ChaCha8Rng,
     /// Whether duties are fulfilled.
     does_work: bool,
 }
@@ -119,7 +119,7 @@ impl Town {
             now_ms: 0,
             sent: Sent::default(),
             loss: 0.0,
-            dice: ChaCha8Rng::seed_from_u64(seed),
+            rng: ChaCha8Rng::seed_from_u64(seed),
             does_work: false,
         };
         for number in 0..usize::from(nodes) {
@@ -129,8 +129,8 @@ impl Town {
                 token: None,
                 partitions,
             };
-            let dice = seed.wrapping_mul(1_000_003) + number as u64 * 7919;
-            let steward = MembershipNode::new(identity, catalog.clone(), dice, town.now());
+            let rng = seed.wrapping_mul(1_000_003) + number as u64 * 7919;
+            let steward = MembershipNode::new(identity, catalog.clone(), rng, town.now());
             town.due.insert((steward.next_deadline(), number));
             town.stewards.push(steward);
         }
@@ -287,9 +287,9 @@ impl Town {
             };
             self.sent.messages += 1;
             self.sent.bytes += gossip.encode().len() as u64;
-            if !self.dice.random_bool(self.loss) {
+            if !self.rng.random_bool(self.loss) {
                 let to = self.names.binary_search(&to).expect("it is in town");
-                let at_ms = self.now_ms + self.dice.random_range(1..=10);
+                let at_ms = self.now_ms + self.rng.random_range(1..=10);
                 let key = (at_ms, self.sent.messages);
                 self.mail.insert(key, (from, to, gossip));
             }

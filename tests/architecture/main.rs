@@ -87,7 +87,7 @@ const CORE: &[&[&str]] = &[
     &["machine"],
 ];
 
-/// Parts of the language and of `std` that have no place in the core: time, dice, threads, locks, input and output, unordered
+/// Parts of the language and of `std` that have no place in the core: time, randomness, threads, locks, input and output, unordered
 /// collections.
 const CORE_BANS: &[&str] = &[
     "Condvar",
@@ -370,7 +370,7 @@ fn the_core_is_pure() {
     }
     assert!(
         broken.is_empty(),
-        "one seed has to replay a whole cluster, so the core takes time and dice as arguments, keeps its \
+        "one seed has to replay a whole cluster, so the core takes time and randomness as arguments, keeps its \
          collections in order and does no input or output; these have no place in it:\n  {}",
         broken.join("\n  ")
     );

@@ -5,9 +5,9 @@
 mod callers;
 pub mod raw;
 
-use super::stage::{bound, error_info, getting, plugin_bytes, putting, rejoin_binary, until};
+use super::harness::{bound, error_info, getting, plugin_bytes, putting, rejoin_binary, until};
 use bytes::Bytes;
-use callers::{Gate, Kind};
+use callers::{Kind, SecuredNode};
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use rejoin_cli::plugin::push;
@@ -176,13 +176,13 @@ fn every_request_has_a_rule_and_every_rule_has_a_request() {
 
 #[tokio::test]
 async fn each_request_is_answered_according_to_the_role_of_its_caller() {
-    let gate = Gate::open(&[]).await;
-    gate.fill("mine").await;
+    let secured = SecuredNode::open(&[]).await;
+    secured.fill("mine").await;
     let mut found = BTreeMap::new();
     for (path, field) in requests() {
         for kind in Kind::ALL {
             let asked = raw::naming(field, "mine");
-            let code = raw::call(&gate.url(), &path, asked, gate.header(kind)).await;
+            let code = raw::call(&secured.url(), &path, asked, secured.header(kind)).await;
             found.insert((path.clone(), kind), told(code));
         }
     }
@@ -213,22 +213,22 @@ async fn each_request_is_answered_according_to_the_role_of_its_caller() {
         }
     }
     // Nothing that was refused has happened.
-    let admin = gate.node(Kind::Admin).await;
+    let admin = secured.node(Kind::Admin).await;
     assert!(admin.properties("mine").await.is_some());
-    gate.end().await;
+    secured.end().await;
 }
 
 #[tokio::test]
 async fn bytes_that_are_no_message_and_two_tokens_are_the_callers_fault_in_every_request() {
-    let gate = Gate::open(&[]).await;
-    let token = || gate.header(Kind::Admin).expect("a token");
+    let secured = SecuredNode::open(&[]).await;
+    let token = || secured.header(Kind::Admin).expect("a token");
     for path in requests().into_keys() {
         if !path.starts_with("/rejoin.v1.") {
             continue;
         }
         // Field 1 is to have more bytes than there are.
         let nonsense = Bytes::from_static(&[0x0a, 0xff, 0x01, b'x']);
-        let refused = raw::end(&gate.url(), &path, nonsense, [token()]).await;
+        let refused = raw::end(&secured.url(), &path, nonsense, [token()]).await;
         let refused = refused.unwrap_or_else(|| panic!("{path} takes nonsense"));
         let (reason, facts) = error_info(&refused);
         let found = (refused.code(), reason.as_str());
@@ -240,37 +240,37 @@ async fn bytes_that_are_no_message_and_two_tokens_are_the_callers_fault_in_every
         assert_eq!(facts["outcome"], outcome, "{path}");
 
         let asked = raw::naming(None, "");
-        let refused = raw::end(&gate.url(), &path, asked, [token(), token()]).await;
+        let refused = raw::end(&secured.url(), &path, asked, [token(), token()]).await;
         let refused = refused.unwrap_or_else(|| panic!("{path} takes two tokens"));
         assert_eq!(refused.code(), Code::Unauthenticated, "{path}");
         assert_eq!(error_info(&refused).0, "SEVERAL_TOKENS", "{path}");
     }
-    gate.end().await;
+    secured.end().await;
 }
 
 #[tokio::test]
 async fn a_refusal_says_what_is_missing_and_what_is_not_the_callers_business_is_not_shown() {
-    let gate = Gate::open(&[]).await;
-    gate.fill("mine").await;
-    gate.fill("other").await;
-    gate.fill("third").await;
+    let secured = SecuredNode::open(&[]).await;
+    secured.fill("mine").await;
+    secured.fill("other").await;
+    secured.fill("third").await;
 
-    let anonymous = gate.node(Kind::Anonymous).await;
+    let anonymous = secured.node(Kind::Anonymous).await;
     let refused = anonymous.try_get(getting("mine", "k")).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated);
     assert_eq!(error_info(&refused).0, "NO_CREDENTIAL");
     assert!(refused.message().contains("--token-file"), "{refused}");
-    let wrong = gate.node(Kind::WrongToken).await;
+    let wrong = secured.node(Kind::WrongToken).await;
     let refused = wrong.try_get(getting("mine", "k")).await.unwrap_err();
     assert_eq!(error_info(&refused).0, "UNKNOWN_TOKEN");
-    let expired = gate.node(Kind::Expired).await;
+    let expired = secured.node(Kind::Expired).await;
     let refused = expired.try_get(getting("mine", "k")).await.unwrap_err();
     assert_eq!(error_info(&refused).0, "EXPIRED_TOKEN");
-    for name in gate.names() {
+    for name in secured.names() {
         assert!(!refused.message().contains(&name), "{refused}");
     }
 
-    let writer = gate.node(Kind::Writer).await;
+    let writer = secured.node(Kind::Writer).await;
     let refused = writer.try_get(getting("mine", "k")).await.unwrap_err();
     let (reason, facts) = error_info(&refused);
     assert_eq!(
@@ -301,14 +301,14 @@ async fn a_refusal_says_what_is_missing_and_what_is_not_the_callers_business_is_
     assert_eq!(refused.code(), Code::PermissionDenied);
 
     // A merge on put shows what others wrote, to readers only.
-    let admin = gate.node(Kind::Admin).await;
+    let admin = secured.node(Kind::Admin).await;
     let merging = proto::Properties {
         policy: proto::Policy::LastWriteWins.into(),
         merge_on_put: Some(true),
         ..callers::of_one_node()
     };
     admin.create("mine-merged", merging).await;
-    let merged = async |node: &super::stage::Node| {
+    let merged = async |node: &super::harness::Node| {
         let reply = node.try_put(putting("mine-merged", "k", "v")).await;
         reply.expect("the put").merged
     };
@@ -317,7 +317,7 @@ async fn a_refusal_says_what_is_missing_and_what_is_not_the_callers_business_is_
     assert_eq!(merged(&writer).await, None);
 
     let buckets = async |kind| {
-        let node = gate.node(kind).await;
+        let node = secured.node(kind).await;
         let asked = node.connection.request(proto::ListBucketsRequest {});
         let reply = node.connection.buckets().list(asked).await;
         let buckets = reply.expect("a list").into_inner().buckets;
@@ -330,18 +330,18 @@ async fn a_refusal_says_what_is_missing_and_what_is_not_the_callers_business_is_
     assert_eq!(buckets(Kind::Admin).await.len(), 4);
 
     let digest = admin.push_file("max.wasm").await;
-    assert!(gate.node(Kind::Reader).await.plugins().await.is_empty());
-    let seen = gate.node(Kind::Author).await.plugins().await;
+    assert!(secured.node(Kind::Reader).await.plugins().await.is_empty());
+    let seen = secured.node(Kind::Author).await.plugins().await;
     assert_eq!(seen[0].plugin.as_ref().expect("a plugin").digest, digest);
-    gate.end().await;
+    secured.end().await;
 }
 
 #[tokio::test]
 async fn each_element_of_a_batch_is_asked_about() {
-    let gate = Gate::open(&[]).await;
-    gate.fill("mine").await;
-    gate.fill("other").await;
-    let node = gate.node(Kind::Writer).await;
+    let secured = SecuredNode::open(&[]).await;
+    secured.fill("mine").await;
+    secured.fill("other").await;
+    let node = secured.node(Kind::Writer).await;
     let items = ["mine", "other", "mine"].map(|bucket| putting(bucket, "batched", "v"));
     let asked = node.connection.request(tokio_stream::iter(items));
     let replies = node.connection.kv().batch_put(asked).await;
@@ -356,28 +356,28 @@ async fn each_element_of_a_batch_is_asked_about() {
     }
     let codes: Vec<Code> = codes.into_values().collect();
     assert_eq!(codes, [Code::Ok, Code::PermissionDenied, Code::Ok]);
-    let admin = gate.node(Kind::Admin).await;
+    let admin = secured.node(Kind::Admin).await;
     let there = admin.try_get(getting("other", "batched")).await;
     assert!(there.expect("the get").values.is_empty());
-    gate.end().await;
+    secured.end().await;
 }
 
 #[tokio::test]
 async fn a_token_is_rotated_without_a_failed_request_and_a_revoked_one_ends_what_is_open() {
-    let gate = Gate::open(&[]).await;
-    gate.fill("mine").await;
-    let (old, new) = (gate.token(Kind::Reader), callers::drawn());
+    let secured = SecuredNode::open(&[]).await;
+    secured.fill("mine").await;
+    let (old, new) = (secured.token(Kind::Reader), callers::drawn());
     let options = Options {
         token: Some(BearerToken::new(&old).expect("a token")),
         ..Options::default()
     };
-    let watching = Client::with_options([gate.url()], options).await;
+    let watching = Client::with_options([secured.url()], options).await;
     let mut watch = watching
         .expect("a client")
         .watch("mine")
         .await
         .expect("a watch");
-    let admin = gate.node(Kind::Admin).await;
+    let admin = secured.node(Kind::Admin).await;
     admin
         .try_put(putting("mine", "seen", "v"))
         .await
@@ -387,9 +387,10 @@ async fn a_token_is_rotated_without_a_failed_request_and_a_revoked_one_ends_what
         .await
         .expect("a change while the token is good");
 
-    let before = gate.node_with(&old).await;
-    let after = gate.node_with(&new).await;
-    gate.edit(|file| file.reader_tokens = vec![old.clone(), new.clone()])
+    let before = secured.node_with(&old).await;
+    let after = secured.node_with(&new).await;
+    secured
+        .edit(|file| file.reader_tokens = vec![old.clone(), new.clone()])
         .await;
     until("the new token is taken, beside the old one", async || {
         before
@@ -399,7 +400,8 @@ async fn a_token_is_rotated_without_a_failed_request_and_a_revoked_one_ends_what
         after.try_get(getting("mine", "k")).await.is_ok()
     })
     .await;
-    gate.edit(|file| file.reader_tokens = vec![new.clone()])
+    secured
+        .edit(|file| file.reader_tokens = vec![new.clone()])
         .await;
     until(
         "the old token is refused, and the new one never is",
@@ -422,74 +424,78 @@ async fn a_token_is_rotated_without_a_failed_request_and_a_revoked_one_ends_what
         .await
         .expect_err("a watcher who was struck off sees nothing more");
     assert!(error.to_string().contains("UNKNOWN_TOKEN"), "{error}");
-    gate.end().await;
+    secured.end().await;
 }
 
 #[tokio::test]
 async fn a_broken_access_file_changes_nothing_and_is_told() {
-    let gate = Gate::open(&[]).await;
-    gate.fill("mine").await;
-    let reader = gate.node(Kind::Reader).await;
-    let good = gate.file_text();
-    gate.write(&format!(
+    let secured = SecuredNode::open(&[]).await;
+    secured.fill("mine").await;
+    let reader = secured.node(Kind::Reader).await;
+    let good = secured.file_text();
+    secured.write(&format!(
         "{good}\n[callers.extra]\nadmin = \"{}\"\n",
-        gate.token(Kind::Admin)
+        secured.token(Kind::Admin)
     ));
-    gate.hang_up(); // Which also looks at once.
+    secured.hang_up(); // Which also looks at once.
     until("the metrics say so", async || {
-        gate.metric("rejoin_access_file_broken").await == 1.0
+        secured.metric("rejoin_access_file_broken").await == 1.0
     })
     .await;
     reader
         .try_get(getting("mine", "k"))
         .await
         .expect("callers stay as they were");
-    assert_eq!(gate.metric("rejoin_access_file_failures_total").await, 1.0);
-    gate.write(&good);
+    assert_eq!(
+        secured.metric("rejoin_access_file_failures_total").await,
+        1.0
+    );
+    secured.write(&good);
     until("it is mended", async || {
-        gate.metric("rejoin_access_file_broken").await == 0.0
+        secured.metric("rejoin_access_file_broken").await == 0.0
     })
     .await;
 
-    std::fs::set_permissions(gate.file(), std::fs::Permissions::from_mode(0o666)).expect("chmod");
+    std::fs::set_permissions(secured.file(), std::fs::Permissions::from_mode(0o666))
+        .expect("chmod");
     until("one that others may write is broken too", async || {
-        gate.metric("rejoin_access_file_broken").await == 1.0
+        secured.metric("rejoin_access_file_broken").await == 1.0
     })
     .await;
-    std::fs::remove_file(gate.file()).expect("removed");
+    std::fs::remove_file(secured.file()).expect("removed");
     until("and so is one that is gone", async || {
-        gate.metric("rejoin_access_file_failures_total").await >= 3.0
+        secured.metric("rejoin_access_file_failures_total").await >= 3.0
     })
     .await;
     reader
         .try_get(getting("mine", "k"))
         .await
         .expect("callers stay as they were");
-    let anonymous = gate.node(Kind::Anonymous).await;
+    let anonymous = secured.node(Kind::Anonymous).await;
     anonymous
         .try_get(getting("mine", "k"))
         .await
         .expect_err("a file that is gone opens no door");
-    let denied = gate
+    let denied = secured
         .metric("rejoin_access_denied_total{reason=\"no_credential\"}")
         .await;
     assert!(denied >= 1.0);
-    let lines = gate.audit();
+    let lines = secured.audit();
     let broken = lines.iter().find(|line| line["event"] == "access-broken");
     let detail = broken.expect("a line")["detail"].to_string();
     assert!(detail.contains("line "), "{detail}");
-    gate.holds_no_secret(&[]);
-    gate.end().await;
+    secured.holds_no_secret(&[]);
+    secured.end().await;
 }
 
 #[tokio::test]
 async fn the_audit_log_tells_of_changes_before_they_begin_and_holds_no_secret() {
-    let gate = Gate::open(&[]).await;
-    gate.fill("mine").await;
-    let admin = gate.node(Kind::Admin).await;
+    let secured = SecuredNode::open(&[]).await;
+    secured.fill("mine").await;
+    let admin = secured.node(Kind::Admin).await;
     let plugin = push(plugin_bytes("max.wasm"), &admin.connection).await;
     let digest = plugin.expect("the upload").plugin.expect("a plugin").digest;
-    let author = gate.node(Kind::Author).await;
+    let author = secured.node(Kind::Author).await;
     let asked = proto::ActivateRequest {
         bucket: "mine".to_owned(),
         plugin: "max".to_owned(),
@@ -528,20 +534,22 @@ async fn the_audit_log_tells_of_changes_before_they_begin_and_holds_no_secret() 
         .remove(removing)
         .await
         .expect_err("it holds keys");
-    let writer = gate.node(Kind::Writer).await;
+    let writer = secured.node(Kind::Writer).await;
     writer
         .try_get(getting("mine", "k-secret-key"))
         .await
         .expect_err("not permitted");
-    let wrong = gate.node(Kind::WrongToken).await;
+    let wrong = secured.node(Kind::WrongToken).await;
     wrong
         .try_get(getting("mine", "k-secret-key"))
         .await
         .expect_err("not known");
-    gate.edit(|file| file.reader_tokens = vec![callers::drawn()])
+    secured
+        .edit(|file| file.reader_tokens = vec![callers::drawn()])
         .await;
     until("the change of roles is told", async || {
-        gate.audit()
+        secured
+            .audit()
             .iter()
             .filter(|line| line["event"] == "access")
             .count()
@@ -549,7 +557,7 @@ async fn the_audit_log_tells_of_changes_before_they_begin_and_holds_no_secret() 
     })
     .await;
 
-    let lines = gate.audit();
+    let lines = secured.audit();
     let find = |facts: &[(&str, &str)]| {
         let place = lines
             .iter()
@@ -618,30 +626,30 @@ async fn the_audit_log_tells_of_changes_before_they_begin_and_holds_no_secret() 
     ]);
     assert!(lines[unknown].get("who").is_none());
     find(&[("event", "access"), ("detail", "changed reader")]);
-    gate.holds_no_secret(&["k-secret-key", "v-secret-value"]);
-    let mode = std::fs::metadata(gate.audit_file())
+    secured.holds_no_secret(&["k-secret-key", "v-secret-value"]);
+    let mode = std::fs::metadata(secured.audit_file())
         .expect("a log")
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o600);
-    gate.end().await;
+    secured.end().await;
 }
 
 #[tokio::test]
 async fn the_audit_log_and_the_caller_call_a_request_by_the_same_name() {
-    let gate = Gate::open(&[]).await;
-    gate.fill("mine").await;
+    let secured = SecuredNode::open(&[]).await;
+    secured.fill("mine").await;
     let name = |metadata: &tonic::metadata::MetadataMap| {
         let name = metadata.get("x-request-id").expect("a name");
         name.to_str().expect("ASCII").to_owned()
     };
     let mut refused = Vec::new();
     for kind in [Kind::Anonymous, Kind::WrongToken, Kind::Writer] {
-        let node = gate.node(kind).await;
+        let node = secured.node(kind).await;
         let status = node.try_get(getting("mine", "k")).await.unwrap_err();
         refused.push(name(status.metadata()));
     }
-    let admin = gate.node(Kind::Admin).await;
+    let admin = secured.node(Kind::Admin).await;
     let asked = proto::CreateBucketRequest {
         bucket: "new".to_owned(),
         properties: Some(callers::of_one_node()),
@@ -657,7 +665,7 @@ async fn the_audit_log_and_the_caller_call_a_request_by_the_same_name() {
     let failed = admin.connection.buckets().remove(removing).await;
     let failed = name(failed.expect_err("it holds keys").metadata());
     until("all of them are in the log", async || {
-        let lines = gate.audit();
+        let lines = secured.audit();
         let count = |facts: &[(&str, &str)]| {
             let has =
                 |line: &&serde_json::Value| facts.iter().all(|(field, fact)| line[*field] == *fact);
@@ -673,17 +681,17 @@ async fn the_audit_log_and_the_caller_call_a_request_by_the_same_name() {
     .await;
     let names: BTreeSet<&String> = refused.iter().chain([&created, &failed]).collect();
     assert_eq!(names.len(), 5, "each has a name of its own");
-    gate.end().await;
+    secured.end().await;
 }
 
 #[tokio::test]
 async fn what_cannot_be_written_down_is_not_done() {
-    let gate = Gate::open(&[]).await;
-    gate.fill("mine").await;
-    let admin = gate.node(Kind::Admin).await;
-    let moved = gate.audit_file().with_extension("moved");
-    std::fs::rename(gate.audit_file(), &moved).expect("moved");
-    std::os::unix::fs::symlink("/dev/full", gate.audit_file()).expect("a full disk");
+    let secured = SecuredNode::open(&[]).await;
+    secured.fill("mine").await;
+    let admin = secured.node(Kind::Admin).await;
+    let moved = secured.audit_file().with_extension("moved");
+    std::fs::rename(secured.audit_file(), &moved).expect("moved");
+    std::os::unix::fs::symlink("/dev/full", secured.audit_file()).expect("a full disk");
     let asked = || proto::CreateBucketRequest {
         bucket: "late".to_owned(),
         properties: Some(callers::of_one_node()),
@@ -701,34 +709,35 @@ async fn what_cannot_be_written_down_is_not_done() {
         .try_put(putting("mine", "k", "v"))
         .await
         .expect("what needs no line goes on");
-    assert!(gate.metric("rejoin_audit_failures_total").await >= 1.0);
+    assert!(secured.metric("rejoin_audit_failures_total").await >= 1.0);
     // A revoked token does not go on being taken because a disk is full.
-    let reader = gate.node(Kind::Reader).await;
+    let reader = secured.node(Kind::Reader).await;
     reader
         .try_get(getting("mine", "k"))
         .await
         .expect("it is good");
-    gate.edit(|file| file.reader_tokens.clear()).await;
+    secured.edit(|file| file.reader_tokens.clear()).await;
     until("it is revoked", async || {
         reader.try_get(getting("mine", "k")).await.is_err()
     })
     .await;
-    std::fs::remove_file(gate.audit_file()).expect("room is made");
+    std::fs::remove_file(secured.audit_file()).expect("room is made");
     admin.try_create(asked()).await.expect("now it can be told");
     until("and so can what happened meanwhile", async || {
-        gate.audit()
+        secured
+            .audit()
             .iter()
             .any(|line| line["event"] == "access" && line["detail"] == "changed reader")
     })
     .await;
-    gate.end().await;
+    secured.end().await;
 }
 
 #[tokio::test]
 async fn a_node_does_not_start_with_a_wrong_access_file_nor_without_its_audit_log() {
-    let gate = Gate::open(&[]).await;
-    let config = gate.config_file();
-    let folder = gate.file().with_extension("elsewhere");
+    let secured = SecuredNode::open(&[]).await;
+    let config = secured.config_file();
+    let folder = secured.file().with_extension("elsewhere");
     let fails = async |variables: &[(&str, &str)], part: &str| {
         let output = Command::new(rejoin_binary())
             .args(["serve", "--config"])
@@ -744,8 +753,8 @@ async fn a_node_does_not_start_with_a_wrong_access_file_nor_without_its_audit_lo
         assert!(!output.status.success() && said.contains(part), "{said}");
         said
     };
-    let wrong = gate.file().with_extension("wrong");
-    let secret = gate.token(Kind::Admin);
+    let wrong = secured.file().with_extension("wrong");
+    let secret = secured.token(Kind::Admin);
     std::fs::write(
         &wrong,
         format!("\n[callers.a]\ntokens = [{{ sha256 = \"{secret}\" }}]\n"),
@@ -758,24 +767,24 @@ async fn a_node_does_not_start_with_a_wrong_access_file_nor_without_its_audit_lo
     )
     .await;
     assert!(!said.contains(&secret), "{said}");
-    let good = gate.file().display().to_string();
+    let good = secured.file().display().to_string();
     let full = [
         ("REJOIN_ACCESS_FILE", good.as_str()),
         ("REJOIN_AUDIT_FILE", "/dev/full"),
     ];
     fails(&full, "the audit log /dev/full cannot be written").await;
-    gate.end().await;
+    secured.end().await;
 }
 
 #[tokio::test]
 async fn the_command_line_draws_tokens_and_shows_them_to_nodes_but_to_nobody_else() {
-    let gate = Gate::open(&[]).await;
-    gate.fill("mine").await;
-    let token_file = gate.file().with_extension("token");
+    let secured = SecuredNode::open(&[]).await;
+    secured.fill("mine").await;
+    let token_file = secured.file().with_extension("token");
     let run = async |arguments: &[&str], variables: &[(&str, &str)]| {
         let output = Command::new(rejoin_binary())
             .args(arguments)
-            .args(["--server", &gate.url()])
+            .args(["--server", &secured.url()])
             .envs(variables.iter().copied())
             .kill_on_drop(true)
             .output()
@@ -818,7 +827,8 @@ async fn the_command_line_draws_tokens_and_shows_them_to_nodes_but_to_nobody_els
         "nothing is replaced: {said}"
     );
 
-    gate.edit(|file| file.reader_tokens.push(secret.to_owned()))
+    secured
+        .edit(|file| file.reader_tokens.push(secret.to_owned()))
         .await;
     let with_file = ["get", "mine", "k", "--token-file", &out];
     until("the node takes it", async || run(&with_file, &[]).await.0).await;
@@ -835,17 +845,17 @@ async fn the_command_line_draws_tokens_and_shows_them_to_nodes_but_to_nobody_els
     let (done, _, said) = run(&with_file, &[]).await;
     assert!(!done && said.contains("chmod 600"), "{said}");
 
-    let file = gate.file().display().to_string();
+    let file = secured.file().display().to_string();
     let (done, said, _) = run(&["token", "check", &file], &[]).await;
     assert!(done && said.contains("callers"), "{said}");
-    gate.holds_no_secret(&[secret]);
-    gate.end().await;
+    secured.holds_no_secret(&[secret]);
+    secured.end().await;
 }
 
 #[tokio::test]
 async fn without_an_access_file_everybody_may_do_everything_and_nothing_is_written_down() {
-    let stage = super::stage::Stage::of(1).await;
-    let node = stage.node(0).await;
+    let harness = super::harness::Harness::of(1).await;
+    let node = harness.node(0).await;
     let properties = proto::Properties {
         validator: None,
         ..callers::of_one_node()
@@ -866,6 +876,6 @@ async fn without_an_access_file_everybody_may_do_everything_and_nothing_is_writt
         .await
         .is_err_and(|status| told(status.code()) == Told::Admitted)
     );
-    assert!(!stage.cluster.folder(0).join("audit.log").exists());
-    stage.end().await;
+    assert!(!harness.cluster.folder(0).join("audit.log").exists());
+    harness.end().await;
 }

@@ -2,7 +2,7 @@
 //!
 //! What needs a toolchain is committed or translated here; the way with the tools themselves is `.ci/run languages`.
 
-use super::stage::{PATIENCE, Stage, rejoin_binary};
+use super::harness::{Harness, WAIT_MAX, rejoin_binary};
 use serde_json::Value;
 use std::path::Path;
 use tokio::process::Command;
@@ -23,7 +23,7 @@ impl Author<'_> {
             .args(["--json", "--timeout-ms", "8000", "--server", &self.url])
             .current_dir(self.folder)
             .kill_on_drop(true);
-        let output = timeout(PATIENCE, rejoin.output()).await;
+        let output = timeout(WAIT_MAX, rejoin.output()).await;
         let output = output.expect("it ends").expect("it starts");
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{arguments:?}: {errors}");
@@ -66,8 +66,8 @@ async fn a_newcomers_plugin_merges_a_conflict_in_each_of_three_languages() {
     let folder = folder.path();
     for lang in ["wat", "assemblyscript", "c"] {
         // One plugin in three languages is one name and version, which a cluster takes once.
-        let stage = Stage::of(3).await;
-        let url = stage.cluster.url(1);
+        let harness = Harness::of(3).await;
+        let url = harness.cluster.url(1);
         let author = Author { folder, url };
         match lang {
             "wat" => author.build_from_text().await,
@@ -97,6 +97,6 @@ async fn a_newcomers_plugin_merges_a_conflict_in_each_of_three_languages() {
             Some(2),
             "{lang}: {seen}"
         );
-        stage.end().await;
+        harness.end().await;
     }
 }

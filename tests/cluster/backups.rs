@@ -1,7 +1,7 @@
 //! Backups of running clusters, and what a restore brings back into another one, or into the same.
 
-use super::stage::{
-    Node, Stage, bound, converged, error_info, getting, putting, rejoin_binary, texts, until,
+use super::harness::{
+    Harness, Node, bound, converged, error_info, getting, putting, rejoin_binary, texts, until,
 };
 use bytes::Bytes;
 use rejoin_core::limits::operations::BACKUP_STREAMS_MAX;
@@ -25,12 +25,12 @@ const KEYS: [(&str, &str); 5] = [
     ("merged", "anna"),
 ];
 
-/// `rejoin backup ...` at a node of a stage.
-async fn rejoin(stage: &Stage, arguments: &[&str]) -> Result<Value, String> {
+/// `rejoin backup ...` at a node of a harness.
+async fn rejoin(harness: &Harness, arguments: &[&str]) -> Result<Value, String> {
     let output = Command::new(rejoin_binary())
         .arg("backup")
         .args(arguments)
-        .args(["--json", "--server", &stage.cluster.url(0)])
+        .args(["--json", "--server", &harness.cluster.url(0)])
         .kill_on_drop(true)
         .output()
         .await;
@@ -95,9 +95,9 @@ async fn told(
 }
 
 /// The replicas of a key.
-async fn owners(stage: &Stage, nodes: &[Node], (bucket, key): (&str, &str)) -> Vec<Node> {
+async fn owners(harness: &Harness, nodes: &[Node], (bucket, key): (&str, &str)) -> Vec<Node> {
     let listed = nodes[0].preference(bucket, key).await;
-    let names: Vec<&str> = stage.cluster.names().collect();
+    let names: Vec<&str> = harness.cluster.names().collect();
     let first = listed.nodes.iter().take(listed.n as usize);
     let places = first.filter_map(|name| names.iter().position(|known| known == name));
     places.map(|place| nodes[place].clone()).collect()
@@ -108,8 +108,8 @@ async fn a_backup_under_writes_is_restored_into_a_cluster_of_another_size_with_s
  {
     let folder = folder();
     let file = folder.path().join("all.backup");
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     fill(&nodes).await;
     let (stop, written) = (
         Arc::new(AtomicBool::new(false)),
@@ -121,13 +121,13 @@ async fn a_backup_under_writes_is_restored_into_a_cluster_of_another_size_with_s
     })
     .await;
     let before = written.load(Ordering::SeqCst);
-    let made = rejoin(&stage, &["create", "--out", path(&file)]).await;
+    let made = rejoin(&harness, &["create", "--out", path(&file)]).await;
     let made = made.expect("a backup");
     stop.store(true, Ordering::SeqCst);
     writer.await.expect("the writer ends");
     assert_eq!(made["plugins"], 1);
     assert_eq!(made["tombstones"], 1);
-    let verified = rejoin(&stage, &["verify", path(&file)]).await;
+    let verified = rejoin(&harness, &["verify", path(&file)]).await;
     assert_eq!(verified.expect("it is whole")["records"], made["records"]);
     let mut wanted = BTreeMap::new();
     for named in KEYS {
@@ -135,18 +135,18 @@ async fn a_backup_under_writes_is_restored_into_a_cluster_of_another_size_with_s
         wanted.insert(named, (record, told(&nodes[0], named).await));
     }
     let context = nodes[0].get("notes", "siblings").await.context;
-    stage.end().await;
+    harness.end().await;
 
-    let stage = Stage::of(4).await;
-    let nodes = stage.nodes().await;
-    let restored = rejoin(&stage, &["restore", path(&file)]).await;
+    let harness = Harness::of(4).await;
+    let nodes = harness.nodes().await;
+    let restored = rejoin(&harness, &["restore", path(&file)]).await;
     let restored = restored.expect("it is restored");
     assert_eq!(restored["records"], made["records"]);
     assert_eq!(restored["buckets_created"], 3);
     assert_eq!(restored["plugins_pushed"], 1);
-    stage.all_agree().await;
+    harness.all_agree().await;
     for (named, (record, answer)) in &wanted {
-        for node in owners(&stage, &nodes, *named).await {
+        for node in owners(&harness, &nodes, *named).await {
             let found = node.record(named.0, named.1).await;
             assert_eq!(found, *record, "{named:?}, with what merges replaced");
         }
@@ -164,7 +164,7 @@ async fn a_backup_under_writes_is_restored_into_a_cluster_of_another_size_with_s
         );
     }
     let repeated = writes(&nodes).await;
-    let again = rejoin(&stage, &["restore", path(&file)]).await;
+    let again = rejoin(&harness, &["restore", path(&file)]).await;
     assert_eq!(again.expect("once more")["buckets_created"], 0);
     assert_eq!(
         writes(&nodes).await,
@@ -188,7 +188,7 @@ async fn a_backup_under_writes_is_restored_into_a_cluster_of_another_size_with_s
         "{} is of an actor of the backup: {known:?}",
         stored.dot
     );
-    stage.end().await;
+    harness.end().await;
 }
 
 fn dots(record: &proto::LocalRecordResponse) -> impl Iterator<Item = &str> {
@@ -217,15 +217,15 @@ async fn write_on(node: Node, stop: Arc<AtomicBool>, written: Arc<AtomicU64>) {
 async fn a_restore_into_the_living_cluster_takes_nothing_back_that_was_written_or_deleted_since() {
     let folder = folder();
     let file = folder.path().join("all.backup");
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     let mut contexts = BTreeMap::new();
     for key in ["kept", "changed", "deleted"] {
         contexts.insert(key, nodes[0].put("notes", key, "old").await.context);
     }
     let out = path(folder.path());
-    rejoin(&stage, &["create", "--out", out])
+    rejoin(&harness, &["create", "--out", out])
         .await
         .expect("a backup");
     std::fs::rename(folder.path().join("dev.backup"), &file).expect("named by its cluster");
@@ -235,7 +235,7 @@ async fn a_restore_into_the_living_cluster_takes_nothing_back_that_was_written_o
     nodes[1]
         .delete("notes", "deleted", &contexts["deleted"])
         .await;
-    let restored = rejoin(&stage, &["restore", path(&file)]).await;
+    let restored = rejoin(&harness, &["restore", path(&file)]).await;
     assert_eq!(restored.expect("it is restored")["records"], 3);
     for node in &nodes {
         assert_eq!(texts(&node.get("notes", "kept").await), ["old"]);
@@ -247,34 +247,34 @@ async fn a_restore_into_the_living_cluster_takes_nothing_back_that_was_written_o
         .put_after("notes", "kept", "newer", &contexts["kept"])
         .await;
     assert_eq!(next.siblings, 1);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_damaged_or_cut_backup_is_told_and_nothing_of_it_is_restored() {
     let folder = folder();
     let [file, flipped, cut] = ["good", "flipped", "cut"].map(|name| folder.path().join(name));
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     fill(&nodes).await;
-    rejoin(&stage, &["create", "--out", path(&file)])
+    rejoin(&harness, &["create", "--out", path(&file)])
         .await
         .expect("a backup");
-    stage.end().await;
+    harness.end().await;
     let mut bytes = std::fs::read(&file).expect("the backup");
     std::fs::write(&cut, &bytes[..bytes.len() - 1]).expect("written");
     let apple = bytes.windows(5).position(|word| word == b"apple");
     bytes[apple.expect("a value of the backup")] ^= 1;
     std::fs::write(&flipped, &bytes).expect("written");
 
-    let stage = Stage::stored_in(StorageEngine::Memory, 3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::stored_in(StorageEngine::Memory, 3).await;
+    let nodes = harness.nodes().await;
     for (file, why) in [
         (&flipped, "checksum"),
         (&cut, "in the middle of the backup"),
     ] {
         for command in ["verify", "restore"] {
-            let error = rejoin(&stage, &[command, path(file)]).await;
+            let error = rejoin(&harness, &[command, path(file)]).await;
             let error = error.expect_err("it is damaged");
             assert!(
                 error.contains(why) && error.contains("is not whole"),
@@ -286,21 +286,21 @@ async fn a_damaged_or_cut_backup_is_told_and_nothing_of_it_is_restored() {
         nodes[0].properties("notes").await.is_none(),
         "nothing was restored"
     );
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
-async fn what_only_a_stand_in_keeps_is_in_the_backup_and_a_missing_node_has_to_be_named() {
+async fn what_only_a_fallback_keeps_is_in_the_backup_and_a_missing_node_has_to_be_named() {
     let folder = folder();
     let file = folder.path().join("all.backup");
-    let mut stage = Stage::of(4).await;
-    let nodes = stage.nodes().await;
+    let mut harness = Harness::of(4).await;
+    let nodes = harness.nodes().await;
     let single = proto::Properties {
         n: Some(1),
         ..proto::Properties::default()
     };
     nodes[0].create("single", single).await;
-    stage.all_agree().await;
+    harness.all_agree().await;
     let mut keys = (0..).map(|count| format!("key-{count}"));
     let key = loop {
         let key = keys.next().expect("endless");
@@ -309,7 +309,7 @@ async fn what_only_a_stand_in_keeps_is_in_the_backup_and_a_missing_node_has_to_b
             break key;
         }
     };
-    stage.kill(3).await;
+    harness.kill(3).await;
     until("a node stands in for n4", async || {
         nodes[0]
             .try_put(putting("single", &key, "kept"))
@@ -317,19 +317,19 @@ async fn what_only_a_stand_in_keeps_is_in_the_backup_and_a_missing_node_has_to_b
             .is_ok()
     })
     .await;
-    let refused = rejoin(&stage, &["create", "--out", path(&file)]).await;
+    let refused = rejoin(&harness, &["create", "--out", path(&file)]).await;
     let refused = refused.expect_err("n4 is not there");
     assert!(refused.contains("--without n4"), "{refused}");
     let created = &["create", "--out", path(&file), "--without", "n4"];
-    rejoin(&stage, created).await.expect("a backup");
-    let again = rejoin(&stage, created).await.expect_err("it is there");
+    rejoin(&harness, created).await.expect("a backup");
+    let again = rejoin(&harness, created).await.expect_err("it is there");
     assert!(again.contains("is there already"), "{again}");
-    stage.restart(3).await;
-    stage.end().await;
+    harness.restart(3).await;
+    harness.end().await;
 
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
-    rejoin(&stage, &["restore", path(&file)])
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
+    rejoin(&harness, &["restore", path(&file)])
         .await
         .expect("it is restored");
     for node in &nodes {
@@ -340,25 +340,25 @@ async fn what_only_a_stand_in_keeps_is_in_the_backup_and_a_missing_node_has_to_b
         let found = node.try_get(asked).await.expect("the get");
         assert_eq!(texts(&found), ["kept"]);
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn an_interrupted_backup_is_taken_up_behind_its_last_whole_partition() {
     let folder = folder();
     let [file, part] = ["b", "b.part"].map(|name| folder.path().join(name));
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     for count in 0..40 {
         nodes[0].put("notes", &count.to_string(), "value").await;
     }
-    let made = rejoin(&stage, &["create", "--out", path(&file)]).await;
+    let made = rejoin(&harness, &["create", "--out", path(&file)]).await;
     let made = made.expect("a backup");
     let bytes = std::fs::read(&file).expect("the backup");
     std::fs::remove_file(&file).expect("removed");
     std::fs::write(&part, &bytes[..bytes.len() / 2]).expect("as if it was interrupted");
-    let resumed = rejoin(&stage, &["create", "--out", path(&file)]).await;
+    let resumed = rejoin(&harness, &["create", "--out", path(&file)]).await;
     let resumed = resumed.expect("it goes on");
     assert_eq!(resumed["records"], made["records"]);
     assert!(!part.exists());
@@ -368,42 +368,42 @@ async fn an_interrupted_backup_is_taken_up_behind_its_last_whole_partition() {
         bytes[..bytes.len() / 4],
         "what was there stays"
     );
-    rejoin(&stage, &["verify", path(&file)])
+    rejoin(&harness, &["verify", path(&file)])
         .await
         .expect("it is whole");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_restore_waits_for_all_owners_and_says_who_is_missing() {
-    let mut stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let mut harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     nodes[0].put("notes", "key", "value").await;
     let folder = folder();
     let file = folder.path().join("all.backup");
-    rejoin(&stage, &["create", "--out", path(&file)])
+    rejoin(&harness, &["create", "--out", path(&file)])
         .await
         .expect("a backup");
-    stage.kill(2).await;
-    let error = rejoin(&stage, &["restore", path(&file)]).await;
+    harness.kill(2).await;
+    let error = rejoin(&harness, &["restore", path(&file)]).await;
     let error = error.expect_err("n3 is not there");
     assert!(
         error.contains("n3") && error.contains("restore again"),
         "{error}"
     );
-    stage.restart(2).await;
-    stage.all_connected().await;
-    rejoin(&stage, &["restore", path(&file)])
+    harness.restart(2).await;
+    harness.all_connected().await;
+    rejoin(&harness, &["restore", path(&file)])
         .await
         .expect("it is restored");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_node_serves_so_many_restores_at_a_time_and_more_when_they_have_ended() {
-    let stage = Stage::stored_in(StorageEngine::Memory, 1).await;
-    let node = stage.node(0).await;
+    let harness = Harness::stored_in(StorageEngine::Memory, 1).await;
+    let node = harness.node(0).await;
     let mut restores = tokio::task::JoinSet::new();
     for _ in 0..=BACKUP_STREAMS_MAX {
         let mut backups = node.connection.backups();
@@ -418,13 +418,13 @@ async fn a_node_serves_so_many_restores_at_a_time_and_more_when_they_have_ended(
         backups.restore(tokio_stream::empty()).await.is_ok()
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn bad_requests_of_a_restore_are_refused() {
-    let stage = Stage::stored_in(StorageEngine::Memory, 1).await;
-    let node = stage.node(0).await;
+    let harness = Harness::stored_in(StorageEngine::Memory, 1).await;
+    let node = harness.node(0).await;
     let piece = proto::RecordPiece {
         bytes: Bytes::from_static(b"\x07nonsense"),
         ..proto::RecordPiece::default()
@@ -442,13 +442,13 @@ async fn bad_requests_of_a_restore_are_refused() {
         error_info(&refused.expect_err("no such partition")).0,
         "BAD_PARTITION"
     );
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_bucket_that_was_removed_and_created_again_is_saved_as_what_it_is_now() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     nodes[0].put("notes", "old", "gone").await;
     let asked = proto::RemoveBucketRequest {
@@ -462,14 +462,14 @@ async fn a_bucket_that_was_removed_and_created_again_is_saved_as_what_it_is_now(
     let folder = folder();
     let file = folder.path().join("saved");
     let create = ["create", "--out", path(&file), "--bucket", "notes"];
-    rejoin(&stage, &create).await.expect("a backup");
-    stage.end().await;
+    rejoin(&harness, &create).await.expect("a backup");
+    harness.end().await;
 
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
-    let restored = rejoin(&stage, &["restore", path(&file)]).await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
+    let restored = rejoin(&harness, &["restore", path(&file)]).await;
     restored.expect("it is restored");
     assert_eq!(texts(&nodes[1].get("notes", "new").await), ["kept"]);
     assert!(texts(&nodes[1].get("notes", "old").await).is_empty());
-    stage.end().await;
+    harness.end().await;
 }

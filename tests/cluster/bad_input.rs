@@ -5,7 +5,7 @@
 //!
 //! Invariant: after the whole table the cluster is as it was: same metadata, no write, no file more.
 
-use crate::stage::{Node, Stage, bound, getting, plugin_bytes, putting};
+use crate::harness::{Harness, Node, bound, getting, plugin_bytes, putting};
 use bytes::Bytes;
 use proto::push_request::Part;
 use rejoin_core::limits::FUEL_MAX;
@@ -919,13 +919,13 @@ fn bad_plugins() -> Vec<(Vec<u8>, &'static str, &'static str)> {
 }
 
 /// All that must not change: per node, metadata, writes, and the files under `plugins`.
-async fn state(stage: &Stage) -> Vec<(u64, u64, Vec<PathBuf>)> {
+async fn state(harness: &Harness) -> Vec<(u64, u64, Vec<PathBuf>)> {
     let mut state = Vec::new();
     for place in 0..3 {
-        let status = stage.node(place).await.status().await;
+        let status = harness.node(place).await.status().await;
         let writes = status.counters["storage_writes"];
         let mut files = Vec::new();
-        collect(&stage.cluster.folder(place).join("plugins"), &mut files);
+        collect(&harness.cluster.folder(place).join("plugins"), &mut files);
         files.sort();
         state.push((status.metadata_hash, writes, files));
     }
@@ -959,8 +959,8 @@ fn bad_contexts(foreign: Bytes, own: Bytes) -> Vec<(Bytes, &'static str)> {
 
 #[tokio::test]
 async fn bad_input_has_its_own_error_and_leaves_nothing_behind() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     let resolver = node.push_file("shopping-cart.wasm").await;
     let validator = node.push_file("cart-validator.wasm").await;
     node.create("notes", proto::Properties::default()).await;
@@ -972,7 +972,7 @@ async fn bad_input_has_its_own_error_and_leaves_nothing_behind() {
     let own = node.put("notes", "key", "value").await.context;
     let foreign = node.put("notes", "other", "value").await.context;
     let contexts = bad_contexts(foreign, own);
-    let before = state(&stage).await;
+    let before = state(&harness).await;
 
     let mut table = Table {
         node,
@@ -988,10 +988,10 @@ async fn bad_input_has_its_own_error_and_leaves_nothing_behind() {
     uploads(&mut table).await;
     let wrong = table.wrong.join("\n");
     assert!(wrong.is_empty(), "of {} rows:\n{wrong}", table.rows);
-    assert_eq!(state(&stage).await, before);
+    assert_eq!(state(&harness).await, before);
     assert_eq!(
-        crate::stage::texts(&table.node.get("notes", "key").await),
+        crate::harness::texts(&table.node.get("notes", "key").await),
         ["value"]
     );
-    stage.end().await;
+    harness.end().await;
 }

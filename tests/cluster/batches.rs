@@ -1,6 +1,6 @@
 //! Many requests over one stream: each is answered on its own, in whatever order they are ready.
 
-use super::stage::{Node, Stage, error_info, getting, putting, texts};
+use super::harness::{Harness, Node, error_info, getting, putting, texts};
 use proto::batch_get_response::Outcome as Got;
 use proto::batch_put_response::Outcome as Stored;
 use rejoin_core::limits::{BATCH_ITEMS_MAX, BATCHES_MAX};
@@ -12,15 +12,15 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status};
 
-async fn notes() -> (Stage, Vec<Node>) {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+async fn notes() -> (Harness, Vec<Node>) {
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     let properties = proto::Properties {
         value_bytes_max: Some(100),
         ..proto::Properties::default()
     };
     nodes[0].create("notes", properties).await;
-    (stage, nodes)
+    (harness, nodes)
 }
 
 /// The outcomes of a batch of puts by their index.
@@ -50,7 +50,7 @@ async fn get_batch(node: &Node, gets: Vec<proto::GetRequest>) -> Vec<(u64, Got)>
 
 #[tokio::test]
 async fn every_request_of_a_batch_has_its_own_reply() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     // More than are under way at a time.
     let count = 4 * BATCH_ITEMS_MAX as u64 + 7;
     let key = |number: u64| format!("key-{number}");
@@ -73,15 +73,15 @@ async fn every_request_of_a_batch_has_its_own_reply() {
         };
         assert_eq!(texts(response), [index.to_string()]);
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 /// HTTP/2 libraries close a connection on too many small frames. Here they cross both listeners, and reach our own client.
 #[tokio::test]
 async fn twenty_thousand_small_puts_break_no_connection_of_a_client_or_a_peer() {
     const PUTS: usize = 20_000;
-    let stage = Stage::stored_in(StorageEngine::Memory, 2).await;
-    let node = stage.node(0).await;
+    let harness = Harness::stored_in(StorageEngine::Memory, 2).await;
+    let node = harness.node(0).await;
     let both = proto::Properties {
         n: Some(2),
         r: Some(1),
@@ -100,15 +100,15 @@ async fn twenty_thousand_small_puts_break_no_connection_of_a_client_or_a_peer() 
             "{index}: {outcome:?}"
         );
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 /// One shard, so that more inputs wait for it than it takes in one turn.
 #[tokio::test]
 async fn a_shard_that_always_has_more_to_do_loses_no_request() {
     let settings = [("REJOIN_SHARDS", "1")];
-    let stage = Stage::with_settings(StorageEngine::Memory, 1, 0, &settings).await;
-    let node = stage.node(0).await;
+    let harness = Harness::with_settings(StorageEngine::Memory, 1, 0, &settings).await;
+    let node = harness.node(0).await;
     let alone = proto::Properties {
         n: Some(1),
         r: Some(1),
@@ -120,7 +120,7 @@ async fn a_shard_that_always_has_more_to_do_loses_no_request() {
     const GETS: u64 = 3_000;
     let mut batches = Vec::new();
     for batch in 0..16 {
-        let client = stage.node(0).await;
+        let client = harness.node(0).await;
         batches.push(tokio::spawn(async move {
             let gets = (0..GETS).map(|number| getting("notes", &format!("{batch}-{number}")));
             get_batch(&client, gets.collect()).await
@@ -135,12 +135,12 @@ async fn a_shard_that_always_has_more_to_do_loses_no_request() {
         let answered: std::collections::BTreeSet<u64> = answered.collect();
         assert!(answered.into_iter().eq(0..GETS));
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_request_that_fails_says_why_and_ends_neither_its_batch_nor_its_neighbours() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     nodes[0].put("notes", "there", "value").await;
     let if_absent = proto::PutRequest {
         condition: proto::Condition::IfAbsent.into(),
@@ -197,14 +197,14 @@ async fn a_request_that_fails_says_why_and_ends_neither_its_batch_nor_its_neighb
     for index in [0, 2] {
         assert!(matches!(&found[&index], Got::Response(response) if texts(response) == ["good"]));
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_slow_request_holds_up_no_other() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     nodes[0].put("notes", "key", "value").await;
-    stage.cluster.pause(2);
+    harness.cluster.pause(2);
     let slow = proto::GetRequest {
         r: Some(3),
         ..getting("notes", "key")
@@ -212,7 +212,7 @@ async fn a_slow_request_holds_up_no_other() {
     let fast = (0..100).map(|_| getting("notes", "key"));
     let gets = std::iter::once(slow).chain(fast).collect();
     let found = get_batch(&nodes[0], gets).await;
-    stage.cluster.resume(2);
+    harness.cluster.resume(2);
     assert_eq!(found.len(), 101);
     let (index, last) = &found[100];
     let Got::Error(error) = last else {
@@ -224,13 +224,13 @@ async fn a_slow_request_holds_up_no_other() {
         matches!(code, Code::Unavailable | Code::DeadlineExceeded),
         "{error:?}"
     );
-    stage.all_connected().await;
-    stage.end().await;
+    harness.all_connected().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_batch_ends_at_its_own_deadline() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     let mut asked = Request::new(tokio_stream::pending::<proto::PutRequest>());
     asked.set_timeout(Duration::from_millis(300));
     let replies = nodes[0].connection.kv().batch_put(asked).await;
@@ -240,18 +240,18 @@ async fn a_batch_ends_at_its_own_deadline() {
     let (reason, metadata) = error_info(&status);
     assert_eq!(reason, "DEADLINE");
     assert_eq!(metadata["outcome"], "not-stored", "nothing was under way");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_node_answers_so_many_batches_at_a_time_and_says_so() {
-    let (stage, _) = notes().await;
+    let (harness, _) = notes().await;
     // A batch stays open for as long as its client may still ask something. Each has a connection of its own: on one, the
     // client waits by itself with streams beyond those that the node allows.
     let open = async || {
         let (requests, stream) = mpsc::channel::<proto::GetRequest>(1);
         let asked = Request::new(ReceiverStream::new(stream));
-        let client = stage.node(0).await;
+        let client = harness.node(0).await;
         let replies = client.connection.kv().batch_get(asked).await?;
         Ok::<_, Status>((client.connection, requests, replies))
     };
@@ -266,6 +266,6 @@ async fn a_node_answers_so_many_batches_at_a_time_and_says_so() {
     assert_eq!(error_info(&status).0, "OVERLOADED");
     held.clear();
     let claim = "places are free again";
-    super::stage::until(claim, async || open().await.is_ok()).await;
-    stage.end().await;
+    super::harness::until(claim, async || open().await.is_ok()).await;
+    harness.end().await;
 }

@@ -4,7 +4,7 @@
 //!
 //! Invariant: waits for conditions, never for time; every node is started and ended by its test.
 
-use crate::stage::{Node, Stage, converged, error_info, rejoin_binary, until};
+use crate::harness::{Harness, Node, converged, error_info, rejoin_binary, until};
 use bytes::Bytes;
 use rejoin_client::{Client, Error, Found, OpaqueContext, Options, Watch, WatchEvent};
 use rejoin_core::causality::context;
@@ -22,32 +22,32 @@ use tokio::task::JoinSet;
 use tonic::{Code, Streaming};
 
 /// So many nodes in memory, with the bucket `notes`.
-async fn notes(nodes: usize, properties: proto::Properties) -> (Stage, Vec<Node>) {
-    let stage = Stage::stored_in(StorageEngine::Memory, nodes).await;
+async fn notes(nodes: usize, properties: proto::Properties) -> (Harness, Vec<Node>) {
+    let harness = Harness::stored_in(StorageEngine::Memory, nodes).await;
     let properties = proto::Properties {
         ack: proto::Ack::Buffered.into(),
         ..properties
     };
-    let nodes = stage.nodes().await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", properties).await;
-    (stage, nodes)
+    (harness, nodes)
 }
 
-fn addresses(stage: &Stage) -> BTreeMap<String, String> {
-    let names = stage.cluster.names().enumerate();
+fn addresses(harness: &Harness) -> BTreeMap<String, String> {
+    let names = harness.cluster.names().enumerate();
     names
-        .map(|(place, name)| (name.to_owned(), stage.cluster.url(place)))
+        .map(|(place, name)| (name.to_owned(), harness.cluster.url(place)))
         .collect()
 }
 
-async fn client(stage: &Stage) -> Client {
-    let client = Client::with_addresses(addresses(stage)).await;
+async fn client(harness: &Harness) -> Client {
+    let client = Client::with_addresses(addresses(harness)).await;
     client.expect("the nodes tell their ring")
 }
 
 /// A client that finds every node at one address: whoever is asked there.
-async fn client_of_one(stage: &Stage, address: String) -> Client {
-    let names = stage.cluster.names();
+async fn client_of_one(harness: &Harness, address: String) -> Client {
+    let names = harness.cluster.names();
     let known: BTreeMap<String, String> = names
         .map(|name| (name.to_owned(), address.clone()))
         .collect();
@@ -56,14 +56,14 @@ async fn client_of_one(stage: &Stage, address: String) -> Client {
 }
 
 /// A link to the client listener of the node at `place`.
-async fn link_to(stage: &Stage, place: usize) -> Link {
+async fn link_to(harness: &Harness, place: usize) -> Link {
     let mut link = Link::open().await.expect("a link");
-    link.lead_to(address(stage, place));
+    link.lead_to(address(harness, place));
     link
 }
 
-fn address(stage: &Stage, place: usize) -> std::net::SocketAddr {
-    let url = stage.cluster.url(place);
+fn address(harness: &Harness, place: usize) -> std::net::SocketAddr {
+    let url = harness.cluster.url(place);
     let address = url.strip_prefix("http://").expect("a URL");
     address.parse().expect("an address")
 }
@@ -96,9 +96,9 @@ fn fastest(key: &str, context: &OpaqueContext) -> Option<String> {
 
 #[tokio::test]
 async fn s6_4_d42_requests_go_straight_to_a_node_that_keeps_the_key() {
-    let (stage, nodes) = notes(5, proto::Properties::default()).await;
-    let addresses = addresses(&stage);
-    let bucket = client(&stage).await.bucket("notes");
+    let (harness, nodes) = notes(5, proto::Properties::default()).await;
+    let addresses = addresses(&harness);
+    let bucket = client(&harness).await.bucket("notes");
     let mut coordinators = BTreeSet::new();
     for number in 0..40 {
         let key = format!("key-{number}");
@@ -122,20 +122,20 @@ async fn s6_4_d42_requests_go_straight_to_a_node_that_keeps_the_key() {
     }
     assert_eq!(forwards(&nodes).await, 0, "nobody had to pass a put on");
     assert!(coordinators.len() > 2, "puts spread: {coordinators:?}");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn with_one_node_killed_gets_and_puts_go_on() {
-    let (mut stage, nodes) = notes(4, proto::Properties::default()).await;
-    let bucket = client(&stage).await.bucket("notes");
+    let (mut harness, nodes) = notes(4, proto::Properties::default()).await;
+    let bucket = client(&harness).await.bucket("notes");
     for number in 0..20 {
         bucket
             .put(format!("key-{number}"), "before")
             .await
             .expect("the put");
     }
-    stage.kill(0).await;
+    harness.kill(0).await;
     nodes[1].reaches(2).await;
     let mut unknown = 0;
     for number in 0..60 {
@@ -160,14 +160,14 @@ async fn with_one_node_killed_gets_and_puts_go_on() {
         unknown <= 1,
         "one connection broke, {unknown} puts were lost from sight"
     );
-    stage.restart(0).await;
-    stage.end().await;
+    harness.restart(0).await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_node_that_hangs_costs_a_get_some_time_and_no_answer() {
-    let (stage, _) = notes(4, proto::Properties::default()).await;
-    let bucket = client(&stage).await.bucket("notes");
+    let (harness, _) = notes(4, proto::Properties::default()).await;
+    let bucket = client(&harness).await.bucket("notes");
     for number in 0..12 {
         bucket
             .put(format!("key-{number}"), "value")
@@ -175,7 +175,7 @@ async fn a_node_that_hangs_costs_a_get_some_time_and_no_answer() {
             .await
             .expect("the put");
     }
-    stage.cluster.pause(0);
+    harness.cluster.pause(0);
     for number in 0..12 {
         let read = bucket
             .get(format!("key-{number}"))
@@ -183,18 +183,18 @@ async fn a_node_that_hangs_costs_a_get_some_time_and_no_answer() {
             .expect("gets go on");
         assert_eq!(text(&read.found).as_deref(), Some("value"));
     }
-    stage.cluster.resume(0);
-    stage.end().await;
+    harness.cluster.resume(0);
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_put_cut_off_on_its_way_is_an_unknown_outcome_and_is_not_sent_again() {
-    let (stage, nodes) = notes(3, proto::Properties::default()).await;
-    let link = link_to(&stage, 0).await;
-    let client = client_of_one(&stage, link.address().to_string()).await;
+    let (harness, nodes) = notes(3, proto::Properties::default()).await;
+    let link = link_to(&harness, 0).await;
+    let client = client_of_one(&harness, link.address().to_string()).await;
     let bucket = client.bucket("notes");
-    stage.cluster.pause(1);
-    stage.cluster.pause(2);
+    harness.cluster.pause(1);
+    harness.cluster.pause(2);
     let put = bucket
         .put("key", "perhaps")
         .deadline(Duration::from_secs(10));
@@ -213,8 +213,8 @@ async fn a_put_cut_off_on_its_way_is_an_unknown_outcome_and_is_not_sent_again() 
     let error = get.expect_err("no node can be reached");
     assert!(matches!(error, Error::Unanswered { .. }), "{error}");
     assert!(error.is_retry_safe());
-    stage.cluster.resume(1);
-    stage.cluster.resume(2);
+    harness.cluster.resume(1);
+    harness.cluster.resume(2);
     link.heal();
     until("the client finds its way back", async || {
         bucket.get("key").r(3).await.is_ok()
@@ -222,16 +222,16 @@ async fn a_put_cut_off_on_its_way_is_an_unknown_outcome_and_is_not_sent_again() 
     .await;
     let record = converged(&nodes, "notes", "key").await;
     assert_eq!(record.siblings.len(), 1, "it was sent once");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_put_for_which_there_was_no_connection_is_not_stored() {
-    let (mut stage, _) = notes(3, proto::Properties::default()).await;
-    let alone = client_of_one(&stage, stage.cluster.url(2)).await;
+    let (mut harness, _) = notes(3, proto::Properties::default()).await;
+    let alone = client_of_one(&harness, harness.cluster.url(2)).await;
     let bucket = alone.bucket("notes");
     bucket.put("key", "value").await.expect("the put");
-    stage.kill(2).await;
+    harness.kill(2).await;
     let get = bucket.get("key").deadline(Duration::from_millis(500));
     let error = get.await.expect_err("the only node that it knows is gone");
     assert!(matches!(error, Error::Unanswered { .. }), "{error}");
@@ -239,8 +239,8 @@ async fn a_put_for_which_there_was_no_connection_is_not_stored() {
     let error = put.await.expect_err("the only node that it knows is gone");
     assert!(matches!(error, Error::NotStored { .. }), "{error}");
     assert!(error.is_retry_safe() && !error.may_be_stored());
-    stage.restart(2).await;
-    stage.end().await;
+    harness.restart(2).await;
+    harness.end().await;
 }
 
 #[tokio::test]
@@ -250,10 +250,10 @@ async fn a_session_reads_its_own_writes_and_replaces_what_it_has_read() {
         w: Some(1),
         ..proto::Properties::default()
     };
-    let (stage, nodes) = notes(3, one_of_three).await;
-    stage.cluster.isolate(2);
+    let (harness, nodes) = notes(3, one_of_three).await;
+    harness.cluster.isolate(2);
     nodes[2].reaches(0).await;
-    let client = client(&stage).await;
+    let client = client(&harness).await;
     let (session, plain) = (client.session().bucket("notes"), client.bucket("notes"));
     let mut stale = 0;
     for number in 0..40 {
@@ -275,14 +275,14 @@ async fn a_session_reads_its_own_writes_and_replaces_what_it_has_read() {
         stale > 0,
         "some node had nothing to show, or this test shows nothing"
     );
-    stage.end().await;
+    harness.end().await;
 }
 
 /// Contexts of a bucket that was made again know nothing of the one before, as after a delete that was reaped.
 #[tokio::test]
 async fn a_session_is_not_shown_nothing_for_ever_once_all_nodes_have_forgotten_what_it_saw() {
-    let (stage, nodes) = notes(1, alone()).await;
-    let client = client(&stage).await;
+    let (harness, nodes) = notes(1, alone()).await;
+    let client = client(&harness).await;
     let session = client.session().bucket("notes");
     session.put("key", "one").await.expect("the put");
     let remove = proto::RemoveBucketRequest {
@@ -302,7 +302,7 @@ async fn a_session_is_not_shown_nothing_for_ever_once_all_nodes_have_forgotten_w
     .await;
     let read = get().await.expect("it goes on");
     assert!(text(&read.found).is_none());
-    stage.end().await;
+    harness.end().await;
 }
 
 /// What one node does by itself.
@@ -323,18 +323,18 @@ async fn a_session_that_cannot_be_shown_its_write_says_so() {
         w: Some(1),
         ..proto::Properties::default()
     };
-    let (mut stage, nodes) = notes(3, one_of_three).await;
-    stage.cluster.isolate(2);
+    let (mut harness, nodes) = notes(3, one_of_three).await;
+    harness.cluster.isolate(2);
     nodes[2].reaches(0).await;
-    let mut link = link_to(&stage, 2).await;
-    let client = client_of_one(&stage, link.address().to_string()).await;
+    let mut link = link_to(&harness, 2).await;
+    let client = client_of_one(&harness, link.address().to_string()).await;
     let session = client.session().bucket("notes");
     session.put("key", "one").await.expect("the put");
-    stage.kill(2).await; // What it had in memory is gone, and nobody else had it.
-    stage.restart(2).await;
-    stage.cluster.rejoin(2);
-    stage.all_connected().await;
-    link.lead_to(address(&stage, 2));
+    harness.kill(2).await; // What it had in memory is gone, and nobody else had it.
+    harness.restart(2).await;
+    harness.cluster.rejoin(2);
+    harness.all_connected().await;
+    link.lead_to(address(&harness, 2));
     until("others than the session find nothing", async || {
         let read = client.bucket("notes").get("key").await;
         read.is_ok_and(|read| read.found == Found::Nothing)
@@ -344,16 +344,16 @@ async fn a_session_that_cannot_be_shown_its_write_says_so() {
     let error = get.await.expect_err("nobody has what the session wrote");
     assert_eq!(error, Error::Behind);
     assert!(error.is_retry_safe());
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn s6_4_d42_a_stale_ring_is_refreshed_when_a_reply_shows_another() {
-    let (stage, nodes) = notes(4, proto::Properties::default()).await;
+    let (harness, nodes) = notes(4, proto::Properties::default()).await;
     let (mut links, mut known) = (Vec::new(), BTreeMap::new());
-    let names: Vec<String> = stage.cluster.names().map(str::to_owned).collect();
+    let names: Vec<String> = harness.cluster.names().map(str::to_owned).collect();
     for (place, name) in names.iter().enumerate() {
-        let link = link_to(&stage, place).await;
+        let link = link_to(&harness, place).await;
         known.insert(name.clone(), link.address().to_string());
         links.push(link);
     }
@@ -379,7 +379,7 @@ async fn s6_4_d42_a_stale_ring_is_refreshed_when_a_reply_shows_another() {
     let resize = proto::change_request::Wish::Resize(heavier);
     nodes[0].change(resize, true).await;
     nodes[0].settles_with(4).await;
-    stage.all_agree().await;
+    harness.all_agree().await;
     let new = nodes[0].status().await.ring_hash;
     assert_ne!(new, old);
     until("the client works by the new ring", async || {
@@ -398,13 +398,13 @@ async fn s6_4_d42_a_stale_ring_is_refreshed_when_a_reply_shows_another() {
         before,
         "nobody had to pass a put on"
     );
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_request_at_fault_is_refused_at_once() {
-    let (stage, _) = notes(3, proto::Properties::default()).await;
-    let client = client(&stage).await;
+    let (harness, _) = notes(3, proto::Properties::default()).await;
+    let client = client(&harness).await;
     for (bucket, key, reason) in [
         ("absent", "key", "NO_SUCH_BUCKET"),
         ("notes", "", "BAD_NAME"),
@@ -433,7 +433,7 @@ async fn a_request_at_fault_is_refused_at_once() {
     assert_eq!(reason, "BAD_CONTEXT");
     let nobody = Client::connect(["http://127.0.0.1:1"]).await.unwrap_err();
     assert!(matches!(nobody, Error::NoRing { .. }), "{nobody}");
-    stage.end().await;
+    harness.end().await;
 }
 
 // ---- The change feed ----
@@ -442,7 +442,7 @@ async fn a_request_at_fault_is_refused_at_once() {
 async fn until_told(watch: &mut Watch, dot: &str) -> Vec<WatchEvent> {
     let mut events = Vec::new();
     loop {
-        let next = tokio::time::timeout(crate::stage::PATIENCE, watch.next()).await;
+        let next = tokio::time::timeout(crate::harness::WAIT_MAX, watch.next()).await;
         let event = next
             .expect("it is told in time")
             .expect("the watch goes on");
@@ -457,7 +457,7 @@ async fn until_told(watch: &mut Watch, dot: &str) -> Vec<WatchEvent> {
 
 #[tokio::test]
 async fn a_watch_of_all_nodes_tells_each_write_once() {
-    let (stage, nodes) = notes(4, proto::Properties::default()).await;
+    let (harness, nodes) = notes(4, proto::Properties::default()).await;
     nodes[0]
         .create(
             "others",
@@ -467,7 +467,7 @@ async fn a_watch_of_all_nodes_tells_each_write_once() {
             },
         )
         .await;
-    let client = client(&stage).await;
+    let client = client(&harness).await;
     let mut watch = client.watch("notes").await.expect("a watch");
     let bucket = client.session().bucket("notes");
     let mut dots: BTreeMap<String, String> = BTreeMap::new();
@@ -507,13 +507,13 @@ async fn a_watch_of_all_nodes_tells_each_write_once() {
         dots.keys().collect::<Vec<_>>()
     );
 
-    let log = stage.cluster.log_file(0);
-    stage_ends_with(watch, stage, &log).await;
+    let log = harness.cluster.log_file(0);
+    harness_ends_with(watch, harness, &log).await;
 }
 
 /// The nodes stop at once although somebody watches.
-async fn stage_ends_with(watch: Watch, mut stage: Stage, log: &std::path::Path) {
-    let stopped = stage.cluster.stop_node(0).await;
+async fn harness_ends_with(watch: Watch, mut harness: Harness, log: &std::path::Path) {
+    let stopped = harness.cluster.stop_node(0).await;
     assert!(stopped.expect("it can be stopped"));
     let said = std::fs::read_to_string(log).expect("a log");
     assert!(
@@ -521,7 +521,7 @@ async fn stage_ends_with(watch: Watch, mut stage: Stage, log: &std::path::Path) 
         "watchers do not hold a node up: {said}"
     );
     drop(watch);
-    stage.end().await;
+    harness.end().await;
 }
 
 async fn watching(node: &Node, position: &Bytes) -> Streaming<proto::WatchResponse> {
@@ -534,7 +534,7 @@ async fn watching(node: &Node, position: &Bytes) -> Streaming<proto::WatchRespon
 }
 
 async fn next(stream: &mut Streaming<proto::WatchResponse>) -> (Told, Bytes) {
-    let response = tokio::time::timeout(crate::stage::PATIENCE, stream.message()).await;
+    let response = tokio::time::timeout(crate::harness::WAIT_MAX, stream.message()).await;
     let response = response.expect("it is told in time").expect("no error");
     let response = response.expect("no end");
     (response.event.expect("an event"), response.position)
@@ -549,18 +549,18 @@ fn key_of(told: Told) -> String {
 
 #[tokio::test]
 async fn a_copy_tells_of_its_repair_and_not_of_being_read() {
-    let (stage, nodes) = notes(3, proto::Properties::default()).await;
+    let (harness, nodes) = notes(3, proto::Properties::default()).await;
     nodes[0].put("notes", "settled", "value").await;
-    stage.cluster.isolate(2);
+    harness.cluster.isolate(2);
     nodes[2].reaches(0).await;
     let missed = nodes[0]
-        .try_put(crate::stage::putting("notes", "missed", "value"))
+        .try_put(crate::harness::putting("notes", "missed", "value"))
         .await;
     let missed = missed.expect("two of three are enough").dot;
     let mut stream = watching(&nodes[2], &Bytes::new()).await;
     next(&mut stream).await;
-    stage.cluster.rejoin(2);
-    stage.all_connected().await;
+    harness.cluster.rejoin(2);
+    harness.all_connected().await;
     for _ in 0..10 {
         nodes[0].get("notes", "settled").await;
     }
@@ -574,12 +574,12 @@ async fn a_copy_tells_of_its_repair_and_not_of_being_read() {
     );
     assert!(changed.is_live && changed.standing == 1);
     drop(stream);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_watcher_that_comes_back_is_told_what_it_missed_or_to_list() {
-    let (mut stage, nodes) = notes(3, proto::Properties::default()).await;
+    let (mut harness, nodes) = notes(3, proto::Properties::default()).await;
     nodes[0].put("notes", "before", "value").await;
     let mut stream = watching(&nodes[0], &Bytes::new()).await;
     let (told, position) = next(&mut stream).await;
@@ -601,10 +601,10 @@ async fn a_watcher_that_comes_back_is_told_what_it_missed_or_to_list() {
 
     let mut elsewhere = watching(&nodes[1], &position).await;
     assert_eq!(next(&mut elsewhere).await.0, Told::Resync(proto::Resync {}));
-    stage.kill(0).await;
-    stage.restart(0).await;
-    stage.all_connected().await;
-    let node = stage.node(0).await;
+    harness.kill(0).await;
+    harness.restart(0).await;
+    harness.all_connected().await;
+    let node = harness.node(0).await;
     until("the others have told it of the bucket", async || {
         node.properties("notes").await.is_some()
     })
@@ -620,7 +620,7 @@ async fn a_watcher_that_comes_back_is_told_what_it_missed_or_to_list() {
     assert_eq!(refused.code(), Code::InvalidArgument);
     assert_eq!(error_info(&refused).0, "BAD_POSITION");
     drop((stream, elsewhere));
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
@@ -629,12 +629,12 @@ async fn a_watcher_that_does_not_read_holds_nobody_up_and_is_told_to_list() {
         n: Some(1),
         ..proto::Properties::default()
     };
-    let (stage, nodes) = notes(1, alone).await;
+    let (harness, nodes) = notes(1, alone).await;
     let mut stream = watching(&nodes[0], &Bytes::new()).await;
     next(&mut stream).await;
     let mut puts = JoinSet::new();
     for writer in 0..16 {
-        let bucket = client(&stage).await.bucket("notes");
+        let bucket = client(&harness).await.bucket("notes");
         puts.spawn(async move {
             for number in 0..300 {
                 let key = format!("{writer}-{number}-{}", "k".repeat(4000));
@@ -662,14 +662,14 @@ async fn a_watcher_that_does_not_read_holds_nobody_up_and_is_told_to_list() {
         "{resyncs} resyncs, {told} told"
     );
     drop(stream);
-    stage.end().await;
+    harness.end().await;
 }
 
 /// Events of one node until the stream has ended, and the reason of its end.
 async fn until_ended(mut stream: Streaming<proto::WatchResponse>) -> (Vec<Told>, String) {
     let mut told = Vec::new();
     loop {
-        let next = tokio::time::timeout(crate::stage::PATIENCE, stream.message()).await;
+        let next = tokio::time::timeout(crate::harness::WAIT_MAX, stream.message()).await;
         match next.expect("it ends in time") {
             Ok(Some(response)) => told.extend(response.event),
             Ok(None) => panic!("it ended without a word after {told:?}"),
@@ -680,8 +680,8 @@ async fn until_ended(mut stream: Streaming<proto::WatchResponse>) -> (Vec<Told>,
 
 #[tokio::test]
 async fn a_watch_ends_with_its_bucket_and_does_not_go_on_in_the_next_one_of_the_name() {
-    let (stage, nodes) = notes(3, proto::Properties::default()).await;
-    let client = client(&stage).await;
+    let (harness, nodes) = notes(3, proto::Properties::default()).await;
+    let client = client(&harness).await;
     let mut of_all = client.watch("notes").await.expect("a watch");
     let mut stream = watching(&nodes[0], &Bytes::new()).await;
     let (_, position) = next(&mut stream).await;
@@ -694,7 +694,7 @@ async fn a_watch_ends_with_its_bucket_and_does_not_go_on_in_the_next_one_of_the_
     nodes[0].put("notes", "successor", "value").await;
     let (told, reason) = until_ended(stream).await;
     assert_eq!((told, reason.as_str()), (vec![], "BUCKET_REMOVED"));
-    let ended = tokio::time::timeout(crate::stage::PATIENCE, of_all.next()).await;
+    let ended = tokio::time::timeout(crate::harness::WAIT_MAX, of_all.next()).await;
     let ended = ended.expect("it ends in time");
     assert!(
         matches!(&ended, Err(Error::Refused { reason, .. }) if reason == "BUCKET_REMOVED"),
@@ -709,12 +709,12 @@ async fn a_watch_ends_with_its_bucket_and_does_not_go_on_in_the_next_one_of_the_
     let mut fresh = watching(&nodes[0], &Bytes::new()).await;
     assert_eq!(next(&mut fresh).await.0, Told::Reached(proto::Reached {}));
     drop(fresh);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_watcher_is_told_to_list_when_keys_may_read_otherwise_without_a_write() {
-    let (stage, nodes) = notes(3, proto::Properties::default()).await;
+    let (harness, nodes) = notes(3, proto::Properties::default()).await;
     let mut stream = watching(&nodes[1], &Bytes::new()).await;
     let (_, position) = next(&mut stream).await;
     let latest = proto::Properties {
@@ -733,18 +733,18 @@ async fn a_watcher_is_told_to_list_when_keys_may_read_otherwise_without_a_write(
     let told = next(&mut late).await.0;
     assert_eq!(told, Told::Resync(proto::Resync {}), "who was away too");
     drop((stream, late));
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_watcher_is_told_beforehand_when_a_value_expires() {
-    let (stage, nodes) = notes(3, proto::Properties::default()).await;
+    let (harness, nodes) = notes(3, proto::Properties::default()).await;
     let mut stream = watching(&nodes[0], &Bytes::new()).await;
     next(&mut stream).await;
     for ttl_ms in [None, Some(3_600_000)] {
         let put = proto::PutRequest {
             ttl_ms,
-            ..crate::stage::putting("notes", &format!("{ttl_ms:?}"), "value")
+            ..crate::harness::putting("notes", &format!("{ttl_ms:?}"), "value")
         };
         nodes[0].try_put(put).await.expect("the put");
         let Told::Changed(changed) = next(&mut stream).await.0 else {
@@ -756,7 +756,7 @@ async fn a_watcher_is_told_beforehand_when_a_value_expires() {
         assert_eq!(changed.live_until_ms.is_some(), ttl_ms.is_some());
     }
     drop(stream);
-    stage.end().await;
+    harness.end().await;
 }
 
 trait Alone {
@@ -767,7 +767,7 @@ trait Alone {
 impl Alone for Node {
     async fn put_alone(&self, key: &str) {
         let put = self
-            .try_put(crate::stage::putting("notes", key, "value"))
+            .try_put(crate::harness::putting("notes", key, "value"))
             .await;
         put.expect("the put");
     }
@@ -775,10 +775,10 @@ impl Alone for Node {
 
 #[tokio::test]
 async fn the_command_line_prints_what_changes() {
-    let (stage, nodes) = notes(3, proto::Properties::default()).await;
+    let (harness, nodes) = notes(3, proto::Properties::default()).await;
     let mut child = Command::new(rejoin_binary())
         .args(["watch", "notes", "--limit", "2", "--json", "--server"])
-        .arg(stage.cluster.url(0))
+        .arg(harness.cluster.url(0))
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .kill_on_drop(true)
@@ -803,5 +803,5 @@ async fn the_command_line_prints_what_changes() {
         }
     }
     assert!(child.wait().await.expect("it ends").success());
-    stage.end().await;
+    harness.end().await;
 }

@@ -1,6 +1,6 @@
 //! The command line against real clusters: JSON for programs, exit statuses, `dev` and its demonstration.
 
-use super::stage::{Node, PATIENCE, Stage, getting, rejoin_binary, texts};
+use super::harness::{Harness, Node, WAIT_MAX, getting, rejoin_binary, texts};
 use rejoin_wire::proto::v1 as proto;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
@@ -41,7 +41,7 @@ impl Shell {
         // A command that reads nothing may have ended already.
         let _ = stdin.write_all(input.as_bytes()).await;
         drop(stdin);
-        let output = timeout(PATIENCE, child.wait_with_output()).await;
+        let output = timeout(WAIT_MAX, child.wait_with_output()).await;
         output.expect("it ends").expect("waited for")
     }
 
@@ -100,15 +100,15 @@ fn plugin_file(name: &str) -> String {
     file.join(name).display().to_string()
 }
 
-async fn shell() -> (Stage, Shell) {
-    let stage = Stage::of(3).await;
-    let url = stage.cluster.url(1);
-    (stage, Shell { url })
+async fn shell() -> (Harness, Shell) {
+    let harness = Harness::of(3).await;
+    let url = harness.cluster.url(1);
+    (harness, Shell { url })
 }
 
 #[tokio::test]
 async fn put_get_and_delete_speak_json_and_their_contexts_fit_each_other() {
-    let (stage, shell) = shell().await;
+    let (harness, shell) = shell().await;
     shell.line(&["bucket", "create", "notes"]).await;
     let first = shell
         .line(&["put", "notes", "key", "apple", "--meta", "by=anna"])
@@ -152,12 +152,12 @@ async fn put_get_and_delete_speak_json_and_their_contexts_fit_each_other() {
     let gone = shell.run(&["get", "notes", "key", "--json"], "").await;
     assert_eq!(gone.status.code(), Some(exit::NOT_FOUND));
     assert_eq!(lines(&gone)[0]["found"], json!(false));
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn keys_are_listed_one_in_a_line_and_puts_can_be_conditional_and_temporary() {
-    let (stage, shell) = shell().await;
+    let (harness, shell) = shell().await;
     shell.line(&["bucket", "create", "notes"]).await;
     assert!(shell.lines(&["keys", "notes"]).await.is_empty());
     for key in ["anna", "arno", "bert"] {
@@ -182,7 +182,7 @@ async fn keys_are_listed_one_in_a_line_and_puts_can_be_conditional_and_temporary
             "3",
         ])
         .await;
-    super::stage::until("it expires", async || {
+    super::harness::until("it expires", async || {
         !shell
             .run(&["get", "notes", "arno"], "")
             .await
@@ -203,12 +203,12 @@ async fn keys_are_listed_one_in_a_line_and_puts_can_be_conditional_and_temporary
     );
     let prefixed = shell.line(&["keys", "notes", "--prefix", "b"]).await;
     assert_eq!(prefixed["key"], json!("bert"));
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_value_comes_from_standard_input_and_goes_to_standard_output_alone() {
-    let (stage, shell) = shell().await;
+    let (harness, shell) = shell().await;
     shell.line(&["bucket", "create", "notes"]).await;
     let stored = shell
         .run(&["put", "notes", "key", "-"], "from a pipe")
@@ -217,12 +217,12 @@ async fn a_value_comes_from_standard_input_and_goes_to_standard_output_alone() {
     let found = shell.run(&["get", "notes", "key"], "").await;
     assert_eq!(String::from_utf8_lossy(&found.stdout), "from a pipe");
     assert!(String::from_utf8_lossy(&found.stderr).contains("context: "));
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn plugins_buckets_and_the_cluster_speak_json() {
-    let (stage, shell) = shell().await;
+    let (harness, shell) = shell().await;
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("plugins/bin/shopping-cart.wasm");
     let file = file.display().to_string();
     let pushed = shell.line(&["plugin", "push", &file]).await;
@@ -279,7 +279,7 @@ async fn plugins_buckets_and_the_cluster_speak_json() {
         (&json!(true), &json!(["carts"]))
     );
     check_cluster(&shell).await;
-    stage.end().await;
+    harness.end().await;
 }
 
 async fn check_cluster(shell: &Shell) {
@@ -304,9 +304,9 @@ async fn check_cluster(shell: &Shell) {
 
 #[tokio::test]
 async fn what_fails_exits_with_its_status_and_says_what_to_do() {
-    let (stage, shell) = shell().await;
+    let (harness, shell) = shell().await;
     // Once another node knows the same, this one can say what there is not.
-    let node = stage.node(1).await;
+    let node = harness.node(1).await;
     node.create("notes", proto::Properties::default()).await;
     let missing = shell
         .error(exit::NOT_FOUND, &["get", "nowhere", "key"])
@@ -346,12 +346,12 @@ async fn what_fails_exits_with_its_status_and_says_what_to_do() {
     assert!(silence.contains("rejoin dev"), "{silence}");
     let misused = shell.run(&["put", "notes"], "").await;
     assert_eq!(misused.status.code(), Some(2));
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_script_tells_failures_apart_by_their_exit_status_and_their_json() {
-    let (stage, shell) = shell().await;
+    let (harness, shell) = shell().await;
     shell.line(&["bucket", "create", "notes"]).await;
     for value in ["apple", "pear"] {
         shell
@@ -373,7 +373,7 @@ async fn a_script_tells_failures_apart_by_their_exit_status_and_their_json() {
     assert_eq!(failure, json!(["other", null]));
 
     // With one replica silent, the others store a put and cannot confirm it.
-    stage.cluster.pause(2);
+    harness.cluster.pause(2);
     let put = ["put", "notes", "key", "plum", "--w", "3", "--json"];
     let put = [&put[..], &["--timeout-ms", "1000"]].concat();
     let error = shell.error(exit::UNKNOWN_OUTCOME, &put).await;
@@ -383,14 +383,14 @@ async fn a_script_tells_failures_apart_by_their_exit_status_and_their_json() {
     );
     let get = ["get", "notes", "key", "--r", "3", "--timeout-ms", "1000"];
     shell.error(exit::UNAVAILABLE, &get).await;
-    stage.cluster.resume(2);
+    harness.cluster.resume(2);
 
     let nobody = Shell {
         url: "http://127.0.0.1:1".to_owned(),
     };
     let failure = nobody.failure(exit::UNAVAILABLE, "put notes key fig").await;
     assert_eq!(failure, json!(["unavailable", null]));
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
@@ -399,7 +399,7 @@ async fn the_demonstration_ends_well_and_shows_the_merged_cart() {
         .args(["dev", "--demo"])
         .kill_on_drop(true)
         .output();
-    let output = timeout(PATIENCE, demo)
+    let output = timeout(WAIT_MAX, demo)
         .await
         .expect("it ends")
         .expect("it starts");
@@ -435,7 +435,7 @@ impl Dev {
             .spawn()
             .expect("it starts");
         let mut lines = BufReader::new(child.stdout.take().expect("its output")).lines();
-        let line = timeout(PATIENCE, lines.next_line()).await.expect("in time");
+        let line = timeout(WAIT_MAX, lines.next_line()).await.expect("in time");
         let line = line.expect("its output").expect("a line");
         let started: Value = serde_json::from_str(&line).expect("JSON");
         assert_eq!(started["nodes"][2], "n3", "{started}");
@@ -447,7 +447,7 @@ impl Dev {
     async fn interrupt(mut self) {
         let group = self.child.id().and_then(|id| Pid::from_raw(id as i32));
         kill_process_group(group.expect("it runs"), Signal::INT).expect("it runs");
-        let status = timeout(PATIENCE, self.child.wait()).await.expect("it ends");
+        let status = timeout(WAIT_MAX, self.child.wait()).await.expect("it ends");
         let status = status.expect("waited for");
         assert!(status.success(), "{status}");
     }
@@ -491,7 +491,7 @@ async fn dev_in_the_folder_of_a_running_cluster_touches_nothing_of_it() {
         .arg(folder.path())
         .kill_on_drop(true)
         .output();
-    let second = timeout(PATIENCE, second).await.expect("it ends");
+    let second = timeout(WAIT_MAX, second).await.expect("it ends");
     let second = second.expect("it starts");
     assert_eq!(second.status.code(), Some(1));
     let said = String::from_utf8_lossy(&second.stderr);
@@ -528,7 +528,7 @@ async fn every_command_that_dev_prints_works_in_any_folder_and_with_one_node() {
     let mut lines = BufReader::new(dev.stdout.take().expect("its output")).lines();
     let mut commands = Vec::new();
     loop {
-        let line = timeout(PATIENCE, lines.next_line()).await.expect("in time");
+        let line = timeout(WAIT_MAX, lines.next_line()).await.expect("in time");
         let line = line.expect("its output").expect("it goes on");
         if line.starts_with("Ctrl-C") {
             break;
@@ -543,7 +543,7 @@ async fn every_command_that_dev_prints_works_in_any_folder_and_with_one_node() {
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output();
-        let typed = timeout(PATIENCE, typed).await.expect("it ends");
+        let typed = timeout(WAIT_MAX, typed).await.expect("it ends");
         let typed = typed.expect("it starts");
         let said = String::from_utf8_lossy(&typed.stderr);
         assert!(typed.status.success(), "{command}: {said}");
@@ -552,7 +552,7 @@ async fn every_command_that_dev_prints_works_in_any_folder_and_with_one_node() {
 
 #[tokio::test]
 async fn guests_are_limited_measured_quoted_and_tried_out_from_the_command_line() {
-    let (stage, shell) = shell().await;
+    let (harness, shell) = shell().await;
     let plugins = ["shopping-cart.wasm", "cart-validator.wasm"].map(plugin_file);
     for file in &plugins {
         shell.line(&["plugin", "push", file]).await;
@@ -610,5 +610,5 @@ async fn guests_are_limited_measured_quoted_and_tried_out_from_the_command_line(
         (&json!(1), &json!(1))
     );
     assert_eq!(tried["findings"][0]["code"], "maximum");
-    stage.end().await;
+    harness.end().await;
 }

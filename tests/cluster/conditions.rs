@@ -1,15 +1,15 @@
 //! Conditional puts: a courtesy among clients that costs availability, and never a write.
 
-use super::stage::{Node, Stage, error_info, putting, texts};
+use super::harness::{Harness, Node, error_info, putting, texts};
 use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
 use tonic::{Code, Status};
 
-async fn notes() -> (Stage, Vec<Node>) {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+async fn notes() -> (Harness, Vec<Node>) {
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
-    (stage, nodes)
+    (harness, nodes)
 }
 
 async fn put_if(
@@ -42,7 +42,7 @@ fn refused(outcome: Result<proto::PutResponse, Status>) -> (String, String) {
 
 #[tokio::test]
 async fn a_put_if_absent_is_made_once_and_again_after_a_delete_or_an_expiry() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     let first = put_if_absent(&nodes[0], "first")
         .await
         .expect("it is absent");
@@ -64,18 +64,18 @@ async fn a_put_if_absent_is_made_once_and_again_after_a_delete_or_an_expiry() {
         ..putting("notes", "key", "short")
     };
     nodes[0].try_put(short).await.expect("the put");
-    super::stage::until("it expires", async || {
+    super::harness::until("it expires", async || {
         nodes[1].get("notes", "key").await.values.is_empty()
     })
     .await;
     let fourth = put_if_absent(&nodes[2], "fourth").await;
     assert_eq!(fourth.expect("it expired").siblings, 1);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_put_if_context_is_made_only_by_who_has_seen_all_that_stands() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     let if_context = proto::Condition::IfContext;
     let first = put_if(&nodes[0], if_context, "first", &Bytes::new()).await;
     let first = first.expect("nobody has put anything yet");
@@ -91,12 +91,12 @@ async fn a_put_if_context_is_made_only_by_who_has_seen_all_that_stands() {
     let last = put_if(&nodes[2], if_context, "last", &found.context).await;
     assert_eq!(last.expect("the delete is covered").siblings, 1);
     assert_eq!(texts(&nodes[0].get("notes", "key").await), ["last"]);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn puts_if_absent_at_the_same_time_lose_nothing_that_was_acknowledged() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     let mut rounds = Vec::new();
     for round in 0..10 {
         let key = format!("key-{round}");
@@ -124,14 +124,14 @@ async fn puts_if_absent_at_the_same_time_lose_nothing_that_was_acknowledged() {
         rounds.push(stored.len());
     }
     println!("acknowledged per round: {rounds:?}");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_condition_that_cannot_be_checked_stores_nothing() {
-    let (mut stage, nodes) = notes().await;
-    stage.kill(1).await;
-    stage.kill(2).await;
+    let (mut harness, nodes) = notes().await;
+    harness.kill(1).await;
+    harness.kill(2).await;
     let status = put_if_absent(&nodes[0], "value").await.expect_err("no R");
     assert_eq!(status.code(), Code::Unavailable, "{status}");
     let (reason, metadata) = error_info(&status);
@@ -139,7 +139,7 @@ async fn a_condition_that_cannot_be_checked_stores_nothing() {
     assert_eq!(metadata["outcome"], "not-stored");
     let record = nodes[0].record("notes", "key").await;
     assert!(record.siblings.is_empty(), "nothing was stored");
-    stage.restart(1).await;
-    stage.restart(2).await;
-    stage.end().await;
+    harness.restart(1).await;
+    harness.restart(2).await;
+    harness.end().await;
 }

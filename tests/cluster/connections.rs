@@ -5,8 +5,8 @@
 //!
 //! Invariant: what is asserted are answers, never times.
 
+use super::harness::{Harness, Node, error_info, getting, putting};
 use super::overload::{Asked, Raw, client_address};
-use super::stage::{Node, Stage, error_info, getting, putting};
 use bytes::{Buf as _, Bytes, BytesMut};
 use prost::Message;
 use rejoin_server::config::StorageEngine;
@@ -18,9 +18,9 @@ use tonic::{Code, Status};
 const DEADLINE: Duration = Duration::from_secs(120);
 
 /// A node alone, with a bucket that is cheap to write.
-async fn stage() -> (Stage, Node) {
-    let stage = Stage::stored_in(StorageEngine::Memory, 1).await;
-    let node = stage.node(0).await;
+async fn harness() -> (Harness, Node) {
+    let harness = Harness::stored_in(StorageEngine::Memory, 1).await;
+    let node = harness.node(0).await;
     let alone = proto::Properties {
         n: Some(1),
         r: Some(1),
@@ -29,7 +29,7 @@ async fn stage() -> (Stage, Node) {
         ..proto::Properties::default()
     };
     node.create("notes", alone).await;
-    (stage, node)
+    (harness, node)
 }
 
 fn framed(message: &impl Message) -> Bytes {
@@ -93,8 +93,8 @@ async fn put_small(raw: &mut Raw, name: String, items: usize) -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn twenty_thousand_small_puts_of_one_batch_end_neither_their_connection_nor_a_watch_on_it() {
-    let (stage, _node) = stage().await;
-    let mut raw = Raw::to(client_address(&stage, 0), 1024 * 1024).await;
+    let (harness, _node) = harness().await;
+    let mut raw = Raw::to(client_address(&harness, 0), 1024 * 1024).await;
     let watch = proto::WatchRequest {
         bucket: "notes".to_owned(),
         ..proto::WatchRequest::default()
@@ -118,12 +118,12 @@ async fn twenty_thousand_small_puts_of_one_batch_end_neither_their_connection_no
         assert_eq!(batch.await.expect("no panic"), 2_500);
     }
     assert!(!raw.connection.is_finished());
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_hundred_puts_at_once_on_one_connection_are_all_answered() {
-    let (stage, node) = stage().await;
+    let (harness, node) = harness().await;
     for round in 0..5 {
         let mut puts = Vec::new();
         for number in 0..300 {
@@ -138,16 +138,16 @@ async fn three_hundred_puts_at_once_on_one_connection_are_all_answered() {
             answered.unwrap_or_else(|status| panic!("{status:?}"));
         }
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 /// The process stands still while the client goes on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_gives_up_its_requests_while_the_node_stands_still_keeps_its_connection() {
-    let (stage, _node) = stage().await;
-    let mut raw = Raw::to(client_address(&stage, 0), 65_535).await;
+    let (harness, _node) = harness().await;
+    let mut raw = Raw::to(client_address(&harness, 0), 65_535).await;
     let get = [getting("notes", "key")];
-    let process = Pid::from_raw(stage.process(0) as i32).expect("a process");
+    let process = Pid::from_raw(harness.process(0) as i32).expect("a process");
     // So that its settings are known.
     let (first, _) = raw.ask("Kv/Get", &get).await.expect("a stream");
     first.await.expect("an answer");
@@ -167,12 +167,12 @@ async fn a_client_that_gives_up_its_requests_while_the_node_stands_still_keeps_i
     let (last, _) = raw.ask("Kv/Get", &get).await.expect("the connection lives");
     let last = tokio::time::timeout(DEADLINE, last).await.expect("in time");
     assert_eq!(last.expect("an answer").status(), 200);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_that_is_too_large_is_refused_with_its_reason_alone_and_in_a_batch() {
-    let (stage, node) = stage().await;
+    let (harness, node) = harness().await;
     let giant = "v".repeat(3 * 1024 * 1024);
     let check = |status: &Status| {
         let (reason, metadata) = error_info(status);
@@ -192,5 +192,5 @@ async fn a_message_that_is_too_large_is_refused_with_its_reason_alone_and_in_a_b
     let mut replies = replies.expect("a stream").into_inner();
     assert!(replies.message().await.expect("the first").is_some());
     check(&replies.message().await.expect_err("giant"));
-    stage.end().await;
+    harness.end().await;
 }

@@ -7,7 +7,7 @@
 //! Invariant: the file systems are gone when a test is over, also when it fails.
 #![cfg(target_os = "linux")]
 
-use crate::stage::{Node, converged, error_info, getting, putting, rejoin_binary, texts, until};
+use crate::harness::{Node, converged, error_info, getting, putting, rejoin_binary, texts, until};
 use rejoin_server::config::StorageEngine;
 use rejoin_storage::space::{CRITICAL_BYTES, FULL_BYTES, Space};
 use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring};

@@ -1,6 +1,6 @@
 //! Edits of one row of the metadata at the same time: every answer is true, or says that another edit was faster.
 
-use super::stage::{Node, Stage, bound, error_info};
+use super::harness::{Harness, Node, bound, error_info};
 use super::written_plugins::chooser;
 use rejoin_wire::proto::v1 as proto;
 use tonic::{Code, Status};
@@ -68,8 +68,8 @@ async fn push(node: &Node, version: &str, keeps_least: bool) -> String {
 
 #[tokio::test]
 async fn a_pause_that_was_answered_is_in_force_whatever_is_edited_beside_it() {
-    let stage = Stage::of(1).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(1).await;
+    let node = harness.node(0).await;
     let first = push(&node, "1.2.3", false).await;
     let next = push(&node, "1.2.4", true).await;
     let properties = proto::Properties {
@@ -105,13 +105,13 @@ async fn a_pause_that_was_answered_is_in_force_whatever_is_edited_beside_it() {
             shadow(&node, "").await.expect("nobody else edits");
         }
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn two_changes_of_the_policy_at_the_same_time_are_both_in_force() {
-    let stage = Stage::of(1).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(1).await;
+    let node = harness.node(0).await;
     for round in 0..ROUNDS {
         let is_even = round % 2 == 0;
         let auto_join = proto::SetPolicyRequest {
@@ -129,13 +129,13 @@ async fn two_changes_of_the_policy_at_the_same_time_are_both_in_force() {
         let found = (policy.auto_join, policy.paused);
         assert_eq!(found, (is_even, is_even), "round {round}");
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn of_two_nodes_that_create_one_bucket_differently_one_says_so() {
-    let stage = Stage::of(2).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(2).await;
+    let nodes = harness.nodes().await;
     for round in 0..ROUNDS {
         let name = format!("bucket-{round}");
         let asked = |n: u32| proto::CreateBucketRequest {
@@ -159,5 +159,5 @@ async fn of_two_nodes_that_create_one_bucket_differently_one_says_so() {
             }
         }
     }
-    stage.end().await;
+    harness.end().await;
 }

@@ -1,6 +1,6 @@
 //! Values that live for a while (times to live), on real clocks and real disks.
 
-use super::stage::{Node, Stage, converged, getting, putting, texts, until};
+use super::harness::{Harness, Node, converged, getting, putting, texts, until};
 use rejoin_wire::proto::v1 as proto;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -22,21 +22,21 @@ async fn put_for(node: &Node, key: &str, value: &str, ttl_ms: Option<u64>) -> pr
 }
 
 /// Four nodes, so that each key has one that keeps no copy of it, and the bucket `notes`.
-async fn notes(ttl_ms: Option<u64>) -> (Stage, Vec<Node>) {
-    let stage = Stage::of(4).await;
-    let nodes = stage.nodes().await;
+async fn notes(ttl_ms: Option<u64>) -> (Harness, Vec<Node>) {
+    let harness = Harness::of(4).await;
+    let nodes = harness.nodes().await;
     let properties = proto::Properties {
         ttl_ms,
         ..proto::Properties::default()
     };
     nodes[0].create("notes", properties).await;
-    (stage, nodes)
+    (harness, nodes)
 }
 
 /// The replicas of a key, and a node that is none.
-async fn replicas(stage: &Stage, nodes: &[Node], key: &str) -> (Vec<Node>, Node) {
+async fn replicas(harness: &Harness, nodes: &[Node], key: &str) -> (Vec<Node>, Node) {
     let listed = nodes[0].preference("notes", key).await.nodes;
-    let place = |name: &String| stage.cluster.names().position(|n| n == name);
+    let place = |name: &String| harness.cluster.names().position(|n| n == name);
     let places: Vec<usize> = listed.iter().filter_map(place).collect();
     let replicas = places[..3].iter().map(|place| nodes[*place].clone());
     (replicas.collect(), nodes[places[3]].clone())
@@ -44,8 +44,8 @@ async fn replicas(stage: &Stage, nodes: &[Node], key: &str) -> (Vec<Node>, Node)
 
 #[tokio::test]
 async fn an_expired_value_is_hidden_by_every_node_and_nothing_is_written_for_it() {
-    let (stage, nodes) = notes(None).await;
-    let (replicas, stranger) = replicas(&stage, &nodes, "key").await;
+    let (harness, nodes) = notes(None).await;
+    let (replicas, stranger) = replicas(&harness, &nodes, "key").await;
     // A node without a copy passes the put on, and the time to live with it.
     put_for(&stranger, "key", "gone", Some(1)).await;
     let record = converged(&replicas, "notes", "key").await;
@@ -76,12 +76,12 @@ async fn an_expired_value_is_hidden_by_every_node_and_nothing_is_written_for_it(
     let again = nodes[2].put_after("notes", "key", "new", &hidden.context);
     assert_eq!(again.await.siblings, 1);
     assert_eq!(texts(&nodes[3].get("notes", "key").await), ["new"]);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_put_chooses_its_time_before_the_bucket_does_and_all_replicas_agree_on_it() {
-    let (stage, nodes) = notes(Some(HOUR_MS)).await;
+    let (harness, nodes) = notes(Some(HOUR_MS)).await;
     let shown = nodes[1].properties("notes").await.expect("the bucket");
     assert_eq!(shown.ttl_ms, Some(HOUR_MS));
     let rows = [
@@ -90,7 +90,7 @@ async fn a_put_chooses_its_time_before_the_bucket_does_and_all_replicas_agree_on
         ("ever", Some(0), None),
     ];
     for (key, ttl_ms, lives_ms) in rows {
-        let (replicas, stranger) = replicas(&stage, &nodes, key).await;
+        let (replicas, stranger) = replicas(&harness, &nodes, key).await;
         let before = wall_ms();
         put_for(&stranger, key, "value", ttl_ms).await;
         let after = wall_ms();
@@ -108,26 +108,26 @@ async fn a_put_chooses_its_time_before_the_bucket_does_and_all_replicas_agree_on
             }
         }
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn an_expiry_survives_a_restart() {
-    let (mut stage, nodes) = notes(None).await;
-    let (replicas, _) = replicas(&stage, &nodes, "key").await;
+    let (mut harness, nodes) = notes(None).await;
+    let (replicas, _) = replicas(&harness, &nodes, "key").await;
     put_for(&nodes[0], "key", "kept", Some(HOUR_MS)).await;
     let before = converged(&replicas, "notes", "key").await;
     for place in 0..4 {
-        stage.kill(place).await;
+        harness.kill(place).await;
     }
     for place in 0..4 {
-        stage.restart(place).await;
+        harness.restart(place).await;
     }
-    stage.all_connected().await;
-    let node = stage.node(0).await;
+    harness.all_connected().await;
+    let node = harness.node(0).await;
     let found = node.try_get(getting("notes", "key")).await.expect("a get");
     assert_eq!(found.values[0].expires_at_ms, expiry(&before));
-    stage.end().await;
+    harness.end().await;
 }
 
 fn expiry(record: &proto::LocalRecordResponse) -> Option<u64> {

@@ -1,6 +1,6 @@
 //! `explain`: why a key reads as it does.
 
-use super::stage::{Node, Stage, bound, converged, getting, putting, rejoin_binary, until};
+use super::harness::{Harness, Node, bound, converged, getting, putting, rejoin_binary, until};
 use rejoin_wire::proto::v1 as proto;
 use tokio::process::Command;
 use tonic::metadata::MetadataMap;
@@ -21,8 +21,8 @@ async fn explain(node: &Node, bucket: &str, key: &str) -> proto::ExplainResponse
 
 #[tokio::test]
 async fn explain_shows_every_replica_its_siblings_and_what_the_resolver_makes_of_them() {
-    let stage = Stage::of(4).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(4).await;
+    let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     nodes[0].create_resolved("carts", &plugin).await;
     nodes[0].put("carts", "anna", BREAD).await;
@@ -33,13 +33,13 @@ async fn explain_shows_every_replica_its_siblings_and_what_the_resolver_makes_of
     .await;
     for node in &nodes {
         let explained = explain(node, "carts", "anna").await;
-        let seats: Vec<_> = explained
+        let roles: Vec<_> = explained
             .replicas
             .iter()
-            .map(|replica| replica.seat())
+            .map(|replica| replica.role())
             .collect();
-        assert_eq!(seats[..3], [proto::Seat::Primary; 3]);
-        assert_eq!(seats[3..], [proto::Seat::Fallback]);
+        assert_eq!(roles[..3], [proto::ReplicaRole::Primary; 3]);
+        assert_eq!(roles[3..], [proto::ReplicaRole::Fallback]);
         for replica in &explained.replicas[..3] {
             assert_eq!(replica.unreached, "");
             assert_eq!(replica.siblings.len(), 2, "{replica:?}");
@@ -56,13 +56,13 @@ async fn explain_shows_every_replica_its_siblings_and_what_the_resolver_makes_of
         assert!(how.fuel > 0);
         assert_eq!(&answer.values[0].value[..], MERGED.as_bytes());
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn explain_shows_what_a_merge_on_put_replaced_and_by_whom_it_was_merged() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     let properties = proto::Properties {
         resolver: Some(bound(&plugin)),
@@ -95,7 +95,7 @@ async fn explain_shows_what_a_merge_on_put_replaced_and_by_whom_it_was_merged() 
             "carts",
             "anna",
             "--server",
-            &stage.cluster.url(0),
+            &harness.cluster.url(0),
         ])
         .output()
         .await;
@@ -105,16 +105,16 @@ async fn explain_shows_what_a_merge_on_put_replaced_and_by_whom_it_was_merged() 
         output.status.success() && text.contains("was merged at"),
         "{text}"
     );
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn explain_names_the_replica_that_cannot_be_reached_and_the_hint_that_waits_for_it() {
-    let mut stage = Stage::of(4).await;
-    let nodes = stage.nodes().await;
+    let mut harness = Harness::of(4).await;
+    let nodes = harness.nodes().await;
     let properties = proto::Properties::default();
     nodes[0].create_again("notes", properties).await;
-    stage.all_agree().await;
+    harness.all_agree().await;
     let mut keys = (0..).map(|count| format!("key-{count}"));
     let key = loop {
         let key = keys.next().expect("endless");
@@ -123,7 +123,7 @@ async fn explain_names_the_replica_that_cannot_be_reached_and_the_hint_that_wait
             break key;
         }
     };
-    stage.kill(3).await;
+    harness.kill(3).await;
     until("a node stands in for n4", async || {
         // It may fail until the others have noticed.
         let _ = nodes[0].try_put(putting("notes", &key, "value")).await;
@@ -139,8 +139,8 @@ async fn explain_names_the_replica_that_cannot_be_reached_and_the_hint_that_wait
         .find(|replica| replica.node == "n4");
     assert!(!gone.expect("it is a primary").unreached.is_empty());
     assert!(!explained.is_equal);
-    stage.restart(3).await;
-    stage.end().await;
+    harness.restart(3).await;
+    harness.end().await;
 }
 
 /// The steps that came back with an answer or an error.
@@ -161,14 +161,14 @@ fn traced<T>(message: T) -> tonic::Request<T> {
 
 #[tokio::test]
 async fn a_traced_request_comes_back_with_its_steps_and_its_own_name() {
-    let mut stage = Stage::of(4).await;
-    let nodes = stage.nodes().await;
+    let mut harness = Harness::of(4).await;
+    let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     nodes[0].create_resolved("carts", &plugin).await;
     nodes[0].put("carts", "anna", BREAD).await;
     nodes[1].put("carts", "anna", EGGS).await;
     let listed = nodes[0].preference("carts", "anna").await.nodes;
-    let names: Vec<String> = stage.cluster.names().map(str::to_owned).collect();
+    let names: Vec<String> = harness.cluster.names().map(str::to_owned).collect();
     let stranger = names
         .iter()
         .position(|name| *name == listed[3])
@@ -240,7 +240,7 @@ async fn a_traced_request_comes_back_with_its_steps_and_its_own_name() {
             .iter()
             .position(|known| known == name)
             .expect("a node");
-        stage.kill(place).await;
+        harness.kill(place).await;
     }
     let asked = proto::GetRequest {
         pr: Some(3),

@@ -1,7 +1,7 @@
 //! Killed, paused and cut-off nodes: what goes on, what is refused and how, what is there afterwards.
 
-use super::stage::{
-    Node, Stage, bound, converged, error_info, getting, putting, resolved, texts, until,
+use super::harness::{
+    Harness, Node, bound, converged, error_info, getting, putting, resolved, texts, until,
 };
 use rejoin_wire::proto::v1 as proto;
 use tonic::Code;
@@ -11,11 +11,11 @@ const EGGS: &str = r#"{"items":{"eggs":12}}"#;
 const MERGED: &str = r#"{"items":{"bread":2,"eggs":12}}"#;
 
 /// Three nodes with the bucket `notes`.
-async fn notes() -> (Stage, Vec<Node>) {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+async fn notes() -> (Harness, Vec<Node>) {
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
-    (stage, nodes)
+    (harness, nodes)
 }
 
 /// The random number of the process that made a dot.
@@ -25,38 +25,38 @@ fn incarnation(dot: &str) -> String {
 
 #[tokio::test]
 async fn a_killed_node_comes_back_with_its_durable_data_and_a_new_incarnation() {
-    let (mut stage, nodes) = notes().await;
+    let (mut harness, nodes) = notes().await;
     let before = nodes[0].put("notes", "key", "old").await;
     let record = nodes[0].record("notes", "key").await;
-    stage.kill(0).await;
-    stage.restart(0).await;
-    stage.all_connected().await;
-    let node = stage.node(0).await;
+    harness.kill(0).await;
+    harness.restart(0).await;
+    harness.all_connected().await;
+    let node = harness.node(0).await;
     assert_eq!(node.record("notes", "key").await, record, "on its own disk");
     let after = node.put_after("notes", "key", "new", &before.context).await;
     assert_eq!(after.coordinator, before.coordinator);
     assert_ne!(incarnation(&after.dot), incarnation(&before.dot));
     assert_eq!(texts(&node.get("notes", "key").await), ["new"]);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_cluster_killed_as_a_whole_comes_back_with_buckets_plugins_and_data() {
-    let mut stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let mut harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     let plugin = node.push_file("shopping-cart.wasm").await;
     node.create_resolved("carts", &plugin).await;
     node.put("carts", "anna", BREAD).await;
-    stage.node(1).await.put("carts", "anna", EGGS).await;
+    harness.node(1).await.put("carts", "anna", EGGS).await;
     for place in 0..3 {
-        stage.kill(place).await;
+        harness.kill(place).await;
     }
     for place in 0..3 {
-        stage.restart(place).await;
+        harness.restart(place).await;
     }
-    stage.all_connected().await;
-    stage.all_agree().await;
-    for node in stage.nodes().await {
+    harness.all_connected().await;
+    harness.all_agree().await;
+    for node in harness.nodes().await {
         until("the plugin is ready again", async || {
             node.plugins().await[0].is_ready
         })
@@ -65,13 +65,13 @@ async fn a_cluster_killed_as_a_whole_comes_back_with_buckets_plugins_and_data() 
         assert_eq!(texts(&found), [MERGED]);
         assert_eq!(found.resolved.expect("how").plugin, plugin);
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn with_one_of_three_nodes_down_two_of_three_go_on() {
-    let (mut stage, nodes) = notes().await;
-    stage.kill(2).await;
+    let (mut harness, nodes) = notes().await;
+    harness.kill(2).await;
     for turn in 0..20 {
         let key = format!("key-{turn}");
         let stored = nodes[turn % 2]
@@ -81,22 +81,22 @@ async fn with_one_of_three_nodes_down_two_of_three_go_on() {
         let found = nodes[(turn + 1) % 2].try_get(getting("notes", &key)).await;
         assert_eq!(texts(&found.expect("the get")), ["value"]);
     }
-    stage.restart(2).await;
-    stage.all_connected().await;
-    let back = stage.node(2).await;
+    harness.restart(2).await;
+    harness.all_connected().await;
+    let back = harness.node(2).await;
     let found = back.get("notes", "key-0").await;
     assert_eq!(texts(&found), ["value"], "the others tell it");
     until("the get has repaired its reader", async || {
         !back.record("notes", "key-0").await.siblings.is_empty()
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_known_shortage_is_refused_before_anything_is_stored_and_no_deadline_is_blamed() {
-    let (mut stage, nodes) = notes().await;
-    stage.kill(2).await;
+    let (mut harness, nodes) = notes().await;
+    harness.kill(2).await;
     nodes[0].reaches(1).await;
     nodes[1].reaches(1).await;
     let all = proto::PutRequest {
@@ -136,13 +136,13 @@ async fn a_known_shortage_is_refused_before_anything_is_stored_and_no_deadline_i
         assert_eq!(texts(&found), [""; 0]);
         assert!(node.record("notes", "key").await.siblings.is_empty());
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn no_acknowledged_key_is_not_found_while_the_nodes_of_a_cluster_start_one_by_one() {
-    let mut stage = Stage::of(5).await;
-    let nodes = stage.nodes().await;
+    let mut harness = Harness::of(5).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     let keys: Vec<String> = (0..8).map(|n| format!("key-{n}")).collect();
     for key in &keys {
@@ -154,11 +154,11 @@ async fn no_acknowledged_key_is_not_found_while_the_nodes_of_a_cluster_start_one
     }
     for round in 0..2 {
         for place in 0..5 {
-            stage.kill(place).await;
+            harness.kill(place).await;
         }
         for place in 0..5 {
-            stage.restart(place).await;
-            let node = stage.node(place).await;
+            harness.restart(place).await;
+            let node = harness.node(place).await;
             let gets = keys.iter().map(|key| {
                 let mut asked = tonic::Request::new(getting("notes", key));
                 asked.set_timeout(std::time::Duration::from_millis(500));
@@ -180,21 +180,21 @@ async fn no_acknowledged_key_is_not_found_while_the_nodes_of_a_cluster_start_one
                 }
             }
         }
-        stage.all_connected().await;
+        harness.all_connected().await;
         for key in &keys {
-            let found = stage.node(round).await.get("notes", key).await;
+            let found = harness.node(round).await.get("notes", key).await;
             assert_eq!(texts(&found), ["value"]);
         }
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn with_two_of_three_nodes_down_the_outcome_is_told_as_it_is() {
-    let (mut stage, nodes) = notes().await;
+    let (mut harness, nodes) = notes().await;
     nodes[0].put("notes", "key", "old").await;
-    stage.kill(1).await;
-    stage.kill(2).await;
+    harness.kill(1).await;
+    harness.kill(2).await;
     nodes[0].reaches(0).await;
 
     let failed = nodes[0].try_get(getting("notes", "key")).await.unwrap_err();
@@ -239,22 +239,22 @@ async fn with_two_of_three_nodes_down_the_outcome_is_told_as_it_is() {
     let found = nodes[0].try_get(asked).await.expect("the get");
     assert_eq!(texts(&found), ["certainly"]);
 
-    stage.restart(1).await;
-    stage.restart(2).await;
-    stage.all_connected().await;
-    let found = stage.node(2).await.get("notes", "other").await;
+    harness.restart(1).await;
+    harness.restart(2).await;
+    harness.all_connected().await;
+    let found = harness.node(2).await.get("notes", "other").await;
     assert_eq!(
         texts(&found),
         ["certainly"],
         "no acknowledged write is lost"
     );
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_paused_node_holds_nobody_up_and_catches_up_when_it_goes_on() {
-    let (stage, nodes) = notes().await;
-    stage.cluster.pause(2);
+    let (harness, nodes) = notes().await;
+    harness.cluster.pause(2);
     for turn in 0..10 {
         let asked = putting("notes", "key", &turn.to_string());
         nodes[turn % 2]
@@ -273,18 +273,18 @@ async fn a_paused_node_holds_nobody_up_and_catches_up_when_it_goes_on() {
         ..putting("notes", "key", "last")
     };
     nodes[1].try_put(asked).await.expect("the put");
-    stage.cluster.resume(2);
-    stage.all_connected().await;
+    harness.cluster.resume(2);
+    harness.all_connected().await;
     assert_eq!(texts(&nodes[2].get("notes", "key").await), ["last"]);
     let record = converged(&nodes, "notes", "key").await;
     assert_eq!(record.siblings.len(), 1);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn writes_on_both_sides_of_a_cut_are_both_there_after_the_heal() {
-    let (stage, nodes) = notes().await;
-    cut_off_the_third(&stage, &nodes).await;
+    let (harness, nodes) = notes().await;
+    cut_off_the_third(&harness, &nodes).await;
     for (node, value) in [(&nodes[0], "left"), (&nodes[2], "right")] {
         let asked = proto::PutRequest {
             w: Some(1),
@@ -292,19 +292,19 @@ async fn writes_on_both_sides_of_a_cut_are_both_there_after_the_heal() {
         };
         node.try_put(asked).await.expect("always writeable");
     }
-    stage.cluster.rejoin(2);
-    stage.all_connected().await;
+    harness.cluster.rejoin(2);
+    harness.all_connected().await;
     assert_eq!(
         texts(&nodes[1].get("notes", "key").await),
         ["left", "right"]
     );
     let record = converged(&nodes, "notes", "key").await;
     assert_eq!(record.siblings.len(), 2);
-    stage.end().await;
+    harness.end().await;
 }
 
-async fn cut_off_the_third(stage: &Stage, nodes: &[Node]) {
-    stage.cluster.isolate(2);
+async fn cut_off_the_third(harness: &Harness, nodes: &[Node]) {
+    harness.cluster.isolate(2);
     nodes[2].reaches(0).await;
     nodes[0].reaches(1).await;
     nodes[1].reaches(1).await;
@@ -312,11 +312,11 @@ async fn cut_off_the_third(stage: &Stage, nodes: &[Node]) {
 
 #[tokio::test]
 async fn a_node_that_was_cut_off_during_an_upload_has_the_plugin_after_the_heal() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
-    cut_off_the_third(&stage, &nodes).await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
+    cut_off_the_third(&harness, &nodes).await;
     let pushed = nodes[0]
-        .push(super::stage::plugin_bytes("shopping-cart.wasm"))
+        .push(super::harness::plugin_bytes("shopping-cart.wasm"))
         .await;
     assert_eq!((pushed.nodes_ready, pushed.nodes_total), (2, 3));
     let plugin = pushed.plugin.expect("a description").digest;
@@ -337,8 +337,8 @@ async fn a_node_that_was_cut_off_during_an_upload_has_the_plugin_after_the_heal(
         ["NO_SUCH_BUCKET", "NO_NEWS"].contains(&reason.as_str()),
         "{reason}"
     );
-    stage.cluster.rejoin(2);
-    stage.all_connected().await;
+    harness.cluster.rejoin(2);
+    harness.all_connected().await;
     until("the third node has fetched and compiled it", async || {
         let plugins = nodes[2].plugins().await;
         plugins.first().is_some_and(|plugin| plugin.is_ready)
@@ -349,14 +349,14 @@ async fn a_node_that_was_cut_off_during_an_upload_has_the_plugin_after_the_heal(
     let found = nodes[2].get("carts", "anna").await;
     assert_eq!(texts(&found), [MERGED]);
     assert_eq!(resolved(&found.resolved).0, proto::Resolution::Merged);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn metadata_that_was_edited_on_both_sides_of_a_cut_converges() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
-    cut_off_the_third(&stage, &nodes).await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
+    cut_off_the_third(&harness, &nodes).await;
     for (node, own, w) in [(&nodes[0], "left", 1), (&nodes[2], "right", 3)] {
         let properties = proto::Properties {
             w: Some(w),
@@ -365,8 +365,8 @@ async fn metadata_that_was_edited_on_both_sides_of_a_cut_converges() {
         node.create(own, properties.clone()).await;
         node.create("both", properties).await;
     }
-    stage.cluster.rejoin(2);
-    stage.all_connected().await;
+    harness.cluster.rejoin(2);
+    harness.all_connected().await;
     until("all nodes agree on the metadata", async || {
         let hash = nodes[0].status().await.metadata_hash;
         let others = [nodes[1].status().await, nodes[2].status().await];
@@ -379,5 +379,5 @@ async fn metadata_that_was_edited_on_both_sides_of_a_cut_converges() {
         assert_eq!(nodes[1].properties(bucket).await, known, "{bucket}");
         assert_eq!(nodes[2].properties(bucket).await, known, "{bucket}");
     }
-    stage.end().await;
+    harness.end().await;
 }

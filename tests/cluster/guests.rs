@@ -1,7 +1,7 @@
 //! Guests in production: deadlines, remembered merges, what is measured, conflicts that go by themselves, dry runs.
 
-use super::stage::{
-    Node, Stage, bound, error_info, getting, plugin_bytes, putting, resolved, texts, until,
+use super::harness::{
+    Harness, Node, bound, error_info, getting, plugin_bytes, putting, resolved, texts, until,
 };
 use super::written_plugins::{KEEP, LOOP, TRAP, resolver, resolver_with};
 use bytes::Bytes;
@@ -15,9 +15,9 @@ use std::time::Duration;
 const GOOD: &str = r#"{"items":{"milk":1}}"#;
 const BAD: &str = r#"{"items":{"milk":1000}}"#;
 
-async fn connection(stage: &Stage, place: usize, timeout_ms: u64) -> Connection {
+async fn connection(harness: &Harness, place: usize, timeout_ms: u64) -> Connection {
     let timeout = Duration::from_millis(timeout_ms);
-    let connection = Connection::to(&stage.cluster.url(place), timeout).await;
+    let connection = Connection::to(&harness.cluster.url(place), timeout).await;
     connection.expect("the node takes connections")
 }
 
@@ -55,8 +55,8 @@ async fn conflicts(connection: &Connection, bucket: &str) -> BTreeSet<Bytes> {
 
 #[tokio::test]
 async fn a_bucket_grants_a_plugin_the_fuel_that_it_was_measured_to_need() {
-    let stage = Stage::of(1).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(1).await;
+    let node = harness.node(0).await;
     let counter = "(global $left (mut i32) (i32.const 1000000))";
     let body = format!(
         "(loop $burn
@@ -95,13 +95,13 @@ async fn a_bucket_grants_a_plugin_the_fuel_that_it_was_measured_to_need() {
         updated.expect("good properties");
         assert_eq!(granted().await, expected, "{} by {paths}", plugin.name);
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_get_whose_plugin_loops_answers_siblings_within_its_deadline() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     let pushed = node.push(resolver("looper", LOOP)).await;
     let digest = pushed.plugin.expect("a description").digest;
     let properties = proto::Properties {
@@ -130,10 +130,10 @@ async fn a_get_whose_plugin_loops_answers_siblings_within_its_deadline() {
     };
     node.create("endless", shown_only).await;
     node.put("endless", "key", "apple").await;
-    stage.node(1).await.put("endless", "key", "pear").await;
+    harness.node(1).await.put("endless", "key", "pear").await;
     // Longer than the slice of a guest, and shorter.
     for timeout_ms in [3_000, 400] {
-        let hurried = connection(&stage, 0, timeout_ms).await;
+        let hurried = connection(&harness, 0, timeout_ms).await;
         let asked = hurried.request(getting("endless", "key"));
         let reply = hurried.kv().get(asked).await.expect("within its deadline");
         let reply = reply.into_inner();
@@ -142,19 +142,19 @@ async fn a_get_whose_plugin_loops_answers_siblings_within_its_deadline() {
         assert_eq!(resolution, proto::Resolution::Siblings);
         assert!(reason.starts_with("R003"), "{timeout_ms}: {reason}");
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn the_second_read_of_the_same_siblings_runs_no_guest() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     let plugin = node.push_file("shopping-cart.wasm").await;
-    let asked = connection(&stage, 0, 5_000).await;
+    let asked = connection(&harness, 0, 5_000).await;
     let conflict = async |bread: &str| {
         node.create_resolved("carts", &plugin).await;
         node.put("carts", "anna", bread).await;
-        stage.node(1).await.put("carts", "anna", GOOD).await;
+        harness.node(1).await.put("carts", "anna", GOOD).await;
     };
     conflict(r#"{"items":{"bread":7}}"#).await;
     node.get("carts", "anna").await;
@@ -181,7 +181,7 @@ async fn the_second_read_of_the_same_siblings_runs_no_guest() {
         ("resolver", "closed")
     );
     // Another set of siblings is another merge.
-    stage
+    harness
         .node(2)
         .await
         .put("carts", "anna", r#"{"items":{"eggs":1}}"#)
@@ -189,18 +189,18 @@ async fn the_second_read_of_the_same_siblings_runs_no_guest() {
     node.get("carts", "anna").await;
     assert_eq!(stats(&asked, "carts").await[0].calls, 2);
     assert!(stats(&asked, "others").await.is_empty());
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_plugin_that_keeps_failing_rests_and_its_author_reads_why() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     let pushed = node.push(resolver("trapper", TRAP)).await;
     let digest = pushed.plugin.expect("a description").digest;
     node.create_resolved("bad", &digest).await;
     node.put("bad", "key", "apple").await;
-    stage.node(1).await.put("bad", "key", "pear").await;
+    harness.node(1).await.put("bad", "key", "pear").await;
     let mut reasons = Vec::new();
     for _ in 0..8 {
         let reply = node.get("bad", "key").await;
@@ -214,7 +214,7 @@ async fn a_plugin_that_keeps_failing_rests_and_its_author_reads_why() {
             "R001", "R001", "R001", "R001", "R001", "R010", "R010", "R010"
         ]
     );
-    let asked = connection(&stage, 0, 5_000).await;
+    let asked = connection(&harness, 0, 5_000).await;
     let stats = stats(&asked, "bad").await;
     assert_eq!((stats[0].calls, stats[0].breaker.as_str()), (5, "open"));
     assert_eq!(
@@ -232,14 +232,14 @@ async fn a_plugin_that_keeps_failing_rests_and_its_author_reads_why() {
         assert_eq!((line.bucket.as_str(), line.level.as_str()), ("bad", ""));
         assert!(line.text.starts_with("R001") && line.at_ms > 0, "{line:?}");
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn keys_in_conflict_are_listed_and_go_once_their_bucket_merges() {
     let quick = [("REJOIN_CONVERGE_QUIET_MS", "300")];
-    let stage = Stage::with_settings(StorageEngine::Sled, 3, 0, &quick).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::with_settings(StorageEngine::Sled, 3, 0, &quick).await;
+    let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     nodes[0].create_resolved("carts", &plugin).await;
     for number in 0..40 {
@@ -251,7 +251,7 @@ async fn keys_in_conflict_are_listed_and_go_once_their_bucket_merges() {
                 .await;
         }
     }
-    let asked = connection(&stage, 2, 5_000).await;
+    let asked = connection(&harness, 2, 5_000).await;
     let torn = conflicts(&asked, "carts").await;
     assert_eq!(torn.len(), 20);
     assert!(torn.contains(&Bytes::from("cart-38")) && !torn.contains(&Bytes::from("cart-39")));
@@ -285,7 +285,7 @@ async fn keys_in_conflict_are_listed_and_go_once_their_bucket_merges() {
     assert_eq!(resolved(&found.resolved).0, proto::Resolution::Single);
     let record = nodes[1].record("carts", "cart-38").await;
     assert_eq!(record.retained.len(), 1, "what was merged is kept");
-    stage.end().await;
+    harness.end().await;
 }
 
 async fn with_validator(node: &Node, bucket: &str, mode: proto::ValidatorMode) -> String {
@@ -302,8 +302,8 @@ async fn with_validator(node: &Node, bucket: &str, mode: proto::ValidatorMode) -
 
 #[tokio::test]
 async fn a_validator_that_only_warns_lets_values_in_and_says_what_is_wrong() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     with_validator(&node, "carts", proto::ValidatorMode::Warn).await;
     let stored = node.put("carts", "anna", BAD).await;
     assert_eq!(stored.warnings.len(), 1, "{:?}", stored.warnings);
@@ -315,7 +315,7 @@ async fn a_validator_that_only_warns_lets_values_in_and_says_what_is_wrong() {
     assert_eq!(texts(&node.get("carts", "anna").await), [BAD]);
     assert!(node.put("carts", "berta", GOOD).await.warnings.is_empty());
     let mut counted = 0;
-    for node in stage.nodes().await {
+    for node in harness.nodes().await {
         counted += node.counter("put_warnings").await;
     }
     assert_eq!(counted, 1);
@@ -324,13 +324,13 @@ async fn a_validator_that_only_warns_lets_values_in_and_says_what_is_wrong() {
     with_validator(&node, "strict", proto::ValidatorMode::Enforce).await;
     let refused = node.try_put(putting("strict", "anna", BAD)).await;
     assert!(refused.is_err());
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_dry_run_says_which_existing_keys_would_fail_and_stores_nothing() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     let pushed = node.push(plugin_bytes("cart-validator.wasm")).await;
     let digest = pushed.plugin.expect("a description").digest;
     node.create("carts", proto::Properties::default()).await;
@@ -339,7 +339,7 @@ async fn a_dry_run_says_which_existing_keys_would_fail_and_stores_nothing() {
         let stored = node.try_put(putting("carts", &format!("key-{number}"), value));
         stored.await.expect("nothing is checked yet");
     }
-    let asked = connection(&stage, 1, 10_000).await;
+    let asked = connection(&harness, 1, 10_000).await;
     let before = node.counter("storage_writes").await;
     let (mut judged, mut failing) = (0, BTreeSet::new());
     let mut page_token = Bytes::new();
@@ -374,5 +374,5 @@ async fn a_dry_run_says_which_existing_keys_would_fail_and_stores_nothing() {
     assert_eq!(node.counter("storage_writes").await, before);
     let stored = node.put("carts", "key-1", BAD).await;
     assert!(stored.warnings.is_empty(), "nothing was bound");
-    stage.end().await;
+    harness.end().await;
 }

@@ -1,23 +1,23 @@
 //! Killed primaries in a cluster with nodes to spare: others stand in, and hand over what they kept (Dynamo 4.6).
 
-use super::stage::{Node, Stage, error_info, getting, putting, texts, until};
+use super::harness::{Harness, Node, error_info, getting, putting, texts, until};
 use rejoin_wire::proto::v1 as proto;
 use tonic::Code;
 
 const KEYS: usize = 12;
 
 /// Five nodes with the bucket `notes`, three copies of each key.
-async fn notes() -> (Stage, Vec<Node>) {
-    let stage = Stage::of(5).await;
-    let nodes = stage.nodes().await;
+async fn notes() -> (Harness, Vec<Node>) {
+    let harness = Harness::of(5).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
-    (stage, nodes)
+    (harness, nodes)
 }
 
 /// The places of the nodes of a key in the order in which they are asked.
-async fn places(stage: &Stage, node: &Node, key: &str) -> Vec<usize> {
+async fn places(harness: &Harness, node: &Node, key: &str) -> Vec<usize> {
     let list = node.preference("notes", key).await.nodes;
-    let place = |name: &String| stage.cluster.names().position(|known| known == name);
+    let place = |name: &String| harness.cluster.names().position(|known| known == name);
     list.iter()
         .map(|name| place(name).expect("a node"))
         .collect()
@@ -55,10 +55,10 @@ async fn all_handed_over(nodes: &[Node]) {
 }
 
 /// Whether the three primaries of every key hold the same.
-async fn check_primaries(stage: &Stage, nodes: &[Node]) {
+async fn check_primaries(harness: &Harness, nodes: &[Node]) {
     for number in 0..KEYS {
         let key = format!("key-{number}");
-        let places = places(stage, &nodes[0], &key).await;
+        let places = places(harness, &nodes[0], &key).await;
         let first = nodes[places[0]].record("notes", &key).await;
         assert!(!first.siblings.is_empty(), "{key}");
         for place in &places[1..3] {
@@ -70,29 +70,29 @@ async fn check_primaries(stage: &Stage, nodes: &[Node]) {
 
 #[tokio::test]
 async fn with_one_of_five_nodes_killed_all_goes_on_and_it_gets_what_it_missed_without_traffic() {
-    let (mut stage, nodes) = notes().await;
-    stage.kill(4).await;
+    let (mut harness, nodes) = notes().await;
+    harness.kill(4).await;
     let living: Vec<&Node> = nodes[..4].iter().collect();
     serve_all(&living, "one").await;
     serve_all(&living, "two").await;
-    stage.restart(4).await;
-    let nodes = stage.nodes().await;
+    harness.restart(4).await;
+    let nodes = harness.nodes().await;
     all_handed_over(&nodes).await;
-    check_primaries(&stage, &nodes).await;
+    check_primaries(&harness, &nodes).await;
     let mut delivered = 0;
     for node in &nodes {
         delivered += node.counter("hints_delivered").await;
     }
     assert!(delivered > 0, "it missed something");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn with_two_primaries_killed_a_quorum_goes_on_and_one_of_primaries_is_refused() {
-    let (mut stage, nodes) = notes().await;
-    let places = places(&stage, &nodes[0], "key-0").await;
-    stage.kill(places[1]).await;
-    stage.kill(places[2]).await;
+    let (mut harness, nodes) = notes().await;
+    let places = places(&harness, &nodes[0], "key-0").await;
+    harness.kill(places[1]).await;
+    harness.kill(places[2]).await;
     let alive = [places[0], places[3], places[4]];
     let living: Vec<&Node> = alive.iter().map(|place| &nodes[*place]).collect();
     serve_all(&living, "sloppy").await;
@@ -114,18 +114,18 @@ async fn with_two_primaries_killed_a_quorum_goes_on_and_one_of_primaries_is_refu
     assert_eq!(refused.code(), Code::Unavailable, "{refused}");
     assert_eq!(error_info(&refused).0, "TOO_FEW_PRIMARIES");
 
-    stage.restart(places[1]).await;
-    stage.restart(places[2]).await;
-    let nodes = stage.nodes().await;
+    harness.restart(places[1]).await;
+    harness.restart(places[2]).await;
+    let nodes = harness.nodes().await;
     all_handed_over(&nodes).await;
-    check_primaries(&stage, &nodes).await;
-    stage.end().await;
+    check_primaries(&harness, &nodes).await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn hints_survive_the_kill_of_their_holders() {
-    let (mut stage, nodes) = notes().await;
-    stage.kill(0).await;
+    let (mut harness, nodes) = notes().await;
+    harness.kill(0).await;
     let living: Vec<&Node> = nodes[1..].iter().collect();
     serve_all(&living, "value").await;
     let mut kept = 0;
@@ -138,13 +138,13 @@ async fn hints_survive_the_kill_of_their_holders() {
     })
     .await;
     for place in 1..5 {
-        stage.kill(place).await;
+        harness.kill(place).await;
     }
     for place in 0..5 {
-        stage.restart(place).await;
+        harness.restart(place).await;
     }
-    let nodes = stage.nodes().await;
+    let nodes = harness.nodes().await;
     all_handed_over(&nodes).await;
-    check_primaries(&stage, &nodes).await;
-    stage.end().await;
+    check_primaries(&harness, &nodes).await;
+    harness.end().await;
 }

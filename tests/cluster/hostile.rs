@@ -6,7 +6,7 @@
 //!
 //! Invariant: no time is asserted but the deadline that the client itself gave.
 
-use super::stage::{Node, Stage, bound, getting, putting, resolved, texts};
+use super::harness::{Harness, Node, bound, getting, putting, resolved, texts};
 use super::written_plugins::sleeper;
 use bytes::Bytes;
 use rejoin_cli::connection::Connection;
@@ -86,13 +86,13 @@ struct Load {
 }
 
 impl Load {
-    async fn on(stage: &Stage) -> Self {
+    async fn on(harness: &Harness) -> Self {
         let load = Self {
             is_over: Arc::default(),
             answered: Arc::default(),
             clients: Vec::new(),
         };
-        let nodes = stage.nodes().await;
+        let nodes = harness.nodes().await;
         nodes[0].create("notes", proto::Properties::default()).await;
         load.with(nodes)
     }
@@ -131,11 +131,11 @@ impl Load {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hostile_resolvers_cost_their_bucket_its_merges_and_nobody_else_anything() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
-    let load = Load::on(&stage).await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
+    let load = Load::on(&harness).await;
     let before: Vec<u64> = (0..3)
-        .map(|place| resident_kib(stage.process(place)))
+        .map(|place| resident_kib(harness.process(place)))
         .collect();
     for (name, body, reason) in HOSTILE {
         let pushed = nodes[0].push(sleeper(name, body)).await;
@@ -154,7 +154,7 @@ async fn hostile_resolvers_cost_their_bucket_its_merges_and_nobody_else_anything
     let answered = load.end().await;
     assert!(answered > 0, "the other bucket was used meanwhile");
     for (place, before) in before.into_iter().enumerate() {
-        let process = stage.process(place);
+        let process = harness.process(place);
         let after = resident_kib(process);
         assert!(
             after < before + GROWTH_KIB_MAX,
@@ -162,7 +162,7 @@ async fn hostile_resolvers_cost_their_bucket_its_merges_and_nobody_else_anything
         );
         assert_eq!(children(process), [0u32; 0], "node {place} left children");
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 /// The plugin is a good one as long as nobody wakes it.
@@ -193,9 +193,9 @@ async fn check_hostile(nodes: &[Node], bucket: &str, why: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bombs_are_refused_while_others_are_served_and_leave_no_process_behind() {
     let bombs = bombs();
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
-    let load = Load::on(&stage).await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
+    let load = Load::on(&harness).await;
     for (name, bytes) in bombs {
         let refused = try_push(&nodes[0].connection, bytes).await;
         let refused = refused.expect_err(name);
@@ -211,9 +211,9 @@ async fn bombs_are_refused_while_others_are_served_and_leave_no_process_behind()
     assert!(load.end().await > 0);
     assert!(nodes[0].plugins().await.is_empty());
     for place in 0..3 {
-        assert_eq!(children(stage.process(place)), [0u32; 0]);
+        assert_eq!(children(harness.process(place)), [0u32; 0]);
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 async fn try_push(connection: &Connection, bytes: Bytes) -> anyhow::Result<(), tonic::Status> {

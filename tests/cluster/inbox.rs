@@ -1,18 +1,18 @@
 //! The conflict inbox, through the command line: list, watch, claim and resolve.
 
-use crate::stage::{PATIENCE, Stage, texts};
+use crate::harness::{Harness, WAIT_MAX, texts};
 use serde_json::Value;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 /// Under `anna` and `bert` are values that the resolver keeps; those under `cart` it merges.
-async fn with_conflicts() -> Stage {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+async fn with_conflicts() -> Harness {
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     node.push_file("shopping-cart.wasm").await;
     node.create("b", Default::default()).await;
     node.remove("b").await;
-    stage
+    harness
         .edit("bucket create b --resolver shopping-cart --merge-on-put false")
         .await;
     for (key, values) in [
@@ -25,19 +25,19 @@ async fn with_conflicts() -> Stage {
         }
     }
     node.put("b", "single", "pear").await;
-    stage
+    harness
 }
 
-async fn list(stage: &Stage, at: usize) -> Vec<Value> {
-    let mut conflicts = stage.run(at, "inbox list b").await.unwrap();
+async fn list(harness: &Harness, at: usize) -> Vec<Value> {
+    let mut conflicts = harness.run(at, "inbox list b").await.unwrap();
     conflicts.sort_by_key(|conflict| conflict["key"].to_string());
     conflicts
 }
 
 #[tokio::test]
 async fn the_inbox_lists_exactly_the_unresolved_keys_until_a_put_or_another_resolver_ends_them() {
-    let stage = with_conflicts().await;
-    let conflicts = list(&stage, 1).await;
+    let harness = with_conflicts().await;
+    let conflicts = list(&harness, 1).await;
     assert_eq!(
         Vec::from_iter(conflicts.iter().map(|conflict| &conflict["key"])),
         ["anna", "bert"]
@@ -48,15 +48,15 @@ async fn the_inbox_lists_exactly_the_unresolved_keys_until_a_put_or_another_reso
             .unwrap()
             .contains("not a cart")
     );
-    assert!(list(&stage, 1).await[0]["age_ms"].as_u64() > conflicts[0]["age_ms"].as_u64());
+    assert!(list(&harness, 1).await[0]["age_ms"].as_u64() > conflicts[0]["age_ms"].as_u64());
     assert!(
-        stage
+        harness
             .run(1, "inbox list b --age-ms-min 3600000")
             .await
             .unwrap()
             .is_empty()
     );
-    stage
+    harness
         .run(
             2,
             &format!(
@@ -67,19 +67,19 @@ async fn the_inbox_lists_exactly_the_unresolved_keys_until_a_put_or_another_reso
         .await
         .unwrap();
 
-    let node = stage.node(0).await;
+    let node = harness.node(0).await;
     node.push_file("../corpus/bin/union-of-lines.wasm").await;
-    let kept = stage
+    let kept = harness
         .run(0, "inbox resolve b bert --plugin shopping-cart")
         .await
         .unwrap_err();
     assert!(kept.contains("keeps the siblings too"), "{kept}");
-    let tried = stage
+    let tried = harness
         .run(0, "inbox resolve b bert --plugin union-of-lines --dry-run")
         .await
         .unwrap();
-    assert_eq!(list(&stage, 2).await.len(), 1);
-    stage
+    assert_eq!(list(&harness, 2).await.len(), 1);
+    harness
         .run(0, "inbox resolve b bert --plugin union-of-lines")
         .await
         .unwrap();
@@ -88,15 +88,15 @@ async fn the_inbox_lists_exactly_the_unresolved_keys_until_a_put_or_another_reso
         (stored.trim_end(), &tried[0]["value"]["value"]),
         ("fig\nkiwi", &Value::from(&*stored))
     );
-    assert!(list(&stage, 2).await.is_empty());
-    stage.end().await;
+    assert!(list(&harness, 2).await.is_empty());
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn of_three_workers_at_three_nodes_one_gets_the_claim() {
-    let stage = with_conflicts().await;
+    let harness = with_conflicts().await;
     let claim = async |at: usize, ms: u64| {
-        stage
+        harness
             .run(
                 at,
                 &format!("inbox claim b anna --owner w{at} --lease-ms {ms}"),
@@ -108,14 +108,14 @@ async fn of_three_workers_at_three_nodes_one_gets_the_claim() {
     let winner = claims.iter().position(Result::is_ok).unwrap();
     let loser = (winner + 1) % 3;
     assert_eq!(
-        list(&stage, loser).await[0]["claim"]["owner"],
+        list(&harness, loser).await[0]["claim"]["owner"],
         format!("w{winner}")
     );
     assert!(claim(loser, 0).await.unwrap_err().contains("has claimed"));
     claim(winner, 0).await.unwrap();
     claim(loser, 3_600_000).await.unwrap();
 
-    stage
+    harness
         .run(0, "put b anna both --replace --w 3")
         .await
         .unwrap();
@@ -125,19 +125,19 @@ async fn of_three_workers_at_three_nodes_one_gets_the_claim() {
             .unwrap_err()
             .contains("no unresolved siblings")
     );
-    stage.run(0, "put b anna again --w 3").await.unwrap();
+    harness.run(0, "put b anna again --w 3").await.unwrap();
     assert_eq!(
-        list(&stage, 0).await[0]["claim"],
+        list(&harness, 0).await[0]["claim"],
         Value::Null,
         "a new conflict is unclaimed"
     );
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_watcher_is_told_of_a_conflict_and_of_its_end() {
-    let stage = with_conflicts().await;
-    let mut watcher = stage
+    let harness = with_conflicts().await;
+    let mut watcher = harness
         .command(1, "inbox watch b --limit 2")
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -151,7 +151,7 @@ async fn a_watcher_is_told_of_a_conflict_and_of_its_end() {
     let mut lines = BufReader::new(watcher.stdout.take().unwrap()).lines();
     let mut next = async || -> Value {
         serde_json::from_str(
-            &tokio::time::timeout(PATIENCE, lines.next_line())
+            &tokio::time::timeout(WAIT_MAX, lines.next_line())
                 .await
                 .unwrap()
                 .unwrap()
@@ -159,7 +159,7 @@ async fn a_watcher_is_told_of_a_conflict_and_of_its_end() {
         )
         .unwrap()
     };
-    let node = stage.node(0).await;
+    let node = harness.node(0).await;
     node.put("b", "cart", r#"{"items":{"b":1}}"#).await;
     node.put("b", "single", "plum").await;
     let conflict = next().await;
@@ -167,11 +167,11 @@ async fn a_watcher_is_told_of_a_conflict_and_of_its_end() {
         conflict["key"] == "single" && conflict["siblings"] == 2,
         "{conflict}"
     );
-    stage.run(2, "put b single both --replace").await.unwrap();
+    harness.run(2, "put b single both --replace").await.unwrap();
     assert_eq!(
         next().await,
         serde_json::json!({ "key": "single", "resolved": true })
     );
     assert!(watcher.wait().await.unwrap().success());
-    stage.end().await;
+    harness.end().await;
 }

@@ -1,6 +1,6 @@
 //! Resolvers that go wrong after their upload: a law broken on live siblings, and a node that computes something else.
 
-use crate::stage::{Node, Stage, resolved, texts, until};
+use crate::harness::{Harness, Node, resolved, texts, until};
 use crate::written_plugins::{self, chooser, faulty_under, resolver};
 use bytes::Bytes;
 use rejoin_sandbox::library::digest_of;
@@ -9,20 +9,20 @@ use serde_json::Value;
 use std::path::PathBuf;
 
 /// Waits until every node knows the incident of the bucket `b`. Returns it with its evidence file.
-async fn incident(stage: &Stage, nodes: &[Node]) -> (Value, PathBuf) {
+async fn incident(harness: &Harness, nodes: &[Node]) -> (Value, PathBuf) {
     for node in nodes {
         until("the node knows the incident", async || {
             node.counter("resolver_incidents").await == 1
         })
         .await;
     }
-    let incident = stage.run(1, "bucket describe b").await.unwrap()[0]["incident"].take();
-    let reporter = stage
+    let incident = harness.run(1, "bucket describe b").await.unwrap()[0]["incident"].take();
+    let reporter = harness
         .cluster
         .names()
         .position(|name| incident["node"] == name)
         .expect("a member");
-    let file = stage
+    let file = harness
         .cluster
         .folder(reporter)
         .join(incident["evidence"].as_str().unwrap());
@@ -30,11 +30,11 @@ async fn incident(stage: &Stage, nodes: &[Node]) -> (Value, PathBuf) {
 }
 
 /// Gives the first node a broken compiler, in effect: its native code for `plugin` becomes that of `other`.
-async fn miscompile(stage: &mut Stage, plugin: &Bytes, other: &Bytes) {
-    stage.node(0).await.push(other.clone()).await;
-    assert!(stage.cluster.stop_node(0).await.unwrap());
+async fn miscompile(harness: &mut Harness, plugin: &Bytes, other: &Bytes) {
+    harness.node(0).await.push(other.clone()).await;
+    assert!(harness.cluster.stop_node(0).await.unwrap());
     let native = |plugin: &Bytes| {
-        let mut files = stage
+        let mut files = harness
             .cluster
             .folder(0)
             .join("plugins/native")
@@ -61,12 +61,12 @@ async fn miscompile(stage: &mut Stage, plugin: &Bytes, other: &Bytes) {
     );
     sealed[8..40].copy_from_slice(&seal.0);
     std::fs::write(file, sealed).unwrap();
-    stage.restart(0).await;
-    stage.all_connected().await;
+    harness.restart(0).await;
+    harness.all_connected().await;
 }
 
-async fn audited() -> Stage {
-    Stage::with_settings(
+async fn audited() -> Harness {
+    Harness::with_settings(
         StorageEngine::Sled,
         3,
         0,
@@ -86,11 +86,11 @@ async fn conflict(node: &Node, key: &str) -> u32 {
 
 #[tokio::test]
 async fn a_law_broken_on_live_siblings_stops_merging_everywhere_and_the_advice_undoes_it() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     let faulty = faulty_under(b"customer");
     nodes[0].push(faulty.clone()).await;
-    stage
+    harness
         .edit("bucket create b --resolver faulty --merge-on-put true")
         .await;
     assert_eq!(conflict(&nodes[0], "harmless").await, 1);
@@ -102,7 +102,7 @@ async fn a_law_broken_on_live_siblings_stops_merging_everywhere_and_the_advice_u
 
     assert_eq!(conflict(&nodes[0], "customer").await, 1);
     assert_eq!(texts(&nodes[1].get("b", "customer").await), ["apple"]);
-    let (incident, evidence) = incident(&stage, &nodes).await;
+    let (incident, evidence) = incident(&harness, &nodes).await;
     assert!(
         !incident.to_string().contains("pear"),
         "values stay out of the catalog"
@@ -114,13 +114,13 @@ async fn a_law_broken_on_live_siblings_stops_merging_everywhere_and_the_advice_u
             ["pear"]
         );
     }
-    let refused = stage
+    let refused = harness
         .run(2, "bucket set b --merge-on-put true")
         .await
         .unwrap_err();
     assert!(refused.contains("live siblings"), "{refused}");
     std::fs::write(evidence.with_file_name("faulty.wasm"), faulty).unwrap();
-    let replayed = stage
+    let replayed = harness
         .run(0, &format!("plugin replay {}", evidence.display()))
         .await
         .unwrap_err();
@@ -133,48 +133,50 @@ async fn a_law_broken_on_live_siblings_stops_merging_everywhere_and_the_advice_u
         .split('`')
         .filter_map(|part| part.strip_prefix("rejoin "))
     {
-        stage.edit(&command.replace("FIXED_PLUGIN", "fixed")).await;
+        harness
+            .edit(&command.replace("FIXED_PLUGIN", "fixed"))
+            .await;
     }
     assert_eq!(texts(&nodes[1].get("b", "customer").await), ["pear"]);
     assert_eq!(conflict(&nodes[2], "again").await, 1);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_node_that_merges_other_bytes_quarantines_the_plugin_and_a_backup_shows_the_merge() {
-    let mut stage = audited().await;
-    let (greatest, node) = (chooser("greatest", "1.0.0", false), stage.node(0).await);
+    let mut harness = audited().await;
+    let (greatest, node) = (chooser("greatest", "1.0.0", false), harness.node(0).await);
     node.push(greatest.clone()).await;
-    stage.edit("bucket create b --resolver greatest").await;
+    harness.edit("bucket create b --resolver greatest").await;
     conflict(&node, "sound").await;
     until("the merge was audited", async || {
         node.counter("merges_audited").await > 0
     })
     .await;
     let folder = tempfile::tempdir().unwrap();
-    let verify = async |stage: &Stage, name: &str| {
+    let verify = async |harness: &Harness, name: &str| {
         let file = folder.path().join(name);
-        stage
+        harness
             .run(
                 0,
                 &format!("backup create --bucket b --out {}", file.display()),
             )
             .await
             .unwrap();
-        stage
+        harness
             .run(0, &format!("backup verify {}", file.display()))
             .await
     };
     assert_eq!(
-        verify(&stage, "before").await.unwrap()[0]["merges_repeated"]["equal"],
+        verify(&harness, "before").await.unwrap()[0]["merges_repeated"]["equal"],
         1
     );
     assert_eq!(node.counter("resolver_incidents").await, 0);
 
-    miscompile(&mut stage, &greatest, &chooser("least", "1.0.0", true)).await;
-    let nodes = stage.nodes().await;
+    miscompile(&mut harness, &greatest, &chooser("least", "1.0.0", true)).await;
+    let nodes = harness.nodes().await;
     assert_eq!(conflict(&nodes[0], "wrong").await, 1);
-    let (_, evidence) = incident(&stage, &nodes).await;
+    let (_, evidence) = incident(&harness, &nodes).await;
     assert_eq!(conflict(&nodes[1], "kept").await, 2);
     for node in &nodes {
         assert!(
@@ -191,13 +193,13 @@ async fn a_node_that_merges_other_bytes_quarantines_the_plugin_and_a_backup_show
         evidence.parent().unwrap().display()
     );
     assert!(
-        stage
+        harness
             .run(0, &arbiter)
             .await
             .unwrap_err()
             .contains("P053 1 of 1 fixtures")
     );
-    let complaint = verify(&stage, "after").await.unwrap_err();
+    let complaint = verify(&harness, "after").await.unwrap_err();
     assert!(
         complaint.contains("wrong: the merge") && !complaint.contains("sound"),
         "{complaint}"
@@ -205,20 +207,20 @@ async fn a_node_that_merges_other_bytes_quarantines_the_plugin_and_a_backup_show
 
     // Nothing is lost: the inputs of the wrong merge are retained.
     nodes[0].push(chooser("greatest", "1.0.1", false)).await;
-    stage.edit("plugin activate b greatest").await;
-    stage.edit("plugin unmerge b").await;
+    harness.edit("plugin activate b greatest").await;
+    harness.edit("plugin unmerge b").await;
     assert_eq!(texts(&nodes[2].get("b", "wrong").await), ["pear"]);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn other_fuel_alone_is_a_mismatch_and_an_operator_lifts_the_quarantine() {
-    let mut stage = audited().await;
+    let mut harness = audited().await;
     let plain = resolver("plain", written_plugins::KEEP);
-    stage.node(0).await.push(plain.clone()).await;
-    stage.edit("bucket create b --resolver plain").await;
+    harness.node(0).await.push(plain.clone()).await;
+    harness.edit("bucket create b --resolver plain").await;
     miscompile(
-        &mut stage,
+        &mut harness,
         &plain,
         &resolver(
             "wasteful",
@@ -226,12 +228,12 @@ async fn other_fuel_alone_is_a_mismatch_and_an_operator_lifts_the_quarantine() {
         ),
     )
     .await;
-    let nodes = stage.nodes().await;
+    let nodes = harness.nodes().await;
     conflict(&nodes[0], "k").await;
     let before = nodes[0].get("b", "k").await.resolved;
-    assert_eq!(incident(&stage, &nodes).await.0["is_quarantine"], true);
+    assert_eq!(incident(&harness, &nodes).await.0["is_quarantine"], true);
     assert_ne!(nodes[1].get("b", "k").await.resolved, before);
-    stage.edit("plugin release plain").await;
+    harness.edit("plugin release plain").await;
     assert_eq!(nodes[1].get("b", "k").await.resolved, before);
-    stage.end().await;
+    harness.end().await;
 }

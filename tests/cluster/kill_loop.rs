@@ -10,7 +10,7 @@
 //!
 //! Invariant: the checker can fail: the last test makes it find writes that a store without a disk forgot.
 
-use crate::stage::{Node, Stage, getting, putting};
+use crate::harness::{Harness, Node, getting, putting};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -64,7 +64,7 @@ struct Loss {
 /// The only writer of its keys.
 struct Writer {
     entries: Vec<Entry>,
-    dice: StdRng,
+    rng: StdRng,
     ack: proto::Ack,
 }
 
@@ -76,7 +76,7 @@ struct Cycle {
 }
 
 impl Writer {
-    fn new(number: usize, dice: &mut StdRng, ack: proto::Ack) -> Self {
+    fn new(number: usize, rng: &mut StdRng, ack: proto::Ack) -> Self {
         let entry = |key: usize| Entry {
             key: format!("writer-{number}-key-{key}"),
             acknowledged: 0,
@@ -85,7 +85,7 @@ impl Writer {
         };
         Self {
             entries: (0..KEYS_PER_WRITER).map(entry).collect(),
-            dice: StdRng::seed_from_u64(dice.random()),
+            rng: StdRng::seed_from_u64(rng.random()),
             ack,
         }
     }
@@ -93,8 +93,8 @@ impl Writer {
     /// Writes through any node until none answers or the cycle is over.
     async fn write(mut self, mut nodes: Vec<Node>, cycle: Arc<Cycle>) -> Self {
         while !nodes.is_empty() && !cycle.stopping.load(Ordering::Relaxed) {
-            let place = self.dice.random_range(0..nodes.len());
-            let entry = self.dice.random_range(0..self.entries.len());
+            let place = self.rng.random_range(0..nodes.len());
+            let entry = self.rng.random_range(0..self.entries.len());
             if self.write_one(entry, &nodes[place]).await {
                 cycle.acknowledged.fetch_add(1, Ordering::Relaxed);
             } else {
@@ -167,11 +167,11 @@ enum Blow {
     Stop,
 }
 
-/// A cluster, its writers, and the dice that decide who is killed when.
+/// A cluster, its writers, and the random generator that decides who is killed when.
 struct Game {
-    stage: Stage,
+    harness: Harness,
     writers: Vec<Writer>,
-    dice: StdRng,
+    rng: StdRng,
     acknowledged: u64,
     /// From the start of a process to its ready line.
     starts: Vec<Duration>,
@@ -188,14 +188,14 @@ impl Game {
         (nodes, spares): (usize, usize),
         ack: proto::Ack,
     ) -> Self {
-        let mut dice = seeded();
-        let stage = Stage::with_spares(storage, nodes, spares).await;
-        let writer = |number| Writer::new(number, &mut dice, ack);
+        let mut rng = seeded();
+        let harness = Harness::with_spares(storage, nodes, spares).await;
+        let writer = |number| Writer::new(number, &mut rng, ack);
         let writers = (0..WRITERS).map(writer).collect();
         let game = Self {
-            stage,
+            harness,
             writers,
-            dice,
+            rng,
             acknowledged: 0,
             starts: Vec::new(),
         };
@@ -204,13 +204,13 @@ impl Game {
     }
 
     async fn create_bucket(&self, ack: proto::Ack) {
-        let nodes = self.stage.nodes().await.len() as u32;
+        let nodes = self.harness.nodes().await.len() as u32;
         let properties = proto::Properties {
             n: Some(nodes),
             ack: ack.into(),
             ..proto::Properties::default()
         };
-        self.stage.node(0).await.create(BUCKET, properties).await;
+        self.harness.node(0).await.create(BUCKET, properties).await;
     }
 
     /// Writes, kills these nodes at some moment, goes on with the others, and starts the killed again.
@@ -221,7 +221,7 @@ impl Game {
     /// As above, whichever way they end.
     async fn end_and_restart(&mut self, blow: Blow, victims: &[usize]) {
         let cycle = Arc::new(Cycle::default());
-        let nodes = self.stage.nodes().await;
+        let nodes = self.harness.nodes().await;
         let writing: Vec<_> = std::mem::take(&mut self.writers)
             .into_iter()
             .map(|writer| tokio::spawn(writer.write(nodes.clone(), Arc::clone(&cycle))))
@@ -229,9 +229,9 @@ impl Game {
         self.wait_for_some(&cycle).await;
         for victim in victims {
             match blow {
-                Blow::Kill => self.stage.kill(*victim).await,
+                Blow::Kill => self.harness.kill(*victim).await,
                 Blow::Stop => {
-                    let stopped = self.stage.cluster.stop_node(*victim).await;
+                    let stopped = self.harness.cluster.stop_node(*victim).await;
                     assert!(stopped.expect("it can be stopped"), "{victim} stops well");
                 }
             }
@@ -247,7 +247,7 @@ impl Game {
         self.acknowledged += cycle.acknowledged.load(Ordering::Relaxed);
         for victim in victims {
             let started = Instant::now();
-            self.stage.restart(*victim).await;
+            self.harness.restart(*victim).await;
             self.starts.push(started.elapsed());
         }
         self.founders_connected().await;
@@ -255,9 +255,9 @@ impl Game {
 
     /// Whoever has joined may be connected as well, or leave at any moment.
     async fn founders_connected(&self) {
-        let nodes = self.stage.nodes().await;
-        let names: Vec<&str> = self.stage.cluster.names().take(nodes.len()).collect();
-        crate::stage::until("all founders are connected", async || {
+        let nodes = self.harness.nodes().await;
+        let names: Vec<&str> = self.harness.cluster.names().take(nodes.len()).collect();
+        crate::harness::until("all founders are connected", async || {
             for node in &nodes {
                 let peers = node.status().await.peers;
                 let founders = peers
@@ -275,19 +275,19 @@ impl Game {
 
     /// So many acknowledgements, and a moment more, so that kills fall anywhere within a write.
     async fn wait_for_some(&mut self, cycle: &Cycle) {
-        let wanted = cycle.acknowledged.load(Ordering::Relaxed) + self.dice.random_range(1..60);
-        let moment = Duration::from_micros(self.dice.random_range(0..5_000));
-        crate::stage::until("writes are acknowledged", async || {
+        let wanted = cycle.acknowledged.load(Ordering::Relaxed) + self.rng.random_range(1..60);
+        let moment = Duration::from_micros(self.rng.random_range(0..5_000));
+        crate::harness::until("writes are acknowledged", async || {
             cycle.acknowledged.load(Ordering::Relaxed) >= wanted
         })
         .await;
         tokio::time::sleep(moment).await;
     }
 
-    /// Asks a node that the dice choose for every key.
+    /// Asks a node that the random generator chooses for every key.
     async fn check(&mut self, when: &str) {
-        let nodes = self.stage.nodes().await;
-        let node = &nodes[self.dice.random_range(0..nodes.len())];
+        let nodes = self.harness.nodes().await;
+        let node = &nodes[self.rng.random_range(0..nodes.len())];
         let losses = losses(&self.writers, node).await;
         assert!(losses.is_empty(), "{when}, lost: {losses:#?}");
     }
@@ -314,7 +314,7 @@ async fn no_durable_write_of_a_single_node_is_lost_to_kill_9() {
         game.check(&format!("after kill {cycle}")).await;
     }
     game.report(cycles);
-    game.stage.end().await;
+    game.harness.end().await;
 }
 
 #[tokio::test]
@@ -326,7 +326,7 @@ async fn no_durable_write_of_a_single_node_on_redb_is_lost_to_kill_9() {
         game.check(&format!("after kill {cycle}")).await;
     }
     game.report(cycles);
-    game.stage.end().await;
+    game.harness.end().await;
 }
 
 #[tokio::test]
@@ -334,7 +334,7 @@ async fn no_durable_write_of_three_nodes_is_lost_to_kill_9_of_one_or_all() {
     let mut game = Game::start(StorageEngine::Sled, 3, proto::Ack::Durable).await;
     let cycles = cycles(25).div_ceil(4);
     for cycle in 1..=cycles {
-        let first = game.dice.random_range(0..3);
+        let first = game.rng.random_range(0..3);
         let victims: Vec<usize> = match cycle % 2 {
             0 => vec![0, 1, 2],
             _ => vec![first],
@@ -344,7 +344,7 @@ async fn no_durable_write_of_three_nodes_is_lost_to_kill_9_of_one_or_all() {
             .await;
     }
     game.report(cycles);
-    game.stage.end().await;
+    game.harness.end().await;
 }
 
 #[tokio::test]
@@ -359,7 +359,7 @@ async fn no_durable_write_is_lost_when_all_nodes_are_restarted_in_turn() {
         }
     }
     game.report(3 * rounds);
-    game.stage.end().await;
+    game.harness.end().await;
 }
 
 #[tokio::test]
@@ -371,36 +371,37 @@ async fn no_durable_write_is_lost_when_the_whole_cluster_is_killed_again_and_aga
         game.check(&format!("after kill {cycle} of all")).await;
     }
     game.report(cycles);
-    game.stage.end().await;
+    game.harness.end().await;
 }
 
 #[tokio::test]
 async fn no_durable_write_is_lost_to_kills_while_a_member_joins_and_leaves() {
     let ack = proto::Ack::Durable;
     let mut game = Game::with_spares(StorageEngine::Sled, (3, 1), ack).await;
-    game.stage.restart(3).await; // With the token it joins by itself, once.
-    game.stage.node(0).await.settles_with(4).await;
+    game.harness.restart(3).await; // With the token it joins by itself, once.
+    game.harness.node(0).await.settles_with(4).await;
     let cycles = cycles(2).div_ceil(2);
     for cycle in 1..=cycles {
         for (wish, members) in [
             (Wish::Leave("n4".to_owned()), 3),
             (Wish::Join(newcomer()), 4),
         ] {
-            let changed = game.stage.node(0).await.change(wish, true).await;
+            let changed = game.harness.node(0).await.change(wish, true).await;
             assert!(changed.is_committed);
-            let victim = game.dice.random_range(0..3);
+            let victim = game.rng.random_range(0..3);
             game.kill_and_restart(&[victim]).await;
             let when = format!("in cycle {cycle}, on the way to {members} members");
             game.check(&when).await;
-            game.stage.node(0).await.settles_with(members).await;
+            game.harness.node(0).await.settles_with(members).await;
             game.check(&format!("in cycle {cycle}, with {members} members"))
                 .await;
             if members == 3 {
                 // It ends when it has left, and has to be there to join again.
-                crate::stage::until("n4 has ended", async || game.stage.cluster.has_left(3)).await;
-                game.stage.restart(3).await;
-                let asked = game.stage.node(0).await;
-                crate::stage::until("n1 knows that n4 holds nothing any more", async || {
+                crate::harness::until("n4 has ended", async || game.harness.cluster.has_left(3))
+                    .await;
+                game.harness.restart(3).await;
+                let asked = game.harness.node(0).await;
+                crate::harness::until("n1 knows that n4 holds nothing any more", async || {
                     let seen = asked.members().await;
                     let mut nodes = seen.nodes.iter();
                     nodes.all(|node| node.role() != proto::Role::Leaving)
@@ -410,7 +411,7 @@ async fn no_durable_write_is_lost_to_kills_while_a_member_joins_and_leaves() {
         }
     }
     game.report(2 * cycles);
-    game.stage.end().await;
+    game.harness.end().await;
 }
 
 fn newcomer() -> proto::Nodes {
@@ -425,7 +426,7 @@ async fn the_checker_notices_what_a_store_without_a_disk_forgets() {
     let mut game = Game::start(StorageEngine::Memory, 1, proto::Ack::Buffered).await;
     game.kill_and_restart(&[0]).await;
     game.create_bucket(proto::Ack::Buffered).await;
-    let node = game.stage.node(0).await;
+    let node = game.harness.node(0).await;
     let losses = losses(&game.writers, &node).await;
     assert!(
         !losses.is_empty(),
@@ -436,5 +437,5 @@ async fn the_checker_notices_what_a_store_without_a_disk_forgets() {
         losses.iter().all(|loss| loss.found.is_empty()),
         "{losses:#?}"
     );
-    game.stage.end().await;
+    game.harness.end().await;
 }

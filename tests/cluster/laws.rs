@@ -1,6 +1,8 @@
 //! The law check at a real node: what an upload is told, what a bucket may do, and that the command line agrees.
 
-use super::stage::{Node, Stage, bound, error_info, plugin_bytes, putting, rejoin_binary, until};
+use super::harness::{
+    Harness, Node, bound, error_info, plugin_bytes, putting, rejoin_binary, until,
+};
 use crate::written_plugins::chooser;
 use rejoin_cli::plugin::push;
 use rejoin_wire::proto::v1 as proto;
@@ -33,8 +35,8 @@ async fn offline(arguments: &[&str]) -> (Value, bool, String) {
 
 #[tokio::test]
 async fn the_command_line_says_of_the_whole_corpus_what_a_node_says() {
-    let stage = Stage::of(1).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(1).await;
+    let nodes = harness.nodes().await;
     let entries = std::fs::read_dir(corpus()).expect("the corpus");
     let files = entries.map(|entry| entry.expect("an entry").path());
     let mut files: Vec<PathBuf> = files
@@ -82,13 +84,13 @@ async fn the_command_line_says_of_the_whole_corpus_what_a_node_says() {
             }
         }
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_refused_plugin_leaves_nothing_behind() {
-    let stage = Stage::of(1).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(1).await;
+    let nodes = harness.nodes().await;
     let bytes = plugin_bytes(&of_corpus("trap-on-sample"));
     for _ in 0..2 {
         let refused = push(bytes.clone(), &nodes[0].connection).await.unwrap_err();
@@ -97,7 +99,7 @@ async fn a_refused_plugin_leaves_nothing_behind() {
         assert!(refused.message().contains("unreachable"), "{refused}");
     }
     assert!(nodes[0].plugins().await.is_empty());
-    stage.end().await;
+    harness.end().await;
 }
 
 fn resolving(plugin: &str, merge_on_put: Option<bool>) -> proto::Properties {
@@ -116,8 +118,8 @@ async fn merges_on_put(node: &Node, bucket: &str) -> bool {
 
 #[tokio::test]
 async fn only_a_lawful_resolver_merges_on_put_and_does_so_by_default() {
-    let stage = Stage::of(1).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(1).await;
+    let nodes = harness.nodes().await;
     let node = &nodes[0];
     let table = [
         ("first-wins", false, "not commutative"),
@@ -146,13 +148,13 @@ async fn only_a_lawful_resolver_merges_on_put_and_does_so_by_default() {
         node.create(&viewing, resolving(&plugin, Some(false))).await;
         assert!(!merges_on_put(node, &viewing).await);
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_binding_is_tried_on_what_stands_in_the_bucket() {
-    let stage = Stage::of(1).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(1).await;
+    let nodes = harness.nodes().await;
     let node = &nodes[0];
     let plain = proto::Properties {
         n: Some(1),
@@ -172,13 +174,13 @@ async fn a_binding_is_tried_on_what_stands_in_the_bucket() {
         refused.message().contains("siblings of the bucket"),
         "{refused}"
     );
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn the_evidence_of_a_node_replays_on_the_command_line() {
-    let stage = Stage::of(1).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(1).await;
+    let nodes = harness.nodes().await;
     let pushed = nodes[0].push(plugin_bytes(&of_corpus("nan-maximum"))).await;
     let told = pushed.evidence.first().expect("a counterexample");
     let folder = tempfile::tempdir().expect("a folder");
@@ -196,13 +198,13 @@ async fn the_evidence_of_a_node_replays_on_the_command_line() {
     let (mended, succeeded, errors) = replay("float-maximum.wasm").await;
     assert_eq!(mended["holds"], true, "{errors}");
     assert!(succeeded, "{errors}");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn the_grade_stands_in_the_catalog_of_every_node() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file(&of_corpus("average")).await;
     for node in &nodes {
         until("the node knows the grade", async || {
@@ -214,29 +216,29 @@ async fn the_grade_stands_in_the_catalog_of_every_node() {
         })
         .await;
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_push_says_how_much_of_the_plugin_the_search_has_reached() {
-    let stage = Stage::of(1).await;
-    let node = stage.node(0).await;
-    let pushed = node.push(super::stage::plugin_bytes("max.wasm")).await;
+    let harness = Harness::of(1).await;
+    let node = harness.node(0).await;
+    let pushed = node.push(super::harness::plugin_bytes("max.wasm")).await;
     assert!(pushed.coverage.contains(" blocks and "), "{pushed:?}");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn of_two_pushes_of_one_version_one_wins_everywhere_and_a_name_means_the_newest() {
-    let stage = Stage::of(2).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(2).await;
+    let nodes = harness.nodes().await;
     let pushing =
         |at: usize, version, least| push(chooser("rival", version, least), &nodes[at].connection);
     let (one, other) = tokio::join!(pushing(0, "1.0.0", true), pushing(0, "1.0.0", false));
     assert!(one.is_ok() != other.is_ok());
     assert!(format!("{:#}", one.and(other).unwrap_err()).contains("P063"));
 
-    stage.cluster.isolate(1);
+    harness.cluster.isolate(1);
     for node in &nodes {
         node.reaches(0).await;
     }
@@ -246,11 +248,11 @@ async fn of_two_pushes_of_one_version_one_wins_everywhere_and_a_name_means_the_n
         .into_iter()
         .min()
         .unwrap();
-    stage.cluster.rejoin(1);
-    stage.all_connected().await;
-    stage.all_agree().await;
+    harness.cluster.rejoin(1);
+    harness.all_connected().await;
+    harness.all_agree().await;
     for (at, reference) in [(0, "rival@2.0.0"), (1, "rival")] {
-        let created = stage
+        let created = harness
             .run(
                 at,
                 &format!("bucket create b{at} --n 2 --resolver {reference}"),
@@ -260,11 +262,11 @@ async fn of_two_pushes_of_one_version_one_wins_everywhere_and_a_name_means_the_n
         assert_eq!(created[0]["resolver"]["plugin"], winner);
     }
     assert!(
-        stage
+        harness
             .run(0, "plugin remove rival")
             .await
             .unwrap_err()
             .contains("several")
     );
-    stage.end().await;
+    harness.end().await;
 }

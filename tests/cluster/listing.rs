@@ -1,6 +1,6 @@
 //! Listings of keys, page by page, on four nodes of which each key is on three.
 
-use super::stage::{Node, PATIENCE, Stage, error_info, putting, until};
+use super::harness::{Harness, Node, WAIT_MAX, error_info, putting, until};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use rejoin_wire::proto::v1 as proto;
@@ -11,15 +11,15 @@ use tonic::{Code, Request, Status};
 /// Puts under way at a time.
 const AT_ONCE: usize = 32;
 
-async fn notes(ack: proto::Ack) -> (Stage, Vec<Node>) {
-    let stage = Stage::of(4).await;
-    let nodes = stage.nodes().await;
+async fn notes(ack: proto::Ack) -> (Harness, Vec<Node>) {
+    let harness = Harness::of(4).await;
+    let nodes = harness.nodes().await;
     let properties = proto::Properties {
         ack: ack.into(),
         ..proto::Properties::default()
     };
     nodes[0].create("notes", properties).await;
-    (stage, nodes)
+    (harness, nodes)
 }
 
 async fn put_all(nodes: &[Node], keys: impl Iterator<Item = String>, ttl_ms: Option<u64>) {
@@ -87,7 +87,7 @@ fn assert_exactly(mut listed: Vec<String>, wanted: &BTreeSet<String>, how: &str)
 
 #[tokio::test]
 async fn the_pages_show_every_live_key_exactly_once_and_hide_what_is_gone() {
-    let (stage, nodes) = notes(proto::Ack::Buffered).await;
+    let (harness, nodes) = notes(proto::Ack::Buffered).await;
     let keys = |name: &'static str, count: usize| (0..count).map(move |n| format!("{name}-{n:04}"));
     put_all(&nodes, keys("live", 700), None).await;
     put_all(&nodes, keys("dead", 150), None).await;
@@ -119,7 +119,7 @@ async fn the_pages_show_every_live_key_exactly_once_and_hide_what_is_gone() {
     assert!(listed(&nodes, "dead", 100).await.is_empty());
     assert!(listed(&nodes, "nothing", 100).await.is_empty());
     assert_eq!(writes(&nodes).await, before, "listing writes nothing");
-    stage.end().await;
+    harness.end().await;
 }
 
 async fn writes(nodes: &[Node]) -> u64 {
@@ -132,11 +132,11 @@ async fn writes(nodes: &[Node]) -> u64 {
 
 #[tokio::test]
 async fn listing_goes_on_without_one_node_and_says_when_too_few_are_left() {
-    let (mut stage, nodes) = notes(proto::Ack::Durable).await;
+    let (mut harness, nodes) = notes(proto::Ack::Durable).await;
     let keys = || (0..200).map(|number| format!("key-{number}"));
     put_all(&nodes, keys(), None).await;
     let mut live: BTreeSet<String> = keys().collect();
-    stage.kill(3).await;
+    harness.kill(3).await;
     assert_exactly(listed(&nodes[..3], "", 50).await, &live, "three nodes");
     for number in 0..20 {
         let late = format!("late-{number}");
@@ -147,21 +147,21 @@ async fn listing_goes_on_without_one_node_and_says_when_too_few_are_left() {
     assert_exactly(listed(&nodes[..3], "", 50).await, &live, "with late keys");
 
     // With others to stand in, two of a key's nodes may be away; alone, a node is not two.
-    stage.kill(2).await;
-    stage.kill(1).await;
+    harness.kill(2).await;
+    harness.kill(1).await;
     let status = first_error(&nodes[0]).await;
     assert_eq!(status.code(), Code::Unavailable, "{status}");
     assert_eq!(error_info(&status).0, "TOO_FEW_REPLICAS");
 
-    stage.restart(1).await;
-    stage.restart(2).await;
-    stage.restart(3).await;
-    stage.all_connected().await;
+    harness.restart(1).await;
+    harness.restart(2).await;
+    harness.restart(3).await;
+    harness.all_connected().await;
     // Node 3 never heard of the late keys; the other replicas have them.
-    let nodes = stage.nodes().await;
+    let nodes = harness.nodes().await;
     let found = listed(&nodes, "", 50).await;
     assert_exactly(found, &live, "all nodes");
-    stage.end().await;
+    harness.end().await;
 }
 
 /// Pages until one is refused: those before it show what could be read.
@@ -178,7 +178,7 @@ async fn first_error(node: &Node) -> Status {
 
 #[tokio::test]
 async fn a_listing_that_is_short_of_time_gives_what_it_has_and_goes_on_from_there() {
-    let (stage, nodes) = notes(proto::Ack::Buffered).await;
+    let (harness, nodes) = notes(proto::Ack::Buffered).await;
     let keys = || (0..300).map(|number| format!("key-{number}"));
     put_all(&nodes, keys(), None).await;
     let mut found = Vec::new();
@@ -202,9 +202,9 @@ async fn a_listing_that_is_short_of_time_gives_what_it_has_and_goes_on_from_ther
             // Not even one partition, on a machine as busy as this one.
             Err(_) => time *= 2,
         }
-        assert!(time < PATIENCE, "no page within {time:?}");
+        assert!(time < WAIT_MAX, "no page within {time:?}");
     }
     println!("{pages} pages");
     assert_exactly(found, &keys().collect(), "in a hurry");
-    stage.end().await;
+    harness.end().await;
 }

@@ -3,7 +3,7 @@
 //! Walks the descriptors of the services, so that a request that is added later is asked as well.
 
 use super::access::raw::refusal;
-use super::stage::Stage;
+use super::harness::Harness;
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use prost_types::field_descriptor_proto::Type;
@@ -59,8 +59,8 @@ fn naming(message: &DescriptorProto) -> Bytes {
 }
 
 /// What the node at `place` says to each of the requests.
-async fn said(stage: &Stage, place: usize) -> Vec<(String, Code, String)> {
-    let url = stage.cluster.url(place);
+async fn said(harness: &Harness, place: usize) -> Vec<(String, Code, String)> {
+    let url = harness.cluster.url(place);
     let mut said = Vec::new();
     for (path, asked) in requests() {
         let refused = refusal(&url, &path, asked).await;
@@ -72,26 +72,26 @@ async fn said(stage: &Stage, place: usize) -> Vec<(String, Code, String)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_node_that_has_heard_from_another_says_that_there_is_no_such_bucket() {
-    let mut stage = Stage::with_spares(StorageEngine::Sled, 3, 1).await;
-    let by_member = said(&stage, 0).await;
+    let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
+    let by_member = said(&harness, 0).await;
     assert!(by_member.len() > 15, "{by_member:?}");
     for (path, code, reason) in by_member {
         let found = (code, reason.as_str());
         assert_eq!(found, (Code::NotFound, "NO_SUCH_BUCKET"), "{path}");
     }
     for place in 0..3 {
-        stage.kill(place).await;
+        harness.kill(place).await;
     }
-    stage.restart(3).await;
-    for (path, code, reason) in said(&stage, 3).await {
+    harness.restart(3).await;
+    for (path, code, reason) in said(&harness, 3).await {
         assert_eq!(reason, "NO_CLUSTER", "{path}");
         assert_ne!(code, Code::NotFound, "{path}");
     }
-    stage.kill(3).await;
-    stage.restart(2).await;
-    for (path, code, reason) in said(&stage, 2).await {
+    harness.kill(3).await;
+    harness.restart(2).await;
+    for (path, code, reason) in said(&harness, 2).await {
         let found = (code, reason.as_str());
         assert_eq!(found, (Code::Unavailable, "NO_NEWS"), "{path}");
     }
-    stage.end().await;
+    harness.end().await;
 }

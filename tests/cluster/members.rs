@@ -1,7 +1,7 @@
 //! Members come and go on real clusters, under load: nothing acknowledged is lost or answered not-found.
 
 use super::command_line::Shell;
-use super::stage::{Node, PATIENCE, Stage, error_info, getting, plugin_bytes, putting, until};
+use super::harness::{Harness, Node, WAIT_MAX, error_info, getting, plugin_bytes, putting, until};
 use rejoin_cli::plugin::push;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
@@ -105,19 +105,19 @@ impl Report {
 }
 
 /// Every acknowledged key is on each of its primaries.
-async fn all_keys_are_on_their_primaries(stage: &Stage, places: &[usize], report: &Report) {
+async fn all_keys_are_on_their_primaries(harness: &Harness, places: &[usize], report: &Report) {
     let mut nodes = Vec::new();
     for place in places {
-        nodes.push(stage.node(*place).await);
+        nodes.push(harness.node(*place).await);
     }
-    let names: Vec<&str> = stage.cluster.names().collect();
+    let names: Vec<&str> = harness.cluster.names().collect();
     for number in report.acknowledged.iter().step_by(17) {
         let key = name(*number);
         let list = nodes[0].preference("load", &key).await.nodes;
         for owner in &list[..3] {
             let place = names.iter().position(|name| name == owner).expect("a node");
-            let node = stage.node(place).await;
-            let end = Instant::now() + PATIENCE;
+            let node = harness.node(place).await;
+            let end = Instant::now() + WAIT_MAX;
             while node.record("load", &key).await.siblings.is_empty() {
                 assert!(Instant::now() < end, "{owner} does not hold {key}");
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -126,22 +126,22 @@ async fn all_keys_are_on_their_primaries(stage: &Stage, places: &[usize], report
     }
 }
 
-async fn with_load_bucket(stage: &Stage) {
-    let node = stage.node(0).await;
+async fn with_load_bucket(harness: &Harness) {
+    let node = harness.node(0).await;
     node.create("load", proto::Properties::default()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_the_token_joins_by_itself_under_load_and_leaves_again() {
-    let mut stage = Stage::with_spares(StorageEngine::Sled, 3, 1).await;
-    with_load_bucket(&stage).await;
-    let node = stage.node(0).await;
-    let load = Load::start(stage.nodes().await);
+    let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
+    with_load_bucket(&harness).await;
+    let node = harness.node(0).await;
+    let load = Load::start(harness.nodes().await);
     load.more(100).await;
-    stage.restart(3).await;
+    harness.restart(3).await;
     node.settles_with(4).await;
     load.more(100).await;
-    let joined = stage.node(3).await.members().await;
+    let joined = harness.node(3).await.members().await;
     let newcomer = joined.nodes.iter().find(|node| node.node == "n4");
     assert!(newcomer.expect("it is listed").partitions_held > 100);
     node.change(proto::change_request::Wish::Leave("n4".to_owned()), true)
@@ -150,7 +150,7 @@ async fn a_node_with_the_token_joins_by_itself_under_load_and_leaves_again() {
     load.more(100).await;
     let report = load.end().await;
     report.check();
-    all_keys_are_on_their_primaries(&stage, &[0, 1, 2], &report).await;
+    all_keys_are_on_their_primaries(&harness, &[0, 1, 2], &report).await;
     let left = node.members().await;
     let what: Vec<&str> = left.log.iter().map(|entry| entry.what.as_str()).collect();
     assert_eq!(what, ["join n4", "leave n4"]);
@@ -158,8 +158,8 @@ async fn a_node_with_the_token_joins_by_itself_under_load_and_leaves_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plan_is_looked_at_before_it_is_committed_and_changes_nothing_by_itself() {
-    let stage = Stage::of(4).await;
-    let node = stage.node(1).await;
+    let harness = Harness::of(4).await;
+    let node = harness.node(1).await;
     let before = node.status().await.ring_hash;
     let leave = proto::change_request::Wish::Leave("n3".to_owned());
     let plan = node.change(leave.clone(), false).await;
@@ -179,37 +179,37 @@ async fn a_plan_is_looked_at_before_it_is_committed_and_changes_nothing_by_itsel
     let refused = node.connection.cluster().change(asked).await;
     assert_eq!(refused.expect_err("another plan").code(), Code::Aborted);
     assert_eq!(node.status().await.ring_hash, before);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_member_is_removed_by_command_and_its_copies_are_made_again() {
-    let mut stage = Stage::of(4).await;
-    with_load_bucket(&stage).await;
-    let load = Load::start(vec![stage.node(0).await, stage.node(1).await]);
+    let mut harness = Harness::of(4).await;
+    with_load_bucket(&harness).await;
+    let load = Load::start(vec![harness.node(0).await, harness.node(1).await]);
     load.more(150).await;
-    stage.kill(3).await;
+    harness.kill(3).await;
     load.more(50).await;
-    let node = stage.node(0).await;
+    let node = harness.node(0).await;
     node.change(proto::change_request::Wish::Remove("n4".to_owned()), true)
         .await;
     node.settles_with(3).await;
     load.more(50).await;
     let report = load.end().await;
     assert!(report.missing.is_empty(), "not found: {:?}", report.missing);
-    all_keys_are_on_their_primaries(&stage, &[0, 1, 2], &report).await;
+    all_keys_are_on_their_primaries(&harness, &[0, 1, 2], &report).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_stop_button_keeps_a_newcomer_waiting_until_it_is_released() {
-    let mut stage = Stage::with_spares(StorageEngine::Sled, 3, 1).await;
-    let node = stage.node(0).await;
+    let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
+    let node = harness.node(0).await;
     let paused = proto::SetPolicyRequest {
         paused: Some(true),
         ..proto::SetPolicyRequest::default()
     };
     assert!(node.set_policy(paused).await.paused);
-    stage.restart(3).await;
+    harness.restart(3).await;
     until("the newcomer is heard of", async || {
         let members = node.members().await;
         let wanting = proto::Role::WantsToJoin;
@@ -230,15 +230,15 @@ async fn the_stop_button_keeps_a_newcomer_waiting_until_it_is_released() {
         .map(|n| n.node)
         .collect();
     assert_eq!(names.len(), 4);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_without_a_cluster_creates_no_bucket_takes_no_plugin_and_says_what_to_do() {
-    let mut stage = Stage::with_spares(StorageEngine::Sled, 1, 1).await;
-    stage.cluster.isolate(1);
-    stage.restart(1).await;
-    let lonely = stage.node(1).await;
+    let mut harness = Harness::with_spares(StorageEngine::Sled, 1, 1).await;
+    harness.cluster.isolate(1);
+    harness.restart(1).await;
+    let lonely = harness.node(1).await;
     let asked = proto::CreateBucketRequest {
         bucket: "notes".to_owned(),
         ..proto::CreateBucketRequest::default()
@@ -252,7 +252,7 @@ async fn a_node_without_a_cluster_creates_no_bucket_takes_no_plugin_and_says_wha
         assert_eq!(error_info(&refused).0, "NO_CLUSTER");
         assert!(refused.message().contains("ask a member"), "{refused}");
     }
-    stage.cluster.rejoin(1);
+    harness.cluster.rejoin(1);
     lonely.settles_with(2).await;
     let properties = proto::Properties {
         n: Some(2),
@@ -266,7 +266,7 @@ async fn a_node_without_a_cluster_creates_no_bucket_takes_no_plugin_and_says_wha
         .try_create(asked)
         .await
         .expect("a member like any other");
-    stage.end().await;
+    harness.end().await;
 }
 
 /// A node as another one shows it.
@@ -278,9 +278,9 @@ fn shown<'a>(members: &'a Value, name: &str) -> &'a Value {
 
 #[tokio::test]
 async fn a_leave_is_committed_by_the_number_that_members_shows_and_its_node_ends_by_itself() {
-    let mut stage = Stage::of(4).await;
-    with_load_bucket(&stage).await;
-    let url = stage.cluster.url(0);
+    let mut harness = Harness::of(4).await;
+    with_load_bucket(&harness).await;
+    let url = harness.cluster.url(0);
     let shell = Shell { url };
     let members = shell.line(&["cluster", "members"]).await;
     let next = members["next_plan"].to_string();
@@ -293,50 +293,50 @@ async fn a_leave_is_committed_by_the_number_that_members_shows_and_its_node_ends
     let members = shell.line(&["cluster", "members"]).await;
     assert_eq!(members["partitions_moving"], 0);
     assert_eq!(shown(&members, "n4")["role"], "past");
-    let ended = timeout(PATIENCE, stage.cluster.ended()).await;
+    let ended = timeout(WAIT_MAX, harness.cluster.ended()).await;
     let ended = ended.expect("it ends").expect("it is waited for");
     assert_eq!((&*ended.name, ended.status.code()), ("n4", Some(0)));
-    let log = std::fs::read_to_string(stage.cluster.log_file(3)).expect("a log");
+    let log = std::fs::read_to_string(harness.cluster.log_file(3)).expect("a log");
     assert!(log.contains("n4 has left the cluster"), "{log}");
     // Whatever starts it again does not start it for ever: it stays, and joins when it is told to.
-    stage.restart(3).await;
-    let log = std::fs::read_to_string(stage.cluster.log_file(3)).expect("a log");
+    harness.restart(3).await;
+    let log = std::fs::read_to_string(harness.cluster.log_file(3)).expect("a log");
     assert!(log.contains("rejoin cluster join n4"), "{log}");
     let next = members["next_plan"].to_string();
     let join = ["cluster", "join", "n4", "--commit", &next, "--wait"];
     shell.line(&join).await;
     let members = shell.line(&["cluster", "members"]).await;
     assert_eq!(shown(&members, "n4")["role"], "member");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn members_names_the_process_of_each_node_and_says_that_it_takes_writes() {
-    let mut stage = Stage::of(2).await;
+    let mut harness = Harness::of(2).await;
     let shell = Shell {
-        url: stage.cluster.url(0),
+        url: harness.cluster.url(0),
     };
     let before = shell.line(&["cluster", "members"]).await;
     for name in ["n1", "n2"] {
         assert_eq!(shown(&before, name)["is_read_only"], false);
         assert!(shown(&before, name)["process"].is_string(), "{before}");
     }
-    stage.kill(1).await;
-    stage.restart(1).await;
+    harness.kill(1).await;
+    harness.restart(1).await;
     until("n2 is there as another process", async || {
         let now = shell.line(&["cluster", "members"]).await;
         let process = &shown(&now, "n2")["process"];
         process.is_string() && *process != shown(&before, "n2")["process"]
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_bucket_of_three_copies_is_made_on_one_node_and_grows_with_the_members() {
-    let mut stage = Stage::with_spares(StorageEngine::Sled, 1, 2).await;
+    let mut harness = Harness::with_spares(StorageEngine::Sled, 1, 2).await;
     let shell = Shell {
-        url: stage.cluster.url(0),
+        url: harness.cluster.url(0),
     };
     let create = ["bucket", "create", "notes", "--r", "1", "--w", "1"];
     let made = shell.line(&create).await;
@@ -349,9 +349,9 @@ async fn a_bucket_of_three_copies_is_made_on_one_node_and_grows_with_the_members
         (&json!("notes"), &json!(3), &json!(1)),
         "{status}"
     );
-    stage.restart(1).await;
-    stage.restart(2).await;
-    let node = stage.node(0).await;
+    harness.restart(1).await;
+    harness.restart(2).await;
+    let node = harness.node(0).await;
     node.settles_with(3).await;
     until("each of three nodes keeps a copy", async || {
         let status = shell.line(&["cluster", "status"]).await;
@@ -359,18 +359,18 @@ async fn a_bucket_of_three_copies_is_made_on_one_node_and_grows_with_the_members
     })
     .await;
     for place in 0..3 {
-        let node = stage.node(place).await;
+        let node = harness.node(place).await;
         until("it holds the key", async || {
             !node.record("notes", "key").await.siblings.is_empty()
         })
         .await;
     }
-    stage.kill(2).await;
+    harness.kill(2).await;
     until("the status says whose keys lack an owner", async || {
         let status = shell.line(&["cluster", "status"]).await;
         status["shortages"][0]["owners_min"] == 2
     })
     .await;
-    stage.restart(2).await;
-    stage.end().await;
+    harness.restart(2).await;
+    harness.end().await;
 }

@@ -7,8 +7,8 @@
 //! Invariant: what is asserted is the anonymous memory of a process, as the kernel counts it.
 
 use super::batches::put_batch;
+use super::harness::{Harness, Node, error_info, getting, putting, until};
 use super::metrics::sample;
-use super::stage::{Node, Stage, error_info, getting, putting, until};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
@@ -59,8 +59,8 @@ async fn put_at_last(node: &Node, put: &proto::PutRequest) -> proto::PutResponse
 }
 
 /// All nodes end up with no more than they may have.
-async fn all_are_small_again(stage: &Stage, before: &[u64], load: &str) {
-    let here = || (0..3).map(|place| anonymous_kib(stage.process(place)));
+async fn all_are_small_again(harness: &Harness, before: &[u64], load: &str) {
+    let here = || (0..3).map(|place| anonymous_kib(harness.process(place)));
     println!(
         "after {load}: {:?} KiB, from {before:?}",
         here().collect::<Vec<_>>()
@@ -72,19 +72,19 @@ async fn all_are_small_again(stage: &Stage, before: &[u64], load: &str) {
     println!("settled: {:?} KiB", here().collect::<Vec<_>>());
 }
 
-fn sizes(stage: &Stage) -> Vec<u64> {
+fn sizes(harness: &Harness) -> Vec<u64> {
     (0..3)
-        .map(|place| anonymous_kib(stage.process(place)))
+        .map(|place| anonymous_kib(harness.process(place)))
         .collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_values_that_replaced_each_other_are_not_held_by_what_is_remembered_of_them() {
     let _alone = LARGE_VALUES.lock().await;
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
-    let before = sizes(&stage);
+    let before = sizes(&harness);
     let puts = scale(PUTS, 600);
     let value = Bytes::from(vec![b'v'; 1024 * 1000]);
     let writing = (0..10).map(async |key| {
@@ -102,12 +102,12 @@ async fn large_values_that_replaced_each_other_are_not_held_by_what_is_remembere
     });
     join_all(writing).await;
     all_are_small_again(
-        &stage,
+        &harness,
         &before,
         &format!("{puts} puts of 1 MB under 10 keys"),
     )
     .await;
-    stage.end().await;
+    harness.end().await;
 }
 
 /// Writes without reading, so that many keys end up in conflict.
@@ -128,16 +128,16 @@ async fn write_blindly(nodes: &[Node], puts: usize, keys: usize) {
 }
 
 async fn small_values_cost_little(storage: StorageEngine) {
-    let stage = Stage::stored_in(storage, 3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::stored_in(storage, 3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
-    let before = sizes(&stage);
+    let before = sizes(&harness);
     let puts = scale(PUTS, 40_000);
     let keys = scale(KEYS, 20_000);
     write_blindly(&nodes, puts, keys).await;
     let load = format!("{puts} puts of 100 B under {keys} keys, {storage:?}");
-    all_are_small_again(&stage, &before, &load).await;
-    stage.end().await;
+    all_are_small_again(&harness, &before, &load).await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -168,8 +168,8 @@ async fn load(node: &Node, mut numbers: Vec<usize>) {
 async fn keys_cost_little(storage: StorageEngine) {
     const BATCH_KEYS: usize = 10_000;
     const BYTES_PER_KEY_MAX: u64 = 200;
-    let stage = Stage::stored_in(storage, 1).await;
-    let node = stage.node(0).await;
+    let harness = Harness::stored_in(storage, 1).await;
+    let node = harness.node(0).await;
     let properties = proto::Properties {
         n: Some(1),
         r: Some(1),
@@ -179,7 +179,7 @@ async fn keys_cost_little(storage: StorageEngine) {
     };
     node.create("notes", properties).await;
     let keys = scale(KEYS, 50_000);
-    let held_kib = || anonymous_kib(stage.process(0));
+    let held_kib = || anonymous_kib(harness.process(0));
     for first in (0..keys).step_by(BATCH_KEYS) {
         let end = keys.min(first + BATCH_KEYS);
         load(&node, (first..end).collect()).await;
@@ -192,7 +192,7 @@ async fn keys_cost_little(storage: StorageEngine) {
         held_kib() <= kib_max
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
@@ -220,8 +220,8 @@ async fn many_gets_of_a_large_key_take_turns_and_do_not_fill_the_node() {
     const SIBLINGS: usize = 16;
     const GETS: usize = 64;
     let _alone = LARGE_VALUES.lock().await;
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     let letters = ('a'..).take(SIBLINGS);
     let values: Vec<String> = letters
@@ -231,7 +231,7 @@ async fn many_gets_of_a_large_key_take_turns_and_do_not_fill_the_node() {
     let is_over = Arc::new(AtomicBool::new(false));
     let looking: Vec<_> = (0..3)
         .map(|place| {
-            let looking = highest_kib(stage.process(place), Arc::clone(&is_over));
+            let looking = highest_kib(harness.process(place), Arc::clone(&is_over));
             tokio::spawn(looking)
         })
         .collect();
@@ -276,8 +276,8 @@ async fn many_gets_of_a_large_key_take_turns_and_do_not_fill_the_node() {
     .await;
     until("what was counted of requests is given back", async || {
         let arriving = "rejoin_arriving_request_bytes{listener=\"clients\"}";
-        sample(&stage, 0, arriving).await == 0.0
+        sample(&harness, 0, arriving).await == 0.0
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }

@@ -4,7 +4,7 @@
 
 mod rules;
 
-use super::stage::{PATIENCE, Stage, error_info, getting, putting, until};
+use super::harness::{Harness, WAIT_MAX, error_info, getting, putting, until};
 use rejoin_server::config::StorageEngine;
 use rejoin_server::telemetry::metrics::definitions::{Metric, SECTIONS};
 use rejoin_wire::proto::v1 as proto;
@@ -31,7 +31,7 @@ pub async fn ask(address: SocketAddr, method: &str, path: &str) -> Page {
     let asked = format!("{method} {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
     stream.write_all(asked.as_bytes()).await.expect("sent");
     let mut answer = String::new();
-    let read = timeout(PATIENCE, stream.read_to_string(&mut answer)).await;
+    let read = timeout(WAIT_MAX, stream.read_to_string(&mut answer)).await;
     read.expect("in time").expect("an answer");
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
     let status = head.split(' ').nth(1).expect("a status");
@@ -42,8 +42,11 @@ pub async fn ask(address: SocketAddr, method: &str, path: &str) -> Page {
     }
 }
 
-async fn page(stage: &Stage, place: usize, path: &str) -> Page {
-    let address = stage.cluster.metrics(place).expect("it shows its metrics");
+async fn page(harness: &Harness, place: usize, path: &str) -> Page {
+    let address = harness
+        .cluster
+        .metrics(place)
+        .expect("it shows its metrics");
     ask(address, "GET", path).await
 }
 
@@ -121,8 +124,8 @@ fn the_reference_of_the_metrics_is_what_their_definitions_say() {
 }
 
 /// One sample of a node's page, by name and labels as they stand there.
-pub async fn sample(stage: &Stage, place: usize, series: &str) -> f64 {
-    let samples = samples(&page(stage, place, "/metrics").await);
+pub async fn sample(harness: &Harness, place: usize, series: &str) -> f64 {
+    let samples = samples(&page(harness, place, "/metrics").await);
     let found = samples.get(series).copied();
     found.unwrap_or_else(|| panic!("no {series}"))
 }
@@ -141,10 +144,10 @@ fn counts(samples: &BTreeMap<String, f64>, name: &str, labels: &str) -> Vec<u64>
 
 #[tokio::test]
 async fn the_histograms_count_what_was_asked_and_the_gauges_say_how_the_node_is() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
-    let before = samples(&page(&stage, 0, "/metrics").await);
+    let before = samples(&page(&harness, 0, "/metrics").await);
     for number in 0..7 {
         node.put("notes", &format!("key-{number}"), "value").await;
     }
@@ -153,7 +156,7 @@ async fn the_histograms_count_what_was_asked_and_the_gauges_say_how_the_node_is(
     }
     let refused = node.try_get(getting("no-such-bucket", "key")).await;
     assert_eq!(refused.unwrap_err().code(), Code::NotFound);
-    let after = samples(&page(&stage, 0, "/metrics").await);
+    let after = samples(&page(&harness, 0, "/metrics").await);
     let name = "rejoin_request_duration_seconds";
     for (labels, asked) in [
         ("bucket=\"notes\",operation=\"put\",outcome=\"ok\"", 7),
@@ -193,24 +196,24 @@ async fn the_histograms_count_what_was_asked_and_the_gauges_say_how_the_node_is(
         let shown = [format!("rejoin_{name}"), format!("rejoin_{name}_total")];
         assert!(shown.iter().any(|name| after.contains_key(name)), "{name}");
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn guests_are_measured_by_plugin_and_role() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     let plugin = node.push_file("shopping-cart.wasm").await;
     node.create_resolved("carts", &plugin).await;
     node.put("carts", "anna", r#"{"items":{"milk":1}}"#).await;
-    let other = stage.node(1).await;
+    let other = harness.node(1).await;
     other.put("carts", "anna", r#"{"items":{"eggs":2}}"#).await;
     let labels = format!("bucket=\"carts\",plugin=\"{plugin}\",role=\"resolver\"");
     until("a resolver has been asked", async || {
         node.get("carts", "anna").await;
         let mut calls = 0;
         for place in 0..3 {
-            let samples = samples(&page(&stage, place, "/metrics").await);
+            let samples = samples(&page(&harness, place, "/metrics").await);
             let name = "rejoin_guest_run_fuel";
             let Some(count) = samples.get(&format!("{name}_count{{{labels}}}")) else {
                 continue; // It has not been asked on this node.
@@ -231,11 +234,11 @@ async fn guests_are_measured_by_plugin_and_role() {
         calls > 0
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }
 
-async fn health_of(stage: &Stage, place: usize, service: &str) -> ServingStatus {
-    let endpoint = Endpoint::from_shared(stage.cluster.url(place)).expect("a URL");
+async fn health_of(harness: &Harness, place: usize, service: &str) -> ServingStatus {
+    let endpoint = Endpoint::from_shared(harness.cluster.url(place)).expect("a URL");
     let channel = endpoint.connect().await.expect("it takes connections");
     let service = service.to_owned();
     let asked = HealthCheckRequest { service };
@@ -245,45 +248,45 @@ async fn health_of(stage: &Stage, place: usize, service: &str) -> ServingStatus 
 
 #[tokio::test]
 async fn a_node_that_says_that_it_is_ready_knows_its_buckets() {
-    let mut stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let mut harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     for round in 0..4 {
-        stage.kill(2).await;
+        harness.kill(2).await;
         let bucket = format!("bucket-{round}");
         node.create(&bucket, proto::Properties::default()).await;
         if round % 2 == 1 {
-            std::fs::remove_dir_all(stage.cluster.folder(2)).expect("it was there");
+            std::fs::remove_dir_all(harness.cluster.folder(2)).expect("it was there");
         }
-        stage.restart(2).await;
-        let back = stage.node(2).await;
+        harness.restart(2).await;
+        let back = harness.node(2).await;
         until("it is ready", async || {
-            page(&stage, 2, "/healthz").await.status == 200
+            page(&harness, 2, "/healthz").await.status == 200
         })
         .await;
         let got = back.try_get(getting(&bucket, "key")).await;
         let reason = got.map_err(|status| error_info(&status).0);
         assert!(reason.is_ok(), "{round}: {reason:?}");
         until("all know that", async || {
-            health_of(&stage, 2, "").await == ServingStatus::Serving
+            health_of(&harness, 2, "").await == ServingStatus::Serving
         })
         .await;
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_node_without_a_cluster_is_not_ready_and_serves_once_it_has_found_one() {
-    let mut stage = Stage::with_spares(StorageEngine::Sled, 3, 1).await;
-    let member = stage.node(0).await;
+    let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
+    let member = harness.node(0).await;
     member.create("notes", proto::Properties::default()).await;
-    stage.cluster.isolate(3);
-    stage.restart(3).await;
-    let newcomer = stage.node(3).await;
-    let health = page(&stage, 3, "/healthz").await;
+    harness.cluster.isolate(3);
+    harness.restart(3).await;
+    let newcomer = harness.node(3).await;
+    let health = page(&harness, 3, "/healthz").await;
     assert_eq!(health.status, 503);
     assert!(health.body.starts_with("joining"), "{}", health.body);
     for service in ["", "rejoin.v1.Kv"] {
-        let status = health_of(&stage, 3, service).await;
+        let status = health_of(&harness, 3, service).await;
         assert_eq!(status, ServingStatus::NotServing, "{service:?}");
     }
     let refused = newcomer.try_get(getting("notes", "key")).await.unwrap_err();
@@ -293,14 +296,14 @@ async fn a_node_without_a_cluster_is_not_ready_and_serves_once_it_has_found_one(
     let refused = refused.unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable);
     assert_eq!(error_info(&refused).1["outcome"], "not-stored");
-    stage.cluster.rejoin(3);
+    harness.cluster.rejoin(3);
     until("it serves", async || {
-        page(&stage, 3, "/healthz").await.status == 200
+        page(&harness, 3, "/healthz").await.status == 200
     })
     .await;
     until("it says so to everybody", async || {
-        health_of(&stage, 3, "rejoin.v1.Kv").await == ServingStatus::Serving
-            && health_of(&stage, 3, "").await == ServingStatus::Serving
+        health_of(&harness, 3, "rejoin.v1.Kv").await == ServingStatus::Serving
+            && health_of(&harness, 3, "").await == ServingStatus::Serving
     })
     .await;
     until("it takes values", async || {
@@ -310,16 +313,16 @@ async fn a_node_without_a_cluster_is_not_ready_and_serves_once_it_has_found_one(
             .is_ok()
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn the_listener_of_the_metrics_serves_two_pages_and_nothing_else() {
-    let stage = Stage::of(1).await;
-    let address = stage.cluster.metrics(0).expect("it shows its metrics");
-    assert_eq!(page(&stage, 0, "/healthz").await.body, "serving\n");
+    let harness = Harness::of(1).await;
+    let address = harness.cluster.metrics(0).expect("it shows its metrics");
+    assert_eq!(page(&harness, 0, "/healthz").await.body, "serving\n");
     assert_eq!(ask(address, "GET", "/secret").await.status, 404);
     assert_eq!(ask(address, "POST", "/metrics").await.status, 405);
-    assert_eq!(page(&stage, 0, "/metrics").await.status, 200);
-    stage.end().await;
+    assert_eq!(page(&harness, 0, "/metrics").await.status, 200);
+    harness.end().await;
 }

@@ -6,7 +6,7 @@
 //!
 //! Invariant: every text says whose fault it is.
 
-use super::stage::{PATIENCE, Stage, plugin_bytes, rejoin_binary};
+use super::harness::{Harness, WAIT_MAX, plugin_bytes, rejoin_binary};
 use super::written_plugins::{LOOP, PICK_TENTH, TRAP, mute, of_contract, resolver, without_role};
 use std::fmt::Write as _;
 use std::fs;
@@ -21,12 +21,12 @@ const COLUMNS: usize = 110;
 const AT_FAULT: [&str; 4] = ["author", "operator", "wrong file", "not the plugin's fault"];
 
 /// The rest of a row: a folder with plugins, and `rejoin` in it.
-struct Desk {
+struct Workdir {
     folder: tempfile::TempDir,
     table: String,
 }
 
-impl Desk {
+impl Workdir {
     fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
         fs::write(self.folder.path().join(name), bytes).expect("a writable folder");
     }
@@ -38,7 +38,7 @@ impl Desk {
             .args(["--timeout-ms", "8000", "--server", server])
             .current_dir(self.folder.path())
             .kill_on_drop(true);
-        let output = timeout(PATIENCE, rejoin.output()).await;
+        let output = timeout(WAIT_MAX, rejoin.output()).await;
         let output = output.expect("it ends").expect("it starts");
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         (output.status.success(), said)
@@ -135,30 +135,30 @@ const PROGRAM: &str = r#"(module
   (func (export "_start")))"#;
 const ADDER: &str = r#"(module (func (export "add") (param i32 i32) (result i32)
   (i32.add (local.get 0) (local.get 1))))"#;
-const DICE: &str = r#"(component (import "wasi:random/random@0.2.0"
+const RANDOM: &str = r#"(component (import "wasi:random/random@0.2.0"
   (instance (export "get-random-bytes" (func)))))"#;
 
-fn write_plugins(desk: &Desk) {
-    desk.write("resolver.rs", "pub fn resolve() {}\n");
-    desk.write("program.wasm", wat(PROGRAM));
-    desk.write("adder.wasm", wat(ADDER));
-    desk.write("dice.wasm", wat(DICE));
-    desk.write("without-resolve.wasm", without_role());
-    desk.write("newer.wasm", of_contract("2"));
-    desk.write("mute.wasm", mute());
+fn write_plugins(workdir: &Workdir) {
+    workdir.write("resolver.rs", "pub fn resolve() {}\n");
+    workdir.write("program.wasm", wat(PROGRAM));
+    workdir.write("adder.wasm", wat(ADDER));
+    workdir.write("random.wasm", wat(RANDOM));
+    workdir.write("without-resolve.wasm", without_role());
+    workdir.write("newer.wasm", of_contract("2"));
+    workdir.write("mute.wasm", mute());
     let corpus = |name: &str| plugin_bytes(&format!("../corpus/bin/{name}.wasm"));
-    desk.write("average.wasm", corpus("average"));
-    desk.write("trap-on-sample.wasm", corpus("trap-on-sample"));
-    desk.write("cart-validator.wasm", plugin_bytes("cart-validator.wasm"));
+    workdir.write("average.wasm", corpus("average"));
+    workdir.write("trap-on-sample.wasm", corpus("trap-on-sample"));
+    workdir.write("cart-validator.wasm", plugin_bytes("cart-validator.wasm"));
     let large = [&wat("(component)")[..], &vec![0; 32 << 20]].concat();
-    desk.write("large.wasm", large);
+    workdir.write("large.wasm", large);
     for (name, body) in [("traps", TRAP), ("loops", LOOP), ("tenth", PICK_TENTH)] {
-        desk.write(&format!("{name}.wasm"), resolver(name, body));
+        workdir.write(&format!("{name}.wasm"), resolver(name, body));
     }
 }
 
 /// What a node says before it takes a plugin in.
-async fn refused_uploads(desk: &mut Desk, server: &str) {
+async fn refused_uploads(workdir: &mut Workdir, server: &str) {
     for (mistake, file) in [
         (
             "The source, or WAT, in place of what was built from it",
@@ -168,7 +168,7 @@ async fn refused_uploads(desk: &mut Desk, server: &str) {
         ("A core module of another shape", "adder.wasm"),
         (
             "Rust for wasm32-wasip2, C with a libc, JavaScript or Python with WASI",
-            "dice.wasm",
+            "random.wasm",
         ),
         ("No function of a role is exported", "without-resolve.wasm"),
         ("A newer contract than the cluster's", "newer.wasm"),
@@ -179,14 +179,16 @@ async fn refused_uploads(desk: &mut Desk, server: &str) {
         ("`describe` traps, as with a clock in Python", "mute.wasm"),
         ("A sample of its own traps", "trap-on-sample.wasm"),
     ] {
-        desk.row(mistake, server, &["plugin", "push", file]).await;
+        workdir
+            .row(mistake, server, &["plugin", "push", file])
+            .await;
     }
 }
 
 /// What a bucket says that is not to be bound.
-async fn refused_bindings(desk: &mut Desk, server: &str) {
+async fn refused_bindings(workdir: &mut Workdir, server: &str) {
     for file in ["average.wasm", "cart-validator.wasm"] {
-        desk.done(server, &["plugin", "push", file]).await;
+        workdir.done(server, &["plugin", "push", file]).await;
     }
     for (mistake, plugin) in [
         (
@@ -200,13 +202,13 @@ async fn refused_bindings(desk: &mut Desk, server: &str) {
     ] {
         let create = ["bucket", "create", "prices", "--resolver", plugin];
         let create = [&create[..], &["--merge-on-put", "true"]].concat();
-        desk.row(mistake, server, &create).await;
+        workdir.row(mistake, server, &create).await;
     }
 }
 
 /// What a reader is told who gets the siblings because the resolver failed.
-async fn failing_calls(desk: &mut Desk, stage: &Stage) {
-    let servers = [stage.cluster.url(0), stage.cluster.url(1)];
+async fn failing_calls(workdir: &mut Workdir, harness: &Harness) {
+    let servers = [harness.cluster.url(0), harness.cluster.url(1)];
     for (mistake, plugin, more) in [
         ("It traps", "traps", &[][..]),
         ("It picks a sibling that is not there", "tenth", &[]),
@@ -228,7 +230,7 @@ async fn failing_calls(desk: &mut Desk, stage: &Stage) {
     ] {
         if !more.contains(&"--resolver-limit") {
             let file = format!("{plugin}.wasm");
-            desk.done(&servers[0], &["plugin", "push", &file]).await;
+            workdir.done(&servers[0], &["plugin", "push", &file]).await;
         }
         let verb = match more.contains(&"--resolver-limit") {
             true => "set",
@@ -236,56 +238,61 @@ async fn failing_calls(desk: &mut Desk, stage: &Stage) {
         };
         let create = ["bucket", verb, plugin, "--resolver", plugin];
         let create = [&create[..], &["--merge-on-put", "false"], more].concat();
-        desk.done(&servers[0], &create).await;
+        workdir.done(&servers[0], &create).await;
         for (server, value) in servers.iter().zip(["apple", "pear"]) {
-            desk.done(server, &["put", plugin, "fruit", value, "--w", "3"])
+            workdir
+                .done(server, &["put", plugin, "fruit", value, "--w", "3"])
                 .await;
         }
         let get = ["get", plugin, "fruit", "--r", "3"];
-        desk.row(mistake, &servers[0], &get).await;
+        workdir.row(mistake, &servers[0], &get).await;
     }
 }
 
 /// A node whose plugins are gone, and that can ask nobody.
-async fn a_node_without_the_plugin(desk: &mut Desk, stage: &mut Stage) {
-    stage.kill(2).await;
-    let plugins = stage.cluster.folder(2).join("plugins");
+async fn a_node_without_the_plugin(workdir: &mut Workdir, harness: &mut Harness) {
+    harness.kill(2).await;
+    let plugins = harness.cluster.folder(2).join("plugins");
     fs::remove_dir_all(plugins).expect("the node had plugins");
-    stage.cluster.isolate(2);
-    stage.restart(2).await;
+    harness.cluster.isolate(2);
+    harness.restart(2).await;
     let get = ["get", "traps", "fruit", "--r", "1"];
-    let server = stage.cluster.url(2);
-    desk.row("The node that is asked does not have it", &server, &get)
+    let server = harness.cluster.url(2);
+    workdir
+        .row("The node that is asked does not have it", &server, &get)
         .await;
-    stage.cluster.rejoin(2);
+    harness.cluster.rejoin(2);
 }
 
 #[tokio::test]
 async fn each_mistake_is_told_with_whose_fault_it_is_and_the_fix() {
-    let mut stage = Stage::of(3).await;
-    let mut desk = Desk {
+    let mut harness = Harness::of(3).await;
+    let mut workdir = Workdir {
         folder: tempfile::tempdir().expect("a temporary folder"),
         table: String::new(),
     };
-    write_plugins(&desk);
-    let server = stage.cluster.url(0);
-    refused_uploads(&mut desk, &server).await;
-    refused_bindings(&mut desk, &server).await;
-    failing_calls(&mut desk, &stage).await;
-    a_node_without_the_plugin(&mut desk, &mut stage).await;
-    stage.end().await;
+    write_plugins(&workdir);
+    let server = harness.cluster.url(0);
+    refused_uploads(&mut workdir, &server).await;
+    refused_bindings(&mut workdir, &server).await;
+    failing_calls(&mut workdir, &harness).await;
+    a_node_without_the_plugin(&mut workdir, &mut harness).await;
+    harness.end().await;
     if std::env::var_os("REJOIN_BLESS").is_some() {
         let guide = read(GUIDE);
         let (before, _, after) = guide_in_parts(&guide);
-        let shown = format!("{before}<!-- mistakes -->\n```\n{}```\n{after}", desk.table);
+        let shown = format!(
+            "{before}<!-- mistakes -->\n```\n{}```\n{after}",
+            workdir.table
+        );
         fs::write(path(GUIDE), shown).expect("writable");
-        fs::write(path(TABLE), &desk.table).expect("writable");
+        fs::write(path(TABLE), &workdir.table).expect("writable");
     }
     let wanted = read(TABLE);
-    for (wanted, said) in wanted.lines().zip(desk.table.lines()) {
+    for (wanted, said) in wanted.lines().zip(workdir.table.lines()) {
         assert_eq!(wanted, said, "REJOIN_BLESS=1 writes down what is said now");
     }
-    assert_eq!(wanted, desk.table);
+    assert_eq!(wanted, workdir.table);
 }
 
 #[test]

@@ -3,8 +3,8 @@
 //!
 //! They are written by hand over HTTP/2. What is wrong within a well-formed message is tested beside its request.
 
+use super::harness::{Harness, WAIT_MAX, error_info, getting, putting};
 use super::overload::client_address;
-use super::stage::{PATIENCE, Stage, error_info, getting, putting};
 use bytes::{Bytes, BytesMut};
 use h2::client::SendRequest;
 use http::{HeaderMap, Method, Request};
@@ -104,8 +104,8 @@ fn odd_requests() -> Vec<Odd> {
     ]
 }
 
-async fn connected(stage: &Stage) -> SendRequest<Bytes> {
-    let stream = TcpStream::connect(client_address(stage, 0)).await;
+async fn connected(harness: &Harness) -> SendRequest<Bytes> {
+    let stream = TcpStream::connect(client_address(harness, 0)).await;
     let stream = stream.expect("it listens");
     let (requests, connection) = h2::client::handshake(stream)
         .await
@@ -139,12 +139,12 @@ async fn answered(requests: &mut SendRequest<Bytes>, odd: &Odd) -> HeaderMap {
 
 #[tokio::test]
 async fn what_is_odd_is_refused_with_a_true_code_a_reason_and_an_outcome() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
-    let mut requests = connected(&stage).await;
+    let mut requests = connected(&harness).await;
     for odd in odd_requests() {
-        let answered = timeout(PATIENCE, answered(&mut requests, &odd)).await;
+        let answered = timeout(WAIT_MAX, answered(&mut requests, &odd)).await;
         let headers = answered.unwrap_or_else(|_| panic!("{}: no answer", odd.what));
         let status = Status::from_header_map(&headers).expect("a status");
         let (reason, facts) = error_info(&status);
@@ -155,5 +155,5 @@ async fn what_is_odd_is_refused_with_a_true_code_a_reason_and_an_outcome() {
     let found = node.try_get(getting("notes", "key")).await;
     let found = found.expect("an answer").values;
     assert!(found.is_empty(), "{found:?}");
-    stage.end().await;
+    harness.end().await;
 }

@@ -5,7 +5,7 @@
 //!
 //! Invariant: memory is asserted against what a node had before, with room for what its bounds allow.
 
-use super::stage::{Node, Stage, getting, putting, texts, until};
+use super::harness::{Harness, Node, getting, putting, texts, until};
 use bytes::Bytes;
 use http::{Method, Version};
 use rejoin_cli::connection::Connection;
@@ -92,16 +92,16 @@ async fn flood(node: Node, tally: Arc<Tally>, place: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flood_is_held_back_or_turned_away_early_and_no_node_is_given_up_or_grows_without_bound()
 {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     let calm = rounds(&nodes, "calm").await;
-    let before: Vec<u64> = (0..3).map(|place| resident_kib(&stage, place)).collect();
+    let before: Vec<u64> = (0..3).map(|place| resident_kib(&harness, place)).collect();
     let tally = Arc::new(Tally::default());
     let mut clients = Vec::new();
     for place in 0..3 {
         for _ in 0..CLIENTS_PER_NODE {
-            let node = stage.node(place).await;
+            let node = harness.node(place).await;
             for client in 0..REQUESTS_PER_CLIENT {
                 clients.push(tokio::spawn(flood(
                     node.clone(),
@@ -115,7 +115,7 @@ async fn a_flood_is_held_back_or_turned_away_early_and_no_node_is_given_up_or_gr
     let (mut suspicions, mut breaks) = (0, 0);
     until("the flood was a flood", async || {
         for (place, node) in nodes.iter().enumerate() {
-            highest[place] = highest[place].max(resident_kib(&stage, place));
+            highest[place] = highest[place].max(resident_kib(&harness, place));
             let members = node.members().await.nodes;
             assert_eq!(members.len(), 3, "nobody is given up");
             suspicions += members.iter().map(|n| n.suspected_by.len()).sum::<usize>();
@@ -163,13 +163,13 @@ async fn a_flood_is_held_back_or_turned_away_early_and_no_node_is_given_up_or_gr
             "{before} KiB became {highest}"
         );
     }
-    stage.all_connected().await;
-    is_as_before(&stage, &nodes).await;
-    stage.end().await;
+    harness.all_connected().await;
+    is_as_before(&harness, &nodes).await;
+    harness.end().await;
 }
 
 /// Ordinary requests get ordinary answers at every node, and nobody suspects anybody.
-async fn is_as_before(stage: &Stage, nodes: &[Node]) {
+async fn is_as_before(harness: &Harness, nodes: &[Node]) {
     for (place, node) in nodes.iter().enumerate() {
         let key = format!("after-{place}");
         until("ordinary requests are answered", async || {
@@ -187,18 +187,18 @@ async fn is_as_before(stage: &Stage, nodes: &[Node]) {
         members.iter().all(|node| node.suspected_by.is_empty())
     })
     .await;
-    stage.all_connected().await;
+    harness.all_connected().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_stands_still_does_not_hold_the_others_up() {
-    let stage = Stage::of(4).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(4).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     let calm = rounds(&nodes[..3], "calm").await;
-    stage.cluster.pause(3);
+    harness.cluster.pause(3);
     let beside = rounds(&nodes[..3], "beside").await;
-    stage.cluster.resume(3);
+    harness.cluster.resume(3);
     let ratio = beside.1.as_secs_f64() / calm.1.as_secs_f64();
     println!(
         "{:?} for {} requests, beside a node that stands still {:?}: {ratio:.1} times",
@@ -208,8 +208,8 @@ async fn a_node_that_stands_still_does_not_hold_the_others_up() {
     );
     let share = beside.0 as f64 / (beside.0 + beside.2) as f64;
     assert!(share >= 0.95, "{} good, {} not", beside.0, beside.2);
-    is_as_before(&stage, &nodes).await;
-    stage.end().await;
+    is_as_before(&harness, &nodes).await;
+    harness.end().await;
 }
 
 /// Writes and reads of fifty keys at each node: how many were good, how long they took, how many were not.
@@ -227,19 +227,19 @@ async fn rounds(nodes: &[Node], name: &str) -> (u64, Duration, u64) {
     (good, begun.elapsed(), bad)
 }
 
-pub fn client_address(stage: &Stage, place: usize) -> SocketAddr {
-    let url = stage.cluster.url(place);
+pub fn client_address(harness: &Harness, place: usize) -> SocketAddr {
+    let url = harness.cluster.url(place);
     let address = url.strip_prefix("http://").expect("an address");
     address.parse().expect("an address")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_that_never_speak_lose_their_places_to_those_that_do() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
-    let before = resident_kib(&stage, 0);
-    let address = client_address(&stage, 0);
+    let before = resident_kib(&harness, 0);
+    let address = client_address(&harness, 0);
     let mut silent = Vec::new();
     while silent.len() < SILENT_CONNECTIONS {
         match tokio::time::timeout(DEADLINE, TcpStream::connect(address)).await {
@@ -256,7 +256,7 @@ async fn connections_that_never_speak_lose_their_places_to_those_that_do() {
             .await
             .is_ok()
     );
-    let url = stage.cluster.url(0);
+    let url = harness.cluster.url(0);
     until("a newcomer is served", async || {
         let Ok(connection) = Connection::to(&url, Duration::from_secs(2)).await else {
             return false;
@@ -265,23 +265,23 @@ async fn connections_that_never_speak_lose_their_places_to_those_that_do() {
         newcomer.try_get(getting("notes", "key")).await.is_ok()
     })
     .await;
-    let after = resident_kib(&stage, 0);
+    let after = resident_kib(&harness, 0);
     assert!(
         after < before + GROWTH_KIB_MAX,
         "{before} KiB became {after}"
     );
     drop(silent);
-    is_as_before(&stage, &nodes).await;
-    stage.end().await;
+    is_as_before(&harness, &nodes).await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn giant_headers_are_refused_and_cost_nobody_else_anything() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     for bytes in [17 * 1024, 64 * 1024, 1024 * 1024] {
-        let hostile = stage.node(0).await;
+        let hostile = harness.node(0).await;
         let mut asked = Request::new(getting("notes", "key"));
         let header = "h".repeat(bytes).parse().expect("ascii");
         asked.metadata_mut().insert("rejoin-giant", header);
@@ -291,8 +291,8 @@ async fn giant_headers_are_refused_and_cost_nobody_else_anything() {
         assert_ne!(refused.code(), Code::Ok);
         assert!(nodes[0].try_get(getting("notes", "key")).await.is_ok());
     }
-    is_as_before(&stage, &nodes).await;
-    stage.end().await;
+    is_as_before(&harness, &nodes).await;
+    harness.end().await;
 }
 
 /// Requests over HTTP/2 as no client of gRPC would make them.
@@ -367,13 +367,13 @@ pub type Asked = (h2::client::ResponseFuture, h2::SendStream<Bytes>);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flood_of_resets_costs_other_connections_nothing_and_no_memory() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
-    let before = resident_kib(&stage, 0);
+    let before = resident_kib(&harness, 0);
     let mut ended = 0;
     for _ in 0..4 {
-        let mut raw = Raw::to(client_address(&stage, 0), 65_535).await;
+        let mut raw = Raw::to(client_address(&harness, 0), 65_535).await;
         for _ in 0..5_000 {
             match raw.get("key", false).await {
                 Ok((_, mut body)) => body.send_reset(h2::Reason::CANCEL),
@@ -386,31 +386,31 @@ async fn a_flood_of_resets_costs_other_connections_nothing_and_no_memory() {
         let outcome = tokio::time::timeout(DEADLINE, raw.connection).await;
         ended += u32::from(matches!(outcome, Ok(Ok(Err(_)))));
     }
-    let after = resident_kib(&stage, 0);
+    let after = resident_kib(&harness, 0);
     println!("{ended} of 4 connections were ended by the node; {before} KiB became {after}");
     assert!(
         after < before + GROWTH_KIB_MAX,
         "{before} KiB became {after}"
     );
-    is_as_before(&stage, &nodes).await;
-    stage.end().await;
+    is_as_before(&harness, &nodes).await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_never_read_hold_nobody_up_and_give_back_what_they_held() {
     const READERS: usize = 4;
     const STREAMS: usize = 60;
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     let large = "v".repeat(256 * 1024);
     nodes[0].put("notes", "large", &large).await;
-    let before = resident_kib(&stage, 0);
+    let before = resident_kib(&harness, 0);
     let mut readers = Vec::new();
     let mut answers = Vec::new();
     for _ in 0..READERS {
         // A window so small that no answer fits.
-        let mut raw = Raw::to(client_address(&stage, 0), 1_024).await;
+        let mut raw = Raw::to(client_address(&harness, 0), 1_024).await;
         for _ in 0..STREAMS {
             let (response, body) = raw.get("large", true).await.expect("it is taken");
             let response = tokio::time::timeout(DEADLINE, response).await;
@@ -418,23 +418,23 @@ async fn clients_that_never_read_hold_nobody_up_and_give_back_what_they_held() {
         }
         readers.push(raw);
     }
-    let held = resident_kib(&stage, 0);
+    let held = resident_kib(&harness, 0);
     assert!(nodes[0].try_get(getting("notes", "large")).await.is_ok());
     drop(answers);
     drop(readers);
-    is_as_before(&stage, &nodes).await;
-    let after = resident_kib(&stage, 0);
+    is_as_before(&harness, &nodes).await;
+    let after = resident_kib(&harness, 0);
     println!(
         "{} unread answers of 256 KiB: {before} KiB, {held} held, {after} after",
         READERS * STREAMS
     );
     assert!(held < before + GROWTH_KIB_MAX, "{before} KiB became {held}");
-    stage.end().await;
+    harness.end().await;
 }
 
 /// KiB that the process of a node has in memory.
-pub fn resident_kib(stage: &Stage, place: usize) -> u64 {
-    let process = stage.process(place);
+pub fn resident_kib(harness: &Harness, place: usize) -> u64 {
+    let process = harness.process(place);
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kib = line.and_then(|rest| rest.split_whitespace().next()?.parse().ok());

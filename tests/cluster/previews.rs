@@ -1,6 +1,6 @@
 //! Merges that are only shown: a put that is previewed, and a bucket's resolver in the client's process.
 
-use crate::stage::{Stage, error_info, getting, plugin_bytes, putting};
+use crate::harness::{Harness, error_info, getting, plugin_bytes, putting};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
@@ -17,16 +17,16 @@ const BUCKET: &str =
     "--n 1 --ack buffered --resolver shopping-cart --ancestors 2 --resolver-limit wall_ms=2000";
 
 /// One in twenty is no cart.
-fn cart(dice: &mut StdRng) -> String {
+fn cart(rng: &mut StdRng) -> String {
     let item = |name| {
-        dice.random_bool(0.6)
-            .then(|| format!("\"{name}\":{}", dice.random_range(0..3)))
+        rng.random_bool(0.6)
+            .then(|| format!("\"{name}\":{}", rng.random_range(0..3)))
     };
     let items: Vec<String> = ["tea", "käse", "milk", "チーズ"]
         .into_iter()
         .filter_map(item)
         .collect();
-    let field = if dice.random_bool(0.05) {
+    let field = if rng.random_bool(0.05) {
         "other"
     } else {
         "items"
@@ -36,27 +36,27 @@ fn cart(dice: &mut StdRng) -> String {
 
 #[tokio::test]
 async fn a_preview_says_what_the_put_then_does_and_stores_nothing() {
-    let stage = Stage::with_settings(
+    let harness = Harness::with_settings(
         StorageEngine::Sled,
         1,
         0,
         &[("REJOIN_CONVERGE_QUIET_MS", "0")],
     )
     .await;
-    let (node, dice) = (stage.node(0).await, &mut StdRng::seed_from_u64(1));
+    let (node, rng) = (harness.node(0).await, &mut StdRng::seed_from_u64(1));
     node.push_file("shopping-cart.wasm").await;
     for bucket in ["true", "false"] {
-        stage
+        harness
             .edit(&format!(
                 "bucket create {bucket} {BUCKET} --merge-on-put {bucket}"
             ))
             .await;
         let mut contexts = vec![Bytes::new()];
         for _ in 0..150 {
-            let missed = dice.random_range(0..contexts.len().min(3));
+            let missed = rng.random_range(0..contexts.len().min(3));
             let put = proto::PutRequest {
                 context: contexts[contexts.len() - 1 - missed].clone(),
-                ..putting(bucket, "k", &cart(dice))
+                ..putting(bucket, "k", &cart(rng))
             };
             let before = node.record(bucket, "k").await;
             let preview = node
@@ -77,27 +77,30 @@ async fn a_preview_says_what_the_put_then_does_and_stores_nothing() {
         }
     }
     node.push_file("cart-validator.wasm").await;
-    stage
+    harness
         .edit("bucket set true --validator cart-validator")
         .await;
     for put in ["put true k nonsense", "put false k {} --if-absent"] {
         assert_eq!(
-            stage.run(0, &format!("{put} --dry-run")).await.unwrap_err(),
-            stage.run(0, put).await.unwrap_err()
+            harness
+                .run(0, &format!("{put} --dry-run"))
+                .await
+                .unwrap_err(),
+            harness.run(0, put).await.unwrap_err()
         );
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn the_downloaded_resolver_gives_the_nodes_bytes_and_fuel_on_ten_thousand_random_sets() {
-    let stage = Stage::stored_in(StorageEngine::Memory, 1).await;
-    let node = stage.node(0).await;
+    let harness = Harness::stored_in(StorageEngine::Memory, 1).await;
+    let node = harness.node(0).await;
     let digest = node.push_file("shopping-cart.wasm").await;
-    stage
+    harness
         .edit(&format!("bucket create b {BUCKET} --merge-on-put false"))
         .await;
-    let client = Client::connect([stage.cluster.url(0)]).await.unwrap();
+    let client = Client::connect([harness.cluster.url(0)]).await.unwrap();
     let module = client
         .bucket("b")
         .resolver()
@@ -107,21 +110,21 @@ async fn the_downloaded_resolver_gives_the_nodes_bytes_and_fuel_on_ten_thousand_
     assert!(LocalResolver::new(&plugin_bytes("max.wasm"), &module.bucket).is_err());
     let local = LocalResolver::new(&module.bytes, &module.bucket).unwrap();
     let compare = async |seed: u64| {
-        let (key, dice) = (seed.to_string(), &mut StdRng::seed_from_u64(seed));
+        let (key, rng) = (seed.to_string(), &mut StdRng::seed_from_u64(seed));
         let base = node
-            .try_put(putting("b", &key, &cart(dice)))
+            .try_put(putting("b", &key, &cart(rng)))
             .await
             .unwrap()
             .context;
         let (context, puts) = if seed.is_multiple_of(4) {
             (base, 2)
         } else {
-            (Bytes::new(), dice.random_range(1..3))
+            (Bytes::new(), rng.random_range(1..3))
         };
         for _ in 0..puts {
             node.try_put(proto::PutRequest {
                 context: context.clone(),
-                ..putting("b", &key, &cart(dice))
+                ..putting("b", &key, &cart(rng))
             })
             .await
             .unwrap();
@@ -153,7 +156,9 @@ async fn the_downloaded_resolver_gives_the_nodes_bytes_and_fuel_on_ten_thousand_
         .for_each_concurrent(8, compare)
         .await;
 
-    stage.edit("bucket create other --n 1 --ack buffered").await;
+    harness
+        .edit("bucket create other --n 1 --ack buffered")
+        .await;
     let foreign = proto::DownloadRequest {
         bucket: "other".to_owned(),
         digest,
@@ -171,5 +176,5 @@ async fn the_downloaded_resolver_gives_the_nodes_bytes_and_fuel_on_ten_thousand_
         .0,
         "NO_SUCH_PLUGIN"
     );
-    stage.end().await;
+    harness.end().await;
 }

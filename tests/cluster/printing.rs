@@ -4,8 +4,8 @@
 //! byte, and nothing that is stored reaches a terminal as a command to it.
 
 use super::command_line::exit;
+use super::harness::{Harness, Node, WAIT_MAX, getting, putting, rejoin_binary, texts, until};
 use super::metrics::ask;
-use super::stage::{Node, PATIENCE, Stage, getting, putting, rejoin_binary, texts, until};
 use rejoin_wire::proto::v1 as proto;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -30,14 +30,14 @@ fn terminate(process: &Child) {
 }
 
 async fn ended(mut process: Child) -> ExitStatus {
-    let status = timeout(PATIENCE, process.wait()).await.expect("in time");
+    let status = timeout(WAIT_MAX, process.wait()).await.expect("in time");
     status.expect("waited for")
 }
 
-/// `rejoin` at the first node of a stage.
-async fn rejoin(stage: &Stage, arguments: &[&str], output: Stdio, input: &[u8]) -> Output {
+/// `rejoin` at the first node of a harness.
+async fn rejoin(harness: &Harness, arguments: &[&str], output: Stdio, input: &[u8]) -> Output {
     let mut child = Command::new(rejoin_binary())
-        .args(["--server", &stage.cluster.url(0)])
+        .args(["--server", &harness.cluster.url(0)])
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(output)
@@ -49,13 +49,13 @@ async fn rejoin(stage: &Stage, arguments: &[&str], output: Stdio, input: &[u8]) 
     // A command that reads nothing may have ended already.
     let _ = stdin.write_all(input).await;
     drop(stdin);
-    let output = timeout(PATIENCE, child.wait_with_output()).await;
+    let output = timeout(WAIT_MAX, child.wait_with_output()).await;
     output.expect("in time").expect("waited for")
 }
 
 /// What a command that succeeds prints, as bytes.
-async fn printed(stage: &Stage, arguments: &[&str], input: &[u8]) -> Vec<u8> {
-    let output = rejoin(stage, arguments, Stdio::piped(), input).await;
+async fn printed(harness: &Harness, arguments: &[&str], input: &[u8]) -> Vec<u8> {
+    let output = rejoin(harness, arguments, Stdio::piped(), input).await;
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{arguments:?}: {errors}");
     output.stdout
@@ -63,11 +63,11 @@ async fn printed(stage: &Stage, arguments: &[&str], input: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn a_node_whose_log_and_output_nobody_reads_reconnects_to_a_peer_that_restarts() {
-    let mut stage = Stage::of(2).await;
-    stage.kill(0).await;
+    let mut harness = Harness::of(2).await;
+    harness.kill(0).await;
     let mut process = Command::new(rejoin_binary())
         .args(["serve", "--json", "--config"])
-        .arg(stage.cluster.config_file(0))
+        .arg(harness.cluster.config_file(0))
         .env("REJOIN_PROBE_MS", "250")
         .env("REJOIN_METRICS", "127.0.0.1:0")
         .stdout(Stdio::piped())
@@ -77,7 +77,7 @@ async fn a_node_whose_log_and_output_nobody_reads_reconnects_to_a_peer_that_rest
         .expect("it starts");
     let output = process.stdout.take().expect("its output");
     let mut lines = BufReader::new(output).lines();
-    let ready = timeout(PATIENCE, lines.next_line()).await.expect("in time");
+    let ready = timeout(WAIT_MAX, lines.next_line()).await.expect("in time");
     let ready = ready.expect("its output").expect("a line");
     let ready: Value = serde_json::from_str(&ready).expect("JSON");
     let address = |field: &str| ready[field].as_str().expect("an address").to_owned();
@@ -85,9 +85,9 @@ async fn a_node_whose_log_and_output_nobody_reads_reconnects_to_a_peer_that_rest
     drop((lines, process.stderr.take()));
     let node = Node::at(&format!("http://{}", address("client"))).await;
     node.reaches(1).await;
-    stage.kill(1).await;
+    harness.kill(1).await;
     node.reaches(0).await;
-    stage.restart(1).await;
+    harness.restart(1).await;
     node.reaches(1).await;
     let properties = proto::Properties {
         n: Some(2),
@@ -104,7 +104,7 @@ async fn a_node_whose_log_and_output_nobody_reads_reconnects_to_a_peer_that_rest
     terminate(&process);
     let status = ended(process).await;
     assert!(status.success(), "{status}");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
@@ -122,7 +122,7 @@ async fn a_node_whose_log_reader_has_stopped_serves_on() {
         .expect("it starts");
     let output = process.stdout.take().expect("its output");
     let mut lines = BufReader::new(output).lines();
-    let ready = timeout(PATIENCE, lines.next_line()).await.expect("in time");
+    let ready = timeout(WAIT_MAX, lines.next_line()).await.expect("in time");
     let ready = ready.expect("its output").expect("a line");
     let ready: Value = serde_json::from_str(&ready).expect("JSON");
     let node = Node::at(&format!(
@@ -184,7 +184,7 @@ async fn a_node_and_a_cluster_whose_ready_line_nobody_reads_run_until_they_are_t
         false
     };
     assert!(
-        timeout(PATIENCE, told).await.expect("in time"),
+        timeout(WAIT_MAX, told).await.expect("in time"),
         "it is told"
     );
     terminate(&node);
@@ -211,7 +211,7 @@ async fn a_node_and_a_cluster_whose_ready_line_nobody_reads_run_until_they_are_t
 
 #[tokio::test]
 async fn commands_end_quietly_when_nobody_reads_what_they_print() {
-    let stage = Stage::of(1).await;
+    let harness = Harness::of(1).await;
     let create: [&[&str]; 5] = [
         &["plugin", "push", "plugins/bin/shopping-cart.wasm"],
         &[
@@ -234,7 +234,7 @@ async fn commands_end_quietly_when_nobody_reads_what_they_print() {
         &["put", "notes", "key", "two"],
     ];
     for arguments in create {
-        printed(&stage, arguments, b"").await;
+        printed(&harness, arguments, b"").await;
     }
     let commands: [&[&str]; 30] = [
         &["--help"],
@@ -269,7 +269,7 @@ async fn commands_end_quietly_when_nobody_reads_what_they_print() {
         &["token", "new", "reader"],
     ];
     for arguments in commands {
-        let output = rejoin(&stage, arguments, closed(), b"").await;
+        let output = rejoin(&harness, arguments, closed(), b"").await;
         let errors = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(0), "{arguments:?}: {errors}");
         assert!(!errors.contains("panicked"), "{arguments:?}: {errors}");
@@ -277,34 +277,34 @@ async fn commands_end_quietly_when_nobody_reads_what_they_print() {
     // A disk that is full is no reader that has had enough.
     let full = OpenOptions::new().write(true).open("/dev/full");
     let full = full.expect("every Linux has it").into();
-    let output = rejoin(&stage, &["keys", "notes"], full, b"").await;
+    let output = rejoin(&harness, &["keys", "notes"], full, b"").await;
     let errors = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{errors}");
     assert!(errors.contains("writing to standard output"), "{errors}");
     // An error whose reader has gone is an error all the same.
     let missing = Command::new(rejoin_binary())
-        .args(["--server", &stage.cluster.url(0), "get", "notes", "none"])
+        .args(["--server", &harness.cluster.url(0), "get", "notes", "none"])
         .stdout(closed())
         .stderr(closed())
         .kill_on_drop(true)
         .spawn()
         .expect("it starts");
     assert_eq!(ended(missing).await.code(), Some(exit::NOT_FOUND));
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn any_bytes_come_out_of_a_get_as_they_went_in_and_any_key_can_be_typed() {
-    let stage = Stage::of(1).await;
+    let harness = Harness::of(1).await;
     let create = [
         "bucket", "create", "notes", "--n", "1", "--r", "1", "--w", "1",
     ];
-    printed(&stage, &create, b"").await;
+    printed(&harness, &create, b"").await;
     let typed = r"k\xff\x1b[2J\\\x0a";
     let key = b"k\xff\x1b[2J\\\n";
     let value = b"a\0b\xff\x1b[31m\n\n";
-    printed(&stage, &["put", "notes", typed, "-"], value).await;
-    let node = stage.node(0).await;
+    printed(&harness, &["put", "notes", typed, "-"], value).await;
+    let node = harness.node(0).await;
     let asked = proto::GetRequest {
         key: key.to_vec().into(),
         ..getting("notes", "")
@@ -315,20 +315,23 @@ async fn any_bytes_come_out_of_a_get_as_they_went_in_and_any_key_can_be_typed() 
         value,
         "the key is what was typed"
     );
-    assert_eq!(printed(&stage, &["get", "notes", typed], b"").await, value);
     assert_eq!(
-        printed(&stage, &["get", "notes", typed, "--raw"], b"").await,
+        printed(&harness, &["get", "notes", typed], b"").await,
+        value
+    );
+    assert_eq!(
+        printed(&harness, &["get", "notes", typed, "--raw"], b"").await,
         value
     );
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("value");
     let out = file.display().to_string();
-    let nothing = printed(&stage, &["get", "notes", typed, "--out", &out], b"").await;
+    let nothing = printed(&harness, &["get", "notes", typed, "--out", &out], b"").await;
     assert_eq!(
         (nothing, std::fs::read(&file).expect("written")),
         (Vec::new(), value.to_vec())
     );
-    let json = printed(&stage, &["get", "notes", typed, "--json"], b"").await;
+    let json = printed(&harness, &["get", "notes", typed, "--json"], b"").await;
     let json: Value = serde_json::from_slice(&json).expect("JSON");
     assert_eq!(json["values"][0]["value_hex"], hex::encode(value));
 
@@ -338,37 +341,37 @@ async fn any_bytes_come_out_of_a_get_as_they_went_in_and_any_key_can_be_typed() 
         &["keys", "notes"][..],
         &["keys", "notes", "--prefix", r"k\xff\x1b"],
     ] {
-        assert_eq!(printed(&stage, command, b"").await, listed.as_bytes());
+        assert_eq!(printed(&harness, command, b"").await, listed.as_bytes());
     }
-    let json = printed(&stage, &["keys", "notes", "--json"], b"").await;
+    let json = printed(&harness, &["keys", "notes", "--json"], b"").await;
     let json: Value = serde_json::from_slice(&json).expect("JSON");
     assert_eq!(json["key_hex"], hex::encode(key));
     for command in [&["explain"][..], &["cluster", "record"]] {
-        let shown = printed(&stage, &[command, &["notes", typed]].concat(), b"").await;
+        let shown = printed(&harness, &[command, &["notes", typed]].concat(), b"").await;
         let shown = String::from_utf8(shown).expect("text");
         assert!(shown.contains(r"a\x00b\xff\x1b[31m\x0a\x0a"), "{shown}");
     }
-    printed(&stage, &["delete", "notes", typed], b"").await;
-    let gone = rejoin(&stage, &["get", "notes", typed], Stdio::piped(), b"").await;
+    printed(&harness, &["delete", "notes", typed], b"").await;
+    let gone = rejoin(&harness, &["get", "notes", typed], Stdio::piped(), b"").await;
     let errors = String::from_utf8_lossy(&gone.stderr);
     assert!(
         errors.contains(&format!("notes/{typed} is not found")),
         "{errors}"
     );
-    let wrong = rejoin(&stage, &["get", "notes", r"a\q"], Stdio::piped(), b"").await;
+    let wrong = rejoin(&harness, &["get", "notes", r"a\q"], Stdio::piped(), b"").await;
     assert_eq!(wrong.status.code(), Some(2), "it is not taken for a key");
 
     // Several values have no bytes of their own: a line each, escaped.
     for value in ["one\\", "two\n"] {
-        printed(&stage, &["put", "notes", "key", value], b"").await;
+        printed(&harness, &["put", "notes", "key", value], b"").await;
     }
-    let mut lines = printed(&stage, &["get", "notes", "key"], b"").await;
+    let mut lines = printed(&harness, &["get", "notes", "key"], b"").await;
     lines.sort_unstable();
     let mut expected = b"one\\\\\ntwo\\x0a\n".to_vec();
     expected.sort_unstable();
     assert_eq!(lines, expected);
     let refused = rejoin(
-        &stage,
+        &harness,
         &["get", "notes", "key", "--raw"],
         Stdio::piped(),
         b"",
@@ -378,19 +381,19 @@ async fn any_bytes_come_out_of_a_get_as_they_went_in_and_any_key_can_be_typed() 
         (refused.status.code(), refused.stdout),
         (Some(exit::SIBLINGS), Vec::new())
     );
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn what_is_stored_reaches_a_terminal_as_text() {
-    let stage = Stage::of(1).await;
+    let harness = Harness::of(1).await;
     let create = [
         "bucket", "create", "notes", "--n", "1", "--r", "1", "--w", "1",
     ];
-    printed(&stage, &create, b"").await;
+    printed(&harness, &create, b"").await;
     let value = "first\n\x1b]0;owned\x07\u{9b}31mlast".as_bytes();
     printed(
-        &stage,
+        &harness,
         &["put", "notes", r"\x1b[2J", "-", "--meta", "a=\u{9b}5n"],
         value,
     )
@@ -407,7 +410,7 @@ async fn what_is_stored_reaches_a_terminal_as_text() {
         let output = pty.slave.try_clone().expect("the same terminal");
         let mut command = Command::new(rejoin_binary());
         command
-            .args(["--server", &stage.cluster.url(0)])
+            .args(["--server", &harness.cluster.url(0)])
             .args(arguments)
             .stdout(Stdio::from(output))
             .stderr(Stdio::from(pty.slave))
@@ -421,7 +424,7 @@ async fn what_is_stored_reaches_a_terminal_as_text() {
             shown
         });
         let status = ended(child).await;
-        let shown = timeout(PATIENCE, reading).await.expect("in time");
+        let shown = timeout(WAIT_MAX, reading).await.expect("in time");
         let shown = String::from_utf8(shown.expect("it was read")).expect("text");
         let obeyed = |c: char| c.is_control() && !matches!(c, '\n' | '\r');
         assert!(!shown.contains(obeyed), "{arguments:?}: {shown:?}");
@@ -431,5 +434,5 @@ async fn what_is_stored_reaches_a_terminal_as_text() {
             assert!(shown.starts_with(text), "{shown:?}");
         }
     }
-    stage.end().await;
+    harness.end().await;
 }

@@ -2,7 +2,7 @@
 //!
 //! Looks at all that was made, whatever its name.
 
-use super::stage::{Stage, rejoin_binary};
+use super::harness::{Harness, rejoin_binary};
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use std::os::unix::fs::PermissionsExt as _;
@@ -41,8 +41,8 @@ async fn rejoin(folder: &Path, arguments: &[&str]) {
 #[tokio::test]
 async fn only_its_owner_may_read_what_a_node_and_a_backup_store() {
     for storage in [StorageEngine::Sled, StorageEngine::Redb] {
-        let mut stage = Stage::stored_in(storage, 1).await;
-        let node = stage.node(0).await;
+        let mut harness = Harness::stored_in(storage, 1).await;
+        let node = harness.node(0).await;
         let alone = proto::Properties {
             n: Some(1),
             r: Some(1),
@@ -51,9 +51,9 @@ async fn only_its_owner_may_read_what_a_node_and_a_backup_store() {
         };
         node.create("notes", alone).await;
         node.push_file("shopping-cart.wasm").await;
-        let folder = stage.cluster.folder(0);
+        let folder = harness.cluster.folder(0);
         let outer = folder.parent().expect("that of the cluster").to_owned();
-        let url = stage.cluster.url(0);
+        let url = harness.cluster.url(0);
         let backup = [
             "--server",
             &url,
@@ -65,7 +65,7 @@ async fn only_its_owner_may_read_what_a_node_and_a_backup_store() {
         rejoin(&outer, &backup).await;
         check(&outer);
         // An earlier release has left it open.
-        stage.kill(0).await;
+        harness.kill(0).await;
         let open = |path: &Path| {
             let mode = std::fs::Permissions::from_mode(0o755);
             std::fs::set_permissions(path, mode).expect("it is ours");
@@ -77,9 +77,9 @@ async fn only_its_owner_may_read_what_a_node_and_a_backup_store() {
         for path in [&folder, &engine, &engine.join("db")] {
             open(path);
         }
-        stage.restart(0).await;
+        harness.restart(0).await;
         check(&outer);
-        stage.end().await;
+        harness.end().await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! Processes from outside: signals, folders, configurations, health and reflection.
 
-use super::stage::{Node, PATIENCE, Stage, getting, putting, rejoin_binary, until};
+use super::harness::{Harness, Node, WAIT_MAX, getting, putting, rejoin_binary, until};
 use rejoin_wire::proto::v1 as proto;
 use rustix::fs::{CWD, FileType, Mode, OFlags, mknodat, open};
 use rustix::process::{Pid, Signal, kill_process};
@@ -26,19 +26,19 @@ const STOPS_WITHIN: Duration = Duration::from_secs(10);
 
 #[tokio::test]
 async fn sigterm_ends_a_node_with_status_0_though_clients_and_peers_are_connected() {
-    let mut stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let mut harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
     let busy = tokio::spawn(get_for_ever(node.clone()));
-    let stopped = timeout(STOPS_WITHIN, stage.cluster.stop_node(0)).await;
+    let stopped = timeout(STOPS_WITHIN, harness.cluster.stop_node(0)).await;
     let well = stopped.expect("within seconds").expect("it was there");
     assert!(well, "exit status 0");
     busy.await
         .expect("requests end with a status, not with a panic");
-    stage.node(1).await.reaches(1).await;
-    stage.restart(0).await;
-    stage.all_connected().await;
-    stage.end().await;
+    harness.node(1).await.reaches(1).await;
+    harness.restart(0).await;
+    harness.all_connected().await;
+    harness.end().await;
 }
 
 /// Until the node says that it is gone.
@@ -54,7 +54,7 @@ async fn run(arguments: &[&str], environment: &[(&str, &str)]) -> Output {
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = timeout(PATIENCE, output).await.expect("it ends");
+    let output = timeout(WAIT_MAX, output).await.expect("it ends");
     output.expect("it starts")
 }
 
@@ -73,8 +73,8 @@ fn check_refusal(output: &Output, hints: &[&str]) {
 
 #[tokio::test]
 async fn a_second_process_on_the_same_folder_is_refused_and_the_first_goes_on() {
-    let stage = Stage::of(1).await;
-    let file = stage.cluster.config_file(0);
+    let harness = Harness::of(1).await;
+    let file = harness.cluster.config_file(0);
     let output = run(&["serve", "--config", &file.display().to_string()], &[]).await;
     check_refusal(
         &output,
@@ -83,8 +83,8 @@ async fn a_second_process_on_the_same_folder_is_refused_and_the_first_goes_on() 
             "a data folder of its own",
         ],
     );
-    assert_eq!(stage.node(0).await.status().await.storage, "sled");
-    stage.end().await;
+    assert_eq!(harness.node(0).await.status().await.storage, "sled");
+    harness.end().await;
 }
 
 /// A configuration of one node on free ports.
@@ -180,12 +180,12 @@ async fn a_wrong_configuration_is_refused_with_its_fix_and_makes_no_folder() {
 
 #[tokio::test]
 async fn an_address_in_use_and_a_missing_file_are_named() {
-    let stage = Stage::of(1).await;
+    let harness = Harness::of(1).await;
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("node.toml");
     std::fs::write(&file, configuration(folder.path())).expect("written");
     let file = file.display().to_string();
-    let taken = stage.cluster.url(0).replace("http://", "");
+    let taken = harness.cluster.url(0).replace("http://", "");
     let output = run(&["serve", "--config", &file, "--client", &taken], &[]).await;
     check_refusal(
         &output,
@@ -196,7 +196,7 @@ async fn an_address_in_use_and_a_missing_file_are_named() {
     );
     let output = run(&["serve", "--config", "/no/such/file.toml"], &[]).await;
     check_refusal(&output, &["/no/such/file.toml"]);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
@@ -222,7 +222,7 @@ async fn the_environment_is_read_for_fields_and_for_nothing_else() {
         .spawn()
         .expect("it starts");
     let mut lines = BufReader::new(node.stdout.take().expect("its output")).lines();
-    let ready = timeout(PATIENCE, lines.next_line()).await.expect("in time");
+    let ready = timeout(WAIT_MAX, lines.next_line()).await.expect("in time");
     let ready = ready.expect("its output").expect("a line");
     assert!(ready.starts_with("n1 is ready"), "{ready}");
     end(node).await;
@@ -246,7 +246,7 @@ async fn started(file: &str, flags: &[&str], environment: &[(&str, &str)]) -> (C
         .spawn()
         .expect("it starts");
     let mut lines = BufReader::new(node.stdout.take().expect("its output")).lines();
-    let ready = timeout(PATIENCE, lines.next_line()).await.expect("in time");
+    let ready = timeout(WAIT_MAX, lines.next_line()).await.expect("in time");
     let ready = ready.expect("its output").expect("a line");
     let ready: serde_json::Value = serde_json::from_str(&ready).expect("JSON");
     let client = ready["client"].as_str().expect("an address");
@@ -324,12 +324,12 @@ async fn a_signal_ends_a_node_that_still_opens_its_database() {
     let pid = node.id().expect("it runs") as i32;
     let pid = Pid::from_raw(pid).expect("it runs");
     kill_process(pid, Signal::TERM).expect("it runs");
-    let ended = timeout(PATIENCE, node.wait()).await.expect("it ends");
+    let ended = timeout(WAIT_MAX, node.wait()).await.expect("it ends");
     assert!(ended.expect("it was started here").success());
 }
 
-async fn channel(stage: &Stage) -> Channel {
-    let endpoint = Endpoint::from_shared(stage.cluster.url(0)).expect("a URL");
+async fn channel(harness: &Harness) -> Channel {
+    let endpoint = Endpoint::from_shared(harness.cluster.url(0)).expect("a URL");
     endpoint
         .connect()
         .await
@@ -338,8 +338,8 @@ async fn channel(stage: &Stage) -> Channel {
 
 #[tokio::test]
 async fn health_says_serving() {
-    let stage = Stage::of(1).await;
-    let mut health = HealthClient::new(channel(&stage).await);
+    let harness = Harness::of(1).await;
+    let mut health = HealthClient::new(channel(&harness).await);
     for service in ["", "rejoin.v1.Kv"] {
         let service = service.to_owned();
         let reply = health.check(HealthCheckRequest { service }).await;
@@ -349,15 +349,15 @@ async fn health_says_serving() {
     let service = "no.such.Service".to_owned();
     let refused = health.check(HealthCheckRequest { service }).await;
     assert_eq!(refused.unwrap_err().code(), Code::NotFound);
-    stage.end().await;
+    harness.end().await;
 }
 
 /// As grpcurl before 1.9 and the reflection client of Python ask.
 async fn reflect_in_the_old_way(
-    stage: &Stage,
+    harness: &Harness,
     message: v1alpha::server_reflection_request::MessageRequest,
 ) -> v1alpha::server_reflection_response::MessageResponse {
-    let channel = channel(stage).await;
+    let channel = channel(harness).await;
     let mut reflection = v1alpha::server_reflection_client::ServerReflectionClient::new(channel);
     let asked = v1alpha::ServerReflectionRequest {
         host: String::new(),
@@ -374,9 +374,9 @@ async fn reflect_in_the_old_way(
 async fn reflection_answers_clients_that_know_only_its_first_version() {
     use v1alpha::server_reflection_request::MessageRequest;
     use v1alpha::server_reflection_response::MessageResponse;
-    let stage = Stage::of(1).await;
+    let harness = Harness::of(1).await;
     let asked = MessageRequest::ListServices(String::new());
-    let listed = reflect_in_the_old_way(&stage, asked).await;
+    let listed = reflect_in_the_old_way(&harness, asked).await;
     let MessageResponse::ListServicesResponse(listed) = listed else {
         panic!("{listed:?}");
     };
@@ -384,17 +384,17 @@ async fn reflection_answers_clients_that_know_only_its_first_version() {
     assert!(names.iter().any(|name| name == "rejoin.v1.Kv"), "{names:?}");
     for name in names {
         let asked = MessageRequest::FileContainingSymbol(name.clone());
-        let described = reflect_in_the_old_way(&stage, asked).await;
+        let described = reflect_in_the_old_way(&harness, asked).await;
         let MessageResponse::FileDescriptorResponse(files) = described else {
             panic!("{name}: {described:?}");
         };
         assert!(!files.file_descriptor_proto.is_empty(), "{name}");
     }
-    stage.end().await;
+    harness.end().await;
 }
 
-async fn reflect(stage: &Stage, message: MessageRequest) -> MessageResponse {
-    let mut reflection = ServerReflectionClient::new(channel(stage).await);
+async fn reflect(harness: &Harness, message: MessageRequest) -> MessageResponse {
+    let mut reflection = ServerReflectionClient::new(channel(harness).await);
     let asked = ServerReflectionRequest {
         host: String::new(),
         message_request: Some(message),
@@ -408,8 +408,8 @@ async fn reflect(stage: &Stage, message: MessageRequest) -> MessageResponse {
 
 #[tokio::test]
 async fn reflection_lists_what_is_served_and_describes_it() {
-    let stage = Stage::of(1).await;
-    let listed = reflect(&stage, MessageRequest::ListServices(String::new())).await;
+    let harness = Harness::of(1).await;
+    let listed = reflect(&harness, MessageRequest::ListServices(String::new())).await;
     let MessageResponse::ListServicesResponse(listed) = listed else {
         panic!("{listed:?}");
     };
@@ -428,10 +428,10 @@ async fn reflection_lists_what_is_served_and_describes_it() {
     ];
     assert_eq!(names, expected, "and not what is on the peer listener");
     let symbol = MessageRequest::FileContainingSymbol("rejoin.v1.Kv".to_owned());
-    let described = reflect(&stage, symbol).await;
+    let described = reflect(&harness, symbol).await;
     let MessageResponse::FileDescriptorResponse(files) = described else {
         panic!("{described:?}");
     };
     assert!(!files.file_descriptor_proto.is_empty());
-    stage.end().await;
+    harness.end().await;
 }

@@ -1,12 +1,12 @@
 //! N, R and W: of the bucket, of the request, and what the replies say of them (Dynamo 4.5).
 
-use super::stage::{Node, Stage, getting, putting, texts, until};
+use super::harness::{Harness, Node, getting, putting, texts, until};
 use rejoin_wire::proto::v1 as proto;
 
 #[tokio::test]
 async fn a_put_is_read_back_from_every_node() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     for (place, writer) in nodes.iter().enumerate() {
         let key = format!("from-{place}");
@@ -19,13 +19,13 @@ async fn a_put_is_read_back_from_every_node() {
             assert_eq!(found.replicas_answered, 2);
         }
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn r_and_w_of_a_request_replace_those_of_the_bucket() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(1).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(1).await;
     node.create("notes", proto::Properties::default()).await;
     for asked in 1..=3 {
         let put = proto::PutRequest {
@@ -43,13 +43,13 @@ async fn r_and_w_of_a_request_replace_those_of_the_bucket() {
         assert_eq!(found.replicas_answered, asked, "r = {asked}");
         assert_eq!(found.primaries_answered, asked, "r = {asked}");
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_bucket_keeps_as_many_copies_as_its_n_on_the_first_of_the_preference_list() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     for n in 1..=3u32 {
         let bucket = format!("copies-{n}");
         let properties = proto::Properties {
@@ -75,7 +75,7 @@ async fn a_bucket_keeps_as_many_copies_as_its_n_on_the_first_of_the_preference_l
             primaries(&nodes[0], &bucket).await
         );
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 /// The nodes that keep the primary copies of `key`, by name.
@@ -101,8 +101,8 @@ async fn holders(nodes: &[Node], bucket: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn a_put_through_a_node_that_keeps_no_copy_is_forwarded_to_a_primary() {
-    let stage = Stage::of(5).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(5).await;
+    let nodes = harness.nodes().await;
     for n in [1, 3] {
         let bucket = format!("few-{n}");
         let properties = proto::Properties {
@@ -121,7 +121,7 @@ async fn a_put_through_a_node_that_keeps_no_copy_is_forwarded_to_a_primary() {
         forwards += node.counter("forwards").await;
     }
     assert!(forwards > 0, "some node kept no copy of some key");
-    stage.end().await;
+    harness.end().await;
 }
 
 /// Puts through `node`: a primary makes the dot, this very node if it is one, and any node reads it.
@@ -145,8 +145,8 @@ async fn check_coordinator(node: &Node, bucket: &str, key: &str) {
 
 #[tokio::test]
 async fn nodes_agree_on_ring_and_metadata() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[2].create("notes", proto::Properties::default()).await;
     let expected = nodes[0].status().await;
     for node in &nodes[1..] {
@@ -158,7 +158,7 @@ async fn nodes_agree_on_ring_and_metadata() {
             ("sled", true)
         );
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 /// Waits out a node that cannot say: only what is said counts here.
@@ -185,8 +185,8 @@ async fn transition(node: &Node, bucket: &str) -> Option<proto::QuorumTransition
 #[tokio::test]
 async fn no_key_is_missed_while_n_is_raised_and_the_added_replicas_are_filled() {
     const KEYS: usize = 300;
-    let stage = Stage::of(5).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(5).await;
+    let nodes = harness.nodes().await;
     let keys: Vec<String> = (0..KEYS).map(|number| format!("key-{number}")).collect();
     let wide = proto::Properties {
         n: Some(3),
@@ -234,7 +234,7 @@ async fn no_key_is_missed_while_n_is_raised_and_the_added_replicas_are_filled() 
             }
         }
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 async fn node_named(nodes: &[Node], name: &str) -> usize {

@@ -1,6 +1,6 @@
 //! Deleted keys leave the disks of real processes once every one of them has vouched, and not a moment before (law 9).
 
-use super::stage::{Node, PATIENCE, Stage, rejoin_binary, until};
+use super::harness::{Harness, Node, WAIT_MAX, rejoin_binary, until};
 use bytes::Bytes;
 use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;
 use rejoin_wire::proto::v1 as proto;
@@ -16,14 +16,14 @@ fn key(number: usize) -> String {
 }
 
 /// `rejoin cluster reap --now` against a node, until its walk ends. What it printed.
-async fn reap_now(stage: &Stage, place: usize) -> serde_json::Value {
+async fn reap_now(harness: &Harness, place: usize) -> serde_json::Value {
     let output = Command::new(rejoin_binary())
-        .args(["--server", &stage.cluster.url(place), "--json"])
+        .args(["--server", &harness.cluster.url(place), "--json"])
         .args(["cluster", "reap", "--now"])
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = timeout(PATIENCE, output).await.expect("it ends");
+    let output = timeout(WAIT_MAX, output).await.expect("it ends");
     let output = output.expect("it starts");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
@@ -43,15 +43,15 @@ async fn records(nodes: &[Node]) -> usize {
 
 #[tokio::test]
 async fn f81_deleted_keys_leave_all_disks_after_a_killed_node_is_back_and_not_before() {
-    let mut stage = Stage::of(4).await;
-    let nodes = stage.nodes().await;
+    let mut harness = Harness::of(4).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     let mut contexts: Vec<Bytes> = Vec::new();
     for number in 0..KEYS {
         let stored = nodes[number % 4].put("notes", &key(number), "value").await;
         contexts.push(stored.context);
     }
-    stage.kill(3).await;
+    harness.kill(3).await;
     for (number, context) in contexts.iter().enumerate() {
         nodes[number % 3]
             .delete("notes", &key(number), context)
@@ -63,7 +63,7 @@ async fn f81_deleted_keys_leave_all_disks_after_a_killed_node_is_back_and_not_be
         async || {
             let mut refused = 0;
             for place in 0..3 {
-                refused += reap_now(&stage, place).await["refused"]
+                refused += reap_now(&harness, place).await["refused"]
                     .as_u64()
                     .unwrap_or(0);
             }
@@ -73,15 +73,15 @@ async fn f81_deleted_keys_leave_all_disks_after_a_killed_node_is_back_and_not_be
     .await;
     assert!(records(&nodes[..3]).await >= before, "nothing went");
 
-    stage.restart(3).await;
-    stage.all_connected().await;
+    harness.restart(3).await;
+    harness.all_connected().await;
     let back = Instant::now();
-    let nodes = stage.nodes().await;
-    let patience = 3 * PATIENCE + Duration::from_millis(TOMBSTONE_HORIZON_MS_MIN);
+    let nodes = harness.nodes().await;
+    let patience = 3 * WAIT_MAX + Duration::from_millis(TOMBSTONE_HORIZON_MS_MIN);
     let gone = timeout(patience, async {
         while records(&nodes).await > 0 {
             for place in 0..4 {
-                reap_now(&stage, place).await;
+                reap_now(&harness, place).await;
             }
         }
     });
@@ -97,5 +97,5 @@ async fn f81_deleted_keys_leave_all_disks_after_a_killed_node_is_back_and_not_be
         reaped += node.counter("tombstones_reaped").await;
     }
     assert!(reaped >= 3 * KEYS as u64, "{reaped}");
-    stage.end().await;
+    harness.end().await;
 }

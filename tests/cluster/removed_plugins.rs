@@ -1,6 +1,6 @@
 //! Plugins that are removed from real clusters: refused while a bucket needs them, and then gone from every disk.
 
-use super::stage::{Node, Stage, bound, error_info, until};
+use super::harness::{Harness, Node, bound, error_info, until};
 use super::written_plugins::chooser;
 use rejoin_wire::proto::v1 as proto;
 use std::path::PathBuf;
@@ -15,8 +15,8 @@ async fn remove(node: &Node, plugin: &str) -> Result<proto::RemovePluginResponse
 }
 
 /// The files of a plugin on the disk of one node: what was uploaded, and what was compiled of it.
-fn files(stage: &Stage, place: usize, digest: &str) -> Vec<PathBuf> {
-    let plugins = stage.cluster.folder(place).join("plugins");
+fn files(harness: &Harness, place: usize, digest: &str) -> Vec<PathBuf> {
+    let plugins = harness.cluster.folder(place).join("plugins");
     let folders = [plugins.join("native"), plugins].into_iter();
     let entries = folders.flat_map(|folder| std::fs::read_dir(folder).expect("a folder"));
     let paths = entries.map(|entry| entry.expect("an entry").path());
@@ -25,9 +25,9 @@ fn files(stage: &Stage, place: usize, digest: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-async fn deleted(stage: &Stage, place: usize, digest: &str) {
+async fn deleted(harness: &Harness, place: usize, digest: &str) {
     until("its files are deleted", async || {
-        files(stage, place, digest).is_empty()
+        files(harness, place, digest).is_empty()
     })
     .await;
 }
@@ -44,26 +44,26 @@ async fn ready(node: &Node, digest: &str) {
 
 #[tokio::test]
 async fn a_removed_plugin_is_deleted_from_every_disk_and_can_be_uploaded_again() {
-    let mut stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let mut harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     let bytes = chooser("joining", "1.2.3", false);
     let pushed = nodes[0].push(bytes.clone()).await;
     let digest = pushed.plugin.expect("a description").digest;
     for (place, node) in nodes.iter().enumerate() {
         ready(node, &digest).await;
-        assert_eq!(files(&stage, place, &digest).len(), 2);
+        assert_eq!(files(&harness, place, &digest).len(), 2);
     }
-    stage.kill(2).await;
+    harness.kill(2).await;
     let removed = remove(&nodes[1], "joining@1.2.3").await;
     let removed = removed.expect("nobody needs it").plugin;
     assert_eq!(removed.expect("what it was").digest, digest);
     for place in [0, 1] {
-        deleted(&stage, place, &digest).await;
+        deleted(&harness, place, &digest).await;
     }
-    assert_eq!(files(&stage, 2, &digest).len(), 2, "this node is away");
-    stage.restart(2).await;
-    deleted(&stage, 2, &digest).await;
-    for node in [&nodes[0], &nodes[1], &stage.node(2).await] {
+    assert_eq!(files(&harness, 2, &digest).len(), 2, "this node is away");
+    harness.restart(2).await;
+    deleted(&harness, 2, &digest).await;
+    for node in [&nodes[0], &nodes[1], &harness.node(2).await] {
         assert_eq!(node.plugins().await, []);
     }
     let missing = remove(&nodes[0], &digest).await.expect_err("it is gone");
@@ -72,16 +72,16 @@ async fn a_removed_plugin_is_deleted_from_every_disk_and_can_be_uploaded_again()
     let again = nodes[0].push(bytes).await.plugin;
     assert_eq!(again.expect("a description").digest, digest);
     for place in 0..3 {
-        ready(&stage.node(place).await, &digest).await;
-        assert_eq!(files(&stage, place, &digest).len(), 2);
+        ready(&harness.node(place).await, &digest).await;
+        assert_eq!(files(&harness, place, &digest).len(), 2);
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_plugin_that_a_bucket_needs_is_not_removed_and_the_bucket_is_named() {
-    let stage = Stage::of(1).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(1).await;
+    let nodes = harness.nodes().await;
     let node = &nodes[0];
     let mut digests = Vec::new();
     for version in ["1.0.0", "1.1.0"] {
@@ -110,7 +110,7 @@ async fn a_plugin_that_a_bucket_needs_is_not_removed_and_the_bucket_is_named() {
     node.remove("carts").await;
     for digest in &digests {
         remove(node, digest).await.expect("nobody needs it");
-        deleted(&stage, 0, digest).await;
+        deleted(&harness, 0, digest).await;
     }
-    stage.end().await;
+    harness.end().await;
 }

@@ -1,6 +1,6 @@
 //! Buckets that are removed from real clusters: with a node that is away, and created again under the same name.
 
-use super::stage::{Node, Stage, error_info, getting, putting, texts, until};
+use super::harness::{Harness, Node, error_info, getting, putting, texts, until};
 use rejoin_wire::proto::v1 as proto;
 use tonic::{Code, Status};
 
@@ -23,14 +23,14 @@ fn key(number: usize) -> String {
 }
 
 /// Three nodes with the bucket `notes`, which has keys.
-async fn notes() -> (Stage, Vec<Node>) {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+async fn notes() -> (Harness, Vec<Node>) {
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     for number in 0..KEYS {
         nodes[number % 3].put("notes", &key(number), "old").await;
     }
-    (stage, nodes)
+    (harness, nodes)
 }
 
 async fn is_unknown(node: &Node) {
@@ -51,7 +51,7 @@ async fn clears(node: &Node, records: u64) {
 
 #[tokio::test]
 async fn a_bucket_with_keys_is_removed_only_by_force_and_then_known_nowhere() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     let refused = remove(&nodes[1], "notes", false).await;
     let refused = refused.expect_err("it has keys");
     assert_eq!(refused.code(), Code::FailedPrecondition);
@@ -67,12 +67,12 @@ async fn a_bucket_with_keys_is_removed_only_by_force_and_then_known_nowhere() {
     }
     let again = remove(&nodes[0], "notes", true).await;
     assert_eq!(again.expect_err("it is gone").code(), Code::NotFound);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_bucket_without_keys_is_removed_as_it_is() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     for number in 0..KEYS {
         let found = nodes[0].get("notes", &key(number)).await;
         let context = found.context.clone();
@@ -82,13 +82,13 @@ async fn a_bucket_without_keys_is_removed_as_it_is() {
         .await
         .expect("nothing in it");
     is_unknown(&nodes[0]).await;
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_node_that_was_down_when_a_bucket_was_removed_brings_nothing_back() {
-    let (mut stage, nodes) = notes().await;
-    stage.kill(2).await;
+    let (mut harness, nodes) = notes().await;
+    harness.kill(2).await;
     let reply = remove(&nodes[0], "notes", true).await.expect("removed");
     assert_eq!((reply.nodes_reached, reply.nodes_total), (2, 3));
     for node in &nodes[..2] {
@@ -97,10 +97,10 @@ async fn a_node_that_was_down_when_a_bucket_was_removed_brings_nothing_back() {
     nodes[0].create("notes", proto::Properties::default()).await;
     let stored = nodes[1].try_put(putting("notes", &key(0), "new")).await;
     stored.expect("a bucket like any other");
-    stage.restart(2).await;
-    stage.all_connected().await;
-    stage.all_agree().await;
-    let nodes = stage.nodes().await;
+    harness.restart(2).await;
+    harness.all_connected().await;
+    harness.all_agree().await;
+    let nodes = harness.nodes().await;
     clears(&nodes[2], KEYS as u64).await;
     for node in &nodes {
         assert_eq!(texts(&node.get("notes", &key(0)).await), ["new"]);
@@ -111,5 +111,5 @@ async fn a_node_that_was_down_when_a_bucket_was_removed_brings_nothing_back() {
             assert!(record.siblings.is_empty(), "{}", key(number));
         }
     }
-    stage.end().await;
+    harness.end().await;
 }

@@ -1,7 +1,7 @@
 //! A member that stays away is replaced by a node that waits, if the policy says so; one that comes back is not.
 
 use super::command_line::{Shell, exit};
-use super::stage::{Node, PATIENCE, Stage, getting, putting, rejoin_binary, until};
+use super::harness::{Harness, Node, WAIT_MAX, getting, putting, rejoin_binary, until};
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::Value;
@@ -15,9 +15,9 @@ const WINDOW: Duration = Duration::from_secs(5);
 const KEYS: usize = 40;
 
 /// Four members, a node that waits, and a policy that replaces; no node joins by itself.
-async fn with_a_node_in_waiting() -> Stage {
-    let mut stage = Stage::with_spares(StorageEngine::Sled, 4, 1).await;
-    let node = stage.node(0).await;
+async fn with_a_node_in_waiting() -> Harness {
+    let mut harness = Harness::with_spares(StorageEngine::Sled, 4, 1).await;
+    let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
     let policy = proto::SetPolicyRequest {
         auto_join: Some(false),
@@ -25,11 +25,11 @@ async fn with_a_node_in_waiting() -> Stage {
         paused: None,
     };
     node.set_policy(policy).await;
-    stage.all_agree().await;
-    stage.restart(4).await;
+    harness.all_agree().await;
+    harness.restart(4).await;
     let waits = proto::Role::WantsToJoin;
     for place in 0..4 {
-        let node = stage.node(place).await;
+        let node = harness.node(place).await;
         until("the spare is heard of", async || {
             role(&node.members().await, "n5") == Some(waits)
         })
@@ -40,7 +40,7 @@ async fn with_a_node_in_waiting() -> Stage {
             .await
             .expect("the put");
     }
-    stage
+    harness
 }
 
 fn role(members: &proto::MembersResponse, name: &str) -> Option<proto::Role> {
@@ -54,14 +54,14 @@ fn observers(members: &proto::MembersResponse, name: &str) -> usize {
 }
 
 /// What `rejoin cluster` prints about a node.
-async fn shown(stage: &Stage, place: usize, what: &str) -> serde_json::Value {
+async fn shown(harness: &Harness, place: usize, what: &str) -> serde_json::Value {
     let output = Command::new(rejoin_binary())
-        .args(["--server", &stage.cluster.url(place), "--json"])
+        .args(["--server", &harness.cluster.url(place), "--json"])
         .args(["cluster", what])
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = timeout(PATIENCE, output).await.expect("it ends");
+    let output = timeout(WAIT_MAX, output).await.expect("it ends");
     let output = output.expect("it starts");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
@@ -70,11 +70,11 @@ async fn shown(stage: &Stage, place: usize, what: &str) -> serde_json::Value {
 
 #[tokio::test]
 async fn a_member_killed_for_good_is_replaced_after_the_window_and_not_before() {
-    let mut stage = with_a_node_in_waiting().await;
-    let node = stage.node(0).await;
+    let mut harness = with_a_node_in_waiting().await;
+    let node = harness.node(0).await;
     let before = node.members().await.version;
     let killed_at = Instant::now();
-    stage.kill(3).await;
+    harness.kill(3).await;
     until("the dead member is replaced", async || {
         let is_replaced = node.members().await.version > before;
         assert!(
@@ -99,16 +99,16 @@ async fn a_member_killed_for_good_is_replaced_after_the_window_and_not_before() 
         let key = format!("key-{number}");
         let found = node.try_get(getting("notes", &key)).await.expect("the get");
         assert_eq!(found.values.len(), 1, "{key}");
-        copies_are_whole(&stage, &node, &key).await;
+        copies_are_whole(&harness, &node, &key).await;
     }
 }
 
 /// The key is on each of its primaries, the newcomer among them.
-async fn copies_are_whole(stage: &Stage, node: &Node, key: &str) {
+async fn copies_are_whole(harness: &Harness, node: &Node, key: &str) {
     let list = node.preference("notes", key).await.nodes;
     for owner in &list[..3] {
-        let place = stage.cluster.names().position(|name| name == owner);
-        let owner = stage.node(place.expect("a node")).await;
+        let place = harness.cluster.names().position(|name| name == owner);
+        let owner = harness.node(place.expect("a node")).await;
         until("every primary holds the key", async || {
             !owner.record("notes", key).await.siblings.is_empty()
         })
@@ -118,20 +118,20 @@ async fn copies_are_whole(stage: &Stage, node: &Node, key: &str) {
 
 #[tokio::test]
 async fn a_member_that_is_back_within_the_window_is_not_replaced() {
-    let mut stage = with_a_node_in_waiting().await;
-    let node = stage.node(0).await;
+    let mut harness = with_a_node_in_waiting().await;
+    let node = harness.node(0).await;
     let before = node.members().await.version;
-    stage.kill(3).await;
+    harness.kill(3).await;
     until("several miss it", async || {
         observers(&node.members().await, "n4") >= 2
     })
     .await;
-    let shown = shown(&stage, 0, "members").await;
+    let shown = shown(&harness, 0, "members").await;
     let nodes = shown["nodes"].as_array().expect("a list");
     let missed = nodes.iter().find(|node| node["node"] == "n4");
     let first = &missed.expect("it is listed")["suspected_by"][0];
     assert!(first["missed_ms"].as_u64() > Some(0), "{shown}");
-    stage.restart(3).await;
+    harness.restart(3).await;
     until("nobody misses it any more", async || {
         observers(&node.members().await, "n4") == 0
     })
@@ -142,45 +142,45 @@ async fn a_member_that_is_back_within_the_window_is_not_replaced() {
         back_at.elapsed() > WINDOW
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn hints_are_listed_by_home_until_it_has_them() {
-    let mut stage = Stage::of(4).await;
-    let node = stage.node(0).await;
+    let mut harness = Harness::of(4).await;
+    let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
     assert_eq!(
-        shown(&stage, 0, "hints").await["homes"],
+        shown(&harness, 0, "hints").await["homes"],
         serde_json::json!([])
     );
-    stage.kill(3).await;
+    harness.kill(3).await;
     let mut kept = serde_json::Value::Null;
     let mut number = 0;
     until("n1 keeps something for n4", async || {
         number += 1;
         let put = putting("notes", &format!("key-{number}"), "value");
         node.try_put(put).await.expect("the put");
-        kept = shown(&stage, 0, "hints").await["homes"][0].clone();
+        kept = shown(&harness, 0, "hints").await["homes"][0].clone();
         !kept.is_null()
     })
     .await;
     assert_eq!(kept["home"], "n4");
     assert!(kept["count"].as_u64() >= Some(1), "{kept}");
     assert!(kept["bytes"].as_u64() > Some(0), "{kept}");
-    stage.restart(3).await;
+    harness.restart(3).await;
     until("n4 has what it missed", async || {
-        let homes = shown(&stage, 0, "hints").await["homes"].clone();
+        let homes = shown(&harness, 0, "hints").await["homes"].clone();
         homes == serde_json::json!([])
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn transfers_are_listed_while_partitions_move() {
-    let stage = Stage::of(4).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(4).await;
+    let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
     let paused = |paused| proto::SetPolicyRequest {
         paused: Some(paused),
@@ -190,7 +190,7 @@ async fn transfers_are_listed_while_partitions_move() {
     let leave = proto::change_request::Wish::Leave("n4".to_owned());
     node.change(leave, true).await;
     until("n4 knows what it has to give away", async || {
-        let listed = shown(&stage, 3, "transfers").await["transfers"].clone();
+        let listed = shown(&harness, 3, "transfers").await["transfers"].clone();
         let mut listed = listed.as_array().expect("a list").iter();
         listed.any(|one| one["stage"] == "copying" && one["comparisons_left"].as_u64() > Some(0))
     })
@@ -198,24 +198,24 @@ async fn transfers_are_listed_while_partitions_move() {
     node.set_policy(paused(false)).await;
     node.settles_with(3).await;
     until("nothing is left to move", async || {
-        shown(&stage, 0, "transfers").await["transfers"] == serde_json::json!([])
+        shown(&harness, 0, "transfers").await["transfers"] == serde_json::json!([])
     })
     .await;
 }
 
 #[tokio::test]
 async fn a_node_that_is_joining_takes_the_place_of_a_dead_member_that_the_join_waits_for() {
-    let mut stage = Stage::with_spares(StorageEngine::Sled, 3, 1).await;
-    let node = stage.node(0).await;
+    let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
+    let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
-    stage.all_agree().await;
+    harness.all_agree().await;
     for number in 0..KEYS {
         node.put("notes", &format!("key-{number}"), "value").await;
     }
-    stage.kill(2).await;
-    stage.restart(3).await; // As the first answer to `replace n3 n4` says.
+    harness.kill(2).await;
+    harness.restart(3).await; // As the first answer to `replace n3 n4` says.
     let shell = Shell {
-        url: stage.cluster.url(0),
+        url: harness.cluster.url(0),
     };
     until("n4 joins, and only n3 is waited for", async || {
         let members = shell.line(&["cluster", "members"]).await;
@@ -240,11 +240,11 @@ async fn a_node_that_is_joining_takes_the_place_of_a_dead_member_that_the_join_w
     assert_eq!(role(&members, "n3"), Some(proto::Role::Past));
     assert_eq!(role(&members, "n4"), Some(proto::Role::Member));
     for number in 0..KEYS {
-        copies_are_whole(&stage, &node, &format!("key-{number}")).await;
+        copies_are_whole(&harness, &node, &format!("key-{number}")).await;
     }
     // Who was given up is heard for nothing, whatever it held.
-    stage.restart(2).await;
-    let back = stage.node(2).await;
+    harness.restart(2).await;
+    let back = harness.node(2).await;
     until("n3 hears that it was replaced", async || {
         back.status().await.departed.contains("replace n3 by n4")
     })

@@ -1,6 +1,6 @@
 //! Siblings and the code that resolves them: view on read, merge on put, and guests that misbehave.
 
-use super::stage::{Node, Stage, bound, converged, getting, resolved, texts};
+use super::harness::{Harness, Node, bound, converged, getting, resolved, texts};
 use super::written_plugins::{KEEP, LOOP, PICK_TENTH, TRAP, resolver};
 use rejoin_wire::proto::v1 as proto;
 
@@ -8,10 +8,10 @@ const BREAD: &str = r#"{"items":{"bread":2,"milk":1}}"#;
 const EGGS: &str = r#"{"items":{"eggs":12,"milk":1}}"#;
 const MERGED: &str = r#"{"items":{"bread":2,"eggs":12,"milk":1}}"#;
 
-async fn three() -> (Stage, Vec<Node>) {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
-    (stage, nodes)
+async fn three() -> (Harness, Vec<Node>) {
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
+    (harness, nodes)
 }
 
 /// What a cluster at rest must not do.
@@ -26,7 +26,7 @@ async fn writes_and_repairs(nodes: &[Node]) -> Vec<(u64, u64)> {
 
 #[tokio::test]
 async fn a_resolved_get_stores_nothing_and_every_node_computes_the_same() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     nodes[0].create_resolved("carts", &plugin).await;
     nodes[0].put("carts", "anna", BREAD).await;
@@ -58,12 +58,12 @@ async fn a_resolved_get_stores_nothing_and_every_node_computes_the_same() {
     let after = converged(&nodes, "carts", "anna").await;
     assert_eq!(after.object_hash, stored.object_hash);
     assert_eq!(after.siblings.len(), 2);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_put_with_the_context_of_a_resolved_get_leaves_one_version() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     nodes[0].create_resolved("carts", &plugin).await;
     nodes[0].put("carts", "anna", BREAD).await;
@@ -76,12 +76,12 @@ async fn a_put_with_the_context_of_a_resolved_get_leaves_one_version() {
     let record = converged(&nodes, "carts", "anna").await;
     assert_eq!(record.siblings.len(), 1);
     assert_eq!(record.siblings[0].merged_by, "", "a client wrote it");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_merge_on_put_leaves_one_version_and_every_replica_keeps_what_it_replaced() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     let properties = proto::Properties {
         resolver: Some(bound(&plugin)),
@@ -111,7 +111,7 @@ async fn a_merge_on_put_leaves_one_version_and_every_replica_keeps_what_it_repla
         .put_after("carts", "anna", EGGS, &merged.context)
         .await;
     assert_eq!(texts(&nodes[0].get("carts", "anna").await), [MERGED]);
-    stage.end().await;
+    harness.end().await;
 }
 
 fn check_retained(record: &proto::LocalRecordResponse, dot: &str, plugin: &str) {
@@ -128,7 +128,7 @@ fn check_retained(record: &proto::LocalRecordResponse, dot: &str, plugin: &str) 
 
 #[tokio::test]
 async fn last_write_wins_must_be_asked_for_and_drops_all_but_the_latest() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     for (bucket, merge_on_put, versions) in [("stored", None, 1), ("viewed", Some(false), 2)] {
         let properties = proto::Properties {
             policy: proto::Policy::LastWriteWins.into(),
@@ -148,7 +148,7 @@ async fn last_write_wins_must_be_asked_for_and_drops_all_but_the_latest() {
             "no plugin answered"
         );
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
@@ -158,16 +158,16 @@ async fn plugins_from_c_and_a_core_module_resolve_like_any_other() {
         &[("max.wasm", "12"), ("last-writer.wasm", "5")][..],
         &[("last-writer.core.wasm", "5")],
     ] {
-        let (stage, nodes) = three().await;
+        let (harness, nodes) = three().await;
         for (file, expected) in files {
             resolves_as(&nodes, file, expected).await;
         }
-        stage.end().await;
+        harness.end().await;
     }
 }
 
 async fn resolves_as(nodes: &[Node], file: &str, expected: &str) {
-    let pushed = nodes[0].push(super::stage::plugin_bytes(file)).await;
+    let pushed = nodes[0].push(super::harness::plugin_bytes(file)).await;
     let plugin = pushed.plugin.expect("a description");
     assert_eq!((pushed.nodes_ready, pushed.nodes_total), (3, 3), "{file}");
     assert!(plugin.is_resolver && !plugin.is_validator, "{file}");
@@ -185,7 +185,7 @@ async fn resolves_as(nodes: &[Node], file: &str, expected: &str) {
 /// The last writer's time is in milliseconds: a put elsewhere must not share the one of the put before.
 async fn wait_for_the_next_millisecond(node: &Node, bucket: &str) {
     let written_at_ms = node.get(bucket, "key").await.values[0].written_at_ms;
-    super::stage::until("the clock goes on", async || {
+    super::harness::until("the clock goes on", async || {
         let since = std::time::SystemTime::UNIX_EPOCH.elapsed();
         since.expect("after 1970").as_millis() > u128::from(written_at_ms)
     })
@@ -194,7 +194,7 @@ async fn wait_for_the_next_millisecond(node: &Node, bucket: &str) {
 
 #[tokio::test]
 async fn uploading_a_plugin_again_changes_nothing() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     let first = nodes[0].push_file("max.wasm").await;
     let before = nodes[0].status().await.metadata_hash;
     assert_eq!(nodes[1].push_file("max.wasm").await, first);
@@ -202,12 +202,12 @@ async fn uploading_a_plugin_again_changes_nothing() {
     let plugins = nodes[2].plugins().await;
     assert_eq!(plugins.len(), 1);
     assert!(plugins[0].is_ready);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_guest_that_misbehaves_keeps_the_siblings_and_says_why() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     for (name, body, reason) in [
         ("trapper", TRAP, "R001"),
         ("looper", LOOP, "R002"),
@@ -230,7 +230,7 @@ async fn a_guest_that_misbehaves_keeps_the_siblings_and_says_why() {
     assert!(nodes[0].counter("guest_failures").await > 0);
     nodes[0].create("notes", proto::Properties::default()).await;
     nodes[0].put("notes", "key", "the node lives").await;
-    stage.end().await;
+    harness.end().await;
 }
 
 async fn check_siblings_stay(nodes: &[Node], bucket: &str, why: &str) {
@@ -248,7 +248,7 @@ async fn check_siblings_stay(nodes: &[Node], bucket: &str, why: &str) {
 
 #[tokio::test]
 async fn counters_and_sets_lose_nothing_when_every_node_writes_without_having_read() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     for (bucket, file) in [("votes", "pn-counter.wasm"), ("tags", "grow-only-set.wasm")] {
         let plugin = nodes[0].push_file(file).await;
         let properties = proto::Properties {
@@ -277,12 +277,12 @@ async fn counters_and_sets_lose_nothing_when_every_node_writes_without_having_re
     }
     let record = converged(&nodes, "votes", "bread").await;
     assert!(record.siblings.len() <= nodes.len(), "{record:?}");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_lawful_resolver_that_fails_on_a_put_keeps_the_siblings() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     let properties = proto::Properties {
         resolver: Some(proto::Binding {
@@ -305,5 +305,5 @@ async fn a_lawful_resolver_that_fails_on_a_put_keeps_the_siblings() {
     let (resolution, reason) = resolved(&second.resolved);
     assert_eq!(resolution, proto::Resolution::Siblings);
     assert!(reason.contains("R002"), "{reason}");
-    stage.end().await;
+    harness.end().await;
 }

@@ -1,6 +1,6 @@
 //! A scrub of a real node: what has rotted unread is found, told, and filled again by the others.
 
-use super::stage::{Node, PATIENCE, Stage, converged, rejoin_binary};
+use super::harness::{Harness, Node, WAIT_MAX, converged, rejoin_binary};
 use rejoin_wire::proto::v1 as proto;
 use std::path::Path;
 use std::process::Stdio;
@@ -11,14 +11,14 @@ const KEYS: usize = 40;
 const ROTTEN: usize = 7;
 
 /// `rejoin cluster scrub --now` against a node, until it ends. What it printed.
-async fn scrub_now(stage: &Stage, place: usize) -> serde_json::Value {
+async fn scrub_now(harness: &Harness, place: usize) -> serde_json::Value {
     let output = Command::new(rejoin_binary())
-        .args(["--server", &stage.cluster.url(place), "--json"])
+        .args(["--server", &harness.cluster.url(place), "--json"])
         .args(["cluster", "scrub", "--now"])
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = timeout(PATIENCE, output).await.expect("it ends");
+    let output = timeout(WAIT_MAX, output).await.expect("it ends");
     let output = output.expect("it starts");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
@@ -42,29 +42,29 @@ fn let_rot(data: &Path) {
 
 #[tokio::test]
 async fn what_has_rotted_unread_is_found_by_a_scrub_and_filled_again() {
-    let mut stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let mut harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     for number in 0..KEYS {
         nodes[number % 3]
             .put("notes", &format!("key-{number}"), "value")
             .await;
     }
-    let stopped = stage.cluster.stop_node(2).await;
+    let stopped = harness.cluster.stop_node(2).await;
     assert!(stopped.expect("it can be stopped"));
-    let_rot(&stage.cluster.folder(2));
-    stage.restart(2).await;
-    stage.all_connected().await;
-    let found = scrub_now(&stage, 2).await;
+    let_rot(&harness.cluster.folder(2));
+    harness.restart(2).await;
+    harness.all_connected().await;
+    let found = scrub_now(&harness, 2).await;
     assert!(found["items"].as_u64() >= Some(KEYS as u64), "{found}");
     // A comparison that came first has mended some.
     assert!(found["corrupt"].as_u64() <= Some(ROTTEN as u64), "{found}");
-    let nodes: Vec<Node> = stage.nodes().await;
+    let nodes: Vec<Node> = harness.nodes().await;
     assert!(nodes[2].counter("storage_corrupt_items").await >= ROTTEN as u64);
     for number in 0..KEYS {
         converged(&nodes, "notes", &format!("key-{number}")).await;
     }
-    let found = scrub_now(&stage, 2).await;
+    let found = scrub_now(&harness, 2).await;
     assert_eq!(found["corrupt"], 0, "{found}");
-    stage.end().await;
+    harness.end().await;
 }

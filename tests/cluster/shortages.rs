@@ -2,8 +2,8 @@
 //!
 //! Invariant: who only connects takes nothing from clients, nodes and the disk, and what passes ends no node.
 
+use super::harness::{Harness, Node, WAIT_MAX, getting, putting, texts, until};
 use super::overload::client_address;
-use super::stage::{Node, PATIENCE, Stage, getting, putting, texts, until};
 use rejoin_cli::connection::Connection;
 use rejoin_core::limits::METRIC_CONNECTIONS_MAX;
 use rejoin_server::config::StorageEngine;
@@ -45,7 +45,7 @@ fn alone() -> proto::Properties {
 async fn idle(address: SocketAddr) -> Vec<TcpStream> {
     let mut idle = Vec::new();
     for number in 0..IDLE {
-        let connecting = tokio::time::timeout(PATIENCE, TcpStream::connect(address));
+        let connecting = tokio::time::timeout(WAIT_MAX, TcpStream::connect(address));
         let mut stream = connecting.await.expect("in time").expect("it listens");
         if number % 2 == 0 {
             // Whoever made room for others already hears nothing.
@@ -65,46 +65,46 @@ fn open_files(process: u32) -> usize {
 async fn idle_connections_to_both_ports_keep_neither_the_disk_nor_clients_nor_a_node_that_restarts()
 {
     raise_limit(8 * IDLE);
-    let mut stage = Stage::with_files(3, FILES).await;
-    let nodes = stage.nodes().await;
+    let mut harness = Harness::with_files(3, FILES).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     nodes[0].try_put(durably("before")).await.expect("the put");
     let members = nodes[0].members().await.nodes;
     let peer = members.iter().find(|node| node.node == "n1");
     let peer = peer.expect("itself").peer_address.parse();
     let held = [
-        idle(client_address(&stage, 0)).await,
+        idle(client_address(&harness, 0)).await,
         idle(peer.expect("an address")).await,
     ];
-    let process = stage.process(0);
+    let process = harness.process(0);
     println!("{} files are open at the node", open_files(process));
     assert!(
         open_files(process) < FILES - 50,
         "some are left for the disk"
     );
     nodes[0].try_put(durably("beside")).await.expect("the put");
-    let newcomer = Connection::to(&stage.cluster.url(0), PATIENCE).await;
+    let newcomer = Connection::to(&harness.cluster.url(0), WAIT_MAX).await;
     let newcomer = Node {
         connection: newcomer.expect("it is let in"),
     };
     let found = newcomer.try_get(getting("notes", "beside")).await;
     assert_eq!(texts(&found.expect("the get")), ["value"]);
-    stage.kill(2).await;
-    stage.restart(2).await;
-    stage.all_connected().await;
+    harness.kill(2).await;
+    harness.restart(2).await;
+    harness.all_connected().await;
     until("all three have a put on their disks", async || {
         nodes[0].try_put(durably("after")).await.is_ok()
     })
     .await;
-    assert_eq!(stage.process(0), process);
+    assert_eq!(harness.process(0), process);
     drop(held);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn idle_connections_to_the_page_of_metrics_give_way_to_a_scraper() {
-    let stage = Stage::stored_in(StorageEngine::Memory, 1).await;
-    let address = stage.cluster.metrics(0).expect("it shows its metrics");
+    let harness = Harness::stored_in(StorageEngine::Memory, 1).await;
+    let address = harness.cluster.metrics(0).expect("it shows its metrics");
     let mut idle = Vec::new();
     for _ in 0..METRIC_CONNECTIONS_MAX {
         idle.push(TcpStream::connect(address).await.expect("it listens"));
@@ -119,33 +119,33 @@ async fn idle_connections_to_the_page_of_metrics_give_way_to_a_scraper() {
         idle.iter().filter(is_open).count() == METRIC_CONNECTIONS_MAX - 1
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_node_raises_its_soft_limit_of_open_files_to_the_hard_one() {
-    let stage = Stage::with_files(1, FILES).await;
-    let limits = std::fs::read_to_string(format!("/proc/{}/limits", stage.process(0)));
+    let harness = Harness::with_files(1, FILES).await;
+    let limits = std::fs::read_to_string(format!("/proc/{}/limits", harness.process(0)));
     let limits = limits.expect("it runs");
     let files = limits
         .lines()
         .find_map(|line| line.strip_prefix("Max open files"));
     let soft = files.and_then(|files| files.split_whitespace().next());
     assert_eq!(soft, Some(FILES.to_string().as_str()));
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_disk_finds_no_file_descriptor_waits_for_one() {
-    let stage = Stage::of(1).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(1).await;
+    let node = harness.node(0).await;
     node.create("notes", alone()).await;
     let put = || proto::PutRequest {
         w: Some(1),
         ..durably("key")
     };
     node.try_put(put()).await.expect("the put");
-    let process = Pid::from_raw(stage.process(0) as i32).expect("it runs");
+    let process = Pid::from_raw(harness.process(0) as i32).expect("it runs");
     let few = Rlimit {
         current: Some(3), // It keeps those that it has.
         ..getrlimit(Resource::Nofile)
@@ -155,7 +155,7 @@ async fn a_node_whose_disk_finds_no_file_descriptor_waits_for_one() {
         let node = node.clone();
         async move { node.try_put(put()).await }
     });
-    let log = stage.cluster.log_file(0);
+    let log = harness.cluster.log_file(0);
     until("the disk waits", async || {
         let log = std::fs::read_to_string(&log).expect("a log");
         log.contains("waits for file descriptors")
@@ -164,7 +164,7 @@ async fn a_node_whose_disk_finds_no_file_descriptor_waits_for_one() {
     prlimit(Some(process), Resource::Nofile, before).expect("it runs on");
     drop(waiting.await.expect("no panic")); // Its deadline may have passed meanwhile.
     node.try_put(put()).await.expect("the next one");
-    stage.end().await;
+    harness.end().await;
 }
 
 /// The process stands still for longer than a sync may take, most probably in the middle of one.
@@ -173,8 +173,8 @@ async fn a_pause_that_hits_a_sync_ends_no_node() {
     const SYNC_TIMEOUT_MS: u64 = 5_000;
     let timeout = SYNC_TIMEOUT_MS.to_string();
     let settings = [("REJOIN_SYNC_TIMEOUT_MS", timeout.as_str())];
-    let stage = Stage::with_settings(StorageEngine::Sled, 1, 0, &settings).await;
-    let node = stage.node(0).await;
+    let harness = Harness::with_settings(StorageEngine::Sled, 1, 0, &settings).await;
+    let node = harness.node(0).await;
     node.create("notes", alone()).await;
     let (is_over, stored) = (
         Arc::new(AtomicBool::new(false)),
@@ -204,18 +204,18 @@ async fn a_pause_that_hits_a_sync_ends_no_node() {
     };
     for _ in 0..3 {
         goes_on().await;
-        stage.cluster.pause(0);
+        harness.cluster.pause(0);
         let paused = Instant::now();
         until("a sync would have taken too long", async || {
             paused.elapsed() > Duration::from_millis(SYNC_TIMEOUT_MS + 1_000)
         })
         .await;
-        stage.cluster.resume(0);
+        harness.cluster.resume(0);
     }
     goes_on().await;
     is_over.store(true, Relaxed);
     for writer in writers {
         writer.await.expect("no panic");
     }
-    stage.end().await;
+    harness.end().await;
 }

@@ -1,21 +1,21 @@
 //! Siblings, contexts and deletes as clients see them (Dynamo 4.1, 4.4).
 
-use super::stage::{Node, Stage, converged, error_info, putting, resolved, texts};
+use super::harness::{Harness, Node, converged, error_info, putting, resolved, texts};
 use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
 use tonic::Code;
 
 /// Three nodes with the bucket `notes`, which has no resolver.
-async fn notes() -> (Stage, Vec<Node>) {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+async fn notes() -> (Harness, Vec<Node>) {
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
-    (stage, nodes)
+    (harness, nodes)
 }
 
 #[tokio::test]
 async fn two_blind_writers_make_two_siblings_and_a_contextual_put_leaves_one() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     let first = nodes[0].put("notes", "key", "apple").await;
     assert!(
         !first.context.is_empty(),
@@ -48,12 +48,12 @@ async fn two_blind_writers_make_two_siblings_and_a_contextual_put_leaves_one() {
         assert_eq!(texts(&found), ["plum"]);
         assert_eq!(resolved(&found.resolved).0, proto::Resolution::Single);
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn one_client_that_passes_its_contexts_on_never_makes_siblings() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     let mut context = Bytes::new();
     for turn in 0..12 {
         let value = turn.to_string();
@@ -67,12 +67,12 @@ async fn one_client_that_passes_its_contexts_on_never_makes_siblings() {
     let record = converged(&nodes, "notes", "key").await;
     assert_eq!(record.siblings.len(), 1);
     assert_eq!(record.actors, 3, "one for each node that coordinated");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn two_interleaved_clients_never_make_more_than_two_siblings() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     let mut contexts = [Bytes::new(), Bytes::new()];
     for turn in 0..12 {
         let who = turn % 2;
@@ -88,12 +88,12 @@ async fn two_interleaved_clients_never_make_more_than_two_siblings() {
         // Each reads before the other writes, so each context misses the other's latest.
         contexts[who] = nodes[who].get("notes", "key").await.context;
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn siblings_that_weigh_more_than_most_messages_can_be_read_and_replaced() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     let values: Vec<String> = ('a'..='l')
         .map(|letter| letter.to_string().repeat(1 << 20))
         .collect();
@@ -108,12 +108,12 @@ async fn siblings_that_weigh_more_than_most_messages_can_be_read_and_replaced() 
     };
     let last = nodes[1].try_put(asked).await.expect("the put");
     assert_eq!(last.siblings, 1);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_context_of_another_key_is_refused_and_nothing_is_stored() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     nodes[0]
         .create("others", proto::Properties::default())
         .await;
@@ -135,12 +135,12 @@ async fn a_context_of_another_key_is_refused_and_nothing_is_stored() {
             Vec::<String>::new()
         );
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_deleted_key_is_not_found_but_has_a_context_and_can_be_written_again() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     let never = nodes[0].get("notes", "never").await;
     assert!(never.values.is_empty() && never.context.is_empty());
     let stored = nodes[0].put("notes", "key", "old").await;
@@ -160,23 +160,23 @@ async fn a_deleted_key_is_not_found_but_has_a_context_and_can_be_written_again()
     assert_eq!(texts(&nodes[0].get("notes", "key").await), ["new"]);
     let record = converged(&nodes, "notes", "key").await;
     assert_eq!(record.siblings.len(), 1, "the tombstone is covered");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_blind_put_after_a_delete_is_seen() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     let stored = nodes[0].put("notes", "key", "old").await;
     nodes[0].delete("notes", "key", &stored.context).await;
     let blind = nodes[1].put("notes", "key", "new").await;
     assert_eq!(blind.siblings, 1, "a delete is no live version");
     assert_eq!(texts(&nodes[2].get("notes", "key").await), ["new"]);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_write_that_a_delete_did_not_see_survives_it() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     let seen = nodes[0].put("notes", "key", "seen").await;
     nodes[1].put("notes", "key", "unseen").await;
     let deleted = nodes[2].delete("notes", "key", &seen.context).await;
@@ -184,23 +184,23 @@ async fn a_write_that_a_delete_did_not_see_survives_it() {
     for node in &nodes {
         assert_eq!(texts(&node.get("notes", "key").await), ["unseen"]);
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_delete_without_a_context_deletes_what_its_coordinator_holds() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     nodes[0].put("notes", "key", "apple").await;
     nodes[1].put("notes", "key", "pear").await;
     let deleted = nodes[2].delete("notes", "key", &Bytes::new()).await;
     assert_eq!(deleted.siblings, 0);
     assert!(nodes[0].get("notes", "key").await.values.is_empty());
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn type_and_metadata_come_back_as_they_were_put() {
-    let (stage, nodes) = notes().await;
+    let (harness, nodes) = notes().await;
     let asked = proto::PutRequest {
         content_type: "text/plain; charset=utf-8".to_owned(),
         metadata: [("author".to_owned(), "anna".to_owned())].into(),
@@ -214,5 +214,5 @@ async fn type_and_metadata_come_back_as_they_were_put() {
     assert_eq!(value.content_type, "text/plain; charset=utf-8");
     assert_eq!(value.metadata["author"], "anna");
     assert!(value.written_at_ms > 0);
-    stage.end().await;
+    harness.end().await;
 }

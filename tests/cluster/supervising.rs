@@ -4,7 +4,7 @@
 //!
 //! Invariant: no test asserts how long anything takes; who ends by a limit says so in the log, and that is looked for.
 
-use super::stage::{Node, PATIENCE, Stage, error_info, getting, until};
+use super::harness::{Harness, Node, WAIT_MAX, error_info, getting, until};
 use rejoin_server::config::StorageEngine;
 use rejoin_system::supervisor::BREAK_VARIABLE;
 use rejoin_wire::proto::v1 as proto;
@@ -20,7 +20,7 @@ use tonic_health::pb::health_client::HealthClient;
 
 /// A cluster in which a part of one node can be broken.
 struct Breakable {
-    stage: Stage,
+    harness: Harness,
     file: PathBuf,
     _folder: TempDir,
 }
@@ -32,7 +32,7 @@ impl Breakable {
         let order = format!("{how} {part} {}", file.display());
         let settings = [(BREAK_VARIABLE, order.as_str())];
         Self {
-            stage: Stage::with_settings(StorageEngine::Sled, nodes, 0, &settings).await,
+            harness: Harness::with_settings(StorageEngine::Sled, nodes, 0, &settings).await,
             file,
             _folder: folder,
         }
@@ -40,19 +40,19 @@ impl Breakable {
 
     /// Breaks the part of the node at `place`, and waits until that has begun.
     async fn break_at(&self, place: usize) {
-        let file = format!("{}.{}", self.file.display(), self.stage.process(place));
+        let file = format!("{}.{}", self.file.display(), self.harness.process(place));
         std::fs::write(&file, "").expect("written");
         until("the part is broken", async || !Path::new(&file).exists()).await;
     }
 
     fn log(&self, place: usize) -> String {
-        let log = std::fs::read_to_string(self.stage.cluster.log_file(place));
+        let log = std::fs::read_to_string(self.harness.cluster.log_file(place));
         log.expect("a log")
     }
 
     /// Waits until a node ends by itself, with status 1.
     async fn ended(&mut self, name: &str) {
-        let ended = timeout(PATIENCE, self.stage.cluster.ended()).await;
+        let ended = timeout(WAIT_MAX, self.harness.cluster.ended()).await;
         let ended = ended.expect("it ends").expect("it is waited for");
         assert_eq!((&*ended.name, ended.status.code()), (name, Some(1)));
     }
@@ -61,7 +61,7 @@ impl Breakable {
 #[tokio::test]
 async fn a_shard_that_panics_ends_its_node_with_the_reason_and_the_others_are_told() {
     let mut cluster = Breakable::of(3, "panic", "shard-0").await;
-    let nodes = cluster.stage.nodes().await;
+    let nodes = cluster.harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     nodes[1].put("notes", "key", "value").await;
     cluster.break_at(1).await;
@@ -86,9 +86,9 @@ async fn a_shard_that_panics_ends_its_node_with_the_reason_and_the_others_are_to
     };
     let found = nodes[0].try_get(strict).await;
     found.expect("the two others go on");
-    cluster.stage.restart(1).await;
-    cluster.stage.all_connected().await;
-    cluster.stage.end().await;
+    cluster.harness.restart(1).await;
+    cluster.harness.all_connected().await;
+    cluster.harness.end().await;
 }
 
 #[tokio::test]
@@ -117,14 +117,14 @@ async fn a_node_stops_though_work_on_its_disk_never_ends() {
     let cluster = Breakable::of(1, "block", "scrubber").await;
     cluster.break_at(0).await;
     // `end` demands that it stops well, within the time after which it is killed.
-    cluster.stage.end().await;
+    cluster.harness.end().await;
 }
 
 #[tokio::test]
 async fn a_second_signal_ends_a_stop_that_hangs() {
     let mut cluster = Breakable::of(1, "hang", "steward").await;
     cluster.break_at(0).await;
-    let pid = Pid::from_raw(cluster.stage.process(0) as i32).expect("it runs");
+    let pid = Pid::from_raw(cluster.harness.process(0) as i32).expect("it runs");
     kill_process(pid, Signal::TERM).expect("it runs");
     until("it is stopping", async || {
         cluster.log(0).contains("stopping")
@@ -139,8 +139,8 @@ async fn a_second_signal_ends_a_stop_that_hangs() {
     );
 }
 
-async fn channel(stage: &Stage) -> Channel {
-    let endpoint = Endpoint::from_shared(stage.cluster.url(0)).expect("a URL");
+async fn channel(harness: &Harness) -> Channel {
+    let endpoint = Endpoint::from_shared(harness.cluster.url(0)).expect("a URL");
     endpoint
         .connect()
         .await
@@ -158,7 +158,7 @@ fn check_told(status: &Status) {
 #[tokio::test]
 async fn streams_in_which_nothing_is_said_are_told_of_a_stop_and_hold_nothing_up() {
     let cluster = Breakable::of(1, "end", "nothing").await;
-    let node: Node = cluster.stage.node(0).await;
+    let node: Node = cluster.harness.node(0).await;
     let alone = proto::Properties {
         n: Some(1),
         r: Some(1),
@@ -166,7 +166,7 @@ async fn streams_in_which_nothing_is_said_are_told_of_a_stop_and_hold_nothing_up
         ..proto::Properties::default()
     };
     node.create("notes", alone).await;
-    let channel = channel(&cluster.stage).await;
+    let channel = channel(&cluster.harness).await;
     let gets = tokio_stream::pending::<proto::GetRequest>();
     let gets = node.connection.kv().batch_get(Request::new(gets)).await;
     let mut gets = gets.expect("a stream").into_inner();
@@ -193,19 +193,19 @@ async fn streams_in_which_nothing_is_said_are_told_of_a_stop_and_hold_nothing_up
                 .expect_err("it was not whole"),
         );
     };
-    let log = cluster.stage.cluster.log_file(0);
+    let log = cluster.harness.cluster.log_file(0);
     let ended = async {
-        let pid = Pid::from_raw(cluster.stage.process(0) as i32).expect("it runs");
+        let pid = Pid::from_raw(cluster.harness.process(0) as i32).expect("it runs");
         kill_process(pid, Signal::TERM).expect("it runs");
         until("it has ended", async || {
             std::fs::read_to_string(&log).is_ok_and(|log| log.contains("stopped"))
         })
         .await;
     };
-    timeout(PATIENCE, async { tokio::join!(stop, ended) })
+    timeout(WAIT_MAX, async { tokio::join!(stop, ended) })
         .await
         .expect("in time");
     let log = cluster.log(0);
     assert!(!log.contains("open requests were cut off"), "{log}");
-    cluster.stage.end().await;
+    cluster.harness.end().await;
 }

@@ -1,6 +1,6 @@
 //! What a resolver gets besides the siblings as they were written: their common ancestor, and their upgraded form.
 
-use crate::stage::{Stage, converged, getting, putting, texts};
+use crate::harness::{Harness, converged, getting, putting, texts};
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 
@@ -14,8 +14,8 @@ fn cart(items: &str) -> String {
 
 #[tokio::test]
 async fn an_item_removed_on_one_side_of_a_cut_stays_removed_only_with_ancestors() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     for plugin in ["shopping-cart.wasm", "json-merge.wasm"] {
         nodes[0].push_file(plugin).await;
     }
@@ -31,14 +31,14 @@ async fn an_item_removed_on_one_side_of_a_cut_stays_removed_only_with_ancestors(
     ];
     let mut bases = Vec::new();
     for (bucket, settings, _) in buckets {
-        stage
+        harness
             .edit(&format!(
                 "bucket create {bucket} --w 1 --resolver {settings}"
             ))
             .await;
         bases.push(nodes[0].put(bucket, "k", &cart("bread milk")).await.context);
     }
-    stage.cluster.isolate(2);
+    harness.cluster.isolate(2);
     for ((bucket, ..), base) in buckets.iter().zip(bases) {
         let put = async |at: usize, items, context| {
             nodes[at]
@@ -54,8 +54,8 @@ async fn an_item_removed_on_one_side_of_a_cut_stays_removed_only_with_ancestors(
         put(0, "bread tea", removed).await;
         put(2, "bread eggs milk", base).await;
     }
-    stage.cluster.rejoin(2);
-    stage.all_connected().await;
+    harness.cluster.rejoin(2);
+    harness.all_connected().await;
     for (bucket, _, expected) in buckets {
         for node in &nodes {
             assert_eq!(
@@ -66,15 +66,15 @@ async fn an_item_removed_on_one_side_of_a_cut_stays_removed_only_with_ancestors(
         }
         converged(&nodes, bucket, "k").await;
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_writer_who_does_not_read_between_removing_and_adding_keeps_the_item() {
-    let stage = Stage::of(2).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(2).await;
+    let nodes = harness.nodes().await;
     nodes[0].push_file("shopping-cart.wasm").await;
-    stage
+    harness
         .edit("bucket create b --n 1 --resolver shopping-cart --ancestors 4")
         .await;
     // One of the nodes forwards.
@@ -105,15 +105,15 @@ async fn a_writer_who_does_not_read_between_removing_and_adding_keeps_the_item()
             cart("eggs milk tea")
         );
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn such_a_writer_keeps_the_item_also_after_changing_to_another_coordinator() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].push_file("shopping-cart.wasm").await;
-    stage
+    harness
         .edit("bucket create b --resolver shopping-cart --ancestors 4 --merge-on-put false")
         .await;
     let mut context = nodes[0].put("b", "k", &cart("milk")).await.context;
@@ -130,16 +130,16 @@ async fn such_a_writer_keeps_the_item_also_after_changing_to_another_coordinator
         texts(&nodes[2].get("b", "k").await),
         [cart("eggs milk tea")]
     );
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn siblings_of_two_formats_merge_into_the_newer_one() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     node.push_file("../corpus/bin/upgraded-tags.wasm").await;
     for (bucket, siblings) in [("true", 1), ("false", 2)] {
-        stage
+        harness
             .edit(&format!(
                 "bucket create {bucket} --resolver upgraded-tags --merge-on-put {bucket}"
             ))
@@ -148,14 +148,14 @@ async fn siblings_of_two_formats_merge_into_the_newer_one() {
         assert_eq!(node.put(bucket, "k", "v2:plum").await.siblings, siblings);
         assert_eq!(texts(&node.get(bucket, "k").await), ["v2:apple;pear;plum"]);
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn ancestors_and_upcasters_wait_until_all_nodes_are_upgraded() {
-    let stage =
-        Stage::with_settings(StorageEngine::Sled, 1, 0, &[("REJOIN_PROTOCOL_MAX", "4")]).await;
-    stage
+    let harness =
+        Harness::with_settings(StorageEngine::Sled, 1, 0, &[("REJOIN_PROTOCOL_MAX", "4")]).await;
+    harness
         .node(0)
         .await
         .push_file("../corpus/bin/upgraded-tags.wasm")
@@ -164,11 +164,11 @@ async fn ancestors_and_upcasters_wait_until_all_nodes_are_upgraded() {
         ("--ancestors 1", "retaining ancestors"),
         ("--resolver upgraded-tags", "binding an upcaster"),
     ] {
-        let refused = stage
+        let refused = harness
             .run(0, &format!("bucket create b {setting}"))
             .await
             .unwrap_err();
         assert!(refused.contains(why), "{refused}");
     }
-    stage.end().await;
+    harness.end().await;
 }

@@ -6,7 +6,7 @@ mod membership;
 mod revocation;
 
 use super::command_line::exit;
-use super::stage::{Node, PATIENCE, bound, plugin_bytes, putting, rejoin_binary, texts, until};
+use super::harness::{Node, WAIT_MAX, bound, plugin_bytes, putting, rejoin_binary, texts, until};
 use rejoin_cli::connection::Connection;
 use rejoin_client::{Client, Found, Tls};
 use rejoin_security::names::PEER_HOST;
@@ -118,7 +118,7 @@ impl Registry {
 
 async fn run(arguments: &[&str]) -> Output {
     let output = Command::new(rejoin_binary()).args(arguments).output();
-    let output = tokio::time::timeout(PATIENCE, output).await;
+    let output = tokio::time::timeout(WAIT_MAX, output).await;
     output.expect("it ends").expect("it runs")
 }
 
@@ -302,8 +302,8 @@ impl Drop for Registry {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_with_certificates_store_and_merge_and_their_clients_find_all_of_them() {
-    let stage = Secured::of(3, 0).await;
-    let nodes = stage.nodes().await;
+    let harness = Secured::of(3, 0).await;
+    let nodes = harness.nodes().await;
     let pushed = nodes[0].push(plugin_bytes("shopping-cart.wasm")).await;
     let plugin = pushed.plugin.expect("a description").digest;
     let properties = proto::Properties {
@@ -322,7 +322,7 @@ async fn three_nodes_with_certificates_store_and_merge_and_their_clients_find_al
     })
     .await;
     // The client is told of one node, and asks the owners of each key: all three, by the addresses of their ring.
-    let client = stage.client().await;
+    let client = harness.client().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     let notes = client.bucket("notes");
     for number in 0..30 {
@@ -337,15 +337,15 @@ async fn three_nodes_with_certificates_store_and_merge_and_their_clients_find_al
     for node in &nodes {
         assert!(node.counter("gets").await > 0, "every node was asked");
     }
-    command_line(&stage).await;
-    stage.end().await;
+    command_line(&harness).await;
+    harness.end().await;
 }
 
 /// The commands, with and without what they need.
-async fn command_line(stage: &Secured) {
-    stage.registry.client("anna", "anna").await;
-    let file = |name: &str| stage.registry.path(name).display().to_string();
-    let (url, ca) = (stage.cluster.url(1), file("anna/client-ca.crt"));
+async fn command_line(harness: &Secured) {
+    harness.registry.client("anna", "anna").await;
+    let file = |name: &str| harness.registry.path(name).display().to_string();
+    let (url, ca) = (harness.cluster.url(1), file("anna/client-ca.crt"));
     let (certificate, key) = (file("anna/anna.crt"), file("anna/anna.key"));
     let get = ["get", "notes", "key-7", "--server", &url];
     let output = succeeds(&[&get[..], &["--ca", &ca]].concat()).await;
@@ -372,7 +372,7 @@ async fn command_line(stage: &Secured) {
     let (certificate, key) = (file("n1/n1.crt"), file("n1/n1.key"));
     let shown = ["--ca", &ca, "--cert", &certificate, "--key", &key];
     fails_with(exit::UNAVAILABLE, &[&get[..], &shown].concat()).await;
-    stage.logs(1, "client-refused").await;
+    harness.logs(1, "client-refused").await;
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644)).expect("set");
     let refused = fails(&[&get[..], &shown].concat()).await;
     assert!(refused.contains("chmod 600"), "{refused}");
@@ -429,13 +429,13 @@ async fn dialled(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_gets_in_only_as_the_node_that_its_certificate_names() {
-    let stage = Secured::of(3, 0).await;
-    let registry = &stage.registry;
+    let harness = Secured::of(3, 0).await;
+    let registry = &harness.registry;
     registry.client("anna", "anna").await;
     registry.found("strange").await;
     registry.node("n2", "strange", "strange-n2").await;
     registry.node("n9", "authority", "n9").await;
-    let address = stage.peer_address(0).await;
+    let address = harness.peer_address(0).await;
     let believing = || {
         let authority = Certificate::from_pem(registry.text("authority/peer-ca.crt"));
         ClientTlsConfig::new()
@@ -468,11 +468,11 @@ async fn a_peer_gets_in_only_as_the_node_that_its_certificate_names() {
     ];
     // Again until it is told: of strangers only some lines are written in a second.
     for (case, tls, logged) in cases {
-        let before = stage.log(0).matches(logged).count();
+        let before = harness.log(0).matches(logged).count();
         until(&format!("{case} is logged"), async || {
             let refused = introduced(&address, tls.clone(), "n2").await;
             assert!(refused.is_err(), "{case} came through");
-            let log = stage.log(0);
+            let log = harness.log(0);
             log.matches(logged).count() > before && log.contains("peer-refused")
         })
         .await;
@@ -483,7 +483,7 @@ async fn a_peer_gets_in_only_as_the_node_that_its_certificate_names() {
         let refused = refused.expect_err("n2 is not n3");
         assert_eq!(refused.code(), Code::PermissionDenied, "{refused}");
         assert!(refused.message().contains(text), "{refused}");
-        stage.log(0).contains(text)
+        harness.log(0).contains(text)
     })
     .await;
     // It is believed to be n2, whose process runs: another one does not get its name.
@@ -503,14 +503,14 @@ async fn a_peer_gets_in_only_as_the_node_that_its_certificate_names() {
     let asked = peer_proto::UnmergeRequest::default();
     let refused = stranger.unmerge(asked).await.expect_err("a stranger");
     assert!(refused.message().contains("node n9 is not in this cluster"));
-    stage.all_connected().await;
-    stage.end().await;
+    harness.all_connected().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_joins_with_a_certificate_of_the_clusters_authority_and_with_no_other() {
-    let mut stage = Secured::of(1, 1).await;
-    let registry = &stage.registry;
+    let mut harness = Secured::of(1, 1).await;
+    let registry = &harness.registry;
     registry.found("strange").await;
     registry.node("n2", "strange", "strange-n2").await;
     let (real, strange) = (registry.path("n2"), registry.path("strange-n2"));
@@ -522,32 +522,36 @@ async fn a_node_joins_with_a_certificate_of_the_clusters_authority_and_with_no_o
     // It believes the cluster's nodes and its own authority; they do not believe it.
     let both = registry.text("authority/peer-ca.crt") + &registry.text("strange/peer-ca.crt");
     std::fs::write(real.join("peer-ca.crt"), both).expect("written");
-    stage.cluster.start_node(1).await.expect("it starts");
-    stage
+    harness.cluster.start_node(1).await.expect("it starts");
+    harness
         .logs(0, "not signed by an authority of this listener")
         .await;
     let is_known = async || {
-        let members = stage.node(0).await.members().await.nodes;
+        let members = harness.node(0).await.members().await.nodes;
         members.iter().any(|node| node.node == "n2")
     };
     assert!(!is_known().await, "it asked to join and was heard");
-    stage.cluster.stop_node(1).await.expect("it stops");
-    std::fs::rename(stage.registry.path("n2"), stage.registry.path("gone")).expect("moved");
-    std::fs::rename(stage.registry.path("real-n2"), stage.registry.path("n2")).expect("moved");
-    stage.cluster.start_node(1).await.expect("it starts");
+    harness.cluster.stop_node(1).await.expect("it stops");
+    std::fs::rename(harness.registry.path("n2"), harness.registry.path("gone")).expect("moved");
+    std::fs::rename(
+        harness.registry.path("real-n2"),
+        harness.registry.path("n2"),
+    )
+    .expect("moved");
+    harness.cluster.start_node(1).await.expect("it starts");
     until("it asks to join", async || {
-        let members = stage.node(0).await.members().await.nodes;
+        let members = harness.node(0).await.members().await.nodes;
         members.iter().any(|node| node.node == "n2")
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }
 
 /// The certificate that a listener shows to clients.
-async fn shown(stage: &Secured, place: usize) -> Vec<u8> {
+async fn shown(harness: &Secured, place: usize) -> Vec<u8> {
     let mut roots = rustls::RootCertStore::empty();
     for name in ["authority/client-ca.crt", "second/client-ca.crt"] {
-        let file = stage.registry.path(name);
+        let file = harness.registry.path(name);
         if file.exists() {
             let certificate = CertificateDer::from_pem_file(&file).expect("a certificate");
             roots.add(certificate).expect("an authority");
@@ -559,7 +563,7 @@ async fn shown(stage: &Secured, place: usize) -> Vec<u8> {
         .with_safe_default_protocol_versions()
         .expect("versions");
     let config = config.with_root_certificates(roots).with_no_client_auth();
-    let address = stage.cluster.url(place).replace("https://", "");
+    let address = harness.cluster.url(place).replace("https://", "");
     let stream = TcpStream::connect(&address).await.expect("it listens");
     let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
     let name = ServerName::try_from(HOST).expect("an address");
@@ -580,9 +584,9 @@ struct Load {
 }
 
 impl Load {
-    async fn on(stage: &Secured) -> Self {
+    async fn on(harness: &Secured) -> Self {
         let (is_over, answered) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
-        let nodes = stage.nodes().await;
+        let nodes = harness.nodes().await;
         nodes[0].create("notes", proto::Properties::default()).await;
         let work = |(place, node): (usize, Node)| {
             let (is_over, answered) = (Arc::clone(&is_over), Arc::clone(&answered));
@@ -638,11 +642,11 @@ fn replace(file: &Path, with: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn authorities_and_certificates_are_replaced_under_load_without_a_failed_request() {
-    let mut stage = Secured::of(3, 0).await;
-    let load = Load::on(&stage).await;
-    let registry = &stage.registry;
+    let mut harness = Secured::of(3, 0).await;
+    let load = Load::on(&harness).await;
+    let registry = &harness.registry;
     registry.found("second").await;
-    let old = shown(&stage, 0).await;
+    let old = shown(&harness, 0).await;
     let peer_cas = ["authority/peer-ca.crt", "second/peer-ca.crt"].map(|name| registry.text(name));
     let lists = ["authority/peer-ca.crl", "second/peer-ca.crl"].map(|name| registry.text(name));
     // Everybody believes both authorities, and has the lists of both, before anybody shows what the second one has signed.
@@ -650,8 +654,8 @@ async fn authorities_and_certificates_are_replaced_under_load_without_a_failed_r
         let file = registry.path(&format!("n{}/peer-ca.crt", place + 1));
         replace(&file, &peer_cas.concat());
         replace(&file.with_extension("crl"), &lists.concat());
-        stage.hang_up(place);
-        stage
+        harness.hang_up(place);
+        harness
             .logs(place, "new certificates are used for new connections")
             .await;
     }
@@ -667,67 +671,67 @@ async fn authorities_and_certificates_are_replaced_under_load_without_a_failed_r
         let new = registry.path(&format!("{name}/{name}.crt"));
         let new = CertificateDer::from_pem_file(new).expect("a certificate");
         until("a new connection sees the new certificate", async || {
-            shown(&stage, place).await == new.to_vec()
+            shown(&harness, place).await == new.to_vec()
         })
         .await;
     }
-    assert_ne!(shown(&stage, 0).await, old);
+    assert_ne!(shown(&harness, 0).await, old);
     load.more(20).await;
     for place in 0..3 {
         let file = registry.path(&format!("n{}/peer-ca.crt", place + 1));
-        let before = stage.log(place).matches("new certificates").count();
+        let before = harness.log(place).matches("new certificates").count();
         replace(&file, &peer_cas[1]);
-        stage.hang_up(place);
+        harness.hang_up(place);
         until("the first authority is forgotten", async || {
-            stage.log(place).matches("new certificates").count() > before
+            harness.log(place).matches("new certificates").count() > before
         })
         .await;
     }
     load.more(20).await;
     load.end().await;
     // A node that starts now has nothing but what is new, and dials and is dialled all the same.
-    stage.cluster.stop_node(2).await.expect("it stops");
-    stage.cluster.start_node(2).await.expect("it starts");
-    let tls = Tls::trusting(stage.registry.text("second/client-ca.crt")).expect("an authority");
+    harness.cluster.stop_node(2).await.expect("it stops");
+    harness.cluster.start_node(2).await.expect("it starts");
+    let tls = Tls::trusting(harness.registry.text("second/client-ca.crt")).expect("an authority");
     for place in 0..3 {
-        let url = stage.cluster.url(place);
+        let url = harness.cluster.url(place);
         let connection = Connection::secured(&url, REQUEST_TIMEOUT, Some(&tls)).await;
         let connection = connection.expect("the second authority's certificates");
         Node { connection }.reaches(2).await;
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broken_new_certificate_leaves_the_old_one_in_use() {
-    let stage = Secured::of(1, 0).await;
-    let old = shown(&stage, 0).await;
-    let file = stage.registry.path("n1/n1.crt");
-    let good = stage.registry.text("n1/n1.crt");
-    stage.registry.node("n1", "authority", "other-n1").await;
-    let of_another_key = stage.registry.text("other-n1/n1.crt");
+    let harness = Secured::of(1, 0).await;
+    let old = shown(&harness, 0).await;
+    let file = harness.registry.path("n1/n1.crt");
+    let good = harness.registry.text("n1/n1.crt");
+    harness.registry.node("n1", "authority", "other-n1").await;
+    let of_another_key = harness.registry.text("other-n1/n1.crt");
     for (number, broken) in ["no certificate", &of_another_key].into_iter().enumerate() {
         replace(&file, broken);
-        stage.hang_up(0);
+        harness.hang_up(0);
         until("the error is logged", async || {
-            let log = stage.log(0);
+            let log = harness.log(0);
             log.matches("the changed files of certificates are not used")
                 .count()
                 > number
         })
         .await;
-        assert_eq!(shown(&stage, 0).await, old);
+        assert_eq!(shown(&harness, 0).await, old);
     }
     replace(&file, &good);
-    stage.hang_up(0);
-    stage.logs(0, "new certificates are used").await;
-    stage.end().await;
+    harness.hang_up(0);
+    harness.logs(0, "new certificates are used").await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_text_on_a_port_with_certificates_is_told_at_once() {
-    let stage = Secured::of(1, 0).await;
-    let url = stage.cluster.url(0).replace("https://", "http://");
+    let harness = Secured::of(1, 0).await;
+    let url = harness.cluster.url(0).replace("https://", "http://");
     let asked = async || {
         let connection = Connection::to(&url, REQUEST_TIMEOUT).await?;
         let request = connection.request(proto::StatusRequest {});
@@ -739,22 +743,22 @@ async fn plain_text_on_a_port_with_certificates_is_told_at_once() {
         !format!("{refused:#}").contains("DeadlineExceeded"),
         "{refused:#}"
     );
-    stage
+    harness
         .logs(0, "it speaks plain text, and this listener speaks TLS")
         .await;
     assert!(
-        !stage.log(0).contains("it was not ready after"),
+        !harness.log(0).contains("it was not ready after"),
         "by its first bytes"
     );
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn half_open_connections_and_broken_handshakes_stop_nobody() {
-    let stage = Secured::of(3, 0).await;
-    let load = Load::on(&stage).await;
-    let client_address = stage.cluster.url(0).replace("https://", "");
-    let peer_address = stage.peer_address(0).await;
+    let harness = Secured::of(3, 0).await;
+    let load = Load::on(&harness).await;
+    let client_address = harness.cluster.url(0).replace("https://", "");
+    let peer_address = harness.peer_address(0).await;
     let mut held = Vec::new();
     for number in 0..300 {
         for address in [&client_address, &peer_address] {
@@ -769,12 +773,12 @@ async fn half_open_connections_and_broken_handshakes_stop_nobody() {
             held.push(stream);
         }
     }
-    let node = stage.node(0).await; // Another connection, while all those are open.
+    let node = harness.node(0).await; // Another connection, while all those are open.
     node.reaches(2).await;
     load.more(100).await;
     load.end().await;
     drop(held);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -968,16 +972,16 @@ async fn a_wrong_tls_table_is_refused_with_its_fix_and_makes_no_folder() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_names_a_caller_of_the_access_file_and_a_strange_peer_is_written_down() {
-    let stage = Secured::asking().await;
-    let operator = stage.node(0).await;
+    let harness = Secured::asking().await;
+    let operator = harness.node(0).await;
     for bucket in ["notes", "secrets"] {
         operator.create(bucket, proto::Properties::default()).await;
     }
     for name in ["anna", "stranger"] {
-        stage.registry.client(name, name).await;
+        harness.registry.client(name, name).await;
     }
-    let anna = stage.registry.shown_by("anna", "anna");
-    let anna = stage.node_for(1, &anna).await;
+    let anna = harness.registry.shown_by("anna", "anna");
+    let anna = harness.node_for(1, &anna).await;
     let put = anna.try_put(putting("notes", "key", "from anna")).await;
     assert!(put.is_ok(), "{put:?}");
     let refused = anna.try_put(putting("secrets", "key", "from anna")).await;
@@ -985,9 +989,9 @@ async fn a_certificate_names_a_caller_of_the_access_file_and_a_strange_peer_is_w
         refused.expect_err("no grant").code(),
         Code::PermissionDenied
     );
-    let stranger = stage.registry.shown_by("stranger", "stranger");
-    for tls in [stranger, stage.registry.tls()] {
-        let unknown = stage.node_for(2, &tls).await;
+    let stranger = harness.registry.shown_by("stranger", "stranger");
+    for tls in [stranger, harness.registry.tls()] {
+        let unknown = harness.node_for(2, &tls).await;
         let refused = unknown
             .try_put(putting("notes", "key", "from nobody"))
             .await;
@@ -996,11 +1000,11 @@ async fn a_certificate_names_a_caller_of_the_access_file_and_a_strange_peer_is_w
             Code::Unauthenticated
         );
     }
-    let mut plain = TcpStream::connect(stage.peer_address(0).await)
+    let mut plain = TcpStream::connect(harness.peer_address(0).await)
         .await
         .expect("it listens");
     plain.write_all(b"hello").await.expect("it is sent");
-    let audit = stage.registry.path("cluster/n1/audit.log");
+    let audit = harness.registry.path("cluster/n1/audit.log");
     until("the audit log tells of the strange peer", async || {
         let lines = std::fs::read_to_string(&audit).unwrap_or_default();
         lines
@@ -1008,5 +1012,5 @@ async fn a_certificate_names_a_caller_of_the_access_file_and_a_strange_peer_is_w
             .any(|line| line.contains("\"peer-refused\"") && line.contains("plain text"))
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }

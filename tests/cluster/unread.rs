@@ -5,9 +5,9 @@
 //!
 //! Invariant: what is asserted are bytes that a node counts or has in memory, never times.
 
+use super::harness::{Harness, Node, error_info, getting, putting, until};
 use super::metrics::sample;
 use super::overload::{Asked, Raw, client_address, resident_kib};
-use super::stage::{Node, Stage, error_info, getting, putting, until};
 use h2::{RecvStream, SendStream};
 use prost::Message;
 use rejoin_wire::proto::v1 as proto;
@@ -27,13 +27,13 @@ const VALUE_BYTES: usize = 256 * 1024;
 /// The window of a stream; thirty of them fit into the first window of a connection.
 const WINDOW_BYTES: u32 = 2 * 1024;
 
-/// A stage with a large value under `notes/large`.
-async fn stage_with_a_large_value() -> (Stage, Vec<Node>) {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+/// A harness with a large value under `notes/large`.
+async fn harness_with_a_large_value() -> (Harness, Vec<Node>) {
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     nodes[0].put("notes", "large", &large()).await;
-    (stage, nodes)
+    (harness, nodes)
 }
 
 fn large() -> String {
@@ -48,9 +48,9 @@ struct Deaf {
 }
 
 impl Deaf {
-    async fn at(stage: &Stage) -> Self {
+    async fn at(harness: &Harness) -> Self {
         Self {
-            raw: Raw::to(client_address(stage, 0), WINDOW_BYTES).await,
+            raw: Raw::to(client_address(harness, 0), WINDOW_BYTES).await,
             answered: Vec::new(),
             refused: Vec::new(),
         }
@@ -85,34 +85,34 @@ async fn others_are_served(node: &Node) {
 }
 
 /// KiB more than before.
-fn grown_kib(stage: &Stage, before: u64) -> u64 {
-    resident_kib(stage, 0).saturating_sub(before)
+fn grown_kib(harness: &Harness, before: u64) -> u64 {
+    resident_kib(harness, 0).saturating_sub(before)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_reads_no_answer_is_turned_away_and_everybody_else_is_served() {
-    let (stage, nodes) = stage_with_a_large_value().await;
+    let (harness, nodes) = harness_with_a_large_value().await;
     nodes[0].create("names", proto::Properties::default()).await;
     for key in 0..300 {
         let key = format!("{key:0>2000}");
         let put = nodes[0].try_put(putting("names", &key, "value")).await;
         put.expect("a put");
     }
-    let before = resident_kib(&stage, 0);
-    let mut gets = Deaf::at(&stage).await;
+    let before = resident_kib(&harness, 0);
+    let mut gets = Deaf::at(&harness).await;
     gets.ask(400, "Kv/Get", &[getting("notes", "large")]).await;
-    let mut lists = Deaf::at(&stage).await;
+    let mut lists = Deaf::at(&harness).await;
     let page = proto::ListKeysRequest {
         bucket: "names".to_owned(),
         page_size: Some(300),
         ..proto::ListKeysRequest::default()
     };
     lists.ask(400, "Kv/ListKeys", &[page]).await;
-    let mut batch = Deaf::at(&stage).await;
+    let mut batch = Deaf::at(&harness).await;
     let batched = vec![getting("notes", "large"); 400];
     batch.ask(1, "Kv/BatchGet", &batched).await;
     others_are_served(&nodes[0]).await;
-    let grown = grown_kib(&stage, before);
+    let grown = grown_kib(&harness, before);
     println!(
         "{} gets and {} pages answered, {} and {} refused; {grown} KiB more in memory",
         gets.answered.len(),
@@ -128,50 +128,50 @@ async fn a_client_that_reads_no_answer_is_turned_away_and_everybody_else_is_serv
             assert_eq!(error_info(status).0, "UNREAD_ANSWERS");
         }
     }
-    let refused = sample(&stage, 0, REFUSED).await as usize;
+    let refused = sample(&harness, 0, REFUSED).await as usize;
     assert_eq!(refused, gets.refused.len() + lists.refused.len());
-    let unread = sample(&stage, 0, UNREAD).await as u64;
+    let unread = sample(&harness, 0, UNREAD).await as u64;
     println!("{unread} bytes unread");
     let most = 3 * (UNREAD_MIB + 1) * MIB;
     assert!((UNREAD_MIB * MIB..most).contains(&unread), "{unread} bytes");
     drop((gets, lists, batch));
     until("all is given back", async || {
-        sample(&stage, 0, UNREAD).await == 0.0
+        sample(&harness, 0, UNREAD).await == 0.0
     })
     .await;
     others_are_served(&nodes[0]).await;
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_who_read_nothing_share_what_a_node_holds_for_all_of_them() {
-    let (stage, nodes) = stage_with_a_large_value().await;
-    let before = resident_kib(&stage, 0);
+    let (harness, nodes) = harness_with_a_large_value().await;
+    let before = resident_kib(&harness, 0);
     // All at once, so that none is closed before the last has asked.
     let asking = (0..20).map(async |_| {
-        let mut deaf = Deaf::at(&stage).await;
+        let mut deaf = Deaf::at(&harness).await;
         deaf.ask(120, "Kv/Get", &[getting("notes", "large")]).await;
         deaf
     });
     let connections = futures_util::future::join_all(asking).await;
     others_are_served(&nodes[0]).await;
-    let grown = grown_kib(&stage, before);
+    let grown = grown_kib(&harness, before);
     let answered: Vec<usize> = connections.iter().map(|deaf| deaf.answered.len()).collect();
     println!("{answered:?} answered; {grown} KiB more in memory");
     assert!(grown < 640 * 1024, "{grown} KiB more");
     let shared = |status: &Status| status.message().contains("has its share");
     let mut refused = connections.iter().flat_map(|deaf| &deaf.refused);
     assert!(refused.any(shared), "each gets its share, no more");
-    let unread = sample(&stage, 0, UNREAD).await as u64;
+    let unread = sample(&harness, 0, UNREAD).await as u64;
     println!("{unread} bytes unread");
     assert!(unread < UNREAD_NODE_MIB * MIB, "{unread} bytes are unread");
     drop(connections);
     until("all is given back", async || {
-        sample(&stage, 0, UNREAD).await == 0.0
+        sample(&harness, 0, UNREAD).await == 0.0
     })
     .await;
     others_are_served(&nodes[0]).await;
-    stage.end().await;
+    harness.end().await;
 }
 
 /// Somebody who reads a little at a time.
@@ -207,8 +207,8 @@ impl Slow {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_takes_nothing_is_closed_and_who_reads_slowly_gets_every_answer_whole() {
     const ANSWERS: usize = 25;
-    let (stage, nodes) = stage_with_a_large_value().await;
-    let mut asking = Deaf::at(&stage).await;
+    let (harness, nodes) = harness_with_a_large_value().await;
+    let mut asking = Deaf::at(&harness).await;
     let question = [getting("notes", "large")];
     asking.ask(ANSWERS, "Kv/Get", &question).await;
     let (bodies, _asked): (VecDeque<_>, Vec<_>) = asking.answered.drain(..).unzip();
@@ -218,7 +218,7 @@ async fn who_takes_nothing_is_closed_and_who_reads_slowly_gets_every_answer_whol
         begun: Vec::new(),
         whole: Vec::new(),
     };
-    let mut deaf = Deaf::at(&stage).await;
+    let mut deaf = Deaf::at(&harness).await;
     deaf.ask(1, "Kv/Get", &question).await;
     assert_eq!(deaf.answered.len(), 1);
     until("the connection that takes nothing is closed", async || {
@@ -228,7 +228,7 @@ async fn who_takes_nothing_is_closed_and_who_reads_slowly_gets_every_answer_whol
     .await;
     assert!(!slow.bodies.is_empty(), "it is read beside that");
     assert!(!asking.raw.connection.is_finished());
-    assert_eq!(sample(&stage, 0, CLOSED).await, 1.0);
+    assert_eq!(sample(&harness, 0, CLOSED).await, 1.0);
     while slow.read_some().await {}
     assert_eq!(slow.whole.len(), ANSWERS);
     for answer in &slow.whole {
@@ -238,8 +238,8 @@ async fn who_takes_nothing_is_closed_and_who_reads_slowly_gets_every_answer_whol
     others_are_served(&nodes[0]).await;
     drop((asking, slow, deaf));
     until("all is given back", async || {
-        sample(&stage, 0, UNREAD).await == 0.0
+        sample(&harness, 0, UNREAD).await == 0.0
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }

@@ -1,14 +1,14 @@
 //! Nodes of two releases in one cluster: they serve, join and repair together, and the cluster works by what all speak.
 
-use super::stage::{Node, Stage, converged, error_info, texts, until};
+use super::harness::{Harness, Node, converged, error_info, texts, until};
 use rejoin_core::metadata::facts::{PROTOCOL_MAX, PROTOCOL_MIN};
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use tonic::{Code, Status};
 
 /// Has the node at `place` speak no later version when it is started next.
-fn speak(stage: &Stage, place: usize, version: u32) {
-    let file = stage.cluster.config_file(place);
+fn speak(harness: &Harness, place: usize, version: u32) {
+    let file = harness.cluster.config_file(place);
     let config = std::fs::read_to_string(&file).expect("its configuration");
     let lines = config
         .lines()
@@ -21,13 +21,13 @@ fn speak(stage: &Stage, place: usize, version: u32) {
 }
 
 /// Waits until it and so many others reach each other again.
-async fn restart_speaking(stage: &mut Stage, place: usize, version: u32, others: usize) {
-    speak(stage, place, version);
-    let stopped = stage.cluster.stop_node(place).await;
+async fn restart_speaking(harness: &mut Harness, place: usize, version: u32, others: usize) {
+    speak(harness, place, version);
+    let stopped = harness.cluster.stop_node(place).await;
     assert!(stopped.expect("it can be stopped"));
-    stage.restart(place).await;
+    harness.restart(place).await;
     for node in 0..=others {
-        stage.node(node).await.reaches(others).await;
+        harness.node(node).await.reaches(others).await;
     }
 }
 
@@ -57,17 +57,17 @@ async fn cluster_works_by(nodes: &[Node], version: u32) {
 
 #[tokio::test]
 async fn a_rolling_upgrade_goes_through_a_mixed_cluster_that_serves_repairs_and_lets_nodes_join() {
-    let mut stage = Stage::with_spares(StorageEngine::Sled, 3, 1).await;
-    let nodes = stage.nodes().await;
+    let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     cluster_works_by(&nodes, PROTOCOL_MAX).await;
-    restart_speaking(&mut stage, 1, PROTOCOL_MIN, 2).await;
-    let nodes = stage.nodes().await;
+    restart_speaking(&mut harness, 1, PROTOCOL_MIN, 2).await;
+    let nodes = harness.nodes().await;
     cluster_works_by(&nodes, PROTOCOL_MIN).await;
 
     // They serve, in both directions.
     until("all three take a write", async || {
-        let asked = super::stage::putting("notes", "key", "old");
+        let asked = super::harness::putting("notes", "key", "old");
         nodes[1].try_put(asked).await.is_ok()
     })
     .await;
@@ -79,14 +79,14 @@ async fn a_rolling_upgrade_goes_through_a_mixed_cluster_that_serves_repairs_and_
         assert_eq!(texts(&node.get("notes", "key").await), ["new"]);
     }
     // What a node has missed is repaired.
-    stage.cluster.isolate(1);
+    harness.cluster.isolate(1);
     until("two nodes take a write", async || {
-        let asked = super::stage::putting("notes", "missed", "value");
+        let asked = super::harness::putting("notes", "missed", "value");
         nodes[0].try_put(asked).await.is_ok()
     })
     .await;
-    stage.cluster.rejoin(1);
-    stage.all_connected().await;
+    harness.cluster.rejoin(1);
+    harness.all_connected().await;
     converged(&nodes, "notes", "missed").await;
     // What needs the later version is refused with the name of who lacks it.
     let refused = explain(&nodes[0], "key").await.expect_err("n2 cannot");
@@ -94,7 +94,7 @@ async fn a_rolling_upgrade_goes_through_a_mixed_cluster_that_serves_repairs_and_
     assert_eq!(error_info(&refused).0, "CLUSTER_VERSION");
     assert!(refused.message().contains("[n2]"), "{refused}");
     // A node of the later release joins.
-    stage.restart(3).await;
+    harness.restart(3).await;
     nodes[0].settles_with(4).await;
     cluster_works_by(&nodes, PROTOCOL_MIN).await;
     let members = nodes[0].members().await.nodes;
@@ -105,10 +105,10 @@ async fn a_rolling_upgrade_goes_through_a_mixed_cluster_that_serves_repairs_and_
     );
 
     // The last node is upgraded, and with it the cluster.
-    restart_speaking(&mut stage, 1, PROTOCOL_MAX, 3).await;
-    let nodes = stage.nodes().await;
+    restart_speaking(&mut harness, 1, PROTOCOL_MAX, 3).await;
+    let nodes = harness.nodes().await;
     cluster_works_by(&nodes, PROTOCOL_MAX).await;
     let explained = explain(&nodes[0], "key").await.expect("all can");
     assert!(explained.is_equal);
-    stage.end().await;
+    harness.end().await;
 }

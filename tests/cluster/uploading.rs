@@ -4,7 +4,7 @@
 //!
 //! Invariant: every compiler that a test stops is let go on.
 
-use super::stage::{Node, Stage, error_info, texts, until};
+use super::harness::{Harness, Node, error_info, texts, until};
 use super::written_plugins::{KEEP, resolver, resolver_with};
 use bytes::Bytes;
 use rejoin_core::limits::versions::UPLOADS_MAX;
@@ -59,8 +59,8 @@ async fn told(
 struct Frozen(Pid);
 
 impl Frozen {
-    async fn on(stage: &Stage, place: usize) -> Self {
-        let parent = stage.process(place).to_string();
+    async fn on(harness: &Harness, place: usize) -> Self {
+        let parent = harness.process(place).to_string();
         let mut found = None;
         until("the node compiles", async || {
             found = compiler_of(&parent);
@@ -92,25 +92,25 @@ fn compiler_of(parent: &str) -> Option<Pid> {
     })
 }
 
-async fn patient(nodes: usize) -> Stage {
+async fn patient(nodes: usize) -> Harness {
     let settings = [("REJOIN_PLUGIN_BYTES_MAX", "33554432")];
-    Stage::with_settings(StorageEngine::Sled, nodes, 0, &settings).await
+    Harness::with_settings(StorageEngine::Sled, nodes, 0, &settings).await
 }
 
 #[tokio::test]
 async fn an_upload_goes_on_when_its_client_leaves_and_whoever_sends_it_again_is_told() {
     use proto::UploadStage::{Compiling, Done, Staging};
     let bytes = large();
-    let stage = patient(3).await;
-    let node = stage.node(0).await;
+    let harness = patient(3).await;
+    let node = harness.node(0).await;
     let mut first = upload(&node, &bytes).await.expect("it is taken");
-    let compiler = Frozen::on(&stage, 0).await;
+    let compiler = Frozen::on(&harness, 0).await;
     let begun = told(&mut first, Compiling).await;
     assert_eq!((begun.nodes_ready, begun.nodes_total), (0, 3));
     drop(first);
     drop(compiler);
     // Nobody asks, and the others have it to compile.
-    let others = (Frozen::on(&stage, 1).await, Frozen::on(&stage, 2).await);
+    let others = (Frozen::on(&harness, 1).await, Frozen::on(&harness, 2).await);
     let mut again = upload(&node, &bytes).await.expect("it is taken");
     for _ in 0..2 {
         let staging = told(&mut again, Staging).await;
@@ -121,16 +121,16 @@ async fn an_upload_goes_on_when_its_client_leaves_and_whoever_sends_it_again_is_
     let pushed = done.pushed.expect("the end has the result");
     assert_eq!((pushed.nodes_ready, pushed.nodes_total), (3, 3));
     assert_eq!(pushed.plugin.expect("a plugin").name, "large");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn more_uploads_at_a_time_than_there_may_be_are_turned_away() {
     let bytes = large();
-    let stage = patient(1).await;
-    let node = stage.node(0).await;
+    let harness = patient(1).await;
+    let node = harness.node(0).await;
     let mut uploads = vec![upload(&node, &bytes).await.expect("it is taken")];
-    let compiler = Frozen::on(&stage, 0).await;
+    let compiler = Frozen::on(&harness, 0).await;
     for number in 1..UPLOADS_MAX {
         let bytes = resolver(&format!("waits-{number}"), KEEP);
         uploads.push(upload(&node, &bytes).await.expect("it is taken"));
@@ -144,20 +144,20 @@ async fn more_uploads_at_a_time_than_there_may_be_are_turned_away() {
         told(upload, proto::UploadStage::Done).await;
     }
     assert_eq!(node.plugins().await.len(), UPLOADS_MAX);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_plugin_whose_file_has_rotted_works_on_and_has_it_again_from_another_node() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     let digest = nodes[0].push_file("shopping-cart.wasm").await;
     nodes[0].create_resolved("carts", &digest).await;
     for (node, item) in nodes.iter().zip(["bread", "milk"]) {
         let cart = format!(r#"{{"items":{{"{item}":1}}}}"#);
         node.put("carts", "anna", &cart).await;
     }
-    let file = stage
+    let file = harness
         .cluster
         .folder(1)
         .join(format!("plugins/{digest}.wasm"));
@@ -178,5 +178,5 @@ async fn a_plugin_whose_file_has_rotted_works_on_and_has_it_again_from_another_n
         fs::read(&file).is_ok_and(|found| found == whole)
     })
     .await;
-    stage.end().await;
+    harness.end().await;
 }

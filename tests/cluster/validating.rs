@@ -1,7 +1,7 @@
 //! Validators: what they refuse is stored nowhere, and a bucket whose validator fails takes nothing in.
 
-use super::stage::{
-    Node, Stage, bound, error_info, getting, plugin_bytes, putting, resolved, texts,
+use super::harness::{
+    Harness, Node, bound, error_info, getting, plugin_bytes, putting, resolved, texts,
 };
 use super::written_plugins::{TRAP, validator};
 use bytes::Bytes;
@@ -31,8 +31,8 @@ fn check_refusal(refused: &Status, reason: &str) {
 
 #[tokio::test]
 async fn a_refused_value_is_stored_nowhere_whichever_node_it_came_to() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     // With one copy, two of three nodes forward.
     validated(&nodes[0], "carts", plugin_bytes("cart-validator.wasm"), 1).await;
     for node in &nodes {
@@ -58,24 +58,24 @@ async fn a_refused_value_is_stored_nowhere_whichever_node_it_came_to() {
         let found = node.try_get(getting("carts", &key)).await.expect("the get");
         assert_eq!(texts(&found), [GOOD]);
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_delete_is_not_validated() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     validated(&node, "carts", plugin_bytes("cart-validator.wasm"), 3).await;
     let stored = node.put("carts", "anna", GOOD).await;
     node.delete("carts", "anna", &stored.context).await;
     assert!(node.get("carts", "anna").await.values.is_empty());
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_bucket_whose_validator_traps_takes_nothing_in() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     validated(&node, "closed", validator("trapper", TRAP), 3).await;
     let refused = node
         .try_put(putting("closed", "key", "value"))
@@ -84,13 +84,13 @@ async fn a_bucket_whose_validator_traps_takes_nothing_in() {
     check_refusal(&refused, "VALIDATOR_FAILED");
     assert!(refused.message().contains("R001"), "{refused}");
     assert!(node.record("closed", "key").await.siblings.is_empty());
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_merged_value_that_the_validator_refuses_leaves_the_siblings() {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
     let resolver = nodes[0].push_file("shopping-cart.wasm").await;
     let validator = nodes[0].push_file("cart-validator.wasm").await;
     // More than any cart of the law check has, which refuses to merge where the validator would stop it.
@@ -116,5 +116,5 @@ async fn a_merged_value_that_the_validator_refuses_leaves_the_siblings() {
     let (resolution, reason) = resolved(&second.resolved);
     assert_eq!(resolution, proto::Resolution::Siblings);
     assert!(reason.contains("max-properties"), "{reason}");
-    stage.end().await;
+    harness.end().await;
 }

@@ -2,7 +2,7 @@
 //! one that is only tried.
 
 use super::command_line::{Shell, exit};
-use super::stage::{Node, Stage, bound, error_info, texts, until};
+use super::harness::{Harness, Node, bound, error_info, texts, until};
 use super::written_plugins::{chooser, resolver, versioned};
 use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
@@ -20,10 +20,10 @@ const PICK_FIRST_OF_SEVENTHS: &str = "(if (result i32)
     (then (call $answer (i32.const 2) (i32.const 0) (i32.const 0)))
     (else (call $concatenate (local.get $siblings) (local.get $count))))";
 
-async fn three() -> (Stage, Vec<Node>) {
-    let stage = Stage::of(3).await;
-    let nodes = stage.nodes().await;
-    (stage, nodes)
+async fn three() -> (Harness, Vec<Node>) {
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
+    (harness, nodes)
 }
 
 fn digest(reply: &proto::PushResponse) -> String {
@@ -109,7 +109,7 @@ async fn unmerge(node: &Node, dry_run: bool) -> proto::UnmergeProgress {
 
 #[tokio::test]
 async fn a_taken_name_and_version_is_refused_and_nothing_of_it_is_kept() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     let first = digest(&nodes[0].push(resolver("joining", CONCATENATE)).await);
     let again = digest(&nodes[1].push(resolver("joining", CONCATENATE)).await);
     assert_eq!(again, first, "the same bytes are welcome");
@@ -121,12 +121,12 @@ async fn a_taken_name_and_version_is_refused_and_nothing_of_it_is_kept() {
     assert_eq!(error_info(&refused).0, "P063");
     assert!(refused.message().contains(&first), "{}", refused.message());
     assert_eq!(nodes[1].plugins().await.len(), 1);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn an_activation_is_staged_on_all_members_and_then_counts_an_epoch() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     let (first, next) = two_versions(&nodes[0]).await;
 
     let reply = activate(&nodes[1], "joining", &[])
@@ -167,15 +167,15 @@ async fn an_activation_is_staged_on_all_members_and_then_counts_an_epoch() {
         .resolver
         .expect("one is bound");
     assert_eq!(resolver.plugin, first);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_member_that_is_down_has_to_be_left_out_by_name() {
-    let (mut stage, nodes) = three().await;
+    let (mut harness, nodes) = three().await;
     two_versions(&nodes[0]).await;
     let gone = nodes[2].status().await.node;
-    stage.kill(2).await;
+    harness.kill(2).await;
     nodes[0].reaches(1).await;
     let refused = activate(&nodes[0], "joining@1.2.4", &[])
         .await
@@ -191,12 +191,12 @@ async fn a_member_that_is_down_has_to_be_left_out_by_name() {
         .await
         .expect("it was left out");
     assert_eq!(reply.epoch, 1);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn what_a_bad_version_merged_is_put_back_through_the_good_one() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     let (first, _) = two_versions(&nodes[0]).await;
     activate(&nodes[0], "joining@1.2.4", &[])
         .await
@@ -240,12 +240,12 @@ async fn what_a_bad_version_merged_is_put_back_through_the_good_one() {
         assert_eq!(record.siblings.len(), 1);
         assert_eq!(record.siblings[0].merged_by, first);
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_resolver_that_is_tried_is_reported_where_it_differs_and_changes_nothing() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     let first = digest(&nodes[0].push(resolver("joining", CONCATENATE)).await);
     let next = versioned("joining", "1.2.4", PICK_FIRST_OF_SEVENTHS);
     let next = digest(&nodes[0].push(next).await);
@@ -310,12 +310,12 @@ async fn a_resolver_that_is_tried_is_reported_where_it_differs_and_changes_nothi
         let now = nodes[2].record("carts", &format!("key{number}")).await;
         assert_eq!(now.object_hash, before, "nothing was stored");
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn recorded_conflicts_are_replayed_through_a_resolver_that_is_tried() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     let (first, next) = two_versions(&nodes[0]).await;
     nodes[0].create_resolved("viewed", &first).await;
     // Merged on put, and recorded; or still standing. The least is the greatest where both are the same.
@@ -335,7 +335,7 @@ async fn recorded_conflicts_are_replayed_through_a_resolver_that_is_tried() {
         assert_eq!(shadowed.expect("tried").into_inner().nodes_reached, 3);
     }
     let shell = Shell {
-        url: stage.cluster.url(1),
+        url: harness.cluster.url(1),
     };
     let before = stored_and_written(&nodes).await;
     for bucket in ["carts", "viewed"] {
@@ -363,7 +363,7 @@ async fn recorded_conflicts_are_replayed_through_a_resolver_that_is_tried() {
         assert_eq!(live["calls"], 0, "{bucket}: {live}");
     }
     assert_eq!(stored_and_written(&nodes).await, before);
-    stage.end().await;
+    harness.end().await;
 }
 
 async fn stored_and_written(nodes: &[Node]) -> Vec<(u64, u64)> {
@@ -377,7 +377,7 @@ async fn stored_and_written(nodes: &[Node]) -> Vec<(u64, u64)> {
 
 #[tokio::test]
 async fn a_paused_resolver_leaves_siblings_until_it_is_resumed() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     two_versions(&nodes[0]).await;
     for (is_paused, shown) in [(true, 2), (false, 1)] {
         let asked = proto::PauseRequest {
@@ -401,15 +401,15 @@ async fn a_paused_resolver_leaves_siblings_until_it_is_resumed() {
         let reason = found.resolved.expect("it says how").reason;
         assert_eq!(reason.contains("paused by operator"), is_paused, "{reason}");
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn the_command_line_goes_from_one_version_to_the_next_and_back() {
-    let (stage, nodes) = three().await;
+    let (harness, nodes) = three().await;
     let (first, next) = two_versions(&nodes[0]).await;
     let shell = Shell {
-        url: stage.cluster.url(1),
+        url: harness.cluster.url(1),
     };
     let dry = ["plugin", "activate", "carts", "joining@1.2.4", "--dry-run"];
     let dry = shell.line(&dry).await;
@@ -469,5 +469,5 @@ async fn the_command_line_goes_from_one_version_to_the_next_and_back() {
         .error(exit::REFUSED, &["plugin", "rollback", "carts", "--to", "9"])
         .await;
     assert!(unknown.contains("epoch 9 is not remembered"), "{unknown}");
-    stage.end().await;
+    harness.end().await;
 }

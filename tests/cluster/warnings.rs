@@ -1,13 +1,13 @@
 //! What the reply to a put warns of: large values and many siblings. The write stands all the same.
 
-use super::stage::{Stage, putting, texts};
+use super::harness::{Harness, putting, texts};
 use rejoin_core::limits::SIBLINGS_WARN;
 use rejoin_wire::proto::v1 as proto;
 
 #[tokio::test]
 async fn a_large_value_is_stored_and_its_put_warned_whoever_was_asked() {
-    let stage = Stage::of(4).await;
-    let nodes = stage.nodes().await;
+    let harness = Harness::of(4).await;
+    let nodes = harness.nodes().await;
     let properties = proto::Properties {
         value_bytes_warn: Some(10),
         ..proto::Properties::default()
@@ -34,13 +34,13 @@ async fn a_large_value_is_stored_and_its_put_warned_whoever_was_asked() {
     assert_eq!(warnings, counted, "each by the node that coordinated");
     let found = nodes[1].get("notes", "large").await;
     assert!(texts(&found).iter().all(|text| text == "eleven byte"));
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test]
 async fn a_key_with_many_siblings_is_written_and_its_put_warned() {
-    let stage = Stage::of(3).await;
-    let node = stage.node(0).await;
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
     for number in 1..=SIBLINGS_WARN {
         let stored = node.put("notes", "key", &number.to_string()).await;
@@ -57,5 +57,5 @@ async fn a_key_with_many_siblings_is_written_and_its_put_warned() {
         "{:?}",
         stored.warnings
     );
-    stage.end().await;
+    harness.end().await;
 }

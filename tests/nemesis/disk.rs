@@ -105,19 +105,19 @@ pub fn copy(from: &Path, to: &Path) {
 }
 
 /// Flips bytes of the database in a node's folder, none of them zero before. What was flipped, in words.
-pub fn flip(data: &Path, dice: u64) -> String {
-    let mut dice = StdRng::seed_from_u64(dice);
+pub fn flip(data: &Path, rng: u64) -> String {
+    let mut rng = StdRng::seed_from_u64(rng);
     let files = fs::read_dir(data.join("sled")).expect("the database is there");
     let paths = files.map(|entry| entry.expect("readable").path());
     let mut paths: Vec<PathBuf> = paths.filter(|path| path.is_file()).collect();
     paths.sort();
-    paths.retain(|path| path.file_name().is_some_and(|name| name == "db") || dice.random_bool(0.2));
+    paths.retain(|path| path.file_name().is_some_and(|name| name == "db") || rng.random_bool(0.2));
     let mut done = Vec::new();
     for path in paths {
         let mut bytes = fs::read(&path).expect("reads");
         let mut flipped = 0;
-        for _ in 0..dice.random_range(1..400) {
-            let mut places = (0..1_000).map(|_| dice.random_range(0..bytes.len().max(1)));
+        for _ in 0..rng.random_range(1..400) {
+            let mut places = (0..1_000).map(|_| rng.random_range(0..bytes.len().max(1)));
             let Some(at) = places.find(|at| bytes.get(*at).is_some_and(|byte| *byte != 0)) else {
                 continue;
             };

@@ -2,7 +2,7 @@
 //!
 //! Nodes that start again listen elsewhere. Knows nothing of faults: who ends a node closes its door.
 
-use super::stage::Node;
+use super::harness::Node;
 use rand::seq::IndexedRandom as _;
 use rejoin_cli::connection::Connection;
 use std::sync::{PoisonError, RwLock};

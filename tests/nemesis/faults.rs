@@ -8,11 +8,11 @@
 use super::disk::{self, SmallDisk};
 use super::doors::Doors;
 use super::flood::Flood;
+use super::harness::{Harness, Node};
 use super::history::{History, Record};
 use super::membership::Changes;
 use super::schedule::{Fault, Kind, NODES, Window};
 use super::settling::{Rounds, unrest};
-use super::stage::{Node, Stage};
 use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;
 use rejoin_testkit::proxy::Flow;
 use rejoin_wire::proto::v1 as proto;
@@ -38,9 +38,9 @@ const LOST_PERCENT: u32 = 10;
 
 /// A cluster, and what is wrong with it at the moment.
 pub struct Faults {
-    // Unmounted before the stage removes its folders.
+    // Unmounted before the harness removes its folders.
     pub small: Option<SmallDisk>,
-    pub stage: Stage,
+    pub harness: Harness,
     pub names: Vec<String>,
     pub doors: Arc<Doors>,
     pub history: Arc<History>,
@@ -57,16 +57,16 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Of a stage whose first nodes run.
-    pub async fn new(stage: Stage, history: Arc<History>) -> Self {
-        let names: Vec<String> = stage.cluster.names().map(str::to_owned).collect();
+    /// Of a harness whose first nodes run.
+    pub async fn new(harness: Harness, history: Arc<History>) -> Self {
+        let names: Vec<String> = harness.cluster.names().map(str::to_owned).collect();
         let doors = Arc::new(Doors::new(names.len()));
         for place in 0..NODES {
-            assert!(doors.open(place, &stage.cluster.url(place)).await);
+            assert!(doors.open(place, &harness.cluster.url(place)).await);
         }
         Self {
             small: None,
-            stage,
+            harness,
             names,
             doors,
             history,
@@ -131,22 +131,22 @@ impl Faults {
                     self.kill(*place).await;
                 }
             }
-            Kind::Pause | Kind::LongPause => self.stage.cluster.pause(fault.victims[0]),
+            Kind::Pause | Kind::LongPause => self.harness.cluster.pause(fault.victims[0]),
             Kind::Clock => {
-                let sign = [1, -1][(fault.dice % 2) as usize];
+                let sign = [1, -1][(fault.rng % 2) as usize];
                 self.set_clock(fault.victims[0], sign * HOUR_MS).await;
             }
             Kind::Cut => self.cut(fault),
             Kind::OneWay => self.each_way(fault, Flow::Stalled),
             Kind::Slow => {
-                let delay = Duration::from_millis(30 + fault.dice / 8 % 970);
+                let delay = Duration::from_millis(30 + fault.rng / 8 % 970);
                 self.each_way(fault, Flow::Late(delay));
             }
             Kind::Lossy => self.each_way(fault, Flow::Lossy(LOST_PERCENT)),
             Kind::Wipe => {
                 for place in &fault.victims {
                     self.kill(*place).await;
-                    disk::wipe(&self.stage.cluster.folder(*place));
+                    disk::wipe(&self.harness.cluster.folder(*place));
                 }
                 for place in &fault.victims {
                     self.start(*place).await;
@@ -154,21 +154,21 @@ impl Faults {
             }
             Kind::Restore => {
                 self.kill(fault.victims[0]).await;
-                let folder = self.stage.cluster.folder(fault.victims[0]);
+                let folder = self.harness.cluster.folder(fault.victims[0]);
                 disk::copy(&folder, &self.backup(fault.victims[0]));
                 self.start(fault.victims[0]).await;
             }
             Kind::Flip => {
                 self.kill(fault.victims[0]).await;
-                let folder = self.stage.cluster.folder(fault.victims[0]);
-                let flipped = disk::flip(&folder, fault.dice);
+                let folder = self.harness.cluster.folder(fault.victims[0]);
+                let flipped = disk::flip(&folder, fault.rng);
                 self.history.note(format!("flipped {flipped}"));
                 self.start(fault.victims[0]).await;
             }
             Kind::Full => {
                 self.left_down.insert(fault.victims[0]);
                 // A disk without a byte, or one that is so full that a node leaves values to others.
-                let left = (fault.dice % 2) * 24 * 1024 * 1024;
+                let left = (fault.rng % 2) * 24 * 1024 * 1024;
                 let small = self.small.as_ref().expect("the kind was chosen");
                 small.fill(left);
                 self.history.note(format!("{left} bytes are left"));
@@ -178,7 +178,7 @@ impl Faults {
             Kind::Join => self.join().await,
             Kind::Plugin => self.activate().await,
             Kind::Flood => {
-                let url = self.stage.cluster.url(fault.victims[0]);
+                let url = self.harness.cluster.url(fault.victims[0]);
                 self.flood = Some(Flood::over(&url));
             }
         }
@@ -191,7 +191,7 @@ impl Faults {
                     self.start(*place).await;
                 }
             }
-            Kind::Pause | Kind::LongPause => self.stage.cluster.resume(fault.victims[0]),
+            Kind::Pause | Kind::LongPause => self.harness.cluster.resume(fault.victims[0]),
             Kind::Clock => self.set_clock(fault.victims[0], 0).await,
             Kind::Cut => self.mend_cut(fault),
             Kind::OneWay | Kind::Slow | Kind::Lossy => self.each_way(fault, Flow::Free),
@@ -199,8 +199,8 @@ impl Faults {
             Kind::Restore => {
                 let (place, backup) = (fault.victims[0], self.backup(fault.victims[0]));
                 self.kill(place).await;
-                disk::wipe(&self.stage.cluster.folder(place));
-                disk::copy(&backup, &self.stage.cluster.folder(place));
+                disk::wipe(&self.harness.cluster.folder(place));
+                disk::copy(&backup, &self.harness.cluster.folder(place));
                 disk::wipe(&backup);
                 self.start(place).await;
             }
@@ -285,7 +285,7 @@ impl Faults {
         // Before the process ends, or `tend` would take it for a death.
         self.up.remove(&place);
         // It may have ended by itself.
-        let _ = self.stage.cluster.kill(place).await;
+        let _ = self.harness.cluster.kill(place).await;
         self.doors.close(place);
     }
 
@@ -295,7 +295,7 @@ impl Faults {
             return;
         }
         for attempt in 1.. {
-            let error = match self.stage.cluster.start_node(place).await {
+            let error = match self.harness.cluster.start_node(place).await {
                 Ok(()) => break,
                 Err(error) => format!("{} did not start: {error:#}", self.names[place]),
             };
@@ -304,21 +304,21 @@ impl Faults {
             sleep(POLL).await;
         }
         self.up.insert(place);
-        let url = self.stage.cluster.url(place);
+        let url = self.harness.cluster.url(place);
         self.doors.open(place, &url).await; // One that has ended since is found by `tend`.
     }
 
     /// Starts again what has ended by itself.
     pub async fn tend(&mut self) {
         // Asks the system who has ended, of all at once.
-        let _ = timeout(Duration::from_millis(1), self.stage.cluster.ended()).await;
+        let _ = timeout(Duration::from_millis(1), self.harness.cluster.ended()).await;
         for place in self.up.clone() {
-            if self.stage.cluster.process(place).is_some() {
+            if self.harness.cluster.process(place).is_some() {
                 continue;
             }
             self.up.remove(&place);
             self.doors.close(place);
-            if self.stage.cluster.has_left(place) {
+            if self.harness.cluster.has_left(place) {
                 continue; // It is no member any more, and ends by itself.
             }
             self.deaths += 1;
@@ -339,7 +339,7 @@ impl Faults {
 
     async fn set_clock(&mut self, place: usize, offset_ms: i64) {
         self.kill(place).await;
-        let file = self.stage.cluster.config_file(place);
+        let file = self.harness.cluster.config_file(place);
         let text = std::fs::read_to_string(&file).expect("the cluster wrote it");
         let lines = text
             .lines()
@@ -356,10 +356,10 @@ impl Faults {
     /// Between the victims and all others, the spare among them: connections are closed, or fall silent.
     fn cut(&self, fault: &Fault) {
         for (inside, outside) in self.across(fault) {
-            match fault.dice % 2 {
-                0 => self.stage.cluster.links().cut(inside, outside),
+            match fault.rng % 2 {
+                0 => self.harness.cluster.links().cut(inside, outside),
                 _ => {
-                    let links = self.stage.cluster.links();
+                    let links = self.harness.cluster.links();
                     links.set_flow(inside, outside, Flow::Stalled);
                     links.set_flow(outside, inside, Flow::Stalled);
                 }
@@ -368,7 +368,7 @@ impl Faults {
     }
 
     fn mend_cut(&self, fault: &Fault) {
-        let links = self.stage.cluster.links();
+        let links = self.harness.cluster.links();
         for (inside, outside) in self.across(fault) {
             links.heal(inside, outside);
             links.set_flow(inside, outside, Flow::Free);
@@ -384,11 +384,11 @@ impl Faults {
 
     /// From the victim, to it, or, if it is slow, both.
     fn each_way(&self, fault: &Fault, flow: Flow) {
-        let links = self.stage.cluster.links();
+        let links = self.harness.cluster.links();
         for (victim, other) in self.across(fault) {
             let choice = match fault.kind {
-                Kind::OneWay => fault.dice % 2,
-                _ => fault.dice % 3,
+                Kind::OneWay => fault.rng % 2,
+                _ => fault.rng % 3,
             };
             if choice != 1 {
                 links.set_flow(victim, other, flow);
@@ -400,7 +400,7 @@ impl Faults {
     }
 
     fn backup(&self, place: usize) -> PathBuf {
-        let folder = self.stage.cluster.folder(place);
+        let folder = self.harness.cluster.folder(place);
         folder.with_file_name(format!("backup-of-{}", self.names[place]))
     }
 
@@ -436,7 +436,7 @@ impl Faults {
 
     /// Databases that the node has given up since its folder was last wiped.
     fn put_aside(&self, place: usize) -> usize {
-        let Ok(entries) = std::fs::read_dir(self.stage.cluster.folder(place)) else {
+        let Ok(entries) = std::fs::read_dir(self.harness.cluster.folder(place)) else {
             return 0;
         };
         let names = entries.filter_map(|entry| Some(entry.ok()?.file_name()));
@@ -464,9 +464,9 @@ impl Faults {
         if let Err(why) = small.read_only(true) {
             return self.history.note(format!("the disk stays writable: {why}"));
         }
-        match self.stage.cluster.start_node(place).await {
+        match self.harness.cluster.start_node(place).await {
             Err(error) => {
-                let log = std::fs::read_to_string(self.stage.cluster.log_file(place));
+                let log = std::fs::read_to_string(self.harness.cluster.log_file(place));
                 let log = log.unwrap_or_default();
                 let said = log.lines().last().unwrap_or_default();
                 let text = format!("on a read-only disk: {}: {said}", error.root_cause());
@@ -475,7 +475,7 @@ impl Faults {
             Ok(()) => {
                 self.history.note("a node has started on a read-only disk");
                 self.up.insert(place);
-                let url = self.stage.cluster.url(place);
+                let url = self.harness.cluster.url(place);
                 self.doors.open(place, &url).await;
             }
         }
@@ -495,7 +495,7 @@ impl Faults {
 
     /// On an empty disk.
     async fn bring_in_spare(&mut self) {
-        disk::wipe(&self.stage.cluster.folder(SPARE));
+        disk::wipe(&self.harness.cluster.folder(SPARE));
         self.start(SPARE).await;
     }
 
@@ -519,7 +519,7 @@ impl Faults {
             self.until_departed(gone).await?;
             self.kill(gone).await;
         }
-        disk::wipe(&self.stage.cluster.folder(gone));
+        disk::wipe(&self.harness.cluster.folder(gone));
         self.start(gone).await;
         self.retire_spare_for(gone).await
     }
@@ -537,7 +537,7 @@ impl Faults {
     async fn until_departed(&mut self, place: usize) -> Result<(), String> {
         let began = Instant::now();
         loop {
-            let node = Node::at(&self.stage.cluster.url(place)).await;
+            let node = Node::at(&self.harness.cluster.url(place)).await;
             if !node.status().await.departed.is_empty() {
                 return Ok(());
             }

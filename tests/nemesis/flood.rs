@@ -6,7 +6,7 @@
 
 use super::checker::FLOOD;
 use super::doors::REQUEST_TIMEOUT;
-use super::stage::{Node, getting, putting};
+use super::harness::{Node, getting, putting};
 use rejoin_cli::connection::Connection;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

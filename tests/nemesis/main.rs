@@ -7,6 +7,12 @@ mod disk;
 mod doors;
 mod faults;
 mod flood;
+#[allow(
+    dead_code,
+    reason = "this test needs only some of what the harness offers"
+)]
+#[path = "../cluster/harness.rs"]
+mod harness;
 mod history;
 mod membership;
 mod operations;
@@ -14,10 +20,4 @@ mod report;
 mod run;
 mod schedule;
 mod settling;
-#[allow(
-    dead_code,
-    reason = "this test needs only some of what the stage offers"
-)]
-#[path = "../cluster/stage.rs"]
-mod stage;
 mod workloads;

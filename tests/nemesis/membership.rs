@@ -4,9 +4,9 @@
 
 use super::checker::UNION;
 use super::doors::Doors;
+use super::harness::Node;
 use super::schedule::NODES;
 use super::settling::members;
-use super::stage::Node;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::Role;
 use rejoin_wire::proto::v1::change_request::Wish;

@@ -9,10 +9,10 @@
 use super::checker::{BLIND, DELETES, FLOOD, Finding, LAST_WRITE, SIBLINGS, UNION, Verdict, judge};
 use super::disk::{self, SmallDisk};
 use super::faults::Faults;
+use super::harness::{Harness, bound, plugin_bytes, until};
 use super::history::{self, History, Record};
 use super::report;
 use super::schedule::{Fault, Kind, NODES, SMALL_DISK, Window, drawn};
-use super::stage::{Stage, bound, plugin_bytes, until};
 use super::workloads::{self, Crowd};
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
@@ -111,7 +111,7 @@ async fn what_was_acknowledged_survives_every_fault_of_a_schedule() {
     println!("{}", reaped(&faults).await);
     conclude(&kept.file());
     drop(faults.small.take());
-    faults.stage.end().await;
+    faults.harness.end().await;
 }
 
 /// The control: what no schedule does, the loss of more disks than one before they are refilled, must be noticed.
@@ -127,7 +127,7 @@ async fn four_disks_wiped_at_once_are_found_to_have_lost_what_was_acknowledged()
         faults: vec![Fault {
             kind: Kind::Wipe,
             victims: vec![0, 1, 2, 3],
-            dice: 0,
+            rng: 0,
         }],
     };
     let clients = Clients { seed: 1, teams: 1 };
@@ -138,7 +138,7 @@ async fn four_disks_wiped_at_once_are_found_to_have_lost_what_was_acknowledged()
     let losses = losses.count();
     println!("{losses} losses among {} findings", verdict.findings.len());
     assert!(losses > 0, "{:#?}", verdict.findings);
-    faults.stage.end().await;
+    faults.harness.end().await;
 }
 
 /// Who writes meanwhile.
@@ -176,12 +176,12 @@ fn conclude(file: &Path) {
 
 /// Five nodes with their buckets and plugins, and a small disk if it is wanted and can be had.
 async fn set_up(history: &Arc<History>, kinds: &mut Vec<Kind>) -> Faults {
-    let stage = Stage::with_settings(StorageEngine::Sled, NODES, 1, &SETTINGS).await;
-    let mut faults = Faults::new(stage, Arc::clone(history)).await;
+    let harness = Harness::with_settings(StorageEngine::Sled, NODES, 1, &SETTINGS).await;
+    let mut faults = Faults::new(harness, Arc::clone(history)).await;
     let takes_room = |kind: &Kind| matches!(kind, Kind::Full | Kind::ReadOnly);
     if kinds.iter().any(takes_room) {
         faults.kill(SMALL_DISK).await;
-        let folder = faults.stage.cluster.folder(SMALL_DISK);
+        let folder = faults.harness.cluster.folder(SMALL_DISK);
         disk::wipe(&folder);
         match SmallDisk::over(&folder) {
             Ok(small) => faults.small = Some(small),
@@ -195,15 +195,15 @@ async fn set_up(history: &Arc<History>, kinds: &mut Vec<Kind>) -> Faults {
             }
         }
         faults.start(SMALL_DISK).await;
-        faults.stage.all_connected().await;
+        faults.harness.all_connected().await;
     }
     create_buckets(&mut faults).await;
-    faults.stage.all_agree().await;
+    faults.harness.all_agree().await;
     faults
 }
 
 async fn create_buckets(faults: &mut Faults) {
-    let node = faults.stage.node(0).await;
+    let node = faults.harness.node(0).await;
     node.set_policy(proto::SetPolicyRequest {
         auto_join: Some(false),
         ..proto::SetPolicyRequest::default()
@@ -229,7 +229,7 @@ async fn create_buckets(faults: &mut Faults) {
         node.create(bucket, properties).await;
     }
     until("all nodes have the plugins", async || {
-        for node in faults.stage.nodes().await {
+        for node in faults.harness.nodes().await {
             let plugins = node.plugins().await;
             if plugins.len() != 2 || plugins.iter().any(|plugin| !plugin.is_ready) {
                 return false;

@@ -140,7 +140,7 @@ pub struct Fault {
     /// Places of nodes; of a `cut`, one of its sides.
     pub victims: Vec<usize>,
     /// For what is left to choose: a delay, a direction, a sign.
-    pub dice: u64,
+    pub rng: u64,
 }
 
 impl Fault {
@@ -169,22 +169,22 @@ pub struct Window {
 
 /// So many windows of these kinds. The same seed gives the same windows, whatever their number.
 pub fn drawn(seed: u64, windows: usize, kinds: &[Kind]) -> Vec<Window> {
-    let mut dice = StdRng::seed_from_u64(seed);
+    let mut rng = StdRng::seed_from_u64(seed);
     let mut deck = Vec::new();
     (0..windows)
-        .map(|_| window(&mut dice, &mut deck, kinds))
+        .map(|_| window(&mut rng, &mut deck, kinds))
         .collect()
 }
 
-fn window(dice: &mut StdRng, deck: &mut Vec<Kind>, kinds: &[Kind]) -> Window {
+fn window(rng: &mut StdRng, deck: &mut Vec<Kind>, kinds: &[Kind]) -> Window {
     if deck.is_empty() {
         deck.extend_from_slice(kinds);
-        deck.shuffle(dice);
+        deck.shuffle(rng);
     }
     let mut chosen: Vec<Kind> = deck.pop().into_iter().collect();
     for _ in 0..2 {
         // Half of the windows have company, some two of them.
-        let Some(other) = kinds.choose(dice).filter(|_| dice.random_bool(0.35)) else {
+        let Some(other) = kinds.choose(rng).filter(|_| rng.random_bool(0.35)) else {
             continue;
         };
         if !chosen.iter().any(|kind| kind.excludes(*other)) {
@@ -192,24 +192,24 @@ fn window(dice: &mut StdRng, deck: &mut Vec<Kind>, kinds: &[Kind]) -> Window {
         }
     }
     let mut free: Vec<usize> = (0..NODES).collect();
-    free.shuffle(dice);
+    free.shuffle(rng);
     // Whoever can have only one victim comes first.
     chosen.sort_by_key(|kind| kind.class() != Class::Space);
-    let faults = chosen.iter().map(|kind| fault(*kind, &mut free, dice));
+    let faults = chosen.iter().map(|kind| fault(*kind, &mut free, rng));
     let faults = faults.collect();
-    let lasts = dice.random_range(WINDOW_MIN.as_millis() as u64..WINDOW_MAX.as_millis() as u64);
+    let lasts = rng.random_range(WINDOW_MIN.as_millis() as u64..WINDOW_MAX.as_millis() as u64);
     let lasts = match chosen.contains(&Kind::LongPause) {
         true => LONG_PAUSE,
         false => Duration::from_millis(lasts),
     };
     Window {
-        rest: Duration::from_millis(dice.random_range(REST_MS)),
+        rest: Duration::from_millis(rng.random_range(REST_MS)),
         lasts,
         faults,
     }
 }
 
-fn fault(kind: Kind, free: &mut Vec<usize>, dice: &mut StdRng) -> Fault {
+fn fault(kind: Kind, free: &mut Vec<usize>, rng: &mut StdRng) -> Fault {
     let mut take = |count: usize| free.split_off(free.len() - count);
     let mut victims = match kind {
         Kind::Join | Kind::Plugin => Vec::new(),
@@ -217,11 +217,11 @@ fn fault(kind: Kind, free: &mut Vec<usize>, dice: &mut StdRng) -> Fault {
         Kind::KillTwo => take(2),
         Kind::Cut => {
             let mut all: Vec<usize> = (0..NODES).collect();
-            all.shuffle(dice);
-            all.truncate(dice.random_range(1..=2));
+            all.shuffle(rng);
+            all.truncate(rng.random_range(1..=2));
             all
         }
-        Kind::Slow | Kind::OneWay | Kind::Lossy => vec![dice.random_range(0..NODES)],
+        Kind::Slow | Kind::OneWay | Kind::Lossy => vec![rng.random_range(0..NODES)],
         Kind::Full | Kind::ReadOnly => {
             free.retain(|place| *place != SMALL_DISK);
             vec![SMALL_DISK]
@@ -232,7 +232,7 @@ fn fault(kind: Kind, free: &mut Vec<usize>, dice: &mut StdRng) -> Fault {
     Fault {
         kind,
         victims,
-        dice: dice.random(),
+        rng: rng.random(),
     }
 }
 

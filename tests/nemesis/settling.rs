@@ -3,7 +3,7 @@
 //! Asks; changes nothing but the moment of the next comparison.
 
 use super::doors::Doors;
-use super::stage::Node;
+use super::harness::Node;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,8 +7,8 @@
 
 use super::checker::{BLIND, COPIES, DELETES, LAST_WRITE, SIBLINGS, UNION};
 use super::doors::Doors;
+use super::harness::{getting, putting};
 use super::history::{Action, History, Outcome, Record};
-use super::stage::{getting, putting};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -24,7 +24,7 @@ use tonic_types::StatusExt as _;
 /// Puts of a key that a team shares, before the workload goes on to the next; bounds its value.
 const PUTS_PER_KEY: u64 = 40;
 /// Keys of a workload that are written at a time; of last-write-wins it is one, so that its writers do meet.
-const LANES: u64 = 3;
+const WRITERS: u64 = 3;
 /// A node that did not answer well is left alone for so long.
 const AVOID: Duration = Duration::from_secs(1);
 /// Values that a key of `deletes` has had when it is left.
@@ -111,7 +111,7 @@ pub fn start(crowd: &Arc<Crowd>, seed: u64) -> tokio::task::JoinSet<()> {
                     team,
                     bucket: style.bucket,
                     pause_ms: style.pause_ms.clone(),
-                    dice: StdRng::seed_from_u64(seed.wrapping_add(u64::from(number))),
+                    rng: StdRng::seed_from_u64(seed.wrapping_add(u64::from(number))),
                     crowd: Arc::clone(crowd),
                     avoided: BTreeMap::new(),
                 };
@@ -127,7 +127,7 @@ struct Client {
     team: u64,
     bucket: &'static str,
     pause_ms: std::ops::Range<u64>,
-    dice: StdRng,
+    rng: StdRng,
     crowd: Arc<Crowd>,
     avoided: BTreeMap<usize, Instant>,
 }
@@ -143,7 +143,7 @@ impl Client {
     async fn work(mut self) {
         let mut own = 0;
         while !self.crowd.stopping.load(Ordering::Relaxed) {
-            let pause = self.dice.random_range(self.pause_ms.clone());
+            let pause = self.rng.random_range(self.pause_ms.clone());
             tokio::time::sleep(Duration::from_millis(pause)).await;
             match self.bucket {
                 DELETES => {
@@ -155,7 +155,7 @@ impl Client {
                     self.add(&key, element, Seen::default()).await;
                 }
                 // Half of these puts merge with what they have not seen.
-                UNION if self.dice.random_bool(0.5) => {
+                UNION if self.rng.random_bool(0.5) => {
                     let (key, element) = self.next();
                     self.add(&key, element, Seen::default()).await;
                 }
@@ -173,12 +173,12 @@ impl Client {
     fn next(&mut self) -> (String, String) {
         let team = self.team;
         let number = self.crowd.elements[&(team, self.bucket)].fetch_add(1, Ordering::Relaxed);
-        let lanes = match self.bucket {
+        let writers = match self.bucket {
             LAST_WRITE => 1,
-            _ => LANES,
+            _ => WRITERS,
         };
-        let lane = self.dice.random_range(0..lanes);
-        let key = format!("{team}-{}-{lane}", number / (PUTS_PER_KEY * lanes));
+        let writer = self.rng.random_range(0..writers);
+        let key = format!("{team}-{}-{writer}", number / (PUTS_PER_KEY * writers));
         (key, format!("{}-{number}", self.number))
     }
 
@@ -196,12 +196,12 @@ impl Client {
     }
 
     /// A node that is up and was not silent lately.
-    async fn door(&mut self) -> (usize, super::stage::Node) {
+    async fn door(&mut self) -> (usize, super::harness::Node) {
         loop {
             self.avoided.retain(|_, since| since.elapsed() < AVOID);
             let mut up = self.crowd.doors.all();
             up.retain(|(place, _)| !self.avoided.contains_key(place));
-            if let Some((place, node)) = up.choose(&mut self.dice) {
+            if let Some((place, node)) = up.choose(&mut self.rng) {
                 return (*place, node.clone());
             }
             tokio::time::sleep(Duration::from_millis(50)).await;

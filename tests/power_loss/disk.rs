@@ -118,15 +118,15 @@ impl Disk {
         &self,
         survival: Survival,
         naming: Naming,
-        dice: &mut StdRng,
+        rng: &mut StdRng,
         folder: &Path,
     ) -> io::Result<()> {
         let index = match naming {
             Naming::Strict => &self.strict,
             Naming::Journal => &self.journal,
         };
-        let names = index.after(survival, naming, dice);
-        self.write_folder(0, folder, &names, survival, dice)
+        let names = index.after(survival, naming, rng);
+        self.write_folder(0, folder, &names, survival, rng)
     }
 
     fn write_folder(
@@ -135,15 +135,15 @@ impl Disk {
         folder: &Path,
         names: &Names,
         survival: Survival,
-        dice: &mut StdRng,
+        rng: &mut StdRng,
     ) -> io::Result<()> {
         fs::create_dir_all(folder)?;
         let inside = names.range((id, String::new())..(id + 1, String::new()));
         for ((_, name), id) in inside {
             let path = folder.join(name);
             match self.files.get(id) {
-                Some(file) => write_sparsely(&path, &file.after(survival, dice))?,
-                None => self.write_folder(*id, &path, names, survival, dice)?,
+                Some(file) => write_sparsely(&path, &file.after(survival, rng))?,
+                None => self.write_folder(*id, &path, names, survival, rng)?,
             }
         }
         Ok(())
@@ -161,7 +161,7 @@ impl Content {
         }
     }
 
-    fn after(&self, survival: Survival, dice: &mut StdRng) -> Vec<u8> {
+    fn after(&self, survival: Survival, rng: &mut StdRng) -> Vec<u8> {
         let mut bytes = self.synced.clone();
         match survival {
             Survival::Nothing => {}
@@ -169,13 +169,13 @@ impl Content {
                 .pending
                 .iter()
                 .for_each(|(change, _)| change.apply(&mut bytes)),
-            Survival::Parts(unit) => self.keep_parts(&mut bytes, unit, dice),
+            Survival::Parts(unit) => self.keep_parts(&mut bytes, unit, rng),
         }
         bytes
     }
 
     /// Each unit is as it was after some of the changes; so is the length.
-    fn keep_parts(&self, bytes: &mut Vec<u8>, unit: usize, dice: &mut StdRng) {
+    fn keep_parts(&self, bytes: &mut Vec<u8>, unit: usize, rng: &mut StdRng) {
         let mut lengths = vec![bytes.len()];
         let mut kept: BTreeMap<usize, usize> = BTreeMap::new();
         let count = self.pending.len();
@@ -185,23 +185,23 @@ impl Content {
             let (from, to) = change.extent(lengths[number]);
             bytes.resize(bytes.len().max(to), 0);
             for place in from / unit..to.div_ceil(unit) {
-                let kept = *kept.entry(place).or_insert_with(|| some_of(count, dice));
+                let kept = *kept.entry(place).or_insert_with(|| some_of(count, rng));
                 if number < kept {
                     let within = (place * unit).max(from)..((place + 1) * unit).min(to);
                     change.apply_within(bytes, within);
                 }
             }
         }
-        bytes.resize(lengths[some_of(count, dice)], 0);
+        bytes.resize(lengths[some_of(count, rng)], 0);
     }
 }
 
 /// None, all, or any number of `count`, each as often as the others.
-fn some_of(count: usize, dice: &mut StdRng) -> usize {
-    match dice.random_range(0..3) {
+fn some_of(count: usize, rng: &mut StdRng) -> usize {
+    match rng.random_range(0..3) {
         0 => 0,
         1 => count,
-        _ => dice.random_range(0..=count),
+        _ => rng.random_range(0..=count),
     }
 }
 
@@ -271,16 +271,16 @@ impl Index {
             .for_each(|(changes, _)| set(&mut self.synced, changes));
     }
 
-    fn after(&self, survival: Survival, naming: Naming, dice: &mut StdRng) -> Names {
+    fn after(&self, survival: Survival, naming: Naming, rng: &mut StdRng) -> Names {
         let mut names = self.synced.clone();
         let first = match (survival, naming) {
             (Survival::Nothing, _) => 0,
             (Survival::All, _) | (_, Naming::Strict) => self.pending.len(),
-            (_, Naming::Journal) => some_of(self.pending.len(), dice),
+            (_, Naming::Journal) => some_of(self.pending.len(), rng),
         };
         let any = survival != Survival::All && naming == Naming::Strict;
         for (changes, _) in &self.pending[..first] {
-            if !any || dice.random_bool(0.5) {
+            if !any || rng.random_bool(0.5) {
                 set(&mut names, changes);
             }
         }

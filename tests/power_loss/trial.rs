@@ -206,8 +206,8 @@ impl Trial {
     /// All of it, replayed, is what the process left.
     fn check_recording(&self) -> Result<()> {
         let copy = self.room.path().join("copy");
-        let mut dice = StdRng::seed_from_u64(0);
-        replay(&self.recording).fail(Survival::All, Naming::Strict, &mut dice, &copy)?;
+        let mut rng = StdRng::seed_from_u64(0);
+        replay(&self.recording).fail(Survival::All, Naming::Strict, &mut rng, &copy)?;
         let is_same = same(&copy, &self.room.path().join("root"))?;
         ensure!(
             is_same,
@@ -267,10 +267,10 @@ impl Trial {
         images: usize,
         mut each: impl FnMut(Image<'_>) -> Result<()>,
     ) -> Result<()> {
-        let mut dice = StdRng::seed_from_u64(self.seed);
+        let mut rng = StdRng::seed_from_u64(self.seed);
         let events = &self.recording.events;
         let mut moments: Vec<usize> = (0..images)
-            .map(|_| dice.random_range(0..=events.len()))
+            .map(|_| rng.random_range(0..=events.len()))
             .collect();
         moments.sort_unstable();
         let mut disk = Disk::at(&self.recording.start);
@@ -295,7 +295,7 @@ impl Trial {
             let survival = kinds[number % kinds.len()];
             let naming = [Naming::Strict, Naming::Journal][number / kinds.len() % 2];
             let folder = self.room.path().join("image");
-            disk.fail(survival, naming, &mut dice, &folder)?;
+            disk.fail(survival, naming, &mut rng, &folder)?;
             each(Image {
                 folder: &folder,
                 progress: progress.clone(),

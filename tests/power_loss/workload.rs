@@ -69,7 +69,7 @@ impl Workload {
     /// Batch `number`, counted from 1, of a writer.
     pub fn batch(self, seed: u64, writer: u8, number: usize) -> Batch {
         let place = u64::from(writer) << 32 | number as u64;
-        let mut dice = StdRng::seed_from_u64(xxh3_64(&place.to_be_bytes()) ^ seed);
+        let mut rng = StdRng::seed_from_u64(xxh3_64(&place.to_be_bytes()) ^ seed);
         let mut batch = Batch::default();
         let (keys, changes, deletes) = match self {
             Self::Overwrites | Self::Groups => (12, 1, 0.1),
@@ -78,27 +78,27 @@ impl Workload {
             Self::Deletes => (60, 12, 0.5),
         };
         for _ in 0..changes {
-            let key = key(writer, dice.random_range(0..keys));
-            match dice.random_bool(deletes) {
+            let key = key(writer, rng.random_range(0..keys));
+            match rng.random_bool(deletes) {
                 true => batch.delete(key),
-                false => batch.put(key, self.value(&mut dice)),
+                false => batch.put(key, self.value(&mut rng)),
             }
         }
         batch
     }
 
-    fn value(self, dice: &mut StdRng) -> Bytes {
+    fn value(self, rng: &mut StdRng) -> Bytes {
         let length = match self {
-            Self::Overwrites | Self::Groups => dice.random_range(0..200),
+            Self::Overwrites | Self::Groups => rng.random_range(0..200),
             Self::Bursts => 800 * 1024,
-            Self::Large => dice.random_range(VALUE_BYTES_MAX / 8..=VALUE_BYTES_MAX),
-            Self::Deletes => match dice.random_range(0..8) {
-                0 => dice.random_range(8_000..30_000),
-                _ => dice.random_range(0..500),
+            Self::Large => rng.random_range(VALUE_BYTES_MAX / 8..=VALUE_BYTES_MAX),
+            Self::Deletes => match rng.random_range(0..8) {
+                0 => rng.random_range(8_000..30_000),
+                _ => rng.random_range(0..500),
             },
         };
         let mut value = vec![0; length];
-        dice.fill_bytes(&mut value);
+        rng.fill_bytes(&mut value);
         value.into()
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: each test has a folder and a library of its own, and looks into the folder.
 
-use super::plugins::{CONCATENATE, Shelf, Text, open, question, settings};
+use super::plugins::{CONCATENATE, TempLibrary, Text, open, question, settings};
 use rejoin_core::limits::GUEST_HANDLES_MAX;
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, Resolution};
@@ -23,7 +23,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     entries.filter(|path| path.is_file()).collect()
 }
 
-impl Shelf {
+impl TempLibrary {
     fn native(&self) -> PathBuf {
         self.folder.path().join("plugins/native")
     }
@@ -42,28 +42,28 @@ impl Shelf {
 
 #[tokio::test]
 async fn a_plugin_is_kept_under_the_digest_of_what_was_uploaded() {
-    let shelf = Shelf::open();
+    let temp = TempLibrary::open();
     let (core, component) = (good().core(), good().with("sampled", "").component());
     for bytes in [core, component] {
-        let admitted = shelf.library.admit(bytes.clone().into()).await.unwrap();
+        let admitted = temp.library.admit(bytes.clone().into()).await.unwrap();
         assert_eq!(admitted.digest, digest_of(&bytes));
         assert_eq!(admitted.size_bytes, bytes.len());
-        assert_eq!(shelf.library.bytes(admitted.digest).unwrap(), bytes);
-        assert!(shelf.resolves(admitted.digest));
+        assert_eq!(temp.library.bytes(admitted.digest).unwrap(), bytes);
+        assert!(temp.resolves(admitted.digest));
         assert!(admitted.roles.resolver && !admitted.roles.validator);
-        let again = shelf.library.admit(bytes.into()).await.unwrap();
+        let again = temp.library.admit(bytes.into()).await.unwrap();
         assert_eq!(again, admitted);
     }
-    assert_eq!(shelf.library.list().unwrap().len(), 2);
-    let mode = fs::metadata(shelf.native()).unwrap().permissions().mode();
+    assert_eq!(temp.library.list().unwrap().len(), 2);
+    let mode = fs::metadata(temp.native()).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o700);
 }
 
 #[tokio::test]
 async fn a_plugin_says_who_it_is_and_what_is_typical() {
-    let shelf = Shelf::open();
+    let temp = TempLibrary::open();
     let bytes = good().with("sampled", "").component();
-    let description = shelf.library.admit(bytes.into()).await.unwrap().description;
+    let description = temp.library.admit(bytes.into()).await.unwrap().description;
     assert_eq!(
         (description.name.as_str(), description.version.as_str()),
         ("tester", "1.2.3")
@@ -79,7 +79,7 @@ async fn a_plugin_says_who_it_is_and_what_is_typical() {
 
 #[tokio::test]
 async fn what_is_refused_leaves_nothing_behind() {
-    let shelf = Shelf::open();
+    let temp = TempLibrary::open();
     let loops = good().with("more", "(func $never (loop $l (br $l))) (start $never)");
     let traps = good().with("describe", "unreachable");
     let cases = [
@@ -101,23 +101,23 @@ async fn what_is_refused_leaves_nothing_behind() {
         ),
     ];
     for (bytes, code) in cases {
-        let error = shelf.refusal(bytes).await;
+        let error = temp.refusal(bytes).await;
         assert_eq!(error.code(), code, "{error}");
     }
     assert_eq!(
-        files(&shelf.folder.path().join("plugins")),
+        files(&temp.folder.path().join("plugins")),
         Vec::<PathBuf>::new()
     );
-    assert_eq!(files(&shelf.native()), Vec::<PathBuf>::new());
-    assert_eq!(shelf.library.list(), Ok(vec![]));
+    assert_eq!(files(&temp.native()), Vec::<PathBuf>::new());
+    assert_eq!(temp.library.list(), Ok(vec![]));
 }
 
 #[tokio::test]
 async fn a_patch_of_the_contract_is_the_same_contract() {
-    let shelf = Shelf::open();
+    let temp = TempLibrary::open();
     let patched = good().component_for("plugin@1.0.7", "resolver-plugin");
-    let digest = shelf.admit(patched).await;
-    assert!(shelf.resolves(digest));
+    let digest = temp.admit(patched).await;
+    assert!(temp.resolves(digest));
 }
 
 /// Instances that no count at the door sees, because a component multiplies them.
@@ -126,7 +126,7 @@ async fn more_instances_than_a_call_may_have_are_the_plugins_fault() {
     let many = (0..100).map(|i| format!("(core instance $i{i} (instantiate $empty))"));
     let many: String = many.collect();
     let bytes = embedding(&format!("(component (core module $empty) {many})"));
-    let error = Shelf::open().refusal(bytes).await;
+    let error = TempLibrary::open().refusal(bytes).await;
     assert_eq!(error.code(), "P041", "{error}");
     assert!(
         !error.is_hosts_fault() && error.to_string().contains("instances"),
@@ -154,10 +154,10 @@ async fn resources_within_a_plugin_are_let_in_and_bounded() {
                 (core instance (instantiate $maker (with "stub" (instance (export "make" (func $make)))))))"#
         ))
     };
-    let shelf = Shelf::open();
-    let digest = shelf.admit(making(GUEST_HANDLES_MAX as u32)).await;
-    assert!(shelf.resolves(digest));
-    let error = shelf.refusal(making(GUEST_HANDLES_MAX as u32 + 1)).await;
+    let temp = TempLibrary::open();
+    let digest = temp.admit(making(GUEST_HANDLES_MAX as u32)).await;
+    assert!(temp.resolves(digest));
+    let error = temp.refusal(making(GUEST_HANDLES_MAX as u32 + 1)).await;
     assert_eq!(error.code(), "P050", "{error}");
     assert!(
         !error.is_hosts_fault() && error.to_string().contains("handle"),
@@ -202,93 +202,93 @@ fn inner_components(component: &[u8]) -> u8 {
 
 #[tokio::test]
 async fn a_restart_needs_no_compiler_as_long_as_the_native_code_is_sound() {
-    let shelf = Shelf::open();
-    let digest = shelf.admit(good().component()).await;
-    let Shelf { folder, library } = shelf;
+    let temp = TempLibrary::open();
+    let digest = temp.admit(good().component()).await;
+    let TempLibrary { folder, library } = temp;
     drop(library);
     let mut without_compiler = settings();
     without_compiler.compiler = "/no/such/program".into();
     let library = open(folder.path(), without_compiler);
-    let shelf = Shelf { folder, library };
-    assert!(shelf.resolves(digest));
+    let temp = TempLibrary { folder, library };
+    assert!(temp.resolves(digest));
     assert_eq!(
-        shelf.library.admitted(digest).unwrap().description.name,
+        temp.library.admitted(digest).unwrap().description.name,
         "tester"
     );
 }
 
 #[tokio::test]
 async fn native_code_that_was_touched_is_compiled_again() {
-    let mut shelf = Shelf::open();
-    let digest = shelf.admit(good().component()).await;
+    let mut temp = TempLibrary::open();
+    let digest = temp.admit(good().component()).await;
     for damage in [
         |bytes: &mut Vec<u8>| bytes.truncate(50),
         |bytes: &mut Vec<u8>| bytes[5_000] ^= 1,
     ] {
-        let path = files(&shelf.native()).pop().unwrap();
+        let path = files(&temp.native()).pop().unwrap();
         let mut bytes = fs::read(&path).unwrap();
         damage(&mut bytes);
         fs::write(&path, bytes).unwrap();
-        shelf = shelf.reopen();
-        assert!(!shelf.resolves(digest), "damaged code was run");
-        shelf.library.prepare(digest).await.unwrap();
-        assert!(shelf.resolves(digest));
-        assert_eq!(files(&shelf.native()).len(), 1);
+        temp = temp.reopen();
+        assert!(!temp.resolves(digest), "damaged code was run");
+        temp.library.prepare(digest).await.unwrap();
+        assert!(temp.resolves(digest));
+        assert_eq!(files(&temp.native()).len(), 1);
     }
 }
 
 #[tokio::test]
 async fn an_upload_that_rotted_on_disk_works_on_is_given_to_nobody_and_welcome_again() {
-    let shelf = Shelf::open();
-    let digest = shelf.admit(good().component()).await;
-    let whole = shelf.library.bytes(digest).unwrap();
-    let path = shelf.folder.path().join(format!("plugins/{digest}.wasm"));
+    let temp = TempLibrary::open();
+    let digest = temp.admit(good().component()).await;
+    let whole = temp.library.bytes(digest).unwrap();
+    let path = temp.folder.path().join(format!("plugins/{digest}.wasm"));
     fs::write(&path, b"rot").unwrap();
     assert_eq!(
-        shelf.library.bytes(digest),
+        temp.library.bytes(digest),
         Err(UploadError::Missing { digest })
     );
-    assert!(!shelf.library.contains(digest));
-    assert!(shelf.resolves(digest), "it needs no file to work");
-    let shelf = shelf.reopen();
-    assert!(shelf.resolves(digest), "its native code is sound");
-    shelf.library.bytes(digest).unwrap_err();
-    assert_eq!(shelf.admit(good().component()).await, digest);
-    assert!(shelf.resolves(digest) && shelf.library.damaged().borrow().is_empty());
-    assert_eq!(shelf.library.bytes(digest).unwrap(), whole);
+    assert!(!temp.library.contains(digest));
+    assert!(temp.resolves(digest), "it needs no file to work");
+    let temp = temp.reopen();
+    assert!(temp.resolves(digest), "its native code is sound");
+    temp.library.bytes(digest).unwrap_err();
+    assert_eq!(temp.admit(good().component()).await, digest);
+    assert!(temp.resolves(digest) && temp.library.damaged().borrow().is_empty());
+    assert_eq!(temp.library.bytes(digest).unwrap(), whole);
 }
 
 #[tokio::test]
 async fn a_removed_plugin_is_gone() {
-    let shelf = Shelf::open();
-    let digest = shelf.admit(good().component()).await;
-    shelf.library.remove(digest).unwrap();
-    assert!(!shelf.library.contains(digest) && !shelf.resolves(digest));
-    assert_eq!(files(&shelf.native()), Vec::<PathBuf>::new());
-    shelf.library.remove(digest).unwrap();
+    let temp = TempLibrary::open();
+    let digest = temp.admit(good().component()).await;
+    temp.library.remove(digest).unwrap();
+    assert!(!temp.library.contains(digest) && !temp.resolves(digest));
+    assert_eq!(files(&temp.native()), Vec::<PathBuf>::new());
+    temp.library.remove(digest).unwrap();
 }
 
 #[tokio::test]
 async fn half_written_files_and_orphans_are_swept_at_open() {
-    let shelf = Shelf::open();
-    let leftover = shelf.native().join("half.tmp");
+    let temp = TempLibrary::open();
+    let leftover = temp.native().join("half.tmp");
     fs::write(&leftover, b"half").unwrap();
-    let shelf = shelf.reopen();
+    let temp = temp.reopen();
     assert!(!leftover.exists());
-    let orphan = shelf
+    let orphan = temp
         .native()
         .join(format!("{}.0.native", digest_of(b"gone")));
     fs::write(&orphan, b"code").unwrap();
-    let shelf = shelf.reopen();
+    let temp = temp.reopen();
     assert!(!orphan.exists());
-    assert_eq!(shelf.library.list(), Ok(vec![]));
+    assert_eq!(temp.library.list(), Ok(vec![]));
 }
 
 /// The plugins that are committed with their sources must be welcome on a plain node.
 #[tokio::test]
 async fn committed_plugins_are_admitted() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("plugins/bin");
-    let shelf = Shelf::open();
+    let temp = TempLibrary::open();
     let Ok(entries) = fs::read_dir(folder) else {
         return; // A checkout without the plugins; with them, at least one must be there.
     };
@@ -298,7 +298,7 @@ async fn committed_plugins_are_admitted() {
             .extension()
             .is_some_and(|extension| extension == "wasm")
         {
-            let outcome = shelf.library.admit(fs::read(&path).unwrap().into()).await;
+            let outcome = temp.library.admit(fs::read(&path).unwrap().into()).await;
             assert!(
                 outcome.is_ok(),
                 "{}: {}",

@@ -37,11 +37,11 @@ const WIT: &str = include_str!("../../wit/v1/plugin.wit");
 const TEXT: &str = include_str!("../../plugins/templates/wat/resolver.wat");
 
 /// A folder in which `rejoin` is called.
-struct Desk {
+struct Workdir {
     folder: TempDir,
 }
 
-impl Desk {
+impl Workdir {
     fn new() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         Self { folder }
@@ -104,27 +104,30 @@ impl Desk {
 
 #[test]
 fn a_new_project_carries_its_name_the_contract_and_fixtures_in_every_language() {
-    let desk = Desk::new();
+    let workdir = Workdir::new();
     for lang in LANGUAGES {
         let name = format!("my-{lang}");
-        let made = desk.done(&["plugin", "new", &name, "--lang", lang]);
+        let made = workdir.done(&["plugin", "new", &name, "--lang", lang]);
         let files = made["files"].as_array().expect("a list");
         for file in files {
-            let text = desk.read(&format!("{name}/{}", file.as_str().expect("a path")));
+            let text = workdir.read(&format!("{name}/{}", file.as_str().expect("a path")));
             let text = String::from_utf8(text).expect("text");
             let left = ["line-union", "{{lang", "{{source}}", "{{needs}}"];
             let left: Vec<_> = left.iter().filter(|word| text.contains(**word)).collect();
             assert!(left.is_empty(), "{lang}: {file} still has {left:?}");
         }
-        assert_eq!(desk.read(&format!("{name}/wit/plugin.wit")), WIT.as_bytes());
-        let manifest = String::from_utf8(desk.read(&format!("{name}/rejoin-plugin.toml")));
+        assert_eq!(
+            workdir.read(&format!("{name}/wit/plugin.wit")),
+            WIT.as_bytes()
+        );
+        let manifest = String::from_utf8(workdir.read(&format!("{name}/rejoin-plugin.toml")));
         assert!(
             manifest
                 .expect("text")
                 .contains(&format!("name = \"{name}\""))
         );
         assert_eq!(
-            fs::read_dir(desk.path(&name).join("fixtures"))
+            fs::read_dir(workdir.path(&name).join("fixtures"))
                 .expect("it is there")
                 .count(),
             3
@@ -134,18 +137,18 @@ fn a_new_project_carries_its_name_the_contract_and_fixtures_in_every_language() 
 
 #[test]
 fn what_is_there_is_never_written_over_and_a_bad_name_makes_nothing() {
-    let desk = Desk::new();
-    desk.done(&["plugin", "new", "cart", "--lang", "c"]);
-    desk.write("cart/resolver.c", "mine");
-    let error = desk.error(&["plugin", "new", "cart", "--lang", "zig"]);
+    let workdir = Workdir::new();
+    workdir.done(&["plugin", "new", "cart", "--lang", "c"]);
+    workdir.write("cart/resolver.c", "mine");
+    let error = workdir.error(&["plugin", "new", "cart", "--lang", "zig"]);
     assert!(error.contains("is there already"), "{error}");
-    assert_eq!(desk.read("cart/resolver.c"), b"mine");
+    assert_eq!(workdir.read("cart/resolver.c"), b"mine");
     for bad in ["Cart", "../cart", "a b", "cart-"] {
-        let error = desk.error(&["plugin", "new", bad, "--lang", "c"]);
+        let error = workdir.error(&["plugin", "new", bad, "--lang", "c"]);
         assert!(error.contains("is not a name for a plugin"), "{error}");
     }
     assert_eq!(
-        fs::read_dir(desk.folder.path())
+        fs::read_dir(workdir.folder.path())
             .expect("it is there")
             .count(),
         1
@@ -154,7 +157,7 @@ fn what_is_there_is_never_written_over_and_a_bad_name_makes_nothing() {
 
 #[test]
 fn a_missing_tool_is_named_with_the_way_to_get_it_and_its_variable() {
-    let desk = Desk::new();
+    let workdir = Workdir::new();
     let missing = [
         (
             "assemblyscript",
@@ -171,11 +174,11 @@ fn a_missing_tool_is_named_with_the_way_to_get_it_and_its_variable() {
         ("go", "https://go.dev/dl", "REJOIN_GO"),
     ];
     for (lang, way, variable) in missing {
-        desk.done(&["plugin", "new", lang, "--lang", lang]);
+        workdir.done(&["plugin", "new", lang, "--lang", lang]);
         let mut rejoin = Command::new(env!("CARGO_BIN_EXE_rejoin"));
         rejoin
             .args(["plugin", "build", lang])
-            .current_dir(desk.folder.path());
+            .current_dir(workdir.folder.path());
         let output = rejoin
             .env_clear()
             .env("PATH", "/nowhere")
@@ -183,16 +186,16 @@ fn a_missing_tool_is_named_with_the_way_to_get_it_and_its_variable() {
             .expect("it starts");
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(error.contains(way) && error.contains(variable), "{error}");
-        assert!(!desk.path(&format!("{lang}/build/{lang}.wasm")).exists());
+        assert!(!workdir.path(&format!("{lang}/build/{lang}.wasm")).exists());
     }
 }
 
 #[test]
 fn a_build_leaves_a_component_and_says_everything_that_a_node_would() {
-    let desk = Desk::new();
-    desk.project("list");
-    let said = desk.done(&["plugin", "build", "list"]);
-    let component = desk.read("list/build/list.wasm");
+    let workdir = Workdir::new();
+    workdir.project("list");
+    let said = workdir.done(&["plugin", "build", "list"]);
+    let component = workdir.read("list/build/list.wasm");
     assert_eq!(said["size_bytes"], component.len());
     assert_eq!(said["name"], "list");
     assert_eq!(
@@ -205,29 +208,29 @@ fn a_build_leaves_a_component_and_says_everything_that_a_node_would() {
     );
     assert_eq!(said["laws_claimed"].as_array().map(Vec::len), Some(3));
     assert_eq!(said["plugin_bytes_max"], 32 << 20);
-    let again = desk.done(&["plugin", "build", "list", "--out", "elsewhere.wasm"]);
+    let again = workdir.done(&["plugin", "build", "list", "--out", "elsewhere.wasm"]);
     assert_eq!(
         again["sha256"], said["sha256"],
         "the same source gives the same bytes"
     );
-    assert_eq!(desk.read("elsewhere.wasm"), component);
+    assert_eq!(workdir.read("elsewhere.wasm"), component);
 }
 
 #[test]
 fn a_core_module_of_another_build_becomes_a_component() {
-    let desk = Desk::new();
-    desk.write(
+    let workdir = Workdir::new();
+    workdir.write(
         "core.wasm",
         wat::parse_str(TEXT).expect("the template is well formed"),
     );
-    desk.done(&["plugin", "build", "core.wasm"]);
-    let component = desk.read("core.component.wasm");
+    workdir.done(&["plugin", "build", "core.wasm"]);
+    let component = workdir.read("core.component.wasm");
     assert!(wasmparser::Parser::is_component(&component));
 }
 
 #[test]
 fn a_build_refuses_what_a_node_would_refuse_by_the_same_code() {
-    let desk = Desk::new();
+    let workdir = Workdir::new();
     let foreign =
         r#"(import "wasi_snapshot_preview1" "random_get" (func (param i32 i32) (result i32)))"#;
     let cases = [
@@ -253,36 +256,37 @@ fn a_build_refuses_what_a_node_would_refuse_by_the_same_code() {
         ),
     ];
     for (text, code) in cases {
-        desk.write(
+        workdir.write(
             "bad.wasm",
             wat::parse_str(&text).unwrap_or_else(|error| panic!("{code}: {error}")),
         );
-        let error = desk.error(&["plugin", "build", "bad.wasm", "--out", "out.wasm"]);
+        let error = workdir.error(&["plugin", "build", "bad.wasm", "--out", "out.wasm"]);
         assert!(error.contains(code), "{code}: {error}");
-        assert!(!desk.path("out.wasm").exists(), "{code}");
+        assert!(!workdir.path("out.wasm").exists(), "{code}");
     }
-    desk.write("text.wasm", TEXT);
+    workdir.write("text.wasm", TEXT);
     assert!(
-        desk.error(&["plugin", "build", "text.wasm"])
+        workdir
+            .error(&["plugin", "build", "text.wasm"])
             .contains("P003")
     );
 }
 
 #[test]
 fn a_manifest_that_says_otherwise_than_the_plugin_is_refused() {
-    let desk = Desk::new();
-    desk.project("list");
-    let manifest = String::from_utf8(desk.read("list/rejoin-plugin.toml")).expect("text");
-    desk.write(
+    let workdir = Workdir::new();
+    workdir.project("list");
+    let manifest = String::from_utf8(workdir.read("list/rejoin-plugin.toml")).expect("text");
+    workdir.write(
         "list/rejoin-plugin.toml",
         manifest.replace("0.1.0", "0.2.0"),
     );
-    let error = desk.error(&["plugin", "build", "list"]);
+    let error = workdir.error(&["plugin", "build", "list"]);
     assert!(
         error.contains("list 0.2.0") && error.contains("list 0.1.0"),
         "{error}"
     );
-    let error = desk.error(&["plugin", "build"]);
+    let error = workdir.error(&["plugin", "build"]);
     assert!(error.contains("rejoin plugin new"), "{error}");
 }
 

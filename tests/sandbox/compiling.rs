@@ -2,7 +2,7 @@
 //!
 //! Invariant: the budgets here are small, so that the tests are quick; the mechanism is the real one.
 
-use super::plugins::{PICK_FIRST, Shelf, Text, compiler, settings};
+use super::plugins::{PICK_FIRST, TempLibrary, Text, compiler, settings};
 use rejoin_sandbox::compiler::{CompileBudget, Compiler};
 use rejoin_sandbox::inspection::{StructureLimits, inspect};
 use rejoin_sandbox::upload_error::UploadError;
@@ -86,11 +86,11 @@ async fn a_bomb_meets_the_limit_of_wall_clock() {
 async fn a_bomb_costs_the_library_nothing_but_the_wait() {
     let mut tight = settings();
     tight.compile.cpu_s = 1;
-    let shelf = Shelf::with(tight);
-    let refused = shelf.library.admit(bomb(12).into()).await;
+    let temp = TempLibrary::with(tight);
+    let refused = temp.library.admit(bomb(12).into()).await;
     assert_eq!(refused.unwrap_err().code(), "P040");
-    assert_eq!(shelf.library.list(), Ok(vec![]));
-    shelf.admit(Text::resolver(PICK_FIRST).component()).await;
+    assert_eq!(temp.library.list(), Ok(vec![]));
+    temp.admit(Text::resolver(PICK_FIRST).component()).await;
 }
 
 #[tokio::test]

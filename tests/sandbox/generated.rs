@@ -4,7 +4,7 @@
 //!
 //! Invariant: whatever they are, they are admitted or refused, and the library goes on.
 
-use super::plugins::{PICK_FIRST, Shelf, Text, question, settings};
+use super::plugins::{PICK_FIRST, TempLibrary, Text, question, settings};
 use arbitrary::Unstructured;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -18,7 +18,7 @@ use wasm_smith::{Config, Module};
 const ADMITTED_DEFAULT: u64 = 60;
 /// Modules that are only looked at.
 const INSPECTED: u64 = 1_500;
-const DICE_BYTES: usize = 4_096;
+const ENTROPY_BYTES: usize = 4_096;
 
 /// What the contract's own exports look like, with what a plugin may import; the proposals that are on.
 fn config() -> Config {
@@ -47,11 +47,11 @@ fn config() -> Config {
     }
 }
 
-/// Whatever a generator of any kind makes of these dice; proposals that are off included.
+/// Whatever a generator of any kind makes of these random bytes; proposals that are off included.
 fn module(seed: u64, config: Config) -> Option<Vec<u8>> {
-    let mut dice = vec![0; DICE_BYTES];
-    ChaCha8Rng::seed_from_u64(seed).fill_bytes(&mut dice);
-    let module = Module::new(config, &mut Unstructured::new(&dice)).ok()?;
+    let mut rng = vec![0; ENTROPY_BYTES];
+    ChaCha8Rng::seed_from_u64(seed).fill_bytes(&mut rng);
+    let module = Module::new(config, &mut Unstructured::new(&rng)).ok()?;
     Some(module.to_bytes())
 }
 
@@ -89,11 +89,11 @@ fn generated_modules_are_let_in_or_refused_with_a_code() {
 async fn generated_modules_leave_the_library_as_it_was() {
     let given = std::env::var("REJOIN_GENERATED").ok();
     let count = given.map_or(ADMITTED_DEFAULT, |count| count.parse().expect("a number"));
-    let shelf = Shelf::with(LibrarySettings {
+    let temp = TempLibrary::with(LibrarySettings {
         guest_wall_ms: 1_000,
         ..settings()
     });
-    let good = shelf.admit(Text::resolver(PICK_FIRST).component()).await;
+    let good = temp.admit(Text::resolver(PICK_FIRST).component()).await;
     let mut compiled = 0;
     for seed in 0..count {
         let Some(bytes) = module(seed, config()).filter(|bytes| bytes.len() < PLUGIN_BYTES_DEFAULT)
@@ -104,16 +104,16 @@ async fn generated_modules_leave_the_library_as_it_was() {
             continue;
         }
         compiled += 1;
-        match shelf.library.admit(bytes.into()).await {
+        match temp.library.admit(bytes.into()).await {
             Ok(admitted) => {
-                let report = shelf
+                let report = temp
                     .library
                     .answer(&question(admitted.digest, &["apple", "pear"]));
                 assert!(report.memory_bytes <= GUEST_MEMORY_BYTES_MAX, "seed {seed}");
             }
             Err(error) => assert!(error.to_string().starts_with('P'), "seed {seed}: {error}"),
         }
-        let report = shelf.library.answer(&question(good, &["apple", "pear"]));
+        let report = temp.library.answer(&question(good, &["apple", "pear"]));
         assert!(
             matches!(report.answer, Answer::Resolved { .. }),
             "after seed {seed}: {report:?}"

@@ -11,12 +11,12 @@ use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::metadata::grade::Grade;
+use rejoin_sandbox::laws::admission::{
+    LiveSet, Terms, examine_binding, examine_live, examine_upload, examine_upload_with, refused,
+};
 use rejoin_sandbox::laws::equation::{Equation, Term};
 use rejoin_sandbox::laws::evidence::{Evidence, EvidenceReplay};
 use rejoin_sandbox::laws::examiner::Examiner;
-use rejoin_sandbox::laws::gate::{
-    LiveSet, Terms, examine_binding, examine_live, examine_upload, examine_upload_with, refused,
-};
 use rejoin_sandbox::laws::law::Law;
 use rejoin_sandbox::laws::outcome::TrialOutcome;
 use rejoin_sandbox::laws::report::{Counterexample, LawReport};

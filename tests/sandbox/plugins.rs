@@ -142,12 +142,12 @@ pub fn wrap(mut module: Vec<u8>, world: &str, contract: &str) -> Vec<u8> {
 }
 
 /// A library in a folder of its own.
-pub struct Shelf {
+pub struct TempLibrary {
     pub folder: TempDir,
     pub library: Arc<Library>,
 }
 
-impl Shelf {
+impl TempLibrary {
     pub fn open() -> Self {
         Self::with(settings())
     }

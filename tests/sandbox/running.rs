@@ -1,6 +1,6 @@
 //! Many calls at once and one after the other: turns, breakers, budgets, memory of merges, deadlines, limits of buckets.
 
-use super::plugins::{CONCATENATE, Shelf, Text, question};
+use super::plugins::{CONCATENATE, TempLibrary, Text, question};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use rejoin_core::limits::{
@@ -42,10 +42,10 @@ fn numbered(digest: Digest, bucket: &str, number: usize) -> Question {
 
 #[tokio::test]
 async fn a_noisy_bucket_leaves_every_other_its_answers() {
-    let shelf = Shelf::open();
-    let burner = shelf.admit(Text::resolver(BURN).component()).await;
-    let quick = shelf.admit(Text::resolver(CONCATENATE).component()).await;
-    let workers = Workers::start(shelf.library.clone(), 2, 16, &Supervisor::of_library()).unwrap();
+    let temp = TempLibrary::open();
+    let burner = temp.admit(Text::resolver(BURN).component()).await;
+    let quick = temp.admit(Text::resolver(CONCATENATE).component()).await;
+    let workers = Workers::start(temp.library.clone(), 2, 16, &Supervisor::of_library()).unwrap();
     let noise = join_all((0..200).map(|number| {
         let mut question = numbered(burner, "noisy", number);
         question.binding.limits.fuel_per_second = GUEST_FUEL_PER_SECOND_MAX;
@@ -68,9 +68,9 @@ async fn a_noisy_bucket_leaves_every_other_its_answers() {
 
 #[tokio::test]
 async fn a_plugin_over_its_budget_of_fuel_is_not_asked_in_that_bucket() {
-    let shelf = Shelf::open();
-    let burner = shelf.admit(Text::resolver(BURN).component()).await;
-    let workers = Workers::start(shelf.library.clone(), 2, 64, &Supervisor::of_library()).unwrap();
+    let temp = TempLibrary::open();
+    let burner = temp.admit(Text::resolver(BURN).component()).await;
+    let workers = Workers::start(temp.library.clone(), 2, 64, &Supervisor::of_library()).unwrap();
     let limited = |number| {
         let mut question = numbered(burner, "limited", number);
         question.binding.limits.fuel_per_second = 1_000;
@@ -90,9 +90,9 @@ async fn a_plugin_over_its_budget_of_fuel_is_not_asked_in_that_bucket() {
 
 #[tokio::test]
 async fn a_plugin_that_keeps_trapping_rests_in_its_bucket_alone() {
-    let shelf = Shelf::open();
-    let trapping = shelf.admit(Text::resolver("unreachable").component()).await;
-    let workers = Workers::start(shelf.library.clone(), 2, 64, &Supervisor::of_library()).unwrap();
+    let temp = TempLibrary::open();
+    let trapping = temp.admit(Text::resolver("unreachable").component()).await;
+    let workers = Workers::start(temp.library.clone(), 2, 64, &Supervisor::of_library()).unwrap();
     for number in 0..BREAKER_FAILURES as usize {
         let report = workers.ask(numbered(trapping, "bad", number), None).await;
         assert!(matches!(failure(&report), GuestFailure::Trap { .. }));
@@ -108,16 +108,16 @@ async fn a_plugin_that_keeps_trapping_rests_in_its_bucket_alone() {
     let status = workers.status();
     let labels = status.breakers.iter();
     let labels: Vec<_> = labels
-        .map(|(lane, breaker)| (lane.bucket.stored().as_str(), breaker.label()))
+        .map(|(tenant, breaker)| (tenant.bucket.stored().as_str(), breaker.label()))
         .collect();
     assert_eq!(labels, [("bad", "open"), ("other", "closed")]);
 }
 
 #[tokio::test]
 async fn the_same_question_is_answered_from_memory_and_another_is_not() {
-    let shelf = Shelf::open();
-    let digest = shelf.admit(Text::resolver(CONCATENATE).component()).await;
-    let workers = Workers::start(shelf.library.clone(), 2, 64, &Supervisor::of_library()).unwrap();
+    let temp = TempLibrary::open();
+    let digest = temp.admit(Text::resolver(CONCATENATE).component()).await;
+    let workers = Workers::start(temp.library.clone(), 2, 64, &Supervisor::of_library()).unwrap();
     let first = workers
         .ask(question(digest, &["apple", "pear"]), None)
         .await;
@@ -140,9 +140,9 @@ async fn the_same_question_is_answered_from_memory_and_another_is_not() {
 
 #[tokio::test]
 async fn a_deadline_cuts_a_call_short_and_is_not_held_against_the_plugin() {
-    let shelf = Shelf::open();
-    let digest = shelf.admit(Text::resolver(FOREVER).component()).await;
-    let workers = Workers::start(shelf.library.clone(), 2, 64, &Supervisor::of_library()).unwrap();
+    let temp = TempLibrary::open();
+    let digest = temp.admit(Text::resolver(FOREVER).component()).await;
+    let workers = Workers::start(temp.library.clone(), 2, 64, &Supervisor::of_library()).unwrap();
     for number in 0..2 * BREAKER_FAILURES as usize {
         let mut asked = numbered(digest, "b", number);
         asked.binding.fuel = FUEL_MAX;
@@ -158,29 +158,29 @@ async fn a_deadline_cuts_a_call_short_and_is_not_held_against_the_plugin() {
 
 #[tokio::test]
 async fn what_a_bucket_grants_bounds_memory_log_and_output() {
-    let shelf = Shelf::open();
+    let temp = TempLibrary::open();
     let greedy =
         "(loop $l (br_if $l (i32.ne (i32.const -1) (call $grow (i32.const 1))))) unreachable";
-    let digest = shelf.admit(Text::resolver(greedy).component()).await;
+    let digest = temp.admit(Text::resolver(greedy).component()).await;
     let mut asked = question(digest, &["apple", "pear"]);
     asked.binding.limits.memory_bytes = GUEST_MEMORY_BYTES_MIN;
-    let report = shelf.library.answer(&asked);
+    let report = temp.library.answer(&asked);
     assert!(matches!(failure(&report), GuestFailure::Trap { .. }));
     assert_eq!(report.memory_bytes, GUEST_MEMORY_BYTES_MIN);
 
     let talkative = "(call $emit (i32.const 0) (i32.const 352) (i32.const 7))
         (call $emit (i32.const 0) (i32.const 352) (i32.const 7)) unreachable";
-    let digest = shelf.admit(Text::resolver(talkative).component()).await;
+    let digest = temp.admit(Text::resolver(talkative).component()).await;
     let mut asked = question(digest, &["apple", "pear"]);
     asked.binding.limits.log_lines = 1;
-    let log = shelf.library.answer(&asked).log;
+    let log = temp.library.answer(&asked).log;
     assert_eq!((log.lines.len(), log.dropped), (1, 1));
 
-    let digest = shelf.admit(Text::resolver(CONCATENATE).component()).await;
+    let digest = temp.admit(Text::resolver(CONCATENATE).component()).await;
     let mut asked = question(digest, &["apple", "pear"]);
-    assert!(is_resolved(&shelf.library.answer(&asked)));
+    assert!(is_resolved(&temp.library.answer(&asked)));
     asked.binding.limits.output_bytes = 8;
-    let report = shelf.library.answer(&asked);
+    let report = temp.library.answer(&asked);
     assert!(
         matches!(failure(&report), GuestFailure::BadAnswer { .. }),
         "{report:?}"

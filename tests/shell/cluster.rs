@@ -2,7 +2,7 @@
 //!
 //! A stream between two nodes is two queues of the real kind and a task that carries their frames after a while.
 //!
-//! Invariant: a stream that loses a letter is broken and told as broken, except under `ShellFault::LostLetters`.
+//! Invariant: a stream that loses a message is broken and told as broken, except under `ShellFault::LostMessages`.
 
 use super::executor::SeededExecutor;
 use bytes::Bytes;
@@ -28,7 +28,7 @@ use rejoin_core::ring::partition::Partitions;
 use rejoin_core::ring::placement::Placement;
 use rejoin_sandbox::guest::{CallReport, ReportSource};
 use rejoin_sandbox::workers::{Answering, Workers};
-use rejoin_server::peers::client::{frames, letters};
+use rejoin_server::peers::client::{frames, messages};
 use rejoin_server::peers::links::{OutgoingMessage, Peers};
 use rejoin_server::peers::queue::Queued;
 use rejoin_server::plugins::guests::Guests;
@@ -64,8 +64,8 @@ pub enum ShellFault {
     Cuts,
     /// Guests are slow, fail and panic.
     Guests,
-    /// Streams lose a letter now and then, and stand.
-    LostLetters,
+    /// Streams lose a message now and then, and stand.
+    LostMessages,
 }
 
 /// What clients ask.
@@ -590,9 +590,9 @@ fn carry(
         let mut frames = Box::pin(frames(queue));
         while let Some(frame) = frames.next().await {
             executor.sleep(executor.draw(8)).await;
-            for letter in letters(frame) {
-                let is_lost = fault == ShellFault::LostLetters && executor.draw(40) == 0;
-                if let Ok(OutgoingMessage::Message(message)) = letter
+            for received in messages(frame) {
+                let is_lost = fault == ShellFault::LostMessages && executor.draw(40) == 0;
+                if let Ok(OutgoingMessage::Message(message)) = received
                     && !is_lost
                 {
                     deliver(message).await;

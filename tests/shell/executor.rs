@@ -23,7 +23,7 @@ const POLLS_OF_A_MS: u32 = 64;
 pub struct SeededExecutor(Arc<Mutex<State>>);
 
 struct State {
-    dice: ChaCha8Rng,
+    rng: ChaCha8Rng,
     now_ms: u64,
     /// None while it is polled.
     tasks: BTreeMap<u64, Option<BoxFuture<'static, ()>>>,
@@ -42,7 +42,7 @@ impl std::fmt::Debug for SeededExecutor {
 impl SeededExecutor {
     pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(State {
-            dice: ChaCha8Rng::seed_from_u64(seed),
+            rng: ChaCha8Rng::seed_from_u64(seed),
             now_ms: 0,
             tasks: BTreeMap::new(),
             ready: Vec::new(),
@@ -67,7 +67,7 @@ impl SeededExecutor {
 
     /// A number below `end`.
     pub fn draw(&self, end: u64) -> u64 {
-        self.lock().dice.random_range(0..end)
+        self.lock().rng.random_range(0..end)
     }
 
     pub fn polls(&self) -> u64 {
@@ -101,12 +101,12 @@ impl SeededExecutor {
             return Self::pass(state, at);
         }
         state.polls += 1;
-        if state.dice.random_range(0..POLLS_OF_A_MS) == 0 && state.now_ms < until_ms {
+        if state.rng.random_range(0..POLLS_OF_A_MS) == 0 && state.now_ms < until_ms {
             let at = state.now_ms + 1;
             return Self::pass(state, at);
         }
         let place = state.ready.len();
-        let place = state.dice.random_range(0..place);
+        let place = state.rng.random_range(0..place);
         let number = state.ready.swap_remove(place);
         let Some(mut task) = state.tasks.get_mut(&number).and_then(Option::take) else {
             return true; // It ended after it was woken.

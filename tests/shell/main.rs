@@ -155,7 +155,7 @@ fn guests_that_panic_or_are_slow_answer_each_question_once() {
 #[test]
 #[should_panic(expected = "answered")]
 fn a_message_that_is_lost_on_a_stream_that_stands_is_caught() {
-    let mut cluster = ShellCluster::of(3, 1, 7, ShellFault::LostLetters);
+    let mut cluster = ShellCluster::of(3, 1, 7, ShellFault::LostMessages);
     let tally = cluster.ask_at_once(0, 300, RequestKind::Get);
     cluster.run_until_answered(&tally);
     cluster.settle();

@@ -30,7 +30,7 @@ views! {
 
     struct ReplicaView from (replica: &proto::ReplicaView) {
         node: String,
-        seat: &'static str = seat(replica),
+        role: &'static str = role(replica),
         unreached: String,
         object_hash: String = hex64(replica.object_hash),
         actors: u32,
@@ -71,7 +71,7 @@ impl Display for Explanation {
 
 impl Display for ReplicaView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}  {}  {}", self.node, self.seat, self.state())?;
+        writeln!(f, "{}  {}  {}", self.node, self.role, self.state())?;
         lines(f, "  ", &self.siblings)?;
         for hint in &self.hints {
             writeln!(f, "  for {}:", hint.home)?;
@@ -98,11 +98,11 @@ impl ReplicaView {
     }
 }
 
-fn seat(replica: &proto::ReplicaView) -> &'static str {
-    match replica.seat() {
-        proto::Seat::Primary => "primary",
-        proto::Seat::Fallback => "fallback",
-        proto::Seat::Pending => "pending",
-        proto::Seat::Unspecified => "unknown",
+fn role(replica: &proto::ReplicaView) -> &'static str {
+    match replica.role() {
+        proto::ReplicaRole::Primary => "primary",
+        proto::ReplicaRole::Fallback => "fallback",
+        proto::ReplicaRole::Pending => "pending",
+        proto::ReplicaRole::Unspecified => "unknown",
     }
 }

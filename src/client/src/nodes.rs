@@ -161,13 +161,13 @@ impl NodeChannel {
         *self.health() = Health::default();
     }
 
-    /// Records that the node did not reply. It is tried last for a period that grows with each failure. `dice` is a
+    /// Records that the node did not reply. It is tried last for a period that grows with each failure. `jitter` is a
     /// random number from 0 to 1.
-    pub fn on_failure(&self, dice: f64) {
+    pub fn on_failure(&self, jitter: f64) {
         let mut health = self.health();
         let longest = CLIENT_AVOID_MS << health.failures.min(16);
         let longest = longest.min(CLIENT_AVOID_MS_MAX) as f64;
-        let avoided = Duration::from_secs_f64(longest * (0.5 + 0.5 * dice) / 1000.0);
+        let avoided = Duration::from_secs_f64(longest * (0.5 + 0.5 * jitter) / 1000.0);
         health.failures = health.failures.saturating_add(1);
         health.avoided_until = Some(Instant::now() + avoided);
     }

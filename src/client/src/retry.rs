@@ -156,11 +156,11 @@ pub fn judge_put(node: &str, status: &Status) -> Judged {
     }
 }
 
-/// The pause before attempt number `attempt`, counted from 1; `dice` is a random number from 0 to 1.
-pub fn backoff(attempt: u32, dice: f64) -> Duration {
+/// The pause before attempt number `attempt`, counted from 1; `jitter` is a random number from 0 to 1.
+pub fn backoff(attempt: u32, jitter: f64) -> Duration {
     let longest = CLIENT_BACKOFF_MS << attempt.saturating_sub(1).min(16);
     let longest = longest.min(CLIENT_BACKOFF_MS_MAX) as f64;
-    Duration::from_secs_f64(longest * (0.5 + 0.5 * dice.clamp(0.0, 1.0)) / 1000.0)
+    Duration::from_secs_f64(longest * (0.5 + 0.5 * jitter.clamp(0.0, 1.0)) / 1000.0)
 }
 
 #[cfg(test)]

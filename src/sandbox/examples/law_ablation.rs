@@ -4,7 +4,7 @@
 //! Prints for each plugin the number of cases up to the first counterexample, or `-` if none was found.
 
 use rejoin_core::limits::PLUGIN_BYTES_DEFAULT;
-use rejoin_sandbox::laws::gate::examine_upload_with;
+use rejoin_sandbox::laws::admission::examine_upload_with;
 use rejoin_sandbox::laws::search::{Generator, SearchOptions};
 use rejoin_sandbox::library::{Library, LibrarySettings};
 use std::io::Write as _;

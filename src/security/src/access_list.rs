@@ -129,15 +129,15 @@ impl AccessList {
             entry
                 .tokens
                 .insert((known.hash.to_string(), known.expires_ms));
-            let shelf = self.tokens.entry(known.hash.shelf()).or_default();
-            if let Some(other) = shelf.iter().find(|other| other.hash == known.hash) {
+            let candidates = self.tokens.entry(known.hash.prefix()).or_default();
+            if let Some(other) = candidates.iter().find(|other| other.hash == known.hash) {
                 let what = format!(
                     "this token is {}'s already; a token is for one caller, once",
                     other.name
                 );
                 return Err((at, what));
             }
-            shelf.push(known);
+            candidates.push(known);
         }
         for grant in table.grants {
             let at = grant.span().start;
@@ -150,8 +150,9 @@ impl AccessList {
 
     /// The name of the caller that owns this token.
     pub fn holder(&self, hash: &TokenHash, now_ms: u64) -> Result<Arc<str>, AccessRefusal> {
-        let shelf = self.tokens.get(&hash.shelf());
-        let known = shelf.and_then(|shelf| shelf.iter().find(|known| known.hash == *hash));
+        let candidates = self.tokens.get(&hash.prefix());
+        let known =
+            candidates.and_then(|candidates| candidates.iter().find(|known| known.hash == *hash));
         let known = known.ok_or(AccessRefusal::UnknownToken)?;
         match known.expires_ms {
             Some(expires_ms) if expires_ms <= now_ms => Err(AccessRefusal::ExpiredToken),
@@ -221,7 +222,7 @@ mod tests {
 
     #[test]
     fn a_token_leads_to_its_caller_until_it_expires() {
-        let token = TokenText::draw().expect("dice");
+        let token = TokenText::draw().expect("randomness");
         let access_list = AccessList::parse(file(&token).as_bytes()).expect("a book");
         let expires_ms = rfc3339::parse("2027-01-30T23:00:00Z").expect("a moment");
         assert_eq!(
@@ -232,7 +233,7 @@ mod tests {
             access_list.holder(&token.hash(), expires_ms),
             Err(AccessRefusal::ExpiredToken)
         );
-        let other = TokenText::draw().expect("dice");
+        let other = TokenText::draw().expect("randomness");
         assert_eq!(
             access_list.holder(&other.hash(), 0),
             Err(AccessRefusal::UnknownToken)
@@ -250,7 +251,7 @@ mod tests {
 
     #[test]
     fn an_error_names_the_line_and_the_fix_and_shows_no_token() {
-        let token = TokenText::draw().expect("dice");
+        let token = TokenText::draw().expect("randomness");
         let secret = token.text();
         let hash = token.hash();
         let cases = [
@@ -340,7 +341,7 @@ mod tests {
 
     #[test]
     fn what_an_edit_changed_is_told_by_name() {
-        let token = TokenText::draw().expect("dice");
+        let token = TokenText::draw().expect("randomness");
         let before = AccessList::parse(file(&token).as_bytes()).expect("a book");
         let after =
             "[callers.shop]\ngrants = [{ bucket = \"carts\", may = [\"read\"] }]\n[callers.new]\n";

@@ -61,7 +61,7 @@ impl TokenHash {
 
     /// The lookup key. It reveals nothing about the token: an attacker cannot craft a token with a chosen hash prefix to learn
     /// the rest.
-    pub(super) fn shelf(&self) -> u64 {
+    pub(super) fn prefix(&self) -> u64 {
         let [a, b, c, d, e, f, g, h, ..] = self.0;
         u64::from_le_bytes([a, b, c, d, e, f, g, h])
     }
@@ -109,8 +109,8 @@ mod tests {
     #[test]
     fn a_token_is_recognised_by_its_hash_and_shown_by_no_debug_output() {
         let (one, other) = (
-            TokenText::draw().expect("dice"),
-            TokenText::draw().expect("dice"),
+            TokenText::draw().expect("randomness"),
+            TokenText::draw().expect("randomness"),
         );
         assert_eq!(one.text().len(), MARK.len() + 64);
         assert_ne!(one.text(), other.text());
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn a_token_in_a_text_is_hidden() {
-        let token = TokenText::draw().expect("dice");
+        let token = TokenText::draw().expect("randomness");
         let text = format!(
             "unknown field `{}`, é rejoin-- {}",
             token.text(),

@@ -1,6 +1,6 @@
 //! One node with an access file, and one caller of each kind.
 
-use super::super::stage::{Node, putting, rejoin_binary, until};
+use super::super::harness::{Node, putting, rejoin_binary, until};
 use rejoin_client::BearerToken;
 use rejoin_security::tokens::TokenText;
 use rejoin_server::config::StorageEngine;
@@ -55,7 +55,7 @@ pub struct File {
 }
 
 /// The node.
-pub struct Gate {
+pub struct SecuredNode {
     cluster: LocalCluster,
     file: Mutex<File>,
     /// Every token that there ever was.
@@ -65,7 +65,7 @@ pub struct Gate {
 
 /// The text of a new token.
 pub fn drawn() -> String {
-    TokenText::draw().expect("dice").text().to_owned()
+    TokenText::draw().expect("randomness").text().to_owned()
 }
 
 /// Properties of a bucket with one copy of each key.
@@ -145,7 +145,7 @@ impl File {
     }
 }
 
-impl Gate {
+impl SecuredNode {
     /// Starts the node.
     pub async fn open(settings: &[(&'static str, &str)]) -> Self {
         let folder = tempfile::Builder::new().prefix("rejoin-test-").tempdir();
@@ -333,7 +333,7 @@ impl Gate {
     }
 }
 
-impl Drop for Gate {
+impl Drop for SecuredNode {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let log = std::fs::read_to_string(self.cluster.log_file(0));

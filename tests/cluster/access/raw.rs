@@ -1,6 +1,6 @@
 //! Requests by their paths, as bytes: for asking every one that there is.
 
-use super::super::stage::{PATIENCE, error_info};
+use super::super::harness::{WAIT_MAX, error_info};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use http::uri::PathAndQuery;
 use prost::Message as _;
@@ -21,7 +21,7 @@ pub fn naming(field: Option<u32>, bucket: &str) -> Bytes {
 
 /// The code that a request with one message comes to; of a batch, that of its element.
 pub async fn call(url: &str, path: &str, asked: Bytes, authorization: Option<String>) -> Code {
-    let called = tokio::time::timeout(PATIENCE, try_call(url, path, asked, authorization)).await;
+    let called = tokio::time::timeout(WAIT_MAX, try_call(url, path, asked, authorization)).await;
     match called.unwrap_or_else(|_| panic!("{path} was not answered")) {
         Ok(Some(item)) if path.ends_with("/BatchGet") => {
             let reply = proto::BatchGetResponse::decode(item).expect("a reply");
@@ -44,7 +44,7 @@ pub async fn call(url: &str, path: &str, asked: Bytes, authorization: Option<Str
 
 /// The code and the reason that a request with one message is refused for; of a batch, those of its element.
 pub async fn refusal(url: &str, path: &str, asked: Bytes) -> Option<(Code, String)> {
-    let called = tokio::time::timeout(PATIENCE, try_call(url, path, asked, None)).await;
+    let called = tokio::time::timeout(WAIT_MAX, try_call(url, path, asked, None)).await;
     let error = match called.unwrap_or_else(|_| panic!("{path} was not answered")) {
         Err(status) => return Some((status.code(), error_info(&status).0)),
         Ok(Some(item)) if path.ends_with("/BatchGet") => {
@@ -78,7 +78,7 @@ pub async fn end(
         while replies.message().await?.is_some() {}
         Ok(())
     };
-    let ended: Result<Result<(), Status>, _> = tokio::time::timeout(PATIENCE, reading).await;
+    let ended: Result<Result<(), Status>, _> = tokio::time::timeout(WAIT_MAX, reading).await;
     ended.unwrap_or_else(|_| panic!("{path} goes on")).err()
 }
 

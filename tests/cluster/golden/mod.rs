@@ -9,7 +9,7 @@
 
 mod packing;
 
-use crate::stage::{Node, bound, putting, rejoin_binary, texts, until};
+use crate::harness::{Node, bound, putting, rejoin_binary, texts, until};
 use packing::{pack, unpack};
 use rejoin_server::config::StorageEngine;
 use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring};

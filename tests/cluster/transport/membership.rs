@@ -47,8 +47,8 @@ fn bucket(name: &str) -> BucketName {
 const DISK: u64 = 0xd15c;
 
 impl Speaker {
-    async fn new(stage: &Secured, address: &str, name: &'static str) -> Self {
-        let registry = &stage.registry;
+    async fn new(harness: &Secured, address: &str, name: &'static str) -> Self {
+        let registry = &harness.registry;
         let authority = Certificate::from_pem(registry.text("authority/peer-ca.crt"));
         let tls = ClientTlsConfig::new()
             .domain_name(PEER_HOST)
@@ -101,7 +101,7 @@ impl Speaker {
     }
 
     async fn next(&mut self) -> peer_proto::Frame {
-        let next = tokio::time::timeout(PATIENCE, self.heard.next()).await;
+        let next = tokio::time::timeout(WAIT_MAX, self.heard.next()).await;
         let next = next.unwrap_or_else(|_| panic!("{} hears nothing", self.name));
         next.expect("the stream is open").expect("a frame")
     }
@@ -216,7 +216,7 @@ impl Speaker {
     }
 
     /// Says everything that there is to say, and checks what comes of it.
-    async fn says_everything(&mut self, stage: &Secured, plugin: &str) {
+    async fn says_everything(&mut self, harness: &Secured, plugin: &str) {
         let is_heard = self.is_heard();
         let ping = RequestId { life: 1, count: 9 };
         self.say(&Message::Ping { request_id: ping }).await;
@@ -229,7 +229,7 @@ impl Speaker {
                 self.name
             );
         }
-        let node = stage.node(0).await;
+        let node = harness.node(0).await;
         let key = format!("of-{}", self.name);
         let found = node.record("notes", &key).await.actors;
         assert_eq!(found > 0, is_heard, "{} has written", self.name);
@@ -344,10 +344,10 @@ fn is_turned_away(answer: &Message) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn membership_decides_who_is_heard_and_not_the_certificate_alone() {
-    let mut stage = Secured::of(4, 0).await;
-    let node = stage.node(0).await;
+    let mut harness = Secured::of(4, 0).await;
+    let node = harness.node(0).await;
     for name in ["n5", "n6", "n9"] {
-        stage.registry.node(name, "authority", name).await;
+        harness.registry.node(name, "authority", name).await;
     }
     let pushed = node.push(plugin_bytes("shopping-cart.wasm")).await;
     let plugin = pushed.plugin.expect("a description").digest;
@@ -368,15 +368,15 @@ async fn membership_decides_who_is_heard_and_not_the_certificate_alone() {
         departed.contains("leave n4") && !departed.contains("hands over")
     })
     .await;
-    stage.cluster.stop_node(3).await.expect("it stops");
-    let address = stage.peer_address(0).await;
+    harness.cluster.stop_node(3).await.expect("it stops");
+    let address = harness.peer_address(0).await;
 
-    let mut never_a_member = Speaker::new(&stage, &address, "n9").await;
-    never_a_member.says_everything(&stage, &plugin).await;
-    let mut departed = Speaker::new(&stage, &address, "n4").await;
-    departed.says_everything(&stage, &plugin).await;
+    let mut never_a_member = Speaker::new(&harness, &address, "n9").await;
+    never_a_member.says_everything(&harness, &plugin).await;
+    let mut departed = Speaker::new(&harness, &address, "n4").await;
+    departed.says_everything(&harness, &plugin).await;
 
-    let token = stage.registry.text("cluster/join-token");
+    let token = harness.registry.text("cluster/join-token");
     let knock = || Gossip::Knock {
         facts: NodeFacts {
             peer_address: "127.0.0.1:9".to_owned(),
@@ -387,26 +387,26 @@ async fn membership_decides_who_is_heard_and_not_the_certificate_alone() {
         },
         token: Bytes::from(token.trim().to_owned()).into(),
     };
-    let mut waiting = Speaker::new(&stage, &address, "n6").await;
+    let mut waiting = Speaker::new(&harness, &address, "n6").await;
     waiting.gossip(&knock()).await;
     waiting.is_done_listening().await;
-    waiting.says_everything(&stage, &plugin).await;
+    waiting.says_everything(&harness, &plugin).await;
 
-    let mut joining = Speaker::new(&stage, &address, "n5").await;
+    let mut joining = Speaker::new(&harness, &address, "n5").await;
     joining.gossip(&knock()).await;
     joining.is_done_listening().await;
     let join = proto::change_request::Wish::Join(proto::Nodes {
         nodes: vec!["n5".to_owned()],
     });
     node.change(join, true).await;
-    joining.says_everything(&stage, &plugin).await;
+    joining.says_everything(&harness, &plugin).await;
 
     assert_eq!(texts(&node.get("notes", "secret").await), ["kept"]);
-    stage.cluster.stop_node(2).await.expect("it stops");
-    let mut member = Speaker::new(&stage, &address, "n3").await;
-    member.says_everything(&stage, &plugin).await;
+    harness.cluster.stop_node(2).await.expect("it stops");
+    let mut member = Speaker::new(&harness, &address, "n3").await;
+    member.says_everything(&harness, &plugin).await;
     // Whoever is called otherwise than his certificate says is not even let in.
-    let registry = &stage.registry;
+    let registry = &harness.registry;
     let authority = Certificate::from_pem(registry.text("authority/peer-ca.crt"));
     let tls = ClientTlsConfig::new()
         .domain_name(PEER_HOST)
@@ -414,16 +414,16 @@ async fn membership_decides_who_is_heard_and_not_the_certificate_alone() {
         .identity(registry.identity("n5/n5.peer"));
     let refused = introduced(&address, Some(tls), "n2").await;
     assert_eq!(refused.expect_err("not n2").code(), Code::PermissionDenied);
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_is_no_member_does_not_choose_how_much_is_logged() {
-    let stage = Secured::of(1, 0).await;
-    stage.registry.node("n9", "authority", "n9").await;
-    let address = stage.peer_address(0).await;
-    let mut stranger = Speaker::new(&stage, &address, "n9").await;
-    let before = stage.log(0).len();
+    let harness = Secured::of(1, 0).await;
+    harness.registry.node("n9", "authority", "n9").await;
+    let address = harness.peer_address(0).await;
+    let mut stranger = Speaker::new(&harness, &address, "n9").await;
+    let before = harness.log(0).len();
     const TIMES: usize = 5_000;
     let began = std::time::Instant::now();
     let mut frame = peer_proto::Frame::default();
@@ -455,8 +455,8 @@ async fn who_is_no_member_does_not_choose_how_much_is_logged() {
     })
     .await;
     let seconds = began.elapsed().as_secs() as usize + 1;
-    let lines = stage.log(0)[before..].lines().count();
+    let lines = harness.log(0)[before..].lines().count();
     // Ten lines a second of each of two kinds; all the rest is counted in them.
     assert!(lines <= 20 * (seconds + 1) + 20, "{lines} in {seconds} s");
-    stage.end().await;
+    harness.end().await;
 }

@@ -45,21 +45,21 @@ impl Secured {
 
 /// Nodes that ask who their callers are, and have a bucket.
 async fn with_notes() -> Secured {
-    let stage = Secured::asking().await;
-    let node = stage.node(0).await;
+    let harness = Secured::asking().await;
+    let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
-    stage
+    harness
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revoked_client_is_cut_off_and_refused_while_another_is_served_by_the_same_processes() {
-    let stage = Secured::asking().await;
-    let operator = stage.node(0).await;
+    let harness = Secured::asking().await;
+    let operator = harness.node(0).await;
     operator.create("notes", proto::Properties::default()).await;
-    stage.registry.client("anna", "anna").await;
-    let anna = stage.registry.shown_by("anna", "anna");
-    let before = stage.processes();
-    let held = stage.node_for(1, &anna).await;
+    harness.registry.client("anna", "anna").await;
+    let anna = harness.registry.shown_by("anna", "anna");
+    let before = harness.processes();
+    let held = harness.node_for(1, &anna).await;
     let put = held
         .try_put(putting("notes", "key", "while it is good"))
         .await;
@@ -70,23 +70,23 @@ async fn a_revoked_client_is_cut_off_and_refused_while_another_is_served_by_the_
     };
     let watching = held.connection.kv().watch(Request::new(asked)).await;
     let mut watching = watching.expect("a watch").into_inner();
-    stage.registry.revoke(&["--client", "anna"]).await;
+    harness.registry.revoke(&["--client", "anna"]).await;
     for place in 0..3 {
-        stage.spread("client-ca.crl", place).await;
+        harness.spread("client-ca.crl", place).await;
     }
     // What is open ends, and what is begun is refused.
     let ended = async { while let Ok(Some(_)) = watching.message().await {} };
-    tokio::time::timeout(PATIENCE, ended)
+    tokio::time::timeout(WAIT_MAX, ended)
         .await
         .expect("the watch ends");
-    stage.logs(1, "open connections end").await;
+    harness.logs(1, "open connections end").await;
     until("her connection is no use any more", async || {
         let put = held.try_put(putting("notes", "key", "stolen")).await;
         put.is_err_and(|refused| refused.code() != Code::Ok)
     })
     .await;
     for place in 0..3 {
-        let url = stage.cluster.url(place);
+        let url = harness.cluster.url(place);
         let asked = async {
             let connection = Connection::secured(&url, REQUEST_TIMEOUT, Some(&anna)).await?;
             let put = connection.request(putting("notes", "key", "stolen"));
@@ -94,28 +94,28 @@ async fn a_revoked_client_is_cut_off_and_refused_while_another_is_served_by_the_
             anyhow::Ok(())
         };
         assert!(asked.await.is_err(), "node {place} took her in");
-        stage.logs(place, "its certificate is revoked").await;
+        harness.logs(place, "its certificate is revoked").await;
     }
     operator.put("notes", "key", "from the operator").await;
     for place in 0..3 {
-        let node = stage.node(place).await; // A new connection.
+        let node = harness.node(place).await; // A new connection.
         assert!(texts(&node.get("notes", "key").await).contains(&"from the operator".to_owned()));
     }
-    assert_eq!(stage.processes(), before);
+    assert_eq!(harness.processes(), before);
     // Her next certificate is as good as anybody's.
-    stage.registry.client("anna", "new-anna").await;
-    let anna = stage.registry.shown_by("anna", "new-anna");
+    harness.registry.client("anna", "new-anna").await;
+    let anna = harness.registry.shown_by("anna", "new-anna");
     let put = putting("notes", "key", "with the next one");
-    let put = stage.node_for(2, &anna).await.try_put(put).await;
+    let put = harness.node_for(2, &anna).await.try_put(put).await;
     put.expect("she is known again");
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_reads_its_files_again_and_outlives_the_certificate_that_it_began_with() {
-    let stage = with_notes().await;
-    stage.registry.client("anna", "anna").await;
-    let file = |name: &str| stage.registry.path(&format!("anna/{name}"));
+    let harness = with_notes().await;
+    harness.registry.client("anna", "anna").await;
+    let file = |name: &str| harness.registry.path(&format!("anna/{name}"));
     let tls = Tls::from_files(TlsFiles {
         authorities: file("client-ca.crt"),
         shown: Some((file("anna.crt"), file("anna.key"))),
@@ -125,20 +125,20 @@ async fn a_client_reads_its_files_again_and_outlives_the_certificate_that_it_beg
         refresh_interval: Duration::from_millis(200),
         ..Default::default()
     };
-    let client = Client::with_options([stage.cluster.url(0)], options).await;
+    let client = Client::with_options([harness.cluster.url(0)], options).await;
     let notes = client.expect("the ring").bucket("notes");
     notes
         .put("key", "with the first")
         .await
         .expect("she is known");
-    stage.registry.revoke(&["--client", "anna"]).await;
-    stage.registry.client("anna", "new-anna").await;
+    harness.registry.revoke(&["--client", "anna"]).await;
+    harness.registry.client("anna", "new-anna").await;
     for end in ["key", "crt"] {
-        let text = stage.registry.text(&format!("new-anna/anna.{end}"));
+        let text = harness.registry.text(&format!("new-anna/anna.{end}"));
         replace(&file(&format!("anna.{end}")), &text);
     }
     for place in 0..3 {
-        stage.spread("client-ca.crl", place).await;
+        harness.spread("client-ca.crl", place).await;
     }
     until("she is served by her next certificate", async || {
         notes.put("key", "with the next").await.is_ok()
@@ -148,82 +148,82 @@ async fn a_client_reads_its_files_again_and_outlives_the_certificate_that_it_beg
         let put = notes.put(format!("key-{number}"), "with the next").await;
         put.expect("each node takes it");
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revoked_node_is_cut_off_from_its_peers_until_it_has_another_certificate() {
-    let stage = Secured::of(3, 0).await;
-    let nodes = stage.nodes().await;
+    let harness = Secured::of(3, 0).await;
+    let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
-    let before = stage.processes();
-    stage.registry.revoke(&["--node", "n3"]).await;
+    let before = harness.processes();
+    harness.registry.revoke(&["--node", "n3"]).await;
     // The third one is in the hands of somebody who takes no lists.
     for place in 0..2 {
-        stage.spread("peer-ca.crl", place).await;
+        harness.spread("peer-ca.crl", place).await;
     }
     for node in &nodes[..2] {
         node.reaches(1).await;
     }
     nodes[2].reaches(0).await;
-    stage.logs(0, "its certificate is revoked").await;
-    stage.logs(0, "peer-refused").await;
+    harness.logs(0, "its certificate is revoked").await;
+    harness.logs(0, "peer-refused").await;
     nodes[0]
         .try_put(putting("notes", "key", "of two"))
         .await
         .expect("two are enough");
     let name = "n3";
-    stage.registry.node(name, "authority", "new-n3").await;
+    harness.registry.node(name, "authority", "new-n3").await;
     for file in ["peer.key", "peer.crt"] {
-        let text = stage.registry.text(&format!("new-n3/{name}.{file}"));
+        let text = harness.registry.text(&format!("new-n3/{name}.{file}"));
         replace(
-            &stage.registry.path(&format!("{name}/{name}.{file}")),
+            &harness.registry.path(&format!("{name}/{name}.{file}")),
             &text,
         );
     }
-    stage.spread("peer-ca.crl", 2).await;
-    stage.all_connected().await;
-    assert_eq!(stage.processes(), before);
-    stage.end().await;
+    harness.spread("peer-ca.crl", 2).await;
+    harness.all_connected().await;
+    assert_eq!(harness.processes(), before);
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_a_revoked_certificate_does_not_join_and_with_the_list_does_not_start() {
-    let mut stage = Secured::of(1, 1).await;
-    stage.registry.revoke(&["--node", "n2"]).await;
-    stage.spread("peer-ca.crl", 0).await;
+    let mut harness = Secured::of(1, 1).await;
+    harness.registry.revoke(&["--node", "n2"]).await;
+    harness.spread("peer-ca.crl", 0).await;
     // As a thief has it: with the list that there was when the certificate was made.
-    stage.cluster.start_node(1).await.expect("it starts");
-    stage.logs(0, "its certificate is revoked").await;
-    let members = stage.node(0).await.members().await.nodes;
+    harness.cluster.start_node(1).await.expect("it starts");
+    harness.logs(0, "its certificate is revoked").await;
+    let members = harness.node(0).await.members().await.nodes;
     assert!(members.iter().all(|node| node.node != "n2"), "it was heard");
-    stage.cluster.stop_node(1).await.expect("it stops");
-    let list = stage.registry.text("authority/peer-ca.crl");
-    replace(&stage.registry.path("n2/peer-ca.crl"), &list);
-    assert!(stage.cluster.start_node(1).await.is_err());
-    assert!(stage.log(1).contains("n2.peer.crt is revoked"));
-    stage.end().await;
+    harness.cluster.stop_node(1).await.expect("it stops");
+    let list = harness.registry.text("authority/peer-ca.crl");
+    replace(&harness.registry.path("n2/peer-ca.crl"), &list);
+    assert!(harness.cluster.start_node(1).await.is_err());
+    assert!(harness.log(1).contains("n2.peer.crt is revoked"));
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broken_list_leaves_the_one_before_in_force() {
-    let stage = with_notes().await;
-    stage.registry.client("anna", "anna").await;
-    let anna = stage.registry.shown_by("anna", "anna");
-    stage.registry.revoke(&["--client", "anna"]).await;
-    stage.spread("client-ca.crl", 0).await;
-    let file = stage.registry.path("n1/client-ca.crl");
-    let foreign = stage.registry.text("authority/peer-ca.crl");
+    let harness = with_notes().await;
+    harness.registry.client("anna", "anna").await;
+    let anna = harness.registry.shown_by("anna", "anna");
+    harness.registry.revoke(&["--client", "anna"]).await;
+    harness.spread("client-ca.crl", 0).await;
+    let file = harness.registry.path("n1/client-ca.crl");
+    let foreign = harness.registry.text("authority/peer-ca.crl");
     for (number, broken) in ["nothing", &foreign].into_iter().enumerate() {
         replace(&file, broken);
-        stage.hang_up(0);
+        harness.hang_up(0);
         until("the error is logged", async || {
-            let log = stage.log(0);
+            let log = harness.log(0);
             let told = log.matches("the changed files of certificates are not used");
             told.count() > number
         })
         .await;
-        let url = stage.cluster.url(0);
+        let url = harness.cluster.url(0);
         let asked = async {
             let connection = Connection::secured(&url, REQUEST_TIMEOUT, Some(&anna)).await?;
             let put = connection.request(putting("notes", "key", "stolen"));
@@ -232,7 +232,7 @@ async fn a_broken_list_leaves_the_one_before_in_force() {
         };
         assert!(asked.await.is_err());
     }
-    stage.end().await;
+    harness.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

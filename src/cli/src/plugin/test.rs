@@ -1,6 +1,6 @@
 //! `rejoin plugin test`: what an upload would say, without a server, and the author's own fixtures.
 //!
-//! Form, compilation, description, samples and laws are checked by the code of the node (`sandbox::laws::gate`).
+//! Form, compilation, description, samples and laws are checked by the code of the node (`sandbox::laws::admission`).
 //!
 //! Invariant: exit status 0 means that a node takes the plugin, that it keeps the laws that it claims, and that every
 //! fixture gave what it expects.
@@ -17,9 +17,9 @@ use bytes::Bytes;
 use rejoin_core::limits::{PLUGIN_BYTES_DEFAULT, VALUE_BYTES_MAX};
 use rejoin_core::metadata::grade::Grade;
 use rejoin_sandbox::guest::Laws;
+use rejoin_sandbox::laws::admission::{Terms, examine_binding, examine_upload, refused};
 use rejoin_sandbox::laws::equation::Equation;
 use rejoin_sandbox::laws::evidence::Evidence;
-use rejoin_sandbox::laws::gate::{Terms, examine_binding, examine_upload, refused};
 use rejoin_sandbox::laws::report::{Counterexample, LawReport, SearchCoverage};
 use rejoin_sandbox::library::Admitted;
 use serde::Deserialize;

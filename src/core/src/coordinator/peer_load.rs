@@ -6,7 +6,7 @@
 //! Invariant: every node of the list stays in it; load affects only the order.
 
 use crate::limits::disk::FULL_REMEMBERED_MS;
-use crate::limits::{BUSY_MS, STAND_IN_AFTER_MS};
+use crate::limits::{BUSY_MS, FALLBACK_AFTER_MS};
 use crate::names::{Millis, NodeId, RequestId};
 use std::collections::BTreeMap;
 
@@ -69,7 +69,7 @@ impl PeerLoad {
         nodes.sort_by_cached_key(|node| {
             let open = self.passed.get(node);
             let oldest = open.and_then(|open| open.values().next());
-            let is_late = oldest.is_some_and(|at| now.since(*at) >= STAND_IN_AFTER_MS);
+            let is_late = oldest.is_some_and(|at| now.since(*at) >= FALLBACK_AFTER_MS);
             let class = open.map_or(0, BTreeMap::len) / PASSED_ON_CLASS;
             (
                 is_late || self.is_busy(node, now) || self.is_full(node, now),
@@ -112,10 +112,10 @@ mod tests {
     fn a_node_that_does_not_answer_comes_last_until_it_does() {
         let mut pressure = PeerLoad::default();
         pressure.on_passed(node("a"), request_id(1), Millis(0));
-        assert_eq!(order(&pressure, Some("a"), STAND_IN_AFTER_MS - 1), "abc");
-        assert_eq!(order(&pressure, Some("a"), STAND_IN_AFTER_MS), "bca");
+        assert_eq!(order(&pressure, Some("a"), FALLBACK_AFTER_MS - 1), "abc");
+        assert_eq!(order(&pressure, Some("a"), FALLBACK_AFTER_MS), "bca");
         pressure.on_over(&node("a"), request_id(1));
-        assert_eq!(order(&pressure, Some("a"), STAND_IN_AFTER_MS), "abc");
+        assert_eq!(order(&pressure, Some("a"), FALLBACK_AFTER_MS), "abc");
         assert!(pressure.passed.is_empty());
     }
 

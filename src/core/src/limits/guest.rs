@@ -57,7 +57,7 @@ pub const GUEST_FUEL_PER_SECOND_DEFAULT: u64 = 1_000_000_000;
 /// The most that a bucket may grant in a second: a large machine's worth.
 pub const GUEST_FUEL_PER_SECOND_MAX: u64 = 1_000_000_000_000;
 /// Pairs of bucket and plugin of which a node remembers budget and breaker; the idle ones make room.
-pub const GUEST_LANES_MAX: usize = 1_024;
+pub const GUEST_TENANTS_MAX: usize = 1_024;
 /// Failures in a row, all by the plugin's fault, after which it is not asked for a while.
 pub const BREAKER_FAILURES: u32 = 5;
 /// How long it is not asked.
@@ -81,7 +81,7 @@ pub const PLUGIN_LOG_LINES_MAX: usize = 512;
 /// Plugins whose logs a node keeps; the one that was silent for longest makes room.
 pub const PLUGIN_LOGS_MAX: usize = 64;
 /// Pairs of bucket and plugin that have labels of their own in the metrics.
-pub const METRIC_LANES_MAX: usize = 64;
+pub const METRIC_TENANTS_MAX: usize = 64;
 /// Keys in conflict that one shard knows; beyond it the rest is found by the next walk.
 /// Each is in two ordered indexes, which takes several times the bytes of a short key.
 pub const CONFLICTS_KNOWN_MAX: usize = 16 * 1024;

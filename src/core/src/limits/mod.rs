@@ -161,7 +161,7 @@ pub const PEER_QUEUE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Bytes waiting for all peers: those of two stalled peers.
 pub const PEER_QUEUES_BYTES_MAX: usize = 2 * PEER_QUEUE_BYTES_MAX;
 /// Messages up to this size are bounded by their number alone, so that acknowledgements pass behind large values.
-pub const PEER_LETTER_SMALL_BYTES: usize = 4 * 1024;
+pub const PEER_MESSAGE_SMALL_BYTES: usize = 4 * 1024;
 /// Bytes of peers' messages that wait for the shards of a node; beyond it their streams wait.
 pub const INBOX_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How long an unanswered request to a peer is remembered: twice the longest deadline.
@@ -238,7 +238,7 @@ pub const FOREGROUND_P99_MS_DEFAULT: u64 = 50;
 /// Seconds over which the percentile is taken (6.5).
 pub const FOREGROUND_WINDOW_S: usize = 60;
 /// How long a replica may be silent before a fallback is asked: above a slow disk's sync, far below any deadline.
-pub const STAND_IN_AFTER_MS: u64 = 250;
+pub const FALLBACK_AFTER_MS: u64 = 250;
 /// How long a suspected peer has to answer a probe before it counts as down: several slow round trips, and short
 /// enough that clients notice it for no longer than 3 s.
 pub const SUSPECT_MS: u64 = 1_500;
@@ -256,7 +256,7 @@ pub const FIRST_CONTACT_MS: u64 = 5_000;
 /// Probes are small, but there is one for each shard.
 pub const PROBE_MS_MIN: u64 = 50;
 /// Below one round trip, every request would use fallbacks.
-pub const STAND_IN_AFTER_MS_MIN: u64 = 10;
+pub const FALLBACK_AFTER_MS_MIN: u64 = 10;
 /// How long a put waits for stragglers after its answer, before what they miss becomes a hint.
 pub const PUT_STRAGGLERS_MS: u64 = 1_000;
 /// Hints that one shard keeps for others; each is a record of its own and an entry of a scan.
@@ -424,13 +424,13 @@ const _: () = assert!(GUEST_INIT_FUEL <= FUEL_MAX);
 const _: () = assert!(COMPILE_CPU_S * 1_000 < COMPILE_WALL_MS);
 const _: () = assert!(PARTITIONS_DEFAULT <= PARTITIONS_MAX);
 const _: () = assert!(SIBLINGS_WARN < SIBLINGS_MAX);
-const _: () = assert!(STAND_IN_AFTER_MS < SUSPECT_MS);
+const _: () = assert!(FALLBACK_AFTER_MS < SUSPECT_MS);
 const _: () = assert!(SUSPECT_MS < DEADLINE_DEFAULT_MS);
 const _: () = assert!(PUT_STRAGGLERS_MS < DEADLINE_DEFAULT_MS);
 const _: () = assert!(HINT_RETRY_MS <= HINT_RETRY_MS_MAX);
 const _: () = assert!(SUSPECT_MS_MIN <= SUSPECT_MS && SUSPECT_MS <= SUSPECT_MS_MAX);
 const _: () = assert!(PROBE_MS_MIN <= PROBE_MS && PROBE_MS <= SUSPECT_MS_MAX);
-const _: () = assert!(STAND_IN_AFTER_MS_MIN <= STAND_IN_AFTER_MS);
+const _: () = assert!(FALLBACK_AFTER_MS_MIN <= FALLBACK_AFTER_MS);
 const _: () = assert!(HINT_RETRY_MS_MIN <= HINT_RETRY_MS);
 const _: () = assert!(HINTS_MAX as u64 <= HINTS_SET_MAX);
 const _: () = assert!(HINT_BYTES_MAX as u64 <= HINT_BYTES_SET_MAX);

@@ -31,7 +31,7 @@ pub struct Activity {
     /// Background items that are admitted in a second, as of now.
     pub background_rate: u64,
     /// Fallbacks that were asked.
-    pub stand_ins: u64,
+    pub fallbacks: u64,
     /// Hints that are kept now, for all nodes, and their bytes.
     pub hints_pending: u64,
     pub hint_bytes: u64,

@@ -51,7 +51,7 @@ pub struct MembershipNode {
     /// Reports on open transitions that all shards have sent.
     pub(super) reports: Vec<BucketReport>,
     pub(super) timers: Timers,
-    pub(super) dice: u64,
+    pub(super) rng: u64,
     /// Changes that wait for confirmation by a majority.
     pub(super) proposals: Vec<Proposal>,
     proposed: u64,
@@ -127,7 +127,7 @@ impl MembershipNode {
                 policy: now.monotonic.after(POLICY_INTERVAL_MS),
                 progress: Some(now.monotonic.after(PROGRESS_INTERVAL_MS)), // Earlier progress may be unreported.
             },
-            dice: seed,
+            rng: seed,
             proposals: Vec::new(),
             proposed: seed, // So that no answer to an earlier life of the process counts.
         }

@@ -6,9 +6,9 @@
 
 use super::schedule::ShardShare;
 use crate::limits::{
-    ANTI_ENTROPY_INTERVAL_MS_DEFAULT, CONVERGE_QUIET_MS_DEFAULT, FOREGROUND_P99_MS_DEFAULT,
-    HINT_BYTES_MAX, HINT_RETRY_MS, HINT_WINDOW, HINTS_MAX, PROBE_MS, REAP_INTERVAL_MS_DEFAULT,
-    STAND_IN_AFTER_MS, SUSPECT_MS, TOMBSTONE_HORIZON_MS_DEFAULT,
+    ANTI_ENTROPY_INTERVAL_MS_DEFAULT, CONVERGE_QUIET_MS_DEFAULT, FALLBACK_AFTER_MS,
+    FOREGROUND_P99_MS_DEFAULT, HINT_BYTES_MAX, HINT_RETRY_MS, HINT_WINDOW, HINTS_MAX, PROBE_MS,
+    REAP_INTERVAL_MS_DEFAULT, SUSPECT_MS, TOMBSTONE_HORIZON_MS_DEFAULT,
 };
 
 /// Times and bounds of one shard.
@@ -21,7 +21,7 @@ pub struct RepairSettings {
     /// The interval between two probes of a peer that is down.
     pub probe_ms: u64,
     /// How long a replica may be silent before a fallback is asked.
-    pub stand_in_after_ms: u64,
+    pub fallback_after_ms: u64,
     /// How long a process waits for its first contact with a peer; 0: not at all.
     pub first_contact_ms: u64,
     /// Hints that are kept.
@@ -50,7 +50,7 @@ impl Default for RepairSettings {
             share: ShardShare::ALL,
             suspect_ms: SUSPECT_MS,
             probe_ms: PROBE_MS,
-            stand_in_after_ms: STAND_IN_AFTER_MS,
+            fallback_after_ms: FALLBACK_AFTER_MS,
             first_contact_ms: 0,
             hints_max: HINTS_MAX,
             hint_bytes_max: HINT_BYTES_MAX,

@@ -340,8 +340,8 @@ impl Walk {
     fn arm(&mut self, now: Millis) {
         if self.next_at.is_none() && self.interval_ms > 0 {
             let half = self.interval_ms.div_ceil(2);
-            let dice = xxh3_64_with_seed(&self.begun.to_be_bytes(), self.seed);
-            self.next_at = Some(now.after(half + dice % half));
+            let rng = xxh3_64_with_seed(&self.begun.to_be_bytes(), self.seed);
+            self.next_at = Some(now.after(half + rng % half));
         }
     }
 }

@@ -56,7 +56,7 @@ struct Town {
     loss: f64,
     /// From whom to whom nothing arrives.
     cuts: BTreeSet<(NodeId, NodeId)>,
-    dice: ChaCha8Rng,
+    rng: ChaCha8Rng,
     told: Vec<String>,
     /// Nodes of a change that lost hand over what they hold.
     drains: bool,
@@ -76,7 +76,7 @@ impl Town {
             now_ms: 0,
             loss: 0.0,
             cuts: BTreeSet::new(),
-            dice: ChaCha8Rng::seed_from_u64(seed),
+            rng: ChaCha8Rng::seed_from_u64(seed),
             told: Vec::new(),
             drains: true,
             decided: BTreeMap::new(),
@@ -172,9 +172,9 @@ impl Town {
                     self.names_of_disks.insert(from.clone(), disk);
                 }
                 MembershipEffect::Send { to, gossip } => {
-                    if !self.dice.random_bool(self.loss) {
+                    if !self.rng.random_bool(self.loss) {
                         self.sent += 1;
-                        let at_ms = self.now_ms + self.dice.random_range(0..300);
+                        let at_ms = self.now_ms + self.rng.random_range(0..300);
                         self.mail
                             .insert((at_ms, self.sent), (from.clone(), to, gossip));
                     }
@@ -244,7 +244,7 @@ impl Town {
         }
         for partition in placement.unsettled() {
             let is_mover = placement.movers(partition).contains(id);
-            if !is_mover || self.dice.random_bool(0.7) {
+            if !is_mover || self.rng.random_bool(0.7) {
                 continue;
             }
             let stage = match placement.is_copied(partition) {
@@ -643,13 +643,13 @@ fn two_sides_that_change_the_members_apart_agree_after_the_heal() {
 
 /// Plays a change in every order in which it may come about.
 fn each_step(seed: u64, mut watch: impl FnMut(&Placement, &RingChange)) {
-    let mut dice = ChaCha8Rng::seed_from_u64(seed);
-    let count = dice.random_range(3..8);
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let count = rng.random_range(3..8);
     let before: Vec<usize> = (0..count).collect();
     let mut after = before.clone();
-    match dice.random_range(0..3) {
+    match rng.random_range(0..3) {
         0 => after.push(count),
-        1 => drop(after.remove(dice.random_range(0..count))),
+        1 => drop(after.remove(rng.random_range(0..count))),
         _ => after[0] = count,
     }
     let first = RingChange::first(partitions(), members(before)).expect("good members");
@@ -671,7 +671,7 @@ fn each_step(seed: u64, mut watch: impl FnMut(&Placement, &RingChange)) {
         );
     }
     while !steps.is_empty() {
-        let (partition, node) = steps.swap_remove(dice.random_range(0..steps.len()));
+        let (partition, node) = steps.swap_remove(rng.random_range(0..steps.len()));
         let progress_of = progress.entry(node);
         let set = progress_of.or_insert_with(|| ChangeProgress::none(goal.change(), partitions()));
         set.released.insert(partition);
@@ -702,13 +702,13 @@ fn every_moment_of_a_change_has_n_distinct_primaries() {
 #[test]
 fn a_write_that_w_primaries_have_is_on_w_primaries_after_the_switch() {
     for seed in 0..30 {
-        let mut dice = ChaCha8Rng::seed_from_u64(seed);
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
         each_step(seed, |placement, _| {
             let Some(partition) = placement.unsettled().next() else {
                 return;
             };
             let old = placement.primaries(partition, 3);
-            let w = dice.random_range(1..=old.len().min(placement.members().len()));
+            let w = rng.random_range(1..=old.len().min(placement.members().len()));
             let holders: BTreeSet<NodeId> = old.iter().take(w).cloned().collect();
             let mut after = holders.clone();
             for (mover, duty) in placement.duties(partition, 3) {

@@ -120,10 +120,10 @@ impl Clients {
     }
 
     /// What this client does next.
-    pub fn wish(&mut self, client: usize, plan: &Plan, dice: &mut ChaCha8Rng) -> Wish {
-        let key = dice.random_range(0..plan.keys.len());
+    pub fn wish(&mut self, client: usize, plan: &Plan, rng: &mut ChaCha8Rng) -> Wish {
+        let key = rng.random_range(0..plan.keys.len());
         match plan.manners {
-            Manners::Any => self.any_wish(client, key, plan, dice),
+            Manners::Any => self.any_wish(client, key, plan, rng),
             Manners::Polite => self.polite_wish(client, key),
         }
     }
@@ -153,39 +153,39 @@ impl Clients {
         }
     }
 
-    fn any_wish(&self, client: usize, key: usize, plan: &Plan, dice: &mut ChaCha8Rng) -> Wish {
-        let timeout_ms = *[150, 1_000, 5_000].choose(dice).expect("not empty");
+    fn any_wish(&self, client: usize, key: usize, plan: &Plan, rng: &mut ChaCha8Rng) -> Wish {
+        let timeout_ms = *[150, 1_000, 5_000].choose(rng).expect("not empty");
         let n = plan.properties(key).n;
         let is_strict = plan.is_strict();
-        let quorum = |dice: &mut ChaCha8Rng| match dice.random_range(0..20) {
+        let quorum = |rng: &mut ChaCha8Rng| match rng.random_range(0..20) {
             _ if is_strict => None,
-            0..3 => Some(dice.random_range(1..=n)),
+            0..3 => Some(rng.random_range(1..=n)),
             3 => Some(n + 1),
             _ => None,
         };
-        if dice.random_bool(0.45) {
+        if rng.random_bool(0.45) {
             return Wish::Get {
                 key,
-                r: quorum(dice),
-                pr: quorum(dice),
+                r: quorum(rng),
+                pr: quorum(rng),
                 timeout_ms,
             };
         }
         let tokens = &self.all[client].tokens;
-        let token = match dice.random_range(0..10) {
+        let token = match rng.random_range(0..10) {
             0..3 => Token::default(),
             3..8 => latest(tokens, key),
-            _ => any(tokens, key, dice),
+            _ => any(tokens, key, rng),
         };
         Wish::Put {
             key,
             token,
-            delete: dice.random_bool(0.15),
-            w: quorum(dice),
-            pw: quorum(dice),
+            delete: rng.random_bool(0.15),
+            w: quorum(rng),
+            pw: quorum(rng),
             ack: [Ack::Durable, Ack::Buffered]
                 .into_iter()
-                .filter(|_| dice.random_bool(0.05))
+                .filter(|_| rng.random_bool(0.05))
                 .last(),
             timeout_ms,
         }
@@ -197,7 +197,7 @@ fn latest(tokens: &BTreeMap<usize, Vec<Token>>, key: usize) -> Token {
     kept.cloned().unwrap_or_default()
 }
 
-fn any(tokens: &BTreeMap<usize, Vec<Token>>, key: usize, dice: &mut ChaCha8Rng) -> Token {
-    let kept = tokens.get(&key).into_iter().flatten().choose(dice);
+fn any(tokens: &BTreeMap<usize, Vec<Token>>, key: usize, rng: &mut ChaCha8Rng) -> Token {
+    let kept = tokens.get(&key).into_iter().flatten().choose(rng);
     kept.cloned().unwrap_or_default()
 }

@@ -81,10 +81,10 @@ pub fn without_merges(mut message: Message) -> Message {
 impl World {
     /// What merges replaced is kept alike by all replicas of a key.
     pub fn check_merges(&mut self) {
-        for key in 0..self.stage.plan.keys.len() {
-            let name = self.stage.plan.keys[key].clone();
+        for key in 0..self.setup.plan.keys.len() {
+            let name = self.setup.plan.keys[key].clone();
             let mut kept: Vec<Vec<Dot>> = Vec::new();
-            for node in self.stage.replicas(key) {
+            for node in self.setup.replicas(key) {
                 let Some(machine) = self.nodes[node].machine.as_mut() else {
                     continue;
                 };

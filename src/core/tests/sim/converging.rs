@@ -36,8 +36,8 @@ impl World {
 
     /// What stands under each key says one thing, and nobody takes it for a conflict.
     pub fn check_converged(&mut self) {
-        for key in 0..self.stage.plan.keys.len() {
-            let policy = self.stage.plan.properties(key).policy.clone();
+        for key in 0..self.setup.plan.keys.len() {
+            let policy = self.setup.plan.properties(key).policy.clone();
             for object in self.copies(key) {
                 let left = distinct(&object, &policy, u64::MAX / 2);
                 if left.len() > 1 {

@@ -78,18 +78,14 @@ impl Guest {
 }
 
 /// What comes back, and after how many milliseconds; nothing if the worker is lost.
-pub fn answer(
-    question: &Question,
-    timeout_ms: u64,
-    dice: &mut ChaCha8Rng,
-) -> Option<(u64, Answer)> {
+pub fn answer(question: &Question, timeout_ms: u64, rng: &mut ChaCha8Rng) -> Option<(u64, Answer)> {
     let digest = question.binding.digest;
     let guest = Guest::of(digest);
     let delay_ms = match guest {
-        Guest::Slow | Guest::AcceptsSlowly => dice.random_range(0..3_000),
-        _ => dice.random_range(0..40),
+        Guest::Slow | Guest::AcceptsSlowly => rng.random_range(0..3_000),
+        _ => rng.random_range(0..40),
     };
-    if guest == Guest::Slow && dice.random_bool(0.1) {
+    if guest == Guest::Slow && rng.random_bool(0.1) {
         return None;
     }
     if delay_ms > timeout_ms {

@@ -76,9 +76,9 @@ impl World {
 
     /// What a process starts with: its placement and its buckets.
     pub fn view_at_start(&mut self, node: usize) -> (Arc<Placement>, Arc<BucketTable>) {
-        if !self.stage.plan.changes_members {
-            let stage = &self.stage;
-            return (Arc::clone(&stage.placement), Arc::clone(&stage.buckets));
+        if !self.setup.plan.changes_members {
+            let setup = &self.setup;
+            return (Arc::clone(&setup.placement), Arc::clone(&setup.buckets));
         }
         let catalog = self.stored_catalog(node);
         let disk = self.stored_disk(node);
@@ -92,10 +92,10 @@ impl World {
                 ..NodeFacts::default()
             },
             token: Some(Bytes::from_static(TOKEN).into()),
-            partitions: self.stage.placement.partitions(),
+            partitions: self.setup.placement.partitions(),
         };
         let now = self.nodes[node].now(self.now_ms);
-        let membership = MembershipNode::new(identity, catalog, self.dice.next_u64(), now);
+        let membership = MembershipNode::new(identity, catalog, self.rng.next_u64(), now);
         let snapshot = Arc::clone(membership.snapshot());
         self.nodes[node].member.membership = Some(membership);
         self.on_view(node, &snapshot);
@@ -113,7 +113,7 @@ impl World {
         Some(read.expect("what was stored can be read").1)
     }
 
-    /// A disk without a name is a new one; it is named without the dice, so that seeds unfold to what they always have.
+    /// A disk without a name is a new one; it is named without the random generator, so that seeds unfold to what they always have.
     fn stored_disk(&mut self, node: usize) -> DiskId {
         let disk = Handle(Rc::clone(&self.nodes[node].disk));
         if let Ok(Some(name)) = disk.get(DISK_KEY) {
@@ -130,14 +130,14 @@ impl World {
 
     /// The same on all founders. A founder that lost its disk has only what its configuration says.
     fn founding_catalog(&self, node: usize) -> Catalog {
-        let plan = &self.stage.plan;
+        let plan = &self.setup.plan;
         let mut catalog = Catalog::default();
         if node >= plan.founders {
             return catalog;
         }
         let by = plan.nodes[0].clone();
         let members = founders(plan);
-        let change = RingChange::first(self.stage.placement.partitions(), members);
+        let change = RingChange::first(self.setup.placement.partitions(), members);
         let change = Fact::Change(Box::new(change.expect("good members")));
         let mut rows = vec![(Subject::Change, change)];
         if self.nodes[node].life == 0 {
@@ -170,7 +170,7 @@ impl World {
 
     /// The operator names another seed to those who wait for one that is dead.
     pub fn name_seeds(&mut self) {
-        let founders = 0..self.stage.plan.founders;
+        let founders = 0..self.setup.plan.founders;
         let alive = (founders.start..founders.end).find(|node| !self.nodes[*node].member.is_gone);
         let seed = alive.map(|node| self.nodes[node].id.clone());
         for node in 0..self.nodes.len() {
@@ -204,8 +204,8 @@ impl World {
         }
     }
 
-    pub fn on_gossip(&mut self, (from, disk): (usize, DiskId), to: usize, letter: Bytes) {
-        let gossip = Gossip::decode(letter).expect("what was sent can be read");
+    pub fn on_gossip(&mut self, (from, disk): (usize, DiskId), to: usize, encoded: Bytes) {
+        let gossip = Gossip::decode(encoded).expect("what was sent can be read");
         let from = self.nodes[from].id.clone();
         self.trace.note(self.now_ms, &[b'l', to as u8], || {
             format!("n{to} <- {from} {}", shown(&gossip))
@@ -226,13 +226,13 @@ impl World {
         node: usize,
         change: ChangeId,
         partition: PartitionId,
-        stage: transfer::TransferStage,
+        setup: transfer::TransferStage,
     ) {
         let now = self.nodes[node].now(self.now_ms);
         self.trace.note(self.now_ms, &[b'm', node as u8], || {
-            format!("n{node} has {stage:?} partition {partition:?} for change {change}")
+            format!("n{node} has {setup:?} partition {partition:?} for change {change}")
         });
-        let stage = match stage {
+        let setup = match setup {
             transfer::TransferStage::Copied => PartitionStage::Copied,
             transfer::TransferStage::Released => PartitionStage::Released,
             transfer::TransferStage::Drained => PartitionStage::Drained,
@@ -242,7 +242,7 @@ impl World {
             return;
         }
         if let Some(membership) = &mut self.nodes[node].member.membership {
-            membership.on_moved(now, change, partition, stage);
+            membership.on_moved(now, change, partition, setup);
             self.nodes[node].disturb();
         }
     }
@@ -350,25 +350,25 @@ impl World {
         if self.mutant == Mutant::KeepsRowsBack && matches!(gossip, Gossip::Rows { .. }) {
             return;
         }
-        let letter = gossip.encode();
+        let encoded = gossip.encode();
         let membership = self.nodes[from].member.membership.as_ref();
         let disk = membership.map(|membership| membership.snapshot().disk);
         let disk = disk.unwrap_or_default();
-        self.trace.note(self.now_ms, &letter, || {
+        self.trace.note(self.now_ms, &encoded, || {
             format!("n{from} -> n{to} {}", shown(gossip))
         });
         let is_up = self.nodes[to].is_up();
-        let Route::Arrives { first, again } = self.network.route(from, to, is_up, &mut self.dice)
+        let Route::Arrives { first, again } = self.network.route(from, to, is_up, &mut self.rng)
         else {
             return;
         };
         for delay_ms in std::iter::once(first).chain(again) {
-            let letter = letter.clone();
-            let happening = Happening::Letter {
+            let encoded = encoded.clone();
+            let happening = Happening::Gossip {
                 from,
                 to,
                 disk,
-                letter,
+                encoded,
             };
             self.queue.push(self.now_ms + delay_ms, happening);
         }
@@ -376,10 +376,10 @@ impl World {
 
     /// Somebody wants the members to change, or a newcomer arrives.
     pub fn reshape(&mut self) {
-        if self.stage.plan.has_deaf_nodes && self.dice.random_bool(0.5) {
+        if self.setup.plan.has_deaf_nodes && self.rng.random_bool(0.5) {
             self.hear_late();
         }
-        match self.dice.random_range(0..9) {
+        match self.rng.random_range(0..9) {
             0..3 => self.arrive_new(),
             3 | 4 => self.let_leave(),
             5 => self.kill_for_good(),
@@ -388,7 +388,7 @@ impl World {
             _ => self.let_back(),
         }
         self.remove_the_gone(false);
-        let pause_ms = self.dice.random_range(200..2_500);
+        let pause_ms = self.rng.random_range(200..2_500);
         self.queue.push(self.now_ms + pause_ms, Happening::Reshape);
     }
 
@@ -399,10 +399,10 @@ impl World {
             let taking_part: Vec<usize> = (0..self.nodes.len())
                 .filter(|node| self.serves(*node) && self.takes_part(*node))
                 .collect();
-            self.deaf = taking_part.choose(&mut self.dice).copied();
+            self.deaf = taking_part.choose(&mut self.rng).copied();
             return;
         };
-        let wish = match (self.dice.random_range(0..3), self.any_member()) {
+        let wish = match (self.rng.random_range(0..3), self.any_member()) {
             (0, Some(member)) if !self.is_the_last_alive(&member.id) => Wish::Leave(member.id),
             (1, Some(member)) => resized(&member),
             _ => Wish::Cancel,
@@ -413,9 +413,9 @@ impl World {
 
     fn arrive_new(&mut self) {
         let awaited = self.nodes.iter().position(|node| node.member.is_awaited);
-        let founders = self.stage.plan.founders;
+        let founders = self.setup.plan.founders;
         if let Some(node) = awaited {
-            let seed = self.dice.random_range(0..founders);
+            let seed = self.rng.random_range(0..founders);
             let seed = Some(self.nodes[seed].id.clone());
             let member = &mut self.nodes[node].member;
             (member.is_awaited, member.seed) = (false, seed);
@@ -433,14 +433,14 @@ impl World {
     /// Whether all other members are dead for good: without a majority the last one cannot leave, and here nobody asks for
     /// one.
     fn is_the_last_alive(&self, node: &NodeId) -> bool {
-        let membership = self.nodes[self.stage.place(node)]
+        let membership = self.nodes[self.setup.place(node)]
             .member
             .membership
             .as_ref();
         let change = membership.and_then(|membership| membership.snapshot().catalog.change());
         change.is_some_and(|change| {
             let others = change.members.iter().filter(|member| member.id != *node);
-            let mut others = others.map(|member| self.stage.place(&member.id));
+            let mut others = others.map(|member| self.setup.place(&member.id));
             others.all(|other| self.nodes[other].member.is_gone)
         })
     }
@@ -458,7 +458,7 @@ impl World {
     /// A node that has left, or was not let in by the policy.
     fn let_back(&mut self) {
         let known: Vec<NodeId> = self.nodes.iter().map(|node| node.id.clone()).collect();
-        let node = known.choose(&mut self.dice).expect("not empty").clone();
+        let node = known.choose(&mut self.rng).expect("not empty").clone();
         let is_gone = self.nodes.iter().any(|n| n.id == node && n.member.is_gone);
         if !is_gone {
             self.commit(&Wish::Join(BTreeSet::from([node])), false);
@@ -469,7 +469,7 @@ impl World {
         let speaker = self.speaker()?;
         let membership = self.nodes[speaker].member.membership.as_ref()?;
         let placement = Arc::clone(&membership.snapshot().placement);
-        placement.members().choose(&mut self.dice).cloned()
+        placement.members().choose(&mut self.rng).cloned()
     }
 
     /// A node whose membership node is asked: any that serves, and where operators make no mistakes a member, if there is one.
@@ -477,13 +477,13 @@ impl World {
         let mut serving: Vec<usize> = (0..self.nodes.len())
             .filter(|node| self.serves(*node) && self.deaf != Some(*node))
             .collect();
-        if self.stage.plan.is_strict() && serving.iter().any(|node| self.takes_part(*node)) {
+        if self.setup.plan.is_strict() && serving.iter().any(|node| self.takes_part(*node)) {
             serving.retain(|node| self.takes_part(*node));
         }
         // Two that commit at once are a fault of the operators: one change wins, and the other has moved keys.
-        match self.stage.plan.is_strict() {
+        match self.setup.plan.is_strict() {
             true => serving.first().copied(),
-            false => serving.choose(&mut self.dice).copied(),
+            false => serving.choose(&mut self.rng).copied(),
         }
     }
 
@@ -542,17 +542,17 @@ impl World {
 
     /// A member dies, disk and all. At most one in a run, and only where the others can do without.
     fn kill_for_good(&mut self) {
-        let is_calm = self.stage.plan.faults.is_empty();
+        let is_calm = self.setup.plan.faults.is_empty();
         if is_calm || self.nodes.iter().any(|node| node.member.is_gone) {
             return;
         }
         let Some(member) = self.any_member() else {
             return;
         };
-        if !self.serves(self.stage.place(&member.id)) {
+        if !self.serves(self.setup.place(&member.id)) {
             return;
         }
-        let most = self.stage.plan.buckets.values().map(|known| known.n).max();
+        let most = self.setup.plan.buckets.values().map(|known| known.n).max();
         let serving = (0..self.nodes.len()).filter(|node| self.serves(*node));
         let left = serving.count().saturating_sub(1);
         if left <= usize::from(most.unwrap_or(0)) {
@@ -561,7 +561,7 @@ impl World {
         if self.is_the_last_to_stay(&member.id) {
             return; // Nobody could take its place.
         }
-        let node = self.stage.place(&member.id);
+        let node = self.setup.place(&member.id);
         self.crash(node);
         self.trace.note(self.now_ms, &[b'k', node as u8], || {
             format!("n{node} is dead for good")
@@ -586,7 +586,7 @@ impl World {
         let gone = self.nodes.iter().filter(|node| node.member.is_gone);
         let gone: Vec<NodeId> = gone.map(|node| node.id.clone()).collect();
         for node in gone {
-            if !(self.dice.random_bool(0.5) || force) {
+            if !(self.rng.random_bool(0.5) || force) {
                 continue;
             }
             let wish = match self.is_the_last_to_stay(&node) {
@@ -613,9 +613,9 @@ impl World {
 
     fn drop_what_leaves(&mut self, node: usize, placement: &Placement) {
         let id = &self.nodes[node].id;
-        for (stored_at, key) in &self.stage.stored_at {
-            let key = &self.stage.plan.keys[*key];
-            let n = self.stage.buckets[key.bucket()].n;
+        for (stored_at, key) in &self.setup.stored_at {
+            let key = &self.setup.plan.keys[*key];
+            let n = self.setup.buckets[key.bucket()].n;
             let goal = placement.goal(placement.partition_of(key), n);
             if !goal.contains(id) {
                 self.nodes[node].disk.borrow_mut().forget(stored_at);

@@ -1,4 +1,4 @@
-//! The faults: what goes wrong, drawn from the dice at intervals until the heal.
+//! The faults: what goes wrong, drawn from the random generator at intervals until the heal.
 //!
 //! Only what the plan has switched on. Loss and duplicates are the network's, slow and failing syncs the
 //! world's.
@@ -17,22 +17,22 @@ use rejoin_core::replica::disk_space::DiskSpace;
 impl World {
     /// One fault, or the end of some, and the time of the next.
     pub fn strike(&mut self) {
-        let faults = self.stage.plan.faults.iter().copied();
-        let node = self.dice.random_range(0..self.nodes.len());
-        match faults.choose(&mut self.dice) {
+        let faults = self.setup.plan.faults.iter().copied();
+        let node = self.rng.random_range(0..self.nodes.len());
+        match faults.choose(&mut self.rng) {
             Some(Fault::Partition) => self.split(),
             Some(Fault::OneWay) => self.cut_one_way(node),
-            Some(Fault::Crash) if self.dice.random_bool(0.5) => self.crash(node),
-            Some(Fault::Wipe) if self.dice.random_bool(0.15) => self.wipe(node),
+            Some(Fault::Crash) if self.rng.random_bool(0.5) => self.crash(node),
+            Some(Fault::Wipe) if self.rng.random_bool(0.15) => self.wipe(node),
             Some(Fault::Forget) => self.forget(node),
-            Some(Fault::FailedApply) if self.dice.random_bool(0.3) => self.fail_next_writes(node),
+            Some(Fault::FailedApply) if self.rng.random_bool(0.3) => self.fail_next_writes(node),
             Some(Fault::ReadOnly) => self.set_health(node, Health::ReadOnly),
             Some(Fault::Rollback) => self.roll_back(node),
             Some(Fault::Full) => self.fill(node),
             Some(Fault::SlowLink) => self.slow_down(node),
             _ => self.relent(),
         }
-        let pause_ms = self.dice.random_range(20..600);
+        let pause_ms = self.rng.random_range(20..600);
         self.queue.push(self.now_ms + pause_ms, Happening::Strike);
     }
 
@@ -49,7 +49,7 @@ impl World {
 
     fn split(&mut self) {
         self.network.heal();
-        let side: Vec<bool> = self.nodes.iter().map(|_| self.dice.random()).collect();
+        let side: Vec<bool> = self.nodes.iter().map(|_| self.rng.random()).collect();
         for from in 0..side.len() {
             for to in (0..side.len()).filter(|to| side[*to] != side[from]) {
                 self.network.cut(from, to);
@@ -58,7 +58,7 @@ impl World {
     }
 
     fn cut_one_way(&mut self, node: usize) {
-        let outward: bool = self.dice.random();
+        let outward: bool = self.rng.random();
         for other in (0..self.nodes.len()).filter(|other| *other != node) {
             match outward {
                 true => self.network.cut(node, other),
@@ -75,7 +75,7 @@ impl World {
         let unsynced = self.nodes[node].disk.borrow().unsynced();
         let kept = match self.mutant {
             Mutant::ReusesIncarnation => 0,
-            _ => self.dice.random_range(0..=unsynced),
+            _ => self.rng.random_range(0..=unsynced),
         };
         let synced = self.nodes[node].disk.borrow().batches() - (unsynced - kept) as u64;
         self.trace.note(self.now_ms, &[b'c', node as u8], || {
@@ -89,7 +89,7 @@ impl World {
         }
         self.break_connections(node);
         self.tell_of(node, false);
-        let down_ms = self.dice.random_range(0..1_500);
+        let down_ms = self.rng.random_range(0..1_500);
         self.queue
             .push(self.now_ms + down_ms, Happening::Start { node });
     }
@@ -105,15 +105,15 @@ impl World {
 
     /// One record is gone, or fails its checksum, under a running process.
     fn forget(&mut self, node: usize) {
-        let key = self.dice.random_range(0..self.stage.plan.keys.len());
+        let key = self.rng.random_range(0..self.setup.plan.keys.len());
         let found = self
-            .stage
+            .setup
             .stored_at
             .iter()
             .find(|(_, place)| **place == key);
         let (stored_at, _) = found.expect("every key has a place");
         let node_hit = &mut self.nodes[node];
-        match self.dice.random::<bool>() {
+        match self.rng.random::<bool>() {
             true => node_hit.disk.borrow_mut().forget(stored_at),
             false => node_hit.disk.borrow_mut().corrupt(stored_at),
         }
@@ -137,7 +137,7 @@ impl World {
             format!("n{node}'s disk is an older one, {differing:?} differ")
         });
         for place in differing {
-            let home = self.stage.stored_at.get(&place).copied();
+            let home = self.setup.stored_at.get(&place).copied();
             let key = home.or_else(|| self.hinted_key(&place));
             self.nodes[node].harm.keys.extend(key);
         }
@@ -146,7 +146,7 @@ impl World {
     /// There is little room for some seconds, also for the processes that start meanwhile: the disk refuses writes before
     /// anybody has noticed, or the node has noticed in time and takes no values, or nothing at all.
     fn fill(&mut self, node: usize) {
-        let full_ms = self.dice.random_range(500..5_000);
+        let full_ms = self.rng.random_range(500..5_000);
         let room = match full_ms % 3 {
             0 => DiskSpace::Ok,
             1 => DiskSpace::Low,
@@ -174,20 +174,20 @@ impl World {
     }
 
     fn slow_down(&mut self, node: usize) {
-        let other = self.dice.random_range(0..self.nodes.len());
+        let other = self.rng.random_range(0..self.nodes.len());
         self.network.slow_down(node, other);
     }
 
     /// The engine fails; its process notices and exits a little later, as it must.
     fn fail_next_writes(&mut self, node: usize) {
-        let health = match self.dice.random_range(0..3) {
+        let health = match self.rng.random_range(0..3) {
             0 => Health::FailsAndLoses,
             1 => Health::FailsAndApplies,
             _ => Health::FailsAndHides,
         };
         self.set_health(node, health);
         let life = self.nodes[node].life;
-        let exit_ms = self.now_ms + self.dice.random_range(0..300);
+        let exit_ms = self.now_ms + self.rng.random_range(0..300);
         self.queue.push(exit_ms, Happening::Crash { node, life });
     }
 
@@ -216,7 +216,7 @@ impl World {
             drop(disk);
             self.empty(node);
             self.start(node);
-            if self.stage.plan.rebinds {
+            if self.setup.plan.rebinds {
                 self.hear(node);
             }
         }

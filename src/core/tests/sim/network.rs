@@ -64,24 +64,24 @@ impl Network {
     }
 
     /// `is_up`: whether the receiver's process runs.
-    pub fn route(&self, from: usize, to: usize, is_up: bool, dice: &mut ChaCha8Rng) -> Route {
+    pub fn route(&self, from: usize, to: usize, is_up: bool, rng: &mut ChaCha8Rng) -> Route {
         if !is_up || self.cuts.contains(&(from, to)) {
-            return match dice.random_bool(0.5) {
+            return match rng.random_bool(0.5) {
                 true => Route::Refused,
                 false => Route::Swallowed,
             };
         }
-        if dice.random_bool(self.loss) {
+        if rng.random_bool(self.loss) {
             return Route::Swallowed;
         }
-        let delay = |dice: &mut ChaCha8Rng| dice.random_range(0..=self.delay_ms_max);
+        let delay = |rng: &mut ChaCha8Rng| rng.random_range(0..=self.delay_ms_max);
         let is_slow = self.slow.contains(&(from, to));
-        if is_slow && dice.random_bool(SLOW_LOSS) {
+        if is_slow && rng.random_bool(SLOW_LOSS) {
             return Route::Swallowed;
         }
-        let first = delay(dice) + if is_slow { SLOW_MS } else { 0 };
-        let again = match dice.random_bool(self.duplication) {
-            true => Some(first + 4 * delay(dice)),
+        let first = delay(rng) + if is_slow { SLOW_MS } else { 0 };
+        let again = match rng.random_bool(self.duplication) {
+            true => Some(first + 4 * delay(rng)),
             false => None,
         };
         Route::Arrives { first, again }

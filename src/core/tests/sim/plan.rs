@@ -118,30 +118,30 @@ pub fn fresh(number: u64) -> u64 {
 
 impl Plan {
     pub fn of(seed: u64) -> Self {
-        let mut dice = ChaCha8Rng::seed_from_u64(seed);
-        let manners = match dice.random_bool(0.12) {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let manners = match rng.random_bool(0.12) {
             true => Manners::Polite,
             false => Manners::Any,
         };
-        let nodes: Vec<NodeId> = (0..dice.random_range(3..=6)).map(node).collect();
-        let buckets: BucketTable = (0..dice.random_range(1..=3))
-            .map(|place| (bucket(place), properties(manners, nodes.len(), &mut dice)))
+        let nodes: Vec<NodeId> = (0..rng.random_range(3..=6)).map(node).collect();
+        let buckets: BucketTable = (0..rng.random_range(1..=3))
+            .map(|place| (bucket(place), properties(manners, nodes.len(), &mut rng)))
             .collect();
-        let keys = keys(&buckets, dice.random_range(1..=5), &mut dice);
+        let keys = keys(&buckets, rng.random_range(1..=5), &mut rng);
         let mut plan = Self {
             seed,
-            partitions: *[1, 4, 8].choose(&mut dice).expect("not empty"),
+            partitions: *[1, 4, 8].choose(&mut rng).expect("not empty"),
             keys,
-            clients: dice.random_range(2..=5),
-            requests_per_client: dice.random_range(10..=40),
+            clients: rng.random_range(2..=5),
+            requests_per_client: rng.random_range(10..=40),
             manners,
-            faults: faults(manners, &mut dice),
-            // Not from the dice: what a seed unfolds to is to last.
+            faults: faults(manners, &mut rng),
+            // Not from the random generator: what a seed unfolds to is to last.
             anti_entropy_interval_ms: [0, 5_000, 20_000, 60_000][(seed % 4) as usize],
             converge_quiet_ms: 0,
             reaping_ms: (0, 30_000),
-            delay_ms_max: *[2, 20, 300].choose(&mut dice).expect("not empty"),
-            clocks: nodes.iter().map(|_| clock(&mut dice)).collect(),
+            delay_ms_max: *[2, 20, 300].choose(&mut rng).expect("not empty"),
+            clocks: nodes.iter().map(|_| clock(&mut rng)).collect(),
             founders: nodes.len(),
             changes_members: false,
             buckets,
@@ -154,10 +154,10 @@ impl Plan {
             least: BTreeMap::new(),
             least_n: BTreeMap::new(),
         };
-        plan.tells_of_connections = dice.random_bool(0.5);
+        plan.tells_of_connections = rng.random_bool(0.5);
         // Polite clients are not to be told that a slow node is down.
         if manners == Manners::Any {
-            plan.settings = settings(&mut dice);
+            plan.settings = settings(&mut rng);
         }
         if seed >= NEWER_FROM {
             plan.take_newer();
@@ -166,18 +166,18 @@ impl Plan {
     }
 
     fn take_newer(&mut self) {
-        let mut dice = ChaCha8Rng::seed_from_u64(self.seed.rotate_left(17));
+        let mut rng = ChaCha8Rng::seed_from_u64(self.seed.rotate_left(17));
         if self.manners == Manners::Polite {
             return;
         }
         if !self.faults.is_empty() {
             let newer = NEWER_FAULTS.into_iter();
-            self.faults.extend(newer.filter(|_| dice.random_bool(0.3)));
+            self.faults.extend(newer.filter(|_| rng.random_bool(0.3)));
         }
         self.rebinds = self.seed >= REBINDS_FROM && self.seed % 3 == 1;
         if self.seed.is_multiple_of(3) {
-            self.change_members(dice.random_range(0..=SPARES_MAX));
-            if dice.random_bool(0.25) {
+            self.change_members(rng.random_range(0..=SPARES_MAX));
+            if rng.random_bool(0.25) {
                 self.calm_down();
             }
             self.has_deaf_nodes = self.seed >= DEAF_FROM && self.seed % 2 == 1;
@@ -205,9 +205,9 @@ impl Plan {
         self.founders = self.nodes.len();
         self.nodes
             .extend((self.founders..self.founders + spares).map(node));
-        let mut dice = ChaCha8Rng::seed_from_u64(self.seed.rotate_left(23));
+        let mut rng = ChaCha8Rng::seed_from_u64(self.seed.rotate_left(23));
         let missing = self.founders..self.nodes.len();
-        self.clocks.extend(missing.map(|_| clock(&mut dice)));
+        self.clocks.extend(missing.map(|_| clock(&mut rng)));
     }
 
     /// Nothing goes wrong, and every read sees every acknowledged write: quorums of primaries overlap.
@@ -255,43 +255,43 @@ fn bucket(place: usize) -> BucketName {
     BucketName::new(&format!("b{place}")).expect("a good name")
 }
 
-fn keys(buckets: &BucketTable, count: usize, dice: &mut ChaCha8Rng) -> Vec<Key> {
+fn keys(buckets: &BucketTable, count: usize, rng: &mut ChaCha8Rng) -> Vec<Key> {
     let names: Vec<&BucketName> = buckets.keys().collect();
-    let bucket = |dice: &mut ChaCha8Rng| (*names.choose(dice).expect("not empty")).clone();
+    let bucket = |rng: &mut ChaCha8Rng| (*names.choose(rng).expect("not empty")).clone();
     let key = |place: usize| Bytes::from(format!("k{place}"));
     (0..count)
-        .map(|place| Key::new(bucket(dice), key(place)).expect("a good key"))
+        .map(|place| Key::new(bucket(rng), key(place)).expect("a good key"))
         .collect()
 }
 
-fn clock(dice: &mut ChaCha8Rng) -> (i64, u64) {
+fn clock(rng: &mut ChaCha8Rng) -> (i64, u64) {
     let skew_ms = *[0, 0, -3_600_000, 3_600_000, 400]
-        .choose(dice)
+        .choose(rng)
         .expect("not empty");
-    (skew_ms, dice.random_range(0..1_000_000))
+    (skew_ms, rng.random_range(0..1_000_000))
 }
 
-fn faults(manners: Manners, dice: &mut ChaCha8Rng) -> BTreeSet<Fault> {
+fn faults(manners: Manners, rng: &mut ChaCha8Rng) -> BTreeSet<Fault> {
     let wanted: BTreeSet<Fault> = FAULTS
         .into_iter()
-        .filter(|_| dice.random_bool(0.5))
+        .filter(|_| rng.random_bool(0.5))
         .collect();
     match manners {
-        Manners::Any if dice.random_bool(0.9) => wanted,
+        Manners::Any if rng.random_bool(0.9) => wanted,
         Manners::Any => BTreeSet::new(),
         Manners::Polite => BTreeSet::from([Fault::Duplication]),
     }
 }
 
-fn properties(manners: Manners, nodes: usize, dice: &mut ChaCha8Rng) -> Properties {
-    let n = dice.random_range(1..=nodes.min(5)) as u8;
-    let r = dice.random_range(1..=n);
+fn properties(manners: Manners, nodes: usize, rng: &mut ChaCha8Rng) -> Properties {
+    let n = rng.random_range(1..=nodes.min(5)) as u8;
+    let r = rng.random_range(1..=n);
     let (w, policy) = match manners {
-        Manners::Any => (dice.random_range(1..=n), policy(dice)),
+        Manners::Any => (rng.random_range(1..=n), policy(rng)),
         Manners::Polite => (n + 1 - r, Policy::Siblings),
     };
-    let validator = match manners == Manners::Any && dice.random_bool(0.25) {
-        true => VALIDATORS.choose(dice).map(|guest| guest.binding()),
+    let validator = match manners == Manners::Any && rng.random_bool(0.25) {
+        true => VALIDATORS.choose(rng).map(|guest| guest.binding()),
         false => None,
     };
     // Only strict quorums bound the siblings.
@@ -305,36 +305,36 @@ fn properties(manners: Manners, nodes: usize, dice: &mut ChaCha8Rng) -> Properti
         w,
         pr,
         pw,
-        ack: match dice.random_bool(0.6) {
+        ack: match rng.random_bool(0.6) {
             true => Ack::Durable,
             false => Ack::Buffered,
         },
-        merge_on_put: policy != Policy::Siblings && dice.random_bool(0.6),
+        merge_on_put: policy != Policy::Siblings && rng.random_bool(0.6),
         policy,
         validator,
         ..Properties::default()
     }
 }
 
-fn settings(dice: &mut ChaCha8Rng) -> RepairSettings {
+fn settings(rng: &mut ChaCha8Rng) -> RepairSettings {
     let defaults = RepairSettings::default();
-    let any = |choices: [u64; 2], dice: &mut ChaCha8Rng| choices[dice.random_range(0..2)];
+    let any = |choices: [u64; 2], rng: &mut ChaCha8Rng| choices[rng.random_range(0..2)];
     RepairSettings {
-        suspect_ms: any([60, defaults.suspect_ms], dice),
-        probe_ms: any([50, defaults.probe_ms], dice),
-        stand_in_after_ms: any([10, defaults.stand_in_after_ms], dice),
-        hint_retry_ms: any([30, defaults.hint_retry_ms], dice),
-        hints_max: any([2, defaults.hints_max as u64], dice) as usize,
-        hint_window: any([1, defaults.hint_window as u64], dice) as usize,
+        suspect_ms: any([60, defaults.suspect_ms], rng),
+        probe_ms: any([50, defaults.probe_ms], rng),
+        fallback_after_ms: any([10, defaults.fallback_after_ms], rng),
+        hint_retry_ms: any([30, defaults.hint_retry_ms], rng),
+        hints_max: any([2, defaults.hints_max as u64], rng) as usize,
+        hint_window: any([1, defaults.hint_window as u64], rng) as usize,
         ..defaults
     }
 }
 
-fn policy(dice: &mut ChaCha8Rng) -> Policy {
-    match dice.random_range(0..10) {
+fn policy(rng: &mut ChaCha8Rng) -> Policy {
+    match rng.random_range(0..10) {
         0..=2 => Policy::Siblings,
         3 => Policy::LastWriteWins,
         4..=6 => Policy::Resolver(Guest::Union.binding()),
-        _ => Policy::Resolver(RESOLVERS.choose(dice).expect("not empty").binding()),
+        _ => Policy::Resolver(RESOLVERS.choose(rng).expect("not empty").binding()),
     }
 }

@@ -21,19 +21,19 @@ const REPLICAS_MAX: usize = 5;
 impl World {
     /// An operator gives a bucket another N, R and W.
     pub fn requorum(&mut self) {
-        let names = self.stage.plan.buckets.keys();
-        let bucket = names.choose(&mut self.dice).expect("not empty").clone();
-        let most = self.stage.plan.founders.min(REPLICAS_MAX) as u8;
-        let n = self.dice.random_range(1..=most);
-        let r = self.dice.random_range(1..=n);
-        let w = match self.stage.plan.is_strict() {
+        let names = self.setup.plan.buckets.keys();
+        let bucket = names.choose(&mut self.rng).expect("not empty").clone();
+        let most = self.setup.plan.founders.min(REPLICAS_MAX) as u8;
+        let n = self.rng.random_range(1..=most);
+        let r = self.rng.random_range(1..=n);
+        let w = match self.setup.plan.is_strict() {
             true => n + 1 - r,
-            false => self.dice.random_range(1..=n),
+            false => self.rng.random_range(1..=n),
         };
         if let Some(speaker) = self.speaker() {
             self.set_quorums(speaker, &bucket, (n, r, w));
         }
-        let pause_ms = self.dice.random_range(300..4_000);
+        let pause_ms = self.rng.random_range(300..4_000);
         self.queue.push(self.now_ms + pause_ms, Happening::Requorum);
     }
 
@@ -45,7 +45,7 @@ impl World {
         let Some(known) = known else {
             return; // It has lost its disk, and heard of nothing yet.
         };
-        let is_strict = self.stage.plan.is_strict();
+        let is_strict = self.setup.plan.is_strict();
         let after = Properties {
             n,
             r,
@@ -59,7 +59,7 @@ impl World {
             format!("n{speaker} sets {bucket} to n={n} r={r} w={w}")
         });
         // Whoever coordinates a put may know any of the settings that there were.
-        let plan = &mut self.stage.plan;
+        let plan = &mut self.setup.plan;
         plan.buckets.insert(bucket.clone(), after.clone());
         let least = plan
             .least
@@ -104,6 +104,6 @@ impl World {
     pub fn take_over_quorums(&mut self) {
         let membership = self.memberships().next();
         let table = membership.map(|membership| membership.snapshot().catalog.bucket_table());
-        self.stage.plan.buckets.extend(table.unwrap_or_default());
+        self.setup.plan.buckets.extend(table.unwrap_or_default());
     }
 }

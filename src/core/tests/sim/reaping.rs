@@ -36,15 +36,15 @@ impl World {
     /// What a batch takes away from the copies of the owners. Where owners change, whoever is none any more lets go
     /// of what the others have; whether they do is seen at the end. There only tombstones count, and only if nodes reap.
     pub fn on_removed(&mut self, node: usize, applied: &Applied) {
-        let owners_change = self.stage.plan.changes_members;
-        if owners_change && self.stage.plan.reaping_ms.0 == 0 {
+        let owners_change = self.setup.plan.changes_members;
+        if owners_change && self.setup.plan.reaping_ms.0 == 0 {
             return;
         }
         for change in &applied.batch.changes {
             let Mutation::Delete { key: place } = change else {
                 continue;
             };
-            let Some(key) = self.stage.stored_at.get(place).copied() else {
+            let Some(key) = self.setup.stored_at.get(place).copied() else {
                 continue;
             };
             let before = applied.before.get(place).cloned();
@@ -54,7 +54,7 @@ impl World {
                     .object
                     .versions()
                     .all(|(_, version)| version.is_tombstone()),
-                false => self.stage.replicas(key).contains(&node),
+                false => self.setup.replicas(key).contains(&node),
             };
             if let Some(before) = before.filter(is_reaped) {
                 self.trace.note(self.now_ms, place, || {
@@ -78,7 +78,7 @@ impl World {
         };
         let granted = TreeAnswer::Granted(vec![true; keys.len()]);
         let answer = Happening::Arrival {
-            from: self.stage.place(to),
+            from: self.setup.place(to),
             to: node,
             message: Message::Repaired {
                 request_id: *request_id,
@@ -97,8 +97,8 @@ impl World {
 
     /// Keys of which nothing but tombstones is left, and of which no merge has to be kept.
     fn check_reaped(&mut self) {
-        for key in 0..self.stage.plan.keys.len() {
-            let name = self.stage.plan.keys[key].clone();
+        for key in 0..self.setup.plan.keys.len() {
+            let name = self.setup.plan.keys[key].clone();
             let machines = self
                 .nodes
                 .iter_mut()
@@ -114,7 +114,7 @@ impl World {
     }
 
     fn check_dead(&mut self) {
-        let keys = 0..self.stage.plan.keys.len();
+        let keys = 0..self.setup.plan.keys.len();
         let finals: Vec<Vec<Object>> = keys.map(|key| self.copies(key)).collect();
         let nodes = &self.nodes;
         let destroyed = |key: usize, ack: Ack| {
@@ -163,8 +163,8 @@ fn run(plan: Plan, mutant: Mutant) -> (Report, [u64; 2]) {
     // Nobody writes for a while, and faults go on; then keys are written anew where others may still be reaping.
     world.run_to(world.now_ms + IDLE_MS);
     let reaped_at_work = world.reaped();
-    for client in 0..world.stage.plan.clients {
-        world.clients.all[client].left = world.stage.plan.requests_per_client;
+    for client in 0..world.setup.plan.clients {
+        world.clients.all[client].left = world.setup.plan.requests_per_client;
         world.queue.push(world.now_ms, Happening::Act { client });
     }
     while !world.clients.are_done() && world.now_ms < WORK_MS_MAX && !world.is_idle() {

@@ -32,7 +32,7 @@ impl World {
             let key = pending.key;
             let seen = self.history.on_shown(key, &reply.siblings, &reply.context);
             self.check_seen(&pending, &seen);
-            let token = Token::new(&reply.context, &self.stage.plan.keys[key], seen);
+            let token = Token::new(&reply.context, &self.setup.plan.keys[key], seen);
             if let Some(client) = pending.client {
                 self.clients.all[client].remember(key, token);
             }
@@ -72,13 +72,13 @@ impl World {
             replicas: reply.replicas_answered,
             primaries: reply.primaries_answered,
             durable: reply.durable_answered,
-            homes: &self.stage.homes_ever(pending.key),
+            homes: &self.setup.homes_ever(pending.key),
         };
         let seen = self
             .history
             .on_acknowledged(attempt, reply.dot, &reply.context, &told);
         let key = pending.key;
-        let token = Token::new(&reply.context, &self.stage.plan.keys[key], seen);
+        let token = Token::new(&reply.context, &self.setup.plan.keys[key], seen);
         if let Some(client) = pending.client.filter(|_| !reply.context.is_empty()) {
             self.clients.all[client].remember(key, token);
         }
@@ -142,7 +142,7 @@ impl World {
         let live: Vec<&Version> = siblings
             .filter(|version| version.is_live(wall_ms))
             .collect();
-        let policy = &self.stage.plan.properties(key).policy;
+        let policy = &self.setup.plan.properties(key).policy;
         let lawful = *policy == Policy::Resolver(guests::Guest::Union.binding());
         let is_right = match &reply.resolved {
             Resolved::Single => live.len() < 2 && reply.versions.iter().collect::<Vec<_>>() == live,
@@ -167,7 +167,7 @@ impl World {
 
     /// Polite clients never leave more siblings than there are of them.
     pub fn check_siblings(&mut self) {
-        let plan = &self.stage.plan;
+        let plan = &self.setup.plan;
         if plan.manners != Manners::Polite {
             return;
         }

@@ -50,15 +50,15 @@ fn plan(seed: u64) -> Plan {
 impl World {
     /// The operator deletes every key, knowing all that is stored.
     fn delete_everything(&mut self) {
-        for key in 0..self.stage.plan.keys.len() {
-            let name = self.stage.plan.keys[key].clone();
+        for key in 0..self.setup.plan.keys.len() {
+            let name = self.setup.plan.keys[key].clone();
             let mut all = self.copies(key).into_iter();
             let Some(mut object) = all.next() else {
                 continue;
             };
             all.for_each(|copy| object.sync(copy));
             let token = Token::new(&object.context(), &name, Marks::default());
-            let node = self.stage.replicas(key)[0];
+            let node = self.setup.replicas(key)[0];
             let wish = Wish::Put {
                 key,
                 token,
@@ -100,14 +100,14 @@ impl World {
 
     fn holds(&self, node: usize) -> usize {
         let disk = super::disk::Handle(Rc::clone(&self.nodes[node].disk));
-        let places = self.stage.stored_at.keys();
+        let places = self.setup.stored_at.keys();
         let held = places.filter(|place| matches!(disk.get(place), Ok(Some(_))));
         held.count()
     }
 
     /// Keys of which a member holds anything.
     fn found(&mut self) -> usize {
-        let keys = 0..self.stage.plan.keys.len();
+        let keys = 0..self.setup.plan.keys.len();
         let found = keys.filter(|key| self.copies(*key).iter().any(|copy| !copy.is_empty()));
         found.count()
     }
@@ -116,7 +116,7 @@ impl World {
 /// A cluster that has worked under faults and is at rest, and one of its nodes.
 fn at_rest(plan: Plan, mutant: Mutant) -> (World, usize) {
     let mut world = World::new(plan, mutant, Trace::hashed());
-    let one = (world.stage.plan.seed as usize / 1_000) % world.nodes.len();
+    let one = (world.setup.plan.seed as usize / 1_000) % world.nodes.len();
     world.queue.is_scripted = true;
     while !world.clients.are_done() && world.now_ms < WORK_MS_MAX && !world.is_idle() {
         world.run_to(world.now_ms + 1_000);
@@ -181,7 +181,7 @@ fn run_beside_a_cut(plan: Plan, mutant: Mutant) -> Report {
         world.run_to(world.now_ms + BACK_MS / 3);
     }
     let membership = world.nodes[others[0]].member.membership.as_ref();
-    world.stage.placement = Arc::clone(&membership.expect("it runs").snapshot().placement);
+    world.setup.placement = Arc::clone(&membership.expect("it runs").snapshot().placement);
     world.delete_for_good();
     world.network.heal();
     world.look_for_the_deleted(beyond);

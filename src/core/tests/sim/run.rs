@@ -98,12 +98,12 @@ pub fn run_unread_with(plan: Plan, mutant: Mutant, trace: Trace) -> Report {
         world.history.accuse(Check::ReadWrote, what);
     }
     let is_lawful =
-        |key| world.stage.is_lawful(key) && world.stage.plan.properties(key).merge_on_put;
+        |key| world.setup.is_lawful(key) && world.setup.plan.properties(key).merge_on_put;
     // A merge is a put, and members may have left until there are fewer than W.
     let is_writable =
-        |key| world.stage.replicas(key).len() >= usize::from(world.stage.plan.properties(key).w);
-    let mut keys = 0..world.stage.plan.keys.len();
-    if world.stage.plan.converge_quiet_ms > 0 && keys.all(|key| is_lawful(key) && is_writable(key))
+        |key| world.setup.replicas(key).len() >= usize::from(world.setup.plan.properties(key).w);
+    let mut keys = 0..world.setup.plan.keys.len();
+    if world.setup.plan.converge_quiet_ms > 0 && keys.all(|key| is_lawful(key) && is_writable(key))
     {
         world.check_converged();
         world.check_merges();
@@ -136,7 +136,7 @@ impl World {
             self.history.accuse(Check::Leaked, what);
         }
         let hints = self.hints();
-        let has_lost_bucket = (0..self.stage.plan.keys.len()).any(|key| self.is_bucket_lost(key));
+        let has_lost_bucket = (0..self.setup.plan.keys.len()).any(|key| self.is_bucket_lost(key));
         if !hints.is_empty() && !has_lost_bucket {
             let what = format!("hints are left after everything has settled: {hints:?}");
             self.history.accuse(Check::Hints, what);
@@ -180,8 +180,8 @@ impl World {
     }
 
     fn read_everything(&mut self) {
-        for key in 0..self.stage.plan.keys.len() {
-            let r = Some(self.stage.replicas(key).len() as u8);
+        for key in 0..self.setup.plan.keys.len() {
+            let r = Some(self.setup.replicas(key).len() as u8);
             for node in self.members() {
                 let timeout_ms = READ_TIMEOUT_MS;
                 let wish = Wish::Get {
@@ -198,15 +198,15 @@ impl World {
 
     /// Those who take part at the end.
     fn members(&self) -> Vec<usize> {
-        let nodes = self.stage.placement.nodes().iter();
-        nodes.map(|id| self.stage.place(id)).collect()
+        let nodes = self.setup.placement.nodes().iter();
+        nodes.map(|id| self.setup.place(id)).collect()
     }
 
     /// Where anti-entropy goes on by itself, replicas become equal although nobody reads.
     fn compare_unread(&mut self) {
-        let interval_ms = self.stage.plan.anti_entropy_interval_ms;
+        let interval_ms = self.setup.plan.anti_entropy_interval_ms;
         // A record that vanishes under a running process is found when its tree is built anew.
-        if interval_ms == 0 || self.stage.plan.faults.contains(&Fault::Forget) {
+        if interval_ms == 0 || self.setup.plan.faults.contains(&Fault::Forget) {
             return;
         }
         let end_ms = self.now_ms + 2 * interval_ms + UNREAD_MS;
@@ -218,12 +218,12 @@ impl World {
 
     /// Nothing is stored and nothing repaired while nobody asks for anything.
     fn rest(&mut self) {
-        if self.stage.plan.faults.contains(&Fault::Forget) {
+        if self.setup.plan.faults.contains(&Fault::Forget) {
             // Reads have repaired a record that a disk forgot; the inputs of its merges come with the next comparison.
-            self.run_to(self.now_ms + 2 * self.stage.plan.anti_entropy_interval_ms);
+            self.run_to(self.now_ms + 2 * self.setup.plan.anti_entropy_interval_ms);
         }
         // A cluster that still has a tombstone to reap is not at rest yet. Each key has one at most.
-        for _ in 0..=self.stage.plan.keys.len() {
+        for _ in 0..=self.setup.plan.keys.len() {
             let (before, reaped) = ((self.batches(), self.repairs()), self.reaped());
             self.run_to(self.now_ms + REST_MS);
             let after = (self.batches(), self.repairs());
@@ -259,8 +259,8 @@ impl World {
 
     /// What the replicas of a key hold at the end.
     pub fn copies(&mut self, key: usize) -> Vec<Object> {
-        let name = self.stage.plan.keys[key].clone();
-        let replicas = self.stage.replicas(key);
+        let name = self.setup.plan.keys[key].clone();
+        let replicas = self.setup.replicas(key);
         let mut copies = Vec::new();
         for node in replicas {
             let Some(machine) = self.nodes[node].machine.as_mut() else {
@@ -274,7 +274,7 @@ impl World {
 
     /// A key whose replicas differ.
     fn unequal(&mut self) -> Option<usize> {
-        (0..self.stage.plan.keys.len()).find(|key| {
+        (0..self.setup.plan.keys.len()).find(|key| {
             let copies = self.copies(*key);
             copies.iter().any(|copy| *copy != copies[0])
         })
@@ -282,7 +282,7 @@ impl World {
 
     /// Whether the bucket of a key went with the disks of all founders. Its records can be neither read nor repaired.
     pub fn is_bucket_lost(&self, key: usize) -> bool {
-        let plan = &self.stage.plan;
+        let plan = &self.setup.plan;
         let bucket = plan.keys[key].bucket();
         plan.changes_members
             && self.nodes[..plan.founders]
@@ -294,7 +294,7 @@ impl World {
     }
 
     pub fn check_equal(&mut self) {
-        for key in 0..self.stage.plan.keys.len() {
+        for key in 0..self.setup.plan.keys.len() {
             let copies = self.copies(key);
             let Some(first) = copies.first().map(Object::encode) else {
                 continue; // As above.
@@ -303,7 +303,7 @@ impl World {
                 format!("key {key} ends as {:?}", copies[0])
             });
             if copies.iter().any(|copy| copy.encode() != first) && !self.is_bucket_lost(key) {
-                let replicas = self.stage.replicas(key);
+                let replicas = self.setup.replicas(key);
                 let what = format!("key {key} on nodes {replicas:?} is {copies:?}");
                 self.history.accuse(Check::Diverged, what);
             }
@@ -312,10 +312,10 @@ impl World {
 
     pub fn judge(&mut self) {
         self.check_siblings();
-        let finals: Vec<Vec<Object>> = (0..self.stage.plan.keys.len())
+        let finals: Vec<Vec<Object>> = (0..self.setup.plan.keys.len())
             .map(|key| self.copies(key))
             .collect();
-        let (nodes, plan) = (&self.nodes, &self.stage.plan);
+        let (nodes, plan) = (&self.nodes, &self.setup.plan);
         let destroyed = |key: usize, ack: Ack| {
             let harmed = nodes.iter().filter(|node| node.harm.touches(key, ack));
             let harmed = harmed.count();

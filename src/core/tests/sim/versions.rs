@@ -19,18 +19,18 @@ const NEWS_MS_MAX: u64 = 6_000;
 
 impl World {
     pub fn rebind(&mut self) {
-        let mut buckets = (*self.stage.buckets).clone();
+        let mut buckets = (*self.setup.buckets).clone();
         for properties in buckets.values_mut() {
-            let choice = self.dice.random_range(0..3);
+            let choice = self.rng.random_range(0..3);
             *properties = changed(properties, choice);
         }
-        self.stage.buckets = Arc::new(buckets);
+        self.setup.buckets = Arc::new(buckets);
         for node in 0..self.nodes.len() {
-            let news_ms = self.dice.random_range(0..NEWS_MS_MAX);
+            let news_ms = self.rng.random_range(0..NEWS_MS_MAX);
             self.queue
                 .push(self.now_ms + news_ms, Happening::Hear { node });
         }
-        let pause_ms = self.dice.random_range(0..PAUSE_MS_MAX);
+        let pause_ms = self.rng.random_range(0..PAUSE_MS_MAX);
         // Clients that are done are followed by nothing.
         if !self.clients.are_done() {
             self.queue.push(self.now_ms + pause_ms, Happening::Rebind);
@@ -39,7 +39,7 @@ impl World {
 
     pub fn hear(&mut self, node: usize) {
         if self.nodes[node].is_up() {
-            let buckets = Arc::clone(&self.stage.buckets);
+            let buckets = Arc::clone(&self.setup.buckets);
             self.step(node, Event::Buckets(buckets), None);
         }
     }

@@ -38,9 +38,9 @@ impl World {
             .note(self.now_ms, &placement.hash().to_be_bytes(), || {
                 format!("n{node} works by {}", shown(&placement))
             });
-        for key in 0..self.stage.plan.keys.len() {
+        for key in 0..self.setup.plan.keys.len() {
             let n = self.replicas_by(snapshot, key);
-            let partition = placement.partition_of(&self.stage.plan.keys[key]);
+            let partition = placement.partition_of(&self.setup.plan.keys[key]);
             let primaries = placement.primaries(partition, n);
             let pending = placement.preference_list(partition, n).pending;
             let distinct: BTreeSet<_> = primaries.iter().collect();
@@ -60,23 +60,23 @@ impl World {
                 );
                 self.history.accuse(Check::Owners, what);
             }
-            let homes = primaries.iter().map(|id| self.stage.place(id));
+            let homes = primaries.iter().map(|id| self.setup.place(id));
             let homes: Vec<usize> = homes.collect();
-            self.stage.homes[key].extend(homes);
+            self.setup.homes[key].extend(homes);
         }
     }
 
     /// How many copies a node keeps of a key by what it knows.
     fn replicas_by(&self, snapshot: &Snapshot, key: usize) -> u8 {
-        let bucket = self.stage.plan.keys[key].bucket();
+        let bucket = self.setup.plan.keys[key].bucket();
         let known = snapshot.catalog.bucket(bucket).cloned();
         let known = known.map(|known| known.in_force().n);
-        known.unwrap_or(self.stage.plan.properties(key).n)
+        known.unwrap_or(self.setup.plan.properties(key).n)
     }
 
     /// After the heal: whoever is dead is removed, and all that moves arrives.
     pub fn reunite(&mut self) {
-        if !self.stage.plan.changes_members {
+        if !self.setup.plan.changes_members {
             return;
         }
         let end_ms = self.now_ms + REUNION_MS;
@@ -98,10 +98,10 @@ impl World {
         }
         let placement = self.memberships().next();
         let placement = placement.map(|membership| Arc::clone(&membership.snapshot().placement));
-        self.stage.placement = placement.expect("founders have a cluster");
+        self.setup.placement = placement.expect("founders have a cluster");
         self.take_over_quorums();
-        let members = self.stage.placement.nodes().iter();
-        let is_down = |id: &&NodeId| !self.nodes[self.stage.place(id)].is_up();
+        let members = self.setup.placement.nodes().iter();
+        let is_down = |id: &&NodeId| !self.nodes[self.setup.place(id)].is_up();
         let down: Vec<&NodeId> = members.filter(is_down).collect();
         if !down.is_empty() {
             let what = format!("{down:?} are down and take part");
@@ -182,9 +182,9 @@ impl World {
             };
             let placement = &membership.snapshot().placement;
             let disk = Handle(Rc::clone(&node.disk));
-            for (stored_at, key) in &self.stage.stored_at {
+            for (stored_at, key) in &self.setup.stored_at {
                 let is_stored = matches!(disk.get(stored_at), Ok(Some(_)));
-                let name = &self.stage.plan.keys[*key];
+                let name = &self.setup.plan.keys[*key];
                 let n = self.replicas_by(membership.snapshot(), *key);
                 let primaries = placement.primaries(placement.partition_of(name), n);
                 if is_stored && !primaries.contains(&node.id) && !self.is_bucket_lost(*key) {

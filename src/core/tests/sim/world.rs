@@ -1,4 +1,4 @@
-//! The whole cluster in one thread: virtual time, one queue of what is to happen, one set of dice.
+//! The whole cluster in one thread: virtual time, one queue of what is to happen, one random generator.
 //!
 //! Carries out the effects of the machines as a faithful shell would, unless a mutant tells it not to.
 //! Faults come from the nemesis, requests from the clients, judgement from the history.
@@ -74,13 +74,13 @@ pub enum Happening {
         client: usize,
     },
     Strike,
-    /// A letter between two membership nodes.
-    Letter {
+    /// A message between two membership nodes.
+    Gossip {
         from: usize,
         to: usize,
         /// Of the sender.
         disk: DiskId,
-        letter: Bytes,
+        encoded: Bytes,
     },
     /// The members are to change.
     Reshape,
@@ -105,14 +105,14 @@ impl Happening {
             Happening::Arrival { message, .. } => {
                 matches!(message, Message::Repair { .. } | Message::Repaired { .. })
             }
-            Happening::Synced { .. } | Happening::Letter { .. } | Happening::Emptied { .. } => true,
+            Happening::Synced { .. } | Happening::Gossip { .. } | Happening::Emptied { .. } => true,
             _ => false,
         }
     }
 }
 
 /// What is known of the cluster before anything happens.
-pub struct Stage {
+pub struct Setup {
     pub plan: Plan,
     pub placement: Arc<Placement>,
     pub buckets: Arc<BucketTable>,
@@ -123,14 +123,14 @@ pub struct Stage {
 }
 
 pub struct World {
-    pub stage: Stage,
+    pub setup: Setup,
     pub mutant: Mutant,
     /// No catalog reaches it, and its own reaches nobody.
     pub deaf: Option<usize>,
     /// Two changes were committed apart, with as many majorities behind each.
     /// Reads may miss what the loser has moved until it is handed back (decision 0020).
     pub has_rival_changes: bool,
-    pub dice: ChaCha8Rng,
+    pub rng: ChaCha8Rng,
     pub now_ms: u64,
     pub queue: Queue,
     pub nodes: Vec<Node>,
@@ -165,7 +165,7 @@ impl Queue {
     }
 }
 
-impl Stage {
+impl Setup {
     fn new(plan: Plan) -> Self {
         let ring = Ring::new(members::partitions(&plan), members::founders(&plan))
             .expect("distinct members");
@@ -218,14 +218,14 @@ impl World {
             Mutant::ForgetsByOneClock => Defect::ForgetsExpired,
             _ => Defect::None,
         };
-        let stage = Stage::new(plan);
-        let plan = &stage.plan;
+        let setup = Setup::new(plan);
+        let plan = &setup.plan;
         let nodes = plan.nodes.iter().zip(&plan.clocks);
         let mut world = Self {
             mutant,
             deaf: None,
             has_rival_changes: false,
-            dice: ChaCha8Rng::seed_from_u64(!plan.seed),
+            rng: ChaCha8Rng::seed_from_u64(!plan.seed),
             now_ms: 0,
             queue: Queue::default(),
             nodes: nodes
@@ -240,29 +240,29 @@ impl World {
             history: History::new(
                 plan.nodes.len(),
                 (0..plan.keys.len())
-                    .map(|key| stage.is_lawful(key))
+                    .map(|key| setup.is_lawful(key))
                     .collect(),
             ),
             trace,
-            stage,
+            setup,
         };
         for node in 0..world.nodes.len() {
-            world.nodes[node].member.is_awaited = node >= world.stage.plan.founders;
+            world.nodes[node].member.is_awaited = node >= world.setup.plan.founders;
             world.start(node);
         }
-        for client in 0..world.stage.plan.clients {
+        for client in 0..world.setup.plan.clients {
             world.queue.push(0, Happening::Act { client });
         }
-        if world.stage.plan.manners == Manners::Any {
+        if world.setup.plan.manners == Manners::Any {
             world.queue.push(50, Happening::Strike);
         }
-        if world.stage.plan.changes_members {
+        if world.setup.plan.changes_members {
             world.queue.push(400, Happening::Reshape);
         }
-        if world.stage.plan.changes_quorums {
+        if world.setup.plan.changes_quorums {
             world.queue.push(300, Happening::Requorum);
         }
-        if world.stage.plan.rebinds {
+        if world.setup.plan.rebinds {
             world.queue.push(200, Happening::Rebind);
         }
         world
@@ -274,10 +274,10 @@ impl World {
         }
         let incarnation = match self.mutant {
             Mutant::ReusesIncarnation => node as u64,
-            _ => self.dice.next_u64(),
+            _ => self.rng.next_u64(),
         };
         let view = self.view_at_start(node);
-        let (now_ms, settings) = (self.now_ms, self.stage.plan.settings());
+        let (now_ms, settings) = (self.now_ms, self.setup.plan.settings());
         let effects = self.nodes[node].start(incarnation, view, settings, now_ms);
         self.trace.note(self.now_ms, &[b's', node as u8], || {
             format!("n{node} starts as {incarnation:x}")
@@ -292,7 +292,7 @@ impl World {
 
     /// A node that has started dials the others, and is told of those that are there.
     fn tell_newcomer(&mut self, newcomer: usize) {
-        if !self.stage.plan.tells_of_connections {
+        if !self.setup.plan.tells_of_connections {
             return;
         }
         for peer in (0..self.nodes.len()).filter(|peer| *peer != newcomer) {
@@ -306,7 +306,7 @@ impl World {
 
     /// The others notice that a connection came up or broke, if that is to be noticed at all.
     pub fn tell_of(&mut self, peer: usize, is_connected: bool) {
-        if !self.stage.plan.tells_of_connections {
+        if !self.setup.plan.tells_of_connections {
             return;
         }
         let id = self.nodes[peer].id.clone();
@@ -394,12 +394,12 @@ impl World {
             Happening::Act { client } => self.act(client),
             Happening::Strike if self.queue.is_at_peace => {}
             Happening::Strike => self.strike(),
-            Happening::Letter {
+            Happening::Gossip {
                 from,
                 to,
                 disk,
-                letter,
-            } => self.on_gossip((from, disk), to, letter),
+                encoded,
+            } => self.on_gossip((from, disk), to, encoded),
             Happening::Reshape if self.queue.is_at_peace || self.queue.is_scripted => {}
             Happening::Reshape => self.reshape(),
             Happening::Requorum if self.queue.is_at_peace || self.queue.is_scripted => {}
@@ -495,7 +495,7 @@ impl World {
                 self.note_deleted(node, change);
                 continue;
             };
-            match self.stage.stored_at.get(key) {
+            match self.setup.stored_at.get(key) {
                 Some(place) => object = Some((*place, key, value)),
                 None => match self.hinted_key(key) {
                     Some(place) => object = Some((place, key, value)),
@@ -553,7 +553,7 @@ impl World {
 
     fn note_deleted(&mut self, node: usize, change: &Mutation) {
         if let Mutation::Delete { key: place } = change
-            && let Some(key) = self.stage.stored_at.get(place).copied()
+            && let Some(key) = self.setup.stored_at.get(place).copied()
         {
             self.trace
                 .note(self.now_ms, &[b'D', node as u8, key as u8], || {
@@ -565,7 +565,7 @@ impl World {
     /// The key that a hint stored here is about.
     pub fn hinted_key(&self, place: &Bytes) -> Option<usize> {
         let (_, _, key) = decode_hint_key(place).ok()?;
-        let mut keys = self.stage.plan.keys.iter();
+        let mut keys = self.setup.plan.keys.iter();
         keys.position(|planned| *planned == key)
     }
 
@@ -583,7 +583,7 @@ impl World {
         let hints = hints
             .into_iter()
             .filter(|(place, _)| place != besides && self.hinted_key(place) == Some(key));
-        let homes = self.stage.stored_at.iter();
+        let homes = self.setup.stored_at.iter();
         let homes = homes.filter(|(place, found)| **found == key && *place != besides);
         let homes =
             homes.filter_map(|(place, _)| Some((place.clone(), disk.get(place).ok().flatten()?)));
@@ -636,7 +636,7 @@ impl World {
                     let asks = &mut self.nodes[node].process.asks;
                     asks.entry(request_id).or_insert(attempt);
                 }
-                let answer = guests::answer(&question, timeout_ms, &mut self.dice);
+                let answer = guests::answer(&question, timeout_ms, &mut self.rng);
                 if let Some((delay_ms, mut answer)) = answer {
                     if self.mutant == Mutant::MergesNothing {
                         answer = super::mutant::emptied(answer);
@@ -659,8 +659,8 @@ impl World {
             Effect::Progress {
                 change,
                 partition,
-                stage,
-            } => self.on_progress(node, change, partition, stage),
+                setup,
+            } => self.on_progress(node, change, partition, setup),
             Effect::Reported { reported, share } => self.on_reported(node, reported, share),
             Effect::Changed(_) => {} // Nobody watches.
         }
@@ -679,7 +679,7 @@ impl World {
         };
         let outcome = Ok(());
         let confirmation = Happening::Arrival {
-            from: self.stage.place(to),
+            from: self.setup.place(to),
             to: node,
             message: Message::WriteReply {
                 request_id,
@@ -703,7 +703,7 @@ impl World {
         {
             self.nodes[from].process.asks.insert(*request_id, attempt);
         }
-        let to = self.stage.place(to);
+        let to = self.setup.place(to);
         if to == from {
             let arrival = Happening::Arrival {
                 from,
@@ -714,7 +714,7 @@ impl World {
             return self.queue.push(self.now_ms, arrival);
         }
         let is_up = self.nodes[to].is_up();
-        match self.network.route(from, to, is_up, &mut self.dice) {
+        match self.network.route(from, to, is_up, &mut self.rng) {
             Route::Swallowed => {}
             Route::Refused => {
                 if let Some(message) = message.undelivered() {
@@ -769,16 +769,16 @@ impl World {
             return;
         }
         self.nodes[node].process.syncing = true;
-        let slow = self.stage.plan.faults.contains(&Fault::SlowSync) && !self.queue.is_at_peace;
-        let delay_ms = match slow && self.dice.random_bool(0.2) {
-            true => self.dice.random_range(0..2_000),
-            false => self.dice.random_range(0..5),
+        let slow = self.setup.plan.faults.contains(&Fault::SlowSync) && !self.queue.is_at_peace;
+        let delay_ms = match slow && self.rng.random_bool(0.2) {
+            true => self.rng.random_range(0..2_000),
+            false => self.rng.random_range(0..5),
         };
         let batches = self.nodes[node].disk.borrow().batches();
         let life = self.nodes[node].life;
-        let fails = self.stage.plan.faults.contains(&Fault::FailedSync)
+        let fails = self.setup.plan.faults.contains(&Fault::FailedSync)
             && !self.queue.is_at_peace
-            && self.dice.random_bool(0.02);
+            && self.rng.random_bool(0.02);
         let end = match fails {
             true => Happening::Crash { node, life },
             false => Happening::Synced {
@@ -824,14 +824,14 @@ impl World {
             return self.act_again(client, 500);
         }
         self.clients.all[client].left -= 1;
-        let node = up[self.dice.random_range(0..up.len())];
-        let wish = self.clients.wish(client, &self.stage.plan, &mut self.dice);
+        let node = up[self.rng.random_range(0..up.len())];
+        let wish = self.clients.wish(client, &self.setup.plan, &mut self.rng);
         self.ask(Some(client), node, wish);
     }
 
     /// The client thinks, and then asks for the next thing.
     pub fn act_again(&mut self, client: usize, pause_ms: u64) {
-        let pause_ms = self.dice.random_range(0..=pause_ms);
+        let pause_ms = self.rng.random_range(0..=pause_ms);
         let act = Happening::Act { client };
         self.queue.push(self.now_ms + pause_ms, act);
     }
@@ -845,7 +845,7 @@ impl World {
                 pr,
                 timeout_ms,
             } => {
-                let is_strict = self.stage.plan.is_strict();
+                let is_strict = self.setup.plan.is_strict();
                 let pending = Pending {
                     client,
                     node,
@@ -855,7 +855,7 @@ impl World {
                     must_see: is_strict.then(|| self.history.acknowledged(key)),
                 };
                 let id = self.clients.open(pending);
-                let key = self.stage.plan.keys[key].clone();
+                let key = self.setup.plan.keys[key].clone();
                 let event = Event::Get {
                     client: id,
                     request: GetRequest { key, r, pr },
@@ -875,10 +875,10 @@ impl World {
                 if self.mutant == Mutant::ForgetsContexts {
                     token = super::clients::Token::default();
                 }
-                let name = self.stage.plan.keys[key].clone();
+                let name = self.setup.plan.keys[key].clone();
                 let context = token.context(&name);
-                let properties = self.stage.plan.properties(key);
-                let least = self.stage.plan.least.get(name.bucket()).copied();
+                let properties = self.setup.plan.properties(key);
+                let least = self.setup.plan.least.get(name.bucket()).copied();
                 let (least_w, least_pw) = least.unwrap_or((properties.w, properties.pw));
                 let (w_meant, ack_meant) = (w.unwrap_or(least_w), ack.unwrap_or(properties.ack));
                 let sweeps = delete && context.is_empty();

@@ -1,17 +1,17 @@
 //! The check itself: cases, laws, and the counterexamples that are left.
 //!
-//! Decides nothing about uploads or buckets; `gate` does.
+//! Decides nothing about uploads or buckets; `admission` does.
 //!
 //! Invariant: cases come in a fixed order, the author's and the operator's first, so a spent budget cuts the same cases
 //! off everywhere.
 
 use super::bounds::{CHECK_CALLS_MAX, CHECK_FUEL_MAX, ORDERS_MAX, PERMUTED_SIBLINGS_MAX};
 use super::case::{Case, CaseOrigin};
-use super::dice::Dice;
 use super::examiner::{Candidate, CheckAbort, Examiner, Frame, GuestRunner};
 use super::law::Law;
 use super::outcome::Finding;
 use super::report::{Counterexample, LawReport};
+use super::rng::SplitMix64;
 use super::search::SuspectCase;
 use super::shrinking::{Broken, shrink};
 use super::trial::try_law;
@@ -235,16 +235,16 @@ impl<'a> Check<'a> {
     }
 }
 
-/// The list itself and other orders of it: all of a short list, and of a longer one its reverse and some by dice.
+/// The list itself and other orders of it: all of a short list, and of a longer one its reverse and some at random.
 fn orders(list: &[Version]) -> Vec<Vec<Version>> {
     if list.len() <= PERMUTED_SIBLINGS_MAX {
         return permutations(list);
     }
     let mut orders = vec![list.to_vec(), list.iter().rev().cloned().collect()];
-    let mut dice = Dice::new(list.len() as u64);
+    let mut rng = SplitMix64::new(list.len() as u64);
     for _ in 1..ORDERS_MAX {
         let mut order = list.to_vec();
-        dice.shuffle(&mut order);
+        rng.shuffle(&mut order);
         orders.push(order);
     }
     orders
@@ -269,7 +269,7 @@ fn permutations(list: &[Version]) -> Vec<Vec<Version>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::laws::gate::refused;
+    use crate::laws::admission::refused;
     use bytes::Bytes;
     use rejoin_core::limits::FUEL_DEFAULT;
     use rejoin_core::names::Digest;

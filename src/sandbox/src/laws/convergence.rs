@@ -6,9 +6,9 @@
 //! Invariant: the histories depend on the siblings only, so a counterexample replays.
 
 use super::bounds::HISTORIES;
-use super::dice::Dice;
 use super::examiner::{CheckAbort, Examiner, Frame};
 use super::outcome::{Finding, TrialOutcome};
+use super::rng::SplitMix64;
 use rejoin_core::causality::dot::{Actor, ActorSource, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
@@ -44,16 +44,16 @@ fn history(
     siblings: &[Version],
     seed: u64,
 ) -> Result<TrialOutcome, CheckAbort> {
-    let mut dice = Dice::new(seed);
+    let mut rng = SplitMix64::new(seed);
     let mut replicas: Vec<Replica> = (0..REPLICAS).map(replica).collect();
     let mut order: Vec<&Version> = siblings.iter().collect();
-    dice.shuffle(&mut order);
+    rng.shuffle(&mut order);
     for version in order {
-        let place = dice.below(REPLICAS);
+        let place = rng.below(REPLICAS);
         if !put(examiner, frame, &mut replicas[place], version.clone())? {
             return Ok(TrialOutcome::Kept);
         }
-        let (from, to) = (dice.below(REPLICAS), dice.below(REPLICAS));
+        let (from, to) = (rng.below(REPLICAS), rng.below(REPLICAS));
         let object = replicas[from].object.clone();
         replicas[to].object.sync(object);
     }

@@ -2,26 +2,26 @@
 //!
 //! Dynamo leaves merging to its clients (4.4, 6); here the code comes from them and runs on the nodes, so it is tried
 //! before it is believed. Made cases (`mutation`, `generic`, `search`) are put to the guest (`examiner`) under each
-//! `law`, what breaks is made small (`shrinking`) and kept as a file that anybody can replay (`evidence`). `gate` is
+//! `law`, what breaks is made small (`shrinking`) and kept as a file that anybody can replay (`evidence`). `admission` is
 //! what an upload and the command line both call. Knows no buckets, no network and no storage.
 //!
 //! Invariant: the verdict depends on the plugin's bytes, its params, its fuel and the given cases only, so every node
 //! and every laptop comes to the same one; what depends on this machine is an error, never a verdict (law 7).
 
+pub mod admission;
 pub mod bounds;
 pub mod case;
 mod check;
 mod convergence;
-mod dice;
 pub mod equation;
 pub mod evidence;
 pub mod examiner;
-pub mod gate;
 mod generic;
 pub mod law;
 mod mutation;
 pub mod outcome;
 pub mod report;
+mod rng;
 pub mod search;
 mod shrinking;
 mod trial;

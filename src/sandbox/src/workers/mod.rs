@@ -13,14 +13,14 @@ mod plugin_limits;
 mod queue;
 
 pub use breaker::Breaker;
-pub use plugin_limits::Lane;
+pub use plugin_limits::Tenant;
 
 use crate::guest::CallReport;
 use crate::library::Library;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use memo::{Memo, Name};
-use plugin_limits::Lanes;
+use plugin_limits::Tenants;
 use queue::{FairQueue, Pushed};
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::GuestFailure;
@@ -69,7 +69,7 @@ struct Shared {
     state: Mutex<State>,
     changed: Notify,
     /// Held to ask or tell it one thing; no guest runs and nothing is awaited meanwhile.
-    lanes: Mutex<Lanes>,
+    tenants: Mutex<Tenants>,
     /// Likewise.
     memo: Mutex<Memo>,
 }
@@ -81,7 +81,7 @@ struct State {
 
 struct Job {
     question: Question,
-    /// Under which its lane knows it.
+    /// Under which its tenant knows it.
     number: u64,
     /// Under which its answer is remembered.
     name: Option<Name>,
@@ -96,7 +96,7 @@ pub struct WorkersStatus {
     pub waiting: usize,
     /// Merges that are remembered, and the bytes of their results.
     pub remembered: (usize, usize),
-    pub breakers: Vec<(Lane, Breaker)>,
+    pub breakers: Vec<(Tenant, Breaker)>,
 }
 
 impl Workers {
@@ -149,7 +149,7 @@ impl Workers {
                 open: true,
             }),
             changed: Notify::new(),
-            lanes: Mutex::default(),
+            tenants: Mutex::default(),
             memo: Mutex::default(),
         });
         Self {
@@ -166,7 +166,7 @@ impl Workers {
         if let Some(answer) = remembered {
             return CallReport::remembered(answer);
         }
-        let admitted = lock(&shared.lanes).admit(shared.now_ms(), &question);
+        let admitted = lock(&shared.tenants).admit(shared.now_ms(), &question);
         let number = match admitted {
             Ok(number) => number,
             Err(failure) => return CallReport::failed(failure),
@@ -184,8 +184,8 @@ impl Workers {
     }
 
     pub fn status(&self) -> WorkersStatus {
-        let breakers = lock(&self.shared.lanes);
-        let breakers = breakers.breakers().map(|(lane, b)| (lane.clone(), b));
+        let breakers = lock(&self.shared.tenants);
+        let breakers = breakers.breakers().map(|(tenant, b)| (tenant.clone(), b));
         WorkersStatus {
             breakers: breakers.collect(),
             waiting: lock(&self.shared.state).queue.waiting(),
@@ -217,10 +217,10 @@ impl Shared {
     }
 
     fn push(&self, job: Job) {
-        let lane = Lane::of(&job.question);
+        let tenant = Tenant::of(&job.question);
         let mut state = lock(&self.state);
         let pushed = match state.open {
-            true => state.queue.push(&lane, job),
+            true => state.queue.push(&tenant, job),
             false => Pushed::Full(job),
         };
         drop(state);
@@ -233,7 +233,7 @@ impl Shared {
     }
 
     /// The next job, or none once the queue is closed.
-    async fn pop(&self) -> Option<(Lane, Job)> {
+    async fn pop(&self) -> Option<(Tenant, Job)> {
         loop {
             let mut changed = pin!(self.changed.notified());
             // From here on a change is not slept through, though it comes before the wait.
@@ -259,11 +259,11 @@ impl Shared {
     }
 
     async fn work(&self) {
-        while let Some((lane, job)) = self.pop().await {
+        while let Some((tenant, job)) = self.pop().await {
             let report = self.run(&job).await;
             self.finish(job, report);
-            lock(&self.state).queue.on_done(&lane);
-            // Another thread may have left this lane alone because of it.
+            lock(&self.state).queue.on_done(&tenant);
+            // Another thread may have left this tenant alone because of it.
             self.changed.notify_one();
         }
     }
@@ -289,9 +289,9 @@ impl Shared {
     }
 
     fn finish(&self, job: Job, report: CallReport) {
-        let (lane, binding) = (Lane::of(&job.question), &job.question.binding);
+        let (tenant, binding) = (Tenant::of(&job.question), &job.question.binding);
         let (now_ms, number) = (self.now_ms(), job.number);
-        lock(&self.lanes).on_report(now_ms, number, &lane, binding, &report);
+        lock(&self.tenants).on_report(now_ms, number, &tenant, binding, &report);
         if let Some(name) = job.name {
             lock(&self.memo).put(name, &report.answer);
         }

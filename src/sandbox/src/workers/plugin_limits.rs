@@ -8,7 +8,7 @@ use super::breaker::Breaker;
 use super::budget::Budget;
 use crate::guest::CallReport;
 use rejoin_core::bucket::Binding;
-use rejoin_core::limits::GUEST_LANES_MAX;
+use rejoin_core::limits::GUEST_TENANTS_MAX;
 use rejoin_core::names::{BucketId, Digest};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::{Ask, Question};
@@ -16,12 +16,12 @@ use std::collections::BTreeMap;
 
 /// One plugin in one bucket.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Lane {
+pub struct Tenant {
     pub bucket: BucketId,
     pub digest: Digest,
 }
 
-impl Lane {
+impl Tenant {
     pub fn of(question: &Question) -> Self {
         Self {
             bucket: BucketId::of(&question.key),
@@ -37,26 +37,26 @@ struct Known {
     used_ms: u64,
 }
 
-/// All lanes of a node.
+/// All tenants of a node.
 #[derive(Debug, Default)]
-pub struct Lanes {
-    known: BTreeMap<Lane, Known>,
+pub struct Tenants {
+    known: BTreeMap<Tenant, Known>,
     /// Questions that were asked for so far.
     questions: u64,
 }
 
-impl Lanes {
+impl Tenants {
     /// The number of a question that may be put now. Whoever puts it says afterwards what came of it.
     pub fn admit(&mut self, now_ms: u64, question: &Question) -> Result<u64, GuestFailure> {
         self.questions += 1;
         let number = self.questions;
-        let lane = Lane::of(question);
-        let digest = lane.digest;
+        let tenant = Tenant::of(question);
+        let digest = tenant.digest;
         let rate = question.binding.limits.fuel_per_second;
-        if !self.known.contains_key(&lane) {
+        if !self.known.contains_key(&tenant) {
             self.make_room();
         }
-        let known = self.known.entry(lane).or_insert_with(|| Known {
+        let known = self.known.entry(tenant).or_insert_with(|| Known {
             breaker: Breaker::default(),
             budget: Budget::full(rate, now_ms),
             used_ms: now_ms,
@@ -80,11 +80,11 @@ impl Lanes {
         &mut self,
         now_ms: u64,
         number: u64,
-        lane: &Lane,
+        tenant: &Tenant,
         binding: &Binding,
         report: &CallReport,
     ) {
-        let Some(known) = self.known.get_mut(lane) else {
+        let Some(known) = self.known.get_mut(tenant) else {
             return;
         };
         known.budget.spend(report.fuel);
@@ -97,18 +97,20 @@ impl Lanes {
         }
     }
 
-    /// The breaker of each lane.
-    pub fn breakers(&self) -> impl Iterator<Item = (&Lane, Breaker)> {
-        self.known.iter().map(|(lane, known)| (lane, known.breaker))
+    /// The breaker of each tenant.
+    pub fn breakers(&self) -> impl Iterator<Item = (&Tenant, Breaker)> {
+        self.known
+            .iter()
+            .map(|(tenant, known)| (tenant, known.breaker))
     }
 
     fn make_room(&mut self) {
-        if self.known.len() < GUEST_LANES_MAX {
+        if self.known.len() < GUEST_TENANTS_MAX {
             return;
         }
         let idlest = self.known.iter().min_by_key(|(_, known)| known.used_ms);
-        if let Some(lane) = idlest.map(|(lane, _)| lane.clone()) {
-            self.known.remove(&lane);
+        if let Some(tenant) = idlest.map(|(tenant, _)| tenant.clone()) {
+            self.known.remove(&tenant);
         }
     }
 }
@@ -153,75 +155,75 @@ mod tests {
         }
     }
 
-    fn fail(lanes: &mut Lanes, question: &Question, failure: GuestFailure, times: u32) {
+    fn fail(tenants: &mut Tenants, question: &Question, failure: GuestFailure, times: u32) {
         for _ in 0..times {
             let report = CallReport::failed(failure.clone());
-            lanes.on_report(0, 1, &Lane::of(question), &question.binding, &report);
+            tenants.on_report(0, 1, &Tenant::of(question), &question.binding, &report);
         }
     }
 
     #[test]
     fn a_plugin_rests_in_the_bucket_that_it_fails_and_in_no_other() {
-        let mut lanes = Lanes::default();
+        let mut tenants = Tenants::default();
         let (bad, good) = (resolving("bad"), resolving("good"));
-        assert!(lanes.admit(0, &bad).is_ok() && lanes.admit(0, &good).is_ok());
-        fail(&mut lanes, &bad, trap(), BREAKER_FAILURES);
+        assert!(tenants.admit(0, &bad).is_ok() && tenants.admit(0, &good).is_ok());
+        fail(&mut tenants, &bad, trap(), BREAKER_FAILURES);
         let rests = GuestFailure::Resting {
             digest: DIGEST,
             left_ms: BREAKER_REST_MS,
         };
-        assert_eq!(lanes.admit(0, &bad), Err(rests));
-        assert!(lanes.admit(0, &good).is_ok());
-        assert!(lanes.admit(BREAKER_REST_MS, &bad).is_ok());
+        assert_eq!(tenants.admit(0, &bad), Err(rests));
+        assert!(tenants.admit(0, &good).is_ok());
+        assert!(tenants.admit(BREAKER_REST_MS, &bad).is_ok());
     }
 
     #[test]
     fn a_node_that_is_busy_is_not_the_plugins_fault() {
-        let mut lanes = Lanes::default();
+        let mut tenants = Tenants::default();
         let asked = resolving("b");
-        lanes.admit(0, &asked).unwrap();
+        tenants.admit(0, &asked).unwrap();
         let hurried = GuestFailure::OutOfTime {
             digest: DIGEST,
             limit_ms: 3,
         };
         for failure in [GuestFailure::Busy, hurried] {
-            fail(&mut lanes, &asked, failure, 2 * BREAKER_FAILURES);
+            fail(&mut tenants, &asked, failure, 2 * BREAKER_FAILURES);
         }
-        assert!(lanes.admit(0, &asked).is_ok());
+        assert!(tenants.admit(0, &asked).is_ok());
         let limit_ms = asked.binding.wall_ms();
         let digest = DIGEST;
         let endless = GuestFailure::OutOfTime { digest, limit_ms };
-        fail(&mut lanes, &asked, endless, BREAKER_FAILURES);
-        assert!(lanes.admit(0, &asked).is_err());
+        fail(&mut tenants, &asked, endless, BREAKER_FAILURES);
+        assert!(tenants.admit(0, &asked).is_err());
     }
 
     #[test]
     fn over_its_budget_a_resolver_is_not_asked_and_a_validator_is() {
-        let mut lanes = Lanes::default();
+        let mut tenants = Tenants::default();
         let asked = resolving("b");
-        lanes.admit(0, &asked).unwrap();
+        tenants.admit(0, &asked).unwrap();
         let fuel_per_second = asked.binding.limits.fuel_per_second;
         let mut report = CallReport::failed(GuestFailure::Busy);
         report.fuel = 2 * fuel_per_second;
-        lanes.on_report(0, 1, &Lane::of(&asked), &asked.binding, &report);
+        tenants.on_report(0, 1, &Tenant::of(&asked), &asked.binding, &report);
         let over = GuestFailure::OverBudget {
             digest: DIGEST,
             fuel_per_second,
         };
-        assert_eq!(lanes.admit(0, &asked), Err(over));
+        assert_eq!(tenants.admit(0, &asked), Err(over));
         let validating = question("b", Ask::Validate(Version::value("v", 1)));
-        assert!(lanes.admit(0, &validating).is_ok());
-        assert!(lanes.admit(1_100, &asked).is_ok());
+        assert!(tenants.admit(0, &validating).is_ok());
+        assert!(tenants.admit(1_100, &asked).is_ok());
     }
 
     #[test]
     fn what_is_remembered_is_bounded() {
-        let mut lanes = Lanes::default();
-        for number in 0..GUEST_LANES_MAX + 5 {
-            lanes
+        let mut tenants = Tenants::default();
+        for number in 0..GUEST_TENANTS_MAX + 5 {
+            tenants
                 .admit(number as u64, &resolving(&format!("b{number}")))
                 .unwrap();
         }
-        assert_eq!(lanes.breakers().count(), GUEST_LANES_MAX);
+        assert_eq!(tenants.breakers().count(), GUEST_TENANTS_MAX);
     }
 }

@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn what_a_caller_chose_is_bounded_and_shows_no_token() {
-        let token = TokenText::draw().expect("dice");
+        let token = TokenText::draw().expect("randomness");
         assert_eq!(shown(token.text()), "rejoin-(hidden)");
         assert_eq!(shown(&"é".repeat(1_000_000)).len(), AUDIT_TEXT_BYTES_MAX);
         let cut = format!("{}{}", "x".repeat(AUDIT_TEXT_BYTES_MAX - 20), token.text());

@@ -16,10 +16,10 @@ use bytes::Bytes;
 use rejoin_core::limits::disk::{SYNC_TIMEOUT_MS_MAX, SYNC_TIMEOUT_MS_MIN};
 use rejoin_core::limits::{
     ANTI_ENTROPY_INTERVAL_MS_MAX, CLOCK_OFFSET_MS_MAX, CONVERGE_QUIET_MS_MAX, DEADLINE_MAX_MS,
-    FIRST_CONTACT_MS, HINT_BYTES_SET_MAX, HINT_RETRY_MS_MAX, HINT_RETRY_MS_MIN, HINTS_SET_MAX,
-    PLUGIN_BYTES_MAX, PROBE_MS_MIN, REAP_INTERVAL_MS_MAX, STAND_IN_AFTER_MS_MIN, SUSPECT_MS_MAX,
-    SUSPECT_MS_MIN, TOKEN_BYTES_MAX, TOMBSTONE_HORIZON_MS_MAX, TOMBSTONE_HORIZON_MS_MIN,
-    WEIGHT_MAX,
+    FALLBACK_AFTER_MS_MIN, FIRST_CONTACT_MS, HINT_BYTES_SET_MAX, HINT_RETRY_MS_MAX,
+    HINT_RETRY_MS_MIN, HINTS_SET_MAX, PLUGIN_BYTES_MAX, PROBE_MS_MIN, REAP_INTERVAL_MS_MAX,
+    SUSPECT_MS_MAX, SUSPECT_MS_MIN, TOKEN_BYTES_MAX, TOMBSTONE_HORIZON_MS_MAX,
+    TOMBSTONE_HORIZON_MS_MIN, WEIGHT_MAX,
 };
 use rejoin_core::metadata::facts::{PROTOCOL_MAX, PROTOCOL_MIN};
 use rejoin_core::names::{JoinToken, NodeId};
@@ -124,8 +124,8 @@ pub struct Config {
     #[serde(default = "defaults::audit_one_in")]
     pub audit_one_in: u64,
     /// How long a replica may be silent before a fallback is used.
-    #[serde(default = "defaults::stand_in_after")]
-    pub stand_in_after_ms: u64,
+    #[serde(default = "defaults::fallback_after")]
+    pub fallback_after_ms: u64,
     /// Milliseconds before a hint that was not taken is offered again; doubled with each failure.
     #[serde(default = "defaults::hint_retry")]
     pub hint_retry_ms: u64,
@@ -188,7 +188,7 @@ const FROM_ENVIRONMENT: &[&str] = &[
     "suspect_ms",
     "probe_ms",
     "audit_one_in",
-    "stand_in_after_ms",
+    "fallback_after_ms",
     "hint_retry_ms",
     "hints_max",
     "hint_bytes_max",
@@ -241,7 +241,7 @@ impl Config {
             suspect_ms: defaults::suspect(),
             audit_one_in: defaults::audit_one_in(),
             probe_ms: defaults::probe(),
-            stand_in_after_ms: defaults::stand_in_after(),
+            fallback_after_ms: defaults::fallback_after(),
             hint_retry_ms: defaults::hint_retry(),
             hints_max: defaults::hints_max(),
             hint_bytes_max: defaults::hint_bytes_max(),
@@ -389,9 +389,9 @@ impl Config {
                 CONVERGE_QUIET_MS_MAX,
             ),
             (
-                "stand_in_after_ms",
-                self.stand_in_after_ms,
-                STAND_IN_AFTER_MS_MIN,
+                "fallback_after_ms",
+                self.fallback_after_ms,
+                FALLBACK_AFTER_MS_MIN,
                 DEADLINE_MAX_MS,
             ),
             (
@@ -457,7 +457,7 @@ impl Config {
             share,
             suspect_ms: self.suspect_ms,
             probe_ms: self.probe_ms,
-            stand_in_after_ms: self.stand_in_after_ms,
+            fallback_after_ms: self.fallback_after_ms,
             first_contact_ms: FIRST_CONTACT_MS,
             hints_max: self.hints_max,
             hint_bytes_max: self.hint_bytes_max,

@@ -44,22 +44,22 @@ pub struct Scale<P> {
 /// A reply that waits to be sent.
 struct PendingReply<P> {
     reply: P,
-    charge: Reservation,
+    reservation: Reservation,
 }
 
 impl<P: Message> Scale<P> {
     fn weigh(&self, index: u64, reply: P) -> PendingReply<P> {
         let bytes = reply.encoded_len();
         let Some(turned_away) = self.turned_away else {
-            let charge = self.account.charge(bytes);
-            return PendingReply { reply, charge };
+            let reservation = self.account.reserve(bytes);
+            return PendingReply { reply, reservation };
         };
-        match self.account.try_charge(bytes) {
-            Ok(charge) => PendingReply { reply, charge },
+        match self.account.try_reserve(bytes) {
+            Ok(reservation) => PendingReply { reply, reservation },
             Err(why) => {
                 let reply = turned_away(index, status::of_item(&of_unread(why)));
-                let charge = self.account.charge(reply.encoded_len());
-                PendingReply { reply, charge }
+                let reservation = self.account.reserve(reply.encoded_len());
+                PendingReply { reply, reservation }
             }
         }
     }
@@ -166,7 +166,7 @@ where
         let (index, scale) = (self.taken, Arc::clone(&self.scale));
         let bytes = item.request.encoded_len();
         self.largest_request = self.largest_request.max(bytes);
-        let held = scale.account.requests().map(|sent| sent.charge(bytes));
+        let held = scale.account.requests().map(|sent| sent.reserve(bytes));
         self.taken += 1;
         let answering = (self.answer)(item);
         self.under_way.spawn(async move {
@@ -185,13 +185,13 @@ where
     }
 
     fn give(&mut self, made: Result<PendingReply<P>, JoinError>) -> Result<P, Status> {
-        let Ok(PendingReply { reply, charge }) = made else {
+        let Ok(PendingReply { reply, reservation }) = made else {
             self.stage = BatchState::Ended;
             self.under_way = JoinSet::new();
             let error = "a request of this batch came to no end; look at the node's log";
             return Err(status::broken(error));
         };
-        self.largest = self.largest.max(Some(charge.bytes()));
+        self.largest = self.largest.max(Some(reservation.bytes()));
         Ok(reply)
     }
 

@@ -57,9 +57,9 @@ impl Kv for KvService {
         let mut response = traced("get", &metadata, self.get_one(asked, timeout_ms)).await?;
         // Reserve before encoding, which needs the same amount of memory again.
         if let Some(account) = account {
-            let charge = account.try_charge(response.get_ref().encoded_len());
-            let charge = charge.map_err(of_unread)?;
-            response.extensions_mut().insert(Arc::new(charge));
+            let reservation = account.try_reserve(response.get_ref().encoded_len());
+            let reservation = reservation.map_err(of_unread)?;
+            response.extensions_mut().insert(Arc::new(reservation));
         }
         Ok(response)
     }

@@ -7,7 +7,7 @@
 use super::handle::Hearing;
 use super::streams::{PeerContext, PeerFilter};
 use crate::peers::certificates::{connect, peer_url};
-use crate::peers::client::{client, frames, letters};
+use crate::peers::client::{client, frames, messages};
 use crate::peers::handshake::{PeerProcess, check_named};
 use crate::peers::links::{NameTaken, OutgoingMessage, PeerLink};
 use crate::peers::queue::{FrameAge, Queued};
@@ -279,12 +279,12 @@ impl PeerContext {
             match incoming.message().await {
                 Ok(Some(frame)) => {
                     let since = age.read(Instant::now(), frame.waited_ms);
-                    for letter in letters(frame) {
-                        if let Ok(OutgoingMessage::Message(message)) = &letter {
+                    for received in messages(frame) {
+                        if let Ok(OutgoingMessage::Message(message)) = &received {
                             link.on_answer(message);
                         }
                         // A request on this stream is answered on the one that its sender dials.
-                        drop(reception.take(letter, since).await);
+                        drop(reception.take(received, since).await);
                     }
                     age.done(Instant::now());
                 }

@@ -7,7 +7,7 @@
 use super::handle::{Hearing, MembershipHandle};
 use crate::admission::authorization::ResponseStream;
 use crate::admission::slots::ConnectionUse;
-use crate::peers::client::{frames, letters};
+use crate::peers::client::{frames, messages};
 use crate::peers::handshake::{PeerIdentity, PeerProcess, check_named};
 use crate::peers::links::{NameClaim, OutgoingMessage, PeerLink, Peers};
 use crate::peers::queue::{FrameAge, Queued};
@@ -167,8 +167,8 @@ async fn receive(
     while let Ok(Some(frame)) = incoming.message().await {
         let since = age.read(Instant::now(), frame.waited_ms);
         reception.link.on_spoken(replies);
-        for letter in letters(frame) {
-            if let Some(refusal) = reception.take(letter, since).await {
+        for received in messages(frame) {
+            if let Some(refusal) = reception.take(received, since).await {
                 // A peer that does not read its replies misses this one.
                 drop(reception.link.send_reply(refusal));
             }
@@ -193,11 +193,11 @@ impl PeerFilter<'_> {
     /// member, and this node may not know it yet.
     pub async fn take(
         &self,
-        letter: Result<OutgoingMessage, String>,
+        received: Result<OutgoingMessage, String>,
         since: Instant,
     ) -> Option<Message> {
         let (peer, disk) = (&self.peer.node, self.peer.disk);
-        match (letter, self.membership.hearing(peer, disk)) {
+        match (received, self.membership.hearing(peer, disk)) {
             (Ok(OutgoingMessage::Gossip { .. }), Hearing::Departed) => {
                 self.membership.on_departed(peer.clone(), disk);
                 None

@@ -119,14 +119,14 @@ impl Cluster for ClusterService {
         let snapshot = self.node.snapshot();
         let properties = properties_of(&self.node, key.bucket())?;
         let partition = snapshot.placement.partition_of(&key);
-        let seats = snapshot.placement.preference_list(partition, properties.n);
-        let mut nodes = names(&seats.primaries);
-        nodes.extend(names(&seats.fallbacks));
+        let list = snapshot.placement.preference_list(partition, properties.n);
+        let mut nodes = names(&list.primaries);
+        nodes.extend(names(&list.fallbacks));
         Ok(Response::new(proto::PreferenceListResponse {
             partition: u32::from(partition.0),
             nodes,
             n: u32::from(properties.n),
-            pending: names(&seats.pending),
+            pending: names(&list.pending),
         }))
     }
 

@@ -17,7 +17,7 @@ static SUMS: [(&Metric, Count); 29] = [
     (&metric::PUTS, |shard| shard.puts),
     (&metric::LISTS, |shard| shard.lists),
     (&metric::FORWARDS, |shard| shard.forwards),
-    (&metric::STAND_INS, |shard| shard.stand_ins),
+    (&metric::FALLBACKS, |shard| shard.fallbacks),
     (&metric::PUT_WARNINGS, |shard| shard.put_warnings),
     (&metric::CONFLICTS_OPEN, |shard| shard.conflicts_open),
     (&metric::SIBLINGS_WARNINGS, |shard| {

@@ -40,15 +40,16 @@ pub async fn explain(
     let able = snapshot.require("explaining a key", INSPECT_SINCE);
     able.map_err(status::of_too_early)?;
     let partition = snapshot.placement.partition_of(&key);
-    let seats = snapshot.placement.preference_list(partition, properties.n);
-    let seated = [
-        (proto::Seat::Primary, &seats.primaries),
-        (proto::Seat::Fallback, &seats.fallbacks),
-        (proto::Seat::Pending, &seats.pending),
+    let list = snapshot.placement.preference_list(partition, properties.n);
+    let replicas_by_role = [
+        (proto::ReplicaRole::Primary, &list.primaries),
+        (proto::ReplicaRole::Fallback, &list.fallbacks),
+        (proto::ReplicaRole::Pending, &list.pending),
     ];
-    let seated = seated.into_iter();
-    let seated = seated.flat_map(|(seat, nodes)| nodes.iter().map(move |id| (seat, id)));
-    let replicas = join_all(seated.map(|(seat, id)| view(node, seat, id, &key))).await;
+    let replicas_by_role = replicas_by_role.into_iter();
+    let replicas_by_role =
+        replicas_by_role.flat_map(|(role, nodes)| nodes.iter().map(move |id| (role, id)));
+    let replicas = join_all(replicas_by_role.map(|(role, id)| view(node, role, id, &key))).await;
     let request = GetRequest {
         key: key.clone(),
         r: None,
@@ -58,7 +59,7 @@ pub async fn explain(
         Ok(reply) => (Some(encode_get(&key, *reply, true)), String::new()),
         Err(error) => (None, error.to_string()),
     };
-    let primaries = replicas.iter().take(seats.primaries.len());
+    let primaries = replicas.iter().take(list.primaries.len());
     let hashes = primaries.map(|replica| (replica.unreached.is_empty(), replica.object_hash));
     let mut hashes: Vec<_> = hashes.collect();
     hashes.dedup();
@@ -73,7 +74,7 @@ pub async fn explain(
     })
 }
 
-async fn view(node: &Node, seat: proto::Seat, id: &NodeId, key: &Key) -> proto::ReplicaView {
+async fn view(node: &Node, role: proto::ReplicaRole, id: &NodeId, key: &Key) -> proto::ReplicaView {
     let inspected = match id == node.id() {
         true => {
             let here = inspect_here(node, key.clone()).await;
@@ -95,7 +96,7 @@ async fn view(node: &Node, seat: proto::Seat, id: &NodeId, key: &Key) -> proto::
     let retained = inspected.replaced.into_iter().map(encode_retained);
     proto::ReplicaView {
         node: id.as_str().to_owned(),
-        seat: seat.into(),
+        role: role.into(),
         unreached,
         siblings: siblings(&inspected.object),
         object_hash: xxh3_64(&inspected.object.encode()),

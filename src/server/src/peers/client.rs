@@ -33,20 +33,20 @@ pub fn frames(
         let mut frame = Frame::default();
         let first = queue.recv().await?;
         frame.waited_ms = first.waited_ms(); // Later messages have waited less.
-        let mut bytes = enclose(&mut frame, first.letter);
-        let mut letters = 1;
-        while letters < BATCH_MAX && bytes < BATCH_BYTES {
+        let mut bytes = enclose(&mut frame, first.outgoing);
+        let mut count = 1;
+        while count < BATCH_MAX && bytes < BATCH_BYTES {
             let Ok(next) = queue.try_recv() else { break };
-            bytes += enclose(&mut frame, next.letter);
-            letters += 1;
+            bytes += enclose(&mut frame, next.outgoing);
+            count += 1;
         }
         Some((frame, queue))
     })
 }
 
 /// Adds a peer message to a frame; returns its size.
-fn enclose(frame: &mut Frame, letter: OutgoingMessage) -> usize {
-    match letter {
+fn enclose(frame: &mut Frame, outgoing: OutgoingMessage) -> usize {
+    match outgoing {
         OutgoingMessage::Message(message) => {
             frame.envelopes.push(encode(&message));
             message.size_bytes()
@@ -62,7 +62,7 @@ fn enclose(frame: &mut Frame, letter: OutgoingMessage) -> usize {
 }
 
 /// The peer messages of a frame, with an error for each one that cannot be decoded.
-pub fn letters(frame: Frame) -> impl Iterator<Item = Result<OutgoingMessage, String>> {
+pub fn messages(frame: Frame) -> impl Iterator<Item = Result<OutgoingMessage, String>> {
     let message = |envelope| match decode(envelope) {
         Ok(message) => Ok(OutgoingMessage::Message(message)),
         Err(error) => Err(error.to_string()),

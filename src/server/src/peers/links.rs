@@ -258,7 +258,7 @@ impl PeerLink {
                 state.asked.insert(request_id, kind, Instant::now());
                 Ok(())
             }
-            Err(error) => match error.into_inner().letter {
+            Err(error) => match error.into_inner().outgoing {
                 OutgoingMessage::Message(message) => Err(message.undelivered().map(Box::new)),
                 OutgoingMessage::Gossip { .. } => Err(None),
             },
@@ -632,7 +632,7 @@ mod tests {
         assert!(peers.send(&node("n2"), pong(3)).is_ok());
         let mut told = Vec::new();
         while let Ok(queued) = queue.try_recv() {
-            let OutgoingMessage::Message(message) = queued.letter else {
+            let OutgoingMessage::Message(message) = queued.outgoing else {
                 panic!("nobody gossips");
             };
             told.push(match message {
@@ -643,7 +643,7 @@ mod tests {
         let overloaded = Some(ReplicaFailure::Overloaded);
         assert_eq!(told, [None, overloaded.clone(), overloaded, None]);
         assert!(peers.send(&node("n2"), reply(4)).is_ok());
-        let next = queue.try_recv().expect("there is room again").letter;
+        let next = queue.try_recv().expect("there is room again").outgoing;
         assert!(matches!(next, OutgoingMessage::Message(message) if !message.is_failure()));
     }
 

@@ -8,7 +8,7 @@
 //! message are released once, when it leaves the queue or is dropped with it.
 
 use rejoin_core::limits::{
-    MESSAGE_LIFE_MS_MAX, PEER_LETTER_SMALL_BYTES, PEER_QUEUE_BYTES_MAX, PEER_QUEUES_BYTES_MAX,
+    MESSAGE_LIFE_MS_MAX, PEER_MESSAGE_SMALL_BYTES, PEER_QUEUE_BYTES_MAX, PEER_QUEUES_BYTES_MAX,
 };
 use rejoin_core::machine::message::Message;
 use std::sync::Arc;
@@ -19,16 +19,16 @@ use std::time::{Duration, Instant};
 /// A peer message in the queue of a stream.
 #[derive(Debug)]
 pub struct Queued<L> {
-    pub letter: L,
+    pub outgoing: L,
     since: Instant,
     /// Its share of the queue's bytes, released when it is dropped.
     _weight: Weight,
 }
 
 impl<L> Queued<L> {
-    pub fn now(letter: L, weight: Weight) -> Self {
+    pub fn now(outgoing: L, weight: Weight) -> Self {
         Self {
-            letter,
+            outgoing,
             since: Instant::now(),
             _weight: weight,
         }
@@ -106,7 +106,7 @@ impl Load {
             load: self.clone(),
             bytes,
         };
-        let is_free = here == 0 || bytes <= PEER_LETTER_SMALL_BYTES;
+        let is_free = here == 0 || bytes <= PEER_MESSAGE_SMALL_BYTES;
         let has_room = here + bytes <= PEER_QUEUE_BYTES_MAX && all + bytes <= PEER_QUEUES_BYTES_MAX;
         (is_free || has_room).then_some(weight)
     }
@@ -191,8 +191,8 @@ mod tests {
         let (load, other) = (Load::beside(&all), Load::beside(&all));
         let largest = load.take(2 * PEER_QUEUES_BYTES_MAX);
         assert!(largest.is_some(), "nothing waits");
-        assert!(load.take(PEER_LETTER_SMALL_BYTES + 1).is_none());
-        assert!(load.take(PEER_LETTER_SMALL_BYTES).is_some());
+        assert!(load.take(PEER_MESSAGE_SMALL_BYTES + 1).is_none());
+        assert!(load.take(PEER_MESSAGE_SMALL_BYTES).is_some());
         let next = other.take(PEER_QUEUE_BYTES_MAX);
         assert!(next.is_some(), "nothing waits for the other");
         drop(largest);

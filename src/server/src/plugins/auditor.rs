@@ -77,7 +77,11 @@ impl Auditor {
             grade: Grade::Deterministic,
             finding: format!("{me} and {peer} got different bytes or fuel from the same merge"),
             node: me.clone(),
-            evidence: self.plugins.gate().keep(digest, "audit", fixture).await,
+            evidence: self
+                .plugins
+                .law_checks()
+                .keep(digest, "audit", fixture)
+                .await,
         };
         self.plugins.report(&bucket, digest, scope, incident).await;
         Some(())

@@ -16,8 +16,8 @@ use rejoin_core::replica::layout::{ReplicaRole, keys_range};
 use rejoin_core::replica::record::Record;
 use rejoin_core::replica::storage::{Storage as _, StorageError};
 use rejoin_core::ring::partition::Partitions;
+use rejoin_sandbox::laws::admission::{LiveSet, Terms};
 use rejoin_sandbox::laws::bounds::LIVE_CASES_MAX;
-use rejoin_sandbox::laws::gate::{LiveSet, Terms};
 use rejoin_sandbox::laws::report::LawReport;
 use rejoin_sandbox::upload_error::UploadError;
 use std::sync::Arc;
@@ -129,9 +129,9 @@ impl BindingChecks<'_> {
 
     /// Asks the plugin itself, away from the asynchronous threads.
     async fn check_params(&self, role: &str, binding: Binding) -> Result<(), Status> {
-        let gate = self.plugins.gate();
-        let asked =
-            gate.in_turn(move |library| library.check_params(binding.digest, &binding.params));
+        let law_checks = self.plugins.law_checks();
+        let asked = law_checks
+            .in_turn(move |library| library.check_params(binding.digest, &binding.params));
         match asked.await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => {
@@ -174,7 +174,7 @@ impl BindingChecks<'_> {
                 message: error.to_string(),
             })
         };
-        let checked = self.plugins.gate().check_binding(terms, live).await;
+        let checked = self.plugins.law_checks().check_binding(terms, live).await;
         checked.map(Some)
     }
 }

@@ -50,7 +50,7 @@ pub struct Plugins {
     staging: Mutex<()>,
     /// Held from the check of a name and version until the catalog has them.
     pub(crate) naming: Mutex<()>,
-    gate: LawCheckRunner,
+    law_checks: LawCheckRunner,
 }
 
 /// Why a push failed.
@@ -83,7 +83,7 @@ impl Plugins {
         membership: Arc<MembershipHandle>,
         data: &Path,
     ) -> Self {
-        let gate = LawCheckRunner::new(Arc::clone(&library), data);
+        let law_checks = LawCheckRunner::new(Arc::clone(&library), data);
         Self {
             library,
             peers,
@@ -92,7 +92,7 @@ impl Plugins {
             arriving: RwLock::default(),
             staging: Mutex::default(),
             naming: Mutex::default(),
-            gate,
+            law_checks,
         }
     }
 
@@ -111,8 +111,8 @@ impl Plugins {
     }
 
     /// The law-check runner.
-    pub fn gate(&self) -> &LawCheckRunner {
-        &self.gate
+    pub fn law_checks(&self) -> &LawCheckRunner {
+        &self.law_checks
     }
 
     pub fn library(&self) -> &Arc<Library> {

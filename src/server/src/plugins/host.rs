@@ -8,7 +8,7 @@ use super::shadow::Shadows;
 use super::shadow::replay::Replayer;
 use crate::node::Node;
 use rejoin_core::metadata::catalog::plugins::needs;
-use rejoin_sandbox::workers::{Lane, WorkersStatus};
+use rejoin_sandbox::workers::{Tenant, WorkersStatus};
 use rejoin_system::opaque::Opaque;
 use std::sync::Arc;
 
@@ -43,10 +43,10 @@ impl PluginHost {
     /// Guest measurements for existing buckets and the plugins that they need; other rows are dropped.
     pub fn measured_guests(&self) -> Vec<Measured> {
         let catalog = self.node.membership.catalog();
-        let is_there = |lane: &Lane| {
-            let properties = catalog.bucket(&lane.bucket.name());
-            catalog.has_bucket(&lane.bucket)
-                && properties.is_some_and(|properties| needs(properties, lane.digest))
+        let is_there = |tenant: &Tenant| {
+            let properties = catalog.bucket(&tenant.bucket.name());
+            catalog.has_bucket(&tenant.bucket)
+                && properties.is_some_and(|properties| needs(properties, tenant.digest))
         };
         self.guests.measured(is_there)
     }
@@ -57,7 +57,7 @@ impl PluginHost {
         let mut status = self.guests.status();
         status
             .breakers
-            .retain(|(lane, _)| catalog.has_bucket(&lane.bucket));
+            .retain(|(tenant, _)| catalog.has_bucket(&tenant.bucket));
         status
     }
 }

@@ -7,8 +7,8 @@
 
 use rejoin_core::limits::resolving::LAW_CHECKS_MAX;
 use rejoin_core::names::Digest;
+use rejoin_sandbox::laws::admission::{LiveSet, Terms, examine_binding, examine_upload, refused};
 use rejoin_sandbox::laws::evidence::Evidence;
-use rejoin_sandbox::laws::gate::{LiveSet, Terms, examine_binding, examine_upload, refused};
 use rejoin_sandbox::laws::report::LawReport;
 use rejoin_sandbox::library::{Admitted, Library};
 use rejoin_sandbox::upload_error::UploadError;
@@ -128,10 +128,10 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let settings = LibrarySettings::new("/nowhere".into(), 1, 1024);
         let library = Library::open(folder.path(), settings).expect("a library");
-        let gate = Arc::new(LawCheckRunner::new(Arc::new(library), folder.path()));
+        let law_checks = Arc::new(LawCheckRunner::new(Arc::new(library), folder.path()));
         let (begins, begun) = oneshot::channel();
         let (goes_on, may_end) = std::sync::mpsc::sync_channel::<()>(1);
-        let first = Arc::clone(&gate);
+        let first = Arc::clone(&law_checks);
         let caller = tokio::spawn(async move {
             let work = move |_: &Library| {
                 begins.send(()).expect("the test waits");
@@ -143,12 +143,13 @@ mod tests {
         caller.abort();
         assert!(caller.await.expect_err("it has gone").is_cancelled());
         assert_eq!(
-            gate.permits.available_permits(),
+            law_checks.permits.available_permits(),
             LAW_CHECKS_MAX - 1,
             "the work goes on"
         );
         goes_on.send(()).expect("the work waits");
-        gate.in_turn(|_| ())
+        law_checks
+            .in_turn(|_| ())
             .await
             .expect("it is the next one's turn");
     }

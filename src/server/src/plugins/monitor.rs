@@ -18,9 +18,9 @@ use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::replica::record::Record;
 use rejoin_core::replica::storage::Storage as _;
 use rejoin_core::ring::partition::PartitionId;
+use rejoin_sandbox::laws::admission::examine_live;
+use rejoin_sandbox::laws::admission::{LiveSet, Terms};
 use rejoin_sandbox::laws::evidence::Evidence;
-use rejoin_sandbox::laws::gate::examine_live;
-use rejoin_sandbox::laws::gate::{LiveSet, Terms};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -80,7 +80,7 @@ impl LawMonitor {
         );
         let found = self
             .plugins
-            .gate()
+            .law_checks()
             .in_turn(move |library| {
                 examine_live(
                     library,
@@ -107,7 +107,7 @@ impl LawMonitor {
             node: self.plugins.peers.me().clone(),
             evidence: self
                 .plugins
-                .gate()
+                .law_checks()
                 .keep(resolver.digest, &suffix, Evidence::of(&found).to_json())
                 .await,
         };

@@ -146,7 +146,7 @@ impl Plugins {
         let staged = self.stage(binding.digest).await;
         staged.map_err(|error| RehearseError(format!("{error:#}")))?;
         let rehearsed = self
-            .gate()
+            .law_checks()
             .in_turn(move |library| library.rehearse(&binding));
         match rehearsed.await {
             Ok(rehearsed) => rehearsed.map_err(|failure| RehearseError(failure.to_string())),

@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_primary_and_a_failed_stand_in_are_replaced_by_the_next() {
+    fn a_failed_primary_and_a_failed_fallback_are_replaced_by_the_next() {
         let mut tracker = QuorumTracker::new(
             &preference_list(&["a", "b"], &["c", "d"]),
             nobody,
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stand_in_that_knows_nothing_does_not_speak_for_who_is_overloaded() {
+    fn a_fallback_that_knows_nothing_does_not_speak_for_who_is_overloaded() {
         let mut tracker = QuorumTracker::new(
             &preference_list(&["a", "b"], &["c", "d"]),
             nobody,
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_primary_and_its_stand_in_count_as_one() {
+    fn a_late_primary_and_its_fallback_count_as_one() {
         let mut tracker = QuorumTracker::new(
             &preference_list(&["a", "b", "c"], &["d"]),
             nobody,
@@ -458,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stand_in_that_knows_nothing_counts_only_when_nobody_could_know_better() {
+    fn a_fallback_that_knows_nothing_counts_only_when_nobody_could_know_better() {
         let down = |gone: &NodeId| *gone == node("b");
         let mut tracker =
             QuorumTracker::new(&preference_list(&["a", "b"], &["c"]), down, needs(1, 0));
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stand_in_that_knows_nothing_never_counts_beside_who_has_given_the_key_away() {
+    fn a_fallback_that_knows_nothing_never_counts_beside_who_has_given_the_key_away() {
         let preference_list = inherited(&["a", "b"], &[("a", "d")], &["c", "d", "e"]);
         let mut tracker =
             QuorumTracker::new(&preference_list, |gone| *gone == node("b"), needs(1, 0));
@@ -545,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stand_in_that_knows_nothing_does_not_count_for_a_primary_that_was_not_met_yet() {
+    fn a_fallback_that_knows_nothing_does_not_count_for_a_primary_that_was_not_met_yet() {
         let awaited = |node: &NodeId| node.as_str() != "c";
         let mut tracker =
             QuorumTracker::new(&preference_list(&["a", "b"], &["c"]), nobody, needs(1, 0));

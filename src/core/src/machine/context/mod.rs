@@ -92,7 +92,7 @@ impl ShardContext {
 
     /// The first wait round of a request that is sent now.
     pub fn wait_round(&self) -> WaitRound {
-        WaitRound::starting(self.now.monotonic, self.view.settings().stand_in_after_ms)
+        WaitRound::starting(self.now.monotonic, self.view.settings().fallback_after_ms)
     }
 
     /// Whether background work is suspended: the disk is exhausted, or the node has departed and must not spread its data.

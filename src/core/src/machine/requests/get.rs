@@ -205,7 +205,7 @@ fn admit(
 
 fn send_reads(cx: &mut ShardContext, request_id: RequestId, get: &mut GetCoordinator) {
     for ReplicaRequest { to, hint_for } in get.take_replica_requests() {
-        cx.activity.stand_ins += u64::from(hint_for.is_some());
+        cx.activity.fallbacks += u64::from(hint_for.is_some());
         let message = Message::Read {
             request_id,
             key: get.key.clone(),

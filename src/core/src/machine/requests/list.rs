@@ -117,7 +117,7 @@ fn admit(cx: &ShardContext, range: &KeyRange) -> Result<QuorumTracker, GetError>
 
 fn send_lists(cx: &mut ShardContext, request_id: RequestId, listing: &mut Listing) {
     for ReplicaRequest { to, hint_for } in listing.take_replica_requests() {
-        cx.activity.stand_ins += u64::from(hint_for.is_some());
+        cx.activity.fallbacks += u64::from(hint_for.is_some());
         let message = Message::List {
             request_id,
             key_range: listing.key_range.clone(),

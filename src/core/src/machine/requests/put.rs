@@ -449,7 +449,7 @@ fn send_writes(
         if to == *cx.view.me() {
             continue;
         }
-        cx.activity.stand_ins += u64::from(hint_for.is_some());
+        cx.activity.fallbacks += u64::from(hint_for.is_some());
         let message = Message::Write {
             request_id,
             key: put.request.key.clone(),

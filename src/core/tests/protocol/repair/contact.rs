@@ -142,12 +142,12 @@ impl Newcomer {
             },
             timeout_ms: 8_000,
         };
-        let stand_ins = self.stand_ins();
+        let fallbacks = self.fallbacks();
         let effects = self.step(get);
-        self.follow(effects, &stand_ins)
+        self.follow(effects, &fallbacks)
     }
 
-    fn stand_ins(&self) -> Vec<NodeId> {
+    fn fallbacks(&self) -> Vec<NodeId> {
         let nodes = NODES.iter().map(|name| node(name));
         nodes
             .filter(|node| !self.primaries.contains(node))
@@ -156,12 +156,12 @@ impl Newcomer {
 }
 
 #[test]
-fn f_stand_ins_that_know_nothing_are_no_answer_before_the_primaries_were_met() {
+fn f_fallbacks_that_know_nothing_are_no_answer_before_the_primaries_were_met() {
     let mut newcomer = Newcomer::start();
-    let fallback = newcomer.stand_ins().pop().expect("another one");
+    let fallback = newcomer.fallbacks().pop().expect("another one");
     newcomer.step(connection(&fallback, true));
     assert_eq!(newcomer.get(), [], "nobody who could know was asked");
-    let mut met = newcomer.stand_ins();
+    let mut met = newcomer.fallbacks();
     let primaries = newcomer.primaries.clone();
     for primary in primaries.into_iter().take(2) {
         met.push(primary.clone());
@@ -178,14 +178,14 @@ fn f_stand_ins_that_know_nothing_are_no_answer_before_the_primaries_were_met() {
 #[test]
 fn f_a_primary_that_is_not_met_in_time_is_waited_for_no_longer() {
     let mut newcomer = Newcomer::start();
-    let fallback = newcomer.stand_ins().pop().expect("another one");
+    let fallback = newcomer.fallbacks().pop().expect("another one");
     newcomer.step(connection(&fallback, true));
     assert_eq!(newcomer.get(), []);
     newcomer.now_ms = 5_000;
     assert!(newcomer.machine.next_deadline() <= Some(Millis(5_000)));
     let effects = newcomer.step(Event::Tick);
-    let stand_ins = newcomer.stand_ins();
-    let replies = newcomer.follow(effects, &stand_ins);
+    let fallbacks = newcomer.fallbacks();
+    let replies = newcomer.follow(effects, &fallbacks);
     assert_eq!(replies.len(), 1);
     assert_eq!(replies[0].primaries_answered, 0);
     assert_eq!(newcomer.get().len(), 1, "and the next get at once");

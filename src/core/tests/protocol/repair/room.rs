@@ -67,7 +67,7 @@ fn s4_6_a_put_at_a_node_whose_disk_is_full_is_stored_by_the_others_and_comes_hom
 }
 
 #[test]
-fn s4_6_a_fallback_takes_the_seat_of_a_primary_whose_disk_is_full_and_hands_over_what_is_a_repair()
+fn s4_6_a_fallback_takes_the_slot_of_a_primary_whose_disk_is_full_and_hands_over_what_is_a_repair()
 {
     let mut cluster = cluster(&NODES);
     let key = key("notes", "cart");

@@ -1,7 +1,7 @@
 //! Versions of a bucket's plugin over time: activation and rollback on whole clusters of machines, also while they
 //! cannot reach each other, and what is left of a bad version's merges.
 //!
-//! No dice but the seed's, no clock, no network: `REJOIN_SEED` replays one run, `REJOIN_SEEDS` says how many are tried.
+//! No randomness but the seed's, no clock, no network: `REJOIN_SEED` replays one run, `REJOIN_SEEDS` says how many are tried.
 //!
 //! Invariant: whatever a run does follows from its seed.
 
@@ -32,7 +32,7 @@ fn seeds() -> Vec<u64> {
 /// What a random run has done.
 struct Run {
     town: Town,
-    dice: ChaCha8Rng,
+    rng: ChaCha8Rng,
     seed: u64,
     puts: usize,
     /// Words of acknowledged puts.
@@ -45,7 +45,7 @@ impl Run {
     fn of(seed: u64) -> Self {
         Self {
             town: Town::of(4, &bound(FIRST, true)),
-            dice: ChaCha8Rng::seed_from_u64(seed),
+            rng: ChaCha8Rng::seed_from_u64(seed),
             seed,
             puts: 0,
             written: BTreeMap::new(),
@@ -55,9 +55,9 @@ impl Run {
 
     /// One thing that clients, operators or the network do.
     fn act(&mut self) {
-        let node = self.dice.random_range(0..4);
-        match self.dice.random_range(0..20) {
-            0 => self.town.part(self.dice.random_range(1..4)),
+        let node = self.rng.random_range(0..4);
+        match self.rng.random_range(0..20) {
+            0 => self.town.part(self.rng.random_range(1..4)),
             1 => self.town.heal(),
             2 => self.rebind(node, |now| bound(NEXT, true).after(now)),
             3 => self.rebind(node, |now| now.rolled_back(None).unwrap_or(now.clone())),
@@ -67,7 +67,7 @@ impl Run {
                 changed
             }),
             5..8 => {
-                let at = self.dice.random_range(0..5);
+                let at = self.rng.random_range(0..5);
                 drop(self.town.get(node, &key(at)));
             }
             _ => self.put(node),
@@ -76,10 +76,10 @@ impl Run {
     }
 
     fn put(&mut self, node: usize) {
-        let at = self.dice.random_range(0..5);
+        let at = self.rng.random_range(0..5);
         let word = format!("w{}", self.puts);
         self.puts += 1;
-        let (context, value) = match self.dice.random_bool(0.3) {
+        let (context, value) = match self.rng.random_bool(0.3) {
             false => (Context::default(), word.clone()),
             true => match self.town.get(node, &key(at)) {
                 // A careful client writes what it saw and more.

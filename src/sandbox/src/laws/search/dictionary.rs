@@ -7,7 +7,7 @@
 use super::syntax::tokens;
 use crate::instrument::{CodeMap, ConstantUse};
 use crate::laws::case::Case;
-use crate::laws::dice::Dice;
+use crate::laws::rng::SplitMix64;
 use rejoin_core::causality::version::Version;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -113,20 +113,20 @@ impl Dictionary {
     }
 
     /// A reached constant within a range, or one of `usual`.
-    pub fn number(&self, dice: &mut Dice, range: Range<i64>, usual: &[i64]) -> i64 {
+    pub fn number(&self, rng: &mut SplitMix64, range: Range<i64>, usual: &[i64]) -> i64 {
         let [start, end] = [range.start, range.end].map(|bound| {
             self.reached_numbers
                 .partition_point(|number| *number < bound)
         });
-        match dice.choose(&self.reached_numbers[start..end]) {
-            Some(number) if !dice.one_in(3) => *number,
-            _ => dice.pick(usual),
+        match rng.choose(&self.reached_numbers[start..end]) {
+            Some(number) if !rng.one_in(3) => *number,
+            _ => rng.pick(usual),
         }
     }
 
     /// Three words that stand near each other in the plugin, as the cases of an enum or a name and its value do.
-    pub fn words(&self, dice: &mut Dice) -> [Vec<u8>; 3] {
-        let list = match dice.below(15) {
+    pub fn words(&self, rng: &mut SplitMix64) -> [Vec<u8>; 3] {
+        let list = match rng.below(15) {
             0..5 => &self.reached_words,
             5..7 => &self.data_words,
             7..9 => &self.sample_words,
@@ -138,12 +138,12 @@ impl Dictionary {
             .find(|list| !list.known.is_empty())
             .unwrap_or(&self.common_words)
             .in_order;
-        let mut index = dice.below(words.len());
+        let mut index = rng.below(words.len());
         let mut chosen = [(); 3].map(|()| {
-            index += 1 + dice.small(2);
+            index += 1 + rng.small(2);
             words[index % words.len()].clone()
         });
-        dice.shuffle(&mut chosen);
+        rng.shuffle(&mut chosen);
         chosen
     }
 }

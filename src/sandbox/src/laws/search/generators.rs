@@ -3,7 +3,7 @@
 //! Most mistakes need the same field of several siblings to be related: equal, one step apart, or spelled differently. So an edit
 //! usually changes one place in all siblings at once.
 //!
-//! Invariant: a generated case is one that clients could have written, and depends only on its parent, the dictionary and the dice.
+//! Invariant: a generated case is one that clients could have written, and depends only on its parent, the dictionary and the random generator.
 
 use super::dictionary::Dictionary;
 use super::spelling;
@@ -12,7 +12,7 @@ use super::syntax::{
     is_binary, label, lists, protobuf_fields, read_varint, replace, tokens, varint,
 };
 use crate::laws::case::{Case, CaseOrigin};
-use crate::laws::dice::Dice;
+use crate::laws::rng::SplitMix64;
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use std::ops::Range;
@@ -106,24 +106,24 @@ pub struct CaseEditor<'a> {
     case: Case,
     values: Vec<Vec<u8>>,
     material: Material<'a>,
-    dice: &'a mut Dice,
+    rng: &'a mut SplitMix64,
 }
 
 impl<'a> CaseEditor<'a> {
-    pub fn new(parent: &Case, material: Material<'a>, dice: &'a mut Dice) -> Self {
+    pub fn new(parent: &Case, material: Material<'a>, rng: &'a mut SplitMix64) -> Self {
         let mut editor = Self {
             case: parent.clone(),
             values: parent.siblings.iter().map(value_of).collect(),
             material,
-            dice,
+            rng,
         };
         while editor.values.len() < 3 {
             let sibling = editor.donated();
             editor.push(sibling);
         }
         // In samples, the latest sibling is often the greatest too.
-        if editor.dice.one_in(4) {
-            editor.dice.shuffle(&mut editor.values);
+        if editor.rng.one_in(4) {
+            editor.rng.shuffle(&mut editor.values);
         }
         editor
     }
@@ -133,21 +133,21 @@ impl<'a> CaseEditor<'a> {
             _ if self.is_too_large() => {}
             Generator::Key => self.key(),
             Generator::Count => self.count(),
-            Generator::Size if self.values[0].ends_with(b"}") && self.dice.one_in(4) => self.nest(),
-            Generator::Size if self.dice.one_in(2) => self.grow_lists(),
+            Generator::Size if self.values[0].ends_with(b"}") && self.rng.one_in(4) => self.nest(),
+            Generator::Size if self.rng.one_in(2) => self.grow_lists(),
             Generator::Size => self.grow_bytes(),
-            Generator::Magnitude if self.dice.one_in(4) => self.circle(),
-            Generator::Magnitude if self.dice.one_in(4) => self.redraw_numbers(),
-            Generator::Magnitude => (0..=self.dice.small(4)).for_each(|_| self.magnitude()),
+            Generator::Magnitude if self.rng.one_in(4) => self.circle(),
+            Generator::Magnitude if self.rng.one_in(4) => self.redraw_numbers(),
+            Generator::Magnitude => (0..=self.rng.small(4)).for_each(|_| self.magnitude()),
             Generator::Attributes => self.attributes(),
             Generator::Time => self.times(),
             Generator::Text => self.text(),
             Generator::Blank => self.blank(),
-            Generator::Tie if self.dice.one_in(8) => self.carry(),
+            Generator::Tie if self.rng.one_in(8) => self.carry(),
             Generator::Tie => self.tie(),
-            Generator::Crossing => (0..=self.dice.below(3)).for_each(|_| self.cross()),
+            Generator::Crossing => (0..=self.rng.below(3)).for_each(|_| self.cross()),
             Generator::Feedback => self.feedback(),
-            Generator::Spelling if self.dice.one_in(6) => self.convert_units(),
+            Generator::Spelling if self.rng.one_in(6) => self.convert_units(),
             Generator::Spelling => self.respell(),
             Generator::Binary => self.binary(),
             Generator::Operands => self.match_operand(),
@@ -172,19 +172,19 @@ impl<'a> CaseEditor<'a> {
     }
 
     fn any(&mut self) -> usize {
-        self.dice.below(self.values.len())
+        self.rng.below(self.values.len())
     }
 
     /// One, two or all of the siblings.
     fn some(&mut self) -> Vec<usize> {
         let mut all: Vec<usize> = (0..self.values.len()).collect();
-        self.dice.shuffle(&mut all);
-        all.truncate(self.dice.pick(&[1, 2, usize::MAX, usize::MAX]));
+        self.rng.shuffle(&mut all);
+        all.truncate(self.rng.pick(&[1, 2, usize::MAX, usize::MAX]));
         all
     }
 
     fn donated(&mut self) -> Version {
-        self.dice.pick(&self.material.donor.siblings)
+        self.rng.pick(&self.material.donor.siblings)
     }
 
     fn push(&mut self, sibling: Version) {
@@ -193,19 +193,19 @@ impl<'a> CaseEditor<'a> {
     }
 
     fn word(&mut self) -> Vec<u8> {
-        let [word, ..] = self.material.dictionary.words(self.dice);
+        let [word, ..] = self.material.dictionary.words(self.rng);
         word
     }
 
     fn constant(&mut self, range: Range<i64>, usual: &[i64]) -> i64 {
-        self.material.dictionary.number(self.dice, range, usual)
+        self.material.dictionary.number(self.rng, range, usual)
     }
 
     /// Chooses a token that starts with a wanted byte, and writes a variant of it at the same place of some siblings.
     fn vary(
         &mut self,
         is_wanted: fn(&u8) -> bool,
-        mut variant: impl FnMut(&[u8], &mut Dice) -> Vec<u8>,
+        mut variant: impl FnMut(&[u8], &mut SplitMix64) -> Vec<u8>,
     ) {
         let wanted = |value: &[u8]| -> Vec<_> {
             tokens(value)
@@ -213,13 +213,13 @@ impl<'a> CaseEditor<'a> {
                 .filter(|token| is_wanted(&value[token.start]))
                 .collect()
         };
-        let base = self.dice.pick(&self.values);
+        let base = self.rng.pick(&self.values);
         let candidates = wanted(&base);
-        let Some(token) = choose_token(&base, &candidates, self.dice) else {
+        let Some(token) = choose_token(&base, &candidates, self.rng) else {
             return;
         };
         let rank = candidates.partition_point(|other| other.start < token.start);
-        let (copies, by_label) = (self.dice.one_in(3), !self.dice.one_in(4));
+        let (copies, by_label) = (self.rng.one_in(3), !self.rng.one_in(4));
         for index in self.some() {
             let value = &mut self.values[index];
             let own = wanted(value);
@@ -239,7 +239,7 @@ impl<'a> CaseEditor<'a> {
             replace(
                 value,
                 place.clone(),
-                &variant(&base[token.clone()], self.dice),
+                &variant(&base[token.clone()], self.rng),
             );
         }
     }
@@ -247,29 +247,29 @@ impl<'a> CaseEditor<'a> {
     fn key(&mut self) {
         let (word, key) = (self.word(), self.case.key.clone());
         let mark = self
-            .dice
+            .rng
             .pick(&["", "", "", ":", "/", ".", "-", "_"])
             .as_bytes();
-        let cut = self.dice.below(key.len() + 1);
-        let key = match self.dice.below(17) {
+        let cut = self.rng.below(key.len() + 1);
+        let key = match self.rng.below(17) {
             0 => word,
             1 => [&word, mark, &key].concat(),
             2..6 => [&word, mark, &key, mark, &self.word()].concat(),
             6 => [&key[..cut], &word, &key[cut..]].concat(),
-            7 => (0..=cut).map(|_| self.dice.number() as u8).collect(),
+            7 => (0..=cut).map(|_| self.rng.number() as u8).collect(),
             8 => key
                 .iter()
                 .copied()
                 .cycle()
-                .take(self.constant(1..1_024, &[32, 64, 255]) as usize + self.dice.below(3))
+                .take(self.constant(1..1_024, &[32, 64, 255]) as usize + self.rng.below(3))
                 .collect(),
-            9 => spelling::token(&key, self.dice),
+            9 => spelling::token(&key, self.rng),
             10..13 => {
                 // One segment becomes a word of the plugin, or a token that the values have too.
-                let value = self.dice.pick(&self.values);
-                let shared = choose_token(&value, &tokens(&value), self.dice)
-                    .filter(|_| self.dice.one_in(4));
-                let segment = self.dice.choose(&tokens(&key)).cloned().unwrap_or_default();
+                let value = self.rng.pick(&self.values);
+                let shared =
+                    choose_token(&value, &tokens(&value), self.rng).filter(|_| self.rng.one_in(4));
+                let segment = self.rng.choose(&tokens(&key)).cloned().unwrap_or_default();
                 [
                     &key[..segment.start],
                     shared.map_or(&word[..], |token| &value[token]),
@@ -280,27 +280,27 @@ impl<'a> CaseEditor<'a> {
             13 | 14 => {
                 let mark =
                     self.constant(33..48, &[b'#', b'@', b'?', b'|', b'~'].map(i64::from)) as u8;
-                [&key[..], &[mark], self.dice.pick(&[&word[..], b"3"])].concat()
+                [&key[..], &[mark], self.rng.pick(&[&word[..], b"3"])].concat()
             }
-            15 => self.dice.pick(&COMMON_KEYS).into(),
-            _ => renamed(&key, self.dice.below(8), self.dice),
+            15 => self.rng.pick(&COMMON_KEYS).into(),
+            _ => renamed(&key, self.rng.below(8), self.rng),
         };
         self.case.key = key.into();
     }
 
     fn count(&mut self) {
         // Code may look at the key only when there are many siblings.
-        if self.dice.one_in(3) {
+        if self.rng.one_in(3) {
             self.key();
         }
-        let most = self.dice.pick(&[4, 8, 8, 16, 32, 32, 64]);
+        let most = self.rng.pick(&[4, 8, 8, 16, 32, 32, 64]);
         let count =
-            self.constant(most / 2..most + 2, &[most]) as usize + self.dice.pick(&[0, 1, 1, 2]);
-        let (rank, is_equal) = (self.dice.below(8), self.dice.one_in(3));
+            self.constant(most / 2..most + 2, &[most]) as usize + self.rng.pick(&[0, 1, 1, 2]);
+        let (rank, is_equal) = (self.rng.below(8), self.rng.one_in(3));
         if is_equal {
             // All but one, which may then be overlooked.
-            let common = self.dice.pick(&self.values);
-            self.dice.shuffle(&mut self.values);
+            let common = self.rng.pick(&self.values);
+            self.rng.shuffle(&mut self.values);
             self.values[1..].fill(common);
         }
         while self.values.len() < count && !self.is_too_large() {
@@ -308,24 +308,24 @@ impl<'a> CaseEditor<'a> {
             let mut sibling = self.case.siblings[index].clone();
             sibling.written_at_ms = sibling
                 .written_at_ms
-                .saturating_add(self.dice.below(100) as u64);
+                .saturating_add(self.rng.below(100) as u64);
             self.case.siblings.push(sibling);
             let value = &self.values[index];
             self.values.push(if is_equal {
                 value.clone()
             } else {
-                renamed(value, rank, self.dice)
+                renamed(value, rank, self.rng)
             });
         }
     }
 
     /// Grows lists so that one of them, or only their union, passes a limit.
     fn grow_lists(&mut self) {
-        let most = self.dice.pick(&[20, 70, 130, 300, 1_030]);
+        let most = self.rng.pick(&[20, 70, 130, 300, 1_030]);
         let limit = self.constant(most / 6..most, &[most / 2, most]) as usize;
-        let (list, rank) = (self.dice.small(6), self.dice.small(6));
+        let (list, rank) = (self.rng.small(6), self.rng.small(6));
         // Rows and vectors merge only if all have one length.
-        let is_table = self.dice.one_in(5);
+        let is_table = self.rng.one_in(5);
         for index in if is_table { vec![0, 1, 2] } else { self.some() }
             .into_iter()
             .take(3)
@@ -341,10 +341,10 @@ impl<'a> CaseEditor<'a> {
             let count = if is_table {
                 limit + 2
             } else {
-                self.dice.pick(&counts)
+                self.rng.pick(&counts)
             };
-            grow(&mut self.values[index], list, self.dice, |items, dice| {
-                (items.len() < count).then(|| renamed(&dice.pick(items), rank, dice))
+            grow(&mut self.values[index], list, self.rng, |items, rng| {
+                (items.len() < count).then(|| renamed(&rng.pick(items), rank, rng))
             });
         }
     }
@@ -361,7 +361,7 @@ impl<'a> CaseEditor<'a> {
     /// Grows a token, or a whole value, to a number of bytes.
     fn grow_bytes(&mut self) {
         let most = self
-            .dice
+            .rng
             .pick(&[64, 256, 256, 1_024, 1_024, 4_096, 8_192, 65_536]);
         let limit = self.constant(most / 8..most + 2, &[most]) as usize;
         let lengths = [limit / 2 + 1, limit - 1, limit, limit + 1, limit + 2];
@@ -369,66 +369,66 @@ impl<'a> CaseEditor<'a> {
         let value = &mut self.values[index];
         if is_binary(value)
             && let Some(fields) = protobuf_fields(value)
-            && let Some(field) = self.dice.choose(&fields)
+            && let Some(field) = self.rng.choose(&fields)
             && value[field.start] & 0x87 == 2
-            && self.dice.one_in(2)
+            && self.rng.one_in(2)
         {
             // A string of protobuf grows together with its length.
-            let length = self.dice.pick(&lengths);
+            let length = self.rng.pick(&lengths);
             return replace(
                 value,
                 field.start + 1..field.end,
-                &[varint(length as u64), letters(length, self.dice)].concat(),
+                &[varint(length as u64), letters(length, self.rng)].concat(),
             );
         }
-        if self.dice.one_in(3) {
-            return self.vary(u8::is_ascii_alphabetic, |token, dice| {
+        if self.rng.one_in(3) {
+            return self.vary(u8::is_ascii_alphabetic, |token, rng| {
                 let mut long = token.to_vec();
-                long.resize(dice.pick(&lengths) - 1, b'x');
-                [long, letters(1, dice)].concat()
+                long.resize(rng.pick(&lengths) - 1, b'x');
+                [long, letters(1, rng)].concat()
             });
         }
-        let (list, rank, by_items) = (self.dice.small(6), self.dice.small(6), self.dice.one_in(2));
+        let (list, rank, by_items) = (self.rng.small(6), self.rng.small(6), self.rng.one_in(2));
         for index in self.some().into_iter().take(3) {
-            let (value, length) = (&mut self.values[index], self.dice.pick(&lengths));
+            let (value, length) = (&mut self.values[index], self.rng.pick(&lengths));
             let mut size = value.len();
-            grow(value, list, self.dice, |items, dice| {
-                let item = renamed(&dice.pick(items), rank, dice);
+            grow(value, list, self.rng, |items, rng| {
+                let item = renamed(&rng.pick(items), rank, rng);
                 size += item.len() + 1;
                 (by_items && items.len() < 1_000 && size <= length + item.len()).then_some(item)
             });
             let mut words = tokens(value);
             words.retain(|token| value[token.start].is_ascii_alphabetic());
-            let end = choose_token(value, &words, self.dice).map_or(value.len(), |token| token.end);
-            let padding = letters(1, self.dice).repeat(length.saturating_sub(value.len()));
+            let end = choose_token(value, &words, self.rng).map_or(value.len(), |token| token.end);
+            let padding = letters(1, self.rng).repeat(length.saturating_sub(value.len()));
             replace(value, end..end, &padding);
         }
     }
 
     /// Numbers around a limit: its neighbours, or its fractions and multiples.
     fn limits(&mut self) -> Vec<i128> {
-        let limit = match self.dice.below(5) {
+        let limit = match self.rng.below(5) {
             0 | 1 => {
                 1 << self
-                    .dice
+                    .rng
                     .pick(&[7, 8, 15, 16, 24, 31, 31, 32, 32, 53, 53, 63, 64])
             }
-            2 => 10_i128.pow(1 + self.dice.below(19) as u32),
+            2 => 10_i128.pow(1 + self.rng.below(19) as u32),
             _ => {
-                let least = self.dice.pick(&[2, 128]);
+                let least = self.rng.pick(&[2, 128]);
                 self.constant(least..i64::MAX, &[12, 60, 100, 1_000]).into()
             }
         };
-        match self.dice.below(8) {
+        match self.rng.below(8) {
             // One number at each of several thresholds.
             6 => (0..3)
                 .map(|_| {
                     i128::from(self.constant(2..i64::MAX, &[1, 100, 1_000_000]))
-                        - self.dice.below(2) as i128
+                        - self.rng.below(2) as i128
                 })
                 .collect(),
             5 => (0..5)
-                .map(|_| i128::from(self.dice.number()) % (4 * limit))
+                .map(|_| i128::from(self.rng.number()) % (4 * limit))
                 .collect(),
             0 | 1 => vec![limit - 2, limit - 1, limit, limit + 1, limit + 2],
             2 => vec![0, limit * 2 / 3, limit * 4 / 3],
@@ -440,8 +440,8 @@ impl<'a> CaseEditor<'a> {
     }
 
     fn magnitude(&mut self) {
-        let (mut numbers, is_relative) = (self.limits(), self.dice.one_in(4));
-        self.dice.shuffle(&mut numbers);
+        let (mut numbers, is_relative) = (self.limits(), self.rng.one_in(4));
+        self.rng.shuffle(&mut numbers);
         self.vary(u8::is_ascii_digit, |token, _| {
             numbers.rotate_left(1);
             let base = integer(token).filter(|_| is_relative).unwrap_or(0);
@@ -451,12 +451,12 @@ impl<'a> CaseEditor<'a> {
 
     /// The start, the middle and the end of a range that may wrap around: a calendar's, or that of a counter with about these digits.
     fn circle(&mut self) {
-        let cycle = self.dice.one_in(2).then(|| {
-            self.dice
+        let cycle = self.rng.one_in(2).then(|| {
+            self.rng
                 .pick(&[6, 12, 12, 23, 31, 52, 59, 255, 359, 65_535])
         });
-        let (more_digits, mut step) = (self.dice.small(4), self.dice.below(3));
-        self.vary(u8::is_ascii_digit, |token, dice| {
+        let (more_digits, mut step) = (self.rng.small(4), self.rng.below(3));
+        self.vary(u8::is_ascii_digit, |token, rng| {
             let digits = token.len().min(15);
             let last = cycle.unwrap_or(10_u64.pow((digits + more_digits) as u32) - 1);
             let width = if token[0] == b'0' || digits == 2 {
@@ -467,7 +467,7 @@ impl<'a> CaseEditor<'a> {
             step += 1;
             format!(
                 "{:0width$}",
-                [dice.pick(&[0, 1, 1]), last / 2, last][step % 3]
+                [rng.pick(&[0, 1, 1]), last / 2, last][step % 3]
             )
             .into_bytes()
         });
@@ -476,10 +476,10 @@ impl<'a> CaseEditor<'a> {
     /// Two numbers that are equal if one of them has a larger unit.
     fn convert_units(&mut self) {
         let factor = self
-            .dice
+            .rng
             .pick(&["7", "24", "60", "60", "100", "1000", "1000", "1024"]);
         let unit = |value: &[u8]| label(value, value.len()).to_vec();
-        let smaller = unit(&self.dice.pick(&self.values));
+        let smaller = unit(&self.rng.pick(&self.values));
         for value in &mut self.values {
             if let Some(number) = tokens(value)
                 .into_iter()
@@ -493,18 +493,18 @@ impl<'a> CaseEditor<'a> {
 
     /// Two values on either side of a carry between adjacent numbers, as in a date, a time or a version.
     fn carry(&mut self) {
-        let base = self.dice.pick(&self.values);
+        let base = self.rng.pick(&self.values);
         let mut numbers = tokens(&base);
         numbers.retain(|token| base[token.start].is_ascii_digit());
         let Some([high, low]) =
-            numbers[self.dice.below(numbers.len().saturating_sub(1))..].first_chunk()
+            numbers[self.rng.below(numbers.len().saturating_sub(1))..].first_chunk()
         else {
             return;
         };
         let (radix, rest) = (
-            self.dice
+            self.rng
                 .pick(&[10, 12, 24, 30, 60, 100, 256, 1_000, 65_536]),
-            self.dice.below(2) as i64,
+            self.rng.below(2) as i64,
         );
         let before = integer(&base[high.clone()]).unwrap_or(0);
         for (value, (upper, lower)) in self.values.iter_mut().zip([
@@ -525,21 +525,18 @@ impl<'a> CaseEditor<'a> {
 
     /// Replaces the first numbers of all siblings with random ones of one magnitude, for sums, products and roundings.
     fn redraw_numbers(&mut self) {
-        let bound = 1
-            << self
-                .dice
-                .pick(&[2, 4, 7, 9, 12, 17, 31, 34, 40, 54, 59, 63]);
+        let bound = 1 << self.rng.pick(&[2, 4, 7, 9, 12, 17, 31, 34, 40, 54, 59, 63]);
         for value in &mut self.values {
             for token in tokens(value).into_iter().take(16).rev() {
                 let old = &value[token.clone()];
                 if old[0].is_ascii_digit() {
-                    let mut new = self.dice.below(bound).to_string().into_bytes();
+                    let mut new = self.rng.below(bound).to_string().into_bytes();
                     let fraction = old.iter().skip_while(|byte| **byte != b'.');
                     new.extend(fraction.map(|byte| {
                         if *byte == b'.' {
                             b'.'
                         } else {
-                            self.dice.pick(b"0123456789")
+                            self.rng.pick(b"0123456789")
                         }
                     }));
                     replace(value, token, &new);
@@ -549,8 +546,8 @@ impl<'a> CaseEditor<'a> {
     }
 
     fn times(&mut self) {
-        let unit = self.dice.pick(&[1, 1, 1, 1_000]);
-        let least = self.dice.pick(&[1, 256, 256]);
+        let unit = self.rng.pick(&[1, 1, 1, 1_000]);
+        let least = self.rng.pick(&[1, 256, 256]);
         let window = unit
             * self.constant(
                 least..1 << 42,
@@ -568,7 +565,7 @@ impl<'a> CaseEditor<'a> {
                     1 << 32,
                 ],
             );
-        let step = self.dice.pick(&[
+        let step = self.rng.pick(&[
             0,
             1,
             window / 3,
@@ -580,11 +577,11 @@ impl<'a> CaseEditor<'a> {
         ]);
         let first = self.case.siblings[0].written_at_ms.min(TIME_MS_MAX as u64) as i64;
         let start = self
-            .dice
+            .rng
             .pick(&[first, first, first - first % window - 1, window - 1, 0]);
         let mut ranks: Vec<i64> = (0..self.values.len() as i64).collect();
-        ranks[0] = self.dice.pick(&[0, 0, 0, 1, 2]);
-        self.dice.shuffle(&mut ranks);
+        ranks[0] = self.rng.pick(&[0, 0, 0, 1, 2]);
+        self.rng.shuffle(&mut ranks);
         for (sibling, rank) in self.case.siblings.iter_mut().zip(ranks) {
             sibling.written_at_ms = (start + rank * step).clamp(0, TIME_MS_MAX) as u64;
         }
@@ -592,9 +589,9 @@ impl<'a> CaseEditor<'a> {
 
     fn attributes(&mut self) {
         let text = |word: Vec<u8>| String::from_utf8_lossy(&word).into_owned();
-        let [name, word, other] = self.material.dictionary.words(self.dice).map(text);
-        if self.dice.one_in(2) {
-            self.dice.shuffle(&mut self.values);
+        let [name, word, other] = self.material.dictionary.words(self.rng).map(text);
+        if self.rng.one_in(2) {
+            self.rng.shuffle(&mut self.values);
         }
         let mut names: Vec<String> = self
             .case
@@ -604,9 +601,9 @@ impl<'a> CaseEditor<'a> {
             .cloned()
             .collect();
         names.push(name);
-        let (name, kind) = (self.dice.pick(&names), self.dice.pick(&[0, 1, 1, 1, 2, 3]));
+        let (name, kind) = (self.rng.pick(&names), self.rng.pick(&[0, 1, 1, 1, 2, 3]));
         for index in self.some() {
-            let word = self.dice.pick(&[&word, &word, &other]).clone();
+            let word = self.rng.pick(&[&word, &word, &other]).clone();
             let sibling = &mut self.case.siblings[index];
             match kind {
                 0 => sibling.content_type = word,
@@ -617,7 +614,7 @@ impl<'a> CaseEditor<'a> {
                 2 => drop(
                     sibling
                         .metadata
-                        .insert(name.clone(), self.dice.below(3).to_string()),
+                        .insert(name.clone(), self.rng.below(3).to_string()),
                 ),
                 _ => drop(sibling.metadata.remove(&name)),
             }
@@ -625,13 +622,13 @@ impl<'a> CaseEditor<'a> {
     }
 
     fn text(&mut self) {
-        let mut words = self.material.dictionary.words(self.dice);
+        let mut words = self.material.dictionary.words(self.rng);
         let word = words[0].clone();
         let mut next = || {
             words.rotate_left(1);
             words[0].clone()
         };
-        match self.dice.below(8) {
+        match self.rng.below(8) {
             0 => self
                 .some()
                 .into_iter()
@@ -639,28 +636,28 @@ impl<'a> CaseEditor<'a> {
             1 | 2 => self.vary(|_| true, |_, _| next()),
             3 => self.vary(
                 |_| true,
-                |token, dice| [dice.pick(&[&word[..], &word, b"", b"-"]), token].concat(),
+                |token, rng| [rng.pick(&[&word[..], &word, b"", b"-"]), token].concat(),
             ),
             4 => self.vary(
                 |_| true,
-                |token, dice| {
-                    let length = dice.below(2);
-                    [token, &word, &letters(length, dice)].concat()
+                |token, rng| {
+                    let length = rng.below(2);
+                    [token, &word, &letters(length, rng)].concat()
                 },
             ),
             5 => self.vary(
                 |_| true,
-                |_, dice| {
-                    dice.pick(&["9", "10", "1a", "2", "100", "5x", "a", "B", "\"5\"", "null"])
+                |_, rng| {
+                    rng.pick(&["9", "10", "1a", "2", "100", "5x", "a", "B", "\"5\"", "null"])
                         .into()
                 },
             ),
             6 => self.vary(
                 |_| true,
-                |token, dice| {
+                |token, rng| {
                     [
                         token,
-                        dice.pick(&[
+                        rng.pick(&[
                             &b"\xff"[..],
                             b"\xfe",
                             b"\xc3",
@@ -676,10 +673,10 @@ impl<'a> CaseEditor<'a> {
             ),
             _ => self.vary(
                 |_| true,
-                |token, dice| {
+                |token, rng| {
                     [
                         token,
-                        dice.pick(&[
+                        rng.pick(&[
                             ",",
                             "=",
                             ":",
@@ -704,22 +701,22 @@ impl<'a> CaseEditor<'a> {
             "", "\n", " ", "{}", "[]", "null", "0", "\"\"", "\r\n", "false",
         ];
         let same = [
-            self.dice.pick(&self.values),
+            self.rng.pick(&self.values),
             self.word(),
-            self.dice.pick(&blanks).into(),
+            self.rng.pick(&blanks).into(),
         ];
-        let (kind, list, item) = (self.dice.below(8), self.dice.small(6), self.dice.below(8));
+        let (kind, list, item) = (self.rng.below(8), self.rng.small(6), self.rng.below(8));
         for index in self.some() {
             let value = &mut self.values[index];
             match kind {
                 0..3 => value.clone_from(&same[kind]),
-                3 => *value = self.dice.pick(&blanks).into(),
+                3 => *value = self.rng.pick(&blanks).into(),
                 4 => nth_list(value, list).write(value, &[]),
                 _ => {
                     let items = nth_list(value, list).items;
                     if let Some(item) = items.get(item % items.len().max(1)) {
                         let start = item.start + name_length(&value[item.clone()]);
-                        replace(value, start..item.end, self.dice.pick(&blanks).as_bytes());
+                        replace(value, start..item.end, self.rng.pick(&blanks).as_bytes());
                     }
                 }
             }
@@ -728,23 +725,23 @@ impl<'a> CaseEditor<'a> {
 
     fn tie(&mut self) {
         let has_decimals = self.values[0].contains(&b'.');
-        let kind = if has_decimals && self.dice.one_in(3) {
+        let kind = if has_decimals && self.rng.one_in(3) {
             0
         } else {
-            self.dice.below(9)
+            self.rng.below(9)
         };
-        let scale = self.dice.pick(&[1, 1, 2, 7, 40]);
-        let zeros = "0".repeat(self.dice.small(10));
-        let number = |token: &[u8], dice: &mut Dice| match kind {
-            0 => format!("{}.{:02}", dice.small(12), dice.below(100)).into_bytes(),
-            1 => format!("{}.{zeros}{}", dice.small(3), 1 + dice.below(9)).into_bytes(),
+        let scale = self.rng.pick(&[1, 1, 2, 7, 40]);
+        let zeros = "0".repeat(self.rng.small(10));
+        let number = |token: &[u8], rng: &mut SplitMix64| match kind {
+            0 => format!("{}.{:02}", rng.small(12), rng.below(100)).into_bytes(),
+            1 => format!("{}.{zeros}{}", rng.small(3), 1 + rng.below(9)).into_bytes(),
             2 => format!(
                 "{}.{:03}",
                 integer(token).unwrap_or(1),
-                dice.below(3) * scale
+                rng.below(3) * scale
             )
             .into_bytes(),
-            3 => dice.below(4).to_string().into_bytes(),
+            3 => rng.below(4).to_string().into_bytes(),
             4 => token.to_vec(),
             8 => {
                 // Around zero, with as many decimals as before.
@@ -752,20 +749,20 @@ impl<'a> CaseEditor<'a> {
                     .iter()
                     .position(|byte| *byte == b'.')
                     .map_or(&[][..], |at| &token[at..]);
-                [dice.pick(&["-1", "-0", "0"]).as_bytes(), fraction].concat()
+                [rng.pick(&["-1", "-0", "0"]).as_bytes(), fraction].concat()
             }
             _ => {
                 let near = integer(token)
                     .unwrap_or(1)
-                    .saturating_add((dice.below(3) * scale) as i64);
+                    .saturating_add((rng.below(3) * scale) as i64);
                 format!("{near:0width$}", width = token.len().min(20)).into_bytes()
             }
         };
-        for _ in 0..=self.dice.below(3) {
-            match self.dice.below(6) {
+        for _ in 0..=self.rng.below(3) {
+            match self.rng.below(6) {
                 0 => self.vary(u8::is_ascii_alphabetic, |token, _| token.to_vec()),
-                1 => self.vary(u8::is_ascii_alphabetic, |token, dice| {
-                    [&token[..token.len() - 1], &letters(1, dice)].concat()
+                1 => self.vary(u8::is_ascii_alphabetic, |token, rng| {
+                    [&token[..token.len() - 1], &letters(1, rng)].concat()
                 }),
                 _ => self.vary(u8::is_ascii_digit, number),
             }
@@ -773,34 +770,34 @@ impl<'a> CaseEditor<'a> {
     }
 
     fn cross(&mut self) {
-        let donor = match self.dice.one_in(3) {
+        let donor = match self.rng.one_in(3) {
             true => value_of(&self.donated()),
-            false => self.dice.pick(&self.values),
+            false => self.rng.pick(&self.values),
         };
-        let (index, rank, word) = (self.any(), self.dice.small(6), self.word());
+        let (index, rank, word) = (self.any(), self.rng.small(6), self.word());
         let theirs = nth_list(&donor, rank).read(&donor);
-        let Some(mut item) = self.dice.choose(&theirs).cloned() else {
+        let Some(mut item) = self.rng.choose(&theirs).cloned() else {
             return;
         };
         let list = nth_list(&self.values[index], rank);
         let mut items = list.read(&self.values[index]);
         let (at, name) = (
-            self.dice.below(items.len()),
+            self.rng.below(items.len()),
             item[..name_length(&item)].to_vec(),
         );
-        match self.dice.below(10) {
+        match self.rng.below(10) {
             0 | 1 if !items.is_empty() => drop(items.remove(at)),
-            2 => self.dice.shuffle(&mut items),
+            2 => self.rng.shuffle(&mut items),
             3 => items.insert(at, item),
-            4 => items.push(renamed(&item, self.dice.small(4), self.dice)),
+            4 => items.push(renamed(&item, self.rng.small(4), self.rng)),
             5 | 6 => {
                 let first = tokens(&item).into_iter().next().unwrap_or_default();
                 replace(&mut item, first, &word);
-                if !name.is_empty() && self.dice.one_in(2) {
+                if !name.is_empty() && self.rng.one_in(2) {
                     // An optional field that no sample has is often a flag or a state.
                     let state = [b"\"", &self.word()[..], b"\""].concat();
                     item.truncate(name_length(&item));
-                    item.extend(self.dice.pick(&[
+                    item.extend(self.rng.pick(&[
                         &b"true"[..],
                         b"true",
                         b"1",
@@ -814,7 +811,7 @@ impl<'a> CaseEditor<'a> {
                 // The field gets a value of another field, or the whole donor: another type, or deeper nesting.
                 let own = name_length(&items[at]);
                 items[at].truncate(own);
-                items[at].extend(self.dice.pick(&[&item[name.len()..], &donor]));
+                items[at].extend(self.rng.pick(&[&item[name.len()..], &donor]));
             }
             _ => match items
                 .iter_mut()
@@ -830,53 +827,53 @@ impl<'a> CaseEditor<'a> {
     fn feedback(&mut self) {
         let index = self.any();
         let sibling = match self.material.result {
-            Some(result) if !self.dice.one_in(3) => result.clone(),
+            Some(result) if !self.rng.one_in(3) => result.clone(),
             _ => self.donated(),
         };
         self.values[index] = value_of(&sibling);
         self.case.siblings[index] = sibling;
         let other = self.any();
-        self.values[other] = renamed(&self.values[other], self.dice.small(8), self.dice);
+        self.values[other] = renamed(&self.values[other], self.rng.small(8), self.rng);
     }
 
     fn respell(&mut self) {
-        if !self.dice.one_in(3) {
+        if !self.rng.one_in(3) {
             return self.vary(|_| true, spelling::token);
         }
-        let base = self.dice.pick(&self.values);
-        self.dice.shuffle(&mut self.values);
-        let equal = 2 + self.dice.below(2);
+        let base = self.rng.pick(&self.values);
+        self.rng.shuffle(&mut self.values);
+        let equal = 2 + self.rng.below(2);
         self.values[..equal].fill(base);
-        for value in &mut self.values[..=self.dice.small(2)] {
-            spelling::document(value, self.dice);
+        for value in &mut self.values[..=self.rng.small(2)] {
+            spelling::document(value, self.rng);
         }
     }
 
     fn binary(&mut self) {
-        let base = self.dice.pick(&self.values);
-        let width = self.dice.pick(&[1, 2, 4, 8]);
+        let base = self.rng.pick(&self.values);
+        let width = self.rng.pick(&[1, 2, 4, 8]);
         let fields = protobuf_fields(&base).unwrap_or_default();
-        let (start, kind) = match self.dice.choose(&fields) {
-            Some(field) if !self.dice.one_in(3) => {
-                (field.start + self.dice.pick(&[0, 1, 1]), self.dice.below(3))
+        let (start, kind) = match self.rng.choose(&fields) {
+            Some(field) if !self.rng.one_in(3) => {
+                (field.start + self.rng.pick(&[0, 1, 1]), self.rng.below(3))
             }
             _ => (
-                self.dice.below(base.len()) / width * width,
-                self.dice.below(9),
+                self.rng.below(base.len()) / width * width,
+                self.rng.below(9),
             ),
         };
-        let (numbers, copies) = (self.limits(), self.dice.one_in(2));
+        let (numbers, copies) = (self.limits(), self.rng.one_in(2));
         for index in self.some() {
             let value = &mut self.values[index];
             if copies || start >= value.len() {
                 value.clone_from(&base);
             }
             let (number, byte) = (
-                self.dice.pick(&numbers) as u64,
+                self.rng.pick(&numbers) as u64,
                 value.get(start).copied().unwrap_or(0),
             );
             let float = self
-                .dice
+                .rng
                 .pick(&[0.1, 0.2, 0.3, 0.0, -0.0, 1e16, f64::NAN, f64::INFINITY]);
             let end = read_varint(value, start).map_or(start, |(_, end)| end);
             let (span, bytes) = match kind {
@@ -892,9 +889,9 @@ impl<'a> CaseEditor<'a> {
                 6 => (start..value.len(), Vec::new()),
                 7 => (
                     value.len()..value.len(),
-                    vec![self.dice.pick(&[0, byte]); width],
+                    vec![self.rng.pick(&[0, byte]); width],
                 ),
-                _ => (start..start + 1, vec![byte ^ 1 << self.dice.below(8)]),
+                _ => (start..start + 1, vec![byte ^ 1 << self.rng.below(8)]),
             };
             let span = span.start..span.end.min(value.len());
             replace(value, span, &bytes);
@@ -904,13 +901,12 @@ impl<'a> CaseEditor<'a> {
     /// Finds a compared value in the case, as a decimal or as bytes, and puts the constant in its place.
     fn match_operand(&mut self) {
         for _ in 0..16 {
-            let Some(&Operands { seen, constant }) = self.dice.choose(self.material.operands)
-            else {
+            let Some(&Operands { seen, constant }) = self.rng.choose(self.material.operands) else {
                 return;
             };
             let width = (8 - (seen | constant).leading_zeros() as usize / 8).max(1);
-            let near = constant.saturating_add(self.dice.pick(&[0, 0, 1, -1]));
-            let (from, to) = match self.dice.one_in(3) {
+            let near = constant.saturating_add(self.rng.pick(&[0, 0, 1, -1]));
+            let (from, to) = match self.rng.one_in(3) {
                 true => (seen.to_string().into_bytes(), near.to_string().into_bytes()),
                 false => (
                     seen.to_le_bytes()[..width].to_vec(),
@@ -918,14 +914,14 @@ impl<'a> CaseEditor<'a> {
                 ),
             };
             let mut key = self.case.key.to_vec();
-            if self.dice.one_in(2) && substitute(&mut key, &from, &to, self.dice) {
+            if self.rng.one_in(2) && substitute(&mut key, &from, &to, self.rng) {
                 self.case.key = key.into();
                 return;
             }
             if self
                 .some()
                 .into_iter()
-                .filter(|index| substitute(&mut self.values[*index], &from, &to, self.dice))
+                .filter(|index| substitute(&mut self.values[*index], &from, &to, self.rng))
                 .count()
                 > 0
             {
@@ -947,13 +943,17 @@ fn integer(token: &[u8]) -> Option<i64> {
 }
 
 /// Letters that are hexadecimal digits too.
-fn letters(count: usize, dice: &mut Dice) -> Vec<u8> {
-    (0..count).map(|_| dice.pick(b"abcdef")).collect()
+fn letters(count: usize, rng: &mut SplitMix64) -> Vec<u8> {
+    (0..count).map(|_| rng.pick(b"abcdef")).collect()
 }
 
 /// Prefers tokens that are not the name of a JSON field: a resolver rarely merges a document with other names.
-fn choose_token(value: &[u8], tokens: &[Range<usize>], dice: &mut Dice) -> Option<Range<usize>> {
-    let draws = (0..3).filter_map(|_| dice.choose(tokens));
+fn choose_token(
+    value: &[u8],
+    tokens: &[Range<usize>],
+    rng: &mut SplitMix64,
+) -> Option<Range<usize>> {
+    let draws = (0..3).filter_map(|_| rng.choose(tokens));
     draws
         .min_by_key(|token| value[token.end..].starts_with(b"\":"))
         .cloned()
@@ -972,25 +972,23 @@ fn nth_list(value: &[u8], rank: usize) -> ItemList {
 }
 
 /// An item of the same shape in which one token, and some numbers, are new.
-fn renamed(item: &[u8], rank: usize, dice: &mut Dice) -> Vec<u8> {
+fn renamed(item: &[u8], rank: usize, rng: &mut SplitMix64) -> Vec<u8> {
     let (mut new, tokens) = (item.to_vec(), tokens(item));
     if is_binary(item) {
-        new[item.len() - 1 - rank % item.len()] = dice.below(128) as u8;
+        new[item.len() - 1 - rank % item.len()] = rng.below(128) as u8;
         return new;
     }
     for (index, token) in tokens.iter().enumerate().take(8).rev() {
         let is_chosen = index == rank % tokens.len();
         let fresh = match integer(&item[token.clone()]) {
             Some(number) if is_chosen => number
-                .saturating_add(dice.below(3_000) as i64)
+                .saturating_add(rng.below(3_000) as i64)
                 .to_string()
                 .into_bytes(),
-            Some(_) if dice.one_in(2) => [
-                &item[token.start..token.end - 1],
-                &[dice.pick(b"123456789")],
-            ]
-            .concat(),
-            None if is_chosen => [vec![b'a' + dice.below(26) as u8], letters(4, dice)].concat(),
+            Some(_) if rng.one_in(2) => {
+                [&item[token.start..token.end - 1], &[rng.pick(b"123456789")]].concat()
+            }
+            None if is_chosen => [vec![b'a' + rng.below(26) as u8], letters(4, rng)].concat(),
             _ => continue,
         };
         replace(&mut new, token.clone(), &fresh);
@@ -1002,15 +1000,15 @@ fn renamed(item: &[u8], rank: usize, dice: &mut Dice) -> Vec<u8> {
 fn grow(
     value: &mut Vec<u8>,
     rank: usize,
-    dice: &mut Dice,
-    mut next: impl FnMut(&[Vec<u8>], &mut Dice) -> Option<Vec<u8>>,
+    rng: &mut SplitMix64,
+    mut next: impl FnMut(&[Vec<u8>], &mut SplitMix64) -> Option<Vec<u8>>,
 ) {
     let list = nth_list(value, rank);
     let (mut items, mut size) = (list.read(value), value.len());
-    let stays_sorted = items.is_sorted() && dice.one_in(2);
+    let stays_sorted = items.is_sorted() && rng.one_in(2);
     while !items.is_empty()
         && size < CASE_BYTES_MAX
-        && let Some(item) = next(&items, dice)
+        && let Some(item) = next(&items, rng)
     {
         size += item.len() + 1;
         items.push(item);
@@ -1021,11 +1019,11 @@ fn grow(
     list.write(value, &items);
 }
 
-fn substitute(value: &mut Vec<u8>, from: &[u8], to: &[u8], dice: &mut Dice) -> bool {
+fn substitute(value: &mut Vec<u8>, from: &[u8], to: &[u8], rng: &mut SplitMix64) -> bool {
     let places: Vec<usize> = (0..value.len().min(1_024))
         .filter(|at| value[*at..].starts_with(from))
         .collect();
-    dice.choose(&places)
+    rng.choose(&places)
         .inspect(|&&at| replace(value, at..at + from.len(), to))
         .is_some()
 }
@@ -1052,11 +1050,11 @@ mod tests {
             code.constants.push(CodeConstant { value: constant, usage: ConstantUse::Arithmetic, block: 0 });
             let mut dictionary = Dictionary::new(&code, std::slice::from_ref(&case));
             dictionary.on_reached(&code, 0);
-            let (mut dice, operands) = (Dice::new(seed), [Operands { seen: 1, constant }]);
+            let (mut rng, operands) = (SplitMix64::new(seed), [Operands { seen: 1, constant }]);
             for generator in Generator::ALL {
-                let second = dice.pick(&Generator::ALL);
+                let second = rng.pick(&Generator::ALL);
                 let material = Material { dictionary: &dictionary, donor: &case, result: None, operands: &operands };
-                let mut editor = CaseEditor::new(&case, material, &mut dice);
+                let mut editor = CaseEditor::new(&case, material, &mut rng);
                 editor.apply(generator);
                 editor.apply(second);
                 prop_assert!(editor.finish().is_none_or(|case| case.siblings.len() >= 3));

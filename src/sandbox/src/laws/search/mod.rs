@@ -15,11 +15,11 @@ pub use generators::Generator;
 
 use super::bounds::{CALL_OVERHEAD_FUEL, SEARCH_CALL_FUEL};
 use super::case::Case;
-use super::dice::Dice;
 use super::examiner::{Candidate, CheckAbort, Examiner};
 use super::law::Law;
 use super::outcome::{Finding, TrialOutcome};
 use super::report::SearchCoverage;
+use super::rng::SplitMix64;
 use super::shrinking::Broken;
 use super::shrinking::shrink;
 use super::trial::try_law;
@@ -80,7 +80,7 @@ pub(super) struct Search<'a> {
     options: &'a SearchOptions,
     examiner: Examiner<'a>,
     is_three_way: bool,
-    dice: Dice,
+    rng: SplitMix64,
     dictionary: Dictionary,
     /// The first `seed_count` entries are the seeds that merged.
     corpus: Vec<CorpusEntry>,
@@ -121,7 +121,7 @@ impl<'a> Search<'a> {
             plugin,
             options,
             examiner: Examiner::new(library, candidate),
-            dice: Dice::of(digest),
+            rng: SplitMix64::of(digest),
             is_three_way: admitted.description.is_three_way,
             dictionary: Dictionary::default(),
             corpus: Vec::new(),
@@ -237,15 +237,15 @@ impl<'a> Search<'a> {
             .unwrap_or_else(|| self.choose_entry());
         let donor = self.choose_entry();
         let mut edits = vec![generator];
-        for _ in 0..self.dice.pick(&[0, 0, 0, 0, 1, 1, 1, 2, 3]) {
-            let other = self.dice.pick(&self.options.generators);
+        for _ in 0..self.rng.pick(&[0, 0, 0, 0, 1, 1, 1, 2, 3]) {
+            let other = self.rng.pick(&self.options.generators);
             // These two make a case expensive, so they run on their own share only.
             if !matches!(other, Generator::Size | Generator::Count) {
                 edits.push(other);
             }
         }
-        self.dice.shuffle(&mut edits);
-        let latest = self.latest.as_ref().filter(|_| self.dice.one_in(4));
+        self.rng.shuffle(&mut edits);
+        let latest = self.latest.as_ref().filter(|_| self.rng.one_in(4));
         let parent = latest.unwrap_or(&self.corpus[parent]);
         let material = Material {
             dictionary: &self.dictionary,
@@ -253,25 +253,21 @@ impl<'a> Search<'a> {
             result: parent.result.as_ref(),
             operands: &parent.operands,
         };
-        let mut editor = CaseEditor::new(&parent.case, material, &mut self.dice);
+        let mut editor = CaseEditor::new(&parent.case, material, &mut self.rng);
         edits.into_iter().for_each(|edit| editor.apply(edit));
         let mut case = editor.finish()?;
         if self.is_three_way {
             // An ancestor resembles the siblings, or is one of them.
             let relatives = [&parent.case.siblings[..], &case.siblings, &[]];
-            let relatives = self.dice.pick(&relatives);
-            case.ancestor = self
-                .dice
-                .choose(relatives)
-                .and_then(Version::bytes)
-                .cloned();
+            let relatives = self.rng.pick(&relatives);
+            case.ancestor = self.rng.choose(relatives).and_then(Version::bytes).cloned();
         }
         Some(case)
     }
 
     /// Now and then, a small case with which this generator has reached new code: the next condition is often of the same kind.
     fn own_entry(&mut self, generator: Generator) -> Option<usize> {
-        if !self.dice.one_in(4) {
+        if !self.rng.one_in(4) {
             return None;
         }
         let is_own = |entry: &CorpusEntry| {
@@ -283,24 +279,24 @@ impl<'a> Search<'a> {
             .rev()
             .filter(|index| is_own(&self.corpus[*index]))
             .collect();
-        own.get(self.dice.small(own.len())).copied()
+        own.get(self.rng.small(own.len())).copied()
     }
 
     /// A seed, or a case of the corpus. Expensive cases and those that did not merge are drawn less often.
     fn choose_entry(&mut self) -> usize {
-        let seed = self.dice.below(self.seed_count);
+        let seed = self.rng.below(self.seed_count);
         // A key that took a new branch may select another rule, which deserves as many cases as the first.
-        if self.dice.one_in(4)
-            && let Some(index) = self.dice.choose(&self.other_keys)
+        if self.rng.one_in(4)
+            && let Some(index) = self.rng.choose(&self.other_keys)
         {
             return *index;
         }
-        for _ in 0..self.dice.below(4) {
-            let index = self.corpus.len() - 1 - self.dice.small(self.corpus.len());
+        for _ in 0..self.rng.below(4) {
+            let index = self.corpus.len() - 1 - self.rng.small(self.corpus.len());
             let entry = &self.corpus[index];
             let cost = entry.fuel / (2 * self.corpus[seed].fuel + CALL_OVERHEAD_FUEL);
             if self
-                .dice
+                .rng
                 .one_in(cost as usize + if entry.result.is_some() { 1 } else { 4 })
             {
                 return index;
@@ -316,7 +312,7 @@ impl<'a> Search<'a> {
     ) -> Result<Option<SuspectCase>, CheckAbort> {
         let (mut entry, novelty) = self.observe(case)?;
         entry.generator = Some(generator);
-        if novelty == 0 && entry.result.is_none() && entry.fuel > 0 && !self.dice.one_in(8) {
+        if novelty == 0 && entry.result.is_none() && entry.fuel > 0 && !self.rng.one_in(8) {
             return Ok(None); // The resolver kept the siblings, for a reason that it has had before.
         }
         let mut case = entry.case.clone();
@@ -332,7 +328,7 @@ impl<'a> Search<'a> {
         };
         // Three rotations give each grouping of three siblings.
         let rotations = if novelty > 0
-            || (entry.result.is_some() && case.siblings.len() == 3 && self.dice.one_in(2))
+            || (entry.result.is_some() && case.siblings.len() == 3 && self.rng.one_in(2))
         {
             3
         } else {
@@ -346,12 +342,12 @@ impl<'a> Search<'a> {
             }
             self.latest = Some(entry);
         }
-        self.dice.shuffle(&mut case.siblings);
+        self.rng.shuffle(&mut case.siblings);
         for _ in 0..rotations {
             case.siblings.rotate_left(1);
             let whole = laws.iter().map(|law| (*law, &case.siblings[..]));
             let pair = self
-                .dice
+                .rng
                 .pick(&[Law::Commutative, Law::Absorbing, Law::Idempotent]);
             for (law, siblings) in whole.chain([(pair, &case.siblings[..2])]) {
                 let Finding::Broken { expected, got } =

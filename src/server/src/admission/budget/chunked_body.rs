@@ -30,7 +30,7 @@ pub struct ChunkedBody {
     body: Body,
     account: Arc<ConnectionBudget>,
     frames: u32,
-    seat: Option<Waiter>,
+    waiter: Option<Waiter>,
     /// The request being answered; while it is held, its connection is not idle.
     pub(super) request: Option<OpenRequest>,
 }
@@ -39,12 +39,12 @@ impl ChunkedBody {
     /// A response whose first data is produced and reserved.
     pub fn of(
         data: Bytes,
-        charge: Reservation,
+        reservation: Reservation,
         body: Body,
         account: &Arc<ConnectionBudget>,
     ) -> Self {
         Self {
-            rest: Some((data, Arc::new(charge))),
+            rest: Some((data, Arc::new(reservation))),
             ..Self::after(None, body, account)
         }
     }
@@ -57,19 +57,19 @@ impl ChunkedBody {
             body,
             account: Arc::clone(account),
             frames: 1,
-            seat: None,
+            waiter: None,
             request: None,
         }
     }
 
     fn next_piece(&mut self) -> Option<Bytes> {
-        let (data, charge) = self.rest.as_mut()?;
+        let (data, reservation) = self.rest.as_mut()?;
         let bytes = data.split_to(data.len().min(ANSWER_PIECE_BYTES));
-        let charge = Arc::clone(charge);
+        let reservation = Arc::clone(reservation);
         if data.is_empty() {
             self.rest = None;
         }
-        Some(Bytes::from_owner(Piece { bytes, charge }))
+        Some(Bytes::from_owner(Piece { bytes, reservation }))
     }
 }
 
@@ -86,7 +86,7 @@ impl http_body::Body for ChunkedBody {
         }
         let this = &mut *self;
         if this.frames >= FRAMES_OF_ONE_ANSWER {
-            ready!(this.account.poll_room(cx, &mut this.seat));
+            ready!(this.account.poll_room(cx, &mut this.waiter));
         }
         let made = ready!(Pin::new(&mut this.body).poll_frame(cx));
         this.frames = this.frames.saturating_add(1);
@@ -97,8 +97,8 @@ impl http_body::Body for ChunkedBody {
             },
             other => return Poll::Ready(other),
         };
-        let charge = Arc::new(this.account.charge(data.len()));
-        this.rest = Some((data, charge));
+        let reservation = Arc::new(this.account.reserve(data.len()));
+        this.rest = Some((data, reservation));
         Poll::Ready(this.next_piece().map(|piece| Ok(Frame::data(piece))))
     }
 
@@ -110,7 +110,7 @@ impl http_body::Body for ChunkedBody {
 /// One chunk of a response.
 struct Piece {
     bytes: Bytes,
-    charge: Arc<Reservation>,
+    reservation: Arc<Reservation>,
 }
 
 impl AsRef<[u8]> for Piece {
@@ -121,7 +121,7 @@ impl AsRef<[u8]> for Piece {
 
 impl Drop for Piece {
     fn drop(&mut self) {
-        self.charge.account().note_move();
+        self.reservation.account().note_move();
     }
 }
 
@@ -133,13 +133,13 @@ mod tests {
     use std::future::poll_fn;
 
     #[tokio::test]
-    async fn an_answer_is_whole_in_its_pieces_and_charged_until_the_last_of_them_is_gone() {
+    async fn an_answer_is_whole_in_its_pieces_and_reserved_until_the_last_of_them_is_gone() {
         let account = ListenerBudget::new("clients", BudgetBounds::CLIENTS).open();
         let data: Bytes = (0..3 * ANSWER_PIECE_BYTES + 7)
             .map(|place| place as u8)
             .collect();
-        let charge = account.charge(data.len());
-        let mut pieces = ChunkedBody::of(data.clone(), charge, Body::empty(), &account);
+        let reservation = account.reserve(data.len());
+        let mut pieces = ChunkedBody::of(data.clone(), reservation, Body::empty(), &account);
         let mut taken = Vec::new();
         assert!(!pieces.is_end_stream());
         while let Some(frame) = poll_fn(|cx| Pin::new(&mut pieces).poll_frame(cx)).await {

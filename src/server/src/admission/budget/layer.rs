@@ -101,21 +101,21 @@ async fn counted(
 ) -> http::Response<Body> {
     let (mut parts, mut body) = response.into_parts();
     // Set for a response whose size was known before it was encoded.
-    let charged = parts.extensions.remove::<Arc<Reservation>>();
-    let charged = charged.and_then(Arc::into_inner);
+    let reserved = parts.extensions.remove::<Arc<Reservation>>();
+    let reserved = reserved.and_then(Arc::into_inner);
     let made = poll_fn(|cx| Poll::Ready(Pin::new(&mut body).poll_frame(cx))).await;
     let mut pieces = match made {
         Poll::Ready(None) => return http::Response::from_parts(parts, Body::empty()),
         Poll::Pending => ChunkedBody::after(None, body, account),
-        Poll::Ready(Some(Ok(frame))) => match (frame.into_data(), charged) {
-            (Ok(data), Some(charge)) => ChunkedBody::of(data, charge, body, account),
-            (Ok(data), None) if only_reads => match account.try_charge(data.len()) {
-                Ok(charge) => ChunkedBody::of(data, charge, body, account),
+        Poll::Ready(Some(Ok(frame))) => match (frame.into_data(), reserved) {
+            (Ok(data), Some(reservation)) => ChunkedBody::of(data, reservation, body, account),
+            (Ok(data), None) if only_reads => match account.try_reserve(data.len()) {
+                Ok(reservation) => ChunkedBody::of(data, reservation, body, account),
                 Err(why) => return refusal(why),
             },
             (Ok(data), None) => {
-                let charge = account.charge(data.len());
-                ChunkedBody::of(data, charge, body, account)
+                let reservation = account.reserve(data.len());
+                ChunkedBody::of(data, reservation, body, account)
             }
             (Err(frame), _) => ChunkedBody::after(Some(Ok(frame)), body, account),
         },

@@ -224,7 +224,7 @@ impl ConnectionBudget {
     }
 
     /// Reserves bytes for a response that must be sent.
-    pub fn charge(self: &Arc<Self>, bytes: usize) -> Reservation {
+    pub fn reserve(self: &Arc<Self>, bytes: usize) -> Reservation {
         if bytes > 0 && self.bytes.fetch_add(bytes, SeqCst) == 0 {
             self.listener_budget.sharers.fetch_add(1, SeqCst);
             self.note_move(); // The connection had nothing to read until now.
@@ -235,20 +235,20 @@ impl ConnectionBudget {
     }
 
     /// Reserves bytes for a response that may be refused instead.
-    pub fn try_charge(self: &Arc<Self>, bytes: usize) -> Result<Reservation, Unread> {
-        let (charge, bounds) = (self.charge(bytes), self.listener_budget.bounds);
+    pub fn try_reserve(self: &Arc<Self>, bytes: usize) -> Result<Reservation, Unread> {
+        let (reservation, bounds) = (self.reserve(bytes), self.listener_budget.bounds);
         let unread = self.bytes();
         let why = if self.listener_budget.bytes() > bounds.node_max {
             self.listener_budget.crowded()
         } else if unread == bytes {
-            return Ok(charge); // Allowed at any size, or it could never be read.
+            return Ok(reservation); // Allowed at any size, or it could never be read.
         } else if unread > bounds.connection_max {
             let max = bounds.connection_max;
             Unread::Here { unread, max }
         } else if self.listener_budget.is_unfair(unread) {
             self.listener_budget.crowded()
         } else {
-            return Ok(charge);
+            return Ok(reservation);
         };
         Err(self.listener_budget.turn_away(why))
     }
@@ -389,10 +389,10 @@ mod tests {
     #[test]
     fn a_connection_that_reads_nothing_is_turned_away_and_served_again_when_it_has_read() {
         let account = listener_budget().open();
-        let full = account.try_charge(BudgetBounds::CLIENTS.connection);
+        let full = account.try_reserve(BudgetBounds::CLIENTS.connection);
         let full = full.expect("a single answer is always given");
         assert!(account.begin().is_ok());
-        let more = account.try_charge(1).expect("it was let in");
+        let more = account.try_reserve(1).expect("it was let in");
         assert!(matches!(account.begin(), Err(Unread::Here { .. })));
         drop((full, more));
         assert!(account.begin().is_ok());
@@ -412,7 +412,7 @@ mod tests {
             "a full load on a connection that has read all"
         );
         drop(all);
-        let half = account.charge(BudgetBounds::CLIENTS.connection / 2);
+        let half = account.reserve(BudgetBounds::CLIENTS.connection / 2);
         let fewer: Vec<_> = (0..64).map_while(|_| account.begin().ok()).collect();
         assert_eq!(fewer.len(), 33);
         drop((half, fewer));
@@ -426,16 +426,16 @@ mod tests {
         let mut held = Vec::new();
         for account in &accounts {
             while account.begin().is_ok()
-                && let Ok(charge) = account.try_charge(MIB)
+                && let Ok(reservation) = account.try_reserve(MIB)
             {
-                held.push(charge);
+                held.push(reservation);
             }
         }
         let BudgetBounds { node, node_max, .. } = BudgetBounds::CLIENTS;
         assert!((node..node_max - 64 * MIB).contains(&listener_budget.bytes()));
         let innocent = listener_budget.open();
         assert!(innocent.begin().is_ok());
-        let answer = innocent.try_charge(2 * MIB);
+        let answer = innocent.try_reserve(2 * MIB);
         assert!(answer.is_ok(), "who reads is served");
         drop((answer, held));
         assert_eq!(
@@ -450,7 +450,7 @@ mod tests {
     #[test]
     fn a_stream_waits_for_room_and_is_woken_by_it() {
         let account = listener_budget().open();
-        let held = account.charge(BudgetBounds::CLIENTS.connection + 1);
+        let held = account.reserve(BudgetBounds::CLIENTS.connection + 1);
         let (woken, mut waiter) = (Arc::new(Flag::default()), None);
         let waker = Waker::from(Arc::clone(&woken));
         let mut cx = Context::from_waker(&waker);

@@ -18,7 +18,7 @@ use tonic::body::Body;
 #[derive(Clone, Default)]
 pub struct RequestReservation {
     /// Guards the reservation; held only while it is updated.
-    charge: Arc<Mutex<Option<Reservation>>>,
+    reservation: Arc<Mutex<Option<Reservation>>>,
 }
 
 /// The body of a request.
@@ -42,16 +42,16 @@ impl RequestBody {
 
     fn count(&mut self, data: &Bytes) -> Result<(), Status> {
         let is_new = self.cuts.pass(data);
-        let charge = &self.held.charge;
-        let mut charge = charge.lock().unwrap_or_else(PoisonError::into_inner);
+        let reservation = &self.held.reservation;
+        let mut reservation = reservation.lock().unwrap_or_else(PoisonError::into_inner);
         if is_new {
-            *charge = None;
+            *reservation = None;
         }
-        let more = self.account.try_charge(data.len());
+        let more = self.account.try_reserve(data.len());
         let more = more.map_err(of_arrival)?;
-        match charge.as_mut() {
-            Some(charge) => charge.add(more),
-            None => *charge = Some(more),
+        match reservation.as_mut() {
+            Some(reservation) => reservation.add(more),
+            None => *reservation = Some(more),
         }
         Ok(())
     }
@@ -197,7 +197,7 @@ mod tests {
     #[tokio::test]
     async fn a_connection_that_sends_too_much_is_told_before_all_of_it_has_come() {
         let account = ListenerBudget::new("tests", BudgetBounds::REQUESTS).open();
-        let others = account.charge(BudgetBounds::REQUESTS.connection_max);
+        let others = account.reserve(BudgetBounds::REQUESTS.connection_max);
         let whole = message(100_000);
         let pieces = whole.chunks(10_000).map(<[u8]>::to_vec).collect();
         let (counted, refused) = read(&account, pieces).await;

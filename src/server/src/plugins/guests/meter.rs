@@ -12,16 +12,16 @@ use crate::telemetry::metrics::definitions::{
 use crate::telemetry::metrics::histogram::{FUEL, Histogram, LATENCY};
 use crate::telemetry::metrics::label::Label;
 use crate::telemetry::metrics::page::Page;
-use rejoin_core::limits::{METER_WINDOW, METRIC_LANES_MAX};
+use rejoin_core::limits::{METER_WINDOW, METRIC_TENANTS_MAX};
 use rejoin_core::names::{BucketId, BucketName, Digest};
 use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
 use rejoin_sandbox::guest::{CallReport, ReportSource};
-use rejoin_sandbox::workers::{Breaker, Lane, WorkersStatus};
+use rejoin_sandbox::workers::{Breaker, Tenant, WorkersStatus};
 use std::collections::{BTreeMap, VecDeque};
 
 /// What one plugin did in one bucket, in one role.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LaneMeter {
+pub struct TenantMeter {
     /// Calls answered from the memo.
     pub remembered: u64,
     /// How calls ended: `merged`, `deleted`, `picked`, `kept`, `accepted`, `refused`, or the code of a failure.
@@ -35,7 +35,7 @@ pub struct LaneMeter {
     latest: VecDeque<(u64, u64)>,
 }
 
-impl Default for LaneMeter {
+impl Default for TenantMeter {
     fn default() -> Self {
         Self {
             remembered: 0,
@@ -48,7 +48,7 @@ impl Default for LaneMeter {
     }
 }
 
-impl LaneMeter {
+impl TenantMeter {
     fn on_report(&mut self, report: &CallReport) {
         *self.outcomes.entry(outcome(&report.answer)).or_insert(0) += 1;
         match report.source {
@@ -119,40 +119,41 @@ fn outcome(answer: &Answer) -> &'static str {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Measured {
     /// The plugin and its bucket; `None` for all those beyond the label limit.
-    pub lane: Option<Lane>,
+    pub tenant: Option<Tenant>,
     /// `resolver` or `validator`.
     pub role: &'static str,
-    pub meter: LaneMeter,
+    pub meter: TenantMeter,
 }
 
 /// All guest measurements.
 #[derive(Debug, Default)]
 pub struct Meter {
-    lanes: BTreeMap<(Lane, &'static str), LaneMeter>,
+    tenants: BTreeMap<(Tenant, &'static str), TenantMeter>,
     /// The measurements of plugins and buckets beyond the label limit.
-    others: BTreeMap<&'static str, LaneMeter>,
+    others: BTreeMap<&'static str, TenantMeter>,
 }
 
 impl Meter {
     /// Records the result of a call in this role, `resolver` or `validator`.
-    pub fn on_report(&mut self, lane: &Lane, role: &'static str, report: &CallReport) {
-        let lane = (lane.clone(), role);
-        let has_room = self.lanes.len() < METRIC_LANES_MAX || self.lanes.contains_key(&lane);
+    pub fn on_report(&mut self, tenant: &Tenant, role: &'static str, report: &CallReport) {
+        let tenant = (tenant.clone(), role);
+        let has_room =
+            self.tenants.len() < METRIC_TENANTS_MAX || self.tenants.contains_key(&tenant);
         let meter = match has_room {
-            true => self.lanes.entry(lane).or_default(),
+            true => self.tenants.entry(tenant).or_default(),
             false => self.others.entry(role).or_default(),
         };
         meter.on_report(report);
     }
 
     /// Drops the entries of plugins and buckets that no longer exist, which frees their labels, and returns the rest.
-    pub fn read(&mut self, is_there: impl Fn(&Lane) -> bool) -> Vec<Measured> {
-        self.lanes.retain(|(lane, _), _| is_there(lane));
-        let lanes = self.lanes.iter();
-        let lanes = lanes.map(|((lane, role), meter)| (Some(lane.clone()), *role, meter));
+    pub fn read(&mut self, is_there: impl Fn(&Tenant) -> bool) -> Vec<Measured> {
+        self.tenants.retain(|(tenant, _), _| is_there(tenant));
+        let tenants = self.tenants.iter();
+        let tenants = tenants.map(|((tenant, role), meter)| (Some(tenant.clone()), *role, meter));
         let others = self.others.iter().map(|(role, meter)| (None, *role, meter));
-        let all = lanes.chain(others).map(|(lane, role, meter)| Measured {
-            lane,
+        let all = tenants.chain(others).map(|(tenant, role, meter)| Measured {
+            tenant,
             role,
             meter: meter.clone(),
         });
@@ -163,10 +164,10 @@ impl Meter {
 /// Appends the guest measurements and the workers' status. Entries without labels of their own come last.
 pub fn write(page: &mut Page, measured: &[Measured], status: &WorkersStatus) {
     let labels = |one: &Measured| {
-        let lane = one.lane.as_ref();
+        let tenant = one.tenant.as_ref();
         [
-            Label::bucket(lane.map(|lane| lane.bucket.stored())),
-            Label::plugin(lane.map(|lane| lane.digest)),
+            Label::bucket(tenant.map(|tenant| tenant.bucket.stored())),
+            Label::plugin(tenant.map(|tenant| tenant.digest)),
             Label::role(one.role),
         ]
     };
@@ -199,9 +200,9 @@ fn write_breakers(page: &mut Page, status: &WorkersStatus) {
     let is_open = |breaker: &Breaker| u64::from(breaker.label() != "closed");
     let (own, others) = status
         .breakers
-        .split_at(status.breakers.len().min(METRIC_LANES_MAX));
-    let own = own.iter().map(|(lane, breaker)| {
-        let (bucket, plugin) = (lane.bucket.stored(), lane.digest);
+        .split_at(status.breakers.len().min(METRIC_TENANTS_MAX));
+    let own = own.iter().map(|(tenant, breaker)| {
+        let (bucket, plugin) = (tenant.bucket.stored(), tenant.digest);
         let labels = [Label::bucket(Some(bucket)), Label::plugin(Some(plugin))];
         (labels, is_open(breaker))
     });
@@ -212,17 +213,17 @@ fn write_breakers(page: &mut Page, status: &WorkersStatus) {
 
 /// Appends the number of keys in conflict in this node's own replicas, for each existing bucket.
 pub fn write_conflicts(page: &mut Page, open: &BTreeMap<BucketName, u64>) {
-    let own = open.iter().take(METRIC_LANES_MAX);
+    let own = open.iter().take(METRIC_TENANTS_MAX);
     let own = own.map(|(bucket, count)| ([Label::bucket(Some(bucket))], *count));
-    let others: u64 = open.values().skip(METRIC_LANES_MAX).sum();
+    let others: u64 = open.values().skip(METRIC_TENANTS_MAX).sum();
     let others = (others > 0).then(|| ([Label::bucket(None)], others));
     page.samples(&BUCKET_CONFLICTS_OPEN, own.chain(others));
 }
 
 /// Whether an entry matches the bucket and plugin filters.
-pub fn is_of(lane: &Lane, bucket: Option<&BucketId>, plugin: Option<Digest>) -> bool {
-    bucket.is_none_or(|bucket| lane.bucket == *bucket)
-        && plugin.is_none_or(|plugin| lane.digest == plugin)
+pub fn is_of(tenant: &Tenant, bucket: Option<&BucketId>, plugin: Option<Digest>) -> bool {
+    bucket.is_none_or(|bucket| tenant.bucket == *bucket)
+        && plugin.is_none_or(|plugin| tenant.digest == plugin)
 }
 
 #[cfg(test)]
@@ -230,8 +231,8 @@ mod tests {
     use super::*;
     use rejoin_core::reconcile::answer::GuestFailure;
 
-    fn lane(bucket: &str) -> Lane {
-        Lane {
+    fn tenant(bucket: &str) -> Tenant {
+        Tenant {
             bucket: BucketId::new(&BucketName::new(bucket).unwrap(), 0),
             digest: Digest([1; 32]),
         }
@@ -250,7 +251,7 @@ mod tests {
 
     #[test]
     fn percentiles_are_those_of_the_latest_calls() {
-        let mut meter = LaneMeter::default();
+        let mut meter = TenantMeter::default();
         assert_eq!(meter.fuel_percentile(99), 0);
         for fuel in 0..METER_WINDOW as u64 {
             meter.on_report(&ran(1_000_000 + fuel));
@@ -265,7 +266,7 @@ mod tests {
 
     #[test]
     fn what_did_not_run_costs_nothing_and_is_counted() {
-        let mut meter = LaneMeter::default();
+        let mut meter = TenantMeter::default();
         meter.on_report(&ran(7));
         meter.on_report(&CallReport::remembered(ran(7).answer));
         meter.on_report(&CallReport::failed(GuestFailure::Busy));
@@ -278,18 +279,21 @@ mod tests {
     }
 
     #[test]
-    fn lanes_beyond_the_bound_share_one_until_others_are_removed() {
+    fn tenants_beyond_the_bound_share_one_until_others_are_removed() {
         let mut meter = Meter::default();
-        for number in 0..METRIC_LANES_MAX + 9 {
-            meter.on_report(&lane(&format!("b{number}")), "resolver", &ran(1));
+        for number in 0..METRIC_TENANTS_MAX + 9 {
+            meter.on_report(&tenant(&format!("b{number}")), "resolver", &ran(1));
         }
         let all = meter.read(|_| true);
-        assert_eq!(all.len(), METRIC_LANES_MAX + 1);
+        assert_eq!(all.len(), METRIC_TENANTS_MAX + 1);
         let others = all.last().expect("one at least");
-        assert_eq!((&others.lane, others.meter.calls()), (&None, 9));
-        assert_eq!(meter.read(|one| *one != lane("b0")).len(), METRIC_LANES_MAX);
-        meter.on_report(&lane("late"), "resolver", &ran(1));
+        assert_eq!((&others.tenant, others.meter.calls()), (&None, 9));
+        assert_eq!(
+            meter.read(|one| *one != tenant("b0")).len(),
+            METRIC_TENANTS_MAX
+        );
+        meter.on_report(&tenant("late"), "resolver", &ran(1));
         let mut all = meter.read(|_| true).into_iter();
-        assert!(all.any(|one| one.lane == Some(lane("late"))));
+        assert!(all.any(|one| one.tenant == Some(tenant("late"))));
     }
 }

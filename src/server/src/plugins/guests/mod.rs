@@ -15,7 +15,7 @@ use plugin_log::PluginLog;
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_sandbox::guest::CallReport;
-use rejoin_sandbox::workers::{Lane, Workers, WorkersStatus};
+use rejoin_sandbox::workers::{Tenant, Workers, WorkersStatus};
 use sampler::Sampler;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -51,12 +51,12 @@ impl Guests {
     /// Calls a guest, with a timeout.
     pub async fn ask(&self, question: Question, timeout_ms: u64) -> Answer {
         let deadline = Instant::now() + Duration::from_millis(timeout_ms);
-        let (lane, role) = (Lane::of(&question), role(&question));
+        let (tenant, role) = (Tenant::of(&question), role(&question));
         let key = question.key.clone();
         let audited = self.sampler.on_question(&question);
         let report = self.workers.ask(question, Some(deadline)).await;
-        lock(&self.meter).on_report(&lane, role, &report);
-        self.note(&lane, &report);
+        lock(&self.meter).on_report(&tenant, role, &report);
+        self.note(&tenant, &report);
         if let Answer::Failed(failure) = &report.answer {
             tracing::debug!(%key, %failure, "a plugin gave no answer");
         }
@@ -69,13 +69,13 @@ impl Guests {
         &self.workers
     }
 
-    fn note(&self, lane: &Lane, report: &CallReport) {
+    fn note(&self, tenant: &Tenant, report: &CallReport) {
         let now_ms = self.clock.now().wall_ms;
-        lock(&self.journal).on_report(now_ms, lane, report);
+        lock(&self.journal).on_report(now_ms, tenant, report);
     }
 
     /// The measurements by bucket and plugin. Drops the entries of those that no longer exist.
-    pub fn measured(&self, is_there: impl Fn(&Lane) -> bool) -> Vec<Measured> {
+    pub fn measured(&self, is_there: impl Fn(&Tenant) -> bool) -> Vec<Measured> {
         lock(&self.meter).read(is_there)
     }
 

@@ -8,7 +8,7 @@ use rejoin_core::limits::{PLUGIN_LOG_LINES_MAX, PLUGIN_LOGS_MAX};
 use rejoin_core::names::{BucketName, Digest};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_sandbox::guest::{CallReport, Level, ReportSource};
-use rejoin_sandbox::workers::Lane;
+use rejoin_sandbox::workers::Tenant;
 use std::collections::{BTreeMap, VecDeque};
 
 /// One line.
@@ -30,7 +30,7 @@ pub struct PluginLog {
 
 impl PluginLog {
     /// Takes the lines of one call, and its failure.
-    pub fn on_report(&mut self, now_ms: u64, lane: &Lane, report: &CallReport) {
+    pub fn on_report(&mut self, now_ms: u64, tenant: &Tenant, report: &CallReport) {
         if report.source != ReportSource::Call {
             return;
         }
@@ -47,14 +47,14 @@ impl PluginLog {
             Answer::Resolved { .. } | Answer::Judged { .. } => None,
         };
         for (level, text) in logged.chain(dropped).chain(failed) {
-            let bucket = lane.bucket.name();
+            let bucket = tenant.bucket.name();
             let line = PluginLogLine {
                 at_ms: now_ms,
                 bucket,
                 level,
                 text,
             };
-            self.push(lane.digest, line);
+            self.push(tenant.digest, line);
         }
     }
 
@@ -90,18 +90,18 @@ mod tests {
     use rejoin_core::names::BucketId;
     use rejoin_core::reconcile::answer::GuestFailure;
 
-    fn lane(number: u8) -> Lane {
-        Lane {
+    fn tenant(number: u8) -> Tenant {
+        Tenant {
             bucket: BucketId::new(&BucketName::new("b").unwrap(), 0),
             digest: Digest([number; 32]),
         }
     }
 
-    fn trapped(lane: &Lane, message: &str) -> CallReport {
+    fn trapped(tenant: &Tenant, message: &str) -> CallReport {
         CallReport {
             source: ReportSource::Call,
             ..CallReport::failed(GuestFailure::Trap {
-                digest: lane.digest,
+                digest: tenant.digest,
                 message: message.to_owned(),
             })
         }
@@ -110,15 +110,15 @@ mod tests {
     #[test]
     fn a_trap_reaches_its_author_and_old_lines_make_room() {
         let mut journal = PluginLog::default();
-        let lane = lane(1);
+        let tenant = tenant(1);
         for number in 0..PLUGIN_LOG_LINES_MAX + 3 {
-            let report = trapped(&lane, &format!("panic {number}"));
-            journal.on_report(number as u64, &lane, &report);
+            let report = trapped(&tenant, &format!("panic {number}"));
+            journal.on_report(number as u64, &tenant, &report);
         }
-        let lines = journal.of(lane.digest, usize::MAX);
+        let lines = journal.of(tenant.digest, usize::MAX);
         assert_eq!(lines.len(), PLUGIN_LOG_LINES_MAX);
         assert!(lines[0].text.contains("panic 3"), "{:?}", lines[0]);
-        let last = journal.of(lane.digest, 1);
+        let last = journal.of(tenant.digest, 1);
         assert_eq!(last[0].at_ms, PLUGIN_LOG_LINES_MAX as u64 + 2);
     }
 
@@ -126,8 +126,8 @@ mod tests {
     fn the_plugin_that_was_silent_for_longest_makes_room() {
         let mut journal = PluginLog::default();
         for number in 0..=PLUGIN_LOGS_MAX as u8 {
-            let lane = lane(number);
-            journal.on_report(u64::from(number), &lane, &trapped(&lane, "no"));
+            let tenant = tenant(number);
+            journal.on_report(u64::from(number), &tenant, &trapped(&tenant, "no"));
         }
         assert!(journal.of(Digest([0; 32]), 9).is_empty());
         assert_eq!(journal.of(Digest([1; 32]), 9).len(), 1);

@@ -2,13 +2,13 @@
 //!
 //! Invariant: reports only this node's own data; no other node is asked.
 
-use super::meter::{LaneMeter, is_of};
+use super::meter::{TenantMeter, is_of};
 use crate::plugins::host::PluginHost;
 use crate::status;
 use rejoin_core::limits::PLUGIN_LOG_LINES_MAX;
 use rejoin_core::names::{BucketId, BucketName, Digest};
 use rejoin_sandbox::guest::Level;
-use rejoin_sandbox::workers::{Lane, WorkersStatus};
+use rejoin_sandbox::workers::{Tenant, WorkersStatus};
 use rejoin_wire::proto::v1 as proto;
 use tonic::Status;
 
@@ -35,28 +35,28 @@ pub fn stats(
     };
     let workers = host.guests.status();
     let measured = host.measured_guests().into_iter();
-    let lanes = measured.filter_map(|one| Some((one.lane?, one.role, one.meter)));
-    let wanted = lanes.filter(|(lane, _, _)| is_of(lane, bucket.as_ref(), plugin));
+    let tenants = measured.filter_map(|one| Some((one.tenant?, one.role, one.meter)));
+    let wanted = tenants.filter(|(tenant, _, _)| is_of(tenant, bucket.as_ref(), plugin));
     Ok(proto::PluginStatsResponse {
         node: node.id().to_string(),
         stats: wanted
-            .map(|(lane, role, meter)| encode(&lane, role, &meter, &workers))
+            .map(|(tenant, role, meter)| encode(&tenant, role, &meter, &workers))
             .collect(),
     })
 }
 
 fn encode(
-    lane: &Lane,
+    tenant: &Tenant,
     role: &str,
-    meter: &LaneMeter,
+    meter: &TenantMeter,
     workers: &WorkersStatus,
 ) -> proto::GuestStats {
     let mut breakers = workers.breakers.iter();
-    let breaker = breakers.find(|(other, _)| other == lane);
+    let breaker = breakers.find(|(other, _)| other == tenant);
     let outcomes = meter.outcomes.iter();
     proto::GuestStats {
-        bucket: lane.bucket.to_string(),
-        plugin: lane.digest.to_string(),
+        bucket: tenant.bucket.to_string(),
+        plugin: tenant.digest.to_string(),
         role: role.to_owned(),
         calls: meter.calls(),
         remembered: meter.remembered,

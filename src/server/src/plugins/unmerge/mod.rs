@@ -123,7 +123,7 @@ impl PartitionWalk {
     fn primaries(&self) -> Result<Vec<NodeId>, Status> {
         let snapshot = self.node.snapshot();
         let properties = properties_of(&self.node, &self.bucket)?;
-        let seats = snapshot
+        let list = snapshot
             .placement
             .preference_list(PartitionId(self.partition), properties.n);
         let connected: BTreeSet<NodeId> = self
@@ -134,7 +134,7 @@ impl PartitionWalk {
             .map(|(node, _)| node)
             .collect();
         let is_there = |node: &NodeId| node == self.node.id() || connected.contains(node);
-        let primaries: Vec<NodeId> = seats.primaries.into_iter().filter(is_there).collect();
+        let primaries: Vec<NodeId> = list.primaries.into_iter().filter(is_there).collect();
         match primaries.is_empty() {
             true => Err(status::not_now(
                 "NO_PRIMARY",

@@ -134,7 +134,7 @@ impl Plugins {
             }
             return Err(taken);
         }
-        let graded = self.gate().check_upload(admitted.clone()).await;
+        let graded = self.law_checks().check_upload(admitted.clone()).await;
         if graded.is_err() && known.is_none() {
             self.forget(digest).await?;
         }

@@ -124,7 +124,7 @@ metrics! {
         FORWARDS = Counter "forwards":
             "Puts that this node has passed on because it does not keep their key";
             alert "it grows as fast as `rejoin_puts_total`: clients do not use the preference list";
-        STAND_INS = Counter "stand_ins":
+        FALLBACKS = Counter "fallbacks":
             "Requests to a fallback in the place of a primary that could not be reached";
             alert "it grows while all members are up";
         PUT_WARNINGS = Counter "put_warnings":

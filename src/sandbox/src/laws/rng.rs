@@ -1,18 +1,18 @@
-//! Dice that fall the same on every machine: SplitMix64.
+//! A random generator that gives the same numbers on every machine: SplitMix64.
 //!
 //! Invariant: the numbers depend on the seed only.
 
 use rejoin_core::names::Digest;
 
 /// A stream of numbers.
-pub(super) struct Dice(u64);
+pub(super) struct SplitMix64(u64);
 
-impl Dice {
+impl SplitMix64 {
     pub(super) fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// Of a plugin: each has dice of its own, so that no author can write for the cases.
+    /// Of a plugin: each has a sequence of its own, so that no author can write for the cases.
     pub(super) fn of(digest: Digest) -> Self {
         let fold = |sum: u64, byte: &u8| sum.rotate_left(8) ^ u64::from(*byte);
         Self(digest.0.iter().fold(0, fold))

@@ -1,9 +1,9 @@
-//! The nodes on the stage, the wires between them, and the guests and disks that the script directs.
+//! The nodes of a script, the links between them, and the guests and disks that the script directs.
 //!
 //! Invariant: whatever an effect asks for is done, told, or both.
 
 use super::Command;
-use super::telling::{Names, listed};
+use super::notation::{Names, listed};
 use bytes::Bytes;
 use rejoin_core::bucket::{Ack, Binding, BucketTable, Policy, Properties};
 use rejoin_core::causality::context::Context;
@@ -91,7 +91,7 @@ struct Actor<S> {
     unsynced: Vec<(NodeId, Message)>,
 }
 
-pub struct Cast<S> {
+pub struct ScriptedCluster<S> {
     actors: BTreeMap<NodeId, Actor<S>>,
     names: Names,
     placement: Arc<Placement>,
@@ -149,7 +149,7 @@ fn properties(command: &Command<'_>) -> Properties {
     properties
 }
 
-impl<S: Storage> Cast<S> {
+impl<S: Storage> ScriptedCluster<S> {
     pub fn of(command: &Command<'_>, open: &mut impl FnMut(&str) -> S) -> Self {
         assert_eq!(command.verb, "cluster", "a script starts with its cluster");
         let names: Vec<NodeId> = command.text("nodes").split(',').map(node).collect();

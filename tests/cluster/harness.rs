@@ -1,8 +1,8 @@
-//! The stage of the cluster tests: real node processes, and what a test does with them in one word.
+//! The harness of the cluster tests: real node processes, and what a test does with them in one word.
 //!
-//! Asserts only that the stage itself holds: a claim about the cluster stands in the test that makes it.
+//! Asserts only that the harness itself holds: a claim about the cluster stands in the test that makes it.
 //!
-//! Invariant: no process of a stage outlives it, and `end` also demands that every node stops well.
+//! Invariant: no process of a harness outlives it, and `end` also demands that every node stops well.
 
 use bytes::Bytes;
 use rejoin_cli::connection::Connection;
@@ -18,19 +18,19 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 /// For what has to happen sooner or later; generous, for busy machines.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const WAIT_MAX: Duration = Duration::from_secs(120);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(15);
 
 /// A cluster that goes with its test.
-pub struct Stage {
+pub struct Harness {
     pub cluster: LocalCluster,
     /// Without the spares.
     nodes: usize,
     _folder: TempDir,
 }
 
-impl Stage {
+impl Harness {
     /// Starts nodes that keep their data on disk, and waits until they know each other.
     pub async fn of(nodes: usize) -> Self {
         Self::stored_in(StorageEngine::Sled, nodes).await
@@ -45,7 +45,7 @@ impl Stage {
         Self::with_settings(storage, nodes, spares, &[]).await
     }
 
-    /// The same, with `REJOIN_...` variables beside those of all stages.
+    /// The same, with `REJOIN_...` variables beside those of all harnesses.
     pub async fn with_settings(
         storage: StorageEngine,
         nodes: usize,
@@ -98,13 +98,13 @@ impl Stage {
             certificates: Vec::new(),
         };
         let cluster = LocalCluster::start(plan).await.expect("the cluster starts");
-        let stage = Self {
+        let harness = Self {
             cluster,
             nodes,
             _folder: folder,
         };
-        stage.all_connected().await;
-        stage
+        harness.all_connected().await;
+        harness
     }
 
     /// A client of the node at `place`.
@@ -211,7 +211,7 @@ impl Stage {
 }
 
 /// The folder goes with a failed test, what the nodes said must not.
-impl Drop for Stage {
+impl Drop for Harness {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.print_logs();
@@ -238,11 +238,11 @@ pub fn plugin_bytes(file: &str) -> Bytes {
 
 /// Asks again and again until the answer is yes.
 pub async fn until(claim: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + WAIT_MAX;
     while !holds().await {
         assert!(
             Instant::now() < end,
-            "after {PATIENCE:?} still not: {claim}"
+            "after {WAIT_MAX:?} still not: {claim}"
         );
         tokio::time::sleep(POLL_INTERVAL).await;
     }

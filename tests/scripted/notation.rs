@@ -2,7 +2,7 @@
 //!
 //! Invariant: what differs in a way that a reader must see differs in its line.
 
-use super::cast::{RESOLVER, VALIDATOR};
+use super::cluster::{RESOLVER, VALIDATOR};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::Object;

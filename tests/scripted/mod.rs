@@ -1,18 +1,18 @@
 //! A scripted cluster for golden transcripts: what is asked, what the nodes say to each other, what comes back.
 //!
-//! No dice and no delays: messages arrive in the order in which they were sent, time moves when the script
+//! No randomness and no delays: messages arrive in the order in which they were sent, time moves when the script
 //! says so. Runs the real machines over any storage.
 //!
 //! A script is a file of steps: command lines, `----`, and what they led to, up to a blank line.
 //!
 //! Invariant: the same script gives the same transcript on every correct storage.
 
-mod cast;
+mod cluster;
 #[path = "../../src/core/tests/protocol/memory.rs"]
 mod memory;
-mod telling;
+mod notation;
 
-use cast::Cast;
+use cluster::ScriptedCluster;
 use memory::Memory;
 use rejoin_core::replica::storage::Storage;
 use std::collections::BTreeMap;
@@ -63,7 +63,7 @@ pub fn play(script: &str) -> String {
 
 /// Plays a script on storages that `open` makes, one for each node's name.
 pub fn play_on<S: Storage>(script: &str, mut open: impl FnMut(&str) -> S) -> String {
-    let mut cast: Option<Cast<S>> = None;
+    let mut cluster: Option<ScriptedCluster<S>> = None;
     let mut transcript = Vec::new();
     let mut told = Vec::new();
     let mut is_output = false;
@@ -84,9 +84,9 @@ pub fn play_on<S: Storage>(script: &str, mut open: impl FnMut(&str) -> S) -> Str
             _ => {
                 transcript.push(line.to_owned());
                 let command = Command::parse(line);
-                match &mut cast {
-                    None => cast = Some(Cast::of(&command, &mut open)),
-                    Some(cast) => told.extend(cast.obey(&command)),
+                match &mut cluster {
+                    None => cluster = Some(ScriptedCluster::of(&command, &mut open)),
+                    Some(cluster) => told.extend(cluster.obey(&command)),
                 }
             }
         }

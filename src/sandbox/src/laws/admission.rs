@@ -10,9 +10,9 @@ use super::bounds::{
 use super::case::{Case, CaseOrigin};
 use super::check::first_violation;
 use super::check::{check, confirm};
-use super::dice::Dice;
 use super::examiner::{Candidate, CheckAbort, GuestRunner};
 use super::report::LawReport;
+use super::rng::SplitMix64;
 use super::search::{Search, SearchOptions};
 use super::{generic, mutation};
 use crate::guest::{CallReport, ParamsError, Sample};
@@ -209,8 +209,8 @@ fn all_cases(
     live: Vec<Case>,
     generic_params: Option<Bytes>,
 ) -> Vec<Case> {
-    let mut dice = Dice::of(admitted.digest);
-    let mut mutated = mutation::cases(&own, MUTATED_CASES, &mut dice);
+    let mut rng = SplitMix64::of(admitted.digest);
+    let mut mutated = mutation::cases(&own, MUTATED_CASES, &mut rng);
     if admitted.description.is_three_way {
         let cases = own.iter().chain(&mutated).enumerate();
         let three_way: Vec<Case> = cases
