@@ -1,4 +1,4 @@
-//! What the operating system gives this process: files, file descriptors, threads, and time on a processor.
+//! What the operating system gives this process: files, file descriptors, threads, and time on a processor; and their units.
 //!
 //! Knows nothing of nodes.
 //!
@@ -9,3 +9,4 @@ pub mod files;
 pub mod opaque;
 pub mod running_time;
 pub mod supervisor;
+pub mod units;
