@@ -1,0 +1,81 @@
+"""A TCP proxy in front of a node, which breaks the connection when a chosen request passes.
+
+Knows neither gRPC nor HTTP: it looks for a marker in the bytes, so it serves every client that speaks plain text.
+
+Invariant: the client has sent the request that is cut, and the node has not received it. The client cannot tell this
+from a lost reply.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import threading
+
+CHUNK_BYTES = 64 * 1024
+
+
+class Trap:
+    """Counts the requests that contain a marker, at all proxies together. The first one is cut."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self.marker = b""
+        self.sent = 0
+
+    def arm(self, marker: bytes) -> None:
+        with self._lock:
+            self.marker, self.sent = marker, 0
+
+    def cuts(self, before: bytes, chunk: bytes) -> bool:
+        """Whether to break the connection now. `before` is the previous chunk, in which a marker may begin."""
+        with self._lock:
+            if not self.marker or self.marker not in before[1 - len(self.marker) :] + chunk:
+                return False
+            self.sent += 1
+            return self.sent == 1
+
+
+class Proxy:
+    """Forwards connections from one loopback port to another, until it is closed."""
+
+    def __init__(self, port: int, node_port: int, trap: Trap) -> None:
+        self._node_port = node_port
+        self._trap = trap
+        self._listener = socket.create_server(("127.0.0.1", port))
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def close(self) -> None:
+        """Refuses new connections, as the port of a dead node does. Open ones end when the node ends them."""
+        _shut_down(self._listener)
+        self._listener.close()
+
+    def _accept(self) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                client, _ = self._listener.accept()
+                threading.Thread(target=self._serve, args=(client,), daemon=True).start()
+
+    def _serve(self, client: socket.socket) -> None:
+        with contextlib.suppress(OSError), client, socket.create_connection(("127.0.0.1", self._node_port)) as node:
+            for end in (client, node):
+                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            replies = threading.Thread(target=_forward, args=(node, client, Trap()), daemon=True)
+            replies.start()
+            _forward(client, node, self._trap)
+            replies.join()
+
+
+def _forward(source: socket.socket, sink: socket.socket, trap: Trap) -> None:
+    before = b""
+    with contextlib.suppress(OSError):
+        while (chunk := source.recv(CHUNK_BYTES)) and not trap.cuts(before, chunk):
+            sink.sendall(chunk)
+            before = chunk
+    _shut_down(source)
+    _shut_down(sink)
+
+
+def _shut_down(end: socket.socket) -> None:
+    with contextlib.suppress(OSError):
+        end.shutdown(socket.SHUT_RDWR)
