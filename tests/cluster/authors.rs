@@ -20,7 +20,7 @@ impl Author<'_> {
         let mut rejoin = Command::new(rejoin_binary());
         rejoin
             .args(arguments)
-            .args(["--json", "--timeout-ms", "8000", "--server", &self.url])
+            .args(["--json", "--timeout", "8s", "--server", &self.url])
             .current_dir(self.folder)
             .kill_on_drop(true);
         let output = timeout(WAIT_MAX, rejoin.output()).await;

@@ -176,8 +176,8 @@ async fn keys_are_listed_one_in_a_line_and_puts_can_be_conditional_and_temporary
             "w",
             "--replace",
             "--if-context",
-            "--ttl-ms",
-            "1",
+            "--ttl",
+            "1ms",
             "--w",
             "3",
         ])
@@ -247,7 +247,7 @@ async fn plugins_buckets_and_the_cluster_speak_json() {
         (&json!(3), &json!("resolver"))
     );
     let short = &digest[..8];
-    let changed = ["bucket", "set", "carts", "--ttl-ms", "60000"];
+    let changed = ["bucket", "set", "carts", "--ttl", "1m"];
     let changed = shell.line(&changed).await;
     let expected = json!({ "ttl_ms": { "old": 0, "new": 60000 } });
     assert_eq!(changed["changed"], expected, "nothing else has changed");
@@ -271,6 +271,13 @@ async fn plugins_buckets_and_the_cluster_speak_json() {
     assert_eq!(
         shell.line(&["bucket", "describe", "carts"]).await["n"],
         json!(3)
+    );
+    let reset = shell
+        .line(&["bucket", "set", "carts", "--reset", "ttl"])
+        .await;
+    assert_eq!(
+        reset["changed"],
+        json!({ "ttl_ms": { "old": 60000, "new": 0 } })
     );
     assert_eq!(shell.lines(&["bucket", "list"]).await.len(), 1);
     let listed = shell.line(&["plugin", "list"]).await;
@@ -375,13 +382,13 @@ async fn a_script_tells_failures_apart_by_their_exit_status_and_their_json() {
     // With one replica silent, the others store a put and cannot confirm it.
     harness.cluster.pause(2);
     let put = ["put", "notes", "key", "plum", "--w", "3", "--json"];
-    let put = [&put[..], &["--timeout-ms", "1000"]].concat();
+    let put = [&put[..], &["--timeout", "1s"]].concat();
     let error = shell.error(exit::UNKNOWN_OUTCOME, &put).await;
     assert!(
         error.starts_with(r#"{"error":"unknown-outcome","#),
         "{error}"
     );
-    let get = ["get", "notes", "key", "--r", "3", "--timeout-ms", "1000"];
+    let get = ["get", "notes", "key", "--r", "3", "--timeout", "1s"];
     shell.error(exit::UNAVAILABLE, &get).await;
     harness.cluster.resume(2);
 
@@ -559,9 +566,9 @@ async fn guests_are_limited_measured_quoted_and_tried_out_from_the_command_line(
     }
     let limits = [
         "--resolver-limit",
-        "wall_ms=500",
+        "wall=500ms",
         "--resolver-limit",
-        "memory_bytes=4194304",
+        "memory_bytes=4MiB",
     ];
     let create = ["bucket", "create", "carts", "--resolver", "shopping-cart"];
     let shown = ["--merge-on-put", "false"];
@@ -576,7 +583,7 @@ async fn guests_are_limited_measured_quoted_and_tried_out_from_the_command_line(
     let refused = shell
         .error(
             exit::REFUSED,
-            &[&beyond[..], &["--resolver-limit", "wall_ms=9000"]].concat(),
+            &[&beyond[..], &["--resolver-limit", "wall=9s"]].concat(),
         )
         .await;
     assert!(

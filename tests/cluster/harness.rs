@@ -148,8 +148,8 @@ impl Harness {
         command
             .args([
                 "--json",
-                "--timeout-ms",
-                "10000",
+                "--timeout",
+                "10s",
                 "--server",
                 &self.cluster.url(place),
             ])

@@ -51,7 +51,7 @@ async fn the_inbox_lists_exactly_the_unresolved_keys_until_a_put_or_another_reso
     assert!(list(&harness, 1).await[0]["age_ms"].as_u64() > conflicts[0]["age_ms"].as_u64());
     assert!(
         harness
-            .run(1, "inbox list b --age-ms-min 3600000")
+            .run(1, "inbox list b --older-than 1h")
             .await
             .unwrap()
             .is_empty()
@@ -99,7 +99,7 @@ async fn of_three_workers_at_three_nodes_one_gets_the_claim() {
         harness
             .run(
                 at,
-                &format!("inbox claim b anna --owner w{at} --lease-ms {ms}"),
+                &format!("inbox claim b anna --owner w{at} --lease {ms}ms"),
             )
             .await
     };

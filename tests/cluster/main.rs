@@ -24,6 +24,7 @@ mod golden;
 mod guests;
 mod handoff;
 mod harness;
+mod help;
 mod hostile;
 mod inbox;
 mod incidents;

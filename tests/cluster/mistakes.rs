@@ -35,7 +35,7 @@ impl Workdir {
         let mut rejoin = Command::new(rejoin_binary());
         rejoin
             .args(arguments)
-            .args(["--timeout-ms", "8000", "--server", server])
+            .args(["--timeout", "8s", "--server", server])
             .current_dir(self.folder.path())
             .kill_on_drop(true);
         let output = timeout(WAIT_MAX, rejoin.output()).await;
@@ -224,7 +224,7 @@ async fn failing_calls(workdir: &mut Workdir, harness: &Harness) {
                 "--resolver-fuel",
                 "10000000000",
                 "--resolver-limit",
-                "wall_ms=100",
+                "wall=100ms",
             ],
         ),
     ] {

@@ -14,7 +14,7 @@ use rejoin_wire::proto::v1 as proto;
 
 /// A busy machine must not decide what is merged.
 const BUCKET: &str =
-    "--n 1 --ack buffered --resolver shopping-cart --ancestors 2 --resolver-limit wall_ms=2000";
+    "--n 1 --ack buffered --resolver shopping-cart --ancestors 2 --resolver-limit wall=2s";
 
 /// One in twenty is no cart.
 fn cart(rng: &mut StdRng) -> String {

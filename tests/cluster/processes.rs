@@ -260,9 +260,9 @@ async fn a_node_tells_the_addresses_that_it_is_told_and_a_wrong_clock_stands_in_
     std::fs::write(&file, configuration(folder.path())).expect("written");
     let hour_ms = 3_600_000;
     let flags = [
-        "--bind-client",
+        "--client",
         "127.0.0.1:0",
-        "--bind-peer",
+        "--peer",
         "127.0.0.1:0",
         "--advertise-client",
         "db.example:7001",

@@ -42,7 +42,6 @@ impl Connection {
         let tls = server.trust.load()?;
         let connection = Self::secured(url, timeout, tls.as_ref()).await?;
         Ok(Self {
-            trace: server.trace,
             bearer: Bearer::of(server.credential.load()?),
             ..connection
         })
@@ -75,6 +74,11 @@ impl Connection {
             bearer: Bearer::of(Some(token)),
             ..self.clone()
         }
+    }
+
+    /// The same connection, on which requests ask for their steps if `trace` is set.
+    pub fn with_trace(self, trace: bool) -> Self {
+        Self { trace, ..self }
     }
 
     fn known(&self) -> Known {

@@ -38,7 +38,7 @@ pub async fn run(command: InboxCommand, server: &Server) -> anyhow::Result<()> {
                 bucket,
                 key,
                 owner,
-                lease_ms: Some(lease_ms),
+                lease_ms,
             });
             let reply = connection.inbox().claim(request).await?.into_inner();
             format.print(&ConflictView::new(&reply.conflict.unwrap_or_default()));
@@ -46,11 +46,10 @@ pub async fn run(command: InboxCommand, server: &Server) -> anyhow::Result<()> {
         InboxCommand::Resolve {
             conflict: ConflictArgs { bucket, key },
             plugin,
-            params_file,
+            params,
             dry_run,
         } => {
-            let resolver =
-                binding(Some(&plugin), params_file.as_deref(), None, &connection).await?;
+            let resolver = binding(Some(&plugin), params.as_deref(), None, &connection).await?;
             let request = connection.request(proto::InboxResolveRequest {
                 bucket,
                 key,

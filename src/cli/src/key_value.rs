@@ -77,7 +77,7 @@ impl Display for PreviewView {
 }
 
 pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
-    let connection = Connection::open(server).await?;
+    let connection = Connection::open(server).await?.with_trace(get.trace);
     let request = proto::GetRequest {
         bucket: get.bucket.clone(),
         key: get.key.clone(),
@@ -129,7 +129,7 @@ fn write_value(value: &[u8], get: &GetArgs) -> anyhow::Result<()> {
 
 pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
     let value = read_value(&put.value)?;
-    let connection = Connection::open(server).await?;
+    let connection = Connection::open(server).await?.with_trace(put.write.trace);
     let context = match (&put.context, put.replace) {
         (Some(context), _) => decode_context(context)?,
         (None, true) => current_context(&connection, &put.bucket, &put.key).await?,
@@ -181,7 +181,9 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
 }
 
 pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
-    let connection = Connection::open(server).await?;
+    let connection = Connection::open(server)
+        .await?
+        .with_trace(delete.write.trace);
     let context = match &delete.context {
         Some(context) => decode_context(context)?,
         None => current_context(&connection, &delete.bucket, &delete.key).await?,

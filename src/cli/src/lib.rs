@@ -21,6 +21,7 @@ pub mod explain;
 mod failure;
 pub mod inbox;
 pub mod key_value;
+mod manual;
 pub mod plugin;
 mod progress;
 pub mod serve;
@@ -123,5 +124,10 @@ async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
         Command::Cluster(cluster) => cluster::run(cluster, &server).await,
         Command::Cert(command) => certificates::run(command, server.format()),
         Command::Token(token) => tokens::run(token, server.format()),
+        Command::Completions { shell } => {
+            manual::completions(shell);
+            Ok(())
+        }
+        Command::Man { out } => manual::man(&out, server.format()),
     }
 }

@@ -4,7 +4,8 @@
 //!
 //! Invariant: a token is shown once, or written once into a file that only its owner can read.
 
-use crate::arguments::token::{Credential, TokenCommand};
+use crate::arguments::global::Credential;
+use crate::arguments::token::TokenCommand;
 use crate::output::Format;
 use anyhow::Context as _;
 use rejoin_client::token::BearerToken;
@@ -20,30 +21,30 @@ use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::time::Duration;
 use zeroize::Zeroizing;
 
 const VARIABLE: &str = "REJOIN_TOKEN";
 
 pub fn run(token: TokenCommand, format: Format) -> anyhow::Result<()> {
     match token {
-        TokenCommand::New { name, expires, out } => new(&name, expires, out.as_deref(), format),
+        TokenCommand::New {
+            name,
+            lifetime_ms,
+            out,
+        } => new(&name, lifetime_ms, out.as_deref(), format),
         TokenCommand::Check { file } => check(&file, format),
     }
 }
 
 fn new(
     name: &str,
-    life: Option<Duration>,
+    lifetime_ms: Option<u64>,
     out: Option<&Path>,
     format: Format,
 ) -> anyhow::Result<()> {
     check_name(name).map_err(anyhow::Error::msg)?;
     let token = TokenText::draw().context("the operating system gave no random bytes")?;
-    let expires = life.map(|life| {
-        let at_ms = rfc3339::now_ms() + life.as_millis() as u64;
-        rfc3339::written_to_the_second(at_ms)
-    });
+    let expires = lifetime_ms.map(|ms| rfc3339::written_to_the_second(rfc3339::now_ms() + ms));
     if let Some(out) = out {
         write(out, &token)?;
     }

@@ -2,6 +2,7 @@
 //!
 //! Invariant: none of them needs a server.
 
+use super::quantity::bytes;
 use clap::{Args, ValueEnum};
 use std::path::PathBuf;
 
@@ -29,7 +30,8 @@ pub struct BuildPlugin {
 }
 
 const TOOLS: &str = "\
-Tools, each replaced by a command of yours, split at spaces:
+Environment:
+  Each variable replaces a tool by a command of yours, split at spaces.
   REJOIN_WASM_CARGO      cargo build --target wasm32-unknown-unknown (yours chooses the target by itself)
   REJOIN_ZIG             zig, or python3 -m ziglang (C and Zig)
   REJOIN_ASC             asc (AssemblyScript)
@@ -39,7 +41,7 @@ Tools, each replaced by a command of yours, split at spaces:
   REJOIN_GO              go (Go)
   REJOIN_WASM_MERGE      wasm-merge (Go)
   REJOIN_WAT             wasm-tools parse, wat2wasm, or jco parse (WAT); called as COMMAND IN -o OUT
-CARGO_TARGET_DIR is honoured. A [build] table in rejoin-plugin.toml replaces the whole build.";
+  CARGO_TARGET_DIR is honoured. A [build] table in rejoin-plugin.toml replaces the whole build.";
 
 /// A language that `rejoin plugin new` writes a project in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -47,15 +49,12 @@ pub enum Language {
     Rust,
     C,
     Zig,
-    #[value(alias = "as")]
     Assemblyscript,
-    #[value(name = "js", alias = "javascript")]
+    #[value(name = "js")]
     JavaScript,
-    #[value(name = "ts", alias = "typescript")]
+    #[value(name = "ts")]
     TypeScript,
-    #[value(alias = "py")]
     Python,
-    /// WebAssembly text.
     Wat,
     Go,
 }
@@ -92,14 +91,14 @@ pub struct TestPlugin {
     pub fixtures: Option<PathBuf>,
     /// File passed to the plugin with every call, as a bucket's params would be.
     #[arg(long, value_name = "FILE")]
-    pub params_file: Option<PathBuf>,
+    pub params: Option<PathBuf>,
     /// Fuel limit per call [default: as in a bucket, derived from the fuel that the samples use].
     #[arg(long, value_name = "UNITS")]
     pub fuel: Option<u64>,
     /// Folder for counterexamples, one file per broken law.
     #[arg(long, value_name = "FOLDER")]
     pub evidence: Option<PathBuf>,
-    /// Upload size limit of the nodes, in bytes [default: 33554432].
-    #[arg(long, value_name = "BYTES")]
-    pub plugin_bytes_max: Option<usize>,
+    /// Upload size limit of the nodes [default: 32MiB].
+    #[arg(long, value_name = "SIZE", value_parser = bytes)]
+    pub plugin_bytes_max: Option<u64>,
 }

@@ -2,22 +2,31 @@
 //!
 //! Invariant: anything that could make a backup incomplete needs an explicit flag.
 
+use super::help::CommandHelp as _;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub enum Backup {
     /// Write all data of a running cluster to a file.
+    #[command(example = "rejoin backup create --out backups")]
     Create(Create),
     /// Check a whole backup file, without a cluster, and make its retained merges again.
+    #[command(offline())]
+    #[command(example = "rejoin backup verify monday.backup")]
     Verify {
+        /// The backup.
         file: PathBuf,
         /// Check only that the file is whole; run no plugin.
         #[arg(long)]
         skip_merges: bool,
     },
     /// Merge a backup into a running cluster of any size. Safe to repeat.
-    Restore { file: PathBuf },
+    #[command(example = "rejoin backup restore monday.backup")]
+    Restore {
+        /// The backup.
+        file: PathBuf,
+    },
 }
 
 #[derive(Debug, Args)]

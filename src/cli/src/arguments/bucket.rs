@@ -2,6 +2,8 @@
 //!
 //! Invariant: `create` and `set` take the same properties.
 
+use super::quantity::{bytes, millis};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use rejoin_core::limits::{DRY_RUN_KEYS_DEFAULT, DRY_RUN_KEYS_MAX};
 use std::path::PathBuf;
@@ -22,9 +24,9 @@ pub struct CreateBucket {
     pub properties: BucketProperties,
 }
 
-/// For example: `rejoin bucket set carts --ttl-ms 60000`.
 #[derive(Debug, Args)]
 pub struct SetBucket {
+    /// The bucket's name.
     pub bucket: String,
     #[command(flatten)]
     pub properties: BucketProperties,
@@ -34,34 +36,33 @@ pub struct SetBucket {
     /// Unbind the validator.
     #[arg(long, conflicts_with = "validator")]
     pub unbind_validator: bool,
-    /// Reset a property to its default; may be given several times. Use its name in `Properties` of buckets.proto, e.g.
-    /// dw or validator_mode.
-    #[arg(long, value_name = "PROPERTY")]
+    /// Reset a property to its default, by the name of its option; may be given several times.
+    #[arg(long, value_name = "OPTION", value_parser = property_path(), hide_possible_values = true)]
     pub reset: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct BucketProperties {
     /// Replicas of each key [default: 3].
-    #[arg(long)]
+    #[arg(long, value_name = "COUNT")]
     pub n: Option<u32>,
     /// Replies that a get waits for [default: 2].
-    #[arg(long)]
+    #[arg(long, value_name = "COUNT")]
     pub r: Option<u32>,
     /// Acknowledgements that a put waits for [default: 2].
-    #[arg(long)]
+    #[arg(long, value_name = "COUNT")]
     pub w: Option<u32>,
     /// Replies to a get that must come from the key's N primaries [default: 0].
-    #[arg(long)]
+    #[arg(long, value_name = "COUNT")]
     pub pr: Option<u32>,
     /// Acknowledgements of a put that must come from the key's N primaries [default: 0].
-    #[arg(long)]
+    #[arg(long, value_name = "COUNT")]
     pub pw: Option<u32>,
     /// When a replica acknowledges a write [default: durable].
     #[arg(long)]
     pub ack: Option<AckChoice>,
     /// Acknowledgements of a put that must be durable [default: all or none, depending on --ack].
-    #[arg(long)]
+    #[arg(long, value_name = "COUNT")]
     pub dw: Option<u32>,
     /// Plugin that resolves siblings: its name, or the first digits of its digest.
     #[arg(long, value_name = "PLUGIN", conflicts_with = "last_write_wins")]
@@ -84,43 +85,117 @@ pub struct BucketProperties {
     /// Fuel limit per validator call [default: the plugin's measured need, at least 50 million].
     #[arg(long, value_name = "UNITS")]
     pub validator_fuel: Option<u64>,
-    /// Limit on resolver calls: memory_bytes, wall_ms, output_bytes, log_lines, fuel_per_second; may be given several times.
-    #[arg(long = "resolver-limit", value_name = "NAME=NUMBER", value_parser = name_and_value)]
-    pub resolver_limits: Vec<(String, String)>,
+    /// Limit on resolver calls: wall=DURATION, memory_bytes=SIZE, output_bytes=SIZE, log_lines=COUNT or
+    /// fuel_per_second=UNITS; may be given several times.
+    #[arg(long = "resolver-limit", value_name = "NAME=VALUE", value_parser = GuestLimit::parse)]
+    pub resolver_limits: Vec<GuestLimit>,
     /// Limit on validator calls; takes the same names as for the resolver.
-    #[arg(long = "validator-limit", value_name = "NAME=NUMBER", value_parser = name_and_value)]
-    pub validator_limits: Vec<(String, String)>,
+    #[arg(long = "validator-limit", value_name = "NAME=VALUE", value_parser = GuestLimit::parse)]
+    pub validator_limits: Vec<GuestLimit>,
     /// Store values that the validator refuses, with a warning in the reply.
     #[arg(long)]
     pub validator_warns: bool,
     /// Whether a put merges its value with concurrent siblings by the bucket's policy, and stores the result.
     #[arg(long, value_name = "BOOL")]
     pub merge_on_put: Option<bool>,
-    /// Size limit of a value in bytes [default: 1048576, which is also the maximum].
-    #[arg(long, value_name = "BYTES")]
+    /// Size limit of a value [default: 1MiB, which is also the maximum].
+    #[arg(long, value_name = "SIZE", value_parser = bytes)]
     pub value_bytes_max: Option<u64>,
-    /// Value size in bytes above which a put returns a warning [default: 0, never].
-    #[arg(long, value_name = "BYTES")]
+    /// Value size above which a put returns a warning [default: 0, never].
+    #[arg(long, value_name = "SIZE", value_parser = bytes)]
     pub value_bytes_warn: Option<u64>,
-    /// Time to live in milliseconds, unless the put sets its own [default: 0, no expiry].
-    #[arg(long, value_name = "MS")]
+    /// Time to live, unless the put sets its own [default: 0, no expiry].
+    #[arg(long = "ttl", value_name = "DURATION", value_parser = millis)]
     pub ttl_ms: Option<u64>,
     /// Number of merges on put per key whose inputs are kept, 1 to 64 [default: 4].
     #[arg(long, value_name = "COUNT")]
     pub retain_merges: Option<u32>,
-    /// How long merge inputs are kept, in milliseconds [default: a day].
-    #[arg(long, value_name = "MS")]
+    /// How long merge inputs are kept [default: 1d].
+    #[arg(long = "retain", value_name = "DURATION", value_parser = millis)]
     pub retain_ms: Option<u64>,
-    /// Bytes of merge inputs kept per key [default: 4194304].
-    #[arg(long, value_name = "BYTES")]
+    /// Size of the merge inputs kept per key [default: 4MiB].
+    #[arg(long, value_name = "SIZE", value_parser = bytes)]
     pub retain_bytes: Option<u64>,
     /// Earlier values that each version retains for three-way merges, 0 to 8 [default: 0].
     #[arg(long, value_name = "COUNT")]
     pub ancestors: Option<u32>,
 }
 
+/// One limit on the calls of a plugin.
+#[derive(Debug, Clone, Copy)]
+pub enum GuestLimit {
+    WallMs(u64),
+    MemoryBytes(u64),
+    OutputBytes(u64),
+    LogLines(u64),
+    FuelPerSecond(u64),
+}
+
+impl GuestLimit {
+    /// Its field in `GuestLimits` of buckets.proto.
+    pub fn field(self) -> &'static str {
+        match self {
+            Self::WallMs(_) => "wall_ms",
+            Self::MemoryBytes(_) => "memory_bytes",
+            Self::OutputBytes(_) => "output_bytes",
+            Self::LogLines(_) => "log_lines",
+            Self::FuelPerSecond(_) => "fuel_per_second",
+        }
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
+        let (name, value) = name_and_value(text)?;
+        let count = || value.parse().map_err(|_| "give a whole number".to_owned());
+        match name.as_str() {
+            "wall" => millis(&value).map(Self::WallMs),
+            "memory_bytes" => bytes(&value).map(Self::MemoryBytes),
+            "output_bytes" => bytes(&value).map(Self::OutputBytes),
+            "log_lines" => count().map(Self::LogLines),
+            "fuel_per_second" => count().map(Self::FuelPerSecond),
+            _ => Err(format!(
+                "there is no limit `{name}`; give wall (as in wall=500ms), memory_bytes, output_bytes, log_lines or fuel_per_second"
+            )),
+        }
+    }
+}
+
+/// The options that `--reset` takes, with their paths in `Properties` of buckets.proto.
+const PROPERTY_PATHS: [(&str, &str); 23] = [
+    ("n", "n"),
+    ("r", "r"),
+    ("w", "w"),
+    ("pr", "pr"),
+    ("pw", "pw"),
+    ("ack", "ack"),
+    ("dw", "dw"),
+    ("resolver-params", "resolver.params"),
+    ("resolver-fuel", "resolver.fuel"),
+    ("last-write-wins", "policy"),
+    ("validator-params", "validator.params"),
+    ("validator-fuel", "validator.fuel"),
+    ("resolver-limit", "resolver_limits"),
+    ("validator-limit", "validator_limits"),
+    ("validator-warns", "validator_mode"),
+    ("merge-on-put", "merge_on_put"),
+    ("value-bytes-max", "value_bytes_max"),
+    ("value-bytes-warn", "value_bytes_warn"),
+    ("ttl", "ttl_ms"),
+    ("retain-merges", "retain_merges"),
+    ("retain", "retain_ms"),
+    ("retain-bytes", "retain_bytes"),
+    ("ancestors", "ancestors"),
+];
+
+fn property_path() -> impl TypedValueParser<Value = String> {
+    PossibleValuesParser::new(PROPERTY_PATHS.map(|(option, _)| option)).map(|given| {
+        let found = PROPERTY_PATHS.iter().find(|(option, _)| *option == given);
+        found.map_or(given, |(_, path)| (*path).to_owned())
+    })
+}
+
 #[derive(Debug, Args)]
 pub struct Conflicts {
+    /// The bucket's name.
     pub bucket: String,
     /// Maximum number of keys to print [default: all].
     #[arg(long, value_name = "COUNT")]
@@ -129,6 +204,7 @@ pub struct Conflicts {
 
 #[derive(Debug, Args)]
 pub struct Validate {
+    /// The bucket's name.
     pub bucket: String,
     /// The validator: its name, or the first digits of its digest. It need not be bound.
     #[arg(long)]

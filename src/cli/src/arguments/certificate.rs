@@ -1,39 +1,29 @@
-//! Arguments of `rejoin cert`, and the TLS options of client commands.
+//! Arguments of `rejoin cert`.
 //!
 //! Invariant: secrets are passed in files, never on the command line.
 
+use super::help::CommandHelp as _;
+use super::quantity::Days;
 use clap::{Args, Subcommand};
 use rejoin_core::limits::transport::{
     AUTHORITY_DAYS_DEFAULT, CERTIFICATE_DAYS_DEFAULT, CERTIFICATE_DAYS_MAX,
 };
 use std::path::PathBuf;
 
-/// The authorities that a client trusts, and the certificate that it presents.
-#[derive(Debug, Default, Args)]
-pub struct TlsArgs {
-    /// The authorities that sign the servers' certificates, for https addresses; PEM.
-    #[arg(long = "ca", global = true, env = "REJOIN_CA", value_name = "FILE")]
-    pub trusted_ca: Option<PathBuf>,
-    /// The certificate that this client presents; PEM.
-    #[arg(long = "cert", global = true, env = "REJOIN_CERT", value_name = "FILE")]
-    pub shown_certificate: Option<PathBuf>,
-    /// The client's private key; PEM, readable only by its owner.
-    #[arg(long = "key", global = true, env = "REJOIN_KEY", value_name = "FILE")]
-    pub shown_key: Option<PathBuf>,
-}
-
 #[derive(Debug, Subcommand)]
 pub enum Certificate {
-    /// Create two certificate authorities: one for client-to-node connections, one for node-to-node connections.
+    /// Create two certificate authorities: one for clients, one for connections between nodes.
+    #[command(example = "rejoin cert authority --out ca")]
     Authority {
         /// Folder for the four files. Do not copy its keys to any node.
         #[arg(long, value_name = "FOLDER")]
         out: PathBuf,
-        /// Days for which the authorities are valid.
-        #[arg(long, value_name = "DAYS", default_value_t = AUTHORITY_DAYS_DEFAULT, value_parser = days())]
-        days: u32,
+        /// How long the authorities are valid, in whole days.
+        #[arg(long, value_name = "DURATION", default_value_t = Days(AUTHORITY_DAYS_DEFAULT), value_parser = Days::up_to(CERTIFICATE_DAYS_MAX))]
+        expires: Days,
     },
     /// Create the two certificates of a node.
+    #[command(example = "rejoin cert node n1 --host db1.example.org --authority ca --out n1")]
     Node {
         /// The node's name, as in its configuration.
         name: String,
@@ -44,6 +34,7 @@ pub enum Certificate {
         issue: Issue,
     },
     /// Create the certificate of a client.
+    #[command(example = "rejoin cert client shop --authority ca --out shop --expires 90d")]
     Client {
         /// The client's name, as in tokens and roles.
         name: String,
@@ -51,6 +42,7 @@ pub enum Certificate {
         issue: Issue,
     },
     /// Revoke certificates. Nodes refuse them once they have the revocation list.
+    #[command(example = "rejoin cert revoke --client shop --authority ca")]
     Revoke {
         #[command(flatten)]
         which: Which,
@@ -87,11 +79,7 @@ pub struct Issue {
     /// Folder for the new files; existing files are never overwritten.
     #[arg(long, value_name = "FOLDER")]
     pub out: PathBuf,
-    /// Days for which the certificates are valid.
-    #[arg(long, value_name = "DAYS", default_value_t = CERTIFICATE_DAYS_DEFAULT, value_parser = days())]
-    pub days: u32,
-}
-
-fn days() -> clap::builder::RangedI64ValueParser<u32> {
-    clap::value_parser!(u32).range(1..=i64::from(CERTIFICATE_DAYS_MAX))
+    /// How long the certificates are valid, in whole days.
+    #[arg(long, value_name = "DURATION", default_value_t = Days(CERTIFICATE_DAYS_DEFAULT), value_parser = Days::up_to(CERTIFICATE_DAYS_MAX))]
+    pub expires: Days,
 }

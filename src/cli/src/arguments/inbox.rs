@@ -1,39 +1,48 @@
 //! Arguments of `rejoin inbox`.
 
+use super::help::CommandHelp as _;
+use super::quantity::millis;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use rejoin_core::escape::unescape;
-use rejoin_core::limits::resolving::CLAIM_MS_DEFAULT;
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub enum InboxCommand {
     /// Print the unresolved conflicts of a bucket, with their age and reason.
+    #[command(example = "rejoin inbox list carts --older-than 1m")]
     List {
+        /// The bucket's name.
         bucket: String,
         /// Leave out younger conflicts.
-        #[arg(long, value_name = "MS", default_value_t = 0)]
+        #[arg(long = "older-than", value_name = "DURATION", default_value = "0", value_parser = millis)]
         age_ms_min: u64,
     },
     /// Print conflicts as they arise and are resolved, until interrupted.
+    #[command(example = "rejoin inbox watch carts")]
     Watch {
+        /// The bucket's name.
         bucket: String,
         /// Exit after this many lines.
         #[arg(long, value_name = "COUNT")]
         limit: Option<u64>,
     },
     /// Tell other workers that a conflict is being worked on. Fails if one of them has claimed it.
+    #[command(example = "rejoin inbox claim carts anna --owner worker-1 --lease 10m")]
     Claim {
         #[command(flatten)]
         conflict: ConflictArgs,
         /// The worker's name.
         #[arg(long, value_name = "NAME")]
         owner: String,
-        /// How long the claim lasts, up to an hour; 0 gives it up.
-        #[arg(long, value_name = "MS", default_value_t = CLAIM_MS_DEFAULT)]
-        lease_ms: u64,
+        /// How long the claim lasts, up to 1h; 0 gives it up [default: 5m].
+        #[arg(long = "lease", value_name = "DURATION", value_parser = millis)]
+        lease_ms: Option<u64>,
     },
-    /// Replace the siblings by what a resolver makes of them. To choose the value yourself, use `rejoin put --context`.
+    /// Replace the siblings by what a resolver makes of them.
+    ///
+    /// To choose the value yourself, use `rejoin put --context`.
+    #[command(example = "rejoin inbox resolve carts anna --plugin shopping-cart --dry-run")]
     Resolve {
         #[command(flatten)]
         conflict: ConflictArgs,
@@ -42,7 +51,7 @@ pub enum InboxCommand {
         plugin: String,
         /// File passed to the resolver.
         #[arg(long, value_name = "FILE")]
-        params_file: Option<PathBuf>,
+        params: Option<PathBuf>,
         /// Only print the result.
         #[arg(long)]
         dry_run: bool,
@@ -51,8 +60,9 @@ pub enum InboxCommand {
 
 #[derive(Debug, Args)]
 pub struct ConflictArgs {
+    /// The bucket's name.
     pub bucket: String,
-    /// `\xHH` stands for a byte, `\\` for a backslash, as in the output of `rejoin inbox list`.
+    /// The key; `\xHH` stands for a byte, `\\` for a backslash, as in the output of `rejoin inbox list`.
     #[arg(value_parser = unescape)]
     pub key: Bytes,
 }

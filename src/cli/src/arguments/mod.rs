@@ -6,30 +6,40 @@ pub mod bucket;
 pub mod certificate;
 pub mod cluster;
 pub mod dev;
+pub mod global;
+pub mod help;
 pub mod inbox;
 pub mod plugin;
+pub mod quantity;
 pub mod serve;
 pub mod token;
 
-use crate::output::Format;
 pub use author::{BuildPlugin, NewPlugin, TestPlugin};
 use backup::Backup;
 use bucket::name_and_value;
 pub use bucket::{AckChoice, BucketProperties, CreateBucket, SetBucket};
 use bytes::Bytes;
-use certificate::{Certificate, TlsArgs};
-use clap::{Args, Parser, Subcommand};
+use certificate::Certificate;
+use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use clap_complete::Shell;
 pub use cluster::{ClusterCommand, Commit, KeyArgs, PolicyArgs};
 pub use dev::Dev;
+pub use global::Server;
+use help::CommandHelp as _;
 use plugin::Versions;
+use quantity::millis;
 use rejoin_core::escape::unescape;
 pub use serve::Serve;
 use std::path::PathBuf;
-use token::{Credential, TokenCommand};
+use token::TokenCommand;
 
 /// An always-writeable key-value store whose conflicts are resolved by WebAssembly that you upload.
 #[derive(Debug, Parser)]
-#[command(version, propagate_version = true, arg_required_else_help = true)]
+#[command(name = "rejoin", version, arg_required_else_help = true)]
+#[command(example = "rejoin dev")]
+#[command(example = "rejoin bucket create notes")]
+#[command(example = "rejoin put notes hello world")]
+#[command(example = "rejoin get notes hello")]
 pub struct Arguments {
     #[command(subcommand)]
     pub command: Command,
@@ -37,60 +47,51 @@ pub struct Arguments {
     pub server: Server,
 }
 
-/// The node to contact, and the output format.
-#[derive(Debug, Args)]
-pub struct Server {
-    /// Address of any node's client listener.
-    #[arg(
-        long,
-        global = true,
-        env = "REJOIN_SERVER",
-        default_value = "http://127.0.0.1:7001",
-        value_name = "URL"
-    )]
-    pub server: String,
-    /// How long to wait for the answer, in milliseconds.
-    #[arg(long, global = true, default_value_t = 5000, value_parser = clap::value_parser!(u64).range(1..=60_000), value_name = "MS")]
-    pub timeout_ms: u64,
-    /// Print the steps of a get, put or delete on standard error.
-    #[arg(long, global = true)]
-    pub trace: bool,
-    /// Print JSON, for programs.
-    #[arg(long, global = true)]
-    json: bool,
-    #[command(flatten)]
-    pub trust: TlsArgs,
-    #[command(flatten)]
-    pub credential: Credential,
-}
-
-impl Server {
-    /// How the answer is to be printed.
-    pub fn format(&self) -> Format {
-        match self.json {
-            true => Format::Json,
-            false => Format::Text,
-        }
+impl Arguments {
+    /// All commands with their global options, as completions, man pages and the reference show them.
+    pub fn definition() -> clap::Command {
+        let mut definition = Self::command().disable_help_subcommand(true);
+        definition.build();
+        definition
     }
 }
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Start a three-node cluster on this machine, to try things out.
+    #[command(offline())]
+    #[command(example = "rejoin dev")]
+    #[command(example = "rejoin dev --demo")]
+    #[command(example = "rejoin dev --nodes 5 --port 8001 --data /tmp/five")]
     Dev(Dev),
     /// Run one node.
+    #[command(offline())]
+    #[command(example = "rejoin serve --config n1.toml")]
     Serve(Serve),
-    /// Print the value under a key, resolved by its bucket's policy: its bytes, or safe text on a terminal.
+    /// Print the value under a key, resolved by its bucket's policy.
+    ///
+    /// A pipe gets the bytes of the value, a terminal escaped text. The context goes to standard error.
+    #[command(example = "rejoin get notes hello")]
+    #[command(example = "rejoin get carts anna --siblings --r 3")]
+    #[command(example = "rejoin get photos cat --out cat.jpg")]
     Get(GetArgs),
     /// Store a value.
+    #[command(example = "rejoin put notes hello world --replace")]
+    #[command(example = "rejoin put sessions anna token --ttl 30m")]
+    #[command(example = "rejoin put photos cat - --content-type image/jpeg < cat.jpg")]
     Put(PutArgs),
     /// Delete a key.
+    #[command(example = "rejoin delete notes hello")]
     Delete(DeleteArgs),
     /// Print the keys of a bucket as they change on any node, until interrupted.
+    #[command(example = "rejoin watch carts")]
+    #[command(example = "rejoin watch carts --limit 1 --json")]
     Watch(WatchArgs),
     /// Print the keys of a bucket.
+    #[command(example = "rejoin keys carts --prefix an --limit 10")]
     Keys(KeysArgs),
-    /// Explain the result of a get: the versions on each of the key's nodes, and how the policy resolves them.
+    /// Show the versions of a key on each of its nodes, and how the policy resolves them.
+    #[command(example = "rejoin explain carts anna")]
     Explain(KeyArgs),
     /// List, watch, claim and resolve the conflicts that a bucket's policy leaves open.
     #[command(subcommand)]
@@ -104,28 +105,48 @@ pub enum Command {
     /// Create, verify and restore backups of a cluster.
     #[command(subcommand)]
     Backup(Backup),
-    /// Inspect nodes, the ring and individual replicas.
+    /// Inspect nodes, the ring and replicas; add and remove members.
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// Create certificates for nodes and clients.
-    #[command(subcommand)]
+    #[command(subcommand, offline())]
     Cert(Certificate),
     /// Create tokens for callers, and check an access file.
-    #[command(subcommand)]
+    #[command(subcommand, offline())]
     Token(TokenCommand),
+    /// Print the script with which a shell completes commands and options.
+    #[command(offline())]
+    #[command(
+        example = "rejoin completions bash > ~/.local/share/bash-completion/completions/rejoin"
+    )]
+    #[command(example = "rejoin completions zsh > ~/.zfunc/_rejoin")]
+    #[command(example = "rejoin completions fish > ~/.config/fish/completions/rejoin.fish")]
+    Completions {
+        /// The shell that reads the script.
+        shell: Shell,
+    },
+    /// Write a man page for each command.
+    #[command(offline())]
+    #[command(example = "rejoin man --out ~/.local/share/man/man1")]
+    Man {
+        /// Folder for the pages; created if missing.
+        #[arg(long, value_name = "FOLDER")]
+        out: PathBuf,
+    },
 }
 
 #[derive(Debug, Args)]
 pub struct GetArgs {
+    /// The bucket's name.
     pub bucket: String,
-    /// `\xHH` stands for a byte, `\\` for a backslash, as in the output of `rejoin keys`.
+    /// The key; `\xHH` stands for a byte, `\\` for a backslash, as in the output of `rejoin keys`.
     #[arg(value_parser = unescape)]
     pub key: Bytes,
     /// Replicas to wait for; overrides the bucket's R.
-    #[arg(long)]
+    #[arg(long, value_name = "COUNT")]
     pub r: Option<u32>,
     /// Replies that must come from the key's N primaries.
-    #[arg(long)]
+    #[arg(long, value_name = "COUNT")]
     pub pr: Option<u32>,
     /// Also show every stored version, before any policy is applied.
     #[arg(long)]
@@ -136,12 +157,16 @@ pub struct GetArgs {
     /// Write the bytes of the value to this file. Fails if there are unresolved siblings.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["json", "raw"])]
     pub out: Option<PathBuf>,
+    /// Print the steps of the request on standard error.
+    #[arg(long)]
+    pub trace: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct PutArgs {
+    /// The bucket's name.
     pub bucket: String,
-    /// `\xHH` stands for a byte, `\\` for a backslash, as in the output of `rejoin keys`.
+    /// The key; `\xHH` stands for a byte, `\\` for a backslash, as in the output of `rejoin keys`.
     #[arg(value_parser = unescape)]
     pub key: Bytes,
     /// The value; `-` reads it from standard input.
@@ -158,13 +183,19 @@ pub struct PutArgs {
     /// Store only if --context or --replace covers all existing values. Best effort, like --if-absent.
     #[arg(long)]
     pub if_context: bool,
-    #[arg(long, default_value = "", value_name = "TYPE")]
+    /// Media type of the value, such as application/json.
+    #[arg(
+        long,
+        default_value = "",
+        hide_default_value = true,
+        value_name = "TYPE"
+    )]
     pub content_type: String,
     /// Metadata; may be given several times.
     #[arg(long = "meta", value_name = "NAME=VALUE", value_parser = name_and_value)]
     pub metadata: Vec<(String, String)>,
-    /// Time to live in milliseconds; 0: no expiry [default: the bucket's setting].
-    #[arg(long, value_name = "MS")]
+    /// Time to live; 0: no expiry [default: the bucket's setting].
+    #[arg(long = "ttl", value_name = "DURATION", value_parser = millis)]
     pub ttl_ms: Option<u64>,
     /// Only show what the put would do: whether it meets concurrent values, and the result of the merge.
     #[arg(long)]
@@ -175,8 +206,9 @@ pub struct PutArgs {
 
 #[derive(Debug, Args)]
 pub struct DeleteArgs {
+    /// The bucket's name.
     pub bucket: String,
-    /// `\xHH` stands for a byte, `\\` for a backslash, as in the output of `rejoin keys`.
+    /// The key; `\xHH` stands for a byte, `\\` for a backslash, as in the output of `rejoin keys`.
     #[arg(value_parser = unescape)]
     pub key: Bytes,
     /// Context printed by the previous get or put. Without it, do a get first and delete the versions that it returns.
@@ -188,6 +220,7 @@ pub struct DeleteArgs {
 
 #[derive(Debug, Args)]
 pub struct WatchArgs {
+    /// The bucket's name.
     pub bucket: String,
     /// Exit after this many lines.
     #[arg(long, value_name = "COUNT")]
@@ -196,95 +229,130 @@ pub struct WatchArgs {
 
 #[derive(Debug, Args)]
 pub struct KeysArgs {
+    /// The bucket's name.
     pub bucket: String,
     /// Only keys with this prefix; `\xHH` stands for a byte, `\\` for a backslash.
-    #[arg(long, default_value = "", value_name = "TEXT", value_parser = unescape)]
+    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT", value_parser = unescape)]
     pub prefix: Bytes,
     /// Maximum number of keys to print [default: all].
     #[arg(long, value_name = "COUNT")]
     pub limit: Option<u64>,
 }
 
-/// How a write is acknowledged.
+/// The options that a put and a delete share.
 #[derive(Debug, Args)]
 pub struct WriteArgs {
     /// Acknowledgements to wait for; overrides the bucket's W.
-    #[arg(long)]
+    #[arg(long, value_name = "COUNT")]
     pub w: Option<u32>,
     /// Acknowledgements that must come from the key's N primaries.
-    #[arg(long)]
+    #[arg(long, value_name = "COUNT")]
     pub pw: Option<u32>,
     /// When a replica acknowledges the write; overrides the bucket's setting.
     #[arg(long)]
     pub ack: Option<AckChoice>,
     /// Acknowledgements that must be durable, regardless of --ack.
-    #[arg(long)]
+    #[arg(long, value_name = "COUNT")]
     pub dw: Option<u32>,
+    /// Print the steps of the request on standard error.
+    #[arg(long)]
+    pub trace: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum BucketCommand {
     /// Create a bucket.
+    #[command(example = "rejoin bucket create notes")]
+    #[command(example = "rejoin bucket create carts --resolver shopping-cart --w 1")]
+    #[command(example = "rejoin bucket create sessions --last-write-wins --ttl 12h")]
     Create(Box<CreateBucket>),
     /// Change only the given properties of a bucket, and print their old and new values.
+    #[command(example = "rejoin bucket set notes --ttl 1h --value-bytes-max 64KiB")]
+    #[command(example = "rejoin bucket set carts --resolver-limit wall=500ms")]
+    #[command(example = "rejoin bucket set notes --reset ttl")]
     Set(Box<SetBucket>),
     /// Show the properties of a bucket.
-    Describe { bucket: String },
+    #[command(example = "rejoin bucket describe carts")]
+    Describe {
+        /// The bucket's name.
+        bucket: String,
+    },
     /// Show all buckets.
+    #[command(example = "rejoin bucket list")]
     List,
     /// Permanently remove a bucket and all its data. The name can be reused immediately.
+    #[command(example = "rejoin bucket remove notes --force")]
     Remove {
+        /// The bucket's name.
         bucket: String,
         /// Remove the bucket even if it still holds keys.
         #[arg(long)]
         force: bool,
     },
     /// Print the keys that have several concurrent values.
+    #[command(example = "rejoin bucket conflicts carts --limit 10")]
     Conflicts(bucket::Conflicts),
     /// List the existing keys that a validator would refuse, before it is bound. Changes nothing.
+    #[command(example = "rejoin bucket validate carts --plugin cart-validator")]
     Validate(bucket::Validate),
 }
 
 #[derive(Debug, Subcommand)]
 pub enum PluginCommand {
     /// Upload a WebAssembly component (or a core module with the contract's export names).
-    Push { file: PathBuf },
+    #[command(example = "rejoin plugin push my-list/build/my-list.wasm")]
+    Push {
+        /// The .wasm file.
+        file: PathBuf,
+    },
     /// Show all plugins.
+    #[command(example = "rejoin plugin list")]
     List,
-    /// Remove a plugin that no bucket needs from all nodes, as in `rejoin plugin remove my-list@0.1.0`.
+    /// Remove a plugin that no bucket needs from all nodes.
+    #[command(example = "rejoin plugin remove my-list@0.1.0")]
     Remove {
         /// `name@version`, the name if it has one version, or the first digits of the digest.
         plugin: String,
     },
     /// Let a plugin merge again after an incident: a failed audit, or a law broken on live siblings.
+    #[command(example = "rejoin plugin release my-list")]
     Release {
-        /// Named as in `remove`.
+        /// `name@version`, the name if it has one version, or the first digits of the digest.
         plugin: String,
     },
     /// Create a small, working plugin project.
+    #[command(offline())]
+    #[command(example = "rejoin plugin new my-list --lang rust")]
     New(NewPlugin),
     /// Build a plugin's project, and check it as a node would.
+    #[command(offline())]
+    #[command(example = "rejoin plugin build my-list")]
     Build(BuildPlugin),
     /// Show the resource use of plugins on the node, and the outcomes of their calls.
-    Stats { bucket: Option<String> },
+    #[command(example = "rejoin plugin stats carts")]
+    Stats {
+        /// Only the plugins of this bucket.
+        bucket: Option<String>,
+    },
     /// Show a plugin's log on the node, and why its calls failed.
+    #[command(example = "rejoin plugin logs shopping-cart --limit 20")]
     Logs {
         /// The plugin's name, or the first digits of its digest.
         plugin: String,
         /// Number of latest lines to show [default: all that the node has].
-        #[arg(
-            long,
-            value_name = "COUNT",
-            default_value_t = 0,
-            hide_default_value = true
-        )]
-        lines: u32,
+        #[arg(long, value_name = "COUNT")]
+        limit: Option<u32>,
     },
     #[command(flatten)]
     Versions(Versions),
     /// Run the upload checks (form, samples, laws) and the author's fixtures, without a server.
+    #[command(offline())]
+    #[command(example = "rejoin plugin test my-list")]
+    #[command(example = "rejoin plugin test my-list.wasm --evidence evidence")]
     Test(Box<TestPlugin>),
     /// Replay a counterexample from a law check.
+    #[command(offline())]
+    #[command(example = "rejoin plugin replay evidence/commutative.json --plugin fixed.wasm")]
     Replay {
         /// JSON file from `rejoin plugin test --evidence`, or from a node's `evidence` folder.
         evidence: PathBuf,
@@ -296,14 +364,18 @@ pub enum PluginCommand {
         #[arg(long, value_name = "FILE")]
         validator: Option<PathBuf>,
     },
-    /// Show one plugin: a file, or the name or digest of an uploaded plugin.
-    Inspect { plugin: String },
+    /// Show one plugin: a file, or an uploaded plugin.
+    #[command(example = "rejoin plugin inspect shopping-cart")]
+    #[command(example = "rejoin plugin inspect my-list/build/my-list.wasm")]
+    Inspect {
+        /// A .wasm file, or the name of an uploaded plugin, or the first digits of its digest.
+        plugin: String,
+    },
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory as _;
 
     #[test]
     fn the_definition_is_sound() {

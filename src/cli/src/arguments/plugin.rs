@@ -1,31 +1,56 @@
 //! Arguments of the `rejoin plugin` commands for versions: activation, rollback and shadow resolvers.
 
+use super::help::CommandHelp as _;
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
 pub enum Versions {
-    /// Bind a plugin to a bucket, once every member has it and computes the same results on its samples.
+    /// Bind a plugin to a bucket.
+    ///
+    /// It is bound once every member has it and computes the same results on its samples.
+    #[command(example = "rejoin plugin activate lists my-list@0.2.0")]
     Activate(Box<Activate>),
     /// Restore an earlier binding. Use `unmerge` to undo the merges made since.
+    #[command(example = "rejoin plugin rollback lists")]
     Rollback {
+        /// The bucket's name.
         bucket: String,
         /// Epoch to go back to, as `history` shows it [default: the previous epoch].
         #[arg(long, value_name = "EPOCH")]
         to: Option<u64>,
     },
     /// Show the current and past plugin bindings of a bucket.
-    History { bucket: String },
+    #[command(example = "rejoin plugin history lists")]
+    History {
+        /// The bucket's name.
+        bucket: String,
+    },
     /// Stop calling the resolver of a bucket: siblings are returned and kept.
-    Pause { bucket: String },
+    #[command(example = "rejoin plugin pause lists")]
+    Pause {
+        /// The bucket's name.
+        bucket: String,
+    },
     /// Resume calling the resolver of a bucket.
-    Resume { bucket: String },
-    /// Undo the merges of a resolver that is no longer bound: merge their inputs again with the current resolver.
+    #[command(example = "rejoin plugin resume lists")]
+    Resume {
+        /// The bucket's name.
+        bucket: String,
+    },
+    /// Undo the merges of a resolver that is no longer bound.
+    ///
+    /// Their inputs are merged again with the current resolver.
+    #[command(example = "rejoin plugin unmerge lists --from my-list@0.2.0 --dry-run")]
     Unmerge(Unmerge),
     /// Run a shadow resolver alongside the bound resolver, only to compare their results.
+    #[command(example = "rejoin plugin shadow lists my-list@0.2.0 --percent 10")]
+    #[command(example = "rejoin plugin shadow lists --off")]
     Shadow(Box<ShadowArgs>),
     /// Show how the shadow resolver's results compare with the bound resolver's.
+    #[command(example = "rejoin plugin shadow-report lists --replay")]
     ShadowReport {
+        /// The bucket's name.
         bucket: String,
         /// Replay the bucket's stored siblings and kept merge inputs, instead of showing the comparisons so far.
         #[arg(long)]
@@ -35,6 +60,7 @@ pub enum Versions {
 
 #[derive(Debug, Args)]
 pub struct Activate {
+    /// The bucket's name.
     pub bucket: String,
     /// `name@version`, the name for its newest version, or the first digits of the digest.
     pub plugin: String,
@@ -43,7 +69,7 @@ pub struct Activate {
     pub role: Option<RoleChoice>,
     /// File passed to the plugin with every call [default: the current params].
     #[arg(long, value_name = "FILE")]
-    pub params_file: Option<PathBuf>,
+    pub params: Option<PathBuf>,
     /// Fuel limit per call [default: the current limit if it was set explicitly, otherwise the plugin's measured need].
     #[arg(long, value_name = "UNITS")]
     pub fuel: Option<u64>,
@@ -67,6 +93,7 @@ pub enum RoleChoice {
 
 #[derive(Debug, Args)]
 pub struct Unmerge {
+    /// The bucket's name.
     pub bucket: String,
     /// Undo the merges since this epoch, or the merges by this plugin [default: the previously bound plugin].
     #[arg(long, value_name = "EPOCH|PLUGIN")]
@@ -76,24 +103,25 @@ pub struct Unmerge {
     pub dry_run: bool,
     /// Resume from this position, as printed by an interrupted unmerge.
     #[arg(long, value_name = "HEX")]
-    pub token: Option<String>,
+    pub resume: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct ShadowArgs {
+    /// The bucket's name.
     pub bucket: String,
-    /// The shadow resolver, named as in `activate`.
+    /// The shadow resolver: `name@version`, its name, or the first digits of its digest.
     #[arg(required_unless_present = "off")]
     pub plugin: Option<String>,
     /// File passed to the shadow resolver with every call [default: the resolver's params].
     #[arg(long, value_name = "FILE")]
-    pub params_file: Option<PathBuf>,
+    pub params: Option<PathBuf>,
     /// Fuel limit per call
     /// [default: the resolver's limit if it was set explicitly, otherwise the plugin's measured need].
     #[arg(long, value_name = "UNITS")]
     pub fuel: Option<u64>,
     /// Percentage of resolver calls that also go to the shadow resolver.
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u8).range(1..=100), value_name = "COUNT")]
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u8).range(1..=100))]
     pub percent: u8,
     /// Stop running the shadow resolver.
     #[arg(long, conflicts_with = "plugin")]

@@ -18,15 +18,10 @@ pub struct Serve {
     #[arg(long, env = "REJOIN_DATA", value_name = "FOLDER")]
     pub data: Option<PathBuf>,
     /// Where to listen for clients; overrides the configuration file.
-    #[arg(
-        long,
-        alias = "bind-client",
-        env = "REJOIN_CLIENT",
-        value_name = "ADDRESS"
-    )]
+    #[arg(long, env = "REJOIN_CLIENT", value_name = "ADDRESS")]
     pub client: Option<SocketAddr>,
     /// Where to listen for other nodes; overrides the configuration file.
-    #[arg(long, alias = "bind-peer", env = "REJOIN_PEER", value_name = "ADDRESS")]
+    #[arg(long, env = "REJOIN_PEER", value_name = "ADDRESS")]
     pub peer: Option<SocketAddr>,
     /// Where to listen for `GET /metrics` and `GET /healthz`.
     #[arg(long, env = "REJOIN_METRICS", value_name = "ADDRESS")]

@@ -3,13 +3,13 @@
 pub mod conflicts;
 mod views;
 
+use crate::arguments::bucket::GuestLimit;
 use crate::arguments::{BucketCommand, BucketProperties, CreateBucket, Server, SetBucket};
 use crate::connection::Connection;
 use crate::key_value::ack_choice;
 use crate::output::{Format, warn_unreached};
 use crate::plugin::list::binding;
 use crate::progress::ProgressLine;
-use anyhow::Context as _;
 use rejoin_wire::proto::v1 as proto;
 use views::{BucketView, ChangesView, RemovalView};
 
@@ -93,7 +93,7 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
     let paths = set.paths();
     anyhow::ensure!(
         !paths.is_empty(),
-        "nothing is to be changed; name a property, as in `rejoin bucket set {} --ttl-ms 60000`",
+        "nothing is to be changed; name a property, as in `rejoin bucket set {} --ttl 1h`",
         set.bucket
     );
     let properties = properties(set.properties, connection).await?;
@@ -167,8 +167,10 @@ impl SetBucket {
         ];
         let given = given.into_iter().filter(|(_, is_given)| *is_given);
         let mut paths: Vec<String> = given.map(|(path, _)| path.to_owned()).collect();
-        let limits = |field: &str, named: &[(String, String)]| {
-            let paths = named.iter().map(|(name, _)| format!("{field}.{name}"));
+        let limits = |field: &str, given: &[GuestLimit]| {
+            let paths = given
+                .iter()
+                .map(|limit| format!("{field}.{}", limit.field()));
             paths.collect::<Vec<String>>()
         };
         paths.extend(limits("resolver_limits", resolver_limits));
@@ -226,8 +228,8 @@ async fn properties(
         false => proto::ValidatorMode::Unspecified,
     };
     Ok(proto::Properties {
-        resolver_limits: limits(&create.resolver_limits)?,
-        validator_limits: limits(&create.validator_limits)?,
+        resolver_limits: limits(&create.resolver_limits),
+        validator_limits: limits(&create.validator_limits),
         validator_mode: validator_mode.into(),
         n: create.n,
         r: create.r,
@@ -250,22 +252,17 @@ async fn properties(
     })
 }
 
-/// None if nothing is limited by name.
-fn limits(named: &[(String, String)]) -> anyhow::Result<Option<proto::GuestLimits>> {
+/// None if nothing is limited.
+fn limits(given: &[GuestLimit]) -> Option<proto::GuestLimits> {
     let mut limits = proto::GuestLimits::default();
-    for (name, number) in named {
-        let number = number.parse();
-        let number = Some(number.with_context(|| format!("{name} has to be a whole number"))?);
-        match name.as_str() {
-            "memory_bytes" => limits.memory_bytes = number,
-            "wall_ms" => limits.wall_ms = number,
-            "output_bytes" => limits.output_bytes = number,
-            "log_lines" => limits.log_lines = number,
-            "fuel_per_second" => limits.fuel_per_second = number,
-            _ => anyhow::bail!(
-                "there is no limit {name:?}; give memory_bytes, wall_ms, output_bytes, log_lines or fuel_per_second"
-            ),
+    for limit in given {
+        match *limit {
+            GuestLimit::WallMs(ms) => limits.wall_ms = Some(ms),
+            GuestLimit::MemoryBytes(bytes) => limits.memory_bytes = Some(bytes),
+            GuestLimit::OutputBytes(bytes) => limits.output_bytes = Some(bytes),
+            GuestLimit::LogLines(lines) => limits.log_lines = Some(lines),
+            GuestLimit::FuelPerSecond(fuel) => limits.fuel_per_second = Some(fuel),
         }
     }
-    Ok((!named.is_empty()).then_some(limits))
+    (!given.is_empty()).then_some(limits)
 }

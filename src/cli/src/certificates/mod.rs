@@ -8,7 +8,8 @@
 pub(crate) mod authority_files;
 pub(crate) mod revocation;
 
-use crate::arguments::certificate::{Certificate, Issue, TlsArgs};
+use crate::arguments::certificate::{Certificate, Issue};
+use crate::arguments::global::TlsArgs;
 use crate::output::Format;
 use anyhow::Context as _;
 use authority_files::{
@@ -29,7 +30,7 @@ use zeroize::Zeroizing;
 
 pub fn run(command: Certificate, format: Format) -> anyhow::Result<()> {
     match command {
-        Certificate::Authority { out, days } => authority(&out, days, format),
+        Certificate::Authority { out, expires } => authority(&out, expires.0, format),
         Certificate::Node { name, hosts, issue } => node(&name, &hosts, &issue, format),
         Certificate::Client { name, issue } => client(&name, &issue, format),
         Certificate::Revoke { which, authority } => revocation::run(&which, &authority, format),
@@ -65,13 +66,13 @@ fn node(name: &str, hosts: &[String], issue: &Issue, format: Format) -> anyhow::
         "{} hosts are given; give 1 to {CERTIFICATE_HOSTS_MAX}",
         hosts.len()
     );
-    let Issue { out, days, .. } = issue;
+    let (out, days) = (&issue.out, issue.expires.0);
     let folder = &issue.authority;
     let clients = load(Realm::Clients, folder)?;
     let peers = load(Realm::Peers, folder)?;
     let peer_name = format!("{name}.peer");
-    let server = clients.for_server(&node, hosts, *days)?;
-    let peer = peers.for_peer(&node, *days)?;
+    let server = clients.for_server(&node, hosts, days)?;
+    let peer = peers.for_peer(&node, days)?;
     let signed = [
         RegisterEntry::now(Realm::Clients, Holder::Node, name, &server.certificate)?,
         RegisterEntry::now(Realm::Peers, Holder::Node, name, &peer.certificate)?,
@@ -127,7 +128,7 @@ fn client(name: &str, issue: &Issue, format: Format) -> anyhow::Result<()> {
     check_client(name).map_err(anyhow::Error::msg)?;
     let out = &issue.out;
     let authority = called(Realm::Clients);
-    let issued = load(Realm::Clients, &issue.authority)?.for_client(name, issue.days)?;
+    let issued = load(Realm::Clients, &issue.authority)?.for_client(name, issue.expires.0)?;
     let signed = RegisterEntry::now(Realm::Clients, Holder::Client, name, &issued.certificate)?;
     let mut files = Files::default();
     files.pair(out, name, issued);

@@ -78,9 +78,7 @@ async fn set_policy(
 ) -> anyhow::Result<()> {
     let request = proto::SetPolicyRequest {
         auto_join: policy.auto_join,
-        replace_after_ms: policy
-            .replace_after
-            .map(|seconds| seconds.saturating_mul(1000)),
+        replace_after_ms: policy.replace_after_ms,
         paused: policy.paused,
     };
     let request = connection.request(request);

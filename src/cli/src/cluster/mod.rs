@@ -19,8 +19,8 @@ pub async fn run(command: ClusterCommand, server: &Server) -> anyhow::Result<()>
         ClusterCommand::Record(key) => inspection::record(key, connection, format).await,
         ClusterCommand::Hints => inspection::hints(connection, format).await,
         ClusterCommand::Transfers => inspection::transfers(connection, format).await,
-        ClusterCommand::Departed { member, keys } => {
-            departed::run(connection, server, member.as_deref(), keys).await
+        ClusterCommand::Departed { member, limit } => {
+            departed::run(connection, server, member.as_deref(), limit).await
         }
         ClusterCommand::Repair(round) => rounds::repair(round, connection, format).await,
         ClusterCommand::Reap(round) => rounds::reap(round, connection, format).await,

@@ -29,7 +29,7 @@ pub async fn activate(
         bucket: activate.bucket,
         plugin: activate.plugin,
         role: role.into(),
-        params: activate.params_file.as_deref().map(read).transpose()?,
+        params: activate.params.as_deref().map(read).transpose()?,
         fuel: activate.fuel.unwrap_or(0),
         merge_on_put: activate.merge_on_put,
         without: activate.without,

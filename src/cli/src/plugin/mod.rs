@@ -49,8 +49,8 @@ pub async fn run(command: PluginCommand, server: &Server) -> anyhow::Result<()> 
         } => replay::run(&evidence, plugin, validator, format).await,
         PluginCommand::Inspect { plugin } => inspect::run(&plugin, server).await,
         PluginCommand::Stats { bucket } => stats::stats(bucket, &connect().await?, format).await,
-        PluginCommand::Logs { plugin, lines } => {
-            stats::logs(&plugin, lines, &connect().await?, format).await
+        PluginCommand::Logs { plugin, limit } => {
+            stats::logs(&plugin, limit, &connect().await?, format).await
         }
         PluginCommand::Versions(command) => versions(command, &connect().await?, format).await,
     }

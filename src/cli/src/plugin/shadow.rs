@@ -21,7 +21,7 @@ pub async fn shadow(
     let request = connection.request(proto::ShadowRequest {
         bucket: shadow.bucket.clone(),
         plugin: shadow.plugin.unwrap_or_default(),
-        params: shadow.params_file.as_deref().map(read).transpose()?,
+        params: shadow.params.as_deref().map(read).transpose()?,
         fuel: shadow.fuel.unwrap_or(0),
         percent: u32::from(shadow.percent),
     });

@@ -30,13 +30,13 @@ pub async fn stats(
 
 pub async fn logs(
     plugin: &str,
-    lines: u32,
+    limit: Option<u32>,
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
     let request = connection.request(proto::PluginLogsRequest {
         plugin: find(plugin, connection).await?,
-        lines_max: lines,
+        lines_max: limit.unwrap_or(0),
     });
     let reply = connection.plugins().logs(request).await?.into_inner();
     let node = &reply.node;

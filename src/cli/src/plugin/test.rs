@@ -29,11 +29,14 @@ use std::time::{Duration, Instant};
 
 pub async fn run(test: TestPlugin, format: Format) -> anyhow::Result<()> {
     let (file, beside) = locate(&test.path)?;
-    let offline = OfflineLibrary::open(test.plugin_bytes_max.unwrap_or(PLUGIN_BYTES_DEFAULT))?;
+    let bytes_max = test
+        .plugin_bytes_max
+        .map_or(Ok(PLUGIN_BYTES_DEFAULT), usize::try_from)?;
+    let offline = OfflineLibrary::open(bytes_max)?;
     let started = Instant::now();
     let admitted = offline.admit(&file).await?;
     let compiled_in = started.elapsed();
-    let params = match &test.params_file {
+    let params = match &test.params {
         Some(file) => read(file)?,
         None => Bytes::new(),
     };
@@ -78,7 +81,7 @@ fn examine(
     params: &Bytes,
 ) -> anyhow::Result<LawReport> {
     let report = examine_upload(&offline.library, admitted)?;
-    let is_plain = test.params_file.is_none() && test.fuel.is_none();
+    let is_plain = test.params.is_none() && test.fuel.is_none();
     if is_plain || !admitted.roles.resolver || refused(&report).is_some() {
         return Ok(report);
     }

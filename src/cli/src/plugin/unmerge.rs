@@ -21,7 +21,8 @@ pub async fn run(unmerge: Unmerge, connection: &Connection, format: Format) -> a
             _ => (None, from),
         },
     };
-    let token = hex::decode(unmerge.token.unwrap_or_default()).context("the token")?;
+    let token = hex::decode(unmerge.resume.unwrap_or_default())
+        .context("--resume is not hexadecimal; pass it as printed")?;
     let mut request = connection.request(proto::UnmergeRequest {
         bucket: unmerge.bucket.clone(),
         from_epoch,
@@ -41,7 +42,7 @@ pub async fn run(unmerge: Unmerge, connection: &Connection, format: Format) -> a
     let view = UnmergeView::new(&sum, unmerge.dry_run);
     format.print(&view);
     let token = view.token_hex;
-    end.with_context(|| format!("it broke off; go on with `--token {token}`, or begin again"))?;
+    end.with_context(|| format!("it broke off; go on with `--resume {token}`, or begin again"))?;
     anyhow::ensure!(
         sum.failed == 0,
         "{} keys were left as they were",
