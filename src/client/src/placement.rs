@@ -209,6 +209,7 @@ mod tests {
                 .primaries(partition, u8::MAX)
                 .map(|id| id.as_str().to_owned())
                 .collect(),
+            future: Vec::new(),
         };
         proto::RingResponse {
             members: ring.members().iter().map(member).collect(),

@@ -445,6 +445,7 @@ mod tests {
             partitions: vec![
                 proto::Owners {
                     nodes: vec!["n1".to_owned()],
+                    future: Vec::new(),
                 };
                 64
             ],

@@ -15,6 +15,7 @@ use crate::node::lookup::properties_of;
 use crate::plugins::host::PluginHost;
 use crate::runtime::inbox::Input;
 use crate::status;
+use rejoin_core::limits::N_MAX;
 use rejoin_core::machine::activity::Activity;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::NodeId;
@@ -100,6 +101,10 @@ impl Cluster for ClusterService {
         let placement = &snapshot.placement;
         let owners = |partition| proto::Owners {
             nodes: names(&placement.holders(partition)),
+            future: match placement.is_switched(partition) {
+                true => Vec::new(),
+                false => names(&placement.goal(partition, N_MAX)),
+            },
         };
         Ok(Response::new(proto::RingResponse {
             members: members(&snapshot),
