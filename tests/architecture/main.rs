@@ -544,7 +544,7 @@ fn modules_are_named_after_what_they_hold() {
 
 #[test]
 fn every_limit_stands_in_the_tables_of_limits() {
-    let told = std::fs::read_to_string("docs/reliability.md").expect("it is there");
+    let told = std::fs::read_to_string("docs/limits.md").expect("it is there");
     let mut missing = Vec::new();
     for file in sources(&["src/core/src/limits"]) {
         for line in file.text.lines() {
@@ -558,7 +558,7 @@ fn every_limit_stands_in_the_tables_of_limits() {
     }
     assert!(
         missing.is_empty(),
-        "`docs/reliability.md` says of every limit what it counts and who gives it back; it lacks {missing:?}"
+        "`docs/limits.md` says of every limit what it counts and who gives it back; it lacks {missing:?}"
     );
 }
 
