@@ -92,7 +92,7 @@ class Sequence(Picture):
 
 def ring():
     picture = Picture("A key hashes to one partition of the ring, and the partition has a preference list of nodes", 380)
-    first_owners = ["n1", "n4", "n3", "n2", "n5", "n1", "n3", "n5", "n2", "n4", "n1", "n2", "n5", "n3", "n4", "n2"]
+    first_owners = ["n1", "n4", "n3", "n2", "n4", "n3", "n1", "n5", "n2", "n4", "n1", "n2", "n5", "n3", "n1", "n5"]
     chosen = 3
 
     def at(partition, radius):
