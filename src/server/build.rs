@@ -1,7 +1,7 @@
 //! Generates the authorization of the client listener from the option `access` of each method in `proto/rejoin/v1`.
 //!
 //! Writes three files that the server includes: `rules.rs` (the table of rules), `guards.rs` (the wrapper of each service) and
-//! `scopes.rs` (the bucket and the plugin that each request names).
+//! `scopes.rs` (the bucket and the plugin that each request names). A fourth, `console.rs`, embeds the files of the console.
 //!
 //! Invariant: the build fails if a method has no rule, or a rule that cannot be checked on its request.
 
@@ -14,6 +14,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 
 const FOLDER: &str = "../../proto";
+const CONSOLE: &str = "console";
 
 /// The methods of gRPC's own services, whose files are not ours. A load balancer has no token.
 const STANDARD_METHODS: [(&str, &str); 4] = [
@@ -71,7 +72,29 @@ fn main() -> Result<(), Box<dyn Error>> {
         out.join("scopes.rs"),
         String::from_iter(scopes.into_values()),
     )?;
+    println!("cargo::rerun-if-changed={CONSOLE}");
+    let files = embedded(Path::new(CONSOLE))?;
+    std::fs::write(out.join("console.rs"), format!("&[\n{files}]\n"))?;
     Ok(())
+}
+
+/// For each file below a folder of the console, a pair of its path in the console and its bytes.
+fn embedded(folder: &Path) -> Result<String, Box<dyn Error>> {
+    let entries = std::fs::read_dir(folder)?.map(|entry| entry.map(|entry| entry.path()));
+    let mut paths = entries.collect::<Result<Vec<_>, _>>()?;
+    paths.sort();
+    let mut code = String::new();
+    for path in paths {
+        if path.is_dir() {
+            code += &embedded(&path)?;
+        } else {
+            let (name, file) = (path.strip_prefix(CONSOLE)?, Path::new("/").join(&path));
+            code += &format!(
+                "({name:?}, include_bytes!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {file:?}))),\n"
+            );
+        }
+    }
+    Ok(code)
 }
 
 /// All files of the package, so that a new service cannot be overlooked.

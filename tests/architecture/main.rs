@@ -65,7 +65,7 @@ const SERVER: &[&[&str]] = &[
     &["membership"],
     &["node"],
     &["plugins"],
-    &["kv", "ops", "shard"],
+    &["gateway", "kv", "ops", "shard"],
     &["buckets", "conflicts"],
     &["server"],
 ];

@@ -2,7 +2,7 @@
 //!
 //! The callers' tokens are drawn anew for each test.
 
-mod callers;
+pub mod callers;
 pub mod raw;
 
 use super::harness::{bound, error_info, getting, plugin_bytes, putting, rejoin_binary, until};

@@ -26,6 +26,7 @@ mod handoff;
 mod harness;
 mod help;
 mod hostile;
+mod http_api;
 mod inbox;
 mod incidents;
 mod kill_loop;

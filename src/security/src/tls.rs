@@ -28,6 +28,7 @@ use zeroize::Zeroize as _;
 
 /// gRPC and nothing else.
 const ALPN_HTTP2: &[u8] = b"h2";
+const ALPN_HTTP1: &[u8] = b"http/1.1";
 
 /// A certificate with its chain, and its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -114,8 +115,10 @@ pub fn for_clients(pair: &Pair, believed: Option<&TrustFiles>) -> Result<ClientK
         files::read(&pair.certificate)?,
         files::read_secret(&pair.key)?,
     );
+    let mut listening = server(pair, (&certificate, &key), verifier)?;
+    listening.alpn_protocols.push(ALPN_HTTP1.to_vec());
     Ok(ClientKeys {
-        listening: server(pair, (&certificate, &key), verifier)?,
+        listening: Arc::new(listening),
         trust,
     })
 }
@@ -132,7 +135,7 @@ pub fn for_peers(me: &NodeId, pair: &Pair, believed: &TrustFiles) -> Result<Peer
     let verifier = verifier.map_err(|why| unusable(believed, why))?;
     let is_revoked = Shown::of(&chain[0]).is_some_and(|mine| trust.is_revoked(&mine));
     Ok(PeerKeys {
-        listening: server(pair, (&certificate_pem, &key_pem), verifier)?,
+        listening: Arc::new(server(pair, (&certificate_pem, &key_pem), verifier)?),
         dialling: Dialling {
             certificate_pem,
             key_pem,
@@ -146,7 +149,7 @@ fn server(
     pair: &Pair,
     (certificate, key): (&[u8], &[u8]),
     verifier: Arc<dyn ClientCertVerifier>,
-) -> Result<Arc<ServerConfig>, TlsError> {
+) -> Result<ServerConfig, TlsError> {
     let misfit = |why| TlsError::Misfit {
         pair: pair.clone(),
         why,
@@ -160,7 +163,7 @@ fn server(
     config.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
-    Ok(Arc::new(config))
+    Ok(config)
 }
 
 /// Builds a certified key as rustls does, but leaves no copy of the key's bytes behind.

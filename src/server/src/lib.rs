@@ -8,6 +8,7 @@ pub mod admission;
 pub mod buckets;
 pub mod config;
 pub mod conflicts;
+pub mod gateway;
 pub mod kv;
 pub mod membership;
 pub mod node;

@@ -362,8 +362,29 @@ pub fn broken(error: impl ToString) -> Status {
 
 /// An HTTP request that is not gRPC.
 pub fn not_grpc() -> Status {
-    let error = "this port speaks gRPC: POST with the content type application/grpc; metrics and health for HTTP are on the port of `metrics`";
+    let error = "this path is a gRPC method: POST with the content type application/grpc; for JSON see /v1/openapi.json";
     invalid("NOT_GRPC", error)
+}
+
+/// A request that came without the budget of its connection.
+pub fn uncounted() -> Status {
+    internal("the connection of this request has no budget".to_owned())
+}
+
+/// The body of an HTTP request, or a part of it, exceeds its limit.
+pub fn body_too_large(what: &str, bytes_max: usize) -> Status {
+    let error = format!("{what} has more than {bytes_max} bytes; send less");
+    new(
+        Code::OutOfRange,
+        "MESSAGE_TOO_LARGE",
+        Some("not-stored"),
+        error,
+    )
+}
+
+/// A request that is refused whoever sends it.
+pub fn forbidden(reason: &str, error: impl ToString) -> Status {
+    new(Code::PermissionDenied, reason, Some("not-stored"), error)
 }
 
 /// A path that no service of this listener has.

@@ -1,13 +1,13 @@
-//! Connections from their first packet to their first request: slot, handshake, certificate, HTTP/2 preface.
+//! Connections from their first packet to their first request: slot, handshake, certificate, first bytes of HTTP.
 //!
 //! These steps run concurrently with the accept loop, so that a slow or silent connection delays no other, with or without TLS.
 //! Knows nothing of requests.
 //!
 //! Invariant: a connection holds one of the listener's slots before any of its bytes are read; a connection that is passed on has
-//! sent the HTTP/2 preface, and carries only a name that its certificate proves.
+//! begun to speak HTTP, and carries only a name that its certificate proves.
 
 use super::budget::ListenerBudget;
-use super::connection::{FirstWords, OpenedConnection, PREFACE, ServedConnection};
+use super::connection::{FIRST_WORDS_BYTES, OpenedConnection, PREFACE, ServedConnection};
 use super::slots::{ConnectionSlot, ConnectionSlots};
 use rejoin_core::limits::transport::OPENING_TIMEOUT_MS;
 use rejoin_security::access::Access;
@@ -72,6 +72,13 @@ impl Acceptor {
         matches!(self, Self::Clients(..)) && connection.certificate.is_some()
     }
 
+    fn versions(&self) -> HttpVersions {
+        match self {
+            Self::Clients(..) => HttpVersions::OneAndTwo,
+            Self::Peers(..) => HttpVersions::Two,
+        }
+    }
+
     /// Reports a rejected connection to operators.
     fn refused(&self, remote: SocketAddr, why: &Refusal) {
         match (self, why) {
@@ -102,6 +109,8 @@ enum Refusal {
     Tls,
     #[error("it does not speak HTTP/2")]
     NotHttp2,
+    #[error("it does not speak HTTP")]
+    NotHttp,
     #[error("the handshake failed: {0}")]
     Handshake(Error),
     #[error(transparent)]
@@ -250,7 +259,7 @@ async fn open(
             (Either::Right(stream), certificate, revocation_guard)
         }
     };
-    let first_words = read_first_words(&mut stream).await?;
+    let first_words = read_first_words(&mut stream, acceptor.versions()).await?;
     let info = ConnectionInfo {
         remote: Some(remote),
         certificate,
@@ -268,9 +277,19 @@ fn shown(stream: &TlsStream<TcpStream>) -> &[CertificateDer<'static>] {
     session.peer_certificates().unwrap_or_default()
 }
 
-/// Reads the first bytes of HTTP/2; any other protocol is detected at its first wrong byte.
-async fn read_first_words(stream: &mut (impl AsyncRead + Unpin)) -> Result<FirstWords, Refusal> {
-    let mut found: FirstWords = [0; _];
+/// The versions of HTTP that a listener speaks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HttpVersions {
+    Two,
+    OneAndTwo,
+}
+
+/// Reads the first bytes of HTTP/2, or the first of an HTTP/1 request; any other protocol is detected at its first wrong byte.
+async fn read_first_words(
+    stream: &mut (impl AsyncRead + Unpin),
+    versions: HttpVersions,
+) -> Result<Vec<u8>, Refusal> {
+    let mut found = [0; FIRST_WORDS_BYTES];
     let mut length = 0;
     while length < found.len() {
         let read = stream.read(&mut found[length..]).await?;
@@ -282,11 +301,16 @@ async fn read_first_words(stream: &mut (impl AsyncRead + Unpin)) -> Result<First
             return Err(Refusal::Tls);
         }
         let compared = length.min(PREFACE.len());
-        if found[..compared] != PREFACE[..compared] {
-            return Err(Refusal::NotHttp2);
+        if found[..compared] == PREFACE[..compared] {
+            continue;
+        }
+        match versions {
+            HttpVersions::Two => return Err(Refusal::NotHttp2),
+            HttpVersions::OneAndTwo if found[0].is_ascii_uppercase() => break, // A method.
+            HttpVersions::OneAndTwo => return Err(Refusal::NotHttp),
         }
     }
-    Ok(found)
+    Ok(found[..length].to_vec())
 }
 
 #[cfg(test)]
@@ -298,7 +322,7 @@ mod tests {
 
     async fn refusal(bytes: &'static [u8]) -> Option<Refusal> {
         let mut bytes = bytes;
-        read_first_words(&mut bytes).await.err()
+        read_first_words(&mut bytes, HttpVersions::Two).await.err()
     }
 
     /// The preface, and the head of an empty frame of settings.
@@ -316,6 +340,16 @@ mod tests {
         ));
         assert!(matches!(refusal(b"PRI").await, Some(Refusal::Broken(_))));
         assert!(matches!(refusal(b"").await, Some(Refusal::Broken(_))));
+    }
+
+    #[tokio::test]
+    async fn clients_may_speak_http1_whose_requests_can_be_shorter_than_the_preface() {
+        let read =
+            async |mut bytes: &[u8]| read_first_words(&mut bytes, HttpVersions::OneAndTwo).await;
+        for bytes in [&b"GET / HTTP/1.0\r\n\r\n"[..], b"PUT /", SETTINGS] {
+            assert_eq!(read(bytes).await.expect("HTTP"), bytes);
+        }
+        assert!(matches!(read(b"\0\0").await, Err(Refusal::NotHttp)));
     }
 
     #[tokio::test]

@@ -26,7 +26,7 @@ use tonic::transport::server::Connected;
 pub const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Bytes with which every client of HTTP/2 begins: the preface, and the head of the settings that have to follow.
-pub type FirstWords = [u8; PREFACE.len() + 9];
+pub const FIRST_WORDS_BYTES: usize = PREFACE.len() + 9;
 
 /// The byte stream of a connection.
 pub type Stream = Either<TcpStream, TlsStream<TcpStream>>;
@@ -34,7 +34,7 @@ pub type Stream = Either<TcpStream, TlsStream<TcpStream>>;
 /// A connection that could be served.
 pub struct OpenedConnection {
     pub stream: Stream,
-    pub first_words: FirstWords,
+    pub first_words: Vec<u8>,
     pub info: ConnectionInfo,
     /// Set if a certificate was presented on the connection.
     pub revocation_guard: Option<RevocationGuard>,
@@ -59,7 +59,7 @@ impl OpenedConnection {
 pub struct ServedConnection {
     stream: Stream,
     /// The bytes that the acceptor has already read.
-    first_words: FirstWords,
+    first_words: Vec<u8>,
     /// How many of them were replayed.
     replayed: usize,
     stall_timeout: StallTimeout,

@@ -99,9 +99,8 @@ where
     }
 }
 
-/// Checks the method and the content type. A browser does not send such a cross-site request without a preflight, so a page of
-/// another site cannot write with the browser's client certificate.
-fn is_grpc<B>(request: &http::Request<B>) -> bool {
+/// Checks the method and the content type.
+pub(crate) fn is_grpc<B>(request: &http::Request<B>) -> bool {
     let content = request.headers().get(http::header::CONTENT_TYPE);
     let content = content.and_then(|content| content.as_bytes().strip_prefix(b"application/grpc"));
     let is_its = content.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')));

@@ -19,6 +19,10 @@ pub enum ConfigError {
     Read(#[from] config::ConfigError),
     #[error("`node`: {0}")]
     Node(#[source] NameError),
+    #[error(
+        "`cors_origins`: {0:?} is not an origin; list each site as a browser names it, without a path, as in https://shop.example"
+    )]
+    Origin(String),
     #[error("`members`: {0}")]
     Member(#[source] NameError),
     #[error("`members`: {0}")]

@@ -156,6 +156,9 @@ pub struct Config {
     /// Replace a running process with the same node name, which the operator knows to be the wrong one.
     #[serde(default)]
     pub take_over: bool,
+    /// Web pages that may use the client listener beside those of the members, as in `https://shop.example`.
+    #[serde(default)]
+    pub cors_origins: Vec<String>,
     /// Go without certificates: plain text, on loopback only.
     #[serde(default)]
     pub insecure: bool,
@@ -252,6 +255,7 @@ impl Config {
             tombstone_horizon_ms: defaults::tombstone_horizon(),
             converge_quiet_ms: defaults::converge_quiet(),
             take_over: false,
+            cors_origins: Vec::new(),
             insecure: true,
             tls: None,
             access: AccessConfig::default(),
@@ -272,9 +276,11 @@ impl Config {
         for (variable, name) in tables::FROM_ENVIRONMENT {
             builder = builder.set_override_option(name, std::env::var(variable).ok())?;
         }
-        if let Ok(seeds) = std::env::var("REJOIN_SEEDS") {
-            let seeds: Vec<&str> = seeds.split(',').map(str::trim).collect();
-            builder = builder.set_override("seeds", seeds)?;
+        for name in ["seeds", "cors_origins"] {
+            if let Ok(list) = std::env::var(format!("REJOIN_{}", name.to_uppercase())) {
+                let list: Vec<&str> = list.split(',').map(str::trim).collect();
+                builder = builder.set_override(name, list)?;
+            }
         }
         for (name, value) in overrides {
             builder = builder.set_override(name, value)?;
@@ -288,6 +294,9 @@ impl Config {
     pub fn check(&self) -> Result<(), ConfigError> {
         let me = self.node_id()?;
         Partitions::new(self.partitions)?;
+        if let Some(found) = self.cors_origins.iter().find(|one| !is_origin(one)) {
+            return Err(ConfigError::Origin(found.clone()));
+        }
         match self.founders()? {
             Some(founders) if !founders.iter().any(|member| member.id == me) => {
                 return Err(ConfigError::NotAMember(me));
@@ -500,4 +509,12 @@ fn read_join_token(file: &Path) -> Result<JoinToken, String> {
     }
     let token = Secret::from(token.to_vec());
     Ok(Bytes::from_owner(token).into())
+}
+
+/// Whether a browser could send this as the origin of a page: a scheme and a host in lower case, perhaps with a port.
+fn is_origin(text: &str) -> bool {
+    text.split_once("://").is_some_and(|(_, host)| {
+        let is_odd = |c: char| c == '*' || c.is_uppercase();
+        !text.contains(is_odd) && host.parse::<http::uri::Authority>().is_ok()
+    })
 }

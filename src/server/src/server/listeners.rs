@@ -18,6 +18,7 @@ use crate::admission::rules::services;
 use crate::admission::shutdown::ShutdownLayer;
 use crate::buckets::BucketsService;
 use crate::conflicts::InboxService;
+use crate::gateway::GatewayLayer;
 use crate::kv::KvService;
 use crate::node::Node;
 use crate::ops::backups::BackupsService;
@@ -131,6 +132,9 @@ pub async fn serve_clients(
     .max_decoding_message_size(DECODED_BYTES_MAX)
     .max_encoding_message_size(KV_ENCODED_BYTES_MAX); // It explains keys of any size.
     let serving = for_clients(CONNECTION_AGE_MAX)
+        .layer(GatewayLayer {
+            node: Arc::clone(node),
+        })
         .layer(closing)
         .layer(RequestLimitLayer {
             stall_timeout: REQUEST_TIMEOUT,
@@ -173,6 +177,7 @@ fn described() -> Builder<'static> {
 /// The settings for client connections.
 fn for_clients(age_max: Duration) -> Server {
     limited(Server::builder())
+        .accept_http1(true)
         .max_concurrent_streams(STREAMS_MAX)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)

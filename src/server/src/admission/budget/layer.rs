@@ -7,7 +7,7 @@
 
 use super::chunked_body::ChunkedBody;
 use super::request_body::{RequestBody, RequestReservation};
-use super::{ConnectionBudget, Reservation, UnderWay, Unread, of_unread};
+use super::{ConnectionBudget, Reservation, Unread, of_unread};
 use crate::admission::connection::Arrived;
 use crate::admission::rules::only_reads;
 use crate::admission::slots::OpenRequest;
@@ -62,8 +62,7 @@ where
             ..
         }) = request.extensions_mut().remove()
         else {
-            let error = "nobody counts what this connection leaves unread".to_owned();
-            return Box::pin(async { Ok(status::internal(error).into_http()) });
+            return Box::pin(async { Ok(status::uncounted().into_http()) });
         };
         request.extensions_mut().insert(info);
         let open = connection.begin();
@@ -83,7 +82,9 @@ where
         Box::pin(async move {
             let response = answering.await?;
             drop(held); // The request is answered, or its stream holds the reservation.
-            Ok(counted(response, &account, (under_way, open), only_reads).await)
+            let response = counted(response, &account, open, only_reads).await;
+            drop(under_way); // Its response is reserved from here on.
+            Ok(response)
         })
     }
 }
@@ -92,11 +93,20 @@ fn refusal(why: Unread) -> http::Response<Body> {
     of_unread(why).into_http()
 }
 
+/// Counts a response that was made outside this layer, and that has to be sent.
+pub(crate) async fn count_response(
+    response: http::Response<Body>,
+    account: &Arc<ConnectionBudget>,
+    open: OpenRequest,
+) -> http::Response<Body> {
+    counted(response, account, open, false).await
+}
+
 /// Produces the start of a response, which is all of it unless it is a stream, and reserves its bytes.
 async fn counted(
     response: http::Response<Body>,
     account: &Arc<ConnectionBudget>,
-    (under_way, open): (UnderWay, OpenRequest),
+    open: OpenRequest,
     only_reads: bool,
 ) -> http::Response<Body> {
     let (mut parts, mut body) = response.into_parts();
@@ -121,7 +131,6 @@ async fn counted(
         },
         Poll::Ready(Some(Err(status))) => ChunkedBody::after(Some(Err(status)), body, account),
     };
-    drop(under_way); // Its response is reserved from here on.
     pieces.request = Some(open);
     http::Response::from_parts(parts, Body::new(pieces))
 }

@@ -1,0 +1,183 @@
+//! What a first session with curl needs beside keys: buckets, plugins and the status of a node.
+//!
+//! Answers with the messages of the protos, as `rpc` writes them; `rpc` also serves all other operations.
+//!
+//! Invariant: a plugin's bytes pass through in chunks, and are never held here.
+
+use super::body::{self, BodyReader};
+use super::call::{Answered, GrpcCall, decoded, last};
+use super::json::{self, JSON};
+use super::problem::Problem;
+use super::rpc::{self, MessageJson};
+use super::target::{Addressed, QueryString};
+use crate::status;
+use axum::body::Body;
+use axum::response::{IntoResponse as _, Response};
+use futures_util::{StreamExt as _, stream};
+use http::StatusCode;
+use prost::Message;
+use prost_reflect::DynamicMessage;
+use rejoin_wire::proto::v1::{self as proto, push_request::Part};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use tonic::Status;
+use utoipa::IntoParams;
+
+/// The properties that may name a plugin, where the protos have its binding.
+pub const PLUGIN_PROPERTIES: [&str; 2] = ["resolver", "validator"];
+/// Bytes of a bucket's properties as JSON: room for the params of two plugins in base64.
+const PROPERTIES_BYTES_MAX: usize = 256 * 1024;
+
+fn respond(name: &str, answered: Answered<impl Message>) -> Result<Response, Problem> {
+    let message = MessageJson::of(name, &answered.content)?;
+    Ok((answered.headers, json::respond(JSON, &message)).into_response())
+}
+
+/// The status of this node
+#[utoipa::path(get, path = "/v1/status", tag = "cluster",
+    responses((status = 200, description = "The node's view", body = ref("#/components/schemas/StatusResponse"))),
+)]
+pub async fn status(call: GrpcCall) -> Result<Response, Problem> {
+    let asking =
+        call.ask::<proto::StatusResponse>("Cluster/Status", proto::StatusRequest::default());
+    respond("StatusResponse", asking.await?)
+}
+
+/// List the buckets
+#[utoipa::path(get, path = "/v1/buckets", tag = "buckets",
+    responses((status = 200, description = "Those that concern the caller", body = ref("#/components/schemas/ListBucketsResponse"))),
+)]
+pub async fn list_buckets(call: GrpcCall) -> Result<Response, Problem> {
+    let asking =
+        call.ask::<proto::ListBucketsResponse>("Buckets/List", proto::ListBucketsRequest {});
+    respond("ListBucketsResponse", asking.await?)
+}
+
+/// Describe a bucket
+#[utoipa::path(get, path = "/v1/buckets/{bucket}", tag = "buckets",
+    responses((status = 200, description = "Its properties", body = ref("#/components/schemas/DescribeBucketResponse"))),
+)]
+pub async fn describe_bucket(
+    call: GrpcCall,
+    Addressed { bucket, .. }: Addressed,
+) -> Result<Response, Problem> {
+    let request = proto::DescribeBucketRequest { bucket };
+    let asking = call.ask::<proto::DescribeBucketResponse>("Buckets/Describe", request);
+    respond("DescribeBucketResponse", asking.await?)
+}
+
+/// Create a bucket
+///
+/// Fails with 409 if it exists; `/v1/rpc/Buckets/Update` changes a bucket.
+#[utoipa::path(put, path = "/v1/buckets/{bucket}", tag = "buckets",
+    request_body(content = ref("#/components/schemas/NewBucket"), content_type = "application/json"),
+    responses((status = 201, description = "It was created", body = ref("#/components/schemas/CreateBucketResponse"))),
+)]
+pub async fn create_bucket(
+    call: GrpcCall,
+    Addressed { bucket, .. }: Addressed,
+    body: Body,
+) -> Result<Response, Problem> {
+    let plugins = plugins(&call).await?.content.plugins;
+    let body = BodyReader::new(body, call.account());
+    let request = async move {
+        let text = body.whole(PROPERTIES_BYTES_MAX).await?;
+        let properties = Some(properties(&text, &plugins)?);
+        Ok(proto::CreateBucketRequest { bucket, properties })
+    };
+    let created = call.unary::<proto::CreateBucketResponse>("Buckets/Create", request);
+    let created = respond("CreateBucketResponse", created.await?)?;
+    Ok((StatusCode::CREATED, created).into_response())
+}
+
+fn properties(text: &[u8], plugins: &[proto::PluginStatus]) -> Result<proto::Properties, Status> {
+    let mut properties: Map<String, Value> = match text.trim_ascii() {
+        [] => Map::new(),
+        text => json::parse(text)?,
+    };
+    for name in PLUGIN_PROPERTIES {
+        if let Some(binding) = properties.get_mut(name)
+            && let Some(reference) = binding.as_str()
+        {
+            *binding = json!({ "plugin": digest_of(reference, plugins)? });
+        }
+    }
+    let properties = DynamicMessage::deserialize(rpc::descriptor("Properties"), properties);
+    let properties = properties.map_err(json::bad_json)?;
+    properties.transcode_to().map_err(status::broken)
+}
+
+fn digest_of<'a>(reference: &str, plugins: &'a [proto::PluginStatus]) -> Result<&'a str, Status> {
+    let meant = plugins.iter().find_map(|status| {
+        let digest = status.plugin.as_ref()?.digest.as_str();
+        let is_named = status.references.iter().any(|name| name == reference);
+        (is_named || digest == reference).then_some(digest)
+    });
+    meant.ok_or_else(|| {
+        let error = format!(
+            "there is no plugin {reference:?}; GET /v1/plugins lists them, and POST /v1/plugins uploads one"
+        );
+        status::missing("NO_SUCH_PLUGIN", error)
+    })
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct RemoveQuery {
+    /// Remove the bucket even if it holds keys.
+    force: Option<bool>,
+}
+
+/// Remove a bucket, permanently
+#[utoipa::path(delete, path = "/v1/buckets/{bucket}", tag = "buckets", params(RemoveQuery),
+    responses((status = 200, description = "It was removed", body = ref("#/components/schemas/RemoveBucketResponse"))),
+)]
+pub async fn remove_bucket(
+    call: GrpcCall,
+    Addressed { bucket, .. }: Addressed,
+    QueryString(query): QueryString<RemoveQuery>,
+) -> Result<Response, Problem> {
+    let force = query.force.unwrap_or_default();
+    let request = proto::RemoveBucketRequest { bucket, force };
+    let asking = call.ask::<proto::RemoveBucketResponse>("Buckets/Remove", request);
+    respond("RemoveBucketResponse", asking.await?)
+}
+
+async fn plugins(call: &GrpcCall) -> Result<Answered<proto::ListPluginsResponse>, Status> {
+    call.ask("Plugins/List", proto::ListPluginsRequest {}).await
+}
+
+/// List the plugins
+#[utoipa::path(get, path = "/v1/plugins", tag = "plugins",
+    responses((status = 200, description = "Those that concern the caller", body = ref("#/components/schemas/ListPluginsResponse"))),
+)]
+pub async fn list_plugins(call: GrpcCall) -> Result<Response, Problem> {
+    respond("ListPluginsResponse", plugins(&call).await?)
+}
+
+/// Upload a plugin
+///
+/// Answers when the plugin is compiled and checked, which can take a minute. Uploading it again changes nothing.
+#[utoipa::path(post, path = "/v1/plugins", tag = "plugins",
+    request_body(content = String, content_type = "application/wasm", description = "The module, with its `Content-Length`"),
+    responses((status = 200, description = "The plugin and its law check", body = ref("#/components/schemas/PushResponse"))),
+)]
+pub async fn push_plugin(call: GrpcCall, body: Body) -> Result<Response, Problem> {
+    let Some(size_bytes) = http_body::Body::size_hint(&body).exact() else {
+        let error = "send the plugin with a Content-Length, as `curl --data-binary @FILE` does";
+        return Err(status::invalid("LENGTH_REQUIRED", error).into());
+    };
+    let start = Part::Start(proto::PushStart {
+        size_bytes,
+        sha256: String::new(),
+    });
+    let chunks = body.into_data_stream();
+    let chunks = chunks.map(|chunk| chunk.map(Part::Chunk).map_err(body::broken));
+    let parts = stream::iter([Ok(start)]).chain(chunks);
+    let requests = parts.map(|part| part.map(|part| proto::PushRequest { part: Some(part) }));
+    let Answered { headers, content } = call.open("Plugins/Upload", requests).await?;
+    let progress: proto::UploadProgress = decoded(last(content).await?)?;
+    let content = progress.pushed.unwrap_or_default();
+    respond("PushResponse", Answered { headers, content })
+}

@@ -1,0 +1,228 @@
+//! How the HTTP API writes bytes, values and answers as JSON, and reads bytes and JSON.
+//!
+//! Keys and values are text where they are text, and base64 in a field of another name where they are not.
+//!
+//! Invariant: no byte is lost or changed in either direction.
+
+use crate::status;
+use axum::response::{IntoResponse as _, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use http::header::{self, HeaderMap};
+use rejoin_wire::proto::v1 as proto;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use tonic::Status;
+use utoipa::ToSchema;
+
+pub const JSON: &str = "application/json";
+
+/// A JSON response that ends in a line break, for terminals.
+pub fn respond(content_type: &'static str, content: &impl Serialize) -> Response {
+    ([(header::CONTENT_TYPE, content_type)], line(content)).into_response()
+}
+
+/// One line of JSON.
+pub fn line(content: &impl Serialize) -> String {
+    serde_json::to_string(content).expect("our own types have a JSON form") + "\n"
+}
+
+/// Parses a request's JSON.
+pub fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, Status> {
+    serde_json::from_slice(text).map_err(bad_json)
+}
+
+pub fn bad_json(error: serde_json::Error) -> Status {
+    let error = format!("the JSON does not fit this request: {error}; see /v1/openapi.json");
+    status::invalid("BAD_JSON", error)
+}
+
+/// Whether the header `Accept` names a media type.
+pub fn accepts(headers: &HeaderMap, media_type: &str) -> bool {
+    let values = headers.get_all(header::ACCEPT).iter();
+    let ranges = values.flat_map(|value| value.to_str().unwrap_or_default().split(','));
+    let mut types = ranges.filter_map(|range| range.split(';').next());
+    types.any(|name| name.trim().eq_ignore_ascii_case(media_type))
+}
+
+/// A context, page token or position, in a form that fits a header and a URL: base64url without padding.
+pub fn encode_token(token: &[u8]) -> String {
+    URL_SAFE_NO_PAD.encode(token)
+}
+
+/// The reverse; `reason` is that of the status if the text is no token.
+pub fn decode_token(text: impl AsRef<[u8]>, reason: &str) -> Result<Bytes, Status> {
+    let error =
+        "this is not what the node sent; pass it back unchanged, as base64url without padding";
+    let token = URL_SAFE_NO_PAD.decode(text);
+    Ok(token.map_err(|_| status::invalid(reason, error))?.into())
+}
+
+/// The bytes of a field that is given as `name` or as `name_base64`; none if neither is.
+pub fn decode_bytes(
+    name: &str,
+    text: Option<String>,
+    base64: Option<String>,
+) -> Result<Option<Bytes>, Status> {
+    let error = match (text, base64.map(|base64| STANDARD.decode(base64))) {
+        (None, None) => return Ok(None),
+        (Some(text), None) => return Ok(Some(text.into())),
+        (None, Some(Ok(bytes))) => return Ok(Some(bytes.into())),
+        (None, Some(Err(error))) => format!("`{name}_base64` is not base64: {error}"),
+        (Some(_), Some(_)) => format!("give `{name}` or `{name}_base64`, not both"),
+    };
+    Err(status::invalid("BAD_BYTES", error))
+}
+
+/// Bytes as text or else as base64. Control characters count as binary: JSON would write six bytes for each.
+fn encode_bytes(bytes: &[u8]) -> (Option<String>, Option<String>) {
+    let is_binary = |byte: &u8| *byte < b' ' && !byte.is_ascii_whitespace();
+    match str::from_utf8(bytes) {
+        Ok(text) if !bytes.iter().any(is_binary) => (Some(text.to_owned()), None),
+        _ => (None, Some(STANDARD.encode(bytes))),
+    }
+}
+
+/// A key: exactly one of the two fields.
+#[derive(Serialize, ToSchema)]
+pub struct KeyJson {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    /// A key that is not text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+}
+
+impl KeyJson {
+    pub fn of(key: &[u8]) -> Self {
+        let (key, key_base64) = encode_bytes(key);
+        Self { key, key_base64 }
+    }
+}
+
+/// A value: exactly one of `value` and `value_base64`.
+#[derive(Serialize, ToSchema)]
+pub struct ValueJson {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    /// A value that is not text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+    content_type: String,
+    metadata: BTreeMap<String, String>,
+    /// The coordinator's clock at the write, in milliseconds since 1970.
+    written_at_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at_ms: Option<u64>,
+}
+
+impl From<proto::Value> for ValueJson {
+    fn from(stored: proto::Value) -> Self {
+        let (value, value_base64) = encode_bytes(&stored.value);
+        Self {
+            value,
+            value_base64,
+            content_type: stored.content_type,
+            metadata: stored.metadata.into_iter().collect(),
+            written_at_ms: stored.written_at_ms,
+            expires_at_ms: stored.expires_at_ms,
+        }
+    }
+}
+
+/// How a result was produced.
+#[derive(Serialize, ToSchema)]
+pub struct ResolvedJson {
+    /// `single`: there was at most one version. `merged`: the bucket's policy merged several. `siblings`: several remain.
+    pub resolution: &'static str,
+    /// The digest of the resolver that answered.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub plugin: String,
+    /// Why the siblings were not merged.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    reason: String,
+}
+
+impl From<Option<proto::Resolved>> for ResolvedJson {
+    fn from(resolved: Option<proto::Resolved>) -> Self {
+        let resolved = resolved.unwrap_or_default();
+        Self {
+            resolution: match resolved.resolution() {
+                proto::Resolution::Unspecified | proto::Resolution::Single => "single",
+                proto::Resolution::Merged => "merged",
+                proto::Resolution::Siblings => "siblings",
+            },
+            plugin: resolved.plugin,
+            reason: resolved.reason,
+        }
+    }
+}
+
+/// The result of a get.
+#[derive(Serialize, ToSchema)]
+pub struct GetJson {
+    /// None: the key has no value. Several: siblings.
+    values: Vec<ValueJson>,
+    /// For the put or delete that follows.
+    context: String,
+    #[serde(flatten)]
+    resolved: ResolvedJson,
+}
+
+impl From<proto::GetResponse> for GetJson {
+    fn from(got: proto::GetResponse) -> Self {
+        Self {
+            values: got.values.into_iter().map(ValueJson::from).collect(),
+            context: encode_token(&got.context),
+            resolved: got.resolved.into(),
+        }
+    }
+}
+
+/// The result of a put.
+#[derive(Serialize, ToSchema)]
+pub struct PutJson {
+    /// For the next put. It covers this write, and never a sibling that the client has not seen.
+    context: String,
+    /// Live versions under the key now; above 1, the write has siblings.
+    siblings: u32,
+    #[serde(flatten)]
+    resolved: ResolvedJson,
+    /// The value that a merge on put has stored in place of the one that was put.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    merged: Option<ValueJson>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+impl From<proto::PutResponse> for PutJson {
+    fn from(put: proto::PutResponse) -> Self {
+        Self {
+            context: encode_token(&put.context),
+            siblings: put.siblings,
+            resolved: put.resolved.into(),
+            merged: put.merged.map(ValueJson::from),
+            warnings: put.warnings,
+        }
+    }
+}
+
+/// When a replica acknowledges a write.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum AckJson {
+    Buffered,
+    Durable,
+}
+
+/// The number of an acknowledgement in the protos; none is the bucket's.
+pub fn ack_number(ack: Option<AckJson>) -> i32 {
+    let ack = match ack {
+        None => proto::Ack::Unspecified,
+        Some(AckJson::Buffered) => proto::Ack::Buffered,
+        Some(AckJson::Durable) => proto::Ack::Durable,
+    };
+    ack.into()
+}

@@ -1,0 +1,52 @@
+//! The HTTP headers that become gRPC metadata, and the reverse.
+//!
+//! Invariant: only listed headers pass, so an HTTP client cannot set what a service trusts.
+
+use crate::status;
+use http::header::{self, HeaderMap, HeaderValue};
+use rejoin_system::units::parse_duration;
+use tonic::Status;
+
+/// The headers of a request that mean the same in gRPC.
+const PASSED_IN: [&str; 5] = [
+    "authorization",
+    "rejoin-trace",
+    "traceparent",
+    "tracestate",
+    "x-request-id",
+];
+/// The same for a response.
+const PASSED_OUT: [&str; 2] = ["rejoin-trace", "x-request-id"];
+/// The request's deadline, as a duration.
+pub const TIMEOUT: &str = "rejoin-timeout";
+/// gRPC writes a timeout with at most eight digits.
+const TIMEOUT_MS_MAX: u128 = 99_999_999;
+
+/// The headers of the gRPC call for an HTTP request.
+pub fn passed_in(asked: &HeaderMap) -> Result<HeaderMap, Status> {
+    let mut headers = only(asked, &PASSED_IN);
+    headers.insert(header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+    if let Some(timeout) = asked.get(TIMEOUT) {
+        headers.insert("grpc-timeout", grpc_timeout(timeout)?);
+    }
+    Ok(headers)
+}
+
+/// The metadata of a gRPC answer or status that an HTTP response repeats.
+pub fn passed_out(headers: &HeaderMap) -> HeaderMap {
+    only(headers, &PASSED_OUT)
+}
+
+fn only(headers: &HeaderMap, names: &[&str]) -> HeaderMap {
+    let headers = headers.iter();
+    let kept = headers.filter(|(name, _)| names.contains(&name.as_str()));
+    kept.map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
+}
+
+fn grpc_timeout(timeout: &HeaderValue) -> Result<HeaderValue, Status> {
+    let timeout = parse_duration(&String::from_utf8_lossy(timeout.as_bytes()));
+    let timeout = timeout.map_err(|error| status::invalid("BAD_DEADLINE", error))?;
+    let header = format!("{}m", timeout.as_millis().min(TIMEOUT_MS_MAX));
+    Ok(header.parse().expect("digits and a letter"))
+}

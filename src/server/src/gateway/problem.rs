@@ -1,0 +1,123 @@
+//! Errors of the HTTP API: a gRPC status as `application/problem+json` (RFC 9457).
+//!
+//! Invariant: reason, outcome and text are those that a gRPC client gets for the same request.
+
+use super::metadata::passed_out;
+use crate::status;
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use http::header::{self, HeaderMap, HeaderValue};
+use rejoin_wire::proto::v1::ItemError;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use tonic::{Code, Status};
+use tonic_types::StatusExt as _;
+use utoipa::ToSchema;
+
+pub const PROBLEM_JSON: &str = "application/problem+json";
+
+/// Why a request failed.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Problem {
+    /// `urn:rejoin:error:` and the reason.
+    r#type: String,
+    /// The name of the HTTP status.
+    title: &'static str,
+    status: u16,
+    /// What happened and what to do, for people.
+    detail: String,
+    /// The gRPC code, as in `NotFound`.
+    code: String,
+    /// A stable name for programs, as in `NO_SUCH_BUCKET`.
+    reason: String,
+    /// `not-stored`: the request changed nothing. `unknown`: the write may be stored; read before you write again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outcome: Option<String>,
+    /// Further facts, depending on the reason.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    metadata: BTreeMap<String, String>,
+    #[serde(skip)]
+    headers: Box<HeaderMap>,
+}
+
+impl Problem {
+    /// Adds headers to the response.
+    pub fn with(mut self, headers: HeaderMap) -> Self {
+        self.headers.extend(headers);
+        self
+    }
+}
+
+impl From<Status> for Problem {
+    fn from(status: Status) -> Self {
+        let info = status.get_details_error_info();
+        let mut problem = Self::from(status::of_item(&status));
+        problem.metadata = info.into_iter().flat_map(|info| info.metadata).collect();
+        problem.metadata.remove("outcome");
+        problem.with(passed_out(status.metadata().as_ref()))
+    }
+}
+
+impl From<ItemError> for Problem {
+    fn from(error: ItemError) -> Self {
+        let code = Code::from(error.code);
+        let status = http_status(code, &error.reason);
+        Self {
+            r#type: format!("urn:rejoin:error:{}", error.reason),
+            title: status.canonical_reason().unwrap_or_default(),
+            status: status.as_u16(),
+            detail: error.message,
+            code: format!("{code:?}"),
+            reason: error.reason,
+            outcome: Some(error.outcome).filter(|outcome| !outcome.is_empty()),
+            metadata: BTreeMap::new(),
+            headers: Box::default(),
+        }
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(mut self) -> Response {
+        let status = StatusCode::from_u16(self.status).expect("it was a status");
+        let mut headers = std::mem::take(&mut *self.headers);
+        if status == StatusCode::UNAUTHORIZED {
+            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
+        (status, headers, super::json::respond(PROBLEM_JSON, &self)).into_response()
+    }
+}
+
+fn http_status(code: Code, reason: &str) -> StatusCode {
+    match (code, reason) {
+        (_, "CONDITION_FAILED") => StatusCode::PRECONDITION_FAILED,
+        (_, "REFUSED_BY_VALIDATOR") => StatusCode::UNPROCESSABLE_ENTITY,
+        (_, "DISK_FULL") => StatusCode::INSUFFICIENT_STORAGE,
+        (_, "OBJECT_TOO_LARGE") => StatusCode::CONFLICT,
+        (_, "WRONG_HTTP_METHOD") => StatusCode::METHOD_NOT_ALLOWED,
+        (_, "LENGTH_REQUIRED") => StatusCode::LENGTH_REQUIRED,
+        (Code::InvalidArgument, _) => StatusCode::BAD_REQUEST,
+        (Code::Unauthenticated, _) => StatusCode::UNAUTHORIZED,
+        (Code::PermissionDenied, _) => StatusCode::FORBIDDEN,
+        (Code::NotFound | Code::Unimplemented, _) => StatusCode::NOT_FOUND,
+        (Code::Cancelled, _) => StatusCode::REQUEST_TIMEOUT,
+        (Code::AlreadyExists | Code::Aborted | Code::FailedPrecondition, _) => StatusCode::CONFLICT,
+        (Code::OutOfRange, _) => StatusCode::PAYLOAD_TOO_LARGE,
+        (Code::ResourceExhausted, _) => StatusCode::TOO_MANY_REQUESTS,
+        (Code::Unavailable, _) => StatusCode::SERVICE_UNAVAILABLE,
+        (Code::DeadlineExceeded, _) => StatusCode::GATEWAY_TIMEOUT,
+        (Code::Ok | Code::Unknown | Code::Internal | Code::DataLoss, _) => {
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
+    }
+}
+
+pub fn no_such_path() -> Problem {
+    let error = "this node has no such path; /v1/openapi.json describes its API, and /console/ is its console";
+    status::missing("NO_SUCH_PATH", error).into()
+}
+
+pub fn wrong_method() -> Problem {
+    let error =
+        "this path does not take that HTTP method; the header Allow lists those that it takes";
+    status::invalid("WRONG_HTTP_METHOD", error).into()
+}
