@@ -1,0 +1,72 @@
+"""Many gets or puts over one stream, with the retry rules applied to each item.
+
+Invariant: an item is sent again only if its own error allows; an unanswered put has the outcome that ended its stream.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Sequence
+from typing import TypeVar
+
+from grpc import StatusCode
+from grpc.aio import AioRpcError
+
+from rejoin._cluster import Cluster
+from rejoin._errors import Effect, Failure, RejoinError, may_try_another_node
+from rejoin._node import Node
+
+# Each part of a batch has a stream and a deadline of its own, so that the timeout need not grow with the batch.
+PART_ITEMS_MAX = 256
+
+Request = TypeVar("Request")
+Reply = TypeVar("Reply")
+Stream = Callable[[Node, Sequence[Request], float], AsyncIterator[tuple[int, Reply | Failure]]]
+"""Sends requests to a node with a timeout, and yields each reply with the index of its request."""
+
+
+async def run(
+    cluster: Cluster, effect: Effect, stream: Stream[Request, Reply], requests: Sequence[Request], timeout: float | None
+) -> list[Reply | RejoinError]:
+    results: list[Reply | RejoinError] = []
+    for start in range(0, len(requests), PART_ITEMS_MAX):
+        results += await _run_part(cluster, effect, stream, requests[start : start + PART_ITEMS_MAX], timeout)
+    return results
+
+
+async def _run_part(
+    cluster: Cluster, effect: Effect, stream: Stream[Request, Reply], requests: Sequence[Request], timeout: float | None
+) -> list[Reply | RejoinError]:
+    settled: dict[int, Reply | RejoinError] = {}
+    # The latest error of each item that a node declined, and another may take.
+    declined: dict[int, RejoinError] = {}
+
+    def record(index: int, outcome: Reply | Failure) -> None:
+        result = outcome.error(effect) if isinstance(outcome, Failure) else outcome
+        if isinstance(result, RejoinError) and may_try_another_node(result):
+            declined[index] = result
+        else:
+            settled[index] = result
+
+    async def send(node: Node, timeout: float) -> None:
+        sent = [index for index in range(len(requests)) if index not in settled]
+        unanswered = dict(enumerate(sent))
+        ending = Failure(StatusCode.UNKNOWN, f"{node.address} ended the batch without a reply to this item")
+        try:
+            async for position, outcome in stream(node, [requests[index] for index in sent], timeout):
+                if position in unanswered:
+                    record(unanswered.pop(position), outcome)
+        except AioRpcError as error:
+            ending = Failure.of_call(error)
+            if not ending.reason:
+                node.on_silence()
+        for index in unanswered.values():
+            record(index, ending)
+        for index in sent:
+            if index not in settled:
+                raise declined[index]
+
+    try:
+        await cluster.call(effect, send, timeout)
+    except RejoinError as error:
+        return [settled.get(index, declined.get(index, error)) for index in range(len(requests))]
+    return [settled[index] for index in range(len(requests))]

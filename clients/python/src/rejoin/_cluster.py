@@ -1,0 +1,182 @@
+"""The client's view of the cluster, and the loop that tries one node after another (Dynamo 6.4).
+
+Downloads the ring at the start, every ten seconds, and when a reply shows that it is stale.
+
+Invariant: a request ends by its deadline, is in flight at one node at a time, and is repeated only if its error allows.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import logging
+import random
+import time
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import TypeVar
+
+from grpc.aio import AioRpcError
+
+from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnavailableError, may_try_another_node
+from rejoin._node import Node, Security
+from rejoin.v1 import cluster_pb2
+
+ATTEMPTS_MAX = 16
+# The first pause between two attempts; it doubles up to the maximum, and jitter shortens it.
+BACKOFF_S = 0.01
+BACKOFF_S_MAX = 0.5
+# The interval between two downloads of the ring, and the shortest one when the ring seems stale.
+REFRESH_S = 10.0
+REFRESH_S_MIN = 0.5
+# The longest deadline of a get or a put: so long may requests to a former member go on.
+DRAIN_S = 10.0
+
+T = TypeVar("T")
+Send = Callable[[Node, float], Awaitable[T]]
+"""Makes one attempt at a node, with a timeout in seconds."""
+
+_log = logging.getLogger("rejoin")
+
+
+def backoff(attempt: int) -> float:
+    """The pause in seconds after an attempt, counted from 0."""
+    return min(BACKOFF_S * (1 << min(attempt, 16)), BACKOFF_S_MAX) * random.uniform(0.5, 1)
+
+
+def partition_of(bucket: str, key: bytes, partitions: int) -> int:
+    digest = hashlib.md5(bucket.encode() + b"\0" + key, usedforsecurity=False).digest()
+    return int.from_bytes(digest[:8]) * partitions >> 64
+
+
+class Cluster:
+    """The nodes of one client."""
+
+    def __init__(self, seeds: Sequence[str], addresses: Mapping[str, str], security: Security, timeout: float) -> None:
+        self.timeout = timeout
+        self.members: dict[str, Node] = {}
+        self.is_closed = False
+        self._addresses = addresses
+        self._security = security
+        self._seeds = seeds
+        self._nodes = {address: Node(address, security) for address in seeds}
+        self._ring = cluster_pb2.RingResponse()
+        self._stale = asyncio.Event()
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    async def start(self) -> None:
+        await self._refresh()
+        self.spawn(self._keep_fresh)
+
+    async def close(self) -> None:
+        self.is_closed = True
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await asyncio.gather(*(node.close() for node in self._nodes.values()))
+
+    def spawn(self, work: Callable[[], Awaitable[None]]) -> asyncio.Task[None]:
+        """Starts a task that ends when the client is closed."""
+
+        async def run() -> None:
+            await work()
+
+        task = asyncio.create_task(run())
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    def on_ring_hash(self, ring_hash: int) -> None:
+        if ring_hash not in (0, self._ring.ring_hash):
+            self._stale.set()
+
+    def candidates(self, route: tuple[str, bytes] | None) -> list[Node]:
+        """All nodes in the order in which they are tried: a key's owners by rank, other members, seeds."""
+        nodes = random.sample(list(self.members.values()), len(self.members))
+        if route is not None and self._ring.partitions:
+            owners = self._ring.partitions[partition_of(*route, len(self._ring.partitions))].nodes
+            nodes = [self.members[name] for name in owners if name in self.members] + nodes
+        nodes += [self._nodes[address] for address in self._seeds]
+        return sorted(dict.fromkeys(nodes), key=Node.is_avoided)
+
+    async def call(
+        self, effect: Effect, send: Send[T], timeout: float | None = None, route: tuple[str, bytes] | None = None
+    ) -> T:
+        """Tries nodes until one succeeds, an error forbids another attempt, or attempts or time are used up."""
+        if self.is_closed:
+            raise RuntimeError("the client is closed")
+        deadline = time.monotonic() + (self.timeout if timeout is None else timeout)
+        error: RejoinError = UnavailableError("the time was up before a node was asked", "DEADLINE")
+        untried: list[Node] = []
+        for attempt in range(ATTEMPTS_MAX):
+            # A bucket that is missing after every node was asked does not exist.
+            if time.monotonic() >= deadline or (not untried and isinstance(error, RefusedError)):
+                break
+            untried = untried or self.candidates(route)
+            try:
+                return await self._attempt(untried.pop(0), effect, send, deadline)
+            except RejoinError as failed:
+                if not may_try_another_node(failed):
+                    raise
+                # The word of a node that answered says more than the silence of another.
+                error = error if isinstance(error, RefusedError) else failed
+            await asyncio.sleep(min(backoff(attempt), deadline - time.monotonic()))
+        raise error
+
+    async def _attempt(self, node: Node, effect: Effect, send: Send[T], deadline: float) -> T:
+        async with node.connected((deadline - time.monotonic()) / 2):
+            left = deadline - time.monotonic()
+            try:
+                # A read gets half of the time, so that a node that hangs leaves some for the next.
+                reply = await send(node, left / 2 if effect is Effect.READ else left)
+            except AioRpcError as error:
+                failure = Failure.of_call(error)
+                if not failure.reason:
+                    node.on_silence()
+                    self._stale.set()
+                raise failure.error(effect) from error
+        node.on_answer()
+        return reply
+
+    async def _keep_fresh(self) -> None:
+        while True:
+            await asyncio.sleep(REFRESH_S_MIN)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(REFRESH_S * random.uniform(0.9, 1.1)):
+                    await self._stale.wait()
+            self._stale.clear()
+            try:
+                await self._refresh()
+            except RejoinError as error:
+                _log.debug("the ring was not refreshed: %s", error)
+
+    async def _refresh(self) -> None:
+        async def send(node: Node, timeout: float) -> tuple[Node, cluster_pb2.RingResponse]:
+            ring = await node.cluster.Ring(cluster_pb2.RingRequest(), timeout=timeout, metadata=node.metadata)
+            if not ring.members:
+                raise UnavailableError(f"{node.address} knows no members yet")
+            return node, ring
+
+        asked, self._ring = await self.call(Effect.READ, send)
+        # The node that answered stands in for members whose address it does not know.
+        self.members = {
+            member.node: self._node(self._addresses.get(member.node) or member.address or asked.address)
+            for member in self._ring.members
+        }
+        used = {node.address for node in self.members.values()}.union(self._seeds)
+        for address in self._nodes.keys() - used:
+            self._retire(self._nodes.pop(address))
+
+    def _node(self, address: str) -> Node:
+        if address not in self._nodes:
+            self._nodes[address] = Node(address, self._security)
+        return self._nodes[address]
+
+    def _retire(self, node: Node) -> None:
+        async def drain() -> None:
+            try:
+                await asyncio.sleep(DRAIN_S)
+            finally:
+                await node.close()
+
+        self.spawn(drain)

@@ -1,0 +1,121 @@
+"""The errors of requests, and the rules that turn a failed attempt into one.
+
+Sends nothing and keeps no time.
+
+Invariant: a write gets an error other than `UnknownOutcomeError` only with proof that it stored nothing.
+"""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+
+from google.protobuf.message import DecodeError
+from google.rpc import error_details_pb2, status_pb2
+from grpc import StatusCode
+from grpc.aio import AioRpcError
+
+from rejoin.v1 import kv_pb2
+
+# Another node may know the bucket, if the bucket is new or this node has just started.
+NO_SUCH_BUCKET = "NO_SUCH_BUCKET"
+
+_CODES = {code.value[0]: code for code in StatusCode}
+_TRANSIENT_CODES = {StatusCode.UNAVAILABLE, StatusCode.DEADLINE_EXCEEDED}
+_TRANSIENT_REASONS = {"OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS"}
+_REQUEST_AT_FAULT = {
+    StatusCode.INVALID_ARGUMENT,
+    StatusCode.NOT_FOUND,
+    StatusCode.FAILED_PRECONDITION,
+    StatusCode.PERMISSION_DENIED,
+    StatusCode.UNAUTHENTICATED,
+    StatusCode.UNIMPLEMENTED,
+}
+
+
+class RejoinError(Exception):
+    """A request failed. `reason` is the node's word for the cause, such as `NO_SUCH_BUCKET`; it may be empty."""
+
+    _advice = ""
+
+    def __init__(self, message: str, reason: str = "") -> None:
+        super().__init__(message, reason)
+        self.message = message
+        self.reason = reason
+
+    def __str__(self) -> str:
+        return f"{self.message} ({self.reason}){self._advice}" if self.reason else f"{self.message}{self._advice}"
+
+
+class RefusedError(RejoinError):
+    """The request is at fault. Nothing was stored, and the same request will be refused again."""
+
+
+class UnavailableError(RejoinError):
+    """No node could serve the request before its deadline. Nothing was stored; a retry is safe."""
+
+    _advice = "; nothing was stored, a retry is safe"
+
+
+class UnknownOutcomeError(RejoinError):
+    """The write may be stored, now or later. It was not sent again, because that would be a second write."""
+
+    _advice = "; the write may be stored: get the key before writing it again"
+
+
+class SiblingsError(RejoinError):
+    """One value was asked for, and the key has several. Nothing was stored."""
+
+    _advice = "; use `Read.values`, pass `merge` to `update`, or bind a resolver to the bucket"
+
+
+class Effect(enum.Enum):
+    """What sending a request twice would do."""
+
+    READ = "nothing"
+    WRITE = "a second write"
+
+
+@dataclass(frozen=True)
+class Failure:
+    """How an attempt ended. `reason` and `outcome` are empty unless a node gave them."""
+
+    code: StatusCode
+    message: str
+    reason: str = ""
+    outcome: str = ""
+
+    @classmethod
+    def of_call(cls, error: AioRpcError) -> Failure:
+        info = _error_info(error)
+        return cls(error.code(), error.details() or error.code().name, info.reason, info.metadata.get("outcome", ""))
+
+    @classmethod
+    def of_item(cls, error: kv_pb2.ItemError) -> Failure:
+        return cls(_CODES.get(error.code, StatusCode.UNKNOWN), error.message, error.reason, error.outcome)
+
+    def error(self, effect: Effect) -> RejoinError:
+        if self.outcome == "not-stored":
+            is_refused = self.code not in _TRANSIENT_CODES and self.reason not in _TRANSIENT_REASONS
+        elif effect is Effect.WRITE:
+            return UnknownOutcomeError(self.message, self.reason)
+        else:
+            is_refused = self.code in _REQUEST_AT_FAULT
+        return (RefusedError if is_refused else UnavailableError)(self.message, self.reason)
+
+
+def may_try_another_node(error: RejoinError) -> bool:
+    return isinstance(error, UnavailableError) or (isinstance(error, RefusedError) and error.reason == NO_SUCH_BUCKET)
+
+
+def _error_info(error: AioRpcError) -> error_details_pb2.ErrorInfo:
+    """The details that a node attached; empty if there are none, or if something else, such as a proxy, wrote them."""
+    info = error_details_pb2.ErrorInfo()
+    encoded = (error.trailing_metadata() or {}).get("grpc-status-details-bin")
+    try:
+        for detail in status_pb2.Status.FromString(encoded).details if isinstance(encoded, bytes) else ():
+            if detail.Unpack(info) and info.domain == "rejoin":
+                return info
+    except DecodeError:
+        pass
+    return error_details_pb2.ErrorInfo()

@@ -1,0 +1,142 @@
+"""What requests take and return, in plain types."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import KW_ONLY, dataclass, field
+from datetime import UTC, datetime, timedelta
+from typing import Literal
+
+from rejoin._errors import SiblingsError
+from rejoin.v1 import kv_pb2, plugins_pb2
+
+Ack = Literal["buffered", "durable"]
+Condition = Literal["if-absent", "if-context"]
+
+ACKS = {None: kv_pb2.ACK_UNSPECIFIED, "buffered": kv_pb2.ACK_BUFFERED, "durable": kv_pb2.ACK_DURABLE}
+CONDITIONS = {
+    None: kv_pb2.CONDITION_UNSPECIFIED,
+    "if-absent": kv_pb2.CONDITION_IF_ABSENT,
+    "if-context": kv_pb2.CONDITION_IF_CONTEXT,
+}
+
+
+def as_bytes(data: str | bytes) -> bytes:
+    return data.encode() if isinstance(data, str) else data
+
+
+def as_ttl_ms(ttl: timedelta | None) -> int | None:
+    """Rounds up, because 0 would mean that the value never expires."""
+    return None if ttl is None else -(-ttl // timedelta(milliseconds=1))
+
+
+def _as_time(ms: int) -> datetime:
+    return datetime.fromtimestamp(ms / 1000, UTC)
+
+
+@dataclass(frozen=True)
+class Value:
+    """One value. Its times are those of its coordinator's clock."""
+
+    data: bytes
+    content_type: str
+    metadata: Mapping[str, str]
+    written_at: datetime
+    expires_at: datetime | None
+
+    @classmethod
+    def _of(cls, value: kv_pb2.Value) -> Value:
+        expires_at = _as_time(value.expires_at_ms) if value.HasField("expires_at_ms") else None
+        return cls(value.value, value.content_type, dict(value.metadata), _as_time(value.written_at_ms), expires_at)
+
+
+@dataclass(frozen=True)
+class Read:
+    """The answer to a get."""
+
+    values: tuple[Value, ...]
+    """Empty if the key was not found. Several are siblings that the bucket's policy did not merge."""
+    context: bytes
+    """Opaque. A put or delete that passes it replaces what this get saw."""
+    is_merged: bool
+    """Whether the bucket's policy merged siblings for this get."""
+    reason: str
+    """Why siblings were not merged."""
+
+    @property
+    def value(self) -> bytes | None:
+        """The bytes of the only value, or None if the key was not found. Raises `SiblingsError` for several."""
+        if len(self.values) > 1:
+            raise SiblingsError(f"the key has {len(self.values)} siblings: {self.reason}")
+        return self.values[0].data if self.values else None
+
+    @classmethod
+    def _of(cls, reply: kv_pb2.GetResponse) -> Read:
+        is_merged = reply.resolved.resolution == kv_pb2.RESOLUTION_MERGED
+        return cls(tuple(map(Value._of, reply.values)), reply.context, is_merged, reply.resolved.reason)
+
+
+@dataclass(frozen=True)
+class Written:
+    """The answer to a put or a delete."""
+
+    context: bytes
+    """Covers this write and what its context covered, never siblings that the writer has not seen."""
+    siblings: int
+    """The number of live versions that the key has now."""
+    dot: str
+    """The name of this write."""
+    merged: Value | None = None
+    """The value that was stored instead, if the bucket merged on put."""
+    warnings: tuple[str, ...] = ()
+
+    @classmethod
+    def _of(cls, reply: kv_pb2.PutResponse) -> Written:
+        merged = Value._of(reply.merged) if reply.HasField("merged") else None
+        return cls(reply.context, reply.siblings, reply.dot, merged, tuple(reply.warnings))
+
+
+@dataclass(frozen=True)
+class Item:
+    """One put of a batch. The fields mean what the arguments of `Bucket.put` do."""
+
+    key: str | bytes
+    value: str | bytes
+    _: KW_ONLY
+    context: bytes | None = None
+    content_type: str = ""
+    metadata: Mapping[str, str] = field(default_factory=dict)
+    ttl: timedelta | None = None
+
+
+@dataclass(frozen=True)
+class Change:
+    """A replica of this key changed. The other replicas follow, so a get may not show the change yet."""
+
+    key: bytes
+    is_live: bool
+    """Whether the key has a value."""
+    dots: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class Resync:
+    """Changes may have been missed, or the bucket's resolver changed: list the keys. Later changes are reported."""
+
+
+@dataclass(frozen=True)
+class Plugin:
+    """An uploaded resolver or validator."""
+
+    digest: str
+    name: str
+    version: str
+    grade: int | None
+    """The result of the law check, 0 to 2; a resolver of grade 2 may merge on put. None for a validator."""
+    finding: str
+    """Why the grade is not higher."""
+
+    @classmethod
+    def _of(cls, plugin: plugins_pb2.Plugin) -> Plugin:
+        grade = plugin.law_check.grade if plugin.HasField("law_check") else None
+        return cls(plugin.digest, plugin.name, plugin.version, grade, plugin.law_check.finding)

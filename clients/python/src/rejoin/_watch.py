@@ -1,0 +1,148 @@
+"""The changes of a bucket at all nodes, as one stream.
+
+Follows every member of the ring, and resumes a broken stream from its last position. Reports keys, not values.
+
+Invariant: each change of a replica on a followed node is reported at least once, or replaced by `Resync`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from typing import Self
+
+from grpc.aio import AioRpcError
+
+from rejoin._cluster import REFRESH_S_MIN, Cluster, backoff
+from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnavailableError, may_try_another_node
+from rejoin._node import Node
+from rejoin._values import Change, Resync
+from rejoin.v1 import kv_pb2
+
+# Events that wait for the watcher. Beyond that the nodes wait, and later send a resync.
+EVENTS_MAX = 256
+# Dots that are remembered, to drop the reports of a write's other replicas.
+DOTS_MAX = 64 * 1024
+
+
+class Watch:
+    """An asynchronous iterator of `Change` and `Resync`. Close it, or use it in `async with`.
+
+    Raises `RefusedError` if the bucket is removed or the caller loses its grant. A node that fails does not end it.
+    """
+
+    def __init__(self, cluster: Cluster, bucket: str) -> None:
+        self._cluster = cluster
+        self._bucket = bucket
+        self._events: asyncio.Queue[Change | Resync | RejoinError | None] = asyncio.Queue(EVENTS_MAX)
+        self._dots: OrderedDict[str, None] = OrderedDict()
+        # How the first attempt at each member ended: with an error, or with None if the member is followed.
+        loop = asyncio.get_running_loop()
+        self._openings: dict[Node, asyncio.Future[RejoinError | None]] = {
+            node: loop.create_future() for node in cluster.members.values()
+        }
+        self._has_begun = False
+        self._task = cluster.spawn(self._follow_members)
+        self._task.add_done_callback(lambda _: self._wake())
+
+    async def close(self) -> None:
+        """Ends the watch, and with it any loop over it."""
+        self._task.cancel()
+        await asyncio.wait([self._task])
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Change | Resync:
+        event = None if self._task.done() else await self._events.get()
+        if event is None:
+            if not self._task.cancelled():
+                self._task.result()  # Only `close` should end the task: do not hide another cause.
+            raise StopAsyncIteration
+        if isinstance(event, RejoinError):
+            await self.close()
+            raise event
+        return event
+
+    def _wake(self) -> None:
+        if self._events.empty():
+            self._events.put_nowait(None)
+
+    async def _begin(self) -> None:
+        """Waits until each member is followed or has failed once; raises an error if none is followed."""
+        try:
+            await asyncio.wait(self._openings.values(), timeout=self._cluster.timeout)
+            errors = [opening.result() for opening in self._openings.values() if opening.done()]
+            if None not in errors:
+                refusals = [error for error in errors if isinstance(error, RefusedError)]
+                raise next(filter(None, refusals or errors), UnavailableError("no node could be followed", "DEADLINE"))
+        except BaseException:
+            await self.close()
+            raise
+        self._has_begun = True
+
+    async def _follow_members(self) -> None:
+        followers: dict[Node, asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                members = set(self._cluster.members.values())
+                for node in followers.keys() - members:
+                    followers.pop(node).cancel()
+                for node in members - followers.keys():
+                    followers[node] = tasks.create_task(self._follow(node))
+                await asyncio.sleep(REFRESH_S_MIN)
+
+    async def _follow(self, node: Node) -> None:
+        request = kv_pb2.WatchRequest(bucket=self._bucket)
+        failures = 0
+        while True:
+            position = request.position
+            error = await self._listen(node, request)
+            self._on_opening(node, error)
+            if not may_try_another_node(error):
+                await self._events.put(error)
+                return
+            failures = failures + 1 if request.position == position else 0
+            await asyncio.sleep(backoff(failures))
+
+    async def _listen(self, node: Node, request: kv_pb2.WatchRequest) -> RejoinError:
+        """Forwards the events of one stream and advances the request's position. Returns why the stream ended."""
+        try:
+            async with node.connected(self._cluster.timeout):
+                stream = node.kv.Watch(request, metadata=node.metadata)
+        except RejoinError as error:
+            return error
+        try:
+            async for reply in stream:
+                self._on_opening(node, None)
+                # What this node stored between the start of the watch and its first event was not reported.
+                if (self._has_begun and not request.position) or reply.HasField("resync"):
+                    await self._events.put(Resync())
+                if reply.HasField("changed") and self._is_news(reply.changed):
+                    await self._events.put(Change(reply.changed.key, reply.changed.is_live, tuple(reply.changed.dots)))
+                request.position = reply.position
+        except AioRpcError as error:
+            return Failure.of_call(error).error(Effect.READ)
+        finally:
+            stream.cancel()
+        return UnavailableError(f"{node.address} ended the watch")
+
+    def _on_opening(self, node: Node, error: RejoinError | None) -> None:
+        opening = self._openings.get(node)
+        if opening is not None and not opening.done():
+            opening.set_result(error)
+
+    def _is_news(self, changed: kv_pb2.Changed) -> bool:
+        """Whether the change has a dot that was not reported, or more dots than it names. Remembers them."""
+        is_complete = 0 < len(changed.dots) == changed.standing
+        is_known = all(dot in self._dots for dot in changed.dots)
+        self._dots.update(dict.fromkeys(changed.dots))
+        while len(self._dots) > DOTS_MAX:
+            self._dots.popitem(last=False)
+        return not (is_complete and is_known)

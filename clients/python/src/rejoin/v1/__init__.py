@@ -1,0 +1,1 @@
+"""The messages and stubs of the gRPC interface. Generated from proto/rejoin/v1; do not edit."""

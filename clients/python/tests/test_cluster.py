@@ -1,0 +1,137 @@
+"""What the conformance script does not cover, against the cluster that `cluster.py --tls` has started."""
+
+import asyncio
+import os
+import signal
+import time
+from collections.abc import AsyncIterator, Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager
+from typing import Any
+from uuid import uuid4
+
+import pytest
+
+import rejoin
+from rejoin import aio
+from rejoin.v1 import buckets_pb2, cluster_pb2
+
+NODES = os.environ["REJOIN_NODES"]
+# No token: the client certificate identifies the caller.
+TLS = rejoin.Tls(os.environ["REJOIN_CA"], os.environ["REJOIN_CERT"], os.environ["REJOIN_KEY"])
+
+
+@asynccontextmanager
+async def new_bucket(properties: buckets_pb2.Properties | None = None) -> AsyncIterator[aio.Bucket]:
+    async with asyncio.timeout(120), await aio.connect(NODES, tls=TLS, timeout=10) as client:
+        name = uuid4().hex
+        await client.create_bucket(name, properties=properties)
+        yield client.bucket(name)
+
+
+def in_event_loop(test: Callable[[], Coroutine[Any, Any, None]]) -> Callable[[], None]:
+    return lambda: asyncio.run(test())
+
+
+@in_event_loop
+async def test_a_request_goes_first_to_the_first_node_of_the_preference_list() -> None:
+    async with new_bucket() as bucket:
+        cluster = bucket._cluster
+        for node in cluster.members.values():
+            await node.cluster.Status(cluster_pb2.StatusRequest(), wait_for_ready=True)
+            node.on_answer()
+        for key in (str(number).encode() for number in range(20)):
+            first = cluster.candidates((bucket.name, key))[0]
+            told = await first.cluster.PreferenceList(cluster_pb2.PreferenceListRequest(bucket=bucket.name, key=key))
+            assert first is cluster.members[told.nodes[0]]
+
+
+@in_event_loop
+async def test_siblings_are_never_taken_for_one_value() -> None:
+    async def join(values: list[bytes]) -> bytes:
+        return b"+".join(sorted(values))
+
+    async with new_bucket() as bucket:
+        for value in ("a", "b"):
+            await bucket.put("k", value, content_type="text/plain", w=3)
+        with pytest.raises(rejoin.SiblingsError):
+            _ = (await bucket.get("k")).value
+        with pytest.raises(rejoin.SiblingsError):
+            await bucket.update("k", lambda _: "lost")
+        await bucket.update("k", lambda old: (old or b"") + b"!", merge=join)
+        assert [(v.data, v.content_type) for v in (await bucket.get("k")).values] == [(b"a+b!", "text/plain")]
+
+
+@in_event_loop
+async def test_an_update_ends_although_every_round_is_overtaken() -> None:
+    async with new_bucket() as bucket:
+        rounds = 0
+
+        async def change(_: bytes | None) -> str:
+            nonlocal rounds
+            rounds += 1
+            await bucket.put("k", "rival", w=3)
+            return "mine"
+
+        await bucket.update("k", change, merge=min)
+        assert rounds == 8
+        assert sorted(value.data for value in (await bucket.get("k")).values) == [b"mine", b"rival"]
+
+
+@in_event_loop
+async def test_a_batch_may_be_longer_than_one_stream_takes() -> None:
+    async with new_bucket(buckets_pb2.Properties(value_bytes_max=3)) as bucket:
+        keys = [str(number) for number in range(300)]
+        written = await bucket.batch_put([*(rejoin.Item(key, key) for key in keys), rejoin.Item("large", "four")])
+        assert [type(result) for result in written] == [rejoin.Written] * 300 + [rejoin.RefusedError]
+        reads = await bucket.batch_get(keys)
+        assert [read.value for read in reads if isinstance(read, rejoin.Read)] == [key.encode() for key in keys]
+
+
+@in_event_loop
+async def test_a_watch_ends_with_its_bucket() -> None:
+    async with new_bucket() as bucket, await bucket.watch() as watch:
+        node = bucket._cluster.candidates(None)[0]
+        await node.buckets.Remove(buckets_pb2.RemoveBucketRequest(bucket=bucket.name), wait_for_ready=True)
+        with pytest.raises(rejoin.RefusedError, match="BUCKET_REMOVED"):
+            async for _ in watch:
+                pass
+
+
+def test_closing_the_client_ends_a_loop_over_its_watch_in_another_thread() -> None:
+    with ThreadPoolExecutor() as pool:
+        with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
+            client.create_bucket("quiet")
+            client.create_bucket("quiet", exist_ok=True)
+            watching = pool.submit(list, client.bucket("quiet").watch())
+        assert not any(isinstance(event, rejoin.Change) for event in watching.result(60))
+    with pytest.raises(RuntimeError, match="closed"):
+        client.bucket("quiet").get("k")
+
+
+def test_the_function_of_a_blocking_update_may_use_the_client() -> None:
+    with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
+        client.create_bucket("nested")
+        bucket = client.bucket("nested")
+        bucket.put("source", "copied")
+        bucket.update("copy", lambda _: bucket.get("source").value or b"")
+        assert bucket.get("copy").value == b"copied"
+
+
+def test_a_write_to_nodes_that_hang_ends_by_its_deadline_with_an_unknown_outcome() -> None:
+    pids = [int(pid) for pid in os.environ["REJOIN_PIDS"].split(",")]
+    with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
+        client.create_bucket("paused")
+        bucket = client.bucket("paused")
+        bucket.watch().close()  # Connects to every node.
+        try:
+            for pid in pids:
+                os.kill(pid, signal.SIGSTOP)
+            time.sleep(0.1)  # Signals are asynchronous.
+            with pytest.raises(rejoin.UnknownOutcomeError):
+                bucket.put("k", "v", timeout=0.5)
+            with pytest.raises(rejoin.UnavailableError):
+                bucket.get("k", timeout=0.5)
+        finally:
+            for pid in pids:
+                os.kill(pid, signal.SIGCONT)
