@@ -102,7 +102,9 @@ async fn explain_shows_what_a_merge_on_put_replaced_and_by_whom_it_was_merged() 
     let output = output.expect("it runs");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(
-        output.status.success() && text.contains("was merged at"),
+        output.status.success()
+            && text.contains("was merged ")
+            && text.contains("(merged by shopping-cart@"),
         "{text}"
     );
     harness.end().await;

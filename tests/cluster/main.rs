@@ -56,6 +56,7 @@ mod scrubbing;
 mod shortages;
 mod siblings;
 mod supervising;
+mod terminal;
 mod three_way;
 mod transport;
 mod unread;

@@ -6,11 +6,11 @@
 use super::command_line::exit;
 use super::harness::{Harness, Node, WAIT_MAX, getting, putting, rejoin_binary, texts, until};
 use super::metrics::ask;
+use super::terminal::Terminal;
 use rejoin_wire::proto::v1 as proto;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::fs::OpenOptions;
-use std::io::Read as _;
 use std::path::Path;
 use std::process::{ExitStatus, Output, Stdio};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -406,26 +406,7 @@ async fn what_is_stored_reaches_a_terminal_as_text() {
         &["keys", "notes"],
     ];
     for arguments in commands {
-        let pty = nix::pty::openpty(None, None).expect("a terminal");
-        let output = pty.slave.try_clone().expect("the same terminal");
-        let mut command = Command::new(rejoin_binary());
-        command
-            .args(["--server", &harness.cluster.url(0)])
-            .args(arguments)
-            .stdout(Stdio::from(output))
-            .stderr(Stdio::from(pty.slave))
-            .kill_on_drop(true);
-        let child = command.spawn().expect("it starts");
-        drop(command); // It holds the terminal open as well.
-        let reading = tokio::task::spawn_blocking(move || {
-            let mut shown = Vec::new();
-            // A terminal that nobody writes to any more ends in an error.
-            let _ = std::fs::File::from(pty.master).read_to_end(&mut shown);
-            shown
-        });
-        let status = ended(child).await;
-        let shown = timeout(WAIT_MAX, reading).await.expect("in time");
-        let shown = String::from_utf8(shown.expect("it was read")).expect("text");
+        let (status, shown) = Terminal::run(&harness, arguments, 80).end().await;
         let obeyed = |c: char| c.is_control() && !matches!(c, '\n' | '\r');
         assert!(!shown.contains(obeyed), "{arguments:?}: {shown:?}");
         if arguments.len() == 3 && arguments[2].contains("2J") {
@@ -434,5 +415,48 @@ async fn what_is_stored_reaches_a_terminal_as_text() {
             assert!(shown.starts_with(text), "{shown:?}");
         }
     }
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn the_text_names_plugins_and_its_tables_fit_a_narrow_terminal() {
+    let harness = Harness::of(1).await;
+    for line in [
+        "plugin push plugins/bin/shopping-cart.wasm",
+        "bucket create carts --n 1 --r 1 --w 1 --resolver shopping-cart --ttl 90m",
+        r#"put carts anna {"items":{"milk":1}}"#,
+        r#"put carts anna {"items":{"eggs":1}}"#,
+    ] {
+        harness.run(0, line).await.expect(line);
+    }
+    let plugin = "shopping-cart@1.1.0";
+    for (line, expected) in [
+        ("bucket list", [plugin, "90m"]),
+        ("bucket describe carts", [plugin, "64MiB"]),
+        ("plugin list", [plugin, " KiB"]),
+        ("plugin stats", [plugin, "1 merged"]),
+        ("plugin history carts", [plugin, "(now)"]),
+        ("cluster members", ["this node", "127.0.0.1:"]),
+    ] {
+        let arguments: Vec<&str> = line.split(' ').collect();
+        let piped = String::from_utf8(printed(&harness, &arguments, b"").await).expect("text");
+        let (_, wide) = Terminal::run(&harness, &arguments, 160).end().await;
+        assert_eq!(wide.replace('\r', ""), piped);
+        let (_, narrow) = Terminal::run(&harness, &arguments, 60).end().await;
+        assert!(
+            narrow.lines().all(|line| line.chars().count() <= 60),
+            "{narrow}"
+        );
+        for part in expected {
+            assert!(
+                piped.contains(part) && narrow.contains(part),
+                "{piped}{narrow}"
+            );
+        }
+    }
+    let changed = printed(&harness, &["bucket", "set", "carts", "--ttl", "2h"], b"").await;
+    assert_eq!(changed, b"ttl: 90m -> 2h\n");
+    let stats = harness.run(0, "plugin stats").await.expect("JSON");
+    assert_eq!(stats[0]["plugin"].as_str().map(str::len), Some(64));
     harness.end().await;
 }

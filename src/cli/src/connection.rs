@@ -1,10 +1,12 @@
 //! A client of one node, for the commands.
 
 use crate::arguments::Server;
-use anyhow::Context as _;
+use crate::output::Format;
+use crate::plugin_names::PluginNames;
 use rejoin_client::tls::{Tls, endpoint};
 use rejoin_client::token::{Bearer, BearerToken, Known};
 use rejoin_core::limits::GET_BYTES_MAX;
+use rejoin_wire::proto::v1::ListPluginsRequest;
 use rejoin_wire::proto::v1::backups_client::BackupsClient;
 use rejoin_wire::proto::v1::buckets_client::BucketsClient;
 use rejoin_wire::proto::v1::cluster_client::ClusterClient;
@@ -20,6 +22,27 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const BINDING_TIMEOUT: Duration = Duration::from_secs(60);
 /// A get may return many siblings.
 const DECODED_BYTES_MAX: usize = GET_BYTES_MAX;
+
+/// There is no connection to a node, so nothing was sent.
+#[derive(Debug, thiserror::Error)]
+#[error("no node answers at {url}: {cause}; {fix}")]
+pub struct UnreachableNode {
+    url: String,
+    pub cause: String,
+    fix: &'static str,
+}
+
+impl UnreachableNode {
+    fn new(url: &str, error: impl Into<anyhow::Error>) -> Self {
+        let fix = match url.split_once("://") {
+            None => "begin the address with http:// or https://",
+            Some(("https", _)) => "check --server, and the certificates of --ca and --cert",
+            Some(_) => "start a cluster with `rejoin dev`, or name another node with --server",
+        };
+        let (url, cause) = (url.to_owned(), error.into().root_cause().to_string());
+        Self { url, cause, fix }
+    }
+}
 
 /// Clients of the services of one node, over one connection.
 #[derive(Debug, Clone)]
@@ -57,9 +80,11 @@ impl Connection {
         let endpoint = endpoint(url, tls)?
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true);
-        let channel = endpoint.connect().await.with_context(|| {
-            format!("no node answers at {url}; start some with `rejoin dev`, or name another with --server")
-        })?;
+        // The endpoint's own limit does not cover the TLS handshake.
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT + timeout, endpoint.connect()).await;
+        let channel = connected
+            .map_err(|elapsed| UnreachableNode::new(url, elapsed))?
+            .map_err(|error| UnreachableNode::new(url, error))?;
         Ok(Self {
             channel,
             bearer: Bearer::default(),
@@ -114,6 +139,21 @@ impl Connection {
             errln!("{}", step.to_str().unwrap_or_default());
         }
         answer.map(Response::into_inner)
+    }
+
+    /// The names that the text of an answer needs. If the node does not give them, the text has digests.
+    pub async fn plugin_names(&self, format: Format) -> PluginNames {
+        if format == Format::Json {
+            return PluginNames::default();
+        }
+        let reply = self
+            .plugins()
+            .list(self.request(ListPluginsRequest {}))
+            .await;
+        reply.map_or_else(
+            |_| PluginNames::default(),
+            |reply| PluginNames::new(&reply.get_ref().plugins),
+        )
     }
 
     pub fn kv(&self) -> KvClient<Known> {

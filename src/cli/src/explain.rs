@@ -3,6 +3,8 @@
 use crate::arguments::{KeyArgs, Server};
 use crate::connection::Connection;
 use crate::output::{MergeView, ResolvedView, SiblingView, ValueView, each, hex64, lines};
+use crate::plugin_names::PluginNames;
+use crate::readable::count;
 use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
@@ -11,38 +13,38 @@ pub async fn run(KeyArgs { bucket, key }: KeyArgs, server: &Server) -> anyhow::R
     let connection = Connection::open(server).await?;
     let request = connection.request(proto::ExplainRequest { bucket, key });
     let reply = connection.cluster().explain(request).await?.into_inner();
-    server
-        .format()
-        .print(&Explanation::new(&reply, reply.answer.as_ref()));
+    let format = server.format();
+    let names = connection.plugin_names(format).await;
+    format.print(&Explanation::new(&reply, reply.answer.as_ref(), &names));
     Ok(())
 }
 
 views! {
-    struct Explanation from (reply: &proto::ExplainResponse, answer: Option<&proto::GetResponse>) {
+    struct Explanation from (reply: &proto::ExplainResponse, answer: Option<&proto::GetResponse>, names: &PluginNames) {
         partition: u32,
         n: u32,
         is_equal: bool,
-        replicas: Vec<ReplicaView> = each(&reply.replicas, ReplicaView::new),
-        resolved: Option<ResolvedView> = answer.map(|answer| ResolvedView::of(&answer.resolved)),
+        replicas: Vec<ReplicaView> = each(&reply.replicas, |replica| ReplicaView::new(replica, names)),
+        resolved: Option<ResolvedView> = answer.map(|answer| ResolvedView::of(&answer.resolved, names)),
         values: Option<Vec<ValueView>> = answer.map(|answer| each(&answer.values, ValueView::new)),
         unanswered: String,
     }
 
-    struct ReplicaView from (replica: &proto::ReplicaView) {
+    struct ReplicaView from (replica: &proto::ReplicaView, names: &PluginNames) {
         node: String,
         role: &'static str = role(replica),
         unreached: String,
         object_hash: String = hex64(replica.object_hash),
         actors: u32,
         actor: String,
-        siblings: Vec<SiblingView> = each(&replica.siblings, SiblingView::new),
-        retained: Vec<MergeView> = each(&replica.retained, MergeView::new),
-        hints: Vec<HintView> = each(&replica.hints, HintView::new),
+        siblings: Vec<SiblingView> = SiblingView::all(&replica.siblings, names),
+        retained: Vec<MergeView> = each(&replica.retained, |merge| MergeView::new(merge, names)),
+        hints: Vec<HintView> = each(&replica.hints, |hint| HintView::new(hint, names)),
     }
 
-    struct HintView from (hint: &proto::HintView) {
+    struct HintView from (hint: &proto::HintView, names: &PluginNames) {
         home: String,
-        siblings: Vec<SiblingView> = each(&hint.siblings, SiblingView::new),
+        siblings: Vec<SiblingView> = SiblingView::all(&hint.siblings, names),
     }
 }
 
@@ -54,8 +56,9 @@ impl Display for Explanation {
         };
         writeln!(
             f,
-            "partition {}, {} copies; {equal}",
-            self.partition, self.n
+            "partition {}, {}; {equal}",
+            self.partition,
+            count(self.n, "replica")
         )?;
         for replica in &self.replicas {
             replica.fmt(f)?;
@@ -74,13 +77,11 @@ impl Display for ReplicaView {
         writeln!(f, "{}  {}  {}", self.node, self.role, self.state())?;
         lines(f, "  ", &self.siblings)?;
         for hint in &self.hints {
-            writeln!(f, "  for {}:", hint.home)?;
+            writeln!(f, "  hint for {}:", hint.home)?;
             lines(f, "    ", &hint.siblings)?;
         }
         for merge in &self.retained {
-            let (dot, at_ms) = (&merge.dot, merge.merged_at_ms);
-            writeln!(f, "  {dot} was merged at {at_ms} ms from")?;
-            lines(f, "    ", &merge.inputs())?;
+            merge.write(f, "  ")?;
         }
         Ok(())
     }
@@ -88,11 +89,11 @@ impl Display for ReplicaView {
 
 impl ReplicaView {
     fn state(&self) -> String {
-        let (hash, actors) = (&self.object_hash, self.actors);
+        let (hash, actors) = (&self.object_hash, count(self.actors, "actor"));
         match (self.unreached.as_str(), self.actor.as_str()) {
             ("", _) if self.siblings.is_empty() => "has nothing".to_owned(),
-            ("", "") => format!("object {hash}  {actors} actors  writes as a new actor"),
-            ("", actor) => format!("object {hash}  {actors} actors  writes as {actor}"),
+            ("", "") => format!("object {hash}  {actors}  writes as a new actor"),
+            ("", actor) => format!("object {hash}  {actors}  writes as {actor}"),
             (why, _) => format!("NOT REACHED: {}", one_line(why)),
         }
     }

@@ -7,6 +7,7 @@
 use crate::arguments::inbox::InboxCommand;
 use crate::arguments::plugin::Versions;
 use crate::arguments::{BucketCommand, ClusterCommand, Command, PluginCommand, backup::Backup};
+use crate::connection::UnreachableNode;
 use rejoin_client::retry::NO_SUCH_BUCKET;
 use rejoin_core::escape::one_line;
 use serde::Serialize;
@@ -109,8 +110,8 @@ fn kind_of(cause: &Cause, effect: CommandEffect) -> Option<FailureKind> {
     if let Some(status) = cause.downcast_ref() {
         return Some(kind_of_status(status, effect));
     }
-    // Outside a status it is the error of connecting, so nothing was sent.
-    if cause.is::<tonic::transport::Error>() {
+    // Outside a status, an error of the transport is one of connecting, so nothing was sent.
+    if cause.is::<UnreachableNode>() || cause.is::<tonic::transport::Error>() {
         return Some(FailureKind::Unavailable);
     }
     Some(match cause.downcast_ref()? {

@@ -5,9 +5,9 @@ use crate::arguments::inbox::{ConflictArgs, InboxCommand};
 use crate::connection::Connection;
 use crate::output::{BytesView, Format, ValueView};
 use crate::plugin::list::binding;
+use crate::readable::duration;
 use crate::streams;
 use bytes::Bytes;
-use jiff::SignedDuration;
 use rejoin_client::placement::{scheme_of, url};
 use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1::{self as proto, inbox_watch_response::Event};
@@ -194,12 +194,11 @@ struct ResolveView {
 
 impl Display for ConflictView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let seconds = |ms: u64| SignedDuration::from_secs((ms / 1000).cast_signed());
-        let age = seconds(self.age_ms);
-        write!(f, "{}  {} siblings  {age:#} old", self.key, self.siblings)?;
+        let age = duration(self.age_ms);
+        write!(f, "{}  {} siblings  {age} old", self.key, self.siblings)?;
         if let Some(claim) = &self.claim {
-            let (owner, left) = (one_line(&claim.owner), seconds(claim.left_ms));
-            write!(f, "  claimed by {owner} for {left:#}")?;
+            let (owner, left) = (one_line(&claim.owner), duration(claim.left_ms));
+            write!(f, "  claimed by {owner} for {left}")?;
         }
         write!(f, "  {}", one_line(&self.reason))
     }

@@ -4,6 +4,8 @@ use crate::arguments::{AckChoice, DeleteArgs, GetArgs, KeysArgs, PutArgs, Server
 use crate::connection::Connection;
 use crate::failure::FailureKind;
 use crate::output::{BytesView, Format, ResolvedView, SiblingView, ValueView, each, lines};
+use crate::plugin_names::PluginNames;
+use crate::readable::count;
 use crate::streams;
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -14,20 +16,20 @@ use std::fmt::{self, Display, Formatter};
 use std::io::Read as _;
 
 views! {
-    struct GetView from (reply: &proto::GetResponse) {
+    struct GetView from (reply: &proto::GetResponse, names: &PluginNames) {
         found: bool = !reply.values.is_empty(),
         values: Vec<ValueView> = each(&reply.values, ValueView::new),
         context: String = hex::encode(&reply.context),
-        resolved: ResolvedView = ResolvedView::of(&reply.resolved),
-        siblings: Vec<SiblingView> = each(&reply.siblings, SiblingView::new),
+        resolved: ResolvedView = ResolvedView::of(&reply.resolved, names),
+        siblings: Vec<SiblingView> = SiblingView::all(&reply.siblings, names),
         replicas_answered: u32,
         primaries_answered: u32,
     }
 
-    struct PutView from (reply: &proto::PutResponse) {
+    struct PutView from (reply: &proto::PutResponse, names: &PluginNames) {
         context: String = hex::encode(&reply.context),
         siblings: u32,
-        resolved: ResolvedView = ResolvedView::of(&reply.resolved),
+        resolved: ResolvedView = ResolvedView::of(&reply.resolved, names),
         merged: Option<ValueView> = reply.merged.as_ref().map(ValueView::new),
         replicas_answered: u32,
         primaries_answered: u32,
@@ -35,12 +37,14 @@ views! {
         coordinator: String,
         dot: String,
         warnings: Vec<String>,
-    } => "stored on {replicas_answered} replicas by {coordinator}"
+        #[serde(skip)]
+        replicas: String = count(reply.replicas_answered, "replica"),
+    } => "stored on {replicas} by {coordinator}"
 
-    struct PreviewView from (reply: &proto::PreviewResponse) {
+    struct PreviewView from (reply: &proto::PreviewResponse, names: &PluginNames) {
         is_concurrent: bool,
         siblings: u32,
-        resolved: ResolvedView = ResolvedView::of(&reply.resolved),
+        resolved: ResolvedView = ResolvedView::of(&reply.resolved, names),
         merged: Option<ValueView> = reply.merged.as_ref().map(ValueView::new),
         warnings: Vec<String>,
     }
@@ -53,7 +57,9 @@ views! {
         durable_answered: u32,
         coordinator: String,
         dot: String,
-    } => "deleted on {replicas_answered} replicas by {coordinator}"
+        #[serde(skip)]
+        replicas: String = count(reply.replicas_answered, "replica"),
+    } => "deleted on {replicas} by {coordinator}"
 }
 
 impl Display for GetView {
@@ -87,14 +93,16 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
     };
     let reply = connection.kv().get(connection.request(request)).await;
     let reply = connection.shown(reply)?;
-    let (view, format) = (GetView::new(&reply), server.format());
+    let format = server.format();
+    let names = names_for(&reply.resolved, &reply.siblings, &connection, format).await;
+    let view = GetView::new(&reply, &names);
     let name = format!("{}/{}", get.bucket, escape(&get.key));
     match (format, &reply.values[..]) {
         (Format::Text, []) => {}
         (Format::Text, [value]) => write_value(&value.value, &get)?,
         (Format::Text, values) if get.raw || get.out.is_some() => {
             let message = format!(
-                "{} values stand under {name}; print them with --json, or put one that replaces them",
+                "{name} has {} siblings; print them with --json, or put one that replaces them",
                 values.len()
             );
             return Err(FailureKind::Siblings.error(message));
@@ -156,15 +164,22 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
     };
     let format = server.format();
     if put.dry_run {
-        let reply = connection.kv().preview(connection.request(request)).await?;
-        let view = PreviewView::new(reply.get_ref());
+        let reply = connection
+            .kv()
+            .preview(connection.request(request))
+            .await?
+            .into_inner();
+        let names = names_for(&reply.resolved, &[], &connection, format).await;
+        let view = PreviewView::new(&reply, &names);
         format.print(&view);
         note_resolution(&view.resolved, format);
         note_warnings(&view.warnings, format);
         return Ok(());
     }
     let reply = connection.kv().put(connection.request(request)).await;
-    let view = PutView::new(&connection.shown(reply)?);
+    let reply = connection.shown(reply)?;
+    let names = names_for(&reply.resolved, &[], &connection, format).await;
+    let view = PutView::new(&reply, &names);
     format.print(&view);
     note_resolution(&view.resolved, format);
     if let Some(merged) = &view.merged {
@@ -173,7 +188,7 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
     note_warnings(&view.warnings, format);
     if let siblings @ 2.. = view.siblings {
         format.note(format_args!(
-            "it stands beside others ({siblings} values in all); get the key, or use --replace"
+            "the key now has {siblings} siblings; to replace them, put with --context or --replace"
         ));
     }
     note_context(&view.context, format);
@@ -202,7 +217,8 @@ pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
     format.print(&view);
     if let remaining @ 1.. = view.siblings {
         format.note(format_args!(
-            "{remaining} values remain: they were written concurrently; get the key to see them"
+            "the key still has {}, written concurrently; get it to see them",
+            count(remaining, "value")
         ));
     }
     Ok(())
@@ -245,6 +261,21 @@ pub async fn print_keys(
         }
     }
     Ok(())
+}
+
+/// Most replies name no plugin, and cost no second request.
+async fn names_for(
+    resolved: &Option<proto::Resolved>,
+    siblings: &[proto::Sibling],
+    connection: &Connection,
+    format: Format,
+) -> PluginNames {
+    let resolver = resolved.iter().map(|resolved| &resolved.plugin);
+    let mut digests = resolver.chain(siblings.iter().map(|sibling| &sibling.merged_by));
+    match digests.any(|digest| !digest.is_empty()) {
+        true => connection.plugin_names(format).await,
+        false => PluginNames::default(),
+    }
 }
 
 fn note_resolution(resolved: &ResolvedView, format: Format) {

@@ -23,8 +23,11 @@ pub mod inbox;
 pub mod key_value;
 mod manual;
 pub mod plugin;
+pub mod plugin_names;
 mod progress;
+mod readable;
 pub mod serve;
+pub mod table;
 pub mod tokens;
 pub mod watch;
 

@@ -5,6 +5,9 @@
 //!
 //! Invariant: the JSON of a view is one line, with its fields in alphabetical order.
 
+use crate::plugin_names::{PluginLabel, PluginNames};
+use crate::readable::{ago, amount};
+use crate::table::Table;
 use bytes::Bytes;
 use rejoin_core::escape::{escape, one_line, printable_json};
 use rejoin_wire::proto::v1 as proto;
@@ -78,6 +81,20 @@ impl Format {
         views.for_each(|view| self.print(&view));
     }
 
+    /// Like `print_all`, with one table as the text of all views.
+    pub fn print_table<V: Serialize>(
+        self,
+        views: &[V],
+        table: fn(&[V]) -> Table,
+        if_empty: impl Display,
+    ) {
+        match self {
+            Self::Text if views.is_empty() => outln!("{if_empty}"),
+            Self::Text => outln!("{}", table(views).to_string().trim_end()),
+            Self::Json => views.iter().for_each(|view| outln!("{}", json_line(view))),
+        }
+    }
+
     /// Prints a line for people on standard error; nothing with JSON.
     pub fn note(self, line: impl Display) {
         if self == Self::Text {
@@ -92,9 +109,13 @@ impl Format {
                 let text = view.to_string();
                 text.strip_suffix('\n').unwrap_or(&text).to_owned()
             }
-            Self::Json => printable_json(&to_json(view).to_string()).into_owned(),
+            Self::Json => json_line(view),
         }
     }
+}
+
+fn json_line(view: &impl Serialize) -> String {
+    printable_json(&to_json(view).to_string()).into_owned()
 }
 
 /// The JSON of a view.
@@ -111,11 +132,6 @@ pub fn each<T, V>(items: &[T], view: impl Fn(&T) -> V) -> Vec<V> {
 pub fn lines(f: &mut Formatter<'_>, indent: &str, items: &[impl Display]) -> fmt::Result {
     let mut items = items.iter();
     items.try_for_each(|item| writeln!(f, "{indent}{item}"))
-}
-
-/// Enough of a digest to tell plugins apart.
-pub fn short(digest: &str) -> &str {
-    digest.get(..12).unwrap_or(digest)
 }
 
 /// A hash or an identifier of 64 bits, with all its digits.
@@ -177,30 +193,37 @@ views! {
     } => "{bytes}"
 
     /// A stored version.
-    pub struct SiblingView from (sibling: &proto::Sibling) {
+    pub struct SiblingView from (sibling: &proto::Sibling, names: &PluginNames) {
         dot: String,
         tombstone: bool,
-        merged_by: String,
+        merged_by: PluginLabel = names.label(&sibling.merged_by),
         value: Option<ValueView> = sibling.value.as_ref().map(ValueView::new),
     }
 
     /// A merge whose inputs a replica retains.
-    pub struct MergeView from (merge: &proto::RetainedMerge) {
-        pub dot: String,
+    pub struct MergeView from (merge: &proto::RetainedMerge, names: &PluginNames) {
+        dot: String,
         merged_by: String,
-        pub merged_at_ms: u64,
-        inputs: Vec<SiblingView> = each(&merge.inputs, SiblingView::new),
+        merged_at_ms: u64,
+        inputs: Vec<SiblingView> = SiblingView::all(&merge.inputs, names),
     }
 
     /// How the bucket's policy arrived at an answer.
-    pub struct ResolvedView from (resolved: &proto::Resolved) {
+    pub struct ResolvedView from (resolved: &proto::Resolved, names: &PluginNames) {
         resolution: &'static str = resolution_name(resolved.resolution()),
         plugin: String,
         fuel: u64,
         reason: String,
         /// All that in one line; none if there was nothing to decide.
         #[serde(skip)]
-        pub line: Option<String> = resolution_line(resolved),
+        pub line: Option<String> = resolution_line(resolved, names),
+    }
+}
+
+impl SiblingView {
+    /// The view of each sibling.
+    pub fn all(siblings: &[proto::Sibling], names: &PluginNames) -> Vec<Self> {
+        each(siblings, |sibling| Self::new(sibling, names))
     }
 }
 
@@ -212,26 +235,30 @@ impl Display for SiblingView {
             (Some(value), false) => value.fmt(f)?,
             (None, false) => {}
         }
-        match self.merged_by.as_str() {
-            "" => Ok(()),
-            digest => write!(f, "  (merged by {})", short(digest)),
+        match self.merged_by.is_empty() {
+            true => Ok(()),
+            false => write!(f, "  (merged by {})", self.merged_by),
         }
     }
 }
 
 impl MergeView {
-    /// A line for each input, aligned although inputs may lack a dot.
-    pub fn inputs(&self) -> Vec<String> {
-        each(&self.inputs, |input| {
+    /// Writes a line about the merge, and below it a line for each input.
+    pub fn write(&self, f: &mut Formatter<'_>, indent: &str) -> fmt::Result {
+        let (dot, when) = (&self.dot, ago(self.merged_at_ms));
+        writeln!(f, "{indent}{dot} was merged {when} from")?;
+        // An input may lack a dot.
+        let inputs = each(&self.inputs, |input| {
             input.to_string().trim_start().to_owned()
-        })
+        });
+        lines(f, &format!("{indent}  "), &inputs)
     }
 }
 
 impl ResolvedView {
     /// Of the field of a reply, which a node may leave out.
-    pub fn of(resolved: &Option<proto::Resolved>) -> Self {
-        Self::new(&resolved.clone().unwrap_or_default())
+    pub fn of(resolved: &Option<proto::Resolved>, names: &PluginNames) -> Self {
+        Self::new(&resolved.clone().unwrap_or_default(), names)
     }
 }
 
@@ -244,15 +271,15 @@ fn resolution_name(resolution: proto::Resolution) -> &'static str {
     }
 }
 
-fn resolution_line(resolved: &proto::Resolved) -> Option<String> {
+fn resolution_line(resolved: &proto::Resolved, names: &PluginNames) -> Option<String> {
     match resolved.resolution() {
         proto::Resolution::Merged if resolved.plugin.is_empty() => {
             Some("the latest of several versions".to_owned())
         }
         proto::Resolution::Merged => Some(format!(
-            "merged by the plugin {} with {} units of fuel",
-            short(&resolved.plugin),
-            resolved.fuel
+            "merged by {} with {} units of fuel",
+            names.label(&resolved.plugin),
+            amount(resolved.fuel as f64)
         )),
         proto::Resolution::Siblings => Some(format!("siblings: {}", one_line(&resolved.reason))),
         proto::Resolution::Single | proto::Resolution::Unspecified => None,

@@ -6,10 +6,12 @@
 //!
 //! Invariant: no write panics, and text reaches a terminal only through `escape::printable`.
 
+use indicatif::{ProgressBar, ProgressStyle, WeakProgressBar};
 use rejoin_core::escape::printable;
 use std::fmt::Arguments;
 use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 /// Writes one line to standard output.
 macro_rules! outln {
@@ -24,6 +26,10 @@ macro_rules! errln {
 /// Why standard output takes no more.
 static CLOSED: OnceLock<(ErrorKind, String)> = OnceLock::new();
 
+/// The latest spinner. The lock is held only to copy or replace it.
+static SPINNER: Mutex<Option<WeakProgressBar>> = Mutex::new(None);
+const SPINNER_INTERVAL: Duration = Duration::from_millis(120);
+
 /// Behind `outln!`.
 pub fn answer(line: Arguments<'_>) {
     let line = format!("{line}\n");
@@ -34,19 +40,31 @@ pub fn answer(line: Arguments<'_>) {
 pub fn remark(line: Arguments<'_>) {
     let line = format!("{line}\n");
     // There is nowhere left to say that this failed.
-    let _ = io::stderr().lock().write_all(printable(&line).as_bytes());
+    let _ = above_spinner(|| io::stderr().lock().write_all(printable(&line).as_bytes()));
 }
 
-/// Writes a line about the answer over the one before; for a terminal.
-pub fn rewrite(line: &str) {
-    let line = format!("\r\x1b[K{}", printable(line));
-    // There is nowhere left to say that this failed.
-    let _ = io::stderr().lock().write_all(line.as_bytes());
+/// A spinner on standard error, if that is a terminal. Its message must be escaped. Lines are written above it.
+pub fn spinner() -> Option<ProgressBar> {
+    let spinner = ProgressBar::new_spinner();
+    if spinner.is_hidden() {
+        return None;
+    }
+    let style = ProgressStyle::with_template("{spinner} {elapsed:>3} {wide_msg}");
+    spinner.set_style(style.expect("the template is valid"));
+    spinner.enable_steady_tick(SPINNER_INTERVAL);
+    *SPINNER.lock().unwrap_or_else(PoisonError::into_inner) = Some(spinner.downgrade());
+    Some(spinner)
 }
 
-/// Whether a person reads standard error.
-pub fn is_error_terminal() -> bool {
-    io::stderr().is_terminal()
+fn above_spinner<T>(write: impl FnOnce() -> T) -> T {
+    let spinner = SPINNER
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .clone();
+    match spinner.and_then(|spinner| spinner.upgrade()) {
+        Some(spinner) => spinner.suspend(write),
+        None => write(),
+    }
 }
 
 /// Writes bytes as they are.
@@ -56,7 +74,7 @@ pub fn write(bytes: &[u8]) {
     }
     let mut output = io::stdout().lock();
     // At once: whoever follows a listing waits for each line.
-    if let Err(error) = output.write_all(bytes).and_then(|()| output.flush()) {
+    if let Err(error) = above_spinner(|| output.write_all(bytes).and_then(|()| output.flush())) {
         // Another thread may have met the end first.
         let _ = CLOSED.set((error.kind(), error.to_string()));
     }
@@ -77,6 +95,12 @@ pub fn is_closed() -> bool {
 /// Whether a person reads standard output.
 pub fn is_terminal() -> bool {
     io::stdout().is_terminal()
+}
+
+/// The columns of the terminal on standard output; none for a pipe.
+pub fn width() -> Option<usize> {
+    let (width, _) = terminal_size::terminal_size_of(io::stdout())?;
+    Some(width.0.into())
 }
 
 /// Whether all that was written has been taken, or its reader wanted no more.

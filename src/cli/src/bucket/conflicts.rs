@@ -7,6 +7,7 @@ use crate::connection::Connection;
 use crate::key_value::print_keys;
 use crate::output::{BytesView, Format, each};
 use crate::plugin::list::binding;
+use crate::progress::ProgressLine;
 use rejoin_core::escape::one_line;
 use rejoin_core::limits::{CONFLICTS_PAGE_MAX, DRY_RUN_SHOWN_MAX};
 use rejoin_wire::proto::v1 as proto;
@@ -45,7 +46,9 @@ pub async fn validate(
     let validator = binding(plugin, params, validate.fuel, connection).await?;
     let mut sum = proto::DryRunResponse::default();
     let mut left = validate.sample;
+    let mut progress = ProgressLine::new(format);
     while left > 0 {
+        progress.show(&format!("{} keys validated", sum.keys_judged));
         let request = connection.request(proto::DryRunRequest {
             bucket: validate.bucket.clone(),
             validator: validator.clone(),
@@ -64,6 +67,7 @@ pub async fn validate(
             break;
         }
     }
+    drop(progress);
     format.print(&DryRunView::new(&sum));
     Ok(())
 }

@@ -7,11 +7,11 @@ use crate::arguments::bucket::GuestLimit;
 use crate::arguments::{BucketCommand, BucketProperties, CreateBucket, Server, SetBucket};
 use crate::connection::Connection;
 use crate::key_value::ack_choice;
-use crate::output::{Format, warn_unreached};
+use crate::output::{Format, each, warn_unreached};
 use crate::plugin::list::binding;
 use crate::progress::ProgressLine;
 use rejoin_wire::proto::v1 as proto;
-use views::{BucketView, ChangesView, RemovalView};
+use views::{BucketView, ChangesView, CreationView, RemovalView};
 
 pub async fn run(command: BucketCommand, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
@@ -22,13 +22,16 @@ pub async fn run(command: BucketCommand, server: &Server) -> anyhow::Result<()> 
         BucketCommand::Describe { bucket } => {
             let request = connection.request(proto::DescribeBucketRequest { bucket });
             let reply = connection.buckets().describe(request).await?.into_inner();
-            format.print(&BucketView::new(&reply.bucket.unwrap_or_default()));
+            let names = connection.plugin_names(format).await;
+            format.print(&BucketView::new(&reply.bucket.unwrap_or_default(), &names));
         }
         BucketCommand::List => {
             let request = connection.request(proto::ListBucketsRequest {});
             let reply = connection.buckets().list(request).await?.into_inner();
             let if_empty = "no buckets; create one with `rejoin bucket create NAME`";
-            format.print_all(reply.buckets.iter().map(BucketView::new), if_empty);
+            let names = connection.plugin_names(format).await;
+            let views = each(&reply.buckets, |bucket| BucketView::new(bucket, &names));
+            format.print_table(&views, BucketView::table, if_empty);
         }
         BucketCommand::Remove { bucket, force } => {
             let name = bucket.clone();
@@ -67,7 +70,8 @@ async fn create(
     };
     let reply = reply?.into_inner();
     let bucket = reply.bucket.unwrap_or_default();
-    format.print(&BucketView::new(&bucket));
+    let names = connection.plugin_names(format).await;
+    format.print(&CreationView(BucketView::new(&bucket, &names)));
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     warn_too_few_nodes(&bucket, reply.nodes_total);
     Ok(())
@@ -102,8 +106,11 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
         properties: Some(properties),
         update_mask: Some(prost_types::FieldMask { paths }),
     });
-    let reply = connection.buckets().update(request).await?.into_inner();
-    format.print(&ChangesView::new(&reply, set.bucket));
+    let mut buckets = connection.buckets();
+    let reply = ProgressLine::new(format).during("checking the change", buckets.update(request));
+    let reply = reply.await?.into_inner();
+    let names = connection.plugin_names(format).await;
+    format.print(&ChangesView::new(&reply, set.bucket, &names));
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     Ok(())
 }

@@ -1,25 +1,35 @@
 //! What `rejoin bucket` prints of buckets and their properties.
 
-use crate::output::{short, to_json};
+use crate::output::to_json;
+use crate::plugin_names::{PluginLabel, PluginNames, short};
+use crate::readable::size;
+use crate::table::{Table, fields};
 use rejoin_core::escape::one_line;
+use rejoin_sandbox::library::digest_of;
+use rejoin_system::units::{format_bytes, format_duration};
 use rejoin_wire::proto::v1 as proto;
 use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
+use std::time::Duration;
 
 views! {
-    pub(super) struct BucketView from (bucket: &proto::Bucket) {
+    pub(super) struct BucketView from (bucket: &proto::Bucket, names: &PluginNames) {
         bucket: String,
         #[serde(flatten)]
-        properties: PropertiesView = PropertiesView::of(Some(bucket)),
+        properties: PropertiesView = PropertiesView::of(Some(bucket), names),
         transition: Option<TransitionView> = bucket.transition.as_ref().map(TransitionView::new),
         incident: Option<IncidentView> = bucket.incident.as_ref().map(IncidentView::new),
     }
 
-    pub(super) struct ChangesView from (reply: &proto::UpdateBucketResponse, bucket: String) {
+    pub(super) struct ChangesView from (reply: &proto::UpdateBucketResponse, bucket: String, names: &PluginNames) {
         bucket: String = bucket,
         changed: BTreeMap<String, Change> = changes(reply),
+        #[serde(skip)]
+        before: PropertiesView = PropertiesView::of(reply.before.as_ref(), names),
+        #[serde(skip)]
+        after: PropertiesView = PropertiesView::of(reply.after.as_ref(), names),
     }
 
     pub(super) struct RemovalView from (reply: &proto::RemoveBucketResponse, bucket: String) {
@@ -27,9 +37,9 @@ views! {
         removed: bool = true,
         nodes_reached: u32,
         nodes_total: u32,
-    } => "removed {bucket}; what it held goes from the disks in the background"
+    } => "removed {bucket}; its data is deleted in the background"
 
-    struct PropertiesView from (properties: &proto::Properties) {
+    struct PropertiesView from (properties: &proto::Properties, names: &PluginNames) {
         n: u32 = properties.n(),
         r: u32 = properties.r(),
         w: u32 = properties.w(),
@@ -38,8 +48,8 @@ views! {
         ack: &'static str = ack_name(properties.ack()),
         dw: Option<u32>,
         policy: &'static str = policy_name(properties.policy()),
-        resolver: Option<BindingView> = properties.resolver.as_ref().map(BindingView::new),
-        validator: Option<BindingView> = properties.validator.as_ref().map(BindingView::new),
+        resolver: Option<BindingView> = properties.resolver.as_ref().map(|binding| BindingView::new(binding, names)),
+        validator: Option<BindingView> = properties.validator.as_ref().map(|binding| BindingView::new(binding, names)),
         merge_on_put: bool = properties.merge_on_put(),
         value_bytes_max: u64 = properties.value_bytes_max(),
         value_bytes_warn: u64 = properties.value_bytes_warn(),
@@ -53,8 +63,10 @@ views! {
         validator_warns: bool = properties.validator_mode() == proto::ValidatorMode::Warn,
     }
 
-    struct BindingView from (binding: &proto::Binding) {
-        plugin: String,
+    struct BindingView from (binding: &proto::Binding, names: &PluginNames) {
+        plugin: PluginLabel = names.label(&binding.plugin),
+        #[serde(skip)]
+        params: Option<String> = params_summary(&binding.params),
         params_hex: String = hex::encode(&binding.params),
         fuel: u64,
     }
@@ -90,16 +102,62 @@ struct Change {
     new: Value,
 }
 
+impl BucketView {
+    /// One row for each bucket, with its main properties.
+    pub(super) fn table(buckets: &[Self]) -> Table {
+        let headings = [
+            "BUCKET",
+            "N/R/W",
+            "ACK",
+            "POLICY",
+            "MERGE ON PUT",
+            "VALIDATOR",
+            "TTL",
+            "NOTE",
+        ];
+        Table::new(headings, buckets.iter().map(Self::row))
+    }
+
+    fn row(&self) -> [String; 8] {
+        let properties = &self.properties;
+        let PropertiesView { n, r, w, .. } = properties;
+        let (resolver, validator) = (properties.resolver.as_ref(), properties.validator.as_ref());
+        let name = |binding: &BindingView| binding.plugin.to_string();
+        let ttl = (properties.ttl_ms > 0).then(|| millis(properties.ttl_ms));
+        let note = match (&self.incident, &self.transition) {
+            (Some(_), _) => "incident; see `bucket describe`".to_owned(),
+            (None, Some(open)) => format!(
+                "quorums change, {} of {} nodes done",
+                open.nodes_complete, open.nodes_total
+            ),
+            (None, None) => String::new(),
+        };
+        [
+            self.bucket.clone(),
+            format!("{n}/{r}/{w}"),
+            properties.ack.to_owned(),
+            resolver.map_or(properties.policy.to_owned(), name),
+            if properties.merge_on_put { "yes" } else { "no" }.to_owned(),
+            validator.map(name).unwrap_or_default(),
+            ttl.unwrap_or_default(),
+            note,
+        ]
+    }
+}
+
 impl Display for BucketView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}: {}", self.bucket, self.properties)?;
+        writeln!(f, "bucket {}", self.bucket)?;
+        let settings = self.properties.settings().into_iter();
+        let settings = settings.filter_map(|(option, value)| Some((option, value?)));
+        fields(f, &settings.collect::<Vec<_>>())?;
         if let Some(incident) = &self.incident {
-            writeln!(f, "  warning: {}", one_line(&incident.message))?;
+            writeln!(f, "warning: {}", one_line(&incident.message))?;
         }
         if let Some(open) = &self.transition {
             writeln!(
                 f,
-                "  n, r or w changed: {} of {} nodes have copied what they lack; until all have, reads wait for {} of {} replicas",
+                "n, r or w changed: {} of {} nodes have copied what they lack; until all have, reads wait for {} of {} replicas",
                 open.nodes_complete, open.nodes_total, open.answers, open.replicas,
             )?;
         }
@@ -107,64 +165,148 @@ impl Display for BucketView {
     }
 }
 
-impl Display for ChangesView {
+/// A new bucket. The text is one line.
+#[derive(Serialize)]
+#[serde(transparent)]
+pub(super) struct CreationView(pub BucketView);
+
+impl Display for CreationView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Self { bucket, changed } = self;
-        if changed.is_empty() {
-            return write!(
-                f,
-                "{bucket} has these properties already; nothing has changed"
-            );
+        let (bucket, properties) = (&self.0.bucket, &self.0.properties);
+        let PropertiesView { n, r, w, ack, .. } = properties;
+        write!(
+            f,
+            "created {bucket}: n={n} r={r} w={w}, {ack}, {}",
+            properties.policy
+        )?;
+        if let Some(resolver) = &properties.resolver {
+            write!(f, " {}", resolver.plugin)?;
         }
-        for (name, Change { old, new }) in changed {
-            writeln!(f, "{name}: {old} -> {new}")?;
+        if properties.merge_on_put {
+            write!(f, ", merges on put")?;
+        }
+        if let Some(validator) = &properties.validator {
+            write!(f, ", validator {}", validator.plugin)?;
         }
         Ok(())
     }
 }
 
-impl Display for PropertiesView {
+impl Display for ChangesView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Self { n, r, w, .. } = self;
-        write!(f, "n={n} r={r} w={w} {} {}", self.ack, self.policy)?;
-        if let Some(resolver) = &self.resolver {
-            write!(f, "={}", short(&resolver.plugin))?;
+        if self.changed.is_empty() {
+            return write!(
+                f,
+                "{} has these properties already; nothing has changed",
+                self.bucket
+            );
         }
-        if let Some(validator) = &self.validator {
-            write!(f, " validator={}", short(&validator.plugin))?;
-        }
-        for (name, primaries) in [("pr", self.pr), ("pw", self.pw)] {
-            if primaries > 0 {
-                write!(f, " {name}={primaries}")?;
-            }
-        }
-        if let Some(dw) = self.dw {
-            write!(f, " dw={dw}")?;
-        }
-        if self.merge_on_put {
-            write!(f, " merge-on-put")?;
-        }
-        if self.ancestors > 0 {
-            write!(f, " ancestors={}", self.ancestors)?;
-        }
-        if self.ttl_ms > 0 {
-            write!(f, " ttl={}ms", self.ttl_ms)?;
+        let settings = self
+            .before
+            .settings()
+            .into_iter()
+            .zip(self.after.settings());
+        for ((option, old), (_, new)) in settings.filter(|(old, new)| old != new) {
+            let [old, new] = [old, new].map(|value| value.unwrap_or_else(|| "none".to_owned()));
+            writeln!(f, "{option}: {old} -> {new}")?;
         }
         Ok(())
     }
 }
 
 impl PropertiesView {
-    fn of(bucket: Option<&proto::Bucket>) -> Self {
+    fn of(bucket: Option<&proto::Bucket>, names: &PluginNames) -> Self {
         let properties = bucket.and_then(|bucket| bucket.properties.clone());
-        Self::new(&properties.unwrap_or_default())
+        Self::new(&properties.unwrap_or_default(), names)
     }
+
+    /// Every property under the name of its option, and in its syntax; none for one that is not in use.
+    fn settings(&self) -> Vec<(String, Option<String>)> {
+        let text = |value: &dyn Display| Some(value.to_string());
+        let unless_zero = |value: u64, write: fn(u64) -> String| (value > 0).then(|| write(value));
+        let (resolver, validator) = (self.resolver.as_ref(), self.validator.as_ref());
+        let plugin = |binding: &BindingView| format!("{:#}", binding.plugin);
+        let params = |binding: &BindingView| binding.params.clone();
+        let fuel = |binding: &BindingView| binding.fuel.to_string();
+        let settings = [
+            ("n", text(&self.n)),
+            ("r", text(&self.r)),
+            ("w", text(&self.w)),
+            ("pr", unless_zero(self.pr.into(), |pr| pr.to_string())),
+            ("pw", unless_zero(self.pw.into(), |pw| pw.to_string())),
+            ("dw", self.dw.map(|dw| dw.to_string())),
+            ("ack", text(&self.ack)),
+            ("policy", text(&self.policy)),
+            ("merge-on-put", text(&self.merge_on_put)),
+            ("resolver", resolver.map(plugin)),
+            ("resolver-params", resolver.and_then(params)),
+            ("resolver-fuel", resolver.map(fuel)),
+            ("validator", validator.map(plugin)),
+            ("validator-params", validator.and_then(params)),
+            ("validator-fuel", validator.map(fuel)),
+            (
+                "validator-warns",
+                validator.and(text(&self.validator_warns)),
+            ),
+            ("value-bytes-max", Some(format_bytes(self.value_bytes_max))),
+            (
+                "value-bytes-warn",
+                unless_zero(self.value_bytes_warn, format_bytes),
+            ),
+            ("ttl", unless_zero(self.ttl_ms, millis)),
+            ("retain", Some(millis(self.retain_ms))),
+            ("retain-merges", text(&self.retain_merges)),
+            ("retain-bytes", Some(format_bytes(self.retain_bytes))),
+            ("ancestors", text(&self.ancestors)),
+        ];
+        let settings = settings.map(|(option, value)| (option.to_owned(), value));
+        let settings = settings
+            .into_iter()
+            .chain(limits("resolver-limit", self.resolver_limits.as_ref()));
+        settings
+            .chain(limits("validator-limit", self.validator_limits.as_ref()))
+            .collect()
+    }
+}
+
+fn limits(option: &str, limits: Option<&LimitsView>) -> [(String, Option<String>); 5] {
+    let values = [
+        ("wall", limits.map(|limits| millis(limits.wall_ms))),
+        (
+            "memory_bytes",
+            limits.map(|limits| format_bytes(limits.memory_bytes)),
+        ),
+        (
+            "output_bytes",
+            limits.map(|limits| format_bytes(limits.output_bytes)),
+        ),
+        (
+            "log_lines",
+            limits.map(|limits| limits.log_lines.to_string()),
+        ),
+        (
+            "fuel_per_second",
+            limits.map(|limits| limits.fuel_per_second.to_string()),
+        ),
+    ];
+    values.map(|(name, value)| (format!("{option} {name}"), value))
+}
+
+fn millis(ms: u64) -> String {
+    format_duration(Duration::from_millis(ms))
+}
+
+/// Enough to tell one file of params from another.
+fn params_summary(params: &[u8]) -> Option<String> {
+    let (size, digest) = (size(params.len() as u64), digest_of(params).to_string());
+    (!params.is_empty()).then(|| format!("{size}, sha256 {}", short(&digest)))
 }
 
 /// The properties that an update has changed, by their names in JSON.
 fn changes(reply: &proto::UpdateBucketResponse) -> BTreeMap<String, Change> {
-    let before = to_json(&PropertiesView::of(reply.before.as_ref()));
-    let after = to_json(&PropertiesView::of(reply.after.as_ref()));
+    let names = PluginNames::default();
+    let before = to_json(&PropertiesView::of(reply.before.as_ref(), &names));
+    let after = to_json(&PropertiesView::of(reply.after.as_ref(), &names));
     let mut changes = BTreeMap::new();
     for (name, new) in after.as_object().into_iter().flatten() {
         let (old, new) = (before[name].clone(), new.clone());

@@ -7,6 +7,7 @@
 use crate::connection::Connection;
 use crate::output::Format;
 use crate::progress::ProgressLine;
+use crate::readable::duration;
 use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, Instant};
 use tonic::Status;
@@ -54,8 +55,8 @@ pub async fn settle(
         };
         anyhow::ensure!(
             moved_at.elapsed() < timeout,
-            "nothing has moved for {} s, and the change is not over: {awaited}",
-            timeout.as_secs()
+            "nothing has moved for {}, and the change is not over: {awaited}",
+            duration(timeout.as_millis() as u64)
         );
         let moving = reply.partitions_moving;
         let how_far = match moving {

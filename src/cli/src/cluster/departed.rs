@@ -10,6 +10,8 @@ use crate::arguments::Server;
 use crate::backup::sources::{BackupSource, unite_partition};
 use crate::connection::Connection;
 use crate::output::each;
+use crate::progress::ProgressLine;
+use crate::readable;
 use rejoin_core::causality::context::Context;
 use rejoin_core::escape::escape;
 use rejoin_core::names::Key;
@@ -38,7 +40,12 @@ pub async fn run(
     let mut held: BTreeSet<Key> = BTreeSet::new();
     let mut only_here = Vec::new();
     let mut count = 0_u64;
+    let mut progress = ProgressLine::new(server.format());
     for partition in 0..=outline.partition_count {
+        progress.show(&format!(
+            "{partition} of {} partitions read",
+            outline.partition_count
+        ));
         let mut records = Vec::new();
         let take = |record: BackupRecord| {
             records.push(record);
@@ -61,7 +68,8 @@ pub async fn run(
             count += 1;
         }
     }
-    let view = DepartureView::new(&status, count, &only_here);
+    drop(progress);
+    let view = DepartureView::new(&status, count, &only_here, member.as_ref());
     server.format().print(&view);
     Ok(())
 }
@@ -91,11 +99,13 @@ async fn is_missing(record: &BackupRecord, member: Option<&Connection>) -> anyho
 }
 
 views! {
-    struct DepartureView from (status: &proto::StatusResponse, records: u64, keys: &[Key]) {
+    struct DepartureView from (status: &proto::StatusResponse, records: u64, keys: &[Key], member: Option<&Connection>) {
         node: String,
         departed: String,
         records: u64 = records,
         keys: Vec<KeyView> = each(keys, KeyView::new),
+        #[serde(skip)]
+        is_compared: bool = member.is_some(),
     }
 
     struct KeyView from (key: &Key) {
@@ -111,11 +121,18 @@ impl Display for DepartureView {
             "" => writeln!(f, "{node} has not left the cluster")?,
             how => writeln!(f, "{node} left the cluster by {how}")?,
         }
-        writeln!(f, "{records} records are held by {node} alone")?;
+        let held = readable::count(*records, "record");
+        match self.is_compared {
+            true => writeln!(f, "it holds {held} that the members lack")?,
+            false => writeln!(
+                f,
+                "it holds {held}; with --member URL, only those that the members lack are listed"
+            )?,
+        }
         for KeyView { bucket, key } in &self.keys {
             writeln!(f, "{bucket}  {key}")?;
         }
-        if *records > 0 {
+        if *records > 0 && !self.departed.is_empty() {
             writeln!(
                 f,
                 "to merge them into the cluster: `rejoin backup create` at this node, then `rejoin backup restore` at a member; keys that were deleted since come back as well"

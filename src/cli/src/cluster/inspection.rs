@@ -1,12 +1,14 @@
 //! The commands of `rejoin cluster` that show the state of one node: `status`, `ring`, `preference`, `record`, `hints` and
 //! `transfers`.
 //!
-//! Invariant: each sends one request, and changes nothing.
+//! Invariant: none of them changes anything.
 
 use crate::arguments::KeyArgs;
 use crate::connection::Connection;
 use crate::output::{Format, MergeView, SiblingView, each, hex64, lines};
-use rejoin_core::escape::one_line;
+use crate::plugin_names::PluginNames;
+use crate::readable::{count, duration, size};
+use crate::table::{Table, fields};
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
@@ -62,23 +64,18 @@ impl Display for StatusView {
                 "{node} left the cluster by {departed}; its data is kept, see `rejoin cluster departed`"
             )?;
         }
-        let (version, seconds, storage) = (&self.version, self.uptime_ms / 1000, &self.storage);
-        writeln!(
-            f,
-            "{node}  rejoin {version}  up {seconds} s  storage {storage}"
-        )?;
-        writeln!(
-            f,
-            "ring {}  metadata {}",
-            self.ring_hash, self.metadata_hash
-        )?;
-        for peer in &self.peers {
-            let state = match (peer.is_connected, peer.is_suspected) {
-                (false, _) => "NOT CONNECTED",
-                (true, true) => "connected, suspected",
-                (true, false) => "connected",
-            };
-            writeln!(f, "peer {}  {}  {state}", peer.node, peer.address)?;
+        writeln!(f, "node {node}")?;
+        let facts = [
+            ("version", self.version.clone()),
+            ("uptime", duration(self.uptime_ms)),
+            ("storage", self.storage.clone()),
+            ("ring", self.ring_hash.clone()),
+            ("metadata", self.metadata_hash.clone()),
+        ];
+        fields(f, &facts)?;
+        if !self.peers.is_empty() {
+            let peers = self.peers.iter().map(PeerView::row);
+            write!(f, "\n{}", Table::new(["PEER", "ADDRESS", "STATE"], peers))?;
         }
         for short in self.shortages.iter().take(SHORTAGES_SHOWN) {
             writeln!(
@@ -90,8 +87,24 @@ impl Display for StatusView {
         if let more @ 1.. = self.shortages.len().saturating_sub(SHORTAGES_SHOWN) {
             writeln!(f, "{more} more buckets lack owners; --json lists them all")?;
         }
-        let mut counters = self.counters.iter();
-        counters.try_for_each(|(name, value)| writeln!(f, "{name} {value}"))
+        let counters = self.counters.iter().filter(|(_, value)| **value > 0);
+        let counters = counters.map(|(name, value)| match name.contains("bytes") {
+            true => (name.as_str(), size(*value)),
+            false => (name.as_str(), value.to_string()),
+        });
+        writeln!(f, "\ncounters that are not 0:")?;
+        fields(f, &counters.collect::<Vec<_>>())
+    }
+}
+
+impl PeerView {
+    fn row(&self) -> [String; 3] {
+        let state = match (self.is_connected, self.is_suspected) {
+            (false, _) => "NOT CONNECTED",
+            (true, true) => "connected, suspected",
+            (true, false) => "connected",
+        };
+        [self.node.clone(), self.address.clone(), state.to_owned()]
     }
 }
 
@@ -121,16 +134,20 @@ impl Display for RingView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let count = self.partitions.len();
         writeln!(f, "ring {}  {count} partitions", self.ring_hash)?;
-        for member in &self.members {
+        let row = |member: &MemberView| {
             let firsts = self.partitions.iter().filter_map(|owners| owners.first());
-            let count = firsts.filter(|first| **first == member.node).count();
-            writeln!(
-                f,
-                "{}  {}  weight {}  first of {count} partitions",
-                member.node, member.address, member.weight
-            )?;
-        }
-        Ok(())
+            let firsts = firsts.filter(|first| **first == member.node).count();
+            let (node, address) = (member.node.clone(), member.address.clone());
+            [
+                node,
+                address,
+                member.weight.to_string(),
+                member.zone.clone(),
+                firsts.to_string(),
+            ]
+        };
+        let headings = ["NODE", "ADDRESS", "WEIGHT", "ZONE", "FIRST OWNER OF"];
+        Table::new(headings, self.members.iter().map(row)).fmt(f)
     }
 }
 
@@ -156,13 +173,15 @@ views! {
 impl Display for PreferenceView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "partition {}", self.partition)?;
-        for (place, node) in (0..).zip(&self.nodes) {
-            match place < self.n {
-                true => writeln!(f, "{node}  primary")?,
-                false => writeln!(f, "{node}  fallback")?,
-            }
-        }
-        Ok(())
+        let row = |(place, node): (u32, &String)| {
+            let role = if place < self.n {
+                "primary"
+            } else {
+                "fallback"
+            };
+            [node.clone(), role.to_owned()]
+        };
+        Table::new(["NODE", "ROLE"], (0..).zip(&self.nodes).map(row)).fmt(f)
     }
 }
 
@@ -173,26 +192,34 @@ pub async fn record(
 ) -> anyhow::Result<()> {
     let request = connection.request(proto::LocalRecordRequest { bucket, key });
     let reply = connection.cluster().local_record(request).await?;
-    format.print(&RecordView::new(reply.get_ref()));
+    let names = connection.plugin_names(format).await;
+    format.print(&RecordView::new(reply.get_ref(), &names));
     Ok(())
 }
 
 views! {
-    struct RecordView from (record: &proto::LocalRecordResponse) {
+    struct RecordView from (record: &proto::LocalRecordResponse, names: &PluginNames) {
         object_hash: String = hex64(record.object_hash),
         actors: u32,
-        siblings: Vec<SiblingView> = each(&record.siblings, SiblingView::new),
-        retained: Vec<MergeView> = each(&record.retained, MergeView::new),
+        siblings: Vec<SiblingView> = SiblingView::all(&record.siblings, names),
+        retained: Vec<MergeView> = each(&record.retained, |merge| MergeView::new(merge, names)),
     }
 }
 
 impl Display for RecordView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        writeln!(f, "object {}  {} actors", self.object_hash, self.actors)?;
+        if self.actors == 0 && self.siblings.is_empty() {
+            return writeln!(f, "this node has no record of the key");
+        }
+        writeln!(
+            f,
+            "object {}  {}",
+            self.object_hash,
+            count(self.actors, "actor")
+        )?;
         lines(f, "", &self.siblings)?;
         for merge in &self.retained {
-            writeln!(f, "kept: {} was merged from", merge.dot)?;
-            lines(f, "  ", &merge.inputs())?;
+            merge.write(f, "")?;
         }
         Ok(())
     }
@@ -221,17 +248,18 @@ views! {
 impl Display for HintsView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.homes.is_empty() {
-            writeln!(f, "nothing is kept for anybody")?;
+            return writeln!(f, "this node keeps no hints");
         }
-        for hints in &self.homes {
-            let seconds = hints.waiting_ms / 1000;
-            writeln!(
-                f,
-                "for {}: {} keys, {} bytes, waiting for {seconds} s",
-                hints.home, hints.count, hints.bytes
-            )?;
-        }
-        Ok(())
+        let row = |hints: &HomeView| {
+            [
+                hints.home.clone(),
+                hints.count.to_string(),
+                size(hints.bytes),
+                duration(hints.waiting_ms),
+            ]
+        };
+        let headings = ["FOR NODE", "KEYS", "SIZE", "WAITING"];
+        Table::new(headings, self.homes.iter().map(row)).fmt(f)
     }
 }
 
@@ -261,20 +289,27 @@ views! {
 impl Display for TransfersView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.transfers.is_empty() {
-            writeln!(f, "nothing is moved")?;
+            return writeln!(f, "this node has no transfers");
         }
-        for transfer in &self.transfers {
-            writeln!(
-                f,
-                "partition {}  {}  {} keys moved  {} comparisons left",
-                transfer.partition, transfer.stage, transfer.keys_moved, transfer.comparisons_left
-            )?;
-            if transfer.failures > 0 {
-                let last = one_line(&transfer.last_failure);
-                writeln!(f, "  failed {} times, lastly: {last}", transfer.failures)?;
-            }
-        }
-        Ok(())
+        let row = |transfer: &TransferView| {
+            [
+                transfer.partition.to_string(),
+                transfer.stage.to_owned(),
+                transfer.keys_moved.to_string(),
+                transfer.comparisons_left.to_string(),
+                transfer.failures.to_string(),
+                transfer.last_failure.clone(),
+            ]
+        };
+        let headings = [
+            "PARTITION",
+            "STAGE",
+            "KEYS MOVED",
+            "COMPARISONS LEFT",
+            "FAILURES",
+            "LAST FAILURE",
+        ];
+        Table::new(headings, self.transfers.iter().map(row)).fmt(f)
     }
 }
 

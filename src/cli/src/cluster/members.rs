@@ -4,9 +4,14 @@ use super::change_progress::{awaited, settle};
 use crate::arguments::{ClusterCommand, Commit, PolicyArgs};
 use crate::connection::Connection;
 use crate::output::{Format, each, hex64};
+use crate::readable::{ago, duration};
+use crate::table::Table;
 use proto::change_request::Wish;
+use rejoin_core::escape::one_line;
+use rejoin_system::units::format_duration;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
+use std::time::Duration;
 
 pub async fn run(
     command: ClusterCommand,
@@ -170,13 +175,13 @@ impl Display for PlanView {
             f,
             "{moved} of {total} copies of partitions move ({percent:.1} %)"
         )?;
-        for share in &self.shares {
-            writeln!(
-                f,
-                "{}  {} copies -> {}, {} of them new",
-                share.node, share.before, share.after, share.gained
-            )?;
-        }
+        let row = |share: &ShareView| {
+            let [before, after, gained] =
+                [share.before, share.after, share.gained].map(|copies| copies.to_string());
+            [share.node.clone(), before, after, gained]
+        };
+        let headings = ["NODE", "COPIES NOW", "AFTERWARDS", "TO RECEIVE"];
+        Table::new(headings, self.shares.iter().map(row)).fmt(f)?;
         match self.is_committed {
             true if self.is_awaited => write!(f, "committed"),
             true => write!(
@@ -193,12 +198,27 @@ impl Display for PlanView {
 
 impl Display for MembersView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (plan, next, total) = (self.plan, self.next_plan, self.partitions_total);
+        let (plan, total) = (self.plan, self.partitions_total);
+        let headings = [
+            "NODE",
+            "ROLE",
+            "LINK",
+            "PARTITIONS",
+            "WEIGHT",
+            "ZONE",
+            "PEER ADDRESS",
+            "PROTOCOL",
+        ];
+        writeln!(
+            f,
+            "{}",
+            Table::new(headings, self.nodes.iter().map(NodeView::row))
+        )?;
         for node in &self.nodes {
-            node.fmt(f)?;
+            node.write_notes(f)?;
         }
         match self.partitions_moving {
-            0 => writeln!(f, "change {plan} is over: nothing moves")?,
+            0 => writeln!(f, "no partitions move")?,
             moving => writeln!(
                 f,
                 "change {plan}: {moving} of {total} partitions still move"
@@ -214,48 +234,55 @@ impl Display for MembersView {
                 self.nodes_draining.join(", ")
             )?;
         }
-        writeln!(
-            f,
-            "everybody speaks version {} of the protocol between nodes",
-            self.cluster_version
-        )?;
         for entry in &self.log {
-            writeln!(f, "change {} by {}: {}", entry.plan, entry.by, entry.what)?;
+            let (when, what) = (ago(entry.issued_at_ms), one_line(&entry.what));
+            writeln!(f, "change {}, {when} by {}: {what}", entry.plan, entry.by)?;
         }
+        writeln!(f, "next plan: {}", self.next_plan)?;
         writeln!(
             f,
-            "the next plan has the number {next}; `rejoin cluster leave NODE` shows one, and --commit {next} carries it out"
+            "protocol between nodes: version {}",
+            self.cluster_version
         )?;
         self.policy.fmt(f)
     }
 }
 
-impl Display for NodeView {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+impl NodeView {
+    fn row(&self) -> [String; 8] {
         let link = match (self.was_asked, self.is_connected) {
-            (true, _) => "was asked",
+            (true, _) => "this node",
             (false, true) => "connected",
             (false, false) => "NOT CONNECTED",
         };
         let [oldest, newest] = self.protocol;
-        writeln!(
-            f,
-            "{}  {}  weight {}  zone {:?}  {} partitions  {}  protocol {oldest} to {newest}  {link}",
-            self.node, self.role, self.weight, self.zone, self.partitions_held, self.peer_address
-        )?;
-        if let Some(process) = &self.process {
-            let writes = match self.is_read_only {
-                true => "TAKES NO NEW VALUES: its disk is nearly full, and others keep them",
-                false => "takes writes",
-            };
-            writeln!(f, "  process {process}, {writes}")?;
+        [
+            self.node.clone(),
+            self.role.to_owned(),
+            link.to_owned(),
+            self.partitions_held.to_string(),
+            self.weight.to_string(),
+            self.zone.clone(),
+            self.peer_address.clone(),
+            format!("{oldest} to {newest}"),
+        ]
+    }
+
+    /// Writes what is unusual about the node.
+    fn write_notes(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let node = &self.node;
+        if self.is_read_only {
+            writeln!(
+                f,
+                "{node} TAKES NO NEW VALUES: its disk is nearly full, and other nodes keep them"
+            )?;
         }
         if !self.departed.is_empty() {
-            writeln!(f, "  {}", self.departed)?;
+            writeln!(f, "{node}: {}", one_line(&self.departed))?;
         }
         for suspicion in &self.suspected_by {
-            let seconds = suspicion.missed_ms / 1000;
-            writeln!(f, "  missed by {} for {seconds} s", suspicion.observer)?;
+            let (observer, missed) = (&suspicion.observer, duration(suspicion.missed_ms));
+            writeln!(f, "{observer} has not reached {node} for {missed}")?;
         }
         Ok(())
     }
@@ -265,7 +292,7 @@ impl Display for PolicyView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let replace = match self.replace_after_ms {
             0 => "never".to_owned(),
-            ms => format!("after {} s", ms / 1000),
+            ms => format!("after {}", format_duration(Duration::from_millis(ms))),
         };
         write!(
             f,

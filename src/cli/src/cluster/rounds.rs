@@ -8,6 +8,7 @@ use crate::arguments::cluster::Round;
 use crate::connection::Connection;
 use crate::output::Format;
 use crate::progress::ProgressLine;
+use crate::readable::{ago, count};
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
 
@@ -99,7 +100,12 @@ views! {
         is_in_progress: bool,
         #[serde(skip)]
         state: &'static str = if reply.is_in_progress { "in progress" } else { "idle" },
-    } => "{state}  {rounds_finished} rounds finished\n\
+        #[serde(skip)]
+        rounds: String = match reply.rounds_finished {
+            0 => "no round has finished yet".to_owned(),
+            rounds => format!("{} finished, the last one {}", count(rounds, "round"), ago(reply.finished_at_ms)),
+        },
+    } => "{state}; {rounds}\n\
           {keys_repaired} keys repaired\n\
           {exchanges} comparisons, {exchanges_failed} of them failed"
 
@@ -113,7 +119,9 @@ views! {
         actors_retired: u64,
         #[serde(skip)]
         state: &'static str = if reply.is_walking { "looking for tombstones" } else { "idle" },
-    } => "{state}  {walks_finished} walks finished\n\
+        #[serde(skip)]
+        walks: String = count(reply.walks_finished, "round"),
+    } => "{state}; {walks} finished\n\
           {pending} keys pending, {granted} granted by every node, {refused} refused\n\
           {tombstones_reaped} tombstones removed here, {actors_retired} actors retired"
 
@@ -141,7 +149,11 @@ impl Display for ScrubView {
             true => "reading all items",
             false => "idle",
         };
-        writeln!(f, "{state}  {} scrubs finished", self.walks_finished)?;
+        writeln!(
+            f,
+            "{state}; {} finished",
+            count(self.walks_finished, "round")
+        )?;
         writeln!(f, "{}", self.counts())?;
         if self.corrupt > 0 {
             writeln!(

@@ -4,8 +4,9 @@
 //! checked; the first that does not go as told ends the story.
 
 use crate::connection::Connection;
-use crate::output::{SiblingView, short};
+use crate::output::SiblingView;
 use crate::plugin::push;
+use crate::plugin_names::{PluginNames, short};
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use rejoin_core::escape::escape;
@@ -190,7 +191,10 @@ fn values(reply: &proto::GetResponse) -> Vec<String> {
 
 fn show_merge(merged: &proto::GetResponse, plugin: &proto::Plugin) -> anyhow::Result<()> {
     for sibling in &merged.siblings {
-        say(&format!("went in   {}", SiblingView::new(sibling)));
+        say(&format!(
+            "went in   {}",
+            SiblingView::new(sibling, &PluginNames::default())
+        ));
     }
     let resolved = merged.resolved.clone().unwrap_or_default();
     ensure!(
@@ -259,7 +263,10 @@ async fn converged(nodes: &[Connection]) -> anyhow::Result<()> {
         }
         let same = hashes.iter().all(|hash| *hash == hashes[0]);
         if same && versions.iter().all(|stored| stored.len() == 1) {
-            say(&format!("stored  {}", SiblingView::new(&versions[0][0])));
+            say(&format!(
+                "stored  {}",
+                SiblingView::new(&versions[0][0], &PluginNames::default())
+            ));
             say(&format!(
                 "the record of each node hashes to {:016x}",
                 hashes[0]

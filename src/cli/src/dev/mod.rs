@@ -88,6 +88,7 @@ impl Display for DevView {
         for (name, url) in self.nodes.iter().zip(&self.urls) {
             writeln!(f, "{name}  {url}")?;
         }
+        writeln!(f, "console: {}/console/", self.urls[0])?;
         writeln!(f, "data and logs: {}", self.folder.display())?;
         let plugin = quoted(&self.folder.join(PLUGIN_FILE));
         let rejoin = match self.urls[0].as_str() {
@@ -118,6 +119,11 @@ impl Display for DevView {
         )?;
         writeln!(f, "  {rejoin} get carts anna --siblings")?;
         writeln!(f, "  {rejoin} cluster status")?;
+        writeln!(
+            f,
+            "\nor over HTTP: curl {}/v1/buckets/carts/keys/anna",
+            self.urls[0]
+        )?;
         writeln!(f, "\nCtrl-C ends the cluster; its data stays.")
     }
 }

@@ -3,7 +3,10 @@
 use super::offline::read;
 use crate::arguments::plugin::{Activate, RoleChoice};
 use crate::connection::Connection;
-use crate::output::{Format, each, lines, short, warn_unreached};
+use crate::output::{Format, each, warn_unreached};
+use crate::plugin_names::{PluginLabel, PluginNames, short};
+use crate::progress::ProgressLine;
+use crate::table::Table;
 use rejoin_core::limits::versions::UPLOAD_STAGE_MS_MAX;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
@@ -35,11 +38,12 @@ pub async fn activate(
         without: activate.without,
         dry_run: activate.dry_run,
     };
-    let reply = when_staged(request, connection).await?;
-    format.print(&ActivationView::new(&reply, &bucket));
+    let reply = when_staged(request, connection, format).await?;
+    let names = connection.plugin_names(format).await;
+    format.print(&ActivationView::new(&reply, &bucket, &names));
     if format == Format::Text && !reply.dry_run {
         warn_unreached(reply.nodes_reached, reply.nodes_total);
-        errln!("way back: rejoin plugin rollback {bucket}");
+        errln!("to undo it: rejoin plugin rollback {bucket}");
     }
     Ok(())
 }
@@ -48,8 +52,11 @@ pub async fn activate(
 async fn when_staged(
     wanted: proto::ActivateRequest,
     connection: &Connection,
+    format: Format,
 ) -> anyhow::Result<proto::ActivateResponse> {
     let begun = Instant::now();
+    let mut progress = ProgressLine::new(format);
+    progress.show("the members try the plugin");
     loop {
         let request = connection.binding_request(wanted.clone());
         let status = match connection.plugins().activate(request).await {
@@ -63,11 +70,7 @@ async fn when_staged(
         if !is_staging || begun.elapsed() > STAGING_TIMEOUT {
             return Err(status.into());
         }
-        errln!(
-            "after {} s: {}",
-            begun.elapsed().as_secs(),
-            status.message()
-        );
+        progress.show(status.message());
     }
 }
 
@@ -83,10 +86,10 @@ pub async fn rollback(
     };
     let request = connection.request(request);
     let reply = connection.plugins().rollback(request).await?.into_inner();
-    print_history(reply.bucket, format);
+    print_history(reply.bucket, connection, format).await;
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     format.note(format_args!(
-        "what was merged meanwhile: rejoin plugin unmerge {bucket} --dry-run"
+        "to count the merges made since: rejoin plugin unmerge {bucket} --dry-run"
     ));
     Ok(())
 }
@@ -99,7 +102,7 @@ pub async fn pause(
 ) -> anyhow::Result<()> {
     let request = connection.request(proto::PauseRequest { bucket, is_paused });
     let reply = connection.plugins().pause(request).await?.into_inner();
-    print_history(reply.bucket, format);
+    print_history(reply.bucket, connection, format).await;
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     Ok(())
 }
@@ -111,7 +114,8 @@ pub async fn release(
 ) -> anyhow::Result<()> {
     let request = connection.request(proto::ReleaseRequest { plugin });
     let reply = connection.plugins().release(request).await?.into_inner();
-    format.print(&ReleaseView::new(&reply));
+    let names = connection.plugin_names(format).await;
+    format.print(&ReleaseView::new(&reply, &names));
     warn_unreached(reply.nodes_reached, reply.nodes_total);
     Ok(())
 }
@@ -123,11 +127,11 @@ pub async fn history(
 ) -> anyhow::Result<()> {
     let request = connection.request(proto::DescribeBucketRequest { bucket });
     let reply = connection.buckets().describe(request).await?.into_inner();
-    print_history(reply.bucket, format);
+    print_history(reply.bucket, connection, format).await;
     Ok(())
 }
 
-fn print_history(bucket: Option<proto::Bucket>, format: Format) {
+async fn print_history(bucket: Option<proto::Bucket>, connection: &Connection, format: Format) {
     let bucket = bucket.unwrap_or_default();
     let properties = bucket.properties.unwrap_or_default();
     let activation = bucket.activation.unwrap_or_default();
@@ -138,13 +142,14 @@ fn print_history(bucket: Option<proto::Bucket>, format: Format) {
         validator: properties.validator,
         merge_on_put: properties.merge_on_put.unwrap_or(false),
     };
-    format.print(&HistoryView::new(&activation, bucket.bucket, &now));
+    let names = connection.plugin_names(format).await;
+    format.print(&HistoryView::new(&activation, bucket.bucket, &now, &names));
 }
 
 views! {
-    struct ActivationView from (reply: &proto::ActivateResponse, bucket: &str) {
+    struct ActivationView from (reply: &proto::ActivateResponse, bucket: &str, names: &PluginNames) {
         bucket: String = bucket.to_owned(),
-        digest: String,
+        digest: PluginLabel = names.label(&reply.digest),
         epoch: u64,
         previous_epoch: u64,
         dry_run: bool,
@@ -161,87 +166,97 @@ views! {
         message: String,
     }
 
-    struct ReleaseView from (reply: &proto::ReleaseResponse) {
-        digest: String,
+    struct ReleaseView from (reply: &proto::ReleaseResponse, names: &PluginNames) {
+        digest: PluginLabel = names.label(&reply.digest),
         is_quarantined: bool = false,
-    }
+    } => "{digest:#} may merge again"
 
-    struct HistoryView from (activation: &proto::Activation, bucket: String, now: &proto::PastBinding) {
+    struct HistoryView from (activation: &proto::Activation, bucket: String, now: &proto::PastBinding, names: &PluginNames) {
         bucket: String = bucket,
         is_paused: bool,
-        now: EpochView = EpochView::new(now),
-        shadow: Option<String> = digest(&activation.shadow),
+        now: EpochView = EpochView::new(now, names),
+        shadow: Option<PluginLabel> = label(&activation.shadow, names),
         #[serde(skip)]
         shadow_percent: u32,
-        past: Vec<EpochView> = each(&activation.past, EpochView::new),
+        past: Vec<EpochView> = each(&activation.past, |past| EpochView::new(past, names)),
     }
 
-    struct EpochView from (binding: &proto::PastBinding) {
+    struct EpochView from (binding: &proto::PastBinding, names: &PluginNames) {
         epoch: u64,
         policy: &'static str = binding.policy().as_str_name(),
-        resolver: Option<String> = digest(&binding.resolver),
-        validator: Option<String> = digest(&binding.validator),
+        resolver: Option<PluginLabel> = label(&binding.resolver, names),
+        validator: Option<PluginLabel> = label(&binding.validator, names),
         merge_on_put: bool,
     }
 }
 
 impl Display for ActivationView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        lines(f, "", &self.members)?;
-        let (bucket, digest, epoch) = (&self.bucket, short(&self.digest), self.epoch);
+        let headings = ["NODE", "STATE", "SAMPLE CALLS", "HASH OF RESULTS", "REASON"];
+        Table::new(headings, self.members.iter().map(MemberView::row)).fmt(f)?;
+        let (bucket, plugin, epoch) = (&self.bucket, &self.digest, self.epoch);
         match self.dry_run {
-            true => write!(f, "nothing was changed: a dry run"),
-            false => write!(f, "{bucket}: {digest} is active in epoch {epoch}"),
+            true => write!(f, "a dry run: nothing was changed"),
+            false => write!(f, "{bucket}: {plugin:#} is active in epoch {epoch}"),
         }
     }
 }
 
-impl Display for MemberView {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (node, calls, result) = (&self.node, self.calls, short(&self.rehearsal));
-        match self.agrees {
-            true => write!(f, "{node}: ready, {calls} calls gave {result}"),
-            false => write!(f, "{node}: left out, {}", self.message),
-        }
-    }
-}
-
-impl Display for ReleaseView {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "{} may merge again", short(&self.digest))
+impl MemberView {
+    fn row(&self) -> [String; 5] {
+        let (state, reason) = match self.agrees {
+            true => ("ready", String::new()),
+            false => ("left out", self.message.clone()),
+        };
+        let hash = short(&self.rehearsal).to_owned();
+        [
+            self.node.clone(),
+            state.to_owned(),
+            self.calls.to_string(),
+            hash,
+            reason,
+        ]
     }
 }
 
 impl Display for HistoryView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let paused = if self.is_paused { ", paused" } else { "" };
-        writeln!(f, "{}: {}{paused}", self.bucket, self.now)?;
+        let mut now = self.now.row();
+        now[0] += " (now)";
+        let rows = std::iter::once(now).chain(self.past.iter().map(EpochView::row));
+        Table::new(["EPOCH", "POLICY", "MERGE ON PUT", "VALIDATOR"], rows).fmt(f)?;
+        if self.is_paused {
+            writeln!(f, "paused; to go on: rejoin plugin resume {}", self.bucket)?;
+        }
         if let Some(shadow) = &self.shadow {
-            let percent = self.shadow_percent;
-            writeln!(f, "  tried beside it: {} ({percent} %)", short(shadow))?;
-        }
-        lines(f, "  before: ", &self.past)
-    }
-}
-
-impl Display for EpochView {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "epoch {}, ", self.epoch)?;
-        match (&self.resolver, proto::Policy::from_str_name(self.policy)) {
-            (Some(resolver), _) => write!(f, "resolver {}", short(resolver))?,
-            (None, Some(proto::Policy::LastWriteWins)) => write!(f, "last write wins")?,
-            (None, _) => write!(f, "siblings")?,
-        }
-        if let Some(validator) = &self.validator {
-            write!(f, ", validator {}", short(validator))?;
-        }
-        if self.merge_on_put {
-            write!(f, ", merges on put")?;
+            writeln!(
+                f,
+                "shadow: {shadow:#}, on {} % of the calls",
+                self.shadow_percent
+            )?;
         }
         Ok(())
     }
 }
 
-fn digest(binding: &Option<proto::Binding>) -> Option<String> {
-    binding.as_ref().map(|binding| binding.plugin.clone())
+impl EpochView {
+    fn row(&self) -> [String; 4] {
+        let policy = match (&self.resolver, proto::Policy::from_str_name(self.policy)) {
+            (Some(resolver), _) => format!("{resolver:#}"),
+            (None, Some(proto::Policy::LastWriteWins)) => "last-write-wins".to_owned(),
+            (None, _) => "siblings".to_owned(),
+        };
+        let merges = if self.merge_on_put { "yes" } else { "no" };
+        let validator = self.validator.as_ref().map(|plugin| format!("{plugin:#}"));
+        [
+            self.epoch.to_string(),
+            policy,
+            merges.to_owned(),
+            validator.unwrap_or_default(),
+        ]
+    }
+}
+
+fn label(binding: &Option<proto::Binding>, names: &PluginNames) -> Option<PluginLabel> {
+    binding.as_ref().map(|binding| names.label(&binding.plugin))
 }

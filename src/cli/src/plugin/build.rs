@@ -11,6 +11,7 @@ use super::offline::read;
 use super::recipe;
 use crate::arguments::author::BuildPlugin;
 use crate::output::Format;
+use crate::readable::{duration, size};
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use rejoin_core::limits::{PLUGIN_BYTES_DEFAULT, PLUGIN_BYTES_MAX};
@@ -146,15 +147,15 @@ impl Display for BuildView {
         let Self { name, version, .. } = self;
         let (roles, claims) = (self.roles.join("+"), join_or(&self.laws_claimed, "no laws"));
         writeln!(f, "{}", self.file)?;
-        writeln!(f, "  plugin   {name} {version}, {roles}; claims {claims}")?;
-        writeln!(f, "  size     {} bytes", self.size_bytes)?;
+        writeln!(f, "  plugin   {name}@{version}, {roles}; claims {claims}")?;
+        writeln!(f, "  size     {}", size(self.size_bytes as u64))?;
         writeln!(f, "  sha256   {}", self.sha256)?;
         writeln!(f, "  imports  {}", join_or(&self.imports, "none"))?;
         writeln!(f, "  exports  {}", join_or(&self.exports, "none"))?;
         writeln!(
             f,
-            "  ready    after {} ms on this machine",
-            self.admission_ms
+            "  ready    after {} on this machine",
+            duration(self.admission_ms as u64)
         )?;
         if self.plugin_bytes_max > PLUGIN_BYTES_DEFAULT {
             writeln!(

@@ -9,7 +9,8 @@ use super::offline::OfflineLibrary;
 use crate::arguments::Server;
 use crate::connection::Connection;
 use crate::output::Format;
-use rejoin_core::escape::one_line;
+use crate::readable::{amount, size};
+use crate::table::fields;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_sandbox::library::Admitted;
 use rejoin_wire::proto::v1 as proto;
@@ -18,7 +19,7 @@ use std::path::Path;
 
 pub async fn run(plugin: &str, server: &Server) -> anyhow::Result<()> {
     let file = Path::new(plugin);
-    if file.is_file() {
+    if file.is_file() || plugin.contains('/') {
         return inspect_file(file, server.format()).await;
     }
     let connection = Connection::open(server).await?;
@@ -69,30 +70,44 @@ views! {
 
 impl Display for FileView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write_head(f, &self.plugin)?;
-        writeln!(f, "samples: {}", self.samples)?;
-        writeln!(f, "native code: {} bytes", self.native_bytes)
+        let more = vec![
+            ("samples", self.samples.to_string()),
+            ("native code", size(self.native_bytes as u64)),
+        ];
+        write_plugin(f, &self.plugin, more)
     }
 }
 
 impl Display for StatusView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write_head(f, &self.plugin)?;
+        let mut more = vec![("buckets", self.buckets.join(", "))];
         if let Some(check) = &self.law_check {
-            writeln!(
-                f,
-                "law check: grade {} on {} cases; fuel {} in the middle, {} at most",
-                check.grade, check.cases, check.fuel_median, check.fuel_most
-            )?;
-            if !check.finding.is_empty() {
-                writeln!(f, "found: {}", one_line(&check.finding))?;
-            }
+            let [median, most] =
+                [check.fuel_median, check.fuel_most].map(|fuel| amount(fuel as f64));
+            more.extend([
+                (
+                    "law check",
+                    format!("grade {} on {} cases", check.grade, check.cases),
+                ),
+                ("fuel per call", format!("median {median}, at most {most}")),
+                ("finding", check.finding.clone()),
+            ]);
         }
-        writeln!(f, "buckets: {}", self.buckets.join(", "))
+        write_plugin(f, &self.plugin, more)
     }
 }
 
-fn write_head(f: &mut Formatter<'_>, plugin: &PluginView) -> fmt::Result {
-    writeln!(f, "{plugin}\nsha256: {}", plugin.digest)?;
-    writeln!(f, "laws claimed: {}", plugin.laws_claimed.join(", "))
+fn write_plugin(
+    f: &mut Formatter<'_>,
+    plugin: &PluginView,
+    more: Vec<(&str, String)>,
+) -> fmt::Result {
+    let mut facts = vec![
+        ("sha256", plugin.digest.clone()),
+        ("laws claimed", plugin.laws_claimed.join(", ")),
+    ];
+    facts.extend(more);
+    facts.retain(|(_, value)| !value.is_empty());
+    writeln!(f, "{plugin}")?;
+    fields(f, &facts)
 }

@@ -5,7 +5,10 @@
 use super::offline::read;
 use crate::connection::Connection;
 use crate::failure::FailureKind;
-use crate::output::{Format, short};
+use crate::output::{Format, each};
+use crate::plugin_names::{reference, short};
+use crate::readable::size;
+use crate::table::Table;
 use rejoin_sandbox::guest::Roles;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
@@ -15,7 +18,9 @@ use std::path::Path;
 pub async fn list(connection: &Connection, format: Format) -> anyhow::Result<()> {
     let plugins = fetch_all(connection).await?;
     let if_empty = "no plugins; upload one with `rejoin plugin push FILE`";
-    format.print_all(plugins.iter().map(StatusView::new), if_empty);
+    let mut views = each(&plugins, StatusView::new);
+    views.sort_by(|one, other| one.plugin.reference.cmp(&other.plugin.reference));
+    format.print_table(&views, StatusView::table, if_empty);
     Ok(())
 }
 
@@ -52,9 +57,8 @@ pub async fn find(wanted: &str, connection: &Connection) -> anyhow::Result<Strin
     }
     let plugins = plugins.into_iter().filter_map(|status| status.plugin);
     let fits = |plugin: &proto::Plugin| {
-        let version = format!("{}@{}", plugin.name, plugin.version);
         plugin.name == wanted
-            || version == wanted
+            || reference(plugin) == wanted
             || (wanted.len() >= 6 && plugin.digest.starts_with(wanted))
     };
     let found: Vec<proto::Plugin> = plugins.filter(fits).collect();
@@ -64,10 +68,10 @@ pub async fn find(wanted: &str, connection: &Connection) -> anyhow::Result<Strin
             "there is no plugin {wanted:?}; see `rejoin plugin list`, or upload it with `rejoin plugin push FILE`"
         ))),
         several => {
-            let digests: Vec<&str> = several.iter().map(|p| short(&p.digest)).collect();
+            let plugins = each(several, |plugin| format!("{} ({})", reference(plugin), short(&plugin.digest)));
             anyhow::bail!(
-                "{wanted:?} fits several plugins; name one by its digest: {}",
-                digests.join(", ")
+                "{wanted:?} fits several plugins; name one by its version or its digest: {}",
+                plugins.join(", ")
             )
         }
     }
@@ -105,6 +109,8 @@ views! {
         pub digest: String,
         pub name: String,
         version: String,
+        #[serde(skip)]
+        reference: String = reference(plugin),
         size_bytes: u64,
         pub roles: Vec<&'static str> = role_names(Roles { resolver: plugin.is_resolver, validator: plugin.is_validator }),
         pub laws_claimed: Vec<String> = plugin.laws.clone(),
@@ -139,32 +145,49 @@ impl PluginView {
 impl Display for PluginView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (digest, roles) = (short(&self.digest), self.roles.join("+"));
-        let (name, version, size) = (&self.name, &self.version, self.size_bytes);
-        write!(f, "{digest}  {name} {version}  {roles}  {size} bytes")?;
+        let (reference, size) = (&self.reference, size(self.size_bytes));
+        write!(f, "{reference} ({digest}): {roles}, {size}")?;
         self.grade
-            .map_or(Ok(()), |grade| write!(f, "  grade {grade}"))
+            .map_or(Ok(()), |grade| write!(f, ", grade {grade}"))
     }
 }
 
-impl Display for StatusView {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+impl StatusView {
+    fn table(plugins: &[Self]) -> Table {
+        let headings = [
+            "PLUGIN", "DIGEST", "ROLE", "GRADE", "SIZE", "STATE", "BUCKETS",
+        ];
+        Table::new(headings, plugins.iter().map(Self::row))
+    }
+
+    fn row(&self) -> [String; 7] {
         let state = match (self.is_quarantined, self.is_ready) {
             (true, _) => "quarantined",
             (false, true) => "ready",
             (false, false) => "not ready here",
         };
-        let buckets = self.buckets.join(", ");
-        write!(f, "{}  {state}  buckets: {buckets}", self.plugin)
+        let plugin = &self.plugin;
+        [
+            plugin.reference.clone(),
+            short(&plugin.digest).to_owned(),
+            plugin.roles.join("+"),
+            plugin
+                .grade
+                .map(|grade| grade.to_string())
+                .unwrap_or_default(),
+            size(plugin.size_bytes),
+            state.to_owned(),
+            self.buckets.join(", "),
+        ]
     }
 }
 
 impl Display for RemovalView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let PluginView { name, version, .. } = &self.plugin;
-        let digest = short(&self.plugin.digest);
+        let (reference, digest) = (&self.plugin.reference, short(&self.plugin.digest));
         write!(
             f,
-            "removed {name} {version} ({digest}); {} of {} nodes know it",
+            "removed {reference} ({digest}); {} of {} nodes know it",
             self.nodes_reached, self.nodes_total
         )
     }

@@ -3,7 +3,11 @@
 use super::offline::read;
 use crate::arguments::plugin::ShadowArgs;
 use crate::connection::Connection;
-use crate::output::{Format, each, short, warn_unreached};
+use crate::output::{Format, each, warn_unreached};
+use crate::plugin_names::{PluginLabel, PluginNames, short};
+use crate::progress::ProgressLine;
+use crate::readable::{amount, count, size};
+use crate::table::Table;
 use rejoin_core::escape::{escape, one_line};
 use rejoin_wire::proto::v1 as proto;
 use serde::Serialize;
@@ -26,7 +30,8 @@ pub async fn shadow(
         percent: u32::from(shadow.percent),
     });
     let reply = connection.plugins().shadow(request).await?.into_inner();
-    let view = ShadowView::new(&reply, shadow.bucket);
+    let names = connection.plugin_names(format).await;
+    let view = ShadowView::new(&reply, shadow.bucket, &names);
     format.print(&view);
     if view.shadow.is_some() {
         format.note(format_args!(
@@ -48,8 +53,12 @@ pub async fn report(
     if replay {
         request.set_timeout(REPLAY_TIMEOUT);
     }
-    let report = connection.plugins().shadow_report(request).await?;
-    let view = ReportView::new(report.get_ref());
+    let mut plugins = connection.plugins();
+    let report = ProgressLine::new(format)
+        .during("asking the members", plugins.shadow_report(request))
+        .await?;
+    let names = connection.plugin_names(format).await;
+    let view = ReportView::new(report.get_ref(), &names);
     format.print(&view);
     if let nodes @ 1.. = view.nodes_cut {
         format.note(format_args!(
@@ -63,16 +72,16 @@ pub async fn report(
 }
 
 views! {
-    struct ShadowView from (reply: &proto::ShadowResponse, bucket: String) {
+    struct ShadowView from (reply: &proto::ShadowResponse, bucket: String, names: &PluginNames) {
         bucket: String = bucket,
-        shadow: Option<String> = reply.bucket.clone().and_then(|bucket| Some(bucket.activation?.shadow?.plugin)),
+        shadow: Option<PluginLabel> = reply.bucket.clone().and_then(|bucket| Some(names.label(&bucket.activation?.shadow?.plugin))),
         nodes_reached: u32,
         nodes_total: u32,
     }
 
-    struct ReportView from (report: &proto::ShadowReportResponse) {
-        active: String,
-        shadow: String,
+    struct ReportView from (report: &proto::ShadowReportResponse, names: &PluginNames) {
+        active: PluginLabel = names.label(&report.active),
+        shadow: PluginLabel = names.label(&report.shadow),
         calls: u64,
         same: u64,
         different: u64,
@@ -107,29 +116,56 @@ struct Percentiles {
 impl Display for ShadowView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match &self.shadow {
-            None => write!(f, "{}: nothing is tried", self.bucket),
-            Some(digest) => write!(f, "{}: {} is tried", self.bucket, short(digest)),
+            None => write!(f, "{} has no shadow resolver", self.bucket),
+            Some(plugin) => write!(f, "{}: {plugin:#} runs as the shadow resolver", self.bucket),
         }
     }
 }
 
 impl Display for ReportView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (active, shadow) = (short(&self.active), short(&self.shadow));
         writeln!(
             f,
-            "{shadow} beside {active}: {} calls, {} the same, {} different, {} failed, {} not asked",
-            self.calls, self.same, self.different, self.failed, self.dropped
+            "{}: {} the same, {} different, {} failed, {} skipped",
+            count(self.calls, "call"),
+            self.same,
+            self.different,
+            self.failed,
+            self.dropped
         )?;
-        let (active, shadow) = (&self.active_fuel, &self.shadow_fuel);
-        writeln!(
-            f,
-            "fuel p50 {} and {}, p99 {} and {}; {} and {} bytes in all",
-            active.p50, shadow.p50, active.p99, shadow.p99, self.active_bytes, self.shadow_bytes
-        )?;
-        for difference in &self.differences {
-            let (active, shadow) = (short(&difference.active), short(&difference.shadow));
-            writeln!(f, "  {}: {active} and {shadow}", difference.key)?;
+        let row = |role: &str, plugin: &PluginLabel, fuel: &Percentiles, bytes| {
+            let [p50, p99] = [fuel.p50, fuel.p99].map(|fuel| amount(fuel as f64));
+            [
+                role.to_owned(),
+                format!("{plugin:#}"),
+                p50,
+                p99,
+                size(bytes),
+            ]
+        };
+        let rows = [
+            row("bound", &self.active, &self.active_fuel, self.active_bytes),
+            row("shadow", &self.shadow, &self.shadow_fuel, self.shadow_bytes),
+        ];
+        Table::new(
+            ["RESOLVER", "PLUGIN", "FUEL P50", "FUEL P99", "OUTPUT"],
+            rows,
+        )
+        .fmt(f)?;
+        if !self.differences.is_empty() {
+            let rows = self.differences.iter().map(|difference| {
+                [
+                    difference.key.as_str(),
+                    short(&difference.active),
+                    short(&difference.shadow),
+                ]
+                .map(str::to_owned)
+            });
+            write!(
+                f,
+                "\n{}",
+                Table::new(["KEY", "BOUND RESULT", "SHADOW RESULT"], rows)
+            )?;
         }
         if !self.last_failure.is_empty() {
             writeln!(f, "last failure: {}", one_line(&self.last_failure))?;

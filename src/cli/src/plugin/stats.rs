@@ -4,8 +4,12 @@
 
 use super::list::find;
 use crate::connection::Connection;
-use crate::output::{Format, short};
+use crate::output::{Format, each};
+use crate::plugin_names::{PluginLabel, PluginNames};
+use crate::readable::{amount, latency, size};
+use crate::table::Table;
 use rejoin_core::escape::one_line;
+use rejoin_security::rfc3339;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
@@ -21,8 +25,10 @@ pub async fn stats(
     });
     let reply = connection.plugins().stats(request).await?.into_inner();
     let node = &reply.node;
-    format.print_all(
-        reply.stats.iter().map(|stats| StatsView::new(stats, node)),
+    let names = connection.plugin_names(format).await;
+    format.print_table(
+        &each(&reply.stats, |stats| StatsView::new(stats, node, &names)),
+        StatsView::table,
         format_args!("no plugin was asked on node {node} since it started"),
     );
     Ok(())
@@ -48,10 +54,10 @@ pub async fn logs(
 }
 
 views! {
-    struct StatsView from (stats: &proto::GuestStats, node: &str) {
+    struct StatsView from (stats: &proto::GuestStats, node: &str, names: &PluginNames) {
         node: String = node.to_owned(),
         bucket: String,
-        plugin: String,
+        plugin: PluginLabel = names.label(&stats.plugin),
         role: String,
         calls: u64,
         remembered: u64,
@@ -74,17 +80,44 @@ views! {
     }
 }
 
-impl Display for StatsView {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.bucket, short(&self.plugin), self.role)?;
-        write!(f, "  {} calls, {} remembered", self.calls, self.remembered)?;
-        write!(f, "  fuel p50 {} p99 {}", self.fuel_p50, self.fuel_p99)?;
-        let (p50, p99, bytes) = (self.wall_us_p50, self.wall_us_p99, self.memory_bytes_max);
-        write!(f, "  {p50} us p50 {p99} us p99  {bytes} bytes")?;
-        writeln!(f, "  breaker {}", self.breaker)?;
+impl StatsView {
+    fn table(stats: &[Self]) -> Table {
+        let headings = [
+            "BUCKET",
+            "PLUGIN",
+            "ROLE",
+            "NODE",
+            "CALLS",
+            "MEMOIZED",
+            "FUEL P50/P99",
+            "TIME P50/P99",
+            "MEMORY",
+            "BREAKER",
+            "OUTCOMES",
+        ];
+        Table::new(headings, stats.iter().map(Self::row))
+    }
+
+    fn row(&self) -> [String; 11] {
         let outcomes = self.outcomes.iter();
-        let outcomes = outcomes.map(|(name, count)| format!("{name} {count}"));
-        writeln!(f, "  {}", outcomes.collect::<Vec<_>>().join(", "))
+        let outcomes = outcomes.map(|(name, count)| format!("{count} {name}"));
+        [
+            self.bucket.clone(),
+            self.plugin.to_string(),
+            self.role.clone(),
+            self.node.clone(),
+            self.calls.to_string(),
+            self.remembered.to_string(),
+            [self.fuel_p50, self.fuel_p99]
+                .map(|fuel| amount(fuel as f64))
+                .join(" / "),
+            [self.wall_us_p50, self.wall_us_p99]
+                .map(latency)
+                .join(" / "),
+            size(self.memory_bytes_max),
+            self.breaker.clone(),
+            outcomes.collect::<Vec<_>>().join(", "),
+        ]
     }
 }
 
@@ -94,7 +127,7 @@ impl Display for LogLineView {
             "" => "node",
             level => level,
         };
-        let (at_ms, text) = (self.at_ms, one_line(&self.text));
-        write!(f, "{at_ms} {} {} {level}: {text}", self.node, self.bucket)
+        let (at, text) = (rfc3339::written(self.at_ms), one_line(&self.text));
+        write!(f, "{at} {} {} {level}: {text}", self.node, self.bucket)
     }
 }

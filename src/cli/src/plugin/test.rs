@@ -11,7 +11,10 @@ use super::manifest::Manifest;
 use super::offline::{OfflineLibrary, read};
 use super::unit_test::{UnitTest, render};
 use crate::arguments::TestPlugin;
-use crate::output::{Format, each, short};
+use crate::output::{Format, each};
+use crate::plugin_names::short;
+use crate::progress::ProgressLine;
+use crate::readable::{amount, duration, size};
 use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_core::limits::{PLUGIN_BYTES_DEFAULT, VALUE_BYTES_MAX};
@@ -33,6 +36,8 @@ pub async fn run(test: TestPlugin, format: Format) -> anyhow::Result<()> {
         .plugin_bytes_max
         .map_or(Ok(PLUGIN_BYTES_DEFAULT), usize::try_from)?;
     let offline = OfflineLibrary::open(bytes_max)?;
+    let mut progress = ProgressLine::new(format);
+    progress.show("compiling");
     let started = Instant::now();
     let admitted = offline.admit(&file).await?;
     let compiled_in = started.elapsed();
@@ -40,7 +45,9 @@ pub async fn run(test: TestPlugin, format: Format) -> anyhow::Result<()> {
         Some(file) => read(file)?,
         None => Bytes::new(),
     };
+    progress.show("checking the laws");
     let laws = tokio::task::block_in_place(|| examine(&offline, &admitted, &test, &params))?;
+    drop(progress);
     let folder = test.fixtures.clone().unwrap_or(beside);
     if test.fixtures.is_some() {
         anyhow::ensure!(folder.is_dir(), "there is no folder {}", folder.display());
@@ -189,8 +196,11 @@ impl Display for TestView {
         let (digest, roles) = (short(&self.digest), self.roles.join("+"));
         writeln!(
             f,
-            "{digest}  {} {}  {roles}  {} bytes, compiled in {} ms",
-            self.name, self.version, self.size_bytes, self.compiled_in_ms
+            "{}@{} ({digest}): {roles}, {}, compiled in {}",
+            self.name,
+            self.version,
+            size(self.size_bytes as u64),
+            duration(self.compiled_in_ms as u64)
         )?;
         for FixtureResult { name, failure, .. } in &self.fixtures {
             match failure {
@@ -220,10 +230,11 @@ impl Display for TestView {
         if let Some(coverage) = self.search {
             writeln!(f, "search: {coverage}")?;
         }
-        let (median, most, granted) = (self.fuel_median, self.fuel_most, self.fuel_granted);
+        let fuel = [self.fuel_median, self.fuel_most, self.fuel_granted];
+        let [median, most, granted] = fuel.map(|fuel| amount(fuel as f64));
         writeln!(
             f,
-            "fuel: {median} of {granted} in the middle, {most} at most"
+            "fuel per call: median {median}, at most {most}, limit {granted}"
         )
     }
 }

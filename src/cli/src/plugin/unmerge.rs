@@ -3,6 +3,7 @@
 use crate::arguments::plugin::Unmerge;
 use crate::connection::Connection;
 use crate::output::Format;
+use crate::progress::ProgressLine;
 use anyhow::Context as _;
 use rejoin_core::escape::one_line;
 use rejoin_wire::proto::v1 as proto;
@@ -33,12 +34,16 @@ pub async fn run(unmerge: Unmerge, connection: &Connection, format: Format) -> a
     request.set_timeout(UNMERGE_TIMEOUT);
     let mut steps = connection.plugins().unmerge(request).await?.into_inner();
     let mut sum = proto::UnmergeProgress::default();
+    let mut progress = ProgressLine::new(format);
     let end = loop {
         match steps.message().await {
             Ok(Some(step)) => add(&mut sum, step),
             end => break end,
         }
+        let (done, total) = (sum.partitions_done, sum.partitions_total);
+        progress.show(&format!("{done} of {total} partitions done"));
     };
+    drop(progress);
     let view = UnmergeView::new(&sum, unmerge.dry_run);
     format.print(&view);
     let token = view.token_hex;

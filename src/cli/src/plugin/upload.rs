@@ -8,6 +8,7 @@ use super::list::PluginView;
 use super::offline::read;
 use crate::connection::Connection;
 use crate::output::{Format, each};
+use crate::progress::ProgressLine;
 use anyhow::Context as _;
 use bytes::Bytes;
 use proto::push_request::Part;
@@ -16,7 +17,7 @@ use rejoin_sandbox::library::digest_of;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tonic::{Code, Request};
 
 /// Bytes of a plugin in one message.
@@ -25,8 +26,6 @@ const CHUNK_BYTES: usize = 512 * 1024;
 const SEND_TIMEOUT: Duration = Duration::from_secs(180);
 /// A node at work says so every second.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
-/// What is over sooner needs no words meanwhile.
-const PROGRESS_DELAY: Duration = Duration::from_secs(3);
 
 /// Uploads a plugin.
 pub async fn push(bytes: Bytes, connection: &Connection) -> anyhow::Result<proto::PushResponse> {
@@ -36,16 +35,13 @@ pub async fn push(bytes: Bytes, connection: &Connection) -> anyhow::Result<proto
 /// Uploads a file, and says on standard error how far it is.
 pub async fn run(file: &Path, connection: &Connection, format: Format) -> anyhow::Result<()> {
     let bytes = read(file)?;
-    let begun = Instant::now();
-    let mut said = String::new();
-    let on_progress = |progress: &proto::UploadProgress| {
-        let line = line(progress);
-        if begun.elapsed() > PROGRESS_DELAY && line != said {
-            errln!("after {} s: {line}", begun.elapsed().as_secs());
-            said = line;
-        }
-    };
-    let view = PushView::new(&upload(bytes, connection, on_progress).await?);
+    let mut progress = ProgressLine::new(format);
+    progress.show("sending the plugin");
+    let pushed = upload(bytes, connection, move |update| {
+        progress.show(&line(update))
+    })
+    .await?;
+    let view = PushView::new(&pushed);
     format.print(&view);
     let PluginView { name, roles, .. } = &view.plugin;
     let role = roles.first().unwrap_or(&"validator");
@@ -129,7 +125,7 @@ fn line(progress: &proto::UploadProgress) -> String {
     use proto::UploadStage as Stage;
     let mut line = match progress.stage() {
         Stage::Unspecified | Stage::Compiling => "the node compiles it".to_owned(),
-        Stage::Checking => "the node tries its laws".to_owned(),
+        Stage::Checking => "the node checks the laws of merging".to_owned(),
         Stage::Staging | Stage::Done => format!(
             "ready on {} of {} nodes",
             progress.nodes_ready, progress.nodes_total
