@@ -40,7 +40,7 @@ impl Town {
             .join("rejoin");
         let folder = tempfile::tempdir()?;
         // Conflicts that nobody reads are merged at once, and not in the middle of another measurement.
-        let settings = vec![("REJOIN_CONVERGE_QUIET_MS", "1000".to_owned())];
+        let settings = vec![("REJOIN_CONVERGE_QUIET", "1s".to_owned())];
         let cluster = LocalCluster::start(ClusterPlan {
             binary: binary.unwrap_or(beside),
             folder: folder.path().to_owned(),

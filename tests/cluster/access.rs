@@ -219,6 +219,27 @@ async fn each_request_is_answered_according_to_the_role_of_its_caller() {
 }
 
 #[tokio::test]
+async fn metrics_name_only_the_buckets_that_their_caller_may_read() {
+    let secured = SecuredNode::open(&[]).await;
+    secured.fill("mine").await;
+    secured.fill("other").await;
+    for (kind, expected) in [
+        (Kind::Writer, &[][..]),
+        (Kind::Reader, &["mine"]),
+        (Kind::Admin, &["mine", "other"]),
+    ] {
+        let mut cluster = secured.node(kind).await.connection.cluster();
+        let answer = cluster.metrics(proto::MetricsRequest {}).await;
+        let samples = answer.expect("an answer").into_inner().samples;
+        let named = samples.iter().filter_map(|one| one.labels.get("bucket"));
+        let named: BTreeSet<&str> = named.map(String::as_str).collect();
+        assert_eq!(Vec::from_iter(named), expected, "{kind:?}");
+        assert!(samples.iter().any(|one| one.name == "rejoin_puts_total"));
+    }
+    secured.end().await;
+}
+
+#[tokio::test]
 async fn bytes_that_are_no_message_and_two_tokens_are_the_callers_fault_in_every_request() {
     let secured = SecuredNode::open(&[]).await;
     let token = || secured.header(Kind::Admin).expect("a token");

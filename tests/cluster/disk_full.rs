@@ -116,10 +116,10 @@ impl Scene {
             return None;
         };
         let settings = [
-            ("REJOIN_FOREGROUND_P99_MS", "3000"),
-            ("REJOIN_HINT_RETRY_MS", "300"),
-            ("REJOIN_PROBE_MS", "250"),
-            ("REJOIN_TOMBSTONE_HORIZON_MS", "30000"),
+            ("REJOIN_FOREGROUND_P99", "3s"),
+            ("REJOIN_HINT_RETRY", "300ms"),
+            ("REJOIN_PROBE", "250ms"),
+            ("REJOIN_TOMBSTONE_HORIZON", "30s"),
         ];
         let plan = ClusterPlan {
             binary: rejoin_binary(),

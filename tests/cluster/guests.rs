@@ -237,7 +237,7 @@ async fn a_plugin_that_keeps_failing_rests_and_its_author_reads_why() {
 
 #[tokio::test]
 async fn keys_in_conflict_are_listed_and_go_once_their_bucket_merges() {
-    let quick = [("REJOIN_CONVERGE_QUIET_MS", "300")];
+    let quick = [("REJOIN_CONVERGE_QUIET", "300ms")];
     let harness = Harness::with_settings(StorageEngine::Sled, 3, 0, &quick).await;
     let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;

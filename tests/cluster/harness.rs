@@ -85,10 +85,10 @@ impl Harness {
             // A busy machine must not starve what these tests wait for, hints need not be waited for long, and the
             // horizon is the shortest that is safe.
             settings: [
-                ("REJOIN_FOREGROUND_P99_MS", "3000"),
-                ("REJOIN_PROBE_MS", "250"),
-                ("REJOIN_HINT_RETRY_MS", "500"),
-                ("REJOIN_TOMBSTONE_HORIZON_MS", "30000"),
+                ("REJOIN_FOREGROUND_P99", "3s"),
+                ("REJOIN_PROBE", "250ms"),
+                ("REJOIN_HINT_RETRY", "500ms"),
+                ("REJOIN_TOMBSTONE_HORIZON", "30s"),
                 ("REJOIN_METRICS", "127.0.0.1:0"),
             ]
             .into_iter()

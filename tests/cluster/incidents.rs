@@ -70,10 +70,7 @@ async fn audited() -> Harness {
         StorageEngine::Sled,
         3,
         0,
-        &[
-            ("REJOIN_AUDIT_ONE_IN", "1"),
-            ("REJOIN_CONVERGE_QUIET_MS", "0"),
-        ],
+        &[("REJOIN_AUDIT_ONE_IN", "1"), ("REJOIN_CONVERGE_QUIET", "0")],
     )
     .await
 }

@@ -10,7 +10,7 @@ use rejoin_server::telemetry::metrics::definitions::{Metric, SECTIONS};
 use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::Code;
@@ -21,14 +21,23 @@ use tonic_health::pb::health_client::HealthClient;
 
 /// Status and body of an answer.
 pub struct Page {
-    status: u16,
+    pub status: u16,
     head: String,
     pub body: String,
 }
 
 pub async fn ask(address: SocketAddr, method: &str, path: &str) -> Page {
-    let mut stream = TcpStream::connect(address).await.expect("it listens");
-    let asked = format!("{method} {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
+    let stream = TcpStream::connect(address).await.expect("it listens");
+    ask_over(stream, &format!("{method} {path}"), "").await
+}
+
+/// Sends a request such as `GET /livez`; each of the headers ends with its line break.
+pub async fn ask_over(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: &str,
+    headers: &str,
+) -> Page {
+    let asked = format!("{request} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n{headers}\r\n");
     stream.write_all(asked.as_bytes()).await.expect("sent");
     let mut answer = String::new();
     let read = timeout(WAIT_MAX, stream.read_to_string(&mut answer)).await;
@@ -52,7 +61,7 @@ async fn page(harness: &Harness, place: usize, path: &str) -> Page {
 
 /// The samples of a page, by name and labels as they stand there; demands that the page keeps the rules of Prometheus, and
 /// that all on it is defined.
-fn samples(page: &Page) -> BTreeMap<String, f64> {
+pub fn samples(page: &Page) -> BTreeMap<String, f64> {
     assert_eq!(page.status, 200, "{}", page.body);
     assert!(
         page.head.contains("text/plain; version=0.0.4"),
@@ -178,13 +187,26 @@ async fn the_histograms_count_what_was_asked_and_the_gauges_say_how_the_node_is(
         ("rejoin_serving", 1.0),
         ("rejoin_peers_connected", 2.0),
         ("rejoin_members", 3.0),
+        ("rejoin_members_up", 3.0),
+        ("rejoin_peer_up{peer=\"n2\"}", 1.0),
         ("rejoin_partitions_moving", 0.0),
         ("rejoin_hints_pending", 0.0),
         ("rejoin_transfers_pending", 0.0),
     ] {
         assert_eq!(after[gauge], value, "{gauge}");
     }
-    assert!(after["rejoin_disk_free_bytes"] > 0.0);
+    for positive in [
+        "rejoin_disk_free_bytes",
+        "rejoin_data_size_bytes",
+        "rejoin_process_cpu_seconds_total",
+        "rejoin_process_resident_memory_bytes",
+        "rejoin_process_open_fds",
+        "rejoin_storage_sync_duration_seconds_sum",
+        "rejoin_peer_connects_total{peer=\"n2\"}",
+        "rejoin_peer_reply_wait_seconds_total{peer=\"n2\"}",
+    ] {
+        assert!(after[positive] > 0.0, "{positive}");
+    }
     assert_eq!(
         after["rejoin_puts_total"] - before["rejoin_puts_total"],
         7.0
@@ -195,6 +217,36 @@ async fn the_histograms_count_what_was_asked_and_the_gauges_say_how_the_node_is(
     for name in counters.keys() {
         let shown = [format!("rejoin_{name}"), format!("rejoin_{name}_total")];
         assert!(shown.iter().any(|name| after.contains_key(name)), "{name}");
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn the_rpc_has_the_samples_of_the_page() {
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
+    node.create("notes", proto::Properties::default()).await;
+    node.put("notes", "key", "value").await;
+    let shown = samples(&page(&harness, 0, "/metrics").await);
+    let asked = node
+        .connection
+        .cluster()
+        .metrics(proto::MetricsRequest {})
+        .await;
+    let answer = asked.expect("an answer").into_inner();
+    assert_eq!(answer.node, "n1");
+    for (series, value) in shown {
+        let (name, labels) = series.split_once('{').unwrap_or((&series, ""));
+        let labels = labels.trim_end_matches('}').split(',');
+        let labels = labels.filter_map(|label| label.split_once('='));
+        let labels = labels.map(|(name, text)| (name.to_owned(), text.replace('"', "")));
+        let labels = labels.collect();
+        let is_it = |sample: &&proto::MetricSample| sample.name == name && sample.labels == labels;
+        let sample = answer.samples.iter().find(is_it).expect(&series);
+        // Others change by themselves.
+        if name.starts_with("rejoin_request_duration") || name == "rejoin_puts_total" {
+            assert_eq!(sample.value, value, "{series}");
+        }
     }
     harness.end().await;
 }
@@ -260,7 +312,7 @@ async fn a_node_that_says_that_it_is_ready_knows_its_buckets() {
         harness.restart(2).await;
         let back = harness.node(2).await;
         until("it is ready", async || {
-            page(&harness, 2, "/healthz").await.status == 200
+            page(&harness, 2, "/readyz").await.status == 200
         })
         .await;
         let got = back.try_get(getting(&bucket, "key")).await;
@@ -282,7 +334,7 @@ async fn a_node_without_a_cluster_is_not_ready_and_serves_once_it_has_found_one(
     harness.cluster.isolate(3);
     harness.restart(3).await;
     let newcomer = harness.node(3).await;
-    let health = page(&harness, 3, "/healthz").await;
+    let health = page(&harness, 3, "/readyz").await;
     assert_eq!(health.status, 503);
     assert!(health.body.starts_with("joining"), "{}", health.body);
     for service in ["", "rejoin.v1.Kv"] {
@@ -298,7 +350,7 @@ async fn a_node_without_a_cluster_is_not_ready_and_serves_once_it_has_found_one(
     assert_eq!(error_info(&refused).1["outcome"], "not-stored");
     harness.cluster.rejoin(3);
     until("it serves", async || {
-        page(&harness, 3, "/healthz").await.status == 200
+        page(&harness, 3, "/readyz").await.status == 200
     })
     .await;
     until("it says so to everybody", async || {
@@ -317,10 +369,10 @@ async fn a_node_without_a_cluster_is_not_ready_and_serves_once_it_has_found_one(
 }
 
 #[tokio::test]
-async fn the_listener_of_the_metrics_serves_two_pages_and_nothing_else() {
+async fn the_listener_of_the_metrics_serves_its_pages_and_nothing_else() {
     let harness = Harness::of(1).await;
     let address = harness.cluster.metrics(0).expect("it shows its metrics");
-    assert_eq!(page(&harness, 0, "/healthz").await.body, "serving\n");
+    assert_eq!(page(&harness, 0, "/livez").await.body, "live\n");
     assert_eq!(ask(address, "GET", "/secret").await.status, 404);
     assert_eq!(ask(address, "POST", "/metrics").await.status, 405);
     assert_eq!(page(&harness, 0, "/metrics").await.status, 200);

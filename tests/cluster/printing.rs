@@ -68,7 +68,7 @@ async fn a_node_whose_log_and_output_nobody_reads_reconnects_to_a_peer_that_rest
     let mut process = Command::new(rejoin_binary())
         .args(["serve", "--json", "--config"])
         .arg(harness.cluster.config_file(0))
-        .env("REJOIN_PROBE_MS", "250")
+        .env("REJOIN_PROBE", "250ms")
         .env("REJOIN_METRICS", "127.0.0.1:0")
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

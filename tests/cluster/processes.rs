@@ -101,7 +101,7 @@ async fn a_wrong_configuration_is_refused_with_its_fix_and_makes_no_folder() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let good = configuration(folder.path());
     let (node, client) = ("node = \"n1\"\ndata", "client = \"127.0.0.1:0\"");
-    let cases: [(&str, &str, &[&str]); 14] = [
+    let cases: [(&str, &str, &[&str]); 20] = [
         (
             client,
             "clinet = \"127.0.0.1:0\"",
@@ -136,7 +136,7 @@ async fn a_wrong_configuration_is_refused_with_its_fix_and_makes_no_folder() {
         (
             client,
             "plugin_bytes_max = 0",
-            &["`plugin_bytes_max` is 0; give 1 to"],
+            &["`plugin_bytes_max` is 0; give 1B to 64MiB"],
         ),
         (
             "peer = \"127.0.0.1:1\"",
@@ -150,23 +150,53 @@ async fn a_wrong_configuration_is_refused_with_its_fix_and_makes_no_folder() {
         ),
         (
             client,
-            "metrics = \"0.0.0.0:9\"",
-            &["`metrics` is 0.0.0.0:9", "loopback"],
+            "metrics_tls = true",
+            &["`metrics_tls` needs `[tls]`"],
         ),
         (
             client,
-            "suspect_ms = 5",
-            &["`suspect_ms` is 5; give 100 to 60000"],
+            "suspect = \"5ms\"",
+            &["`suspect` is 5ms; give 100ms to 1m"],
         ),
         (
             client,
-            "hint_retry_ms = 16001",
-            &["`hint_retry_ms` is 16001; give 100 to 16000"],
+            "hint_retry = \"16001ms\"",
+            &["`hint_retry` is 16001ms; give 100ms to 16s"],
         ),
         (
             client,
-            "clock_offset_ms = -86400001",
-            &["`clock_offset_ms` is -86400001", "for tests only"],
+            "clock_offset = \"-1d1ms\"",
+            &["`clock_offset` is more than a day", "for tests only"],
+        ),
+        (
+            client,
+            "suspect_ms = 1500",
+            &["`suspect_ms` has a new name", "`suspect = \"1500ms\"`"],
+        ),
+        (
+            client,
+            "suspect = 1500",
+            &["`1500` is not a duration", "`suspect`"],
+        ),
+        (
+            client,
+            "converge_quiet = \"500us\"",
+            &["not a whole number of milliseconds", "`converge_quiet`"],
+        ),
+        (
+            client,
+            "cache_bytes = \"much\"",
+            &["`much` is not a size", "`cache_bytes`"],
+        ),
+        (
+            client,
+            "seeds = [\"n2\"]",
+            &["`seeds` has \"n2\"", "a host and a port"],
+        ),
+        (
+            client,
+            "plain_text = true",
+            &["`plain_text` is \"true\"", "give \"private-network\""],
         ),
     ];
     for (from, to, hints) in cases {
@@ -269,7 +299,7 @@ async fn a_node_tells_the_addresses_that_it_is_told_and_a_wrong_clock_stands_in_
         "--advertise-peer",
         "db.example:7101",
     ];
-    let environment = [("REJOIN_CLOCK_OFFSET_MS", "3600000")];
+    let environment = [("REJOIN_CLOCK_OFFSET", "1h")];
     let (process, url) = started(&file.display().to_string(), &flags, &environment).await;
     let node = Node::at(&url).await;
     until("it has made itself known", async || {

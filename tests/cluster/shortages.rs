@@ -171,8 +171,8 @@ async fn a_node_whose_disk_finds_no_file_descriptor_waits_for_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pause_that_hits_a_sync_ends_no_node() {
     const SYNC_TIMEOUT_MS: u64 = 5_000;
-    let timeout = SYNC_TIMEOUT_MS.to_string();
-    let settings = [("REJOIN_SYNC_TIMEOUT_MS", timeout.as_str())];
+    let timeout = format!("{SYNC_TIMEOUT_MS}ms");
+    let settings = [("REJOIN_SYNC_TIMEOUT", timeout.as_str())];
     let harness = Harness::with_settings(StorageEngine::Sled, 1, 0, &settings).await;
     let node = harness.node(0).await;
     node.create("notes", alone()).await;

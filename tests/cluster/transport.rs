@@ -3,6 +3,7 @@
 //! All of them come from `rejoin cert`, as users have them.
 
 mod membership;
+mod metrics;
 mod revocation;
 
 use super::command_line::exit;
@@ -180,10 +181,7 @@ impl Secured {
             let name = format!("n{number}");
             certificates.push(registry.node(&name, "authority", &name).await);
         }
-        let settings = [
-            ("REJOIN_FOREGROUND_P99_MS", "3000"),
-            ("REJOIN_PROBE_MS", "250"),
-        ];
+        let settings = [("REJOIN_FOREGROUND_P99", "3s"), ("REJOIN_PROBE", "250ms")];
         let plan = ClusterPlan {
             binary: rejoin_binary(),
             folder: registry.path("cluster"),

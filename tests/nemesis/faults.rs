@@ -341,14 +341,15 @@ impl Faults {
         self.kill(place).await;
         let file = self.harness.cluster.config_file(place);
         let text = std::fs::read_to_string(&file).expect("the cluster wrote it");
+        let setting = format!("clock_offset = \"{offset_ms}ms\"\n");
         let lines = text
             .lines()
-            .map(|line| match line.starts_with("clock_offset_ms = ") {
-                true => format!("clock_offset_ms = {offset_ms}\n"),
+            .map(|line| match line.starts_with("clock_offset = ") {
+                true => setting.clone(),
                 false => format!("{line}\n"),
             });
         let changed: String = lines.collect();
-        assert!(changed.contains(&format!("clock_offset_ms = {offset_ms}\n")));
+        assert!(changed.contains(&setting));
         std::fs::write(&file, changed).expect("it can be written");
         self.start(place).await;
     }

@@ -38,12 +38,12 @@ const SETTINGS: [(&str, &str); 9] = [
     ("REJOIN_SHARDS", "1"),
     ("REJOIN_PARTITIONS", "64"),
     ("REJOIN_CACHE_BYTES", "8388608"),
-    ("REJOIN_SUSPECT_MS", "1000"),
-    ("REJOIN_ANTI_ENTROPY_INTERVAL_MS", "1000"),
-    ("REJOIN_REAP_INTERVAL_MS", "2000"),
-    ("REJOIN_TOMBSTONE_HORIZON_MS", "30000"),
-    ("REJOIN_CONVERGE_QUIET_MS", "2000"),
-    ("REJOIN_HINT_RETRY_MS", "500"),
+    ("REJOIN_SUSPECT", "1s"),
+    ("REJOIN_ANTI_ENTROPY_INTERVAL", "1s"),
+    ("REJOIN_REAP_INTERVAL", "2s"),
+    ("REJOIN_TOMBSTONE_HORIZON", "30s"),
+    ("REJOIN_CONVERGE_QUIET", "2s"),
+    ("REJOIN_HINT_RETRY", "500ms"),
 ];
 
 /// Two clusters at a time would be too busy to be judged.

@@ -63,9 +63,11 @@ impl Connection {
     pub async fn open_at(url: &str, server: &Server) -> anyhow::Result<Self> {
         let timeout = Duration::from_millis(server.timeout_ms);
         let tls = server.trust.load()?;
+        let bearer = Bearer::of(server.credential.load()?);
+        bearer.check_address(url)?;
         let connection = Self::secured(url, timeout, tls.as_ref()).await?;
         Ok(Self {
-            bearer: Bearer::of(server.credential.load()?),
+            bearer,
             ..connection
         })
     }

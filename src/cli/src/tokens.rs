@@ -114,6 +114,14 @@ fn read(path: &Path, limit: usize) -> anyhow::Result<Secret> {
 impl Credential {
     /// The token of the file, or of the environment; none if there is neither.
     pub fn load(&self) -> anyhow::Result<Option<BearerToken>> {
+        let token = self.read()?;
+        Ok(match self.plain_text {
+            Some(_) => token.map(BearerToken::for_private_network),
+            None => token,
+        })
+    }
+
+    fn read(&self) -> anyhow::Result<Option<BearerToken>> {
         if let Some(path) = &self.token_file {
             return from_file(path).map(Some);
         }

@@ -118,6 +118,7 @@ impl Nodes {
 
 impl NodeChannel {
     fn open(url: &str, tls: Option<&Tls>, bearer: &Bearer) -> Result<Self, AddressError> {
+        bearer.check_address(url)?;
         let endpoint = endpoint(url, tls)?
             .connect_timeout(Duration::from_millis(CLIENT_CONNECT_MS))
             .tcp_nodelay(true)

@@ -46,6 +46,10 @@ pub enum AddressError {
         "nobody said whom to believe at {0:?}; give the authority that signed its certificate (`--ca`)"
     )]
     NoAuthority(String),
+    #[error(
+        "the token is not sent to {0:?}, which is plain text and not this machine; use https://, or if you trust the network, `--plain-text private-network` (in Rust, `BearerToken::for_private_network`)"
+    )]
+    TokenInPlainText(String),
     #[error("the authorities hold no certificate in PEM form")]
     Authorities,
     #[error("the client's certificate and key cannot be used: {0}")]

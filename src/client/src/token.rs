@@ -2,21 +2,27 @@
 //!
 //! Generates no tokens, and keeps none after the client is dropped.
 //!
-//! Invariant: its text is in no `Debug` output, no error and no table of header compression.
+//! Invariant: its text is in no `Debug` output, no error and no table of header compression. It is sent in plain text to
+//! this machine only, unless it is marked for a private network.
 
+use crate::tls::{AddressError, is_secured};
 use bytes::Bytes;
 use rejoin_core::limits::access::CREDENTIAL_BYTES_MAX;
 use std::fmt;
+use std::net::IpAddr;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Channel;
+use tonic::transport::{Channel, Uri};
 use tonic::{Request, Status};
 use zeroize::Zeroizing;
 
 /// A bearer token.
 #[derive(Clone, PartialEq, Eq)]
-pub struct BearerToken(AsciiMetadataValue);
+pub struct BearerToken {
+    header: AsciiMetadataValue,
+    is_for_private_network: bool,
+}
 
 /// The text is not a valid token. The error does not include the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -38,7 +44,19 @@ impl BearerToken {
         let mut header =
             AsciiMetadataValue::try_from(Bytes::from_owner(header)).map_err(|_| TokenError)?;
         header.set_sensitive(true);
-        Ok(Self(header))
+        Ok(Self {
+            header,
+            is_for_private_network: false,
+        })
+    }
+
+    /// Allows this token to be sent in plain text to any address, for a cluster with `plain_text = "private-network"`.
+    /// Everybody who can read the network's traffic can then use it.
+    pub fn for_private_network(self) -> Self {
+        Self {
+            is_for_private_network: true,
+            ..self
+        }
     }
 }
 
@@ -60,6 +78,18 @@ impl Bearer {
         Self(token)
     }
 
+    /// Refuses an address to which the token would travel in plain text against its owner's will.
+    pub fn check_address(&self, url: &str) -> Result<(), AddressError> {
+        let is_guarded = self
+            .0
+            .as_ref()
+            .is_some_and(|token| !token.is_for_private_network);
+        match is_guarded && !is_secured(url) && !is_loopback(url) {
+            true => Err(AddressError::TokenInPlainText(url.to_owned())),
+            false => Ok(()),
+        }
+    }
+
     pub fn on(&self, channel: &Channel) -> Known {
         InterceptedService::new(channel.clone(), self.clone())
     }
@@ -67,7 +97,7 @@ impl Bearer {
 
 impl Interceptor for Bearer {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(BearerToken(header)) = &self.0 {
+        if let Some(BearerToken { header, .. }) = &self.0 {
             let metadata = request.metadata_mut();
             metadata.insert("authorization", header.clone());
         }
@@ -75,9 +105,43 @@ impl Interceptor for Bearer {
     }
 }
 
+/// Judges by the text alone: any other name than `localhost` could resolve to another machine.
+fn is_loopback(url: &str) -> bool {
+    let url = url.parse::<Uri>().unwrap_or_default();
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost"
+        || host
+            .parse()
+            .is_ok_and(|address: IpAddr| address.is_loopback())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_leaves_this_machine_in_plain_text_only_if_it_is_for_a_private_network() {
+        let token = BearerToken::new("rejoin-12ab").expect("a token");
+        let private = Bearer::of(Some(token.clone().for_private_network()));
+        let guarded = Bearer::of(Some(token));
+        for url in [
+            "http://127.0.0.2:1",
+            "http://[::1]:1",
+            "http://localhost:1",
+            "https://db:1",
+        ] {
+            assert_eq!(guarded.check_address(url), Ok(()), "{url}");
+        }
+        for url in [
+            "http://10.0.0.1:1",
+            "http://localhost.example:1",
+            "http://127.0.0.1@db:1",
+        ] {
+            assert!(guarded.check_address(url).is_err(), "{url}");
+            assert_eq!(private.check_address(url), Ok(()));
+            assert_eq!(Bearer::default().check_address(url), Ok(()));
+        }
+    }
 
     #[test]
     fn a_token_goes_into_the_request_and_into_no_debug_output() {

@@ -344,6 +344,11 @@ pub fn no_cluster() -> Status {
     new(Code::Unavailable, "NO_CLUSTER", Some("not-stored"), error)
 }
 
+/// The node cannot collect its metrics now.
+pub fn no_metrics(error: impl ToString) -> Status {
+    new(Code::Unavailable, "NO_METRICS", None, error.to_string())
+}
+
 /// A bucket that the cluster does not have.
 pub fn no_such_bucket(name: &BucketName) -> Status {
     let error = format!("there is no bucket {name}; create it with `rejoin bucket create {name}`");

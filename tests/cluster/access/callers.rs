@@ -155,7 +155,7 @@ impl SecuredNode {
         std::fs::write(&path, file.text()).expect("written");
         let path = path.display().to_string();
         let always = [
-            ("REJOIN_FOREGROUND_P99_MS", "3000"),
+            ("REJOIN_FOREGROUND_P99", "3s"),
             ("REJOIN_METRICS", "127.0.0.1:0"),
             ("REJOIN_ACCESS_FILE", path.as_str()),
         ];

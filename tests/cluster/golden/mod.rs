@@ -39,10 +39,10 @@ impl Reopened {
 
     async fn start(folder: tempfile::TempDir, storage: StorageEngine) -> Self {
         let settings = [
-            ("REJOIN_FOREGROUND_P99_MS", "3000".to_owned()),
-            ("REJOIN_HINT_RETRY_MS", "500".to_owned()),
+            ("REJOIN_FOREGROUND_P99", "3s".to_owned()),
+            ("REJOIN_HINT_RETRY", "500ms".to_owned()),
             // Old as they are, kept merges go with the next walk; no walk is to begin.
-            ("REJOIN_REAP_INTERVAL_MS", "0".to_owned()),
+            ("REJOIN_REAP_INTERVAL", "0".to_owned()),
         ];
         let plan = ClusterPlan {
             binary: rejoin_binary(),

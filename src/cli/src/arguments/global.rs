@@ -65,4 +65,7 @@ pub struct Credential {
     /// File with the caller's token, readable only by its owner. Alternatively, set REJOIN_TOKEN to the token itself.
     #[arg(long, global = true, env = "REJOIN_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
+    /// Send the token in plain text to other machines too.
+    #[arg(long, global = true, env = "REJOIN_PLAIN_TEXT", value_name = "WHERE", value_parser = ["private-network"])]
+    pub plain_text: Option<String>,
 }

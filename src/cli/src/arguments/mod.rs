@@ -67,6 +67,7 @@ pub enum Command {
     /// Run one node.
     #[command(offline())]
     #[command(example = "rejoin serve --config n1.toml")]
+    #[command(example = "rejoin serve --config n1.toml --check")]
     Serve(Serve),
     /// Print the value under a key, resolved by its bucket's policy.
     ///

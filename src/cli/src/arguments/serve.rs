@@ -1,6 +1,6 @@
 //! Arguments of `rejoin serve`.
 //!
-//! Invariant: these arguments override the configuration file; omitted settings come from the file.
+//! Invariant: these arguments override the environment, which overrides the configuration file.
 
 use clap::Args;
 use std::net::SocketAddr;
@@ -8,9 +8,13 @@ use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 pub struct Serve {
-    /// TOML file; see docs/configuration.md.
+    /// TOML file; see docs/configuration.md. Without it, REJOIN_... variables give all settings.
     #[arg(long, env = "REJOIN_CONFIG", value_name = "FILE")]
-    pub config: PathBuf,
+    pub config: Option<PathBuf>,
+    /// Check the settings and the files that they name, print the effective configuration, and exit. Touches neither the
+    /// data folder nor the network.
+    #[arg(long)]
+    pub check: bool,
     /// This node's name; overrides the configuration file.
     #[arg(long, env = "REJOIN_NODE", value_name = "NAME")]
     pub node: Option<String>,
@@ -23,7 +27,7 @@ pub struct Serve {
     /// Where to listen for other nodes; overrides the configuration file.
     #[arg(long, env = "REJOIN_PEER", value_name = "ADDRESS")]
     pub peer: Option<SocketAddr>,
-    /// Where to listen for `GET /metrics` and `GET /healthz`.
+    /// Where to listen for /livez, /startupz, /readyz and /metrics.
     #[arg(long, env = "REJOIN_METRICS", value_name = "ADDRESS")]
     pub metrics: Option<SocketAddr>,
     /// Address at which clients reach this node, if it differs from the listen address.

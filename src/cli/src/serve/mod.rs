@@ -4,7 +4,7 @@
 //! the reason and exit status 1, and its peers are told first.
 //!
 //! Invariant: the ready line is printed when all listeners take connections, and a stop by signal ends
-//! with everything synced and exit status 0.
+//! with everything synced and exit status 0. Probes are answered from before the database is opened until the last sync.
 
 pub(crate) mod restart;
 
@@ -12,15 +12,19 @@ use crate::arguments::Serve;
 use crate::output::Format;
 use crate::streams;
 use anyhow::Context as _;
-use rejoin_server::config::{Config, StorageEngine};
+use rejoin_server::config::{Config, LogFormat, StorageEngine};
 use rejoin_server::node::Node;
 use rejoin_server::runtime::failure::NodeFailure;
-use rejoin_server::server::listeners::{serve_clients, serve_metrics, serve_peers};
+use rejoin_server::server::listeners::{serve_clients, serve_peers};
+use rejoin_server::server::monitoring::Monitoring;
+use rejoin_server::server::secrets::NodeSecrets;
 use rejoin_server::server::{Addresses, Running, Services};
 use rejoin_server::telemetry::log;
 use rejoin_system::running_time::timeout;
-use rejoin_system::supervisor::{Ended, for_request};
+use rejoin_system::supervisor::{Ended, blocking};
 use restart::{ListenAddresses, is_full, lacks_room, restart, wait_for_room};
+use serde::Serialize;
+use std::fmt::{self, Display, Formatter};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -75,13 +79,44 @@ impl Serve {
         if !self.seeds.is_empty() {
             overrides.push(("seeds", self.seeds.clone().into()));
         }
-        Ok(Config::load(&self.config, overrides)?)
+        Ok(Config::load(self.config.as_deref(), overrides)?)
     }
 }
 
 pub async fn run(serve: Serve, format: Format) -> anyhow::Result<()> {
-    log::install().context("starting the thread of the log")?;
     let config = serve.load()?;
+    if serve.check {
+        NodeSecrets::load(&config)?;
+        format.print(&ConfigView(config));
+        return Ok(());
+    }
+    let installed = match config.log_format {
+        LogFormat::Text => log::install(),
+        LogFormat::Json => log::install_json(),
+    };
+    installed.context("starting the thread of the log")?;
+    let secrets = NodeSecrets::load(&config)?;
+    let monitoring = Monitoring::new(&config, &secrets);
+    let Some(address) = config.metrics else {
+        return run_node(config, secrets, &monitoring, format).await;
+    };
+    let listener = bind("metrics", address).await?;
+    let config = Config {
+        metrics: Some(listener.local_addr()?),
+        ..config
+    };
+    tokio::select! {
+        ended = run_node(config, secrets, &monitoring, format) => ended,
+        never = Arc::clone(&monitoring).serve(listener) => match never {},
+    }
+}
+
+async fn run_node(
+    config: Config,
+    secrets: NodeSecrets,
+    monitoring: &Monitoring,
+    format: Format,
+) -> anyhow::Result<()> {
     let mut signals = Signals::listen()?;
     let folder = config.data.clone();
     if config.storage != StorageEngine::Memory && lacks_room(&folder).await {
@@ -94,8 +129,9 @@ pub async fn run(serve: Serve, format: Format) -> anyhow::Result<()> {
     }
     let listeners = Listeners::bind(&config).await?;
     let addresses = listeners.advertised(&config);
-    // An engine that looks through a large database blocks; signals are heard meanwhile.
-    let starting = for_request("the start of the node", Services::start(config, addresses));
+    // An engine that looks through a large database blocks; signals and probes are heard meanwhile.
+    let start = move || Services::start(config, secrets, addresses);
+    let starting = blocking("the start of the node", start);
     let started = tokio::select! {
         started = starting => started.context("the start of the node panicked")?,
         reason = signals.received() => {
@@ -117,11 +153,8 @@ pub async fn run(serve: Serve, format: Format) -> anyhow::Result<()> {
     let serving = serve_clients(Arc::clone(&services), listeners.clients, closed(&node));
     let clients = supervisor.server("clients", until_cut(serving, cut.clone()));
     let serving = serve_peers(Arc::clone(&services), listeners.peers, closed(&node));
-    let peers = supervisor.server("nodes", until_cut(serving, cut.clone()));
-    if let Some(listener) = listeners.metrics {
-        let serving = serve_metrics(Arc::clone(&services), listener, closed(&node));
-        drop(supervisor.server("metrics", until_cut(serving, cut)));
-    }
+    let peers = supervisor.server("nodes", until_cut(serving, cut));
+    monitoring.on_started(&services);
     let ready = format.render(&ReadyView::new(&listeners.bound, &node));
     // A node does not end because nobody waited for this line.
     if let Err(error) = streams::announce(&ready) {
@@ -248,7 +281,6 @@ async fn outlast(folder: &Path, why: &str, signals: &mut Signals) -> anyhow::Res
 struct Listeners {
     clients: TcpListener,
     peers: TcpListener,
-    metrics: Option<TcpListener>,
     bound: ListenAddresses,
 }
 
@@ -256,19 +288,14 @@ impl Listeners {
     async fn bind(config: &Config) -> anyhow::Result<Self> {
         let clients = bind("client", config.client).await?;
         let peers = bind("peer", config.peer).await?;
-        let metrics = match config.metrics {
-            Some(address) => Some(bind("metrics", address).await?),
-            None => None,
-        };
         let bound = ListenAddresses {
             client: clients.local_addr()?,
             peer: peers.local_addr()?,
-            metrics: metrics.as_ref().map(TcpListener::local_addr).transpose()?,
+            metrics: config.metrics,
         };
         Ok(Self {
             clients,
             peers,
-            metrics,
             bound,
         })
     }
@@ -301,6 +328,16 @@ views! {
         #[serde(skip)]
         scheme: &'static str = if node.transport.clients().is_some() { "https" } else { "http" },
     } => "{ready} is ready: clients at {scheme}://{client}, nodes at {peer}"
+}
+
+/// The effective configuration; its text is a configuration file.
+#[derive(Serialize)]
+struct ConfigView(Config);
+
+impl Display for ConfigView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(&toml::to_string(&self.0).map_err(|_| fmt::Error)?)
+    }
 }
 
 /// Resolves when the node takes nothing new any more.

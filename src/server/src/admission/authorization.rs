@@ -8,6 +8,8 @@
 use super::audit_hook::{Record, about_plugin};
 use super::permission::Permission;
 use super::request_scope::RequestScope;
+#[cfg(feature = "otlp")]
+use crate::telemetry::otlp::spans::{RequestSpan, SpanSubject};
 use futures_util::stream::BoxStream;
 use rejoin_wire::proto::v1 as proto;
 use tokio_stream::{Stream, StreamExt as _};
@@ -30,7 +32,17 @@ where
     F: Future<Output = Result<Response<R>, Status>>,
 {
     let permission = Permission::of(&request)?;
-    permission.named(served(&permission, request, serve).await)
+    #[cfg(feature = "otlp")]
+    let span = RequestSpan::start(SpanSubject {
+        path: permission.rule.map_or("", |rule| rule.path),
+        request_id: &permission.request,
+        bucket: request.get_ref().bucket(),
+        metadata: request.metadata(),
+    });
+    let serving = std::pin::pin!(served(&permission, request, serve));
+    #[cfg(feature = "otlp")]
+    let serving = span.around(serving);
+    permission.named(serving.await)
 }
 
 async fn served<Q: RequestScope, R, F>(

@@ -5,7 +5,7 @@
 //!
 //! Invariant: what a client sends as metadata is bounded and printable before it is logged or sent back.
 
-use crate::telemetry::traces::Trace;
+use crate::telemetry::traces::{Trace, TraceStep};
 use http::HeaderMap;
 use rejoin_core::limits::operations::{REQUEST_ID_BYTES_MAX, TRACE_STEP_BYTES_MAX};
 use std::future::Future;
@@ -26,7 +26,8 @@ pub async fn traced<T>(
 ) -> Result<Response<T>, Status> {
     let id = request_id(metadata);
     let wants_trace = metadata.get(TRACE).is_some_and(|value| value == "1");
-    let trace = wants_trace.then(Trace::begin);
+    // A sampled request has a trace already.
+    let trace = wants_trace.then(|| Trace::current().unwrap_or_else(Trace::begin));
     let begun = Instant::now();
     let span = tracing::info_span!("request", id, operation);
     let served = async {
@@ -88,9 +89,10 @@ pub fn say_name(metadata: &mut MetadataMap, id: &str) {
     }
 }
 
-fn add(metadata: &mut MetadataMap, id: &str, steps: &[String]) {
+fn add(metadata: &mut MetadataMap, id: &str, steps: &[TraceStep]) {
     say_name(metadata, id);
     for step in steps {
+        let step = step.to_string();
         let printable = step
             .chars()
             .map(|c| if c.is_ascii_graphic() { c } else { ' ' });

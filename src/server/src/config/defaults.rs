@@ -12,6 +12,7 @@ use rejoin_core::limits::{
 };
 use rejoin_core::metadata::facts::PROTOCOL_MAX;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 pub fn one() -> u16 {
     1
@@ -45,32 +46,32 @@ pub fn plugin_bytes() -> usize {
     PLUGIN_BYTES_DEFAULT
 }
 
-pub fn anti_entropy_interval() -> u64 {
-    ANTI_ENTROPY_INTERVAL_MS_DEFAULT
+pub fn anti_entropy_interval() -> Duration {
+    Duration::from_millis(ANTI_ENTROPY_INTERVAL_MS_DEFAULT)
 }
 
-pub fn foreground_p99() -> u64 {
-    FOREGROUND_P99_MS_DEFAULT
+pub fn foreground_p99() -> Duration {
+    Duration::from_millis(FOREGROUND_P99_MS_DEFAULT)
 }
 
-pub fn cache_bytes() -> u64 {
+pub fn cache_bytes() -> usize {
     32 * 1024 * 1024
 }
 
-pub fn suspect() -> u64 {
-    SUSPECT_MS
+pub fn suspect() -> Duration {
+    Duration::from_millis(SUSPECT_MS)
 }
 
-pub fn probe() -> u64 {
-    PROBE_MS
+pub fn probe() -> Duration {
+    Duration::from_millis(PROBE_MS)
 }
 
-pub fn fallback_after() -> u64 {
-    FALLBACK_AFTER_MS
+pub fn fallback_after() -> Duration {
+    Duration::from_millis(FALLBACK_AFTER_MS)
 }
 
-pub fn hint_retry() -> u64 {
-    HINT_RETRY_MS
+pub fn hint_retry() -> Duration {
+    Duration::from_millis(HINT_RETRY_MS)
 }
 
 pub fn hints_max() -> usize {
@@ -81,22 +82,27 @@ pub fn hint_bytes_max() -> usize {
     HINT_BYTES_MAX
 }
 
-pub fn sync_timeout() -> u64 {
-    SYNC_TIMEOUT_MS
+pub fn sync_timeout() -> Duration {
+    Duration::from_millis(SYNC_TIMEOUT_MS)
 }
 
-pub fn reap_interval() -> u64 {
-    REAP_INTERVAL_MS_DEFAULT
+pub fn reap_interval() -> Duration {
+    Duration::from_millis(REAP_INTERVAL_MS_DEFAULT)
 }
 
-pub fn tombstone_horizon() -> u64 {
-    TOMBSTONE_HORIZON_MS_DEFAULT
+pub fn tombstone_horizon() -> Duration {
+    Duration::from_millis(TOMBSTONE_HORIZON_MS_DEFAULT)
 }
 
-pub fn converge_quiet() -> u64 {
-    CONVERGE_QUIET_MS_DEFAULT
+pub fn converge_quiet() -> Duration {
+    Duration::from_millis(CONVERGE_QUIET_MS_DEFAULT)
 }
 
 pub fn audit_one_in() -> u64 {
     AUDIT_ONE_IN
+}
+
+/// Several times `fallback_after`: one silent replica does not make a request slow.
+pub fn slow_request() -> Duration {
+    Duration::from_secs(1)
 }

@@ -2,13 +2,10 @@
 //!
 //! Invariant: each message names the field, what was found, and the fix.
 
-use rejoin_core::limits::{
-    ANTI_ENTROPY_INTERVAL_MS_MAX, CLOCK_OFFSET_MS_MAX, PLUGIN_BYTES_MAX, REAP_INTERVAL_MS_MAX,
-    TOMBSTONE_HORIZON_MS_MAX, TOMBSTONE_HORIZON_MS_MIN, WEIGHT_MAX,
-};
 use rejoin_core::names::{NameError, NodeId};
 use rejoin_core::ring::member::MembersError;
 use rejoin_core::ring::partition::PartitionsError;
+use rejoin_security::files::PemError;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -17,6 +14,21 @@ use std::path::PathBuf;
 pub enum ConfigError {
     #[error("cannot read the configuration: {0}")]
     Read(#[from] config::ConfigError),
+    #[error("`{field}` is not set; set {variable}, or give a configuration file with `--config`")]
+    Missing {
+        field: &'static str,
+        variable: String,
+    },
+    #[error("`{former}` has a new name and takes a unit; write `{now}`")]
+    Renamed { former: String, now: String },
+    #[error("{variable} is not UTF-8 text")]
+    NotText { variable: String },
+    #[error(
+        "{variable} has {found:?}; write names and addresses, as in n1=host1:7101,n2=host2:7101"
+    )]
+    NoPair { variable: String, found: String },
+    #[error("`{field}` has {found:?}; write a host and a port, as in host1:7101")]
+    NoAddress { field: &'static str, found: String },
     #[error("`node`: {0}")]
     Node(#[source] NameError),
     #[error(
@@ -28,59 +40,40 @@ pub enum ConfigError {
     #[error("`members`: {0}")]
     Members(#[from] MembersError),
     #[error(
-        "`members` does not list this node, {0}; founding members list all of them, themselves included, and a node that joins lists none"
+        "`members` does not list this node, {0}; founding members list all of them, themselves included, and a node that joins needs `seeds`"
     )]
     NotAMember(NodeId),
     #[error(
         "neither `members` nor `seeds` is given; list the founding members of a new cluster, or addresses of nodes of the one to join"
     )]
     Nowhere,
-    #[error("`weight` is {found}; give 1 to {WEIGHT_MAX}")]
-    Weight { found: u16 },
-    #[error("`join_token_file` {file}: {why}")]
-    Token { file: PathBuf, why: String },
+    #[error("`{field}` {file}: {why}")]
+    Token {
+        field: &'static str,
+        file: PathBuf,
+        why: String,
+    },
     #[error("`partitions`: {0}")]
     Partitions(#[from] PartitionsError),
-    #[error("`plugin_bytes_max` is {found}; give 1 to {PLUGIN_BYTES_MAX}")]
-    PluginBytes { found: usize },
-    #[error(
-        "`anti_entropy_interval_ms` is {found}; give 1000 to {ANTI_ENTROPY_INTERVAL_MS_MAX}, or 0 to compare only on command"
-    )]
-    AntiEntropyInterval { found: u64 },
-    #[error("`{field}` is {found}; give {min} to {max}")]
+    #[error("`{field}` is {found}; give {allowed}")]
     OutOfRange {
         field: &'static str,
-        found: u64,
-        min: u64,
-        max: u64,
+        found: String,
+        allowed: String,
     },
-    #[error(
-        "`clock_offset_ms` is {found}; it is for tests only: leave it out, or give -{CLOCK_OFFSET_MS_MAX} to {CLOCK_OFFSET_MS_MAX}"
-    )]
-    ClockOffset { found: i64 },
-    #[error(
-        "`reap_interval_ms` is {found}; give 1000 to {REAP_INTERVAL_MS_MAX}, or 0 to remove tombstones only on command"
-    )]
-    ReapInterval { found: u64 },
-    #[error(
-        "`tombstone_horizon_ms` is {found}; give {TOMBSTONE_HORIZON_MS_MIN} to {TOMBSTONE_HORIZON_MS_MAX}: it has to be longer than anything can be on its way"
-    )]
-    TombstoneHorizon { found: u64 },
+    #[error("`clock_offset` is more than a day; it is for tests only: leave it out")]
+    ClockOffset,
     #[error(
         "`client` is {found}, which is not a loopback address, and without `file` in `[access]` everybody who reaches it may do everything; make an access file (docs/security.md), or listen on 127.0.0.0/8 or [::1]"
     )]
     OpenToAll { found: SocketAddr },
     #[error(
-        "`{field}` is {found}, which is not a loopback address; without `[tls]` a node listens on 127.0.0.0/8 or [::1] only"
+        "`{field}` is {found}, which is not a loopback address; without `[tls]` a node listens on 127.0.0.0/8 or [::1] only. If you trust everybody on the network, say `plain_text = \"private-network\"`"
     )]
     NotLoopback {
         field: &'static str,
         found: SocketAddr,
     },
-    #[error(
-        "`metrics` is {found}, which is not a loopback address; these pages are plain text, so they are on 127.0.0.0/8 or [::1] only"
-    )]
-    MetricsNotLoopback { found: SocketAddr },
     #[error(
         "`{field}` is {found}, an address that nobody can dial; say in `advertise_{field}` where this node is found"
     )]
@@ -98,6 +91,20 @@ pub enum ConfigError {
     ListWithoutAuthority,
     #[error("both `[tls]` and `insecure = true` are given; remove one of them")]
     TlsAndInsecure,
+    #[error("both `[tls]` and `plain_text` are given; remove one of them")]
+    TlsAndPlainText,
+    #[error("`metrics_tls` needs `[tls]`; give the node certificates, or leave it out")]
+    MetricsWithoutCertificate,
+    #[error("both `metrics_open` and `metrics_token_file` are given; remove one of them")]
+    MetricsOpenAndToken,
+    #[error(
+        "`otlp.endpoint` is {found:?}; write http://host:4317, or https://host:4317 with its authority in `otlp.ca`"
+    )]
+    OtlpEndpoint { found: String },
+    #[error("`otlp.ca`: {0}")]
+    OtlpAuthorities(#[source] PemError),
+    #[error("`otlp.endpoint` is set, but this binary was built without the feature `otlp`")]
+    OtlpNotBuilt,
     #[error(
         "there is no `[tls]`, so whoever reaches this node could read and write everything; give it certificates (`rejoin cert`), or say `insecure = true` or `serve --insecure` to listen in plain text on loopback"
     )]

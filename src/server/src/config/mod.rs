@@ -3,16 +3,22 @@
 //! Everything else is a constant in `limits`. Starts nothing.
 //!
 //! Invariant: a `Config` that exists has been checked as a whole; an error names the field and the fix. A node without
-//! certificates says that it is insecure and listens on loopback only. A token file that other users may read is not used.
+//! certificates listens on loopback only, unless its network is declared private. A token file that other users may read is not used.
 
 mod defaults;
 mod error;
+mod quantities;
+mod sources;
 mod tables;
 
 pub use error::ConfigError;
-pub use tables::{AccessConfig, MemberConfig, StorageEngine, TlsConfig};
+pub use tables::{
+    AccessConfig, LogFormat, MemberConfig, OtlpConfig, PlainTextMode, StorageEngine, TlsConfig,
+};
 
 use bytes::Bytes;
+use http::uri::Authority;
+use quantities::{RangeCheck, duration, milliseconds, offset, size};
 use rejoin_core::limits::disk::{SYNC_TIMEOUT_MS_MAX, SYNC_TIMEOUT_MS_MIN};
 use rejoin_core::limits::{
     ANTI_ENTROPY_INTERVAL_MS_MAX, CLOCK_OFFSET_MS_MAX, CONVERGE_QUIET_MS_MAX, DEADLINE_MAX_MS,
@@ -28,17 +34,22 @@ use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::ring::member::{Member, check_members};
 use rejoin_core::ring::partition::Partitions;
 use rejoin_security::secret::Secret;
+use rejoin_security::tokens::TokenHash;
 use rejoin_security::transport::TransportFiles;
 use serde::{Deserialize, Serialize};
+use sources::fields_of;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// The fewest bytes that cannot be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
 /// The size limit of the file: a token, and white space around it.
 const TOKEN_FILE_BYTES_MAX: usize = 16 * TOKEN_BYTES_MAX;
+/// Background rounds are not started more often than this.
+const INTERVAL_MS_MIN: u64 = 1_000;
 
 /// The configuration of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,9 +70,26 @@ pub struct Config {
     /// Listens for other nodes here.
     #[serde(default = "defaults::peer")]
     pub peer: SocketAddr,
-    /// Listens for `GET /metrics` and `GET /healthz` here; disabled if unset.
+    /// Listens for probes and `GET /metrics` here; disabled if unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
+    /// File with the bearer token that `/metrics` asks for; readable by its owner alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metrics_token_file: Option<PathBuf>,
+    /// Serve `/metrics` without a token on any address.
+    #[serde(default)]
+    pub metrics_open: bool,
+    /// Serve probes and `/metrics` by HTTPS, with the certificate for clients.
+    #[serde(default)]
+    pub metrics_tls: bool,
+    #[serde(default)]
+    pub log_format: LogFormat,
+    /// A get, put or delete that takes this long is logged; 0: none.
+    #[serde(default = "defaults::slow_request", with = "duration")]
+    pub slow_request: Duration,
+    /// The export of traces and metrics.
+    #[serde(default)]
+    pub otlp: OtlpConfig,
     /// The address advertised to clients; defaults to the listening address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advertise_client: Option<String>,
@@ -69,7 +97,7 @@ pub struct Config {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advertise_peer: Option<String>,
     /// The members that found a new cluster, this node included, the same list on each of them. It is looked at
-    /// once; later changes are gossiped. Empty on a node that joins.
+    /// once; later changes are gossiped. A node that is not listed joins through `seeds`.
     #[serde(default)]
     pub members: Vec<MemberConfig>,
     /// Peer addresses of members, for a node that joins or has missed much: `host:port` (4.8.2).
@@ -100,59 +128,59 @@ pub struct Config {
     #[serde(default)]
     pub guest_threads: u16,
     /// Bytes of an uploaded plugin. More than 1 MiB also raises the budget of its compilation.
-    #[serde(default = "defaults::plugin_bytes")]
+    #[serde(default = "defaults::plugin_bytes", with = "size")]
     pub plugin_bytes_max: usize,
     /// Bytes of database pages kept in memory.
-    #[serde(default = "defaults::cache_bytes")]
-    pub cache_bytes: u64,
+    #[serde(default = "defaults::cache_bytes", with = "size")]
+    pub cache_bytes: usize,
     /// If the database cannot be opened, set it aside and continue with an empty one.
     #[serde(default = "defaults::yes")]
     pub quarantine: bool,
-    /// Milliseconds between two comparisons of all replicas with other nodes; 0: only on command.
-    #[serde(default = "defaults::anti_entropy_interval")]
-    pub anti_entropy_interval_ms: u64,
+    /// The time between two comparisons of all replicas with other nodes; 0: only on command.
+    #[serde(default = "defaults::anti_entropy_interval", with = "duration")]
+    pub anti_entropy_interval: Duration,
     /// Background work backs off when one in a hundred requests takes longer.
-    #[serde(default = "defaults::foreground_p99")]
-    pub foreground_p99_ms: u64,
+    #[serde(default = "defaults::foreground_p99", with = "duration")]
+    pub foreground_p99: Duration,
     /// How long a suspected peer has to answer before it counts as down.
-    #[serde(default = "defaults::suspect")]
-    pub suspect_ms: u64,
-    /// Milliseconds between two probes of a peer that is down.
-    #[serde(default = "defaults::probe")]
-    pub probe_ms: u64,
+    #[serde(default = "defaults::suspect", with = "duration")]
+    pub suspect: Duration,
+    /// The time between two probes of a peer that is down.
+    #[serde(default = "defaults::probe", with = "duration")]
+    pub probe: Duration,
     /// One merge in this many is made again on another node; 0: none.
     #[serde(default = "defaults::audit_one_in")]
     pub audit_one_in: u64,
     /// How long a replica may be silent before a fallback is used.
-    #[serde(default = "defaults::fallback_after")]
-    pub fallback_after_ms: u64,
-    /// Milliseconds before a hint that was not taken is offered again; doubled with each failure.
-    #[serde(default = "defaults::hint_retry")]
-    pub hint_retry_ms: u64,
+    #[serde(default = "defaults::fallback_after", with = "duration")]
+    pub fallback_after: Duration,
+    /// The time before a hint that was not taken is offered again; doubled with each failure.
+    #[serde(default = "defaults::hint_retry", with = "duration")]
+    pub hint_retry: Duration,
     /// Hints that one shard keeps for others; 0: none.
     #[serde(default = "defaults::hints_max")]
     pub hints_max: usize,
     /// Bytes of all hints of one shard.
-    #[serde(default = "defaults::hint_bytes_max")]
+    #[serde(default = "defaults::hint_bytes_max", with = "size")]
     pub hint_bytes_max: usize,
-    /// Milliseconds of this process's running time that a sync may take before the node treats its disk as failed.
-    #[serde(default = "defaults::sync_timeout")]
-    pub sync_timeout_ms: u64,
+    /// How much of this process's running time a sync may take before the node treats its disk as failed.
+    #[serde(default = "defaults::sync_timeout", with = "duration")]
+    pub sync_timeout: Duration,
     /// For tests: the offset of this node's wall clock, in milliseconds.
-    #[serde(default)]
+    #[serde(default, rename = "clock_offset", with = "offset")]
     pub clock_offset_ms: i64,
     /// For tests: speak no later version of the protocol between nodes, as a node of an earlier release.
     #[serde(default = "defaults::protocol")]
     pub protocol_max: u32,
-    /// Milliseconds between two runs of tombstone garbage collection; 0: only on command.
-    #[serde(default = "defaults::reap_interval")]
-    pub reap_interval_ms: u64,
-    /// Milliseconds for which every node must know only the tombstone of a key before it is removed.
-    #[serde(default = "defaults::tombstone_horizon")]
-    pub tombstone_horizon_ms: u64,
-    /// Milliseconds for which a key in conflict has to be left alone before it is merged in the background; 0: never.
-    #[serde(default = "defaults::converge_quiet")]
-    pub converge_quiet_ms: u64,
+    /// The time between two runs of tombstone garbage collection; 0: only on command.
+    #[serde(default = "defaults::reap_interval", with = "duration")]
+    pub reap_interval: Duration,
+    /// How long every node must know only the tombstone of a key before it is removed.
+    #[serde(default = "defaults::tombstone_horizon", with = "duration")]
+    pub tombstone_horizon: Duration,
+    /// How long a key in conflict has to be left alone before it is merged in the background; 0: never.
+    #[serde(default = "defaults::converge_quiet", with = "duration")]
+    pub converge_quiet: Duration,
     /// Replace a running process with the same node name, which the operator knows to be the wrong one.
     #[serde(default)]
     pub take_over: bool,
@@ -162,57 +190,13 @@ pub struct Config {
     /// Go without certificates: plain text, on loopback only.
     #[serde(default)]
     pub insecure: bool,
+    /// Go without certificates on any address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plain_text: Option<PlainTextMode>,
     /// Certificates, for clients and between nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsConfig>,
 }
-
-/// The fields that `REJOIN_...` variables may set: all but lists; seeds are handled separately.
-const FROM_ENVIRONMENT: &[&str] = &[
-    "cluster",
-    "node",
-    "data",
-    "storage",
-    "client",
-    "peer",
-    "advertise_client",
-    "advertise_peer",
-    "join_token_file",
-    "weight",
-    "zone",
-    "partitions",
-    "shards",
-    "guest_threads",
-    "plugin_bytes_max",
-    "cache_bytes",
-    "quarantine",
-    "anti_entropy_interval_ms",
-    "foreground_p99_ms",
-    "suspect_ms",
-    "probe_ms",
-    "audit_one_in",
-    "fallback_after_ms",
-    "hint_retry_ms",
-    "hints_max",
-    "hint_bytes_max",
-    "sync_timeout_ms",
-    "clock_offset_ms",
-    "protocol_max",
-    "reap_interval_ms",
-    "tombstone_horizon_ms",
-    "converge_quiet_ms",
-    "metrics",
-    "insecure",
-    "take_over",
-    "tls.certificate",
-    "tls.key",
-    "tls.client_ca",
-    "tls.client_crl",
-    "tls.peer_certificate",
-    "tls.peer_key",
-    "tls.peer_ca",
-    "tls.peer_crl",
-];
 
 impl Config {
     /// An insecure node with default settings. It names no other node yet, so `check` refuses it.
@@ -225,6 +209,12 @@ impl Config {
             client: defaults::client(),
             peer: defaults::peer(),
             metrics: None,
+            metrics_token_file: None,
+            metrics_open: false,
+            metrics_tls: false,
+            log_format: LogFormat::default(),
+            slow_request: defaults::slow_request(),
+            otlp: OtlpConfig::default(),
             advertise_client: None,
             advertise_peer: None,
             members: Vec::new(),
@@ -239,53 +229,51 @@ impl Config {
             plugin_bytes_max: defaults::plugin_bytes(),
             cache_bytes: defaults::cache_bytes(),
             quarantine: defaults::yes(),
-            anti_entropy_interval_ms: defaults::anti_entropy_interval(),
-            foreground_p99_ms: defaults::foreground_p99(),
-            suspect_ms: defaults::suspect(),
+            anti_entropy_interval: defaults::anti_entropy_interval(),
+            foreground_p99: defaults::foreground_p99(),
+            suspect: defaults::suspect(),
             audit_one_in: defaults::audit_one_in(),
-            probe_ms: defaults::probe(),
-            fallback_after_ms: defaults::fallback_after(),
-            hint_retry_ms: defaults::hint_retry(),
+            probe: defaults::probe(),
+            fallback_after: defaults::fallback_after(),
+            hint_retry: defaults::hint_retry(),
             hints_max: defaults::hints_max(),
             hint_bytes_max: defaults::hint_bytes_max(),
-            sync_timeout_ms: defaults::sync_timeout(),
+            sync_timeout: defaults::sync_timeout(),
             clock_offset_ms: 0,
             protocol_max: defaults::protocol(),
-            reap_interval_ms: defaults::reap_interval(),
-            tombstone_horizon_ms: defaults::tombstone_horizon(),
-            converge_quiet_ms: defaults::converge_quiet(),
+            reap_interval: defaults::reap_interval(),
+            tombstone_horizon: defaults::tombstone_horizon(),
+            converge_quiet: defaults::converge_quiet(),
             take_over: false,
             cors_origins: Vec::new(),
             insecure: true,
+            plain_text: None,
             tls: None,
             access: AccessConfig::default(),
         }
     }
 
-    /// Reads a file, then the environment (`REJOIN_NODE`, `REJOIN_DATA`, ...), then the given overrides.
-    ///
-    /// Only variables that name a field are read: `REJOIN_CONFIG` and `REJOIN_SERVER` are not about the node, and an unknown
-    /// field would be refused.
-    pub fn load(file: &Path, overrides: Vec<(&str, config::Value)>) -> Result<Self, ConfigError> {
-        let mut builder = config::Config::builder()
-            .add_source(config::File::from(file).format(config::FileFormat::Toml));
-        for name in FROM_ENVIRONMENT {
-            let variable = format!("REJOIN_{}", name.to_uppercase().replace('.', "_"));
-            builder = builder.set_override_option(*name, std::env::var(variable).ok())?;
-        }
-        for (variable, name) in tables::FROM_ENVIRONMENT {
-            builder = builder.set_override_option(name, std::env::var(variable).ok())?;
-        }
-        for name in ["seeds", "cors_origins"] {
-            if let Ok(list) = std::env::var(format!("REJOIN_{}", name.to_uppercase())) {
-                let list: Vec<&str> = list.split(',').map(str::trim).collect();
-                builder = builder.set_override(name, list)?;
-            }
-        }
-        for (name, value) in overrides {
-            builder = builder.set_override(name, value)?;
-        }
-        let config: Self = builder.build()?.try_deserialize()?;
+    /// The names of all fields; a field of a table is named like `tls.key`.
+    pub fn fields() -> Vec<String> {
+        let of_table = |table: &str, fields: &[&str]| -> Vec<String> {
+            let name = |field| format!("{table}.{field}");
+            fields.iter().map(name).collect()
+        };
+        let names = |field: &&str| match *field {
+            "access" => of_table(field, fields_of::<AccessConfig>()),
+            "otlp" => of_table(field, fields_of::<OtlpConfig>()),
+            "tls" => of_table(field, fields_of::<TlsConfig>()),
+            field => vec![field.to_owned()],
+        };
+        fields_of::<Self>().iter().flat_map(names).collect()
+    }
+
+    /// Reads the file if there is one, then the environment (`REJOIN_NODE`, `REJOIN_DATA`, ...), then the flags.
+    pub fn load(
+        file: Option<&Path>,
+        flags: Vec<(&str, config::Value)>,
+    ) -> Result<Self, ConfigError> {
+        let config: Self = sources::merge(&Self::fields(), file, flags)?.try_deserialize()?;
         config.check()?;
         Ok(config)
     }
@@ -294,135 +282,132 @@ impl Config {
     pub fn check(&self) -> Result<(), ConfigError> {
         let me = self.node_id()?;
         Partitions::new(self.partitions)?;
+        if self.founders()?.is_none() && self.seeds.is_empty() {
+            return Err(match self.members.is_empty() {
+                true => ConfigError::Nowhere,
+                false => ConfigError::NotAMember(me),
+            });
+        }
+        let mut bounded = self
+            .bounded_amounts()
+            .into_iter()
+            .chain(self.bounded_times());
+        bounded.try_for_each(RangeCheck::run)?;
+        if self.clock_offset_ms.unsigned_abs() > CLOCK_OFFSET_MS_MAX {
+            return Err(ConfigError::ClockOffset);
+        }
         if let Some(found) = self.cors_origins.iter().find(|one| !is_origin(one)) {
             return Err(ConfigError::Origin(found.clone()));
         }
-        match self.founders()? {
-            Some(founders) if !founders.iter().any(|member| member.id == me) => {
-                return Err(ConfigError::NotAMember(me));
-            }
-            None if self.seeds.is_empty() => return Err(ConfigError::Nowhere),
-            _ => {}
-        }
-        if self.weight == 0 || self.weight > WEIGHT_MAX {
-            let found = self.weight;
-            return Err(ConfigError::Weight { found });
-        }
-        if self.plugin_bytes_max == 0 || self.plugin_bytes_max > PLUGIN_BYTES_MAX {
-            let found = self.plugin_bytes_max;
-            return Err(ConfigError::PluginBytes { found });
-        }
-        let found = self.anti_entropy_interval_ms;
-        if found != 0 && !(1_000..=ANTI_ENTROPY_INTERVAL_MS_MAX).contains(&found) {
-            return Err(ConfigError::AntiEntropyInterval { found });
-        }
-        for (field, found, min, max) in self.ranges() {
-            if !(min..=max).contains(&found) {
-                return Err(ConfigError::OutOfRange {
-                    field,
-                    found,
-                    min,
-                    max,
-                });
-            }
-        }
-        let found = self.clock_offset_ms;
-        if found.unsigned_abs() > CLOCK_OFFSET_MS_MAX {
-            return Err(ConfigError::ClockOffset { found });
-        }
-        let found = self.reap_interval_ms;
-        if found != 0 && !(1_000..=REAP_INTERVAL_MS_MAX).contains(&found) {
-            return Err(ConfigError::ReapInterval { found });
-        }
-        let found = self.tombstone_horizon_ms;
-        if !(TOMBSTONE_HORIZON_MS_MIN..=TOMBSTONE_HORIZON_MS_MAX).contains(&found) {
-            return Err(ConfigError::TombstoneHorizon { found });
-        }
+        self.check_peer_addresses()?;
         self.check_listeners()?;
-        self.access.check(self.client)
+        self.check_metrics()?;
+        self.otlp.check()
     }
 
-    /// The certificate files; `None` on an insecure node.
+    /// The certificate files; `None` on a node that speaks plain text.
     pub fn transport_files(&self) -> Result<Option<TransportFiles>, ConfigError> {
-        match (&self.tls, self.insecure) {
-            (Some(_), true) => Err(ConfigError::TlsAndInsecure),
-            (None, false) => Err(ConfigError::NeitherTlsNorInsecure),
-            (Some(tls), false) => Ok(Some(tls.files()?)),
-            (None, true) => Ok(None),
+        match (&self.tls, self.insecure, self.plain_text) {
+            (Some(_), true, _) => Err(ConfigError::TlsAndInsecure),
+            (Some(_), _, Some(_)) => Err(ConfigError::TlsAndPlainText),
+            (Some(tls), false, None) => Ok(Some(tls.files()?)),
+            (None, false, None) => Err(ConfigError::NeitherTlsNorInsecure),
+            (None, _, _) => Ok(None),
         }
+    }
+
+    fn check_peer_addresses(&self) -> Result<(), ConfigError> {
+        let members = self.members.iter().map(|member| ("members", &member.peer));
+        let seeds = self.seeds.iter().map(|seed| ("seeds", seed));
+        let routes = self.routes.values().map(|route| ("routes", route));
+        let advertised = self.advertise_peer.iter().map(|at| ("advertise_peer", at));
+        for (field, found) in members.chain(seeds).chain(routes).chain(advertised) {
+            let address = found.parse::<Authority>();
+            if !address.is_ok_and(|address| address.port().is_some()) {
+                let found = found.clone();
+                return Err(ConfigError::NoAddress { field, found });
+            }
+        }
+        Ok(())
     }
 
     fn check_listeners(&self) -> Result<(), ConfigError> {
         let is_secured = self.transport_files()?.is_some();
+        let is_private = self.plain_text == Some(PlainTextMode::PrivateNetwork);
         let bound = [
             ("client", self.client, &self.advertise_client),
             ("peer", self.peer, &self.advertise_peer),
         ];
         for (field, found, advertised) in bound {
-            if !is_secured && !found.ip().is_loopback() {
+            if !is_secured && !is_private && !found.ip().is_loopback() {
                 return Err(ConfigError::NotLoopback { field, found });
             }
             if found.ip().is_unspecified() && advertised.is_none() {
                 return Err(ConfigError::Nameless { field, found });
             }
         }
-        // These pages have neither encryption nor authentication.
-        let is_near = |found: &SocketAddr| found.ip().is_loopback();
-        match self.metrics.filter(|found| !is_near(found)) {
-            Some(found) => Err(ConfigError::MetricsNotLoopback { found }),
-            None => Ok(()),
+        match is_private {
+            // The peer port gives everything to whoever reaches it, so an access file cannot be what protects the data.
+            true => Ok(()),
+            false => self.access.check(self.client),
         }
     }
 
-    /// Fields that are numbers within bounds: name, value, least, most.
-    fn ranges(&self) -> [(&'static str, u64, u64, u64); 10] {
-        let (hints, hint_bytes) = (self.hints_max as u64, self.hint_bytes_max as u64);
-        [
-            (
-                "foreground_p99_ms",
-                self.foreground_p99_ms,
-                1,
-                DEADLINE_MAX_MS,
+    fn check_metrics(&self) -> Result<(), ConfigError> {
+        if self.metrics_tls && self.tls.is_none() {
+            return Err(ConfigError::MetricsWithoutCertificate);
+        }
+        if self.metrics_open && self.metrics_token_file.is_some() {
+            return Err(ConfigError::MetricsOpenAndToken);
+        }
+        Ok(())
+    }
+
+    fn bounded_amounts(&self) -> Vec<RangeCheck> {
+        let protocols = PROTOCOL_MIN.into()..=PROTOCOL_MAX.into();
+        let plugin_bytes = 1..=PLUGIN_BYTES_MAX as u64;
+        vec![
+            RangeCheck::number("weight", self.weight.into(), 1..=WEIGHT_MAX.into()),
+            RangeCheck::number("protocol_max", self.protocol_max.into(), protocols),
+            RangeCheck::number("hints_max", self.hints_max as u64, 0..=HINTS_SET_MAX),
+            RangeCheck::size(
+                "hint_bytes_max",
+                self.hint_bytes_max,
+                0..=HINT_BYTES_SET_MAX,
             ),
-            (
-                "suspect_ms",
-                self.suspect_ms,
-                SUSPECT_MS_MIN,
-                SUSPECT_MS_MAX,
+            RangeCheck::size("plugin_bytes_max", self.plugin_bytes_max, plugin_bytes),
+        ]
+    }
+
+    fn bounded_times(&self) -> Vec<RangeCheck> {
+        let time = RangeCheck::duration;
+        let comparisons = INTERVAL_MS_MIN..=ANTI_ENTROPY_INTERVAL_MS_MAX;
+        let reaps = INTERVAL_MS_MIN..=REAP_INTERVAL_MS_MAX;
+        let horizons = TOMBSTONE_HORIZON_MS_MIN..=TOMBSTONE_HORIZON_MS_MAX;
+        let fallbacks = FALLBACK_AFTER_MS_MIN..=DEADLINE_MAX_MS;
+        let retries = HINT_RETRY_MS_MIN..=HINT_RETRY_MS_MAX;
+        let syncs = SYNC_TIMEOUT_MS_MIN..=SYNC_TIMEOUT_MS_MAX;
+        vec![
+            time(
+                "anti_entropy_interval",
+                self.anti_entropy_interval,
+                comparisons,
+            )
+            .or_zero("to compare only on command"),
+            time("reap_interval", self.reap_interval, reaps)
+                .or_zero("to remove tombstones only on command"),
+            time("tombstone_horizon", self.tombstone_horizon, horizons),
+            time(
+                "converge_quiet",
+                self.converge_quiet,
+                0..=CONVERGE_QUIET_MS_MAX,
             ),
-            ("probe_ms", self.probe_ms, PROBE_MS_MIN, SUSPECT_MS_MAX),
-            (
-                "converge_quiet_ms",
-                self.converge_quiet_ms,
-                0,
-                CONVERGE_QUIET_MS_MAX,
-            ),
-            (
-                "fallback_after_ms",
-                self.fallback_after_ms,
-                FALLBACK_AFTER_MS_MIN,
-                DEADLINE_MAX_MS,
-            ),
-            (
-                "hint_retry_ms",
-                self.hint_retry_ms,
-                HINT_RETRY_MS_MIN,
-                HINT_RETRY_MS_MAX,
-            ),
-            (
-                "protocol_max",
-                u64::from(self.protocol_max),
-                u64::from(PROTOCOL_MIN),
-                u64::from(PROTOCOL_MAX),
-            ),
-            (
-                "sync_timeout_ms",
-                self.sync_timeout_ms,
-                SYNC_TIMEOUT_MS_MIN,
-                SYNC_TIMEOUT_MS_MAX,
-            ),
-            ("hints_max", hints, 0, HINTS_SET_MAX),
-            ("hint_bytes_max", hint_bytes, 0, HINT_BYTES_SET_MAX),
+            time("foreground_p99", self.foreground_p99, 1..=DEADLINE_MAX_MS),
+            time("suspect", self.suspect, SUSPECT_MS_MIN..=SUSPECT_MS_MAX),
+            time("probe", self.probe, PROBE_MS_MIN..=SUSPECT_MS_MAX),
+            time("fallback_after", self.fallback_after, fallbacks),
+            time("hint_retry", self.hint_retry, retries),
+            time("sync_timeout", self.sync_timeout, syncs),
         ]
     }
 
@@ -430,7 +415,7 @@ impl Config {
         NodeId::new(&self.node).map_err(ConfigError::Node)
     }
 
-    /// The listed members, in the order of their names; none on a node that joins.
+    /// The listed members, in the order of their names; none on a node that is not among them, and joins.
     pub fn founders(&self) -> Result<Option<Vec<Member>>, ConfigError> {
         if self.members.is_empty() {
             return Ok(None);
@@ -440,19 +425,20 @@ impl Config {
         let mut members = members?;
         check_members(&members)?;
         members.sort_by(|a, b| a.id.cmp(&b.id));
-        Ok(Some(members))
+        let is_listed = self.members.iter().any(|member| member.node == self.node);
+        Ok(is_listed.then_some(members))
     }
 
     /// The secret that admits nodes, from its file.
     pub fn join_token(&self) -> Result<Option<JoinToken>, ConfigError> {
-        let Some(file) = &self.join_token_file else {
-            return Ok(None);
-        };
-        let token = read_join_token(file).map_err(|why| ConfigError::Token {
-            file: file.clone(),
-            why,
-        })?;
-        Ok(Some(token))
+        let token = read_token("join_token_file", self.join_token_file.as_deref())?;
+        Ok(token.map(|token| Bytes::from_owner(token).into()))
+    }
+
+    /// The hash of the token that `/metrics` asks for, from its file.
+    pub fn metrics_token(&self) -> Result<Option<TokenHash>, ConfigError> {
+        let token = read_token("metrics_token_file", self.metrics_token_file.as_deref())?;
+        Ok(token.map(|token| TokenHash::of(&token)))
     }
 
     /// One per core unless told otherwise; a core's worth of guests must leave room for requests.
@@ -464,18 +450,18 @@ impl Config {
     pub fn settings(&self, share: ShardShare) -> RepairSettings {
         RepairSettings {
             share,
-            suspect_ms: self.suspect_ms,
-            probe_ms: self.probe_ms,
-            fallback_after_ms: self.fallback_after_ms,
+            suspect_ms: milliseconds(self.suspect),
+            probe_ms: milliseconds(self.probe),
+            fallback_after_ms: milliseconds(self.fallback_after),
             first_contact_ms: FIRST_CONTACT_MS,
             hints_max: self.hints_max,
             hint_bytes_max: self.hint_bytes_max,
-            hint_retry_ms: self.hint_retry_ms,
-            anti_entropy_interval_ms: self.anti_entropy_interval_ms,
-            foreground_p99_ms: self.foreground_p99_ms,
-            reap_interval_ms: self.reap_interval_ms,
-            tombstone_horizon_ms: self.tombstone_horizon_ms,
-            converge_quiet_ms: self.converge_quiet_ms,
+            hint_retry_ms: milliseconds(self.hint_retry),
+            anti_entropy_interval_ms: milliseconds(self.anti_entropy_interval),
+            foreground_p99_ms: milliseconds(self.foreground_p99),
+            reap_interval_ms: milliseconds(self.reap_interval),
+            tombstone_horizon_ms: milliseconds(self.tombstone_horizon),
+            converge_quiet_ms: milliseconds(self.converge_quiet),
             ..RepairSettings::default()
         }
     }
@@ -492,8 +478,20 @@ fn or_cores(asked: u16) -> usize {
     }
 }
 
+/// The token in the file that a field names, if it names one.
+fn read_token(field: &'static str, file: Option<&Path>) -> Result<Option<Secret>, ConfigError> {
+    let read = |file: &Path| {
+        read_token_file(file).map_err(|why| ConfigError::Token {
+            field,
+            file: file.to_owned(),
+            why,
+        })
+    };
+    file.map(read).transpose()
+}
+
 /// The token without the white space around it, or why it is not used, and the fix.
-fn read_join_token(file: &Path) -> Result<JoinToken, String> {
+fn read_token_file(file: &Path) -> Result<Secret, String> {
     let facts = std::fs::metadata(file).map_err(|error| error.to_string())?;
     if facts.permissions().mode() & 0o077 != 0 {
         return Err("others than its owner may read it; use `chmod 600`".to_owned());
@@ -507,14 +505,13 @@ fn read_join_token(file: &Path) -> Result<JoinToken, String> {
             "the token has {found} bytes; give {TOKEN_BYTES_MIN} to {TOKEN_BYTES_MAX}"
         ));
     }
-    let token = Secret::from(token.to_vec());
-    Ok(Bytes::from_owner(token).into())
+    Ok(Secret::from(token.to_vec()))
 }
 
 /// Whether a browser could send this as the origin of a page: a scheme and a host in lower case, perhaps with a port.
 fn is_origin(text: &str) -> bool {
     text.split_once("://").is_some_and(|(_, host)| {
         let is_odd = |c: char| c == '*' || c.is_uppercase();
-        !text.contains(is_odd) && host.parse::<http::uri::Authority>().is_ok()
+        !text.contains(is_odd) && host.parse::<Authority>().is_ok()
     })
 }

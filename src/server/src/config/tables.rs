@@ -1,19 +1,27 @@
-//! The parts of the configuration that have types of their own: founding members, `[tls]`, `[access]` and the storage engine.
+//! The parts of the configuration that have types of their own: founding members, `[tls]`, `[access]`, `[otlp]`, and the choices by name.
 //!
 //! Names files; `security` reads them.
 //!
-//! Invariant: an incomplete table is refused, and a node that does not authenticate callers listens on loopback only.
+//! Invariant: an incomplete table is refused, and so is a name that no mode or engine has.
 
 use super::defaults;
 use super::error::ConfigError;
+use super::quantities::{RangeCheck, duration};
+use http::Uri;
 use rejoin_core::names::NodeId;
 use rejoin_core::ring::member::Member;
+use rejoin_security::files;
 use rejoin_security::tls::Pair;
 use rejoin_security::transport::TransportFiles;
 use rejoin_security::trust::TrustFiles;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// From a second to an hour.
+const EXPORT_INTERVALS_MS: RangeInclusive<u64> = 1_000..=3_600_000;
 
 /// One founding member of a cluster, as the configuration file lists it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,12 +114,6 @@ pub struct AccessConfig {
     pub audit_file: Option<PathBuf>,
 }
 
-/// Variables, and the fields that they set.
-pub const FROM_ENVIRONMENT: [(&str, &str); 2] = [
-    ("REJOIN_ACCESS_FILE", "access.file"),
-    ("REJOIN_AUDIT_FILE", "access.audit_file"),
-];
-
 impl AccessConfig {
     /// The audit log of a node with this data folder, if it has one.
     pub fn audit_file_in(&self, data: &Path) -> Option<PathBuf> {
@@ -124,6 +126,110 @@ impl AccessConfig {
         match self.file {
             None if !client.ip().is_loopback() => Err(ConfigError::OpenToAll { found: client }),
             _ => Ok(()),
+        }
+    }
+}
+
+/// The export of traces and metrics to an OpenTelemetry collector.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct OtlpConfig {
+    /// The URL of the collector's gRPC listener. Without it nothing is exported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<String>,
+    /// The authorities that sign the certificate of an `https` endpoint.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca: Option<PathBuf>,
+    /// Of the requests without a `traceparent`, one in this many is traced; 0: none.
+    pub sample_one_in: u32,
+    /// The time between two exports of metrics; 0: none.
+    #[serde(with = "duration")]
+    pub metrics_interval: Duration,
+}
+
+impl Default for OtlpConfig {
+    fn default() -> Self {
+        Self {
+            endpoint: None,
+            ca: None,
+            sample_one_in: 100,
+            metrics_interval: Duration::from_secs(30),
+        }
+    }
+}
+
+impl OtlpConfig {
+    /// The certificates of `ca`, in PEM form.
+    pub fn authorities(&self) -> Result<Option<Vec<u8>>, ConfigError> {
+        let read = |file: &Path| {
+            let pem = files::read(file)?;
+            files::certificates(file, &pem).map(|_| pem)
+        };
+        let read = self.ca.as_deref().map(read).transpose();
+        read.map_err(ConfigError::OtlpAuthorities)
+    }
+
+    pub(super) fn check(&self) -> Result<(), ConfigError> {
+        let Some(endpoint) = &self.endpoint else {
+            return Ok(());
+        };
+        if !cfg!(feature = "otlp") {
+            return Err(ConfigError::OtlpNotBuilt);
+        }
+        let scheme = if self.ca.is_some() { "https" } else { "http" };
+        let url = endpoint.parse::<Uri>();
+        if !url.is_ok_and(|url| url.scheme_str() == Some(scheme)) {
+            let found = endpoint.clone();
+            return Err(ConfigError::OtlpEndpoint { found });
+        }
+        let field = "otlp.metrics_interval";
+        let interval = RangeCheck::duration(field, self.metrics_interval, EXPORT_INTERVALS_MS);
+        interval.or_zero("to export no metrics").run()
+    }
+}
+
+/// The form of the lines on standard error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase", try_from = "String")]
+pub enum LogFormat {
+    /// For people.
+    #[default]
+    Text,
+    /// One object on each line.
+    Json,
+}
+
+impl TryFrom<String> for LogFormat {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        match name.as_str() {
+            "text" => Ok(Self::Text),
+            "json" => Ok(Self::Json),
+            _ => Err(format!(
+                "`log_format` is {name:?}; give \"text\" or \"json\""
+            )),
+        }
+    }
+}
+
+/// Where a node without certificates may listen besides loopback.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", try_from = "String")]
+pub enum PlainTextMode {
+    /// On any address: the operator trusts everybody who can reach the node.
+    PrivateNetwork,
+}
+
+impl TryFrom<String> for PlainTextMode {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        match name.as_str() {
+            "private-network" => Ok(Self::PrivateNetwork),
+            _ => Err(format!(
+                "`plain_text` is {name:?}; give \"private-network\", or leave it out"
+            )),
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::admission::request_trace::traced;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
 use crate::status;
+use crate::telemetry::Instruments;
 use crate::telemetry::metrics::label::{Operation, Outcome};
 use batch::{BatchItem, Replies, Scale, answer_all};
 use prost::Message;
@@ -334,8 +335,13 @@ impl RequestTimer {
         let name = BucketName::new(&self.bucket).ok();
         let bucket = name.and_then(|name| node.membership.catalog().bucket_id(&name));
         let outcome = outcome(answer.as_ref().err().map(Status::code));
-        node.requests
-            .on_request(bucket.as_ref(), self.operation, outcome, taken);
+        let Instruments {
+            requests,
+            slow_requests,
+            ..
+        } = &node.instruments;
+        requests.on_request(bucket.as_ref(), self.operation, outcome, taken);
+        slow_requests.on_request(bucket.as_ref(), self.operation, outcome, taken);
     }
 }
 

@@ -122,7 +122,7 @@ struct Complaint {
 impl Complaint {
     fn say(&mut self, target: &DialTarget, address: &str, error: String) {
         if error != self.last {
-            tracing::warn!(?target, address, error, "not connected");
+            tracing::warn!(dialled = ?target, address, error, "not connected");
             self.last = error;
         }
     }
@@ -133,8 +133,8 @@ impl Complaint {
             .iter()
             .any(|word| error.contains(word));
         match is_refusal && error != self.last {
-            true => tracing::warn!(?target, address, error, "not connected"),
-            false => tracing::debug!(?target, address, error, "not connected"),
+            true => tracing::warn!(dialled = ?target, address, error, "not connected"),
+            false => tracing::debug!(dialled = ?target, address, error, "not connected"),
         }
         if is_refusal {
             self.last = error;

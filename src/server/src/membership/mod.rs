@@ -6,6 +6,7 @@
 pub mod connector;
 pub mod dialer;
 pub mod handle;
+pub mod reachability;
 pub mod rpc;
 pub mod streams;
 pub mod suspects;

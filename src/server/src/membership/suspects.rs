@@ -1,10 +1,11 @@
-//! Reports the peers that the shards suspect to the membership node, every second (Dynamo 4.8.3).
+//! Reports the peers that the shards suspect to the membership node and to `reachability`, every second (Dynamo 4.8.3).
 //!
 //! Decides nothing: the policy that replaces a dead member asks whether several nodes agree.
 //!
 //! Invariant: the report is repeated, so that outdated suspicions expire.
 
 use super::handle::MembershipHandle;
+use super::reachability::{OutageLog, Reachability};
 use crate::runtime::inbox::Input;
 use crate::runtime::shard_router::ShardRouter;
 use rejoin_core::membership::opinions::Suspicion;
@@ -23,6 +24,8 @@ pub async fn report_suspects(
     me: NodeId,
     shards: ShardRouter,
     membership: Arc<MembershipHandle>,
+    reachability: Arc<Reachability>,
+    mut outages: OutageLog,
     mut stop: watch::Receiver<bool>,
 ) {
     loop {
@@ -30,8 +33,15 @@ pub async fn report_suspects(
             () = tokio::time::sleep(INTERVAL) => {}
             _ = stop.wait_for(|stop| *stop) => return,
         }
-        membership.suspect(together(shards.ask_all(Input::Opinions).await));
-        if has_left(&membership.snapshot(), &me) && holds_nothing(&shards).await {
+        let suspects = together(shards.ask_all(Input::Opinions).await);
+        reachability.on_report(suspects.iter().map(|(peer, _)| peer.clone()).collect());
+        membership.suspect(suspects);
+        let snapshot = membership.snapshot();
+        // Members do not answer a node that has left.
+        if !snapshot.placement.has_departed(&me) {
+            outages.update(snapshot.placement.members(), &reachability);
+        }
+        if has_left(&snapshot, &me) && holds_nothing(&shards).await {
             membership.on_empty();
         }
     }

@@ -12,13 +12,15 @@ use crate::admission::budget::ListenerBudgets;
 use crate::admission::slots::ListenerSlots;
 use crate::config::Config;
 use crate::membership::handle::MembershipHandle;
+use crate::membership::reachability::Reachability;
 use crate::peers::links::Peers;
 use crate::runtime::change_feed::ChangeFeed;
 use crate::runtime::clock::Clock;
 use crate::runtime::failure::NodeFailure;
 use crate::runtime::shard_router::ShardRouter;
 use crate::runtime::store::Store;
-use crate::telemetry::metrics::requests::Requests;
+use crate::telemetry::Instruments;
+use rejoin_core::bucket::Properties;
 use rejoin_core::limits::FIRST_CONTACT_MS;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::NodeId;
@@ -55,7 +57,8 @@ pub struct NodeState {
     pub membership: Arc<MembershipHandle>,
     pub store: Store,
     pub feed: Arc<ChangeFeed>,
-    pub requests: Requests,
+    pub reachability: Arc<Reachability>,
+    pub instruments: Instruments,
     pub transport: Arc<Transport>,
     pub access: Arc<Access>,
     pub unread: ListenerBudgets,
@@ -83,8 +86,15 @@ pub enum Readiness {
     Dialling,
     /// It has not learned the buckets from another node yet, so it could report an existing bucket as unknown.
     NoNews,
+    /// It reaches too few members, itself included, for a quorum.
+    NoQuorum {
+        up: usize,
+        needed: usize,
+    },
     /// Its disk is nearly full: it stores no new values, and clients should use another node.
     ReadOnly,
+    /// A shard has not answered for longer than the disk may take.
+    Stuck,
     /// It is stopping, or is about to stop because a component has failed.
     Stopping,
 }
@@ -157,10 +167,17 @@ impl Node {
         if self.is_failing() || *self.closing().borrow() {
             return Readiness::Stopping;
         }
-        match (self.takes_part(), self.is_disk_full()) {
+        if self.reachability.report_age() > self.config.sync_timeout {
+            return Readiness::Stuck;
+        }
+        let snapshot = self.snapshot();
+        let up = self.reachability.count(snapshot.placement.members());
+        let needed = members_for_quorum(&snapshot);
+        match (takes_part(&snapshot, self.id()), self.is_disk_full()) {
             (false, _) => Readiness::NoCluster,
             (true, _) if !self.has_dialled() => Readiness::Dialling,
             (true, _) if !self.has_news() => Readiness::NoNews,
+            (true, _) if up < needed => Readiness::NoQuorum { up, needed },
             (true, true) => Readiness::ReadOnly,
             (true, false) => Readiness::Serving,
         }
@@ -237,4 +254,15 @@ fn takes_part(snapshot: &Snapshot, me: &NodeId) -> bool {
     snapshot.catalog.change().is_some()
         && snapshot.is_heard(me)
         && !snapshot.placement.has_departed(me)
+}
+
+/// The members that a node must reach to be ready. Any members will do, because quorums are sloppy (Dynamo 4.6).
+///
+/// At most the default W: otherwise one bucket with W = N would take every node out of service when one member fails.
+fn members_for_quorum(snapshot: &Snapshot) -> usize {
+    let usual = Properties::default().w;
+    let buckets = snapshot.catalog.buckets();
+    let largest = buckets.map(|(_, bucket)| bucket.r.max(bucket.w)).max();
+    let needed = largest.unwrap_or(usual).min(usual);
+    usize::from(needed).min(snapshot.placement.members().len())
 }

@@ -4,10 +4,12 @@
 
 use super::counters::counters;
 use super::explain::{encode_retained, explain};
+use super::metrics::collect;
 use super::repairs;
 use super::repairs::{reaping, together};
 use super::scrub::Scrubber;
 use crate::admission::deadline::timeout_ms;
+use crate::admission::permission::Permission;
 use crate::membership::rpc as membership;
 use crate::membership::rpc::Observer;
 use crate::node::Node;
@@ -20,6 +22,7 @@ use rejoin_core::machine::activity::Activity;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::NodeId;
 use rejoin_core::ring::member::Member;
+use rejoin_security::roles::Role;
 use rejoin_system::opaque::Opaque;
 use rejoin_wire::key_value::{decode_key, encode_stored};
 use rejoin_wire::proto::v1 as proto;
@@ -90,6 +93,24 @@ impl Cluster for ClusterService {
                 None => String::new(),
             },
             shortages: shortages(&snapshot, &reached),
+        }))
+    }
+
+    async fn metrics(
+        &self,
+        request: Request<proto::MetricsRequest>,
+    ) -> Result<Response<proto::MetricsResponse>, Status> {
+        let permission = Permission::of(&request)?;
+        let page = collect(&self.host).await.map_err(status::no_metrics)?;
+        let mut samples = page.flatten();
+        samples.retain(|sample| {
+            let bucket = sample.labels.get("bucket");
+            bucket.is_none_or(|bucket| permission.may(Role::Read, bucket))
+        });
+        Ok(Response::new(proto::MetricsResponse {
+            node: self.node.id().as_str().to_owned(),
+            at_ms: self.node.clock.now().wall_ms,
+            samples,
         }))
     }
 

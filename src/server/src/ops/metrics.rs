@@ -1,13 +1,15 @@
-//! `GET /metrics` and `GET /healthz`, for Prometheus and for load balancers, on a listener of their own.
+//! Collects the metrics of a node, for `GET /metrics`, `Cluster.Metrics` and the OTLP export.
 //!
 //! Measures nothing itself: the node, its shards and its engine are asked for each page.
 //!
-//! Invariant: connections are limited in number and duration, so that no client can lock out others.
+//! Invariant: a page has the counts of all shards, or there is no page: a partial sum would look like a restart.
 
 use super::counters::counters;
+use super::files;
 use super::repairs;
 use crate::admission::budget::{ListenerBudget, ListenerBudgets};
 use crate::node::{Node, Readiness};
+use crate::peers::links::LinkCounts;
 use crate::plugins::guests::meter;
 use crate::plugins::host::PluginHost;
 use crate::runtime::inbox::Input;
@@ -16,78 +18,78 @@ use crate::telemetry::metrics::definitions as metric;
 use crate::telemetry::metrics::definitions::Metric;
 use crate::telemetry::metrics::label::Label;
 use crate::telemetry::metrics::page::Page;
-use axum::Router;
-use axum::extract::State;
-use axum::http::{StatusCode, header};
-use axum::response::IntoResponse;
-use axum::routing::get;
-use prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
+use crate::telemetry::metrics::process;
+#[cfg(feature = "otlp")]
+use crate::telemetry::otlp::{METRIC_EXPORTS, TRACE_EXPORTS};
 use rejoin_core::names::{BucketId, BucketName};
 use rejoin_security::access::Access;
 use rejoin_security::authority::Realm;
-use rejoin_storage::space::Space;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-/// Both pages of a node.
-pub fn router(host: Arc<PluginHost>) -> Router {
-    Router::new()
-        .route("/metrics", get(metrics))
-        .route("/healthz", get(health))
-        .with_state(host)
+/// Half of the time that Prometheus waits by default.
+const COLLECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Why there is no page. A retry is safe.
+#[derive(Debug, thiserror::Error)]
+pub enum CollectError {
+    #[error("this node is stopping, and has no metrics any more")]
+    Stopping,
+    #[error("a shard of this node has not reported its metrics within {COLLECT_TIMEOUT:?}")]
+    Timeout,
 }
 
-/// 200 while the node serves, else 503 and why.
-async fn health(State(host): State<Arc<PluginHost>>) -> (StatusCode, &'static str) {
+/// All metrics of the node, now.
+pub async fn collect(host: &PluginHost) -> Result<Page, CollectError> {
+    let page = tokio::time::timeout(COLLECT_TIMEOUT, page_of(host)).await;
     match host.node.readiness() {
-        Readiness::Serving => (StatusCode::OK, "serving\n"),
-        Readiness::NoCluster => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "joining: this node has not found its cluster yet, or takes no part in it\n",
-        ),
-        Readiness::NoNews => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "starting: no other node has told this one yet which buckets there are\n",
-        ),
-        Readiness::Stopping => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "stopping: this node ends, or a part of it has failed; its log says why\n",
-        ),
-        Readiness::Dialling => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "starting: this node has not tried to reach every other node yet\n",
-        ),
-        Readiness::ReadOnly => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "read-only: the disk of this node is nearly full, and others store its clients' values\n",
-        ),
+        Readiness::Stopping => Err(CollectError::Stopping),
+        _ => page.map_err(|_| CollectError::Timeout),
     }
 }
 
-async fn metrics(State(host): State<Arc<PluginHost>>) -> Result<impl IntoResponse, StatusCode> {
+async fn page_of(host: &PluginHost) -> Page {
     let node = &host.node;
     let mut page = Page::default();
     let catalog = node.membership.catalog();
-    node.requests
-        .write(&mut page, |bucket| catalog.has_bucket(bucket));
+    let requests = &node.instruments.requests;
+    requests.write(&mut page, |bucket| catalog.has_bucket(bucket));
     meter::write(&mut page, &host.measured_guests(), &host.guests_status());
     let mut conflicts = conflicts(node).await;
     conflicts.retain(|bucket, _| catalog.has_bucket(&BucketId::new(bucket, bucket.generation())));
     meter::write_conflicts(&mut page, &conflicts);
-    for (metric, value) in counters(&host).await {
+    for (metric, value) in counters(host).await {
         page.single(metric, value);
     }
     write_repairs(node, &mut page).await;
     write_cluster(node, &mut page);
+    write_links(node, &mut page);
     write_access(&node.access, &mut page);
     write_unread(&node.unread, &mut page);
-    write_disk(node, &mut page);
+    write_node(node, &mut page);
+    process::write(&mut page);
+    page.append(files::collect(node).await.unwrap_or_default());
+    page
+}
+
+fn write_node(node: &Node, page: &mut Page) {
+    let build = [Label::version(), Label::protocol(node.config.protocol_max)];
+    page.samples(&metric::BUILD_INFO, [(build, 1)]);
+    let is_serving = node.readiness() == Readiness::Serving;
+    page.single(&metric::SERVING, u64::from(is_serving));
+    page.single(&metric::UPTIME, node.clock.uptime_ms() / 1000);
     page.single(&metric::LOG_LINES_DROPPED, log::dropped());
-    // Writing to a string does not fail.
-    let text = page.finish();
-    let text = text.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
-    Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text))
+    let instruments = &node.instruments;
+    page.single(&metric::SLOW_REQUESTS, instruments.slow_requests.count());
+    let syncs = instruments.syncs.read();
+    page.histograms(&metric::STORAGE_SYNC_DURATION, [([], syncs)]);
+    #[cfg(feature = "otlp")]
+    if node.config.otlp.endpoint.is_some() {
+        let exports = [&TRACE_EXPORTS, &METRIC_EXPORTS];
+        let failures = exports.map(|of| ([Label::signal(of.signal)], of.failures()));
+        page.samples(&metric::OTLP_EXPORTS_FAILED, failures);
+    }
 }
 
 /// The number of keys in conflict in this node's replicas, by bucket.
@@ -118,27 +120,48 @@ fn write_cluster(node: &Node, page: &mut Page) {
     let peers = node.peers.all();
     let connected = peers.iter().filter(|(_, link)| link.is_connected()).count();
     let members = match node.has_cluster() {
-        true => placement.members().len(),
-        false => 0,
+        true => placement.members(),
+        false => &[],
     };
-    let is_serving = node.readiness() == Readiness::Serving;
-    page.single(&metric::SERVING, u64::from(is_serving));
-    page.single(&metric::UPTIME, node.clock.uptime_ms() / 1000);
+    let up = node.reachability.count(members);
     page.single(&metric::PEERS_CONNECTED, connected as u64);
     page.single(&metric::PEERS_KNOWN, peers.len() as u64);
-    page.single(&metric::MEMBERS, members as u64);
+    page.single(&metric::MEMBERS, members.len() as u64);
+    page.single(&metric::MEMBERS_UP, up as u64);
+    page.single(&metric::MEMBERS_DOWN, (members.len() - up) as u64);
     let suspected = node.membership.suspected();
     page.single(&metric::MEMBERS_SUSPECTED, suspected.len() as u64);
     let moving = placement.unsettled().count();
     page.single(&metric::PARTITIONS_MOVING, moving as u64);
 }
 
-fn write_disk(node: &Node, page: &mut Page) {
-    let Ok(space) = Space::of(&node.config.data) else {
-        return; // Unknown values are omitted.
+/// Writes the metrics of the links to members; a node that has left takes its series with it.
+fn write_links(node: &Node, page: &mut Page) {
+    let snapshot = node.snapshot();
+    let members = snapshot.placement.members().iter();
+    let others = members
+        .map(|member| &member.id)
+        .filter(|id| *id != node.id());
+    let up = others
+        .clone()
+        .map(|id| ([Label::peer(id)], node.reachability.reaches(id).into()));
+    page.samples(&metric::PEER_UP, up);
+    let links = others.filter_map(|id| Some(([Label::peer(id)], node.peers.link(id)?.counts())));
+    let links: Vec<_> = links.collect();
+    let mut write = |metric: &'static Metric, count: fn(&LinkCounts) -> u64| {
+        page.samples(
+            metric,
+            links.iter().map(|(peer, link)| (peer.clone(), count(link))),
+        );
     };
-    page.single(&metric::DISK_FREE, space.free);
-    page.single(&metric::DISK_SIZE, space.total);
+    write(&metric::PEER_CONNECTS, |link| link.connects);
+    write(&metric::PEER_QUEUE, |link| link.queued_bytes);
+    write(&metric::PEER_PENDING, |link| link.pending);
+    write(&metric::PEER_REPLIES, |link| link.replies);
+    let waits = links
+        .into_iter()
+        .map(|(peer, link)| (peer, link.reply_wait.as_secs_f64()));
+    page.fractions(&metric::PEER_REPLY_WAIT, waits);
 }
 
 /// Writes the access metrics; a node without an access file and an audit log reports only refusals.

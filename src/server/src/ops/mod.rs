@@ -1,4 +1,4 @@
-//! What operators ask of a node: status, explanations, repairs, scrubbing, backups and the page of metrics.
+//! What operators ask of a node: status, explanations, repairs, scrubbing, backups, probes and the page of metrics.
 //!
 //! Serves `rejoin.v1.Cluster` and `rejoin.v1.Backups`. The shards do the repairs; this module starts them and reports on them.
 
@@ -6,6 +6,8 @@ pub mod backups;
 pub mod cluster;
 mod counters;
 pub mod explain;
+mod files;
 pub mod metrics;
+pub mod probes;
 mod repairs;
 pub mod scrub;

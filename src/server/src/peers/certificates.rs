@@ -4,22 +4,26 @@
 //!
 //! Invariant: a change of the files breaks no connection that is open.
 
-use crate::config::{Config, ConfigError};
+use crate::config::{Config, ConfigError, PlainTextMode};
 use rejoin_core::limits::transport::KEYS_INTERVAL_MS;
 use rejoin_core::names::NodeId;
 use rejoin_security::authority::Realm;
+use rejoin_security::files;
 use rejoin_security::names::PEER_HOST;
 use rejoin_security::revocation_guard::RevocationGuard;
 use rejoin_security::tls::TlsError;
 use rejoin_security::transport::Transport;
 use rejoin_security::verifier::PeerVerifier;
 use rejoin_system::supervisor::blocking;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::VerifierBuilderError;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Identity};
+use webpki::{EndEntityCert, KeyUsage};
 
 /// Why the certificates prevent a node from starting. Nothing was created on the disk.
 #[derive(Debug, thiserror::Error)]
@@ -42,12 +46,38 @@ pub enum ConnectError {
 /// Reads and validates the certificates that the configuration names.
 pub fn load(config: &Config) -> Result<Transport, LoadError> {
     let Some(files) = config.transport_files()? else {
+        let exposed_to = match config.plain_text {
+            Some(PlainTextMode::PrivateNetwork) => "reaches it on the network",
+            None => "is on this machine",
+        };
         tracing::warn!(
-            "this node is insecure: plain text, and whoever is on this machine may read and write everything"
+            "this node is insecure: plain text, and whoever {exposed_to} may read and write everything"
         );
         return Ok(Transport::insecure());
     };
     Ok(Transport::load(config.node_id()?, files)?)
+}
+
+/// The earliest expiry of the certificates in a file, in seconds since 1970; none if the file cannot be read.
+pub fn expiry(file: &Path) -> Option<u64> {
+    let chain = files::certificates(file, &files::read(file).ok()?).ok()?;
+    chain.iter().filter_map(not_after).min()
+}
+
+/// webpki has no accessor for the validity, but names its end when asked to verify at a later time.
+fn not_after(certificate: &CertificateDer<'_>) -> Option<u64> {
+    let parsed = EndEntityCert::try_from(certificate).ok()?;
+    let (never, usage) = (
+        UnixTime::since_unix_epoch(Duration::MAX),
+        KeyUsage::server_auth(),
+    );
+    match parsed
+        .verify_for_usage(&[], &[], &[], never, usage, None, None)
+        .err()?
+    {
+        webpki::Error::CertExpired { not_after, .. } => Some(not_after.as_secs()),
+        _ => None,
+    }
 }
 
 /// Checks the files every few seconds and on SIGHUP, until told to stop.

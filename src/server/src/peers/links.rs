@@ -28,7 +28,7 @@ use rejoin_security::rate_limit::RateLimit;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tonic::transport::Channel;
 
@@ -73,6 +73,26 @@ pub struct PeerLink {
     telling: tokio::sync::Mutex<()>,
 }
 
+/// What the metrics show of a link.
+#[derive(Debug, Clone, Copy)]
+pub struct LinkCounts {
+    pub connects: u64,
+    pub queued_bytes: u64,
+    /// Requests without an answer yet.
+    pub pending: u64,
+    pub replies: u64,
+    /// The total time from those requests to their replies.
+    pub reply_wait: Duration,
+}
+
+/// The part of these counts that only grows.
+#[derive(Default)]
+struct LinkTotals {
+    connects: u64,
+    replies: u64,
+    reply_wait: Duration,
+}
+
 /// The process that has the name of a node.
 struct Holder {
     process: u64,
@@ -114,8 +134,9 @@ struct LinkState {
     was_dialled: bool,
     /// The queue of the stream that the peer used last: an opened but unused stream gets no reply.
     spoken: Option<mpsc::Sender<Queued<OutgoingMessage>>>,
-    /// Requests that were sent and not answered.
-    asked: Unanswered<Asked>,
+    /// Requests that were sent and not answered, and when they were sent.
+    asked: Unanswered<(Asked, Instant)>,
+    totals: LinkTotals,
     holder: Option<Holder>,
     /// Its disk takes no new values, as it last said.
     is_full: bool,
@@ -255,7 +276,8 @@ impl PeerLink {
         };
         match requests.try_send(Queued::now(OutgoingMessage::Message(message), weight)) {
             Ok(()) => {
-                state.asked.insert(request_id, kind, Instant::now());
+                let now = Instant::now();
+                state.asked.insert(request_id, (kind, now), now);
                 Ok(())
             }
             Err(error) => match error.into_inner().outgoing {
@@ -407,6 +429,7 @@ impl PeerLink {
                 return None;
             }
             state.was_dialled = true;
+            state.totals.connects += 1;
             state.requests = Some(requests);
             state.channel = Some(channel);
         }
@@ -421,7 +444,22 @@ impl PeerLink {
     }
 
     pub fn on_answer(&self, message: &Message) {
-        self.lock().asked.remove(message.request_id());
+        let mut state = self.lock();
+        if let Some((_, sent)) = state.asked.remove(message.request_id()) {
+            state.totals.replies += 1;
+            state.totals.reply_wait += sent.elapsed();
+        }
+    }
+
+    pub fn counts(&self) -> LinkCounts {
+        let state = self.lock();
+        LinkCounts {
+            connects: state.totals.connects,
+            queued_bytes: self.load.bytes() as u64,
+            pending: state.asked.len() as u64,
+            replies: state.totals.replies,
+            reply_wait: state.totals.reply_wait,
+        }
     }
 
     /// The stream that this node dialled has ended: fails all its pending requests.
@@ -434,7 +472,7 @@ impl PeerLink {
             state.asked.take()
         };
         shard_router.tell_of(peer, false).await;
-        for (request_id, kind) in asked {
+        for (request_id, (kind, _)) in asked {
             shard_router.deliver(peer, broken(request_id, kind)).await;
         }
     }

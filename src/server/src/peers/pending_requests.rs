@@ -37,10 +37,9 @@ impl<K> Unanswered<K> {
         self.lives[0].insert(request_id, kind);
     }
 
-    pub fn remove(&mut self, request_id: RequestId) {
-        for life in &mut self.lives {
-            life.remove(&request_id);
-        }
+    pub fn remove(&mut self, request_id: RequestId) -> Option<K> {
+        let [newer, older] = self.lives.each_mut().map(|life| life.remove(&request_id));
+        newer.or(older)
     }
 
     pub fn len(&self) -> usize {

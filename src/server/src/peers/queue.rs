@@ -95,6 +95,11 @@ impl Load {
         }
     }
 
+    /// The bytes that are queued for this peer.
+    pub fn bytes(&self) -> usize {
+        self.here.load(SeqCst)
+    }
+
     /// Reserves bytes for a message; `None` if too much is queued. An empty queue accepts a message of any size, and small
     /// messages, such as acknowledgements and refusals, are bounded by their number.
     pub fn take(&self, bytes: usize) -> Option<Weight> {

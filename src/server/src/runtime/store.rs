@@ -114,7 +114,7 @@ impl Store {
 
 fn options(config: &Config) -> EngineOptions {
     EngineOptions {
-        cache_bytes: config.cache_bytes,
+        cache_bytes: config.cache_bytes as u64,
         durability: Durability::Required,
         on_loss: match config.quarantine {
             true => OnLoss::Quarantine,

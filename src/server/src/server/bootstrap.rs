@@ -4,9 +4,9 @@
 //!
 //! Invariant: a catalog on the disk takes precedence over the members in the configuration.
 
+use super::secrets::NodeSecrets;
 use crate::config::Config;
 use crate::membership::task::{stored_catalog, stored_disk};
-use crate::peers::certificates;
 use crate::peers::links::Peers;
 use crate::plugins::guests::Guests;
 use crate::plugins::guests::sampler::Sampler;
@@ -54,12 +54,12 @@ pub(super) struct Bootstrap {
 impl Bootstrap {
     pub(super) fn lay(
         config: &Config,
+        secrets: NodeSecrets,
         addresses: &Addresses,
         clock: Clock,
         supervisor: &Supervisor,
     ) -> anyhow::Result<Self> {
         let me = config.node_id()?;
-        let transport = Arc::new(certificates::load(config)?); // Before anything is made on the disk.
         let mut store = Store::open(config)
             .with_context(|| format!("opening the data folder {}", config.data.display()))?;
         let stored = stored_catalog(&store)?;
@@ -79,7 +79,7 @@ impl Bootstrap {
                 speaks: Speaks::upto(config.protocol_max),
                 disk,
             },
-            token: config.join_token()?,
+            token: secrets.join_token,
             partitions: Partitions::new(config.partitions)?,
         };
         let threads = config.guest_threads();
@@ -105,7 +105,7 @@ impl Bootstrap {
             )),
             library,
             feed: Arc::default(),
-            transport,
+            transport: secrets.transport,
             access: Arc::new(access),
         })
     }

@@ -11,7 +11,6 @@ use crate::admission::acceptor::{Acceptor, incoming};
 use crate::admission::authentication::AuthenticationLayer;
 use crate::admission::authorization::Guarded;
 use crate::admission::budget::layer::BudgetLayer;
-use crate::admission::connection_limit::LimitedListener;
 use crate::admission::deadline::intercept;
 use crate::admission::request_limit::RequestLimitLayer;
 use crate::admission::rules::services;
@@ -23,7 +22,6 @@ use crate::kv::KvService;
 use crate::node::Node;
 use crate::ops::backups::BackupsService;
 use crate::ops::cluster::ClusterService;
-use crate::ops::metrics;
 use crate::plugins::service::PluginsService;
 use rejoin_core::limits::transport::{
     CONNECTION_WINDOW_BYTES, PEER_CONNECTION_WINDOW_BYTES, PEER_STREAM_WINDOW_BYTES,
@@ -234,19 +232,6 @@ async fn set_health(health: &HealthReporter, status: ServingStatus) {
     for service in HEALTH_SERVICES {
         health.set_service_status(service, status).await;
     }
-}
-
-/// Serves `/metrics` and `/healthz` until `stop` resolves.
-pub async fn serve_metrics(
-    services: Arc<Services>,
-    listener: TcpListener,
-    stop: impl Future<Output = ()> + Send + 'static,
-) -> anyhow::Result<()> {
-    let listener = LimitedListener::new(listener);
-    axum::serve(listener, metrics::router(Arc::clone(&services.host)))
-        .with_graceful_shutdown(stop)
-        .await?;
-    Ok(())
 }
 
 /// Serves the other nodes until `stop` resolves.

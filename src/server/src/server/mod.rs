@@ -6,8 +6,12 @@
 //! all applied writes are synced.
 
 mod bootstrap;
+#[cfg(feature = "otlp")]
+mod export;
 pub mod listeners;
+pub mod monitoring;
 mod peer_service;
+pub mod secrets;
 
 use crate::admission::authentication::keep_reading;
 use crate::admission::budget::ListenerBudgets;
@@ -15,6 +19,7 @@ use crate::admission::slots::ListenerSlots;
 use crate::config::Config;
 use crate::conflicts::claims::Claims;
 use crate::membership::connector::meet_everybody;
+use crate::membership::reachability::{OutageLog, Reachability};
 use crate::membership::streams::PeerContext;
 use crate::membership::suspects::report_suspects;
 use crate::membership::task::MembershipTask;
@@ -35,7 +40,10 @@ use crate::runtime::shard_router::{ShardHandle, ShardRouter};
 use crate::shard::commit::Committer;
 use crate::shard::disk::watch_disk;
 use crate::shard::{Shard, ShardIo};
+use crate::telemetry::Instruments;
+use crate::telemetry::metrics::histogram::{LATENCY, SharedHistogram};
 use crate::telemetry::metrics::requests::Requests;
+use crate::telemetry::slow_requests::SlowRequests;
 use anyhow::Context as _;
 pub use bootstrap::Addresses;
 use bootstrap::Bootstrap;
@@ -52,10 +60,11 @@ use rejoin_storage::space::Watermark;
 use rejoin_system::descriptors::raise_limit;
 use rejoin_system::opaque::Opaque;
 use rejoin_system::supervisor::{Supervisor, blocking, until_stopped};
+use secrets::NodeSecrets;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::thread::JoinHandle;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 
 /// The capacity for queued progress reports: all three transfer stages of every partition.
 const PROGRESS_MAX: usize = 3 * PARTITIONS_MAX as usize + 4 * BUCKETS_MAX;
@@ -80,9 +89,11 @@ pub struct Running {
 }
 
 impl Services {
-    /// Starts everything but the listeners, which are bound to `addresses` already.
-    pub async fn start(
+    /// Starts everything but the listeners, which are bound to `addresses` already. Blocks while the database is
+    /// opened, and needs a runtime: call it through `supervisor::blocking`.
+    pub fn start(
         config: Config,
+        secrets: NodeSecrets,
         addresses: Addresses,
     ) -> anyhow::Result<(Arc<Self>, Running)> {
         let slots = ListenerSlots::within(raise_limit(DESCRIPTORS_WANTED))?;
@@ -90,12 +101,16 @@ impl Services {
         let (failing, failed) = watch::channel(None);
         let telling = failing.clone();
         let supervisor = Supervisor::on_runtime(move |why| NodeFailure::Ended(why).tell(&telling));
-        let bootstrap = Bootstrap::lay(&config, &addresses, clock, &supervisor)?;
+        #[cfg(feature = "otlp")]
+        let collector = export::install(&config)?;
+        let instruments = instruments(&config);
+        let bootstrap = Bootstrap::lay(&config, secrets, &addresses, clock, &supervisor)?;
         let peers = Arc::clone(&bootstrap.peers);
         let committer = Committer::start(
             bootstrap.store.clone(),
             Arc::clone(&peers),
             failing.clone(),
+            Arc::clone(&instruments.syncs),
             &supervisor,
         )
         .context("starting the committing thread")?;
@@ -140,7 +155,8 @@ impl Services {
             membership,
             store: bootstrap.store,
             feed: bootstrap.feed,
-            requests: Requests::default(),
+            reachability: Arc::new(Reachability::new(Arc::clone(&peers))),
+            instruments,
             transport: bootstrap.transport,
             access: bootstrap.access,
             unread: ListenerBudgets::default(),
@@ -169,6 +185,11 @@ impl Services {
             scrubber: Opaque::new(Arc::new(scrubber)),
         });
         services.start_tasks(&stop);
+        #[cfg(feature = "otlp")]
+        if let Some(collector) = collector {
+            let exporting = export::run(Arc::clone(&services.host), collector, stop.clone());
+            drop(supervisor.service("otlp", exporting));
+        }
         // The task returns by itself after it has reported a disk failure.
         drop(supervisor.task(
             "steward",
@@ -217,8 +238,24 @@ impl Services {
         let scrubbing = Arc::clone(&self.scrubber).run(stop.clone());
         drop(supervisor.service("scrubber", scrubbing));
         let (shards, membership) = (node.shards.clone(), Arc::clone(&node.membership));
-        let telling = report_suspects(node.id().clone(), shards, membership, stop.clone());
+        let telling = report_suspects(
+            node.id().clone(),
+            shards,
+            membership,
+            Arc::clone(&node.reachability),
+            OutageLog::new(node.config.suspect),
+            stop.clone(),
+        );
         drop(supervisor.service("suspicions", telling));
+    }
+}
+
+fn instruments(config: &Config) -> Instruments {
+    Instruments {
+        requests: Requests::default(),
+        slow_requests: SlowRequests::new(config.slow_request),
+        syncs: Arc::new(SharedHistogram::new(&LATENCY)),
+        file_reader: Arc::new(Semaphore::new(1)),
     }
 }
 

@@ -9,6 +9,7 @@
 use crate::peers::links::Peers;
 use crate::runtime::failure::NodeFailure;
 use crate::runtime::inbox::{Inbox, Input};
+use crate::telemetry::metrics::histogram::SharedHistogram;
 use futures_util::future::{BoxFuture, ready};
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::NodeId;
@@ -64,11 +65,12 @@ struct Waiting {
 }
 
 impl Committer {
-    /// Starts the thread. `failed` is told of a sync that failed.
+    /// Starts the thread. `failed` is told of a sync that failed; `durations` gets the microseconds of each sync.
     pub fn start<S: Storage + Send + 'static>(
         mut storage: S,
         peers: Arc<Peers>,
         failed: watch::Sender<Option<NodeFailure>>,
+        durations: Arc<SharedHistogram>,
         supervisor: &Supervisor,
     ) -> std::io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -76,7 +78,12 @@ impl Committer {
             .build()?;
         let committing = Committing::default();
         let own = committing.clone();
-        let sync: DiskSync = Box::new(move || Box::pin(ready(storage.sync())));
+        let sync: DiskSync = Box::new(move || {
+            let begun = Instant::now();
+            let synced = storage.sync();
+            durations.observe(begun.elapsed().as_micros() as u64);
+            Box::pin(ready(synced))
+        });
         // The thread returns by itself after it has reported a failed sync.
         let thread = supervisor.thread("commit", move || {
             let serving = own.serve(sync, peers, failed);

@@ -56,7 +56,7 @@ pub async fn watch_disk(
     failing: watch::Sender<Option<NodeFailure>>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let sync_timeout = Duration::from_millis(node.config.sync_timeout_ms);
+    let sync_timeout = node.config.sync_timeout;
     let mut syncs = SyncWatch::default();
     let mut roomier_since = None;
     let mut looking: Option<JoinHandle<_>> = None;
@@ -67,7 +67,7 @@ pub async fn watch_disk(
         }
         let under_way = committing.sync_under_way();
         if syncs.look(under_way, Instant::now(), LOOKED_EVERY) >= sync_timeout {
-            let ms = node.config.sync_timeout_ms;
+            let ms = sync_timeout.as_millis();
             NodeFailure::Disk(format!("a sync of the disk has taken {ms} ms")).tell(&failing);
         }
         let (store, data) = (node.store.clone(), node.config.data.clone());

@@ -4,28 +4,39 @@
 //! nothing. A line that does not fit in the queue, or that standard error does not accept, is dropped and counted; the next line
 //! written reports how many.
 //!
-//! Invariant: logging neither panics nor waits.
+//! Invariant: logging neither panics nor waits. In a JSON log every line is an object, also a panic or a line that was cut.
 
-use rejoin_core::escape::printable;
+use rejoin_core::escape::{printable, printable_json};
 use rejoin_core::limits::{LOG_FLUSH_MS, LOG_LINE_BYTES_MAX, LOG_LINES_MAX};
+use rejoin_security::rfc3339;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io;
 use std::io::{IsTerminal as _, Write};
 use std::panic::PanicHookInfo;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, Instant};
+use tracing::Level;
 use tracing_subscriber::EnvFilter;
 
 /// The queue of the thread that writes.
 static QUEUE: OnceLock<SyncSender<LogEntry>> = OnceLock::new();
 static DROPPED: AtomicU64 = AtomicU64::new(0);
+static IS_JSON: AtomicBool = AtomicBool::new(false);
+/// The bytes of text that fit in a JSON line, where an escaped byte takes up to six.
+const JSON_TEXT_BYTES_MAX: usize = LOG_LINE_BYTES_MAX / 8;
 
 enum LogEntry {
     Line(Vec<u8>),
     /// Answered when all lines before it are written.
     Flush(SyncSender<()>),
+}
+
+/// Like [`install`], with one JSON object on each line.
+pub fn install_json() -> io::Result<()> {
+    IS_JSON.store(true, Ordering::Relaxed);
+    install()
 }
 
 /// From now on `tracing` and panics are logged to standard error, as `RUST_LOG` says.
@@ -41,26 +52,30 @@ pub fn install() -> io::Result<()> {
     // sled logs an error before it returns it, also those that the probe of `durability` is made to cause.
     let filter =
         EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info,sled=off"));
-    // A subscriber that is there already belongs to a test, which wants to see the lines itself.
-    let _ = tracing_subscriber::fmt()
+    let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(|| QueuedLine)
-        .with_ansi(io::stderr().is_terminal())
         // The subscriber would report its own failures with a print that panics.
-        .log_internal_errors(false)
-        .try_init();
+        .log_internal_errors(false);
+    // A subscriber that is there already belongs to a test, which wants to see the lines itself.
+    let _ = if is_json() {
+        let subscriber = subscriber.json().flatten_event(true);
+        subscriber.with_span_list(false).try_init()
+    } else {
+        subscriber.with_ansi(io::stderr().is_terminal()).try_init()
+    };
     std::panic::set_hook(Box::new(|panic| {
-        push(panic_line(panic));
+        push(own_line(Level::ERROR, &panic_text(panic)));
         flush();
     }));
     Ok(())
 }
 
-/// Logs one line of any text. False: nothing is logged, since `install` was not called.
+/// Logs the error that ends the process. False: nothing is logged, since `install` was not called.
 pub fn line(text: &str) -> bool {
     let is_installed = QUEUE.get().is_some();
     if is_installed {
-        push(format!("{}\n", printable(text)).into_bytes());
+        push(own_line(Level::ERROR, &printable(text)));
     }
     is_installed
 }
@@ -87,6 +102,37 @@ pub fn flush() {
     let _ = written.recv_timeout(end.saturating_duration_since(Instant::now()));
 }
 
+fn is_json() -> bool {
+    IS_JSON.load(Ordering::Relaxed)
+}
+
+/// A line that does not come from `tracing`.
+fn own_line(level: Level, text: &str) -> Vec<u8> {
+    match is_json() {
+        true => json_line(level, text),
+        false => format!("{text}\n").into_bytes(),
+    }
+}
+
+fn json_line(level: Level, text: &str) -> Vec<u8> {
+    let object = serde_json::json!({
+        "timestamp": rfc3339::written(rfc3339::now_ms()),
+        "level": level.as_str(),
+        "message": &text[..text.floor_char_boundary(JSON_TEXT_BYTES_MAX)],
+    });
+    format!("{}\n", printable_json(&object.to_string())).into_bytes()
+}
+
+/// A JSON line of the subscriber, printable. One that is too long becomes the message of another: a cut object is no JSON.
+fn bounded_json(line: &[u8]) -> Vec<u8> {
+    let line = String::from_utf8_lossy(line);
+    let line = printable_json(line.trim_end());
+    match line.len() < LOG_LINE_BYTES_MAX {
+        true => format!("{line}\n").into_bytes(),
+        false => json_line(Level::WARN, &format!("a long line was cut: {line}")),
+    }
+}
+
 fn push(mut line: Vec<u8>) {
     if line.len() > LOG_LINE_BYTES_MAX {
         line.truncate(LOG_LINE_BYTES_MAX);
@@ -101,7 +147,7 @@ fn push(mut line: Vec<u8>) {
 }
 
 /// Formats a panic as the standard library does.
-fn panic_line(panic: &PanicHookInfo<'_>) -> Vec<u8> {
+fn panic_text(panic: &PanicHookInfo<'_>) -> String {
     let thread = std::thread::current();
     let name = thread.name().unwrap_or("<unnamed>");
     let place = match panic.location() {
@@ -109,12 +155,12 @@ fn panic_line(panic: &PanicHookInfo<'_>) -> Vec<u8> {
         None => "an unknown place".to_owned(),
     };
     let message = panic.payload_as_str().unwrap_or("without a message");
-    let mut text = format!("thread '{name}' panicked at {place}:\n{message}\n");
+    let mut text = format!("thread '{name}' panicked at {place}:\n{message}");
     let backtrace = Backtrace::capture();
     if backtrace.status() == BacktraceStatus::Captured {
-        text += &format!("{backtrace}\n");
+        text += &format!("\n{backtrace}");
     }
-    text.into_bytes()
+    text
 }
 
 /// What the subscriber writes a line to; it hands over each line as a whole.
@@ -122,7 +168,10 @@ struct QueuedLine;
 
 impl Write for QueuedLine {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        push(line.to_vec());
+        push(match is_json() {
+            true => bounded_json(line),
+            false => line.to_vec(),
+        });
         Ok(line.len())
     }
 
@@ -137,7 +186,7 @@ fn write_out(lines: &Receiver<LogEntry>, mut output: impl Write, dropped: &Atomi
         match entry {
             LogEntry::Line(line) => {
                 let lost = dropped.load(Ordering::Relaxed);
-                if lost > told && output.write_all(gap(lost - told).as_bytes()).is_ok() {
+                if lost > told && output.write_all(&gap(lost - told)).is_ok() {
                     told = lost;
                 }
                 if output.write_all(&line).is_err() {
@@ -152,8 +201,9 @@ fn write_out(lines: &Receiver<LogEntry>, mut output: impl Write, dropped: &Atomi
     }
 }
 
-fn gap(lines: u64) -> String {
-    format!("({lines} lines of this log are missing here: nobody took them)\n")
+fn gap(lines: u64) -> Vec<u8> {
+    let text = format!("({lines} lines of this log are missing here: nobody took them)");
+    own_line(Level::WARN, &text)
 }
 
 #[cfg(test)]
@@ -187,6 +237,25 @@ mod tests {
     }
 
     #[test]
+    fn a_json_line_of_any_length_stays_one_object_within_the_limit() {
+        for text in ["é\n", "\u{1b}", "\u{7f}", "\"", "\u{202e}"] {
+            for count in [1, LOG_LINE_BYTES_MAX] {
+                let text = text.repeat(count);
+                let event = format!("{}\n", serde_json::json!({ "message": text }));
+                for line in [
+                    bounded_json(event.as_bytes()),
+                    json_line(Level::ERROR, &text),
+                ] {
+                    assert!(line.len() <= LOG_LINE_BYTES_MAX);
+                    assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);
+                    let object: serde_json::Value = serde_json::from_slice(&line).expect("JSON");
+                    assert!(object["message"].is_string());
+                }
+            }
+        }
+    }
+
+    #[test]
     fn lines_that_nobody_takes_are_counted_and_told_once_somebody_reads_again() {
         let reader = Reader::default();
         let (queue, lines) = sync_channel(8);
@@ -213,7 +282,7 @@ mod tests {
         let taken = reader.taken.lock().expect("whole").clone();
         assert_eq!(
             String::from_utf8_lossy(&taken),
-            format!("first\n{}fourth\nfifth\n", gap(2))
+            format!("first\n{}fourth\nfifth\n", String::from_utf8_lossy(&gap(2)))
         );
         drop(queue);
         writer.join().expect("it ends with its queue");

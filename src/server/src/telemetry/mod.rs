@@ -4,4 +4,23 @@
 
 pub mod log;
 pub mod metrics;
+#[cfg(feature = "otlp")]
+pub mod otlp;
+pub mod slow_requests;
 pub mod traces;
+
+use metrics::histogram::SharedHistogram;
+use metrics::requests::Requests;
+use slow_requests::SlowRequests;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// What a node measures besides the counters of its shards.
+pub struct Instruments {
+    pub requests: Requests,
+    pub slow_requests: SlowRequests,
+    /// How long syncs of the disk take, in microseconds.
+    pub syncs: Arc<SharedHistogram>,
+    /// One permit, for the thread that reads files for a page of metrics.
+    pub file_reader: Arc<Semaphore>,
+}

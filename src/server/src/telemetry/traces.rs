@@ -1,4 +1,4 @@
-//! The steps of single requests, as their shard sees them, for clients that ask.
+//! The steps of single requests, as their shard sees them, for clients that ask and for sampled spans.
 //!
 //! Observes the machine's events and effects, and changes none of them. Messages from a shard to its own replica do not leave the
 //! machine and are not traced.
@@ -12,10 +12,10 @@ use rejoin_core::machine::message::Message;
 use rejoin_core::names::{ClientId, Key, NodeId, RequestId};
 use rejoin_core::reconcile::answer::Answer;
 use std::collections::HashMap;
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 tokio::task_local! {
     static CURRENT: Arc<Trace>;
@@ -26,7 +26,22 @@ tokio::task_local! {
 pub struct Trace {
     begun: Instant,
     /// Held to add a step or to read them all; never over an await.
-    steps: Mutex<Vec<String>>,
+    steps: Mutex<Vec<TraceStep>>,
+}
+
+/// One thing that happened to a request.
+#[derive(Debug, Clone)]
+pub struct TraceStep {
+    /// The time since the trace began.
+    pub after: Duration,
+    pub what: String,
+}
+
+impl Display for TraceStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ms = self.after.as_secs_f64() * 1000.0;
+        write!(f, "{ms:.1} ms: {}", self.what)
+    }
 }
 
 impl Trace {
@@ -47,17 +62,18 @@ impl Trace {
         CURRENT.scope(self, request).await
     }
 
-    /// In the order in which they happened, each with its milliseconds.
-    pub fn steps(&self) -> Vec<String> {
+    /// In the order in which they happened.
+    pub fn steps(&self) -> Vec<TraceStep> {
         let steps = self.steps.lock();
         steps.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn note(&self, what: impl Display) {
-        let ms = self.begun.elapsed().as_secs_f64() * 1000.0;
+        let after = self.begun.elapsed();
         let mut steps = self.steps.lock().unwrap_or_else(PoisonError::into_inner);
         if steps.len() < TRACE_STEPS_MAX {
-            steps.push(format!("{ms:.1} ms: {what}"));
+            let what = what.to_string();
+            steps.push(TraceStep { after, what });
         }
     }
 }

@@ -39,6 +39,11 @@ class ClusterStub:
                 request_serializer=rejoin_dot_v1_dot_cluster__pb2.StatusRequest.SerializeToString,
                 response_deserializer=rejoin_dot_v1_dot_cluster__pb2.StatusResponse.FromString,
                 _registered_method=True)
+        self.Metrics = channel.unary_unary(
+                '/rejoin.v1.Cluster/Metrics',
+                request_serializer=rejoin_dot_v1_dot_cluster__pb2.MetricsRequest.SerializeToString,
+                response_deserializer=rejoin_dot_v1_dot_cluster__pb2.MetricsResponse.FromString,
+                _registered_method=True)
         self.Ring = channel.unary_unary(
                 '/rejoin.v1.Cluster/Ring',
                 request_serializer=rejoin_dot_v1_dot_cluster__pb2.RingRequest.SerializeToString,
@@ -106,6 +111,14 @@ class ClusterServicer:
 
     def Status(self, request, context):
         """The queried node's identity, reachable peers and counters.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Metrics(self, request, context):
+        """The queried node's metrics, as `GET /metrics` has them. Samples with the label `bucket` are omitted unless the caller may read
+        that bucket.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -206,6 +219,11 @@ def add_ClusterServicer_to_server(servicer, server):
                     request_deserializer=rejoin_dot_v1_dot_cluster__pb2.StatusRequest.FromString,
                     response_serializer=rejoin_dot_v1_dot_cluster__pb2.StatusResponse.SerializeToString,
             ),
+            'Metrics': grpc.unary_unary_rpc_method_handler(
+                    servicer.Metrics,
+                    request_deserializer=rejoin_dot_v1_dot_cluster__pb2.MetricsRequest.FromString,
+                    response_serializer=rejoin_dot_v1_dot_cluster__pb2.MetricsResponse.SerializeToString,
+            ),
             'Ring': grpc.unary_unary_rpc_method_handler(
                     servicer.Ring,
                     request_deserializer=rejoin_dot_v1_dot_cluster__pb2.RingRequest.FromString,
@@ -294,6 +312,33 @@ class Cluster:
             '/rejoin.v1.Cluster/Status',
             rejoin_dot_v1_dot_cluster__pb2.StatusRequest.SerializeToString,
             rejoin_dot_v1_dot_cluster__pb2.StatusResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Metrics(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rejoin.v1.Cluster/Metrics',
+            rejoin_dot_v1_dot_cluster__pb2.MetricsRequest.SerializeToString,
+            rejoin_dot_v1_dot_cluster__pb2.MetricsResponse.FromString,
             options,
             channel_credentials,
             insecure,

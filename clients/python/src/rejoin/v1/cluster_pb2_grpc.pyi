@@ -33,6 +33,10 @@ class ClusterStub:
     def __new__(cls, channel: _aio.Channel) -> ClusterAsyncStub: ...
     Status: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.StatusRequest, _cluster_pb2.StatusResponse]
     """The queried node's identity, reachable peers and counters."""
+    Metrics: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.MetricsRequest, _cluster_pb2.MetricsResponse]
+    """The queried node's metrics, as `GET /metrics` has them. Samples with the label `bucket` are omitted unless the caller may read
+    that bucket.
+    """
     Ring: _grpc.UnaryUnaryMultiCallable[_cluster_pb2.RingRequest, _cluster_pb2.RingResponse]
     """Members, partitions and owners as the queried node knows them: all that a client needs to find the nodes of a key by itself
     (Dynamo 6.4). The partition of a key: the first 64 bits of MD5(bucket, a zero byte, key), as a big-endian number, times the
@@ -68,6 +72,10 @@ class ClusterAsyncStub(ClusterStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     Status: _aio.UnaryUnaryMultiCallable[_cluster_pb2.StatusRequest, _cluster_pb2.StatusResponse]  # type: ignore[assignment]
     """The queried node's identity, reachable peers and counters."""
+    Metrics: _aio.UnaryUnaryMultiCallable[_cluster_pb2.MetricsRequest, _cluster_pb2.MetricsResponse]  # type: ignore[assignment]
+    """The queried node's metrics, as `GET /metrics` has them. Samples with the label `bucket` are omitted unless the caller may read
+    that bucket.
+    """
     Ring: _aio.UnaryUnaryMultiCallable[_cluster_pb2.RingRequest, _cluster_pb2.RingResponse]  # type: ignore[assignment]
     """Members, partitions and owners as the queried node knows them: all that a client needs to find the nodes of a key by itself
     (Dynamo 6.4). The partition of a key: the first 64 bits of MD5(bucket, a zero byte, key), as a big-endian number, times the
@@ -106,6 +114,16 @@ class ClusterServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_cluster_pb2.StatusResponse, _abc.Awaitable[_cluster_pb2.StatusResponse]]:
         """The queried node's identity, reachable peers and counters."""
+
+    @_abc_1.abstractmethod
+    def Metrics(
+        self,
+        request: _cluster_pb2.MetricsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_cluster_pb2.MetricsResponse, _abc.Awaitable[_cluster_pb2.MetricsResponse]]:
+        """The queried node's metrics, as `GET /metrics` has them. Samples with the label `bucket` are omitted unless the caller may read
+        that bucket.
+        """
 
     @_abc_1.abstractmethod
     def Ring(

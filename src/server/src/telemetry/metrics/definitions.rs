@@ -81,8 +81,11 @@ macro_rules! metrics {
 
 metrics! {
     "This node" {
+        BUILD_INFO = Gauge "build_info" by "version" "protocol":
+            "Always 1; the labels are the release and the highest version of the protocol between nodes";
+            alert "nodes differ for longer than an upgrade takes";
         SERVING = Gauge "serving":
-            "1 if this node serves all requests of clients, else 0; /healthz says why";
+            "1 if this node serves all requests of clients, else 0; /readyz says why";
             alert "0 for longer than a start takes";
         UPTIME = Gauge "uptime" in Seconds:
             "Seconds since the process was started";
@@ -90,11 +93,37 @@ metrics! {
         LOG_LINES_DROPPED = Counter "log_lines_dropped":
             "Lines of the log that were dropped because nobody read standard error";
             alert "it grows: what collects the log has stopped";
+        OTLP_EXPORTS_FAILED = Counter "otlp_exports_failed" by "signal":
+            "Exports that the OpenTelemetry collector did not take; absent without one";
+            alert "it grows: the log says why";
+    }
+    "The process" {
+        PROCESS_CPU = Counter "process_cpu" in Seconds:
+            "User and system CPU time, without the child processes that compile plugins";
+            alert "its rate comes near the number of cores";
+        PROCESS_MEMORY = Gauge "process_resident_memory" in Bytes:
+            "Resident memory";
+            alert "it comes near the limit of the machine or container";
+        PROCESS_THREADS = Gauge "process_threads":
+            "Threads of the process";
+            alert "never by itself";
+        PROCESS_OPEN_FDS = Gauge "process_open_fds":
+            "Open file descriptors, connections included";
+            alert "it comes near `rejoin_process_max_fds`";
+        PROCESS_MAX_FDS = Gauge "process_max_fds":
+            "The limit of open file descriptors";
+            alert "below 2048: the node accepts fewer connections";
     }
     "The cluster, as this node sees it" {
         MEMBERS = Gauge "members":
             "Members of the cluster; 0 while this node has not found its cluster";
             alert "nodes disagree about it for minutes";
+        MEMBERS_UP = Gauge "members_up":
+            "Members that this node reaches, itself included";
+            alert "below the W of a bucket: its writes fail at this node";
+        MEMBERS_DOWN = Gauge "members_down":
+            "Members that this node is not connected to, or that do not answer it";
+            alert "above 0 for a minute";
         MEMBERS_SUSPECTED = Gauge "members_suspected":
             "Members that at least one node does not reach";
             alert "above 0 for some minutes";
@@ -108,10 +137,33 @@ metrics! {
             "Changes of buckets, plugins or members made at this node that a concurrent one has overruled";
             alert "it grows: two operators or programs change the same thing";
     }
+    "Links to other members" {
+        PEER_UP = Gauge "peer_up" by "peer":
+            "1 if this node is connected to the member and the member answers, else 0";
+            alert "0 for a minute";
+        PEER_CONNECTS = Counter "peer_connects" by "peer":
+            "Connections that this node has opened to the member";
+            alert "it grows while the member is not restarted: the network drops connections";
+        PEER_QUEUE = Gauge "peer_queue" in Bytes by "peer":
+            "Size of the messages that wait to be sent to the member";
+            alert "it stays high: the link or the member is too slow";
+        PEER_PENDING = Gauge "peer_pending_requests" by "peer":
+            "Requests to the member that it has not answered yet";
+            alert "it stays high: the member is overloaded";
+        PEER_REPLIES = Counter "peer_replies" by "peer":
+            "Requests of this node that the member has answered";
+            alert "it stands still while clients write";
+        PEER_REPLY_WAIT = Counter "peer_reply_wait" in Seconds by "peer":
+            "Total time that those replies took, the member's disk included";
+            alert "its rate divided by that of `rejoin_peer_replies_total` is much higher for one member";
+    }
     "Requests of clients" {
         REQUEST_DURATION = Histogram "request_duration" in Seconds by "bucket" "operation" "outcome":
             "Time from a request of a client to its answer; requests that their client gave up are not counted";
             alert "the share of `unavailable`, `overloaded`, `deadline` or `failed` grows, or a high percentile does";
+        SLOW_REQUESTS = Counter "slow_requests":
+            "Gets, puts and deletes that took longer than the setting `slow_request`";
+            alert "it grows: the log names their buckets";
         GETS = Counter "gets":
             "Gets that this node has coordinated";
             alert "it stands still while clients ask";
@@ -269,12 +321,18 @@ metrics! {
         STORAGE_SYNCS = Counter "storage_syncs":
             "Syncs of the storage to the disk that succeeded";
             alert "it stands still while clients write";
+        STORAGE_SYNC_DURATION = Histogram "storage_sync_duration" in Seconds:
+            "Time of one sync; a durable write waits for up to two";
+            alert "a high percentile is above 100 ms: the disk is slow or shared";
         STORAGE_CORRUPT_ITEMS = Counter "storage_corrupt_items":
             "Items that the storage engine has found damaged on the disk";
             alert "it grows at all: the disk fails";
         CHECKSUM_ERRORS = Counter "checksum_errors":
             "Records whose checksum was wrong and that were repaired from the other replicas";
             alert "it grows at all: the disk fails";
+        DATA_SIZE = Gauge "data_size" in Bytes:
+            "Space that the files in the data folder take";
+            alert "never by itself";
         DISK_FREE = Gauge "disk_free" in Bytes:
             "Space that may still be written where the data folder is";
             alert "below 10 % of `rejoin_disk_size_bytes` or 1 GiB; below 5 % the node takes no more values";
@@ -283,6 +341,9 @@ metrics! {
             alert "never by itself";
     }
     "Connections and access" {
+        CERTIFICATE_EXPIRY = Gauge "certificate_expiry_timestamp" in Seconds by "certificate":
+            "The earliest expiry of the certificates in a file of the TLS settings, in seconds since 1970; absent without TLS";
+            alert "less than two weeks ahead";
         CONNECTIONS_REFUSED = Counter "connections_refused" by "listener":
             "Connections that were refused before their first request";
             alert "it grows: a certificate has expired, or somebody tries the ports";

@@ -4,7 +4,7 @@
 //! bound their number.
 
 use prometheus_client::encoding::{EncodeLabel, LabelEncoder};
-use rejoin_core::names::{BucketName, Digest};
+use rejoin_core::names::{BucketName, Digest, NodeId};
 use rejoin_security::authority::Realm;
 use std::fmt;
 
@@ -109,6 +109,34 @@ impl Label {
     /// The reason of a refusal as sent to clients, in lower case.
     pub fn reason(reason: &str) -> Self {
         Self::new("reason", &reason.to_lowercase())
+    }
+
+    pub fn peer(node: &NodeId) -> Self {
+        Self::new("peer", node.as_str())
+    }
+
+    /// By its field in `[tls]`.
+    pub fn certificate(field: &'static str) -> Self {
+        Self::new("certificate", field)
+    }
+
+    /// `traces` or `metrics`.
+    pub fn signal(signal: &'static str) -> Self {
+        Self::new("signal", signal)
+    }
+
+    /// The release of this program.
+    pub fn version() -> Self {
+        Self::new("version", env!("CARGO_PKG_VERSION"))
+    }
+
+    /// A version of the protocol between nodes.
+    pub fn protocol(version: u32) -> Self {
+        Self::new("protocol", &version.to_string())
+    }
+
+    pub fn value(&self) -> &str {
+        &self.value
     }
 
     fn new(name: &'static str, value: &str) -> Self {

@@ -8,4 +8,5 @@ pub mod definitions;
 pub mod histogram;
 pub mod label;
 pub mod page;
+pub mod process;
 pub mod requests;

@@ -1,6 +1,6 @@
-//! A page of metrics in the text format of Prometheus, version 0.0.4.
+//! The metrics of a node at one moment: as text for Prometheus (version 0.0.4), and as samples for `Cluster.Metrics`.
 //!
-//! `prometheus-client` writes it. Its own counters and histograms are not used: its histograms take a lock for each
+//! `prometheus-client` writes the text. Its own counters and histograms are not used: its histograms take a lock for each
 //! observation, and most of what is shown here belongs to shards that count for themselves and are asked.
 //!
 //! Invariant: a sample has the labels that its metric is defined with.
@@ -12,29 +12,26 @@ use prometheus_client::encoding::prometheus_text::encode;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
+use rejoin_wire::proto::v1::MetricSample;
 use std::fmt;
 
 /// A page that is being put together.
-#[derive(Debug)]
-pub struct Page(Registry);
+#[derive(Debug, Default)]
+pub struct Page(Vec<MetricFamily>);
 
 /// The samples of one metric.
 #[derive(Debug)]
-struct Samples {
-    kind: MetricType,
-    all: Vec<(Vec<Label>, Observed)>,
+pub struct MetricFamily {
+    pub metric: &'static Metric,
+    pub samples: Vec<(Vec<Label>, Observed)>,
 }
 
+/// The value of one sample.
 #[derive(Debug)]
-enum Observed {
+pub enum Observed {
     Number(u64),
+    Fraction(f64),
     Spread(Histogram),
-}
-
-impl Default for Page {
-    fn default() -> Self {
-        Self(Registry::with_prefix(PREFIX))
-    }
 }
 
 impl Page {
@@ -56,6 +53,18 @@ impl Page {
         );
     }
 
+    pub fn fractions<const LABELS: usize>(
+        &mut self,
+        metric: &'static Metric,
+        samples: impl IntoIterator<Item = ([Label; LABELS], f64)>,
+    ) {
+        let samples = samples.into_iter();
+        self.add(
+            metric,
+            samples.map(|(of, value)| (of, Observed::Fraction(value))),
+        );
+    }
+
     pub fn histograms<const LABELS: usize>(
         &mut self,
         metric: &'static Metric,
@@ -68,10 +77,32 @@ impl Page {
         );
     }
 
-    pub fn finish(&self) -> Result<String, fmt::Error> {
+    pub fn append(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+
+    pub fn families(&self) -> &[MetricFamily] {
+        &self.0
+    }
+
+    /// The text for Prometheus.
+    pub fn finish(self) -> Result<String, fmt::Error> {
+        let mut registry = Registry::with_prefix(PREFIX);
+        for family in self.0 {
+            let metric = family.metric;
+            match metric.unit.clone() {
+                Some(unit) => registry.register_with_unit(metric.name, metric.help, unit, family),
+                None => registry.register(metric.name, metric.help, family),
+            }
+        }
         let mut text = String::new();
-        encode(&mut text, &self.0)?;
+        encode(&mut text, &registry)?;
         Ok(text)
+    }
+
+    /// One message for each line of that text.
+    pub fn flatten(&self) -> Vec<MetricSample> {
+        self.0.iter().flat_map(MetricFamily::flatten).collect()
     }
 
     fn add<const LABELS: usize>(
@@ -90,30 +121,62 @@ impl Page {
                 metric.name
             );
         }
-        let samples = Samples {
-            kind: metric.kind,
-            all,
-        };
-        match &metric.unit {
-            Some(unit) => {
-                let unit = unit.clone();
-                self.0
-                    .register_with_unit(metric.name, metric.help, unit, samples);
-            }
-            None => self.0.register(metric.name, metric.help, samples),
+        if !all.is_empty() {
+            self.0.push(MetricFamily {
+                metric,
+                samples: all,
+            });
         }
     }
 }
 
-impl EncodeMetric for Samples {
+impl MetricFamily {
+    fn flatten(&self) -> Vec<MetricSample> {
+        let name = self.metric.full_name();
+        let mut flat = Vec::new();
+        for (labels, observed) in &self.samples {
+            let pair = |label: &Label| (label.name.to_owned(), label.value().to_owned());
+            let mut push = |suffix: &str, bound: Option<String>, value: f64| {
+                let bound = bound.map(|bound| ("le".to_owned(), bound));
+                flat.push(MetricSample {
+                    name: format!("{name}{suffix}"),
+                    labels: labels.iter().map(pair).chain(bound).collect(),
+                    value,
+                });
+            };
+            match observed {
+                Observed::Number(value) => push("", None, *value as f64),
+                Observed::Fraction(value) => push("", None, *value),
+                Observed::Spread(spread) => {
+                    let mut within = 0;
+                    for (bound, count) in spread.buckets() {
+                        within += count;
+                        push("_bucket", Some(bound.to_string()), within as f64);
+                    }
+                    push("_bucket", Some("+Inf".to_owned()), spread.count() as f64);
+                    push("_sum", None, spread.scaled_sum());
+                    push("_count", None, spread.count() as f64);
+                }
+            }
+        }
+        flat
+    }
+}
+
+impl EncodeMetric for MetricFamily {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> Result<(), fmt::Error> {
-        for (labels, observed) in &self.all {
+        let is_counter = matches!(self.metric.kind, MetricType::Counter);
+        for (labels, observed) in &self.samples {
             let mut encoder = encoder.encode_family(labels)?;
             match observed {
-                Observed::Number(value) if matches!(self.kind, MetricType::Counter) => {
+                Observed::Number(value) if is_counter => {
                     encoder.encode_counter::<NoLabelSet, u64, f64>(value, None)?;
                 }
+                Observed::Fraction(value) if is_counter => {
+                    encoder.encode_counter::<NoLabelSet, f64, f64>(value, None)?;
+                }
                 Observed::Number(value) => encoder.encode_gauge(value)?,
+                Observed::Fraction(value) => encoder.encode_gauge(value)?,
                 Observed::Spread(spread) => {
                     let (sum, count) = (spread.scaled_sum(), spread.count());
                     encoder.encode_histogram::<NoLabelSet>(sum, count, &spread.buckets(), None)?;
@@ -124,11 +187,7 @@ impl EncodeMetric for Samples {
     }
 
     fn metric_type(&self) -> MetricType {
-        self.kind
-    }
-
-    fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.metric.kind
     }
 }
 

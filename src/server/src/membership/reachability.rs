@@ -1,0 +1,114 @@
+//! Which members this node reaches, for probes, metrics and the log.
+//!
+//! Routes nothing: each shard has its own failure detector (Dynamo 4.8.3), and this sums up their reports.
+//!
+//! Invariant: an outage is logged once when it has lasted for a while, and once when it ends.
+
+use crate::peers::links::Peers;
+use rejoin_core::limits::FIRST_CONTACT_MS;
+use rejoin_core::names::NodeId;
+use rejoin_core::ring::member::Member;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// This node's view of who is up.
+pub struct Reachability {
+    peers: Arc<Peers>,
+    /// Held to replace or read the report; never over an await.
+    report: Mutex<DetectorReport>,
+}
+
+/// What the shards said last.
+struct DetectorReport {
+    /// The peers that a shard considers down.
+    silent: BTreeSet<NodeId>,
+    at: Instant,
+}
+
+impl Reachability {
+    pub fn new(peers: Arc<Peers>) -> Self {
+        let report = Mutex::new(DetectorReport {
+            silent: BTreeSet::new(),
+            at: Instant::now(),
+        });
+        Self { peers, report }
+    }
+
+    /// All shards have answered, and consider these peers down.
+    pub fn on_report(&self, silent: BTreeSet<NodeId>) {
+        let at = Instant::now();
+        *self.report() = DetectorReport { silent, at };
+    }
+
+    /// The time since all shards last answered; they are asked every second.
+    pub fn report_age(&self) -> Duration {
+        self.report().at.elapsed()
+    }
+
+    /// Whether a node is this one, or is connected and answers.
+    pub fn reaches(&self, node: &NodeId) -> bool {
+        let link = self.peers.link(node);
+        let is_connected = link.is_some_and(|link| link.is_connected());
+        node == self.peers.me() || (is_connected && !self.report().silent.contains(node))
+    }
+
+    /// How many of these members are up.
+    pub fn count(&self, members: &[Member]) -> usize {
+        let is_up = |member: &&Member| self.reaches(&member.id);
+        members.iter().filter(is_up).count()
+    }
+
+    fn report(&self) -> MutexGuard<'_, DetectorReport> {
+        self.report.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Logs the members that go down and come back.
+pub struct OutageLog {
+    /// A shorter outage is a reconnect.
+    grace: Duration,
+    /// Members that are started together get until then to connect.
+    quiet_until: Instant,
+    open: BTreeMap<NodeId, Outage>,
+}
+
+struct Outage {
+    since: Instant,
+    is_logged: bool,
+}
+
+impl OutageLog {
+    pub fn new(grace: Duration) -> Self {
+        Self {
+            grace,
+            quiet_until: Instant::now() + Duration::from_millis(FIRST_CONTACT_MS),
+            open: BTreeMap::new(),
+        }
+    }
+
+    /// Compares the members with the last call. A member that was removed is forgotten.
+    pub fn update(&mut self, members: &[Member], reachability: &Reachability) {
+        let now = Instant::now();
+        let mut before = std::mem::take(&mut self.open);
+        for Member { id: member, .. } in members {
+            let mut outage = before.remove(member).unwrap_or(Outage {
+                since: now,
+                is_logged: false,
+            });
+            let lasted = now - outage.since;
+            if reachability.reaches(member) {
+                if outage.is_logged {
+                    tracing::info!(%member, down_s = lasted.as_secs(), "a member is up again");
+                }
+                continue;
+            }
+            if !outage.is_logged && lasted >= self.grace && now >= self.quiet_until {
+                outage.is_logged = true;
+                let (up, members) = (reachability.count(members), members.len());
+                tracing::warn!(%member, up, members, "a member is down");
+            }
+            self.open.insert(member.clone(), outage);
+        }
+    }
+}
