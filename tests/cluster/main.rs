@@ -14,6 +14,7 @@ mod client;
 mod command_line;
 mod conditions;
 mod connections;
+mod converting;
 mod creating;
 mod disk_full;
 mod editing;

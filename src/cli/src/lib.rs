@@ -27,6 +27,7 @@ pub mod plugin_names;
 mod progress;
 mod readable;
 pub mod serve;
+pub mod storage;
 pub mod table;
 pub mod tokens;
 pub mod watch;
@@ -85,6 +86,7 @@ fn keeps_secrets(command: &Command) -> bool {
             | Command::Dev(_)
             | Command::Backup(_)
             | Command::Cert(_)
+            | Command::Storage(_)
             | Command::Token(_)
     )
 }
@@ -93,11 +95,13 @@ fn run(arguments: Arguments) -> anyhow::Result<()> {
     if keeps_secrets(&arguments.command) {
         files::keep_private();
     }
-    if let Command::Serve(serve) = &arguments.command {
+    if let Command::Serve(_) | Command::Storage(_) = &arguments.command {
         // Before there are threads: the filter is inherited, not imposed.
         if let Err(error) = durability::install() {
             tracing::warn!(%error, "durable writes will be refused");
         }
+    }
+    if let Command::Serve(serve) = &arguments.command {
         serve.follow_parent()?;
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -126,6 +130,7 @@ async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
         Command::Backup(backup) => backup::run(backup, &server).await,
         Command::Cluster(cluster) => cluster::run(cluster, &server).await,
         Command::Cert(command) => certificates::run(command, server.format()),
+        Command::Storage(command) => storage::run(command, server.format()),
         Command::Token(token) => tokens::run(token, server.format()),
         Command::Completions { shell } => {
             manual::completions(shell);

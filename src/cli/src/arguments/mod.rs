@@ -12,6 +12,7 @@ pub mod inbox;
 pub mod plugin;
 pub mod quantity;
 pub mod serve;
+pub mod storage;
 pub mod token;
 
 pub use author::{BuildPlugin, NewPlugin, TestPlugin};
@@ -115,6 +116,9 @@ pub enum Command {
     /// Create tokens for callers, and check an access file.
     #[command(subcommand, offline())]
     Token(TokenCommand),
+    /// Convert the data folder of a stopped node.
+    #[command(subcommand, offline())]
+    Storage(storage::StorageCommand),
     /// Print the script with which a shell completes commands and options.
     #[command(offline())]
     #[command(
