@@ -1,0 +1,190 @@
+// Many gets or puts over one stream, with the retry rules applied to each item.
+//
+// Invariant: an item is sent again only if its own error allows; an unanswered put has the outcome that ended its
+// stream.
+
+package rejoin
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"rejoin/rejoinpb"
+)
+
+// Each part of a batch has a stream and a deadline of its own, so that the timeout need not grow with the batch.
+const partItemsMax = 256
+
+// Item is one put of a batch.
+type Item struct {
+	Key     string
+	Value   []byte
+	Options []WriteOption
+}
+
+// Result is the answer to one item of a batch: a [Read] or a [Written], or an error.
+type Result[T any] struct {
+	Answer T
+	Err    error
+}
+
+// BatchGet returns a result for each key, in order. The client's timeout applies to each 256 keys.
+func (b *Bucket) BatchGet(ctx context.Context, keys []string) []Result[Read] {
+	var requests []*rejoinpb.GetRequest
+	for _, key := range keys {
+		requests = append(requests, &rejoinpb.GetRequest{Bucket: b.name, Key: []byte(key)})
+	}
+	return batch[*rejoinpb.GetRequest, *rejoinpb.BatchGetResponse, Read]{
+		effect: reads,
+		open: func(ctx context.Context, n *node) (stream[*rejoinpb.GetRequest, *rejoinpb.BatchGetResponse], error) {
+			return n.kv.BatchGet(ctx)
+		},
+		answer: func(request *rejoinpb.GetRequest, reply *rejoinpb.BatchGetResponse) (Read, bool) {
+			if reply.GetResponse() == nil {
+				return Read{}, false
+			}
+			b.onReply(string(request.Key), reply.GetResponse())
+			return readOf(reply.GetResponse()), true
+		},
+	}.run(ctx, b.cluster, requests)
+}
+
+// BatchPut returns a result for each item, in order. The batch is not atomic, and its puts are made in any order. The
+// client's timeout applies to each 256 items.
+func (b *Bucket) BatchPut(ctx context.Context, items []Item) []Result[Written] {
+	var requests []*rejoinpb.PutRequest
+	for _, item := range items {
+		requests = append(requests, b.putRequest(item))
+	}
+	return batch[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse, Written]{
+		effect: writes,
+		open: func(ctx context.Context, n *node) (stream[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse], error) {
+			return n.kv.BatchPut(ctx)
+		},
+		answer: func(request *rejoinpb.PutRequest, reply *rejoinpb.BatchPutResponse) (Written, bool) {
+			if reply.GetResponse() == nil {
+				return Written{}, false
+			}
+			b.onReply(string(request.Key), reply.GetResponse())
+			return writtenOf(reply.GetResponse()), true
+		},
+	}.run(ctx, b.cluster, requests)
+}
+
+type sender[Request any] interface {
+	Send(Request) error
+	CloseSend() error
+}
+
+type stream[Request, Reply any] interface {
+	sender[Request]
+	Recv() (Reply, error)
+}
+
+// sendAll stops at the first error. The stream's Recv reports the cause.
+func sendAll[Request any](stream sender[Request], requests []Request) {
+	for _, request := range requests {
+		if stream.Send(request) != nil {
+			return
+		}
+	}
+	_ = stream.CloseSend()
+}
+
+type itemReply interface {
+	GetIndex() uint64
+	GetError() *rejoinpb.ItemError
+}
+
+// batch is what differs between batches of gets and of puts.
+type batch[Request any, Reply itemReply, Answer any] struct {
+	effect effect
+	open   func(context.Context, *node) (stream[Request, Reply], error)
+	// answer reports false if the reply is an error.
+	answer func(Request, Reply) (Answer, bool)
+}
+
+type batchItem[Request, Answer any] struct {
+	request Request
+	result  Result[Answer]
+	// No further node may be tried.
+	isSettled bool
+}
+
+func (i *batchItem[Request, Answer]) fail(err *Error) {
+	i.result.Err, i.isSettled = err, !err.allowsAnotherNode()
+}
+
+func (b batch[Request, Reply, Answer]) run(ctx context.Context, c *cluster, requests []Request) []Result[Answer] {
+	results := make([]Result[Answer], 0, len(requests))
+	for part := range slices.Chunk(requests, partItemsMax) {
+		var items []*batchItem[Request, Answer]
+		for _, request := range part {
+			items = append(items, &batchItem[Request, Answer]{request: request})
+		}
+		pending := slices.Clone(items)
+		err := c.do(ctx, call{effect: b.effect}, func(ctx context.Context, n *node) error {
+			b.exchange(ctx, c, n, pending)
+			pending = slices.DeleteFunc(pending, func(item *batchItem[Request, Answer]) bool { return item.isSettled })
+			if len(pending) > 0 {
+				return pending[0].result.Err
+			}
+			return nil
+		})
+		for _, item := range items {
+			if !item.isSettled && item.result.Err == nil {
+				item.result.Err = err // It was never sent.
+			}
+			results = append(results, item.result)
+		}
+	}
+	return results
+}
+
+// exchange sends items over one stream, and leaves a result in each.
+func (b batch[Request, Reply, Answer]) exchange(ctx context.Context, c *cluster, n *node, items []*batchItem[Request, Answer]) {
+	ctx, cancel := context.WithCancel(ctx)
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	defer cancel()
+	requests, unanswered := []Request{}, map[uint64]*batchItem[Request, Answer]{}
+	for index, item := range items {
+		requests, unanswered[uint64(index)] = append(requests, item.request), item
+	}
+	stream, err := b.open(ctx, n)
+	if err == nil {
+		sending.Add(1)
+		go func() {
+			defer sending.Done()
+			sendAll(stream, requests)
+		}()
+		err = b.receive(stream, unanswered)
+	}
+	if len(unanswered) > 0 {
+		ending := c.onFailure(ctx, n, err).classify(b.effect)
+		for _, item := range unanswered {
+			item.fail(ending)
+		}
+	}
+}
+
+// receive removes each item that is answered, and returns the error that ends the stream.
+func (b batch[Request, Reply, Answer]) receive(stream stream[Request, Reply], unanswered map[uint64]*batchItem[Request, Answer]) error {
+	for {
+		reply, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		item := unanswered[reply.GetIndex()]
+		if item == nil {
+			continue
+		}
+		delete(unanswered, reply.GetIndex())
+		if answer, ok := b.answer(item.request, reply); ok {
+			item.result, item.isSettled = Result[Answer]{Answer: answer}, true
+		} else {
+			item.fail(failureOfItem(reply.GetError()).classify(b.effect))
+		}
+	}
+}

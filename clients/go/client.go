@@ -1,0 +1,136 @@
+// Package rejoin is the client of Rejoin, a leaderless key-value store whose conflicts are merged by WebAssembly
+// that you upload.
+//
+// The client sends a request to a replica of its key, and tries other nodes until the request's deadline. It sends a
+// write a second time only if it is certain that the first attempt stored nothing. See [Error] for what remains.
+package rejoin
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"rejoin/rejoinpb"
+)
+
+const (
+	defaultTimeout = 5 * time.Second
+	// The nodes compile and check a plugin while its upload waits.
+	uploadTimeout    = 10 * time.Minute
+	uploadChunkBytes = 256 << 10
+)
+
+// Config says how to reach a cluster. Only Nodes is required.
+type Config struct {
+	// Nodes are URLs or host:port addresses. The client learns the other members from the first that answers.
+	Nodes []string
+	// TLS secures the connections to all nodes. Addresses with https:// need it.
+	TLS *tls.Config
+	// Token identifies the caller to a cluster with an access file.
+	Token string
+	// PrivateNetwork allows sending the token without TLS to other addresses than loopback.
+	PrivateNetwork bool
+	// Timeout bounds each request with all its attempts, unless its context ends earlier; 5 s by default.
+	// Nodes give a get or a put 10 s at most.
+	Timeout time.Duration
+	// Addresses, by node name, replace those that the nodes advertise.
+	Addresses map[string]string
+}
+
+func (c Config) check() error {
+	if len(c.Nodes) == 0 || slices.Contains(c.Nodes, "") {
+		return errors.New("rejoin: an address is missing; set Config.Nodes, as in http://127.0.0.1:7001")
+	}
+	for _, url := range c.Nodes {
+		if strings.HasPrefix(url, "https://") && c.TLS == nil {
+			return fmt.Errorf("rejoin: %s needs TLS; set Config.TLS", url)
+		}
+	}
+	if strings.ContainsFunc(c.Token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return errors.New("rejoin: the token must be printable characters without spaces or a line break")
+	}
+	return nil
+}
+
+// Client is a client of a whole cluster, for any number of goroutines.
+type Client struct {
+	cluster *cluster
+}
+
+// Connect downloads the ring from one of the configured nodes. ctx bounds only this download.
+func Connect(ctx context.Context, config Config) (*Client, error) {
+	if err := config.check(); err != nil {
+		return nil, err
+	}
+	if config.Timeout == 0 {
+		config.Timeout = defaultTimeout
+	}
+	cluster, err := startCluster(ctx, config)
+	if err != nil {
+		return nil, err
+	}
+	return &Client{cluster}, nil
+}
+
+// Close ends all watches and closes the connections. Requests in flight fail.
+func (c *Client) Close() {
+	c.cluster.close()
+}
+
+// Bucket returns a handle to a bucket. Its existence is not checked until the first request.
+func (c *Client) Bucket(name string) *Bucket {
+	return &Bucket{name: name, cluster: c.cluster}
+}
+
+// Session returns a session that has seen nothing yet.
+func (c *Client) Session() *Session {
+	return newSession(c.cluster)
+}
+
+// CreateBucket creates a bucket; nil properties are the defaults. An existing bucket is never changed: the call is
+// refused with the reason BUCKET_EXISTS.
+func (c *Client) CreateBucket(ctx context.Context, name string, properties *rejoinpb.Properties) error {
+	request := &rejoinpb.CreateBucketRequest{Bucket: name, Properties: properties}
+	return c.cluster.do(ctx, call{effect: writes}, func(ctx context.Context, n *node) error {
+		_, err := n.buckets.Create(ctx, request)
+		return err
+	})
+}
+
+// PushPlugin uploads a resolver or validator, and waits while the nodes compile and check it. It is safe to repeat.
+func (c *Client) PushPlugin(ctx context.Context, wasm []byte) (plugin *rejoinpb.Plugin, err error) {
+	err = c.cluster.do(ctx, call{effect: reads, timeout: uploadTimeout}, func(ctx context.Context, n *node) error {
+		stream, err := n.plugins.Upload(ctx)
+		if err != nil {
+			return err
+		}
+		sendAll(stream, uploadParts(wasm))
+		for {
+			progress, err := stream.Recv()
+			if err == io.EOF {
+				return unavailable("", "%s ended the upload without a result", n.address)
+			}
+			if plugin = progress.GetPushed().GetPlugin(); plugin != nil || err != nil {
+				return err
+			}
+		}
+	})
+	return plugin, err
+}
+
+func uploadParts(wasm []byte) []*rejoinpb.PushRequest {
+	digest := sha256.Sum256(wasm)
+	start := &rejoinpb.PushStart{SizeBytes: uint64(len(wasm)), Sha256: hex.EncodeToString(digest[:])}
+	parts := []*rejoinpb.PushRequest{{Part: &rejoinpb.PushRequest_Start{Start: start}}}
+	for chunk := range slices.Chunk(wasm, uploadChunkBytes) {
+		parts = append(parts, &rejoinpb.PushRequest{Part: &rejoinpb.PushRequest_Chunk{Chunk: chunk}})
+	}
+	return parts
+}

@@ -1,0 +1,298 @@
+// The client's view of the cluster, and the loop that tries one node after another (Dynamo 6.4).
+//
+// Downloads the ring at the start, every ten seconds, and when a reply shows that it is stale.
+//
+// Invariant: a request ends by its deadline, is in flight at one node at a time, and is repeated only if its error
+// allows.
+
+package rejoin
+
+import (
+	"cmp"
+	"context"
+	"crypto/md5"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"math/bits"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"rejoin/rejoinpb"
+)
+
+const (
+	attemptsMax = 16
+	// The first pause between two attempts; it doubles up to the maximum.
+	backoffFirst = 10 * time.Millisecond
+	backoffMax   = 500 * time.Millisecond
+	// The interval between two downloads of the ring, and the shortest one when the ring seems stale.
+	refreshInterval    = 10 * time.Second
+	refreshIntervalMin = 500 * time.Millisecond
+	// The longest deadline of a get or a put: so long may requests to a former member go on.
+	drainTime = 10 * time.Second
+)
+
+// ring is one download of the members and owners. It is never changed.
+type ring struct {
+	hash       uint64
+	partitions []*rejoinpb.Owners
+	members    map[string]*node
+}
+
+type cluster struct {
+	config Config
+	seeds  []*node
+	ring   atomic.Pointer[ring]
+	stale  chan struct{}
+	// All connections, by address. After the start, only keepFresh uses them.
+	nodes map[string]*node
+	// Ends when the client is closed.
+	lifetime context.Context
+	end      context.CancelFunc
+	ended    chan struct{}
+}
+
+// call describes a request to cluster.do.
+type call struct {
+	effect effect
+	// The key whose replicas are tried first, if any.
+	route bucketKey
+	// In place of the client's timeout, if not 0.
+	timeout time.Duration
+}
+
+type bucketKey struct {
+	bucket, key string
+}
+
+func startCluster(ctx context.Context, config Config) (*cluster, error) {
+	c := &cluster{config: config, stale: make(chan struct{}, 1), nodes: map[string]*node{}, ended: make(chan struct{})}
+	c.lifetime, c.end = context.WithCancel(context.Background())
+	c.ring.Store(&ring{})
+	if err := c.bootstrap(ctx); err != nil {
+		c.end()
+		c.disconnect()
+		return nil, err
+	}
+	go c.keepFresh()
+	return c, nil
+}
+
+func (c *cluster) bootstrap(ctx context.Context) error {
+	for _, url := range c.config.Nodes {
+		seed, err := c.node(url)
+		if err != nil {
+			return err
+		}
+		c.seeds = append(c.seeds, seed)
+	}
+	shuffle(c.seeds)
+	return c.refresh(ctx)
+}
+
+func (c *cluster) close() {
+	c.end()
+	<-c.ended
+}
+
+// do tries nodes until send succeeds, an error forbids another attempt, or attempts or time are used up.
+func (c *cluster) do(ctx context.Context, call call, send func(context.Context, *node) error) error {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(call.timeout, c.config.Timeout))
+	defer cancel()
+	last := unavailable("", "the context ended or the client was closed before a node was asked")
+	var untried []*node
+	for attempt := 0; attempt < attemptsMax && ctx.Err() == nil && c.lifetime.Err() == nil; attempt++ {
+		if len(untried) == 0 {
+			if last.Class == ErrRefused {
+				break // A bucket that is missing after every node was asked does not exist.
+			}
+			untried = c.candidates(call.route)
+		}
+		failed := c.attempt(ctx, untried[0], call.effect, send)
+		untried = untried[1:]
+		switch {
+		case failed == nil:
+			return nil
+		case !failed.allowsAnotherNode():
+			return failed
+		case last.Class != ErrRefused: // The word of a node that answered says more than the silence of another.
+			last = failed
+		}
+		sleep(ctx, doubled(backoffFirst, attempt, backoffMax))
+	}
+	return last
+}
+
+func (c *cluster) attempt(ctx context.Context, n *node, effect effect, send func(context.Context, *node) error) *Error {
+	// Waiting, and a read, get half of the time, so that a node that hangs leaves some for the next.
+	deadline, _ := ctx.Deadline()
+	half, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
+	defer cancel()
+	select {
+	case n.slots <- struct{}{}:
+		defer func() { <-n.slots }()
+	case <-half.Done():
+		return unavailable("", "the time was up before the request could be sent to %s", n.address)
+	}
+	if failed := n.connect(half); failed != nil {
+		return failed
+	}
+	if effect == reads {
+		ctx = half
+	}
+	err := send(ctx, n)
+	var failed *Error
+	switch {
+	case err == nil:
+		n.onAnswer()
+		return nil
+	case errors.As(err, &failed):
+		return failed
+	}
+	return c.onFailure(ctx, n, err).classify(effect)
+}
+
+// onFailure avoids a node that gave no answer of its own, unless the caller gave up.
+func (c *cluster) onFailure(ctx context.Context, n *node, err error) failure {
+	failure := failureOf(err)
+	if failure.reason == "" && ctx.Err() != context.Canceled {
+		n.onSilence()
+		c.suspectRing()
+	}
+	return failure
+}
+
+// candidates lists all nodes in the order in which they are tried: a key's owners by rank, other members, seeds.
+func (c *cluster) candidates(route bucketKey) []*node {
+	ring := c.ring.Load()
+	var owners []*node
+	if route.key != "" && len(ring.partitions) > 0 {
+		for _, name := range ring.partitions[route.partition(len(ring.partitions))].GetNodes() {
+			owners = append(owners, ring.members[name])
+		}
+	}
+	members := slices.Collect(maps.Values(ring.members))
+	shuffle(members)
+	var first, last []*node
+	seen := map[*node]bool{nil: true}
+	for _, n := range slices.Concat(owners, members, c.seeds) {
+		switch {
+		case seen[n]:
+		case n.isAvoided():
+			last = append(last, n)
+		default:
+			first = append(first, n)
+		}
+		seen[n] = true
+	}
+	return append(first, last...)
+}
+
+func (k bucketKey) partition(partitions int) uint64 {
+	digest := md5.Sum([]byte(k.bucket + "\x00" + k.key))
+	partition, _ := bits.Mul64(binary.BigEndian.Uint64(digest[:]), uint64(partitions))
+	return partition
+}
+
+func (c *cluster) onRingHash(hash uint64) {
+	if hash != 0 && hash != c.ring.Load().hash {
+		c.suspectRing()
+	}
+}
+
+func (c *cluster) suspectRing() {
+	select {
+	case c.stale <- struct{}{}:
+	default:
+	}
+}
+
+func (c *cluster) keepFresh() {
+	defer close(c.ended)
+	defer c.disconnect()
+	for sleep(c.lifetime, refreshIntervalMin) {
+		select {
+		case <-c.lifetime.Done():
+		case <-c.stale:
+		case <-time.After(refreshInterval):
+		}
+		_ = c.refresh(c.lifetime) // The previous ring serves until a download succeeds.
+	}
+}
+
+func (c *cluster) refresh(ctx context.Context) error {
+	return c.do(ctx, call{effect: reads}, func(ctx context.Context, asked *node) error {
+		told, err := asked.cluster.Ring(ctx, &rejoinpb.RingRequest{})
+		if err != nil {
+			return err
+		}
+		if len(told.Members) == 0 {
+			return unavailable("", "%s knows no members yet", asked.address)
+		}
+		fresh := &ring{hash: told.RingHash, partitions: told.Partitions, members: map[string]*node{}}
+		for _, member := range told.Members {
+			// The node that answered stands in for members whose address it does not know.
+			address := cmp.Or(c.config.Addresses[member.Node], member.Address, asked.address)
+			if fresh.members[member.Node], err = c.node(address); err != nil {
+				return err
+			}
+		}
+		c.ring.Store(fresh)
+		c.retireOthers(fresh)
+		return nil
+	})
+}
+
+func (c *cluster) node(url string) (*node, error) {
+	address := addressOf(url)
+	if c.nodes[address] == nil {
+		n, err := newNode(address, c.config)
+		if err != nil {
+			return nil, err
+		}
+		c.nodes[address] = n
+	}
+	return c.nodes[address], nil
+}
+
+func (c *cluster) retireOthers(fresh *ring) {
+	used := slices.AppendSeq(slices.Clone(c.seeds), maps.Values(fresh.members))
+	for address, n := range c.nodes {
+		if !slices.Contains(used, n) {
+			delete(c.nodes, address)
+			go func() {
+				sleep(c.lifetime, drainTime)
+				n.connection.Close()
+			}()
+		}
+	}
+}
+
+func (c *cluster) disconnect() {
+	for _, n := range c.nodes {
+		n.connection.Close()
+	}
+}
+
+func shuffle(nodes []*node) {
+	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+}
+
+// doubled is first, doubled so many times but at most limit, and then shortened by up to half at random.
+func doubled(first time.Duration, times int, limit time.Duration) time.Duration {
+	longest := min(first<<min(times, 16), limit)
+	return longest - rand.N(longest/2)
+}
+
+// sleep reports whether the pause passed before ctx ended.
+func sleep(ctx context.Context, pause time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(pause):
+		return true
+	}
+}

@@ -1,0 +1,149 @@
+// What the conformance script does not cover, against the cluster that `cluster.py --tls` has started.
+
+package rejoin
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"rejoin/rejoinpb"
+)
+
+// newBucket connects without a token: the client certificate identifies the caller.
+func newBucket(t *testing.T, properties *rejoinpb.Properties) (context.Context, *Client, *Bucket) {
+	nodes := os.Getenv("REJOIN_NODES")
+	if nodes == "" {
+		t.Fatal("this test needs a cluster: run ../conformance/cluster.py --tls go test ./...")
+	}
+	authority, err := os.ReadFile(os.Getenv("REJOIN_CA"))
+	must(t, err)
+	certificate, err := tls.LoadX509KeyPair(os.Getenv("REJOIN_CERT"), os.Getenv("REJOIN_KEY"))
+	must(t, err)
+	security := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{certificate}}
+	security.RootCAs.AppendCertsFromPEM(authority)
+
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	t.Cleanup(cancel)
+	client, err := Connect(ctx, Config{Nodes: strings.Split(nodes, ","), TLS: security, Timeout: 10 * time.Second})
+	must(t, err)
+	t.Cleanup(client.Close)
+	name := fmt.Sprint("test-", rand.Uint64())
+	must(t, client.CreateBucket(ctx, name, properties))
+	return ctx, client, client.Bucket(name)
+}
+
+func TestARequestGoesFirstToTheFirstNodeOfThePreferenceList(t *testing.T) {
+	ctx, client, bucket := newBucket(t, nil)
+	members := client.cluster.ring.Load().members
+	for _, n := range members {
+		_, err := n.cluster.Status(ctx, &rejoinpb.StatusRequest{}, grpc.WaitForReady(true))
+		must(t, err)
+		n.onAnswer()
+	}
+	for number := range 20 {
+		key := strconv.Itoa(number)
+		first := client.cluster.candidates(bucketKey{bucket.name, key})[0]
+		told, err := first.cluster.PreferenceList(ctx, &rejoinpb.PreferenceListRequest{Bucket: bucket.name, Key: []byte(key)})
+		must(t, err)
+		if first != members[told.Nodes[0]] {
+			t.Errorf("key %s goes to %s, not to %s", key, first.address, told.Nodes[0])
+		}
+	}
+}
+
+func TestAnEmptyValueIsNotAMissingOneAndSiblingsAreNotOneValue(t *testing.T) {
+	ctx, _, bucket := newBucket(t, nil)
+	_, err := bucket.Put(ctx, "k", nil, WithW(3))
+	must(t, err)
+	read, err := bucket.Get(ctx, "k")
+	must(t, err)
+	if value, err := read.Value(); value == nil || err != nil {
+		t.Errorf("the empty value is %v, %v", value, err)
+	}
+	_, err = bucket.Put(ctx, "k", []byte("second"), WithW(3))
+	must(t, err)
+	_, err = bucket.Update(ctx, "k", func([]byte) ([]byte, error) { return []byte("lost"), nil }, nil)
+	if !errors.Is(err, ErrSiblings) {
+		t.Errorf("an update without a merge function returned %v", err)
+	}
+}
+
+func TestAnUpdateEndsAlthoughEveryRoundIsOvertaken(t *testing.T) {
+	ctx, _, bucket := newBucket(t, nil)
+	rounds := 0
+	change := func([]byte) ([]byte, error) {
+		rounds++
+		_, err := bucket.Put(ctx, "k", []byte("rival"), WithW(3))
+		return []byte("mine"), err
+	}
+	written, err := bucket.Update(ctx, "k", change, func(siblings [][]byte) ([]byte, error) { return siblings[0], nil })
+	must(t, err)
+	if rounds != 8 || written.Siblings != 2 {
+		t.Errorf("%d rounds left %d siblings", rounds, written.Siblings)
+	}
+}
+
+func TestABatchMayBeLongerThanOneStreamTakes(t *testing.T) {
+	ctx, _, bucket := newBucket(t, &rejoinpb.Properties{ValueBytesMax: proto.Uint64(3)})
+	var keys []string
+	var items []Item
+	for number := range 300 {
+		keys = append(keys, strconv.Itoa(number))
+		items = append(items, Item{Key: keys[number], Value: []byte(keys[number])})
+	}
+	written := bucket.BatchPut(ctx, append(items, Item{Key: "large", Value: []byte("four")}))
+	reads := bucket.BatchGet(ctx, keys)
+	for number, key := range keys {
+		must(t, errors.Join(written[number].Err, reads[number].Err))
+		if value, _ := reads[number].Answer.Value(); string(value) != key {
+			t.Errorf("key %s has %q", key, value)
+		}
+	}
+	if !errors.Is(written[300].Err, ErrRefused) {
+		t.Errorf("the large value got %v", written[300].Err)
+	}
+}
+
+func endOf(ctx context.Context, watch *Watch) (err error) {
+	for err == nil {
+		_, err = watch.Next(ctx)
+	}
+	return err
+}
+
+func TestAWatchEndsWithItsBucket(t *testing.T) {
+	ctx, client, bucket := newBucket(t, nil)
+	watch, err := bucket.Watch(ctx)
+	must(t, err)
+	request := &rejoinpb.RemoveBucketRequest{Bucket: bucket.name}
+	_, err = client.cluster.seeds[0].buckets.Remove(ctx, request, grpc.WaitForReady(true))
+	must(t, err)
+	if err := endOf(ctx, watch); Reason(err) != "BUCKET_REMOVED" {
+		t.Errorf("the watch ended with %v", err)
+	}
+}
+
+func TestAClosedClientEndsItsWatchesAndSendsNothing(t *testing.T) {
+	ctx, client, bucket := newBucket(t, nil)
+	watch, err := bucket.Watch(ctx)
+	must(t, err)
+	client.Close()
+	if err := endOf(ctx, watch); err != ErrWatchClosed {
+		t.Errorf("the watch ended with %v", err)
+	}
+	if _, err := bucket.Put(ctx, "k", nil); !errors.Is(err, ErrUnavailable) {
+		t.Errorf("a put returned %v", err)
+	}
+}

@@ -1,0 +1,122 @@
+// The errors of requests, and the rules that turn a failed attempt into one.
+//
+// Invariant: a write gets a class other than ErrUnknownOutcome only with proof that it stored nothing.
+
+package rejoin
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"rejoin/rejoinpb"
+)
+
+// The classes of errors; test for them with [errors.Is].
+var (
+	// ErrRefused means that the request is at fault. Nothing was stored, and the same request will be refused again.
+	ErrRefused = errors.New("the request was refused")
+	// ErrUnavailable means that no node could serve the request in time.
+	ErrUnavailable = errors.New("nothing was stored, a retry is safe")
+	// ErrUnknownOutcome means that the write may be stored, now or later. It was not sent again, because that would
+	// be a second write.
+	ErrUnknownOutcome = errors.New("the write may be stored: get the key before writing it again")
+	// ErrSiblings means that one value was asked for, and the key has several. Nothing was stored.
+	ErrSiblings = errors.New("use Read.Values, pass a merge function, or bind a resolver to the bucket")
+)
+
+// Error is a failed request.
+type Error struct {
+	// Class is ErrRefused, ErrUnavailable, ErrUnknownOutcome or ErrSiblings.
+	Class error
+	// Reason is the node's word for the cause, such as NO_SUCH_BUCKET. It may be empty.
+	Reason  string
+	Message string
+}
+
+func (e *Error) Error() string {
+	if e.Reason == "" {
+		return fmt.Sprintf("rejoin: %s; %v", e.Message, e.Class)
+	}
+	return fmt.Sprintf("rejoin: %s (%s); %v", e.Message, e.Reason, e.Class)
+}
+
+// Unwrap returns the class.
+func (e *Error) Unwrap() error {
+	return e.Class
+}
+
+// Reason returns the reason of the [Error] that err is or wraps, or "" if there is none.
+func Reason(err error) string {
+	var failed *Error
+	if errors.As(err, &failed) {
+		return failed.Reason
+	}
+	return ""
+}
+
+func unavailable(reason, format string, arguments ...any) *Error {
+	return &Error{ErrUnavailable, reason, fmt.Sprintf(format, arguments...)}
+}
+
+// allowsAnotherNode holds for a missing bucket too: the node may not have heard of a new one yet.
+func (e *Error) allowsAnotherNode() bool {
+	return e.Class == ErrUnavailable || e.Class == ErrRefused && e.Reason == "NO_SUCH_BUCKET"
+}
+
+// effect says whether sending a request twice would write twice.
+type effect int
+
+const (
+	reads effect = iota
+	writes
+)
+
+var (
+	transientCodes   = []codes.Code{codes.Unavailable, codes.DeadlineExceeded}
+	transientReasons = []string{"OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS"}
+	requestAtFault   = []codes.Code{
+		codes.InvalidArgument, codes.NotFound, codes.FailedPrecondition,
+		codes.PermissionDenied, codes.Unauthenticated, codes.Unimplemented,
+	}
+)
+
+// failure is how an attempt ended. Its reason and outcome are empty unless a node gave them.
+type failure struct {
+	code                     codes.Code
+	message, reason, outcome string
+}
+
+func failureOf(err error) failure {
+	ended := status.Convert(err)
+	for _, detail := range ended.Details() {
+		// What something else says, such as a proxy, proves nothing.
+		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.Domain == "rejoin" {
+			return failure{ended.Code(), ended.Message(), info.Reason, info.Metadata["outcome"]}
+		}
+	}
+	return failure{code: ended.Code(), message: ended.Message()}
+}
+
+func failureOfItem(item *rejoinpb.ItemError) failure {
+	return failure{codes.Code(item.GetCode()), item.GetMessage(), item.GetReason(), item.GetOutcome()}
+}
+
+func (f failure) classify(effect effect) *Error {
+	class := ErrUnavailable
+	switch {
+	case f.outcome == "not-stored":
+		if !slices.Contains(transientCodes, f.code) && !slices.Contains(transientReasons, f.reason) {
+			class = ErrRefused
+		}
+	case effect == writes:
+		class = ErrUnknownOutcome
+	case slices.Contains(requestAtFault, f.code):
+		class = ErrRefused
+	}
+	return &Error{class, f.reason, f.message}
+}

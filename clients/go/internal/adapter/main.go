@@ -1,0 +1,237 @@
+// Adapter translates the requests of the conformance script (clients/conformance) into calls of the client.
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"rejoin"
+	"rejoin/rejoinpb"
+)
+
+// latin1 is bytes, which JSON carries as one character each.
+type latin1 string
+
+func (l latin1) MarshalText() ([]byte, error) {
+	var characters []rune
+	for _, b := range []byte(l) {
+		characters = append(characters, rune(b))
+	}
+	return []byte(string(characters)), nil
+}
+
+func (l *latin1) UnmarshalText(text []byte) error {
+	var bytes []byte
+	for _, character := range string(text) {
+		bytes = append(bytes, byte(character))
+	}
+	*l = latin1(bytes)
+	return nil
+}
+
+type request struct {
+	ID                                                        int
+	Op, Client, Session, Bucket, Watch, File, Token, Resolver string
+	Key, Value, Prefix, Add                                   latin1
+	Context                                                   *latin1
+	Nodes                                                     []string
+	Keys                                                      []latin1
+	Items                                                     []request
+	N, R, W                                                   *uint32
+	Metadata                                                  map[string]string
+	PageSize                                                  *uint32        `json:"page_size"`
+	TimeoutMs                                                 time.Duration  `json:"timeout_ms"`
+	TTLMs                                                     *time.Duration `json:"ttl_ms"`
+	CAFile                                                    string         `json:"ca_file"`
+	ContentType                                               string         `json:"content_type"`
+	IfAbsent                                                  bool           `json:"if_absent"`
+}
+
+type reply map[string]any
+
+var (
+	ctx                        = context.Background()
+	clients, sessions, watches sync.Map
+	classes                    = map[error]string{
+		rejoin.ErrRefused: "refused", rejoin.ErrUnavailable: "unavailable", rejoin.ErrUnknownOutcome: "unknown-outcome",
+	}
+)
+
+func main() {
+	var printing sync.Mutex
+	for input := json.NewDecoder(os.Stdin); input.More(); {
+		var r request
+		if err := input.Decode(&r); err != nil {
+			log.Fatal(err)
+		}
+		go func() {
+			answer := serve(r)
+			answer["id"] = r.ID
+			printing.Lock()
+			defer printing.Unlock()
+			if err := json.NewEncoder(os.Stdout).Encode(answer); err != nil {
+				log.Fatal(err)
+			}
+		}()
+	}
+}
+
+func serve(r request) reply {
+	switch r.Op {
+	case "connect":
+		return outcome(reply{}, connect(r))
+	case "next":
+		watch, _ := watches.Load(r.Watch)
+		event, err := watch.(*rejoin.Watch).Next(ctx)
+		if event.Resync {
+			return reply{"resync": true}
+		}
+		return outcome(reply{"key": latin1(event.Key), "is_live": event.IsLive}, err)
+	}
+	stored, _ := clients.Load(r.Client)
+	client := stored.(*rejoin.Client)
+	switch {
+	case r.Op == "create_bucket":
+		properties := &rejoinpb.Properties{N: r.N}
+		if r.Resolver != "" {
+			properties.Resolver = &rejoinpb.Binding{Plugin: r.Resolver}
+		}
+		return outcome(reply{}, client.CreateBucket(ctx, r.Bucket, properties))
+	case r.Op == "push_plugin":
+		wasm, err := os.ReadFile(r.File)
+		if err != nil {
+			return outcome(nil, err)
+		}
+		plugin, err := client.PushPlugin(ctx, wasm)
+		return outcome(reply{"digest": plugin.GetDigest(), "name": plugin.GetName()}, err)
+	case r.Session != "":
+		session, _ := sessions.LoadOrStore([2]string{r.Client, r.Session}, client.Session())
+		return serveInBucket(session.(*rejoin.Session).Bucket(r.Bucket), r)
+	}
+	return serveInBucket(client.Bucket(r.Bucket), r)
+}
+
+func connect(r request) error {
+	config := rejoin.Config{Nodes: r.Nodes, Token: r.Token, Timeout: r.TimeoutMs * time.Millisecond}
+	if r.CAFile != "" {
+		pem, err := os.ReadFile(r.CAFile)
+		if err != nil {
+			return err
+		}
+		config.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
+		config.TLS.RootCAs.AppendCertsFromPEM(pem)
+	}
+	client, err := rejoin.Connect(ctx, config)
+	clients.Store(r.Client, client)
+	return err
+}
+
+func serveInBucket(bucket *rejoin.Bucket, r request) reply {
+	results := []reply{}
+	switch r.Op {
+	case "get":
+		return ofRead(bucket.Get(ctx, string(r.Key), optional(r.R, rejoin.WithR)...))
+	case "put":
+		return ofWritten(bucket.Put(ctx, string(r.Key), []byte(r.Value), writeOptions(r)...))
+	case "delete":
+		return ofWritten(bucket.Delete(ctx, string(r.Key), writeOptions(r)...))
+	case "update":
+		add := func(value []byte) ([]byte, error) { return union([][]byte{value, []byte(r.Add)}) }
+		return ofWritten(bucket.Update(ctx, string(r.Key), add, union))
+	case "keys":
+		keys := []latin1{}
+		for key, err := range bucket.Keys(ctx, string(r.Prefix), optional(r.PageSize, rejoin.WithPageSize)...) {
+			if err != nil {
+				return outcome(nil, err)
+			}
+			keys = append(keys, latin1(key))
+		}
+		return reply{"keys": keys}
+	case "batch_get":
+		var keys []string
+		for _, key := range r.Keys {
+			keys = append(keys, string(key))
+		}
+		for _, result := range bucket.BatchGet(ctx, keys) {
+			results = append(results, ofRead(result.Answer, result.Err))
+		}
+		return reply{"results": results}
+	case "batch_put":
+		var items []rejoin.Item
+		for _, item := range r.Items {
+			items = append(items, rejoin.Item{Key: string(item.Key), Value: []byte(item.Value), Options: writeOptions(item)})
+		}
+		for _, result := range bucket.BatchPut(ctx, items) {
+			results = append(results, ofWritten(result.Answer, result.Err))
+		}
+		return reply{"results": results}
+	case "watch":
+		watch, err := bucket.Watch(ctx)
+		watches.Store(r.Watch, watch)
+		return outcome(reply{}, err)
+	}
+	return outcome(nil, fmt.Errorf("there is no operation %s", r.Op))
+}
+
+func optional[T, Option any](value *T, option func(T) Option) []Option {
+	if value == nil {
+		return nil
+	}
+	return []Option{option(*value)}
+}
+
+func writeOptions(r request) []rejoin.WriteOption {
+	options := append(optional(r.W, rejoin.WithW), rejoin.WithContentType(r.ContentType), rejoin.WithMetadata(r.Metadata))
+	if r.Context != nil {
+		options = append(options, rejoin.WithCausalContext([]byte(*r.Context)))
+	}
+	if r.TTLMs != nil {
+		options = append(options, rejoin.WithTTL(*r.TTLMs*time.Millisecond))
+	}
+	if r.IfAbsent {
+		options = append(options, rejoin.WithCondition(rejoinpb.Condition_CONDITION_IF_ABSENT))
+	}
+	return options
+}
+
+func union(sets [][]byte) ([]byte, error) {
+	var members []string
+	for _, set := range sets {
+		members = append(members, strings.FieldsFunc(string(set), func(r rune) bool { return r == ',' })...)
+	}
+	slices.Sort(members)
+	return []byte(strings.Join(slices.Compact(members), ",")), nil
+}
+
+func ofRead(read rejoin.Read, err error) reply {
+	values := []latin1{}
+	for _, value := range read.Values {
+		values = append(values, latin1(value.Data))
+	}
+	answer := reply{"values": values, "context": latin1(read.Context)}
+	if len(values) > 0 {
+		answer["content_type"], answer["metadata"] = read.Values[0].ContentType, read.Values[0].Metadata
+	}
+	return outcome(answer, err)
+}
+
+func ofWritten(written rejoin.Written, err error) reply {
+	return outcome(reply{"context": latin1(written.Context), "siblings": written.Siblings}, err)
+}
+
+func outcome(answer reply, err error) reply {
+	if err == nil {
+		return answer
+	}
+	return reply{"error": classes[errors.Unwrap(err)], "reason": rejoin.Reason(err), "message": err.Error()}
+}

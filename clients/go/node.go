@@ -1,0 +1,152 @@
+// The connection to one node: its security, its stubs, and whether the node is avoided for a while.
+//
+// Invariant: an error of connect proves that nothing was sent. gRPC's own error for a missing connection looks like
+// that for a broken one.
+
+package rejoin
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
+
+	"rejoin/rejoinpb"
+)
+
+const (
+	// Far below a request's deadline, so that other nodes can be tried. The connection attempt itself goes on.
+	connectWait = time.Second
+	// How long a node is tried last after its first failure; twice as long after each further one.
+	avoidFirst = time.Second
+	avoidMax   = 16 * time.Second
+	// A node takes 64 requests on a connection; the rest is left for watches.
+	requestsMax = 48
+	// The siblings of a key have up to 48 MiB.
+	replyBytesMax = 64 << 20
+)
+
+type node struct {
+	address      string
+	exposesToken bool
+	connection   *grpc.ClientConn
+	kv           rejoinpb.KvClient
+	buckets      rejoinpb.BucketsClient
+	plugins      rejoinpb.PluginsClient
+	cluster      rejoinpb.ClusterClient
+	// Each request in flight holds one slot.
+	slots chan struct{}
+
+	mutex        sync.Mutex // Guards the fields below.
+	failures     int
+	avoidedUntil time.Time
+}
+
+func addressOf(url string) string {
+	return strings.TrimRight(strings.TrimPrefix(strings.TrimPrefix(url, "https://"), "http://"), "/")
+}
+
+// newNode does not connect yet.
+func newNode(address string, config Config) (*node, error) {
+	connection, err := grpc.NewClient("dns:///"+address, dialOptions(config)...)
+	if err != nil {
+		return nil, fmt.Errorf("rejoin: %q is no address: %w", address, err)
+	}
+	return &node{
+		address:      address,
+		exposesToken: config.Token != "" && config.TLS == nil && !config.PrivateNetwork && !isLoopback(address),
+		connection:   connection,
+		kv:           rejoinpb.NewKvClient(connection),
+		buckets:      rejoinpb.NewBucketsClient(connection),
+		plugins:      rejoinpb.NewPluginsClient(connection),
+		cluster:      rejoinpb.NewClusterClient(connection),
+		slots:        make(chan struct{}, requestsMax),
+	}, nil
+}
+
+func dialOptions(config Config) []grpc.DialOption {
+	security := insecure.NewCredentials()
+	if config.TLS != nil {
+		security = credentials.NewTLS(config.TLS)
+	}
+	reconnect := backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 2 * time.Second}
+	options := []grpc.DialOption{
+		grpc.WithTransportCredentials(security),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(replyBytesMax)),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: 20 * time.Second}),
+		// Pings end the watch of a node whose machine is gone.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
+		// A retry policy in DNS must not repeat writes.
+		grpc.WithDisableServiceConfig(),
+	}
+	if config.Token != "" {
+		options = append(options, grpc.WithPerRPCCredentials(bearer(config.Token)))
+	}
+	return options
+}
+
+func isLoopback(address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}
+
+type bearer string
+
+func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{"authorization": "Bearer " + string(b)}, nil
+}
+
+// RequireTransportSecurity leaves the decision to connect, which allows plain text on loopback.
+func (bearer) RequireTransportSecurity() bool {
+	return false
+}
+
+// connect waits until the connection is established.
+func (n *node) connect(ctx context.Context) *Error {
+	if n.exposesToken {
+		message := "the token would travel to " + n.address + " in plain text; set Config.TLS or Config.PrivateNetwork"
+		return &Error{Class: ErrRefused, Message: message}
+	}
+	waiting, cancel := context.WithTimeout(ctx, connectWait)
+	defer cancel()
+	for {
+		state := n.connection.GetState()
+		if state == connectivity.Ready {
+			return nil
+		}
+		n.connection.Connect()
+		isConnecting := state == connectivity.Idle || state == connectivity.Connecting
+		if !isConnecting || !n.connection.WaitForStateChange(waiting, state) {
+			n.onSilence()
+			return unavailable("UNREACHABLE", "no connection to %s; check the address, and the certificates if it uses TLS", n.address)
+		}
+	}
+}
+
+func (n *node) isAvoided() bool {
+	n.mutex.Lock()
+	defer n.mutex.Unlock()
+	return time.Now().Before(n.avoidedUntil)
+}
+
+func (n *node) onAnswer() {
+	n.mutex.Lock()
+	defer n.mutex.Unlock()
+	n.failures, n.avoidedUntil = 0, time.Time{}
+}
+
+func (n *node) onSilence() {
+	n.mutex.Lock()
+	defer n.mutex.Unlock()
+	n.avoidedUntil = time.Now().Add(doubled(avoidFirst, n.failures, avoidMax))
+	n.failures++
+}

@@ -1,0 +1,164 @@
+// What requests return, and the options that they take.
+
+package rejoin
+
+import (
+	"fmt"
+	"time"
+
+	"rejoin/rejoinpb"
+)
+
+// CausalContext names the versions of a key that a client has seen. It is opaque. A put or delete of the same key that
+// passes it replaces those versions.
+type CausalContext []byte
+
+// Value is one value. Its times are those of its coordinator's clock.
+type Value struct {
+	Data        []byte
+	ContentType string
+	Metadata    map[string]string
+	WrittenAt   time.Time
+	// ExpiresAt is zero if the value does not expire.
+	ExpiresAt time.Time
+}
+
+// Read is the answer to a get.
+type Read struct {
+	// Values is empty if the key was not found. Several are siblings that the bucket's policy did not merge.
+	Values  []Value
+	Context CausalContext
+	// IsMerged says whether the bucket's policy merged siblings for this get.
+	IsMerged bool
+	// Reason says why siblings were not merged.
+	Reason string
+}
+
+// Value returns the bytes of the only value, nil if the key was not found, or an [ErrSiblings] if it has several.
+func (r Read) Value() ([]byte, error) {
+	switch len(r.Values) {
+	case 0:
+		return nil, nil
+	case 1:
+		return r.Values[0].Data, nil
+	}
+	return nil, &Error{Class: ErrSiblings, Message: fmt.Sprintf("the key has %d siblings: %s", len(r.Values), r.Reason)}
+}
+
+// Written is the answer to a put or a delete.
+type Written struct {
+	// Context covers this write and what its context covered, never siblings that the writer has not seen.
+	Context CausalContext
+	// Siblings is the number of live versions that the key has now.
+	Siblings int
+	// Dot is the name of this write.
+	Dot string
+	// Merged is the value that was stored instead, if the bucket merged on put.
+	Merged   *Value
+	Warnings []string
+}
+
+func valueOf(value *rejoinpb.Value) Value {
+	plain := Value{
+		Data:        value.Value,
+		ContentType: value.ContentType,
+		Metadata:    value.Metadata,
+		WrittenAt:   time.UnixMilli(int64(value.WrittenAtMs)),
+	}
+	if plain.Data == nil {
+		plain.Data = []byte{} // An empty value is not a missing one.
+	}
+	if value.ExpiresAtMs != nil {
+		plain.ExpiresAt = time.UnixMilli(int64(*value.ExpiresAtMs))
+	}
+	return plain
+}
+
+func readOf(reply *rejoinpb.GetResponse) Read {
+	isMerged := reply.Resolved.GetResolution() == rejoinpb.Resolution_RESOLUTION_MERGED
+	read := Read{Context: reply.Context, IsMerged: isMerged, Reason: reply.Resolved.GetReason()}
+	for _, value := range reply.Values {
+		read.Values = append(read.Values, valueOf(value))
+	}
+	return read
+}
+
+func writtenOf(reply *rejoinpb.PutResponse) Written {
+	written := Written{Context: reply.Context, Siblings: int(reply.Siblings), Dot: reply.Dot, Warnings: reply.Warnings}
+	if reply.Merged != nil {
+		merged := valueOf(reply.Merged)
+		written.Merged = &merged
+	}
+	return written
+}
+
+// A GetOption changes a get.
+type GetOption func(*rejoinpb.GetRequest)
+
+// WithR sets the replicas to wait for, in place of the bucket's R.
+func WithR(r uint32) GetOption {
+	return func(request *rejoinpb.GetRequest) { request.R = &r }
+}
+
+// WithPR sets how many of the answers must come from primaries, in place of the bucket's PR.
+func WithPR(pr uint32) GetOption {
+	return func(request *rejoinpb.GetRequest) { request.Pr = &pr }
+}
+
+// A WriteOption changes a put or a delete. A delete refuses the options that describe a value or a condition.
+type WriteOption func(*rejoinpb.PutRequest)
+
+// WithCausalContext makes the write replace the versions that context covers, whatever a session remembers.
+func WithCausalContext(context CausalContext) WriteOption {
+	return func(request *rejoinpb.PutRequest) { request.Context = context }
+}
+
+// WithW sets the acknowledgements to wait for, in place of the bucket's W.
+func WithW(w uint32) WriteOption {
+	return func(request *rejoinpb.PutRequest) { request.W = &w }
+}
+
+// WithPW sets how many of the acknowledgements must come from primaries, in place of the bucket's PW.
+func WithPW(pw uint32) WriteOption {
+	return func(request *rejoinpb.PutRequest) { request.Pw = &pw }
+}
+
+// WithAck sets when a replica acknowledges the write, in place of the bucket's setting.
+func WithAck(ack rejoinpb.Ack) WriteOption {
+	return func(request *rejoinpb.PutRequest) { request.Ack = ack }
+}
+
+// WithContentType sets the value's content type.
+func WithContentType(contentType string) WriteOption {
+	return func(request *rejoinpb.PutRequest) { request.ContentType = contentType }
+}
+
+// WithMetadata sets the value's metadata.
+func WithMetadata(metadata map[string]string) WriteOption {
+	return func(request *rejoinpb.PutRequest) { request.Metadata = metadata }
+}
+
+// WithTTL sets the value's time to live, in place of the bucket's. 0 means that it never expires.
+func WithTTL(ttl time.Duration) WriteOption {
+	ms := ttl.Milliseconds()
+	if ms == 0 && ttl != 0 {
+		ms = 1
+	}
+	// A negative duration becomes a number that the node refuses.
+	unsigned := uint64(ms)
+	return func(request *rejoinpb.PutRequest) { request.TtlMs = &unsigned }
+}
+
+// WithCondition refuses the put with the reason CONDITION_FAILED unless the condition holds. This is no
+// compare-and-swap: two concurrent puts may both succeed, as siblings.
+func WithCondition(condition rejoinpb.Condition) WriteOption {
+	return func(request *rejoinpb.PutRequest) { request.Condition = condition }
+}
+
+// A KeysOption changes a listing.
+type KeysOption func(*rejoinpb.ListKeysRequest)
+
+// WithPageSize sets the most keys that one request fetches, 1 to 1,000; 100 by default.
+func WithPageSize(keys uint32) KeysOption {
+	return func(request *rejoinpb.ListKeysRequest) { request.PageSize = &keys }
+}

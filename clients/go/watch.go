@@ -1,0 +1,218 @@
+// The changes of a bucket at all nodes, as one stream.
+//
+// Follows every member of the ring, and resumes a broken stream from its last position. Reports keys, not values.
+//
+// Invariant: each change of a replica on a followed node is reported at least once, or replaced by a resync.
+
+package rejoin
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"rejoin/rejoinpb"
+)
+
+const (
+	// Events that wait for the watcher. Beyond that the nodes wait, and later send a resync.
+	eventsMax = 256
+	// Dots that are remembered, to drop the reports of a write's other replicas.
+	dotsMax = 64 << 10
+)
+
+// ErrWatchClosed is what [Watch.Next] returns once the watch or its client is closed.
+var ErrWatchClosed = errors.New("rejoin: the watch is closed")
+
+// Event says that a replica of a key changed. The other replicas follow, so a get may not show the change yet.
+type Event struct {
+	// Resync is set in place of all other fields if changes may have been missed, or the bucket's resolver changed:
+	// list the keys. Later changes are reported.
+	Resync bool
+	Key    string
+	// IsLive says whether the key has a value.
+	IsLive bool
+	Dots   []string
+}
+
+// Watch is a stream of changes. A node that fails does not end it.
+type Watch struct {
+	cluster *cluster
+	bucket  string
+	// Ends with the watch; its cause is what Next returns then.
+	lifetime context.Context
+	end      context.CancelCauseFunc
+	// A nil change is a resync.
+	changes  chan *rejoinpb.Changed
+	hasBegun atomic.Bool
+
+	mutex    sync.Mutex // Guards the fields below.
+	dots     map[string]bool
+	dotOrder []string
+}
+
+// Watch follows the changes of this bucket at all nodes, from now on. ctx bounds only the start; close the watch.
+func (b *Bucket) Watch(ctx context.Context) (*Watch, error) {
+	w := &Watch{cluster: b.cluster, bucket: b.name, changes: make(chan *rejoinpb.Changed, eventsMax), dots: map[string]bool{}}
+	w.lifetime, w.end = context.WithCancelCause(b.cluster.lifetime)
+	if err := w.begin(ctx); err != nil {
+		w.Close()
+		return nil, err
+	}
+	return w, nil
+}
+
+// Close ends the watch.
+func (w *Watch) Close() {
+	w.end(ErrWatchClosed)
+}
+
+// Next waits for a change. It returns an [ErrRefused] if the bucket is removed or the caller loses its grant; that ends
+// the watch. If ctx ends first, the watch goes on.
+func (w *Watch) Next(ctx context.Context) (Event, error) {
+	for w.lifetime.Err() == nil {
+		select {
+		case <-ctx.Done():
+			return Event{}, ctx.Err()
+		case <-w.lifetime.Done():
+		case changed := <-w.changes:
+			if changed == nil {
+				return Event{Resync: true}, nil
+			}
+			if w.isNews(changed) {
+				return Event{Key: string(changed.Key), IsLive: changed.IsLive, Dots: changed.Dots}, nil
+			}
+		}
+	}
+	if cause := context.Cause(w.lifetime); cause != context.Canceled {
+		return Event{}, cause
+	}
+	return Event{}, ErrWatchClosed
+}
+
+// begin waits until each member is followed or has failed once. It fails if none is followed.
+func (w *Watch) begin(ctx context.Context) error {
+	members := w.members()
+	openings := make(chan *Error, len(members))
+	followers := map[*node]context.CancelFunc{}
+	for n := range members {
+		var once sync.Once
+		followers[n] = w.follow(n, func(failed *Error) { once.Do(func() { openings <- failed }) })
+	}
+	go w.followMembers(followers)
+
+	ctx, cancel := context.WithTimeout(ctx, w.cluster.config.Timeout)
+	defer cancel()
+	last, isFollowed := unavailable("", "no node could be followed in time"), false
+	for range members {
+		select {
+		case <-ctx.Done():
+		case failed := <-openings:
+			if failed == nil {
+				isFollowed = true
+			} else if last.Class != ErrRefused {
+				last = failed
+			}
+		}
+	}
+	if !isFollowed {
+		return last
+	}
+	w.hasBegun.Store(true)
+	return nil
+}
+
+func (w *Watch) members() map[*node]bool {
+	members := map[*node]bool{}
+	for _, n := range w.cluster.ring.Load().members {
+		members[n] = true
+	}
+	return members
+}
+
+// followMembers starts and stops followers as nodes join and leave.
+func (w *Watch) followMembers(followers map[*node]context.CancelFunc) {
+	for sleep(w.lifetime, refreshIntervalMin) {
+		members := w.members()
+		for n, stop := range followers {
+			if !members[n] {
+				stop()
+				delete(followers, n)
+			}
+		}
+		for n := range members {
+			if followers[n] == nil {
+				followers[n] = w.follow(n, func(*Error) {})
+			}
+		}
+	}
+}
+
+// follow listens to a node until it is stopped. It calls report with nil after each event, and with each error.
+func (w *Watch) follow(n *node, report func(*Error)) context.CancelFunc {
+	ctx, stop := context.WithCancel(w.lifetime)
+	go func() {
+		var position []byte
+		for failures := 0; ctx.Err() == nil; failures++ {
+			failed := w.listen(ctx, n, position, func(reached []byte) {
+				position, failures = reached, 0
+				report(nil)
+			})
+			report(failed)
+			if !failed.allowsAnotherNode() {
+				w.end(failed)
+			}
+			sleep(ctx, doubled(backoffFirst, failures, backoffMax))
+		}
+	}()
+	return stop
+}
+
+// listen forwards the events of one stream, and returns why it ended.
+func (w *Watch) listen(ctx context.Context, n *node, position []byte, onPosition func([]byte)) *Error {
+	if failed := n.connect(ctx); failed != nil {
+		return failed
+	}
+	stream, err := n.kv.Watch(ctx, &rejoinpb.WatchRequest{Bucket: w.bucket, Position: position})
+	for err == nil {
+		var reply *rejoinpb.WatchResponse
+		if reply, err = stream.Recv(); err != nil {
+			break
+		}
+		// What this node stored between the start of the watch and its first event was not reported.
+		if w.hasBegun.Load() && len(position) == 0 || reply.GetResync() != nil {
+			w.forward(ctx, nil)
+		}
+		if changed := reply.GetChanged(); changed != nil {
+			w.forward(ctx, changed)
+		}
+		position = reply.Position
+		onPosition(position)
+	}
+	return failureOf(err).classify(reads)
+}
+
+func (w *Watch) forward(ctx context.Context, changed *rejoinpb.Changed) {
+	select {
+	case w.changes <- changed:
+	case <-ctx.Done():
+	}
+}
+
+// isNews reports whether the change has a dot that was not reported, or more dots than it names. It remembers them.
+func (w *Watch) isNews(changed *rejoinpb.Changed) bool {
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	isNews := len(changed.Dots) == 0 || len(changed.Dots) != int(changed.Standing)
+	for _, dot := range changed.Dots {
+		if !w.dots[dot] {
+			isNews, w.dots[dot], w.dotOrder = true, true, append(w.dotOrder, dot)
+		}
+	}
+	for len(w.dotOrder) > dotsMax {
+		delete(w.dots, w.dotOrder[0])
+		w.dotOrder = w.dotOrder[1:]
+	}
+	return isNews
+}
