@@ -78,7 +78,7 @@ const (
 
 var (
 	transientCodes   = []codes.Code{codes.Unavailable, codes.DeadlineExceeded}
-	transientReasons = []string{"OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS"}
+	transientReasons = []string{"OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS"}
 	requestAtFault   = []codes.Code{
 		codes.InvalidArgument, codes.NotFound, codes.FailedPrecondition,
 		codes.PermissionDenied, codes.Unauthenticated, codes.Unimplemented,

@@ -22,6 +22,7 @@ const _ = grpc.SupportPackageIsVersion8
 
 const (
 	Cluster_Status_FullMethodName         = "/rejoin.v1.Cluster/Status"
+	Cluster_Metrics_FullMethodName        = "/rejoin.v1.Cluster/Metrics"
 	Cluster_Ring_FullMethodName           = "/rejoin.v1.Cluster/Ring"
 	Cluster_PreferenceList_FullMethodName = "/rejoin.v1.Cluster/PreferenceList"
 	Cluster_Members_FullMethodName        = "/rejoin.v1.Cluster/Members"
@@ -42,6 +43,9 @@ const (
 type ClusterClient interface {
 	// The queried node's identity, reachable peers and counters.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
+	// The queried node's metrics, as `GET /metrics` has them. Samples with the label `bucket` are omitted unless the caller may read
+	// that bucket.
+	Metrics(ctx context.Context, in *MetricsRequest, opts ...grpc.CallOption) (*MetricsResponse, error)
 	// Members, partitions and owners as the queried node knows them: all that a client needs to find the nodes of a key by itself
 	// (Dynamo 6.4). The partition of a key: the first 64 bits of MD5(bucket, a zero byte, key), as a big-endian number, times the
 	// number of partitions, divided by 2^64.
@@ -83,6 +87,16 @@ func (c *clusterClient) Status(ctx context.Context, in *StatusRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StatusResponse)
 	err := c.cc.Invoke(ctx, Cluster_Status_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) Metrics(ctx context.Context, in *MetricsRequest, opts ...grpc.CallOption) (*MetricsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MetricsResponse)
+	err := c.cc.Invoke(ctx, Cluster_Metrics_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -215,6 +229,9 @@ func (c *clusterClient) Scrub(ctx context.Context, in *ScrubRequest, opts ...grp
 type ClusterServer interface {
 	// The queried node's identity, reachable peers and counters.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
+	// The queried node's metrics, as `GET /metrics` has them. Samples with the label `bucket` are omitted unless the caller may read
+	// that bucket.
+	Metrics(context.Context, *MetricsRequest) (*MetricsResponse, error)
 	// Members, partitions and owners as the queried node knows them: all that a client needs to find the nodes of a key by itself
 	// (Dynamo 6.4). The partition of a key: the first 64 bits of MD5(bucket, a zero byte, key), as a big-endian number, times the
 	// number of partitions, divided by 2^64.
@@ -251,6 +268,9 @@ type UnimplementedClusterServer struct {
 
 func (UnimplementedClusterServer) Status(context.Context, *StatusRequest) (*StatusResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Status not implemented")
+}
+func (UnimplementedClusterServer) Metrics(context.Context, *MetricsRequest) (*MetricsResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Metrics not implemented")
 }
 func (UnimplementedClusterServer) Ring(context.Context, *RingRequest) (*RingResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Ring not implemented")
@@ -315,6 +335,24 @@ func _Cluster_Status_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServer).Status(ctx, req.(*StatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_Metrics_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MetricsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Metrics(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Metrics_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Metrics(ctx, req.(*MetricsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -545,6 +583,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Status",
 			Handler:    _Cluster_Status_Handler,
+		},
+		{
+			MethodName: "Metrics",
+			Handler:    _Cluster_Metrics_Handler,
 		},
 		{
 			MethodName: "Ring",
