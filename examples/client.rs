@@ -1,83 +1,77 @@
-//! The client that knows the ring: straight to the right node, contexts carried along, changes watched.
+//! A shopping cart that two devices change at the same time, with the crate `rejoin-client`.
 //!
 //! Compare with `quickstart`, which does by hand, against one node, what a session does here (Dynamo 4.1, 6.4).
 //!
 //! ```text
 //! cargo run -- dev                         # in one terminal
-//! cargo run --example client               # in another; REJOIN_SERVER names another node
+//! cargo run --example client               # in another; REJOIN_NODES names other nodes
 //! ```
 
-use anyhow::Context as _;
-use rejoin_client::{Client, Error, Found, WatchEvent};
-use rejoin_wire::proto::v1::CreateBucketRequest;
-use rejoin_wire::proto::v1::buckets_client::BucketsClient;
-use std::time::Duration;
-use tonic::Code;
+use anyhow::ensure;
+use rejoin_client::proto::{Binding, Properties};
+use rejoin_client::{Client, Error, Value, WatchEvent};
+use serde_json::json;
 
-const BUCKET: &str = "client";
+const RESOLVER: &[u8] = include_bytes!("../plugins/bin/shopping-cart.wasm");
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let server = std::env::var("REJOIN_SERVER");
-    let server = server.unwrap_or_else(|_| "http://127.0.0.1:7001".to_owned());
-    create_bucket(&server).await?;
-    let client = Client::connect([&server]).await?;
-    println!("the ring is {:016x}", client.ring_hash());
-    let mut watch = client.watch(BUCKET).await?;
+    let nodes = std::env::var("REJOIN_NODES");
+    let nodes = nodes.unwrap_or_else(|_| "http://127.0.0.1:7001".to_owned());
+    let client = Client::connect(nodes.split(',')).await?;
+    create_carts(&client).await?;
+    let carts = client.bucket("carts");
+    let key = format!("cart-{:x}", rand::random::<u64>());
+    carts.update(&key, |cart| add(cart, "milk", 1)).await?;
 
-    println!("\n* A session carries contexts along: no siblings, and it reads what it wrote");
-    let session = client.session();
-    let notes = session.bucket(BUCKET);
-    notes.get("greeting").await?; // What is there from an earlier run is seen, and replaced.
-    for text in ["hello", "good day"] {
-        let written = notes
-            .put("greeting", text)
-            .content_type("text/plain")
-            .deadline(Duration::from_secs(2))
-            .await;
-        match written {
-            Ok(written) => println!("put {text:?} at {}: {}", written.coordinator, written.dot),
-            // The one error after which a put must not simply be sent again.
-            Err(error @ Error::UnknownOutcome { .. }) => println!("{error}"),
-            Err(error) => return Err(error.into()),
-        }
+    // Each device has a session. Both read the cart before either writes, so neither write replaces the other.
+    let phone = client.session().bucket("carts");
+    let laptop = client.session().bucket("carts");
+    let with_bread = add(phone.get(&key).await?.found.values(), "bread", 2)?;
+    let with_eggs = add(laptop.get(&key).await?.found.values(), "eggs", 12)?;
+    let mut watch = client.watch("carts").await?;
+    phone.put(&key, with_bread).await?;
+    laptop.put(&key, with_eggs).await?;
+    match watch.next().await? {
+        WatchEvent::Changed { key, .. } => println!("{} has changed", key.escape_ascii()),
+        WatchEvent::Resync { .. } => println!("some carts may have changed"),
     }
-    match notes.get("greeting").await?.found {
-        Found::Nothing => println!("nothing"),
-        Found::One(value) => println!("get: {:?}", String::from_utf8_lossy(&value.bytes)),
-        Found::Siblings { values, reason } => println!("{} siblings: {reason}", values.len()),
-    }
-    let last = notes.delete("greeting").await?.dot;
 
-    println!("\n* Whoever watches was told of each write once, by whichever copy had it first");
-    loop {
-        match watch.next().await? {
-            WatchEvent::Resync { told_by } => println!("changes at {told_by} were missed"),
-            WatchEvent::Changed {
-                key, dots, is_live, ..
-            } => {
-                let state = if is_live { "stored" } else { "deleted" };
-                println!("{} {state} {dots:?}", String::from_utf8_lossy(&key));
-                if dots.contains(&last) {
-                    return Ok(());
-                }
-            }
-        }
+    let read = carts.get(&key).await?;
+    let merged = parse(read.found.values())?;
+    println!("merged: {merged}");
+    ensure!(merged == json!({"items": {"bread": 2, "eggs": 12, "milk": 1}}));
+    carts.delete(&key).context(read.context).await?;
+    Ok(())
+}
+
+/// Uploads the resolver and binds it to a new bucket, unless an earlier run has done so.
+async fn create_carts(client: &Client) -> Result<(), Error> {
+    let resolver = Binding {
+        plugin: client.push_plugin(RESOLVER).await?.digest,
+        ..Binding::default()
+    };
+    let properties = Properties {
+        resolver: Some(resolver),
+        ..Properties::default()
+    };
+    match client.create_bucket("carts", properties).await {
+        Err(Error::Refused { reason, .. }) if reason == "BUCKET_EXISTS" => Ok(()),
+        created => created,
     }
 }
 
-/// With the defaults, unless it is there.
-async fn create_bucket(server: &str) -> anyhow::Result<()> {
-    let buckets = BucketsClient::connect(server.to_owned()).await;
-    let mut buckets = buckets
-        .with_context(|| format!("no node answers at {server}; start some with `rejoin dev`"))?;
-    let asked = CreateBucketRequest {
-        bucket: BUCKET.to_owned(),
-        properties: None,
-    };
-    match buckets.create(asked).await {
-        // The example can be run again.
-        Err(status) if status.code() != Code::AlreadyExists => Err(status.into()),
-        _ => Ok(()),
+fn parse(values: &[Value]) -> anyhow::Result<serde_json::Value> {
+    match values {
+        [] => Ok(json!({"items": {}})),
+        [cart] => Ok(serde_json::from_slice(&cart.bytes)?),
+        siblings => anyhow::bail!("the resolver left {} carts", siblings.len()),
     }
+}
+
+fn add(values: &[Value], item: &str, count: u64) -> anyhow::Result<String> {
+    let mut cart = parse(values)?;
+    let before = cart["items"][item].as_u64().unwrap_or(0);
+    cart["items"][item] = json!(before + count);
+    Ok(cart.to_string())
 }

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-const FOLDER: &str = "../../proto";
+/// A link to the repository's `proto`, so that `cargo package` puts the files into the crate.
+const FOLDER: &str = "proto";
 const FILES: [&str; 7] = [
     "rejoin/v1/kv.proto",
     "rejoin/v1/buckets.proto",

@@ -39,6 +39,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         "client",
         &[
             "bytes",
+            "futures-util",
             "h2",
             "hyper",
             "rand",

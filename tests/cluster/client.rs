@@ -6,7 +6,9 @@
 
 use crate::harness::{Harness, Node, converged, error_info, rejoin_binary, until};
 use bytes::Bytes;
-use rejoin_client::{Client, Error, Found, OpaqueContext, Options, Watch, WatchEvent};
+use rejoin_client::{
+    Client, Error, Found, OpaqueContext, Options, Value, Watch, WatchEvent, batch,
+};
 use rejoin_core::causality::context;
 use rejoin_core::names::{BucketName, Key};
 use rejoin_server::config::StorageEngine;
@@ -804,4 +806,61 @@ async fn the_command_line_prints_what_changes() {
     }
     assert!(child.wait().await.expect("it ends").success());
     harness.end().await;
+}
+
+#[tokio::test]
+async fn a_client_creates_a_bucket_fills_it_by_a_batch_and_lists_it_page_by_page() {
+    let harness = Harness::stored_in(StorageEngine::Memory, 3).await;
+    let client = client(&harness).await;
+    let properties = proto::Properties {
+        ack: proto::Ack::Buffered.into(),
+        ..proto::Properties::default()
+    };
+    let created = client.create_bucket("notes", properties.clone()).await;
+    created.expect("it is new");
+    let again = client.create_bucket("notes", properties).await;
+    assert!(matches!(again, Err(Error::Refused { reason, .. }) if reason == "BUCKET_EXISTS"));
+
+    let notes = client.bucket("notes");
+    let keys = ["a1", "", "a2", "a3", "b1"];
+    let written = batch(keys.map(|key| notes.put(key, "value"))).await;
+    let stored: Vec<bool> = written.iter().map(Result::is_ok).collect();
+    assert_eq!(stored, [true, false, true, true, true], "{written:?}");
+
+    let mut listing = notes.keys("a").page_size(2);
+    let mut listed = Vec::new();
+    while let Some(key) = listing.next().await.expect("a page") {
+        listed.push(key);
+    }
+    listed.sort();
+    assert_eq!(listed, ["a1", "a2", "a3"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_update_that_is_always_overtaken_ends_and_loses_neither_write() {
+    let (harness, _nodes) = notes(
+        1,
+        proto::Properties {
+            n: Some(1),
+            ..proto::Properties::default()
+        },
+    )
+    .await;
+    let notes = client(&harness).await.bucket("notes");
+    let (rival, url) = (rejoin_binary(), harness.cluster.url(0));
+    let mut rounds = 0;
+    // The function cannot await, so another process writes.
+    let overtaken = |_: &[Value]| {
+        rounds += 1;
+        let mut put = std::process::Command::new(&rival);
+        let put = put.args(["--server", &url, "put", "notes", "k", "rival"]);
+        let output = put.output().expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+        Ok::<_, Error>("mine")
+    };
+    notes.update("k", overtaken).await.expect("it is stored");
+    assert_eq!(rounds, 8);
+    let read = notes.get("k").await.expect("an answer");
+    let values = read.found.values().iter().map(|value| &value.bytes[..]);
+    assert_eq!(BTreeSet::from_iter(values), [&b"mine"[..], b"rival"].into());
 }

@@ -6,19 +6,24 @@
 
 use crate::calls::{self, Write};
 use crate::error::Error;
+use crate::listing::KeyListing;
 use crate::membership::Fresh;
 use crate::resolver::{ResolverModule, download};
 use crate::session_contexts::{Seen, SessionContexts, covers};
-use crate::value::{OpaqueContext, Read, Written};
+use crate::value::{OpaqueContext, Read, Value, Written};
 use bytes::Bytes;
+use futures_util::StreamExt as _;
 use rejoin_core::bucket::Ack;
-use rejoin_core::limits::DEADLINE_MAX_MS;
+use rejoin_core::limits::{CLIENT_REQUESTS_PER_NODE_MAX, DEADLINE_MAX_MS};
 use rejoin_core::names::{BucketName, Key};
 use rejoin_wire::proto::v1 as proto;
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+/// Conditional puts of one update; one more follows without a condition, so that an update ends under any contention.
+const UPDATE_CONDITIONAL_PUTS: u32 = 7;
 
 /// The future result of a request.
 pub type RequestFuture<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
@@ -40,6 +45,7 @@ pub struct Get {
     bucket: Bucket,
     key: Bytes,
     r: Option<u32>,
+    pr: Option<u32>,
 }
 
 /// A put request; await it to send it.
@@ -67,6 +73,7 @@ impl Bucket {
             bucket: self.clone(),
             key: Bytes::copy_from_slice(key.as_ref()),
             r: None,
+            pr: None,
         }
     }
 
@@ -96,6 +103,66 @@ impl Bucket {
             },
             context: None,
         }
+    }
+
+    /// Gets the key, and puts what `change` makes of its values: none, one, or siblings that `change` has to merge.
+    ///
+    /// If another write comes between, the update starts again, so `change` may be called several times; its error ends the
+    /// update. The new value keeps the content type and metadata of the first value read.
+    ///
+    /// ```no_run
+    /// # async fn example(notes: rejoin_client::Bucket) -> Result<(), rejoin_client::Error> {
+    /// use std::collections::BTreeSet;
+    ///
+    /// // A set of bytes: the union of all siblings, and one more.
+    /// let insert = |values: &[rejoin_client::Value]| {
+    ///     let seen = values.iter().flat_map(|value| value.bytes.iter().copied());
+    ///     let set: BTreeSet<u8> = seen.chain([b'x']).collect();
+    ///     Ok::<_, rejoin_client::Error>(Vec::from_iter(set))
+    /// };
+    /// notes.update("letters", insert).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn update<V: Into<Bytes>, E: From<Error>>(
+        &self,
+        key: impl AsRef<[u8]>,
+        mut change: impl FnMut(&[Value]) -> Result<V, E>,
+    ) -> Result<Written, E> {
+        for _ in 0..UPDATE_CONDITIONAL_PUTS {
+            let put = self.changed(key.as_ref(), &mut change).await?;
+            match put.condition(proto::Condition::IfContext).await {
+                Err(Error::Refused { reason, .. }) if reason == "CONDITION_FAILED" => {}
+                outcome => return Ok(outcome?),
+            }
+        }
+        let put = self.changed(key.as_ref(), &mut change).await?;
+        Ok(put.await?)
+    }
+
+    /// The put that replaces the key's current values by what `change` makes of them.
+    async fn changed<V: Into<Bytes>, E: From<Error>>(
+        &self,
+        key: &[u8],
+        change: &mut impl FnMut(&[Value]) -> Result<V, E>,
+    ) -> Result<Put, E> {
+        let Read { found, context, .. } = self.get(key).await?;
+        let mut put = self.put(key, change(found.values())?).context(context);
+        if let Some(first) = found.values().first() {
+            put.asked.content_type.clone_from(&first.content_type);
+            put.asked.metadata.extend(first.metadata.clone());
+        }
+        Ok(put)
+    }
+
+    /// The keys with a prefix, in no order. A listing is no snapshot, and reads the whole bucket.
+    pub fn keys(&self, prefix: impl AsRef<[u8]>) -> KeyListing {
+        let asked = proto::ListKeysRequest {
+            bucket: self.name.clone(),
+            prefix: Bytes::copy_from_slice(prefix.as_ref()),
+            ..proto::ListKeysRequest::default()
+        };
+        KeyListing::new(Arc::clone(&self.fresh), asked, self.deadline)
     }
 
     /// Downloads the bucket's resolver, if it has one.
@@ -155,6 +222,12 @@ impl Get {
         self
     }
 
+    /// How many of the answers must come from the key's primaries; overrides the bucket's PR.
+    pub fn pr(mut self, pr: u8) -> Self {
+        self.pr = Some(u32::from(pr));
+        self
+    }
+
     /// Overrides the client's deadline; 10 s at most.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.bucket.deadline = deadline;
@@ -168,12 +241,13 @@ impl IntoFuture for Get {
 
     fn into_future(self) -> RequestFuture<Read> {
         Box::pin(async move {
-            let Self { bucket, key, r } = self;
+            let Self { bucket, key, r, pr } = self;
             let key = bucket.key(&key)?;
             let asked = proto::GetRequest {
                 bucket: bucket.name.clone(),
                 key: key.bytes().clone(),
                 r,
+                pr,
                 ..proto::GetRequest::default()
             };
             let seen = bucket.seen(&key);
@@ -203,12 +277,33 @@ impl Put {
         self
     }
 
+    /// How many of the acknowledgements must come from the key's primaries; overrides the bucket's PW.
+    pub fn pw(mut self, pw: u8) -> Self {
+        self.asked.pw = Some(u32::from(pw));
+        self
+    }
+
     /// When a replica acknowledges the write; overrides the bucket's setting.
     pub fn ack(mut self, ack: Ack) -> Self {
         self.asked.ack = ack_choice(ack);
         self
     }
 
+    /// The value's time to live; overrides the bucket's. Zero means that the value never expires.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        let ttl_ms = ttl.as_nanos().div_ceil(1_000_000);
+        self.asked.ttl_ms = Some(u64::try_from(ttl_ms).unwrap_or(u64::MAX));
+        self
+    }
+
+    /// Refuses the put with `CONDITION_FAILED` unless the condition holds. This is no compare-and-swap: two concurrent puts
+    /// may both succeed, as siblings.
+    pub fn condition(mut self, condition: proto::Condition) -> Self {
+        self.asked.condition = condition.into();
+        self
+    }
+
+    /// The value's media type.
     pub fn content_type(mut self, content_type: impl Into<String>) -> Self {
         self.asked.content_type = content_type.into();
         self
@@ -258,6 +353,12 @@ impl Delete {
         self
     }
 
+    /// How many of the acknowledgements must come from the key's primaries; overrides the bucket's PW.
+    pub fn pw(mut self, pw: u8) -> Self {
+        self.asked.pw = Some(u32::from(pw));
+        self
+    }
+
     /// When a replica acknowledges the delete; overrides the bucket's setting.
     pub fn ack(mut self, ack: Ack) -> Self {
         self.asked.ack = ack_choice(ack);
@@ -287,6 +388,26 @@ impl IntoFuture for Delete {
             bucket.write(&key, Write::Delete(asked), bucket.end()).await
         })
     }
+}
+
+/// Sends many gets, puts or deletes concurrently, and returns their results in the order of the requests.
+///
+/// Each request goes to its own replicas, and has its own deadline and retries. The batch is not atomic.
+///
+/// ```no_run
+/// # async fn example(notes: rejoin_client::Bucket) {
+/// let puts = (1..=31).map(|day| notes.put(format!("day-{day}"), "free"));
+/// for failed in rejoin_client::batch(puts).await.iter().filter_map(|put| put.as_ref().err()) {
+///     eprintln!("{failed}");
+/// }
+/// # }
+/// ```
+pub fn batch<T: Send + 'static>(
+    requests: impl IntoIterator<Item: IntoFuture<IntoFuture = RequestFuture<T>>>,
+) -> Pin<Box<dyn Future<Output = Vec<Result<T, Error>>> + Send>> {
+    let requests: Vec<_> = requests.into_iter().map(IntoFuture::into_future).collect();
+    let results = futures_util::stream::iter(requests).buffered(CLIENT_REQUESTS_PER_NODE_MAX);
+    Box::pin(results.collect())
 }
 
 fn ack_choice(ack: Ack) -> i32 {

@@ -1,4 +1,4 @@
-//! Sends gets and puts, trying one node after another (Dynamo 5, 6.4).
+//! Sends requests, trying one node after another (Dynamo 5, 6.4).
 //!
 //! `retry` classifies failures, and `placement` lists the candidate nodes.
 //!
@@ -11,6 +11,7 @@ use crate::placement::Target;
 use crate::retry::{Judged, backoff, judge_get, judge_put};
 use crate::value::{Read, Written};
 use bytes::Bytes;
+use rand::seq::SliceRandom as _;
 use rejoin_core::causality::context;
 use rejoin_core::limits::CLIENT_ATTEMPTS_MAX;
 use rejoin_core::names::{Key, NodeId};
@@ -30,12 +31,18 @@ pub enum Write {
 /// One request and its attempts.
 struct Call<'a> {
     membership: &'a Membership,
+    /// None: the request is about no key, and every node serves it equally well.
+    replicas: Option<Replicas<'a>>,
+    deadline: Instant,
+    attempts: u32,
+}
+
+/// The nodes that a request for a key goes to first.
+struct Replicas<'a> {
     key: &'a Key,
     /// N of the key's bucket: the number of owners that store the key.
     n: u8,
     fastest: Option<NodeId>,
-    deadline: Instant,
-    attempts: u32,
 }
 
 /// A permit to send one request to one node.
@@ -160,6 +167,50 @@ pub async fn put(
     Err(last)
 }
 
+/// Sends a request that is about no key to one node after another, as long as `judge` allows.
+///
+/// `send` gets the node and the time that the attempt may take, and has to end by then.
+pub async fn any_node<T, Sent: Future<Output = Result<T, Status>>>(
+    membership: &Membership,
+    deadline: Instant,
+    judge: fn(&str, &Status) -> Judged,
+    send: impl Fn(Arc<NodeChannel>, Duration) -> Sent,
+) -> Result<T, Error> {
+    let mut call = Call {
+        membership,
+        replicas: None,
+        deadline,
+        attempts: 0,
+    };
+    let mut last = Error::Unanswered {
+        message: "the time was up before a node was asked".to_owned(),
+    };
+    // A bucket that is missing after every node was asked does not exist.
+    while call.may_try() && !matches!(last, Error::Refused { .. }) {
+        for target in call.candidates() {
+            let turn = match call.turn(&target).await {
+                Ok(turn) => turn,
+                Err(NoTurn::Skip) => continue,
+                Err(NoTurn::Over) => return Err(last),
+            };
+            let error = match send(Arc::clone(&turn.line), turn.left).await {
+                Ok(reply) => {
+                    turn.line.on_answer();
+                    return Ok(reply);
+                }
+                Err(status) => call.judge(&turn.line, judge(&target.url, &status))?,
+            };
+            // The word of a node that answered says more than the silence of another.
+            if !matches!(last, Error::Refused { .. }) {
+                last = error;
+            }
+            drop(turn);
+            call.pause().await;
+        }
+    }
+    Err(last)
+}
+
 impl<'a> Call<'a> {
     async fn of(
         membership: &'a Membership,
@@ -167,11 +218,10 @@ impl<'a> Call<'a> {
         fastest: Option<NodeId>,
         deadline: Instant,
     ) -> Result<Self, Error> {
+        let n = membership.replicas(key, deadline).await?;
         Ok(Self {
-            n: membership.replicas(key, deadline).await?,
             membership,
-            key,
-            fastest,
+            replicas: Some(Replicas { key, n, fastest }),
             deadline,
             attempts: 0,
         })
@@ -188,9 +238,16 @@ impl<'a> Call<'a> {
     fn candidates(&self) -> Vec<Target> {
         let nodes = &self.membership.nodes;
         let turn = rand::random::<u32>() as usize;
-        let fastest = self.fastest.as_ref();
         let placement = self.membership.placement();
-        placement.candidates(self.key, self.n, fastest, turn, |url| nodes.is_avoided(url))
+        if let Some(Replicas { key, n, fastest }) = &self.replicas {
+            let is_avoided = |url: &str| nodes.is_avoided(url);
+            return placement.candidates(key, *n, fastest.as_ref(), turn, is_avoided);
+        }
+        let targets = placement.targets().map(|(_, target)| target.clone());
+        let mut targets: Vec<Target> = targets.collect();
+        targets.shuffle(&mut rand::rng());
+        targets.sort_by_cached_key(|target| nodes.is_avoided(&target.url));
+        targets
     }
 
     /// Waits for a request slot at a node, for at most half of the remaining time.
@@ -280,7 +337,8 @@ async fn send_put(
     }
 }
 
-fn timed<T>(asked: T, timeout: Duration) -> Request<T> {
+/// The request, with the header that tells the node its deadline.
+pub fn timed<T>(asked: T, timeout: Duration) -> Request<T> {
     let mut asked = Request::new(asked);
     asked.set_timeout(timeout);
     asked

@@ -1,37 +1,26 @@
 //! The client itself: connected to a whole cluster, handing out buckets and sessions.
 //!
-//! ```no_run
-//! # async fn example() -> Result<(), rejoin_client::Error> {
-//! use rejoin_client::{Client, Found};
-//!
-//! let client = Client::connect(["http://127.0.0.1:7001"]).await?;
-//! let carts = client.bucket("carts");
-//! let read = carts.get("anna").await?;
-//! match &read.found {
-//!     Found::Nothing => println!("an empty cart"),
-//!     Found::One(value) => println!("{:?}", value.bytes),
-//!     Found::Siblings { values, .. } => println!("{} carts", values.len()),
-//! }
-//! carts.put("anna", "{}").context(read.context).await?;
-//! # Ok(())
-//! # }
-//! ```
-//!
 //! Invariant: clones share the connections and the ring; dropping the last clone stops the ring refresh.
 
 use crate::bucket::Bucket;
+use crate::calls::{any_node, timed};
 use crate::error::Error;
-use crate::membership::Fresh;
+use crate::membership::{Fresh, within};
+use crate::nodes::NodeChannel;
 use crate::placement::url;
+use crate::retry::judge_put;
 use crate::session_contexts::SessionContexts;
 use crate::tls::Tls;
 use crate::token::BearerToken;
+use crate::upload;
 use crate::watch::Watch;
+use bytes::Bytes;
 use rand::seq::SliceRandom as _;
-use rejoin_core::limits::{CLIENT_REFRESH_MS, DEADLINE_DEFAULT_MS};
+use rejoin_core::limits::{CLIENT_REFRESH_MS, DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS};
+use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Client settings other than the seed addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -147,6 +136,30 @@ impl Client {
     /// The changes of a bucket at all nodes, from now on.
     pub async fn watch(&self, bucket: impl Into<String>) -> Result<Watch, Error> {
         Watch::start(Arc::clone(&self.fresh), bucket.into()).await
+    }
+
+    /// Creates a bucket. An existing one is never changed: the request is refused with `BUCKET_EXISTS`.
+    pub async fn create_bucket(
+        &self,
+        name: impl Into<String>,
+        properties: proto::Properties,
+    ) -> Result<(), Error> {
+        let asked = proto::CreateBucketRequest {
+            bucket: name.into(),
+            properties: Some(properties),
+        };
+        let send = |line: Arc<NodeChannel>, left| {
+            let asked = timed(asked.clone(), left);
+            async move { within(left, line.buckets().create(asked)).await }
+        };
+        let end = Instant::now() + self.deadline.min(Duration::from_millis(DEADLINE_MAX_MS));
+        any_node(&self.fresh.membership, end, judge_put, send).await?;
+        Ok(())
+    }
+
+    /// Uploads a resolver or validator, and waits while the nodes compile and check it. Safe to repeat.
+    pub async fn push_plugin(&self, wasm: impl Into<Bytes>) -> Result<proto::Plugin, Error> {
+        upload::push(&self.fresh.membership, wasm.into()).await
     }
 
     /// The hash of the client's current ring.

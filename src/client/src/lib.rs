@@ -1,29 +1,68 @@
-//! A ring-aware client that sends each request directly to a replica of its key (Dynamo 6.4).
+//! The client of Rejoin. It sends each request directly to a replica of its key (Dynamo 6.4), and tries other nodes until the
+//! request's deadline.
 //!
-//! Downloads members and owners from any node, finds the partition of a key as the nodes do, sends puts
-//! straight to a node of the preference list and gets to any replica. Only the nodes resolve siblings.
+//! ```no_run
+//! # async fn example() -> Result<(), rejoin_client::Error> {
+//! use rejoin_client::{Client, Found};
+//!
+//! let client = Client::connect(["http://127.0.0.1:7001"]).await?;
+//! let carts = client.bucket("carts");
+//! let read = carts.get("anna").await?;
+//! match &read.found {
+//!     Found::Nothing => println!("an empty cart"),
+//!     Found::One(value) => println!("{:?}", value.bytes),
+//!     Found::Siblings { values, .. } => println!("{} carts", values.len()),
+//! }
+//! // The put replaces what the get has seen.
+//! carts.put("anna", r#"{"items":{}}"#).context(read.context).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! | To | Use |
+//! |---|---|
+//! | connect with TLS or a token | [`Client::with_options`] |
+//! | have contexts passed for you, and read your own writes | [`Client::session`] |
+//! | get, merge, change and put | [`Bucket::update`] |
+//! | send many requests | [`batch`] |
+//! | list keys, or follow their changes | [`Bucket::keys`], [`Client::watch`] |
+//! | set a cluster up | [`Client::push_plugin`], [`Client::create_bucket`] |
+//! | decide whether to send a request again | [`Error::is_retry_safe`] |
+//!
+//! The client downloads members and owners from any node, and finds the partition of a key as the nodes do. It runs no plugin.
 //!
 //! Invariant: a put is sent a second time only if it is certain that the first one stored nothing.
 
 pub mod bucket;
-pub mod calls;
+mod calls;
 pub mod cluster;
 pub mod error;
-pub mod membership;
-pub mod nodes;
+pub mod listing;
+mod membership;
+mod nodes;
 pub mod placement;
 pub mod resolver;
 pub mod retry;
-pub mod session_contexts;
+mod session_contexts;
 pub mod tls;
 pub mod token;
+mod upload;
 pub mod value;
 pub mod watch;
 
-pub use bucket::{Bucket, Delete, Get, Put};
+pub use bucket::{Bucket, Delete, Get, Put, batch};
 pub use cluster::{Client, Options, Session};
 pub use error::Error;
+pub use listing::KeyListing;
+pub use rejoin_core::bucket::Ack;
+/// The messages of the gRPC interface, some of which the client takes and returns.
+pub use rejoin_wire::proto::v1 as proto;
 pub use tls::{Tls, TlsFiles};
 pub use token::BearerToken;
 pub use value::{Found, OpaqueContext, Read, Value, Written};
 pub use watch::{Watch, WatchEvent};
+
+/// Has the example of the README compiled with the other tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

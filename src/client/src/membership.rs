@@ -23,7 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 
 /// The cluster as a client knows it.
 #[derive(Debug)]
@@ -246,6 +246,7 @@ async fn download(
     addresses: &BTreeMap<String, String>,
 ) -> Result<RoutingTable, Error> {
     let mut message = "no address was given".to_owned();
+    let mut refusal = None;
     for url in urls.into_iter().take(MEMBERS_MAX) {
         let line = match nodes.line(&url) {
             Ok(line) => line,
@@ -265,10 +266,16 @@ async fn download(
             Err(status) => {
                 line.on_failure(rand::random());
                 message = format!("{url}: {}", status.message());
+                if matches!(
+                    status.code(),
+                    Code::Unauthenticated | Code::PermissionDenied
+                ) {
+                    refusal = Some(judge_get(&status).error);
+                }
             }
         }
     }
-    Err(Error::NoRing { message })
+    Err(refusal.unwrap_or(Error::NoRing { message }))
 }
 
 async fn ring(line: &NodeChannel) -> Result<proto::RingResponse, Status> {

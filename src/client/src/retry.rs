@@ -87,6 +87,9 @@ fn is_turned_back(error: &h2::Error) -> bool {
 /// The error reason for an unknown bucket. Other nodes may know it, if this node has just started or the bucket is new.
 pub const NO_SUCH_BUCKET: &str = "NO_SUCH_BUCKET";
 
+/// The reasons for `RESOURCE_EXHAUSTED` that are about one node's state, not about the request.
+const TRANSIENT_REASONS: [&str; 4] = ["OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "UPLOADS"];
+
 /// A get changes nothing, so it is retried unless the request is at fault.
 pub fn judge_get(status: &Status) -> Judged {
     let words = words(status);
@@ -143,8 +146,8 @@ pub fn judge_put(node: &str, status: &Status) -> Judged {
     };
     let is_unknown_there = words.is_of_no_bucket();
     let reason = words.reason;
-    let may_go_on = status.code() == Code::Unavailable
-        || ["OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS"].contains(&reason.as_str());
+    let may_go_on = matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
+        || TRANSIENT_REASONS.contains(&reason.as_str());
     let error = match may_go_on {
         true => Error::NotStored { reason, message },
         false => Error::Refused { reason, message },
@@ -153,6 +156,15 @@ pub fn judge_put(node: &str, status: &Status) -> Judged {
         error,
         may_go_on: may_go_on || is_unknown_there,
         is_node_unwell: false,
+    }
+}
+
+/// An upload is refused as a put is. Without a refusal it is retried, because a second one changes nothing.
+pub fn judge_upload(node: &str, status: &Status) -> Judged {
+    let judged = judge_put(node, status);
+    match judged.error.may_be_stored() {
+        true => judge_get(status),
+        false => judged,
     }
 }
 
@@ -199,6 +211,7 @@ mod tests {
         }
         for (code, reason) in [
             (Code::Unavailable, "NOT_STORED"),
+            (Code::DeadlineExceeded, "DEADLINE"),
             (Code::ResourceExhausted, "OVERLOADED"),
             (Code::ResourceExhausted, "DISK_FULL"),
             (Code::ResourceExhausted, "UNREAD_ANSWERS"),

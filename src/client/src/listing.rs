@@ -1,0 +1,83 @@
+//! The keys of a bucket, fetched a page at a time.
+//!
+//! Invariant: a page that fails is not skipped: the next call asks for it again.
+
+use crate::calls::{any_node, timed};
+use crate::error::Error;
+use crate::membership::{Fresh, within};
+use crate::nodes::NodeChannel;
+use crate::retry::judge_get;
+use bytes::Bytes;
+use rejoin_core::limits::DEADLINE_MAX_MS;
+use rejoin_wire::proto::v1 as proto;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A listing in progress. The client's deadline applies to each page.
+#[derive(Debug)]
+#[must_use = "a listing sends nothing until its first key is asked for"]
+pub struct KeyListing {
+    fresh: Arc<Fresh>,
+    /// The request for the next page; none after the last.
+    asked: Option<proto::ListKeysRequest>,
+    deadline: Duration,
+    fetched: VecDeque<Bytes>,
+}
+
+impl KeyListing {
+    pub(super) fn new(
+        fresh: Arc<Fresh>,
+        asked: proto::ListKeysRequest,
+        deadline: Duration,
+    ) -> Self {
+        Self {
+            fresh,
+            asked: Some(asked),
+            deadline: deadline.min(Duration::from_millis(DEADLINE_MAX_MS)),
+            fetched: VecDeque::new(),
+        }
+    }
+
+    /// The most keys that one request fetches, 1 to 1,000; 100 by default.
+    pub fn page_size(mut self, keys: u32) -> Self {
+        if let Some(asked) = &mut self.asked {
+            asked.page_size = Some(keys);
+        }
+        self
+    }
+
+    /// The next key; none after the last.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        while self.fetched.is_empty()
+            && let Some(asked) = &mut self.asked
+        {
+            let page = fetch(&self.fresh, asked, Instant::now() + self.deadline).await?;
+            self.fetched = page.keys.into();
+            asked.page_token = page.next_page_token;
+            if asked.page_token.is_empty() {
+                self.asked = None;
+            }
+        }
+        Ok(self.fetched.pop_front())
+    }
+}
+
+async fn fetch(
+    fresh: &Fresh,
+    asked: &proto::ListKeysRequest,
+    deadline: Instant,
+) -> Result<proto::ListKeysResponse, Error> {
+    let send = |line: Arc<NodeChannel>, left: Duration| {
+        // Half of the time, so that a node that hangs leaves some for the next.
+        let asked = timed(asked.clone(), left / 2);
+        async move { within(left / 2, line.kv().list_keys(asked)).await }
+    };
+    any_node(
+        &fresh.membership,
+        deadline,
+        |_, status| judge_get(status),
+        send,
+    )
+    .await
+}
