@@ -1,0 +1,90 @@
+// Sends many independent requests in groups, and sends again those that failed and may be repeated.
+//
+// Invariant: every request gets one result, at its own index. A put without a reply has an unknown outcome, whatever
+// error ended its stream.
+
+import type { Attempt, BatchReplies, Channel } from "./channel.js";
+import { RejoinError } from "./errors.js";
+import type { CallPlan, Nodes } from "./nodes.js";
+import { judge, type NodeStatus } from "./retry.js";
+
+/** A group is one call with one timeout. It ends with the request that reaches either limit. */
+const GROUP_REQUESTS_MAX = 128;
+const GROUP_BYTES_MAX = 1024 * 1024;
+
+/** The outcome of one item of a batch. */
+export type BatchResult<T> = { ok: true; result: T } | { ok: false; error: RejoinError };
+
+interface Sized {
+  key: Uint8Array;
+  value?: Uint8Array;
+}
+
+export interface Batch<Request, Response> {
+  requests: Request[];
+  send(channel: Channel, requests: Request[], attempt: Attempt): BatchReplies<Response>;
+}
+
+export async function runBatch<Request extends Sized, Response>(
+  nodes: Nodes,
+  plan: CallPlan,
+  { requests, send }: Batch<Request, Response>,
+): Promise<BatchResult<Response>[]> {
+  const results: BatchResult<Response>[] = [];
+  for (const group of groupsOf(requests)) {
+    results.push(...(await runGroup(nodes, { ...plan, key: group[0]?.key }, { requests: group, send })));
+  }
+  return results;
+}
+
+async function runGroup<Request, Response>(nodes: Nodes, plan: CallPlan, batch: Batch<Request, Response>) {
+  const items = batch.requests.map((request) => ({ request, result: undefined as BatchResult<Response> | undefined }));
+  let pending = items;
+  try {
+    await nodes.call(plan, async (channel, attempt) => {
+      const sent = pending;
+      for (const item of sent) item.result = undefined;
+      const requests = sent.map(({ request }) => request);
+      const replies = await batch.send(channel, requests, attempt);
+      const settled = new Set<(typeof items)[number]>();
+      let transient: NodeStatus | undefined;
+      try {
+        for await (const reply of replies) {
+          const item = sent[reply.index];
+          if (!item) throw new Error(`a reply names item ${reply.index} of ${sent.length}`);
+          if ("response" in reply) {
+            item.result = { ok: true, result: reply.response };
+            settled.add(item);
+            continue;
+          }
+          const { error, mayRetry } = judge(reply.error, plan.effect, channel.url);
+          item.result = { ok: false, error };
+          if (mayRetry) transient = reply.error;
+          else settled.add(item);
+        }
+      } catch (cause) {
+        // A plain error: a status that says `not-stored` here speaks of the stream, not of the puts that it carried.
+        throw new Error(`the batch broke off: ${cause instanceof Error ? cause.message : cause}`);
+      } finally {
+        pending = sent.filter((item) => !settled.has(item));
+      }
+      if (sent.some(({ result }) => !result)) throw new Error("the batch ended before all items were answered");
+      if (transient) throw transient;
+    });
+  } catch (error) {
+    if (!(error instanceof RejoinError)) throw error;
+    for (const item of items) item.result ??= { ok: false, error };
+  }
+  return items.map(({ result }) => result!);
+}
+
+function* groupsOf<Request extends Sized>(requests: Request[]): Iterable<Request[]> {
+  let [start, bytes] = [0, 0];
+  for (const [index, { key, value }] of requests.entries()) {
+    bytes += key.length + (value?.length ?? 0);
+    const end = index + 1;
+    if (end < requests.length && end - start < GROUP_REQUESTS_MAX && bytes < GROUP_BYTES_MAX) continue;
+    yield requests.slice(start, end);
+    [start, bytes] = [end, 0];
+  }
+}

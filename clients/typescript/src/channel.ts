@@ -1,0 +1,50 @@
+// What the client needs from a connection to one node. `grpc.ts` provides it in Node, `grpc-web.ts` in browsers.
+
+import type { Interceptor, Transport } from "@connectrpc/connect";
+import type { GetRequest, GetResponse, PutRequest, PutResponse } from "./gen/rejoin/v1/kv_pb.js";
+import type { PushResponse } from "./gen/rejoin/v1/plugins_pb.js";
+import { type NodeStatus, NotSent } from "./retry.js";
+
+/** A bearer token, or a function that returns the current one for each request. */
+export type Token = string | (() => string | Promise<string>);
+
+/** The limits of one attempt at one node. */
+export interface Attempt {
+  timeoutMs: number;
+  signal?: AbortSignal;
+}
+
+/** The reply to the request at `index` of a batch. */
+export type BatchReply<Response> = { index: number } & ({ response: Response } | { error: NodeStatus });
+
+/** Rejects if the batch as a whole was refused. An error of the iterator says nothing about the unanswered items. */
+export type BatchReplies<Response> = Promise<AsyncIterable<BatchReply<Response>>>;
+
+export interface Channel {
+  readonly url: string;
+  /** For unary and server-streaming methods. */
+  readonly transport: Transport;
+  /** Resolves if the node is reachable. A write whose channel fails here is known not to be stored. */
+  open(attempt: Attempt): Promise<void>;
+  batchGet(requests: GetRequest[], attempt: Attempt): BatchReplies<GetResponse>;
+  batchPut(requests: PutRequest[], attempt: Attempt): BatchReplies<PutResponse>;
+  push(wasm: Uint8Array, attempt: Attempt): Promise<PushResponse>;
+  close(): void;
+}
+
+export async function authorize(headers: Headers, token: Token | undefined): Promise<void> {
+  if (token === undefined) return;
+  try {
+    headers.set("authorization", `Bearer ${typeof token === "string" ? token : await token()}`);
+  } catch (cause) {
+    // The cause may quote the token, so its text stays out of the message.
+    throw new NotSent(new Error("the token function failed, or the token is not valid in a header", { cause }));
+  }
+}
+
+export function authorizer(token: Token | undefined): Interceptor {
+  return (next) => async (request) => {
+    await authorize(request.header, token);
+    return next(request);
+  };
+}

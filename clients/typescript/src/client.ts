@@ -1,0 +1,145 @@
+// A connection to a cluster: where buckets, sessions and the requests of administrators begin.
+
+import type { DescService } from "@bufbuild/protobuf";
+import { type CallOptions, createClient, type Client as Stub } from "@connectrpc/connect";
+import { ACKS, Bucket, type ReadQuorum, type WriteQuorum } from "./bucket.js";
+import type { Channel } from "./channel.js";
+import { type Codec, text } from "./codec.js";
+import { RefusedError } from "./errors.js";
+import { Buckets, Policy } from "./gen/rejoin/v1/buckets_pb.js";
+import { type ClusterOptions, Nodes, type RequestOptions } from "./nodes.js";
+import { digestOf, type Plugin, PLUGIN_TIMEOUT_MS, pushPlugin } from "./plugins.js";
+import type { Effect } from "./retry.js";
+import { SessionContexts } from "./session.js";
+
+/** A plugin as a bucket uses it. */
+export interface Binding {
+  /** `NAME`, `NAME@VERSION` or a digest. */
+  plugin: string;
+  params?: string | Uint8Array;
+  /** Per call. Default: what the plugin was measured to need. */
+  fuel?: number;
+}
+
+/** The properties of a new bucket. `Client.call` reaches those that are not listed. */
+export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
+  /** Replicas of each key. Default: 3. */
+  n?: number;
+  /** Merges siblings. A string is `{ plugin }`. */
+  resolver?: string | Binding;
+  validator?: string | Binding;
+  /** Drops all but the latest of concurrent writes. */
+  lastWriteWins?: boolean;
+  /** Default: on, if the resolver is lawful. */
+  mergeOnPut?: boolean;
+  /** Earlier values that each version retains for three-way merges, 0 to 8. */
+  ancestors?: number;
+  /** The time to live of puts that set none. */
+  ttlMs?: number;
+  /** Succeed if the bucket exists, whatever its properties are. */
+  ifAbsent?: boolean;
+}
+
+/** Hands out buckets that remember the latest context of each key, and pass it to the key's next put or delete. */
+export class Session {
+  readonly #nodes: Nodes;
+  readonly #contexts = new SessionContexts();
+
+  /** @internal */
+  constructor(nodes: Nodes) {
+    this.#nodes = nodes;
+  }
+
+  bucket<T>(name: string, codec: Codec<T>): Bucket<T> {
+    return new Bucket(name, { nodes: this.#nodes, codec, session: this.#contexts });
+  }
+}
+
+/** Made by `connect`. Share one in a program: it holds one connection to each node. */
+export class Client {
+  readonly #nodes: Nodes;
+
+  private constructor(nodes: Nodes) {
+    this.#nodes = nodes;
+  }
+
+  /** @internal */
+  static async connect(options: ClusterOptions, dial: (url: string) => Channel): Promise<Client> {
+    const nodes = new Nodes(options, dial);
+    try {
+      await nodes.refresh();
+    } catch (error) {
+      nodes.close();
+      throw error;
+    }
+    return new Client(nodes);
+  }
+
+  /** A bucket whose values the codec reads and writes: `bytes`, `text`, `json()` or your own. The caller passes the contexts. */
+  bucket<T>(name: string, codec: Codec<T>): Bucket<T> {
+    return new Bucket(name, { nodes: this.#nodes, codec });
+  }
+
+  /** Begins a session, for one user or task. Do not share it: a put would replace what only the other has read. */
+  session(): Session {
+    return new Session(this.#nodes);
+  }
+
+  /** Creates a bucket, or fails with `BUCKET_EXISTS`. Binding a plugin may check its laws again, which takes time. */
+  async createBucket(bucket: string, options: BucketOptions = {}): Promise<void> {
+    const { n, r, w, pr, pw, dw, ack, mergeOnPut, ancestors, ttlMs, resolver, validator, signal } = options;
+    const properties = {
+      ...{ n, r, w, pr, pw, dw, mergeOnPut, ancestors },
+      ack: ack && ACKS[ack],
+      ttlMs: ttlMs === undefined ? undefined : BigInt(Math.ceil(ttlMs)),
+      policy: options.lastWriteWins ? Policy.LAST_WRITE_WINS : undefined,
+      resolver: await this.#bind(resolver, options),
+      validator: await this.#bind(validator, options),
+    };
+    const timeoutMs = options.timeoutMs ?? (resolver || validator ? PLUGIN_TIMEOUT_MS : undefined);
+    const effect = options.ifAbsent ? "idempotent" : "write";
+    try {
+      await this.call(Buckets, (buckets, attempt) => buckets.create({ bucket, properties }, attempt), {
+        effect,
+        timeoutMs,
+        signal,
+      });
+    } catch (error) {
+      if (!(options.ifAbsent && error instanceof RefusedError && error.reason === "BUCKET_EXISTS")) throw error;
+    }
+  }
+
+  /** Uploads a resolver or validator, and waits until the nodes have compiled it. Pushing it again changes nothing. */
+  pushPlugin(wasm: Uint8Array, options: RequestOptions = {}): Promise<Plugin> {
+    return pushPlugin(this.#nodes, wasm, options);
+  }
+
+  /**
+   * Calls any method of a generated service (`rejoin-client/proto/cluster`, ...) with this client's failover and errors.
+   * The call is repeated like a put, unless `effect` says that it is idempotent.
+   */
+  call<Service extends DescService, T>(
+    service: Service,
+    send: (stub: Stub<Service>, attempt: CallOptions) => Promise<T>,
+    { effect = "write", ...options }: RequestOptions & { effect?: Effect } = {},
+  ): Promise<T> {
+    return this.#nodes.call({ ...options, effect }, ({ transport }, attempt) =>
+      send(createClient(service, transport), attempt),
+    );
+  }
+
+  /** Ends the watches and connections. Later requests are refused. */
+  close(): void {
+    this.#nodes.close();
+  }
+
+  async #bind(binding: string | Binding | undefined, options: RequestOptions) {
+    if (binding === undefined) return undefined;
+    const { plugin, params = "", fuel = 0 } = typeof binding === "string" ? { plugin: binding } : binding;
+    return {
+      plugin: await digestOf(this.#nodes, plugin, options),
+      params: typeof params === "string" ? text.encode(params) : params,
+      fuel: BigInt(fuel),
+    };
+  }
+}

@@ -1,0 +1,96 @@
+// A channel over `fetch`: gRPC-Web, and the HTTP API for batches and uploads, because browsers cannot stream a request.
+
+import { fromJsonString } from "@bufbuild/protobuf";
+import { createClient, type Transport } from "@connectrpc/connect";
+import { createGrpcWebTransport } from "@connectrpc/connect-web";
+import { type Attempt, authorize, authorizer, type Channel, type Token } from "./channel.js";
+import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
+import type { GetRequest, PutRequest } from "./gen/rejoin/v1/kv_pb.js";
+import { PushResponseSchema } from "./gen/rejoin/v1/plugins_pb.js";
+import { decodeGetReplies, decodeProblem, decodePutReplies, encodeBatchGet, encodeBatchPut } from "./http-api.js";
+import { statusOf } from "./retry.js";
+
+/** For so long after its last answer, a node gets writes without being probed. */
+const REACHABLE_MS = 1_000;
+
+export class GrpcWebChannel implements Channel {
+  readonly transport: Transport;
+  readonly #token: Token | undefined;
+  readonly #platformFetch: typeof fetch;
+  #reachableUntil = 0;
+
+  constructor(
+    readonly url: string,
+    options: { token?: Token; fetch?: typeof fetch },
+  ) {
+    this.#token = options.token;
+    this.#platformFetch = options.fetch ?? fetch;
+    this.transport = createGrpcWebTransport({
+      baseUrl: url,
+      fetch: this.#fetch,
+      interceptors: [authorizer(this.#token)],
+    });
+  }
+
+  /** A failed `fetch` does not say whether the request went out. A probe turns most such writes into `not-stored`. */
+  async open(attempt: Attempt): Promise<void> {
+    if (performance.now() < this.#reachableUntil) return;
+    try {
+      await createClient(Buckets, this.transport).describe({}, attempt);
+    } catch (error) {
+      if (!statusOf(error)) throw error;
+    }
+  }
+
+  async batchGet(requests: GetRequest[], attempt: Attempt) {
+    const { path, body } = encodeBatchGet(requests);
+    return decodeGetReplies(await this.#post(path, body, attempt));
+  }
+
+  async batchPut(requests: PutRequest[], attempt: Attempt) {
+    const { path, body } = encodeBatchPut(requests);
+    return decodePutReplies(await this.#post(path, body, attempt));
+  }
+
+  async push(wasm: Uint8Array, attempt: Attempt) {
+    const response = await this.#post(
+      "/v1/plugins",
+      new Blob([new Uint8Array(wasm)], { type: "application/wasm" }),
+      attempt,
+    );
+    return fromJsonString(PushResponseSchema, response, { ignoreUnknownFields: true });
+  }
+
+  /** The platform owns the connections. */
+  close(): void {}
+
+  readonly #fetch: typeof fetch = async (input, init) => {
+    try {
+      const response = await this.#platformFetch.call(undefined, input, init);
+      this.#reachableUntil = performance.now() + REACHABLE_MS;
+      return response;
+    } catch (error) {
+      this.#reachableUntil = 0;
+      throw error;
+    }
+  };
+
+  /** Returns the body of a successful response. */
+  async #post(path: string, body: Blob, { signal, timeoutMs }: Attempt): Promise<string> {
+    const headers = new Headers({ "rejoin-timeout": `${timeoutMs}ms` });
+    await authorize(headers, this.#token);
+    signal?.throwIfAborted();
+    const request = new AbortController();
+    signal?.addEventListener("abort", () => request.abort(signal.reason), { signal: request.signal });
+    const timer = setTimeout(() => request.abort(new Error(`no answer within ${timeoutMs} ms`)), timeoutMs);
+    try {
+      const response = await this.#fetch(this.url + path, { method: "POST", headers, body, signal: request.signal });
+      if (response.ok) return await response.text();
+      const isProblem = response.headers.get("content-type")?.startsWith("application/problem+json");
+      throw isProblem ? decodeProblem(await response.json()) : new Error(`HTTP status ${response.status}`);
+    } finally {
+      clearTimeout(timer);
+      request.abort();
+    }
+  }
+}

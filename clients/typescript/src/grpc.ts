@@ -1,0 +1,102 @@
+// A channel over gRPC: one HTTP/2 connection to one node. For Node only.
+
+import { Code, createClient, type Transport } from "@connectrpc/connect";
+import { createAsyncIterable } from "@connectrpc/connect/protocol";
+import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
+import type { SecureContextOptions } from "node:tls";
+import { type Attempt, authorizer, type BatchReply, type Channel, type Token } from "./channel.js";
+import { type GetRequest, type ItemError, Kv, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
+import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
+import { NodeStatus } from "./retry.js";
+
+/** A node that does not answer pings is down. This is how a watch notices a dead connection. */
+const PINGS = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000 };
+/** A node accepts so many requests on a connection; further ones wait in this process. */
+const STREAMS_MAX = 64;
+/** The largest reply of a node: all siblings of the largest object, twice. */
+const REPLY_MIB_MAX = 112;
+const PUSH_CHUNK_BYTES = 256 * 1024;
+
+/** PEM: `ca` signs the certificates of the nodes; `cert` and `key` identify this client. */
+export type TlsOptions = Pick<SecureContextOptions, "ca" | "cert" | "key">;
+
+export class GrpcChannel implements Channel {
+  readonly transport: Transport;
+  readonly #session: Http2SessionManager;
+
+  constructor(
+    readonly url: string,
+    { tls, token }: { tls?: TlsOptions; token?: Token },
+  ) {
+    const limits = { peerMaxConcurrentStreams: STREAMS_MAX, maxSessionMemory: 2 * REPLY_MIB_MAX };
+    this.#session = new Http2SessionManager(url, PINGS, { ...tls, ...limits });
+    this.transport = createGrpcTransport({
+      baseUrl: url,
+      sessionManager: this.#session,
+      interceptors: [authorizer(token)],
+      readMaxBytes: REPLY_MIB_MAX * 2 ** 20,
+    });
+  }
+
+  open({ timeoutMs }: Attempt): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const timer = setTimeout(() => reject(new Error(`no connection within ${timeoutMs} ms`)), timeoutMs);
+      void this.#session.connect().then((state) => {
+        clearTimeout(timer);
+        if (state === "error") reject(this.#session.error() ?? new Error("the connection was closed"));
+        else resolve();
+      });
+    });
+  }
+
+  async batchGet(requests: GetRequest[], { signal, timeoutMs }: Attempt) {
+    const input = createAsyncIterable(requests);
+    return repliesOf((await this.transport.stream(Kv.method.batchGet, signal, timeoutMs, undefined, input)).message);
+  }
+
+  async batchPut(requests: PutRequest[], { signal, timeoutMs }: Attempt) {
+    const input = createAsyncIterable(requests);
+    return repliesOf((await this.transport.stream(Kv.method.batchPut, signal, timeoutMs, undefined, input)).message);
+  }
+
+  async push(wasm: Uint8Array, attempt: Attempt) {
+    let response;
+    for await (const { pushed } of createClient(Plugins, this.transport).upload(partsOf(wasm), attempt)) {
+      response ??= pushed;
+    }
+    if (!response) throw new Error("the upload ended without a result");
+    return response;
+  }
+
+  close(): void {
+    this.#session.abort();
+  }
+}
+
+interface StreamedReply<Response> {
+  index: bigint;
+  outcome:
+    | { case: "response"; value: Response }
+    | { case: "error"; value: ItemError }
+    | { case: undefined; value?: undefined };
+}
+
+async function* repliesOf<Response>(
+  stream: AsyncIterable<StreamedReply<Response>>,
+): AsyncIterable<BatchReply<Response>> {
+  for await (const { index, outcome } of stream) {
+    if (outcome.case === "response") yield { index: Number(index), response: outcome.value };
+    if (outcome.case === "error") yield { index: Number(index), error: statusOfItem(outcome.value) };
+  }
+}
+
+function statusOfItem({ code, message, reason, outcome }: ItemError): NodeStatus {
+  return new NodeStatus(message, { code: code as Code, reason, metadata: { outcome } });
+}
+
+async function* partsOf(wasm: Uint8Array) {
+  yield { part: { case: "start", value: { sizeBytes: BigInt(wasm.length) } } } as const;
+  for (let at = 0; at < wasm.length; at += PUSH_CHUNK_BYTES) {
+    yield { part: { case: "chunk", value: wasm.subarray(at, at + PUSH_CHUNK_BYTES) } } as const;
+  }
+}

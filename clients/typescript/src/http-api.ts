@@ -1,0 +1,123 @@
+// The JSON of the HTTP API's batches and errors (docs/http.md), from and to the messages of the protocol.
+//
+// Sends nothing. A batch is not empty, and all its requests name one bucket.
+
+import { create } from "@bufbuild/protobuf";
+import { base64Decode, base64Encode } from "@bufbuild/protobuf/wire";
+import { Code } from "@connectrpc/connect";
+import type { BatchReply } from "./channel.js";
+import { text } from "./codec.js";
+import * as kv from "./gen/rejoin/v1/kv_pb.js";
+import { NodeStatus } from "./retry.js";
+import { textOrBytes } from "./values.js";
+
+interface ProblemJson {
+  code: keyof typeof Code;
+  reason: string;
+  detail: string;
+  outcome?: string;
+  metadata?: Record<string, string>;
+}
+
+interface ValueJson {
+  value?: string;
+  value_base64?: string;
+  content_type: string;
+  metadata: Record<string, string>;
+  written_at_ms: number;
+  expires_at_ms?: number;
+}
+
+interface GetJson {
+  values: ValueJson[];
+  context: string;
+  resolution: "single" | "merged" | "siblings";
+  reason?: string;
+}
+
+interface PutJson {
+  context: string;
+  siblings: number;
+  merged?: ValueJson;
+  warnings?: string[];
+}
+
+export function encodeBatchGet(requests: kv.GetRequest[]) {
+  const lines = requests.map(({ key, r, pr }) => ({ ...encodeBytes("key", key), r, pr }));
+  return { path: `${bucketPath(requests)}/batch/get`, body: encodeLines(lines) };
+}
+
+export function encodeBatchPut(requests: kv.PutRequest[]) {
+  const lines = requests.map(({ key, value, context, contentType, metadata, ttlMs, w, pw, dw, ack }) => ({
+    ...encodeBytes("key", key),
+    ...encodeBytes("value", value),
+    ...{ metadata, w, pw, dw },
+    context: base64Encode(context, "url"),
+    content_type: contentType,
+    ttl_ms: ttlMs === undefined ? undefined : Number(ttlMs),
+    ack: ack === kv.Ack.UNSPECIFIED ? undefined : kv.Ack[ack].toLowerCase(),
+  }));
+  return { path: `${bucketPath(requests)}/batch/put`, body: encodeLines(lines) };
+}
+
+export function decodeGetReplies(body: string) {
+  return decodeReplies(body, ({ values, context, resolution, reason }: GetJson) => {
+    const resolved = { resolution: kv.Resolution[resolution.toUpperCase() as Uppercase<typeof resolution>], reason };
+    return create(kv.GetResponseSchema, { values: values.map(decodeValue), context: base64Decode(context), resolved });
+  });
+}
+
+export function decodePutReplies(body: string) {
+  return decodeReplies(body, ({ context, siblings, merged, warnings }: PutJson) =>
+    create(kv.PutResponseSchema, {
+      context: base64Decode(context),
+      siblings,
+      merged: merged && decodeValue(merged),
+      warnings,
+    }),
+  );
+}
+
+export function decodeProblem({ code, reason, detail, outcome = "", metadata }: ProblemJson): NodeStatus {
+  return new NodeStatus(detail, { code: Code[code] ?? Code.Unknown, reason, metadata: { ...metadata, outcome } });
+}
+
+async function* decodeReplies<Json, Response>(
+  body: string,
+  decode: (reply: Json) => Response,
+): AsyncIterable<BatchReply<Response>> {
+  for (const line of body.split("\n").filter(Boolean)) {
+    const reply: Json & { index?: number; error?: ProblemJson } = JSON.parse(line);
+    const { index, error } = reply;
+    if (index === undefined) throw new Error(error?.detail ?? "a reply has no index");
+    yield error ? { index, error: decodeProblem(error) } : { index, response: decode(reply) };
+  }
+}
+
+function decodeValue(json: ValueJson): kv.Value {
+  return create(kv.ValueSchema, {
+    value: json.value === undefined ? base64Decode(json.value_base64 ?? "") : text.encode(json.value),
+    contentType: json.content_type,
+    metadata: json.metadata,
+    writtenAtMs: BigInt(json.written_at_ms),
+    expiresAtMs: json.expires_at_ms === undefined ? undefined : BigInt(json.expires_at_ms),
+  });
+}
+
+/** Control characters count as binary: JSON would write six bytes for each. */
+function encodeBytes(name: string, bytes: Uint8Array): Record<string, string> {
+  const decoded = textOrBytes(bytes);
+  const isText = typeof decoded === "string" && !/[\0-\x08\x0b-\x1f]/.test(decoded);
+  return isText ? { [name]: decoded } : { [`${name}_base64`]: base64Encode(bytes) };
+}
+
+function encodeLines(lines: object[]): Blob {
+  return new Blob(
+    lines.map((line) => `${JSON.stringify(line)}\n`),
+    { type: "application/x-ndjson" },
+  );
+}
+
+function bucketPath(requests: { bucket: string }[]): string {
+  return `/v1/buckets/${encodeURIComponent(requests[0]!.bucket)}`;
+}

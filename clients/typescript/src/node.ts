@@ -1,0 +1,22 @@
+// The entry point for Node: gRPC over HTTP/2.
+
+import { Client } from "./client.js";
+import { GrpcChannel, type TlsOptions } from "./grpc.js";
+import type { ClusterOptions } from "./nodes.js";
+
+export * from "./api.js";
+export type { TlsOptions };
+
+export interface ConnectOptions extends ClusterOptions {
+  /** For `https://` nodes. Without `ca`, Node's own authorities are trusted. */
+  tls?: TlsOptions;
+}
+
+/** Connects to the first node that answers, and learns the other members from it. */
+export function connect(options: ConnectOptions): Promise<Client> {
+  return Client.connect(options, (url) => {
+    if (options.tls && !url.startsWith("https:"))
+      throw new TypeError(`\`tls\` is set but ${url} is plain text; use https://`);
+    return new GrpcChannel(url, options);
+  });
+}

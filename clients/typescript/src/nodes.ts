@@ -1,0 +1,213 @@
+// The nodes of a cluster, and how a request goes from one to the next until it has an answer.
+//
+// Does not compute the ring: any node accepts any request, and forwards a put to a replica (Dynamo 4.5).
+//
+// Invariant: a call ends by its deadline, and a write is in flight at one node at a time. A node that failed is tried
+// last for a while, but never excluded.
+
+import { createClient } from "@connectrpc/connect";
+import type { Attempt, Channel, Token } from "./channel.js";
+import { RefusedError, type RejoinError, UnavailableError } from "./errors.js";
+import { Cluster } from "./gen/rejoin/v1/cluster_pb.js";
+import { backoffMs, type Effect, judge, NotSent } from "./retry.js";
+
+const TIMEOUT_MS_DEFAULT = 5_000;
+/** The attempts of one call, at all nodes together. */
+const ATTEMPTS_MAX = 16;
+/** The longest wait for a connection. */
+const CONNECT_MS_MAX = 2_000;
+/** How long a node is avoided after its first failure. It doubles with each further one. */
+const AVOID_MS = 1_000;
+const AVOID_MS_MAX = 16_000;
+/** How old the list of members may become while the client is used (Dynamo 6.4). */
+const REFRESH_MS = 10_000;
+
+export interface ClusterOptions {
+  /** The client addresses of one or more nodes, such as `https://db1.example:7001`. */
+  nodes: string | readonly string[];
+  /** Also use the other members, at the addresses that they advertise. Default: true. */
+  discover?: boolean;
+  /** How long a request may take, with all its attempts. Default: 5000. */
+  timeoutMs?: number;
+  token?: Token;
+  /** Allows sending the token over `http://` to addresses other than loopback. */
+  plainText?: "private-network";
+}
+
+export interface RequestOptions {
+  /** Overrides the client's `timeoutMs`. */
+  timeoutMs?: number;
+  /** Rejects the request with the signal's reason, or with `UnknownOutcomeError` if a write is in flight. */
+  signal?: AbortSignal;
+}
+
+export interface CallPlan extends RequestOptions {
+  effect: Effect;
+  /** Requests for one key go to one node while it is up, so that a get tends to find the previous put. */
+  key?: Uint8Array;
+}
+
+interface Connection {
+  channel: Channel;
+  failures: number;
+  avoidedUntil: number;
+}
+
+export class Nodes {
+  readonly #options: ClusterOptions;
+  readonly #dial: (url: string) => Channel;
+  readonly #seeds: string[];
+  readonly #connections = new Map<string, Connection>();
+  readonly #closed = new AbortController();
+  #members: string[];
+  #refreshedAt = performance.now();
+
+  constructor(options: ClusterOptions, dial: (url: string) => Channel) {
+    this.#options = options;
+    this.#dial = dial;
+    this.#seeds = this.#members = parseAddresses([options.nodes].flat());
+  }
+
+  /** The addresses that together reach every member. */
+  get members(): readonly string[] {
+    return this.#members;
+  }
+
+  /** Aborted when the client is closed. */
+  get closed(): AbortSignal {
+    return this.#closed.signal;
+  }
+
+  channel(url: string): Channel {
+    return this.#connection(url).channel;
+  }
+
+  /** Asks a node for the members. */
+  async refresh(): Promise<void> {
+    this.#refreshedAt = performance.now();
+    const addresses = await this.call({ effect: "idempotent" }, async ({ transport, url }, attempt) => {
+      const { members } = await createClient(Cluster, transport).ring({}, attempt);
+      // The scheme is the seeds', so a node cannot make a TLS client send its token in plain text.
+      const scheme = new URL(url).protocol;
+      return members.flatMap(({ address }) => (address ? [`${scheme}//${address}`] : this.#seeds));
+    });
+    if (this.#options.discover === false || addresses.length === 0) return;
+    this.#members = parseAddresses(addresses);
+    for (const [url, { channel }] of this.#connections) {
+      if (this.#members.includes(url) || this.#seeds.includes(url)) continue;
+      channel.close();
+      this.#connections.delete(url);
+    }
+  }
+
+  /** Refreshes an old list of members in the background. After a failure the old list stays in use. */
+  refreshIfOld(): void {
+    if (this.#options.discover === false || performance.now() - this.#refreshedAt < REFRESH_MS) return;
+    this.refresh().catch(() => {});
+  }
+
+  /** Runs `send` at one node after another, until it succeeds or may not be repeated. */
+  async call<T>(plan: CallPlan, send: (channel: Channel, attempt: Attempt) => Promise<T>): Promise<T> {
+    this.refreshIfOld();
+    const deadline = performance.now() + (plan.timeoutMs ?? this.#options.timeoutMs ?? TIMEOUT_MS_DEFAULT);
+    const urls = this.#candidates(plan.key);
+    let last: RejoinError | undefined;
+    for (let attempts = 1; attempts <= ATTEMPTS_MAX && performance.now() < deadline; attempts++) {
+      plan.signal?.throwIfAborted();
+      const connection = this.#connection(urls[(attempts - 1) % urls.length]!);
+      try {
+        const result = await send(connection.channel, await begin(connection.channel, plan, deadline));
+        markUp(connection);
+        return result;
+      } catch (cause) {
+        const { error, mayRetry, isNodeDown } = judge(cause, plan.effect, connection.channel.url);
+        if (plan.signal?.aborted) throw error.outcome === "unknown" ? error : plan.signal.reason;
+        (isNodeDown ? markDown : markUp)(connection);
+        if (!mayRetry) throw error;
+        // The answer of one node says more than the silence of the next.
+        if (!isNodeDown || !last) last = error;
+      }
+      if (attempts < urls.length) continue;
+      if (last instanceof RefusedError) break;
+      await sleep(Math.min(backoffMs(attempts - urls.length + 1), deadline - performance.now()), plan.signal);
+    }
+    throw last ?? new UnavailableError({ reason: "DEADLINE", message: "the time was up before a node was asked" });
+  }
+
+  close(): void {
+    this.#closed.abort(new RefusedError({ reason: "CLOSED", message: "the client is closed; connect again" }));
+    for (const { channel } of this.#connections.values()) channel.close();
+  }
+
+  #connection(url: string): Connection {
+    this.closed.throwIfAborted();
+    let connection = this.#connections.get(url);
+    if (!connection) {
+      checkTokenIsProtected(url, this.#options);
+      connection = { channel: this.#dial(url), failures: 0, avoidedUntil: 0 };
+      this.#connections.set(url, connection);
+    }
+    return connection;
+  }
+
+  /** The members, beginning with the key's; then the seeds; then the nodes that failed recently. */
+  #candidates(key: Uint8Array = new Uint8Array()): string[] {
+    const first = key.reduce((hash, byte) => (hash * 31 + byte) >>> 0, 0) % this.#members.length;
+    const urls = new Set([...this.#members.slice(first), ...this.#members.slice(0, first), ...this.#seeds]);
+    const now = performance.now();
+    const isAvoided = (url: string) => (this.#connections.get(url)?.avoidedUntil ?? 0) > now;
+    return [...urls].sort((a, b) => Number(isAvoided(a)) - Number(isAvoided(b)));
+  }
+}
+
+/** Resolves after `ms`, or as soon as the signal is aborted. */
+export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const wake = () => {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", wake);
+      resolve();
+    };
+    const timer = setTimeout(wake, signal?.aborted ? 0 : Math.max(ms, 0));
+    signal?.addEventListener("abort", wake);
+  });
+}
+
+/** The limits of the next attempt. Connects first if it is a write, because only then a failure proves anything. */
+async function begin(channel: Channel, { effect, signal }: CallPlan, deadline: number): Promise<Attempt> {
+  const leftMs = (share: number) => Math.max(1, Math.ceil((deadline - performance.now()) * share));
+  // Half of the time, so that a node that hangs leaves some for the next.
+  if (effect === "idempotent") return { timeoutMs: leftMs(0.5), signal };
+  try {
+    await channel.open({ timeoutMs: Math.min(leftMs(0.5), CONNECT_MS_MAX), signal });
+    signal?.throwIfAborted();
+  } catch (cause) {
+    throw new NotSent(cause);
+  }
+  return { timeoutMs: leftMs(1), signal };
+}
+
+function markUp(connection: Connection): void {
+  connection.failures = connection.avoidedUntil = 0;
+}
+
+/** Requests that fail together count as one failure. */
+function markDown(connection: Connection): void {
+  if (connection.avoidedUntil > performance.now()) return;
+  connection.avoidedUntil = performance.now() + Math.min(AVOID_MS * 2 ** connection.failures++, AVOID_MS_MAX);
+}
+
+function parseAddresses(addresses: readonly string[]): string[] {
+  const schemes = new Set(addresses.map((address) => /^https?(?=:\/\/)/.exec(address)?.[0]));
+  if (schemes.size !== 1 || schemes.has(undefined)) {
+    throw new TypeError(`give one or more nodes, all http://HOST:PORT or all https://HOST:PORT; got "${addresses}"`);
+  }
+  return [...new Set(addresses.map((address) => new URL(address).origin))];
+}
+
+function checkTokenIsProtected(url: string, { token, plainText }: ClusterOptions): void {
+  const { protocol, hostname } = new URL(url);
+  const isLoopback = /^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname);
+  if (token === undefined || protocol === "https:" || isLoopback || plainText === "private-network") return;
+  throw new TypeError(`the token would go to ${url} in plain text; use https://, or set plainText: "private-network"`);
+}

@@ -1,0 +1,117 @@
+// Classifies a failed attempt: whether another node may be tried, and which error to throw otherwise.
+//
+// Sends nothing and keeps no time.
+//
+// Invariant: a write is repeated only if a node said `not-stored`, or the request provably reached no handler.
+
+import { BinaryReader } from "@bufbuild/protobuf/wire";
+import { Code, ConnectError } from "@connectrpc/connect";
+import { RefusedError, type RejoinError, UnavailableError, UnknownOutcomeError } from "./errors.js";
+
+/** The first pause between two attempts, and the longest. */
+const BACKOFF_MS = 10;
+const BACKOFF_MS_MAX = 500;
+
+const TRANSIENT_CODES = [Code.Unavailable, Code.DeadlineExceeded];
+const TRANSIENT_REASONS = ["OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "NODE", "STORAGE"];
+/** Other nodes may know the bucket, if it is new or this node has just started. */
+export const NO_SUCH_BUCKET = "NO_SUCH_BUCKET";
+
+/** Whether sending a request twice differs from sending it once. */
+export type Effect = "idempotent" | "write";
+
+/** The decision about a failed attempt. */
+export interface Verdict {
+  /** The error to throw if no other attempt succeeds. */
+  error: RejoinError;
+  mayRetry: boolean;
+  /** The node gave no answer of its own. */
+  isNodeDown: boolean;
+}
+
+/** An error as a node reports it, in a gRPC status, an item of a batch or an HTTP problem. */
+export class NodeStatus extends Error {
+  constructor(
+    message: string,
+    readonly info: { code: Code; reason: string; metadata: Record<string, string> },
+  ) {
+    super(message);
+  }
+}
+
+/** The attempt failed before anything was sent. */
+export class NotSent extends Error {
+  constructor(cause: unknown) {
+    super(describe(cause), { cause });
+  }
+}
+
+export function judge(cause: unknown, effect: Effect, node: string): Verdict {
+  const status = statusOf(cause);
+  if (status) return judgeStatus(status, effect, node);
+  const isUnsent = isUnprocessed(cause);
+  const reason = isUnsent ? "UNREACHABLE" : "NO_ANSWER";
+  const details = { message: `${node} did not answer: ${describe(cause)}`, reason, node, cause };
+  const mayRetry = isUnsent || effect === "idempotent";
+  return { error: new (mayRetry ? UnavailableError : UnknownOutcomeError)(details), mayRetry, isNodeDown: true };
+}
+
+/** The pause after a number of consecutive failures, with jitter. */
+export function backoffMs(failures: number): number {
+  return Math.min(BACKOFF_MS * 2 ** (failures - 1), BACKOFF_MS_MAX) * (0.5 + Math.random() / 2);
+}
+
+/** The node's own account of a failure. A proxy, a timer or a broken connection gives none. */
+export function statusOf(cause: unknown): NodeStatus | undefined {
+  if (cause instanceof NodeStatus) return cause;
+  if (!(cause instanceof ConnectError)) return undefined;
+  for (const detail of cause.details) {
+    if (!("type" in detail) || detail.type !== "google.rpc.ErrorInfo") continue;
+    const { reason, domain, metadata } = decodeErrorInfo(detail.value);
+    if (domain === "rejoin") return new NodeStatus(cause.rawMessage, { code: cause.code, reason, metadata });
+  }
+  return undefined;
+}
+
+function judgeStatus(status: NodeStatus, effect: Effect, node: string): Verdict {
+  const { code, reason, metadata } = status.info;
+  const details = { message: status.message, reason, metadata, node };
+  if (effect === "write" && metadata.outcome !== "not-stored") {
+    return { error: new UnknownOutcomeError(details), mayRetry: false, isNodeDown: false };
+  }
+  if (TRANSIENT_CODES.includes(code) || TRANSIENT_REASONS.includes(reason)) {
+    return { error: new UnavailableError(details), mayRetry: true, isNodeDown: false };
+  }
+  return { error: new RefusedError(details), mayRetry: reason === NO_SUCH_BUCKET, isNodeDown: false };
+}
+
+/** No connection was made, or HTTP/2 refused the stream, as a stopping node does (RFC 9113, 8.7). */
+function isUnprocessed(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
+  if (error instanceof NotSent || ("code" in error && error.code === "ECONNREFUSED")) return true;
+  return /stream closed with error code (NGHTTP2_)?REFUSED_STREAM/i.test(error.message) || isUnprocessed(error.cause);
+}
+
+function describe(cause: unknown): string {
+  return ConnectError.from(cause).rawMessage;
+}
+
+/** Decodes a `google.rpc.ErrorInfo`. All its fields, and those of its map entries, are length-delimited. */
+function decodeErrorInfo(bytes: Uint8Array) {
+  const fields = decodeFields(bytes);
+  const entries = fields.filter(([number]) => number === 3).map(([, entry]) => decodeFields(entry));
+  const metadata = Object.fromEntries(entries.map((entry) => [textOf(entry, 1), textOf(entry, 2)]));
+  return { reason: textOf(fields, 1), domain: textOf(fields, 2), metadata };
+}
+
+type Field = [number: number, bytes: Uint8Array];
+
+function decodeFields(bytes: Uint8Array): Field[] {
+  const fields: Field[] = [];
+  for (const reader = new BinaryReader(bytes); reader.pos < reader.len;) fields.push([reader.tag()[0], reader.bytes()]);
+  return fields;
+}
+
+function textOf(fields: Field[], wanted: number): string {
+  return new TextDecoder().decode(fields.find(([number]) => number === wanted)?.[1]);
+}

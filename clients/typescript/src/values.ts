@@ -1,0 +1,97 @@
+// Keys, contexts and the results of requests in plain types, and their conversion from the messages of the protocol.
+//
+// Invariant: siblings never look like one value. The type makes a caller decide what to do with them.
+
+import { base64Decode, base64Encode } from "@bufbuild/protobuf/wire";
+import { type Codec, text } from "./codec.js";
+import { RefusedError } from "./errors.js";
+import * as kv from "./gen/rejoin/v1/kv_pb.js";
+
+/** 1 to 4096 bytes. A string stands for its UTF-8. */
+export type Key = string | Uint8Array;
+
+/** The versions of a key that a client has seen. Opaque text, safe in URLs; the empty string has seen nothing. */
+export type Context = string;
+
+/** A value with what was stored beside it. */
+export interface Version<T> {
+  value: T;
+  contentType: string;
+  metadata: Record<string, string>;
+  /** By the clock of the node that coordinated the write. */
+  writtenAt: Date;
+  expiresAt: Date | undefined;
+}
+
+/** The answer to a get. `context` covers all versions that were found, deletes included. */
+export type Read<T> = { context: Context } & (
+  | { kind: "absent" }
+  | ({ kind: "value"; /** The bucket's policy made it of siblings, for this get. */ isMerged: boolean } & Version<T>)
+  | { kind: "siblings"; siblings: Version<T>[]; /** Why they were not merged. */ reason: string }
+);
+
+/** The answer to a delete, and most of that to a put. */
+export interface Written {
+  /** Covers this write and what its context covered, never siblings that the client has not seen. */
+  context: Context;
+  /** The number of values that the key has now. */
+  siblings: number;
+}
+
+/** The answer to a put. */
+export interface Stored<T> extends Written {
+  /** What was stored instead, if the bucket merged the value with concurrent ones. */
+  merged: Version<T> | undefined;
+  /** For people: the value is large, or the key has many siblings. */
+  warnings: string[];
+}
+
+export function encodeKey(key: Key): Uint8Array {
+  return typeof key === "string" ? text.encode(key) : key;
+}
+
+/** A string if the bytes are UTF-8, else the bytes. */
+export function textOrBytes(key: Uint8Array): Key {
+  try {
+    return text.decode(key);
+  } catch {
+    return key;
+  }
+}
+
+export function encodeContext(context: Context): Uint8Array {
+  try {
+    return base64Decode(context);
+  } catch (cause) {
+    const message = "the context is not base64url; pass that of a get or put of this key, unchanged";
+    throw new RefusedError({ reason: "BAD_CONTEXT", message, cause });
+  }
+}
+
+export function readOf<T>({ values, resolved, context: encoded }: kv.GetResponse, codec: Codec<T>): Read<T> {
+  const context = base64Encode(encoded, "url");
+  const siblings = values.map((value) => versionOf(value, codec));
+  const [first] = siblings;
+  if (!first) return { kind: "absent", context };
+  if (siblings.length > 1) return { kind: "siblings", context, siblings, reason: resolved?.reason ?? "" };
+  return { kind: "value", context, isMerged: resolved?.resolution === kv.Resolution.MERGED, ...first };
+}
+
+export function writtenOf({ context, siblings }: kv.PutResponse | kv.DeleteResponse): Written {
+  return { context: base64Encode(context, "url"), siblings };
+}
+
+export function storedOf<T>(response: kv.PutResponse, codec: Codec<T>): Stored<T> {
+  const { merged, warnings } = response;
+  return { ...writtenOf(response), merged: merged && versionOf(merged, codec), warnings };
+}
+
+function versionOf<T>({ value, contentType, metadata, writtenAtMs, expiresAtMs }: kv.Value, codec: Codec<T>) {
+  return {
+    value: codec.decode(value),
+    contentType,
+    metadata,
+    writtenAt: new Date(Number(writtenAtMs)),
+    expiresAt: expiresAtMs === undefined ? undefined : new Date(Number(expiresAtMs)),
+  } satisfies Version<T>;
+}

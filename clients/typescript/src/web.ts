@@ -1,0 +1,17 @@
+// The entry point for browsers, and for other platforms that have `fetch`: gRPC-Web and the HTTP API.
+
+import { Client } from "./client.js";
+import { GrpcWebChannel } from "./grpc-web.js";
+import type { ClusterOptions } from "./nodes.js";
+
+export * from "./api.js";
+
+export interface ConnectOptions extends ClusterOptions {
+  /** Replaces the platform's `fetch`. */
+  fetch?: typeof fetch;
+}
+
+/** Connects to the first node that answers. The page's origin must be among the nodes' `cors_origins`. */
+export function connect(options: ConnectOptions): Promise<Client> {
+  return Client.connect(options, (url) => new GrpcWebChannel(url, options));
+}

@@ -1,0 +1,118 @@
+// Answers the requests of `clients/conformance` with this client. Its README describes the protocol.
+//
+// usage: adapter.ts grpc|grpc-web
+
+import { readFile } from "node:fs/promises";
+import { createInterface } from "node:readline";
+import * as grpc from "../src/node.js";
+import type { BatchResult, Client, Codec, Key, Read, Session, WatchEvent, Written } from "../src/node.js";
+import * as web from "../src/web.js";
+import { fetchTrusting } from "./fetch.js";
+
+/** Its fields depend on `op`. */
+type Request = Record<string, any>;
+
+const latin1: Codec<string> = {
+  contentType: "",
+  encode: (value) => Buffer.from(value, "latin1"),
+  decode: (bytes) => Buffer.from(bytes).toString("latin1"),
+};
+const ERROR_CLASSES: Record<string, string> = {
+  RefusedError: "refused",
+  UnavailableError: "unavailable",
+  UnknownOutcomeError: "unknown-outcome",
+};
+
+const clients = new Map<string, Client>();
+const sessions = new Map<string, Session>();
+const watches = new Map<string, AsyncIterator<WatchEvent>>();
+
+const operations: Record<string, (request: Request) => Promise<object | void>> = {
+  async connect({ client, nodes, timeout_ms: timeoutMs, ca_file: caFile, token }) {
+    const ca = caFile && (await readFile(caFile));
+    const options = { nodes, timeoutMs, token };
+    const isWeb = process.argv[2] === "grpc-web";
+    clients.set(
+      client,
+      await (isWeb
+        ? web.connect({ ...options, fetch: ca && fetchTrusting(ca) })
+        : grpc.connect({ ...options, tls: ca && { ca } })),
+    );
+  },
+  create_bucket: ({ client, bucket, n, resolver }) => clients.get(client)!.createBucket(bucket, { n, resolver }),
+  push_plugin: async ({ client, file }) => clients.get(client)!.pushPlugin(await readFile(file)),
+  get: async (request) => readReply(await bucketOf(request).get(latin1.encode(request.key), { r: request.r })),
+  async put(request) {
+    const { key, value, context, w, content_type: contentType, metadata, ttl_ms: ttlMs } = request;
+    const onlyIf = request.if_absent ? "absent" : undefined;
+    return writeReply(
+      await bucketOf(request).put(latin1.encode(key), value, { context, w, contentType, metadata, ttlMs, onlyIf }),
+    );
+  },
+  delete: async (request) =>
+    writeReply(await bucketOf(request).delete(latin1.encode(request.key), { context: request.context })),
+  async update(request) {
+    const insert = (set?: string) => union(set ? [set, request.add] : [request.add]);
+    return writeReply(await bucketOf(request).update(latin1.encode(request.key), insert, { merge: union }));
+  },
+  async keys(request) {
+    const keys = [];
+    const options = { prefix: latin1.encode(request.prefix), pageSize: request.page_size };
+    for await (const key of bucketOf(request).keys(options)) keys.push(keyReply(key));
+    return { keys };
+  },
+  batch_get: async (request) =>
+    batchReply(await bucketOf(request).batchGet(request.keys.map(latin1.encode)), readReply),
+  async batch_put(request) {
+    const items = request.items.map((item: Request) => ({ ...item, key: latin1.encode(item.key) }));
+    return batchReply(await bucketOf(request).batchPut(items), writeReply);
+  },
+  async watch(request) {
+    watches.set(request.watch, (await bucketOf(request).watch())[Symbol.asyncIterator]());
+  },
+  async next({ watch }) {
+    const event: WatchEvent = (await watches.get(watch)!.next()).value;
+    return event.kind === "resync" ? { resync: true } : { key: keyReply(event.key), is_live: event.isLive };
+  },
+};
+
+for await (const line of createInterface(process.stdin)) {
+  const request: Request = JSON.parse(line);
+  void operations[request.op]!(request)
+    .catch(errorReply)
+    .then((reply) => console.log(JSON.stringify({ ...reply, id: request.id })));
+}
+
+function bucketOf({ client, session, bucket }: Request) {
+  if (!session) return clients.get(client)!.bucket(bucket, latin1);
+  const name = `${client} ${session}`;
+  if (!sessions.has(name)) sessions.set(name, clients.get(client)!.session());
+  return sessions.get(name)!.bucket(bucket, latin1);
+}
+
+function union(sets: string[]): string {
+  return [...new Set(sets.flatMap((set) => set.split(",")))].sort().join(",");
+}
+
+function keyReply(key: Key): string {
+  return Buffer.from(key).toString("latin1");
+}
+
+function readReply(read: Read<string>) {
+  const versions = read.kind === "siblings" ? read.siblings : read.kind === "value" ? [read] : [];
+  const values = versions.map(({ value }) => value);
+  return { values, context: read.context, content_type: versions[0]?.contentType, metadata: versions[0]?.metadata };
+}
+
+function writeReply({ context, siblings }: Written) {
+  return { context, siblings };
+}
+
+function batchReply<T>(results: BatchResult<T>[], reply: (result: T) => object) {
+  return { results: results.map((item) => (item.ok ? reply(item.result) : errorReply(item.error))) };
+}
+
+function errorReply(error: unknown) {
+  if (!(error instanceof grpc.RejoinError)) throw error;
+  return { error: ERROR_CLASSES[error.name], reason: error.reason, message: error.message };
+}

@@ -1,0 +1,118 @@
+// The retry rules for faults that a real node does not show on demand, against HTTP/2 servers that do.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { constants, createServer, type ServerHttp2Stream } from "node:http2";
+import type { AddressInfo } from "node:net";
+import { test, type TestContext } from "node:test";
+import { Code } from "@connectrpc/connect";
+import { runBatch } from "../src/batch.js";
+import { Bucket } from "../src/bucket.js";
+import type { BatchReply } from "../src/channel.js";
+import { text } from "../src/codec.js";
+import { GrpcChannel } from "../src/grpc.js";
+import { Nodes } from "../src/nodes.js";
+import { NodeStatus } from "../src/retry.js";
+
+type Behaviour = (stream: ServerHttp2Stream) => void;
+
+const OVERLOADED = new NodeStatus("busy", {
+  code: Code.ResourceExhausted,
+  reason: "OVERLOADED",
+  metadata: { outcome: "not-stored" },
+});
+
+const hang: Behaviour = () => {};
+const refuseStream: Behaviour = (stream) => stream.close(constants.NGHTTP2_REFUSED_STREAM);
+const failAsProxy: Behaviour = (stream) => stream.respond({ ":status": 503 }, { endStream: true });
+/** Answers with a message whose fields all have their defaults. */
+const succeed: Behaviour = (stream) => {
+  stream.respond({ "content-type": "application/grpc" }, { waitForTrailers: true });
+  stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" })).end(Buffer.alloc(5));
+};
+
+/** Two servers, at which the requests meet these behaviours in turn. `served` has the server of each request. */
+async function serve(t: TestContext, ...behaviours: Behaviour[]) {
+  const served: number[] = [];
+  const urls = [];
+  for (const number of [0, 1]) {
+    const server = createServer().listen(0, "127.0.0.1");
+    server.on("stream", (stream) => behaviours[served.push(number) - 1]?.(stream.on("error", () => {}).resume()));
+    await once(server, "listening");
+    t.after(() => server.close());
+    urls.push(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  }
+  const nodes = new Nodes({ nodes: urls, discover: false, timeoutMs: 60_000 }, (url) => new GrpcChannel(url, {}));
+  t.after(() => nodes.close());
+  return { urls, served, nodes, bucket: new Bucket("b", { nodes, codec: text }) };
+}
+
+test("a put whose stream was refused goes to the next node", async (t) => {
+  const { bucket, served } = await serve(t, refuseStream, succeed);
+  await bucket.put("k", "v");
+  assert.equal(new Set(served).size, 2);
+});
+
+test("a proxy's 503 is no proof that a put was not stored", async (t) => {
+  const { bucket, served } = await serve(t, failAsProxy, succeed);
+  await assert.rejects(bucket.put("k", "v"), { name: "UnknownOutcomeError", outcome: "unknown" });
+  assert.equal(served.length, 1);
+});
+
+test("a put that is aborted in flight has an unknown outcome", async (t) => {
+  const controller = new AbortController();
+  const { bucket } = await serve(t, () => controller.abort());
+  await assert.rejects(bucket.put("k", "v", { signal: controller.signal }), { name: "UnknownOutcomeError" });
+});
+
+test("a put whose token function fails is not stored", async (t) => {
+  const { urls, served } = await serve(t, succeed);
+  const token = () => Promise.reject(new Error("no token"));
+  const nodes = new Nodes({ nodes: urls, timeoutMs: 500 }, (url) => new GrpcChannel(url, { token }));
+  t.after(() => nodes.close());
+  await assert.rejects(new Bucket("b", { nodes, codec: text }).put("k", "v"), { outcome: "not-stored" });
+  assert.deepEqual(served, []);
+});
+
+test("a node that hangs leaves a get time for the next", async (t) => {
+  const { bucket, served } = await serve(t, hang, succeed, succeed, succeed);
+  assert.equal((await bucket.get("k", { timeoutMs: 4_000 })).kind, "absent");
+  assert.notEqual(served[0], served[1]);
+});
+
+test("a batch sends again only the puts that are known not to be stored", async (t) => {
+  const { nodes } = await serve(t);
+  const requests = ["stored", "overloaded"].map((name) => ({ name, key: text.encode(name) }));
+  const sent: string[][] = [];
+  async function* replies(names: string[]): AsyncIterable<BatchReply<string>> {
+    const isFirst = sent.push(names) === 1;
+    yield* names.map((name, index) =>
+      isFirst && name === "overloaded" ? { index, error: OVERLOADED } : { index, response: name },
+    );
+  }
+  const results = await runBatch(
+    nodes,
+    { effect: "write" },
+    { requests, send: async (_, group) => replies(group.map(({ name }) => name)) },
+  );
+  assert.deepEqual(sent, [["stored", "overloaded"], ["overloaded"]]);
+  assert.deepEqual(
+    results,
+    requests.map(({ name }) => ({ ok: true, result: name })),
+  );
+});
+
+test("the unanswered puts of a broken batch have an unknown outcome, whatever broke it", async (t) => {
+  const { nodes } = await serve(t);
+  const requests = ["stored", "overloaded", "unanswered"].map((name) => ({ key: text.encode(name) }));
+  async function* replies(): AsyncIterable<BatchReply<string>> {
+    yield { index: 0, response: "" };
+    yield { index: 1, error: OVERLOADED };
+    throw OVERLOADED;
+  }
+  const results = await runBatch(nodes, { effect: "write" }, { requests, send: async () => replies() });
+  assert.deepEqual(
+    results.map((item) => (item.ok ? "stored" : item.error.outcome)),
+    ["stored", "not-stored", "unknown"],
+  );
+});
