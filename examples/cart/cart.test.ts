@@ -1,0 +1,102 @@
+// Two devices change one cart, in Chromium, against a real three-node cluster.
+//
+// CHROMIUM is the path of the browser. With SCREENSHOTS set to a folder, the test leaves pictures there.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import type { AddressInfo } from "node:net";
+import { after, test } from "node:test";
+import { chromium, type Page } from "playwright-core";
+import { connect } from "rejoin-client";
+import { startDevCluster } from "rejoin-client/testing";
+import { Carts, install } from "./src/carts.ts";
+import { createShopServer } from "./src/server.ts";
+
+const WAIT_MS_MAX = 120_000;
+
+const cluster = await startDevCluster();
+const client = await connect({ nodes: cluster.nodes, timeoutMs: 20_000 });
+await install(client);
+const carts = await Carts.open(client);
+const server = (await createShopServer(carts)).listen(0, "127.0.0.1");
+await once(server, "listening");
+const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium" });
+
+after(async () => {
+  await browser.close();
+  server.close().closeAllConnections();
+  client.close();
+  await cluster.stop();
+});
+
+async function openDevice(id: string, viewport = { width: 1024, height: 560 }): Promise<Page> {
+  const page = await browser.newPage({ viewport });
+  page.setDefaultTimeout(WAIT_MS_MAX);
+  await page.goto(`${url}/#${id}`);
+  await shows(page, "Saved", []);
+  return page;
+}
+
+async function click(page: Page, ...names: string[]): Promise<void> {
+  for (const name of names) await page.getByRole("button", { name }).click();
+}
+
+/** Waits until the page has this status and exactly these lines in its cart. */
+async function shows(page: Page, status: string, lines: string[]): Promise<void> {
+  await page.waitForFunction(
+    (expected) =>
+      Array.from(document.querySelectorAll("#status, #lines td:first-child"), (cell) => cell.textContent).join() ===
+      expected,
+    [status, ...lines].join(),
+  );
+}
+
+test("additions and removals of two devices are merged", async () => {
+  const laptop = await openDevice("anna");
+  const phone = await openDevice("anna", { width: 375, height: 760 });
+  await click(laptop, "Add Milk", "Add Bread");
+  await shows(phone, "Saved", ["1 × Bread", "1 × Milk"]);
+
+  await laptop.getByLabel("Work offline").check();
+  await click(laptop, "Remove Bread", "Add Coffee");
+  await click(phone, "Remove Milk", "Add Eggs", "Add Eggs");
+  await shows(laptop, "Offline, not saved", ["1 × Coffee", "1 × Milk"]);
+  await shows(phone, "Saved", ["1 × Bread", "2 × Eggs"]);
+
+  await laptop.getByLabel("Work offline").uncheck();
+  for (const device of [laptop, phone]) await shows(device, "Saved", ["1 × Coffee", "2 × Eggs"]);
+  assert.deepEqual(await laptop.locator("#merge td").allTextContents(), ["Eggs", "0 → 2", "Milk", "1 → 0"]);
+  assert.deepEqual((await carts.load("anna")).items, { coffee: 1, eggs: 2 });
+
+  for (const [name, page] of Object.entries(process.env.SCREENSHOTS ? { laptop, phone } : {})) {
+    await page.screenshot({ path: `${process.env.SCREENSHOTS}/cart-${name}.png`, fullPage: true });
+  }
+});
+
+test("a save whose answer is lost is not counted twice, and can be undone", async () => {
+  const page = await openDevice("ben");
+  await page.route("**/api/carts/ben", async (route) => {
+    await route.fetch();
+    await route.abort();
+  });
+  await click(page, "Add Milk");
+  while (!(await carts.load("ben")).items.milk) await shows(page, "Offline, not saved", ["1 × Milk"]);
+  await click(page, "Remove Milk", "Add Eggs");
+  await page.unrouteAll({ behavior: "wait" });
+  await shows(page, "Saved", ["1 × Eggs"]);
+  assert.deepEqual((await carts.load("ben")).items, { eggs: 1 });
+});
+
+test("a change is announced to the pages of its cart", { timeout: WAIT_MS_MAX }, async () => {
+  const events = (await fetch(`${url}/api/carts/carl/events`)).body!.pipeThrough(new TextDecoderStream()).getReader();
+  await carts.save("carl", { items: { milk: 1 }, context: "" });
+  assert.match((await events.read()).value ?? "", /^data: changed\n\n/);
+  await events.cancel();
+});
+
+test("the server refuses what is not a cart", async () => {
+  for (const body of ["{", "null", '{"items":{"milk":-1},"context":""}', '{"items":{"gold":1},"context":""}']) {
+    assert.equal((await fetch(`${url}/api/carts/dora`, { method: "PUT", body })).status, 400, body);
+  }
+});

@@ -1,0 +1,20 @@
+// Runs the application against a throw-away cluster, until Ctrl-C.
+
+import { createServer } from "node:http";
+import { connect } from "rejoin-client";
+import { startDevCluster } from "rejoin-client/testing";
+import { install } from "./resolver.ts";
+import { buildSite } from "./site.ts";
+
+const port = Number(process.env.PORT ?? 8082);
+// A browser keeps the storage of two origins apart, so they behave like two devices.
+const origins = [`http://127.0.0.1:${port}`, `http://localhost:${port}`];
+
+const cluster = await startDevCluster({ corsOrigins: origins });
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => cluster.stop().then(() => process.exit()));
+
+const client = await connect({ nodes: cluster.nodes });
+console.log("the nodes compile the resolver and check its laws ...");
+await install(client);
+const server = createServer(await buildSite(client, cluster.nodes));
+server.listen(port, "127.0.0.1", () => console.log(`notes, as two devices: ${origins.join("  ")}`));
