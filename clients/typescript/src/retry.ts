@@ -13,7 +13,7 @@ const BACKOFF_MS = 10;
 const BACKOFF_MS_MAX = 500;
 
 const TRANSIENT_CODES = [Code.Unavailable, Code.DeadlineExceeded];
-const TRANSIENT_REASONS = ["OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "NODE", "STORAGE"];
+const TRANSIENT_REASONS = ["OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS"];
 /** Other nodes may know the bucket, if it is new or this node has just started. */
 export const NO_SUCH_BUCKET = "NO_SUCH_BUCKET";
 
@@ -79,7 +79,8 @@ function judgeStatus(status: NodeStatus, effect: Effect, node: string): Verdict 
   if (effect === "write" && metadata.outcome !== "not-stored") {
     return { error: new UnknownOutcomeError(details), mayRetry: false, isNodeDown: false };
   }
-  if (TRANSIENT_CODES.includes(code) || TRANSIENT_REASONS.includes(reason)) {
+  const isNodeBroken = code === Code.Internal && metadata.outcome !== "not-stored";
+  if (isNodeBroken || TRANSIENT_CODES.includes(code) || TRANSIENT_REASONS.includes(reason)) {
     return { error: new UnavailableError(details), mayRetry: true, isNodeDown: false };
   }
   return { error: new RefusedError(details), mayRetry: reason === NO_SUCH_BUCKET, isNodeDown: false };

@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file rejoin/v1/cluster.proto.
  */
 export const file_rejoin_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChdyZWpvaW4vdjEvY2x1c3Rlci5wcm90bxIJcmVqb2luLnYxIg8KDVN0YXR1c1JlcXVlc3Qi3gIKDlN0YXR1c1Jlc3BvbnNlEgwKBG5vZGUYASABKAkSDwoHdmVyc2lvbhgCIAEoCRIRCgl1cHRpbWVfbXMYAyABKAQSHgoFcGVlcnMYBCADKAsyDy5yZWpvaW4udjEuUGVlchIRCglyaW5nX2hhc2gYBSABKAQSFQoNbWV0YWRhdGFfaGFzaBgGIAEoBBIPCgdzdG9yYWdlGAcgASgJEhkKEWR1cmFibGVfYXZhaWxhYmxlGAggASgIEjkKCGNvdW50ZXJzGAkgAygLMicucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSEAoIZGVwYXJ0ZWQYCiABKAkSJgoJc2hvcnRhZ2VzGAsgAygLMhMucmVqb2luLnYxLlNob3J0YWdlGi8KDUNvdW50ZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgEOgI4ASJnCghTaG9ydGFnZRIOCgZidWNrZXQYASABKAkSCQoBbhgCIAEoDRISCgpwYXJ0aXRpb25zGAMgASgNEhgKEHBhcnRpdGlvbnNfdG90YWwYBCABKA0SEgoKb3duZXJzX21pbhgFIAEoDSJRCgRQZWVyEgwKBG5vZGUYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIUCgxpc19jb25uZWN0ZWQYAyABKAgSFAoMaXNfc3VzcGVjdGVkGAQgASgIIg0KC1JpbmdSZXF1ZXN0IpMBCgxSaW5nUmVzcG9uc2USIgoHbWVtYmVycxgBIAMoCzIRLnJlam9pbi52MS5NZW1iZXISJQoKcGFydGl0aW9ucxgCIAMoCzIRLnJlam9pbi52MS5Pd25lcnMSEQoJcmluZ19oYXNoGAMgASgEEhcKD3BhcnRpdGlvbl9jb3VudBgEIAEoDRIMCgRub2RlGAUgASgJIkUKBk1lbWJlchIMCgRub2RlGAEgASgJEg4KBndlaWdodBgCIAEoDRIMCgR6b25lGAMgASgJEg8KB2FkZHJlc3MYBCABKAkiJwoGT3duZXJzEg0KBW5vZGVzGAEgAygJEg4KBmZ1dHVyZRgCIAMoCSI0ChVQcmVmZXJlbmNlTGlzdFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDCJWChZQcmVmZXJlbmNlTGlzdFJlc3BvbnNlEhEKCXBhcnRpdGlvbhgBIAEoDRINCgVub2RlcxgCIAMoCRIJCgFuGAMgASgNEg8KB3BlbmRpbmcYBCADKAkiMQoSTG9jYWxSZWNvcmRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwijAEKE0xvY2FsUmVjb3JkUmVzcG9uc2USJAoIc2libGluZ3MYASADKAsyEi5yZWpvaW4udjEuU2libGluZxITCgtvYmplY3RfaGFzaBgCIAEoBBIOCgZhY3RvcnMYAyABKA0SKgoIcmV0YWluZWQYBCADKAsyGC5yZWpvaW4udjEuUmV0YWluZWRNZXJnZSKjAQoNUmV0YWluZWRNZXJnZRILCgNkb3QYASABKAkSEQoJbWVyZ2VkX2J5GAIgASgJEhQKDG1lcmdlZF9hdF9tcxgDIAEoBBIiCgZpbnB1dHMYBCADKAsyEi5yZWpvaW4udjEuU2libGluZxINCgVlcG9jaBgFIAEoBBIMCgRmdWVsGAYgASgEEgwKBG5vZGUYByABKAkSDQoFc2hvd24YCCABKA0iEAoOTWVtYmVyc1JlcXVlc3QiogIKD01lbWJlcnNSZXNwb25zZRIiCgVub2RlcxgBIAMoCzITLnJlam9pbi52MS5Ob2RlSW5mbxIPCgd2ZXJzaW9uGAIgASgEEhkKEXBhcnRpdGlvbnNfbW92aW5nGAMgASgNEhgKEHBhcnRpdGlvbnNfdG90YWwYBCABKA0SIwoDbG9nGAUgAygLMhYucmVqb2luLnYxLkNoYW5nZUVudHJ5EisKBnBvbGljeRgGIAEoCzIbLnJlam9pbi52MS5NZW1iZXJzaGlwUG9saWN5EhcKD2NsdXN0ZXJfdmVyc2lvbhgHIAEoDRIUCgx1bmtub3duX3Jvd3MYCCABKA0SFgoObm9kZXNfZHJhaW5pbmcYCSADKAkSDAoEbm9kZRgKIAEoCSL5AgoITm9kZUluZm8SDAoEbm9kZRgBIAEoCRIdCgRyb2xlGAIgASgOMg8ucmVqb2luLnYxLlJvbGUSDgoGd2VpZ2h0GAMgASgNEgwKBHpvbmUYBCABKAkSFAoMcGVlcl9hZGRyZXNzGAUgASgJEhYKDmNsaWVudF9hZGRyZXNzGAYgASgJEhQKDGlzX2Nvbm5lY3RlZBgHIAEoCBIYChBwYXJ0aXRpb25zX2ZpcnN0GAggASgNEhcKD3BhcnRpdGlvbnNfaGVsZBgJIAEoDRIqCgxzdXNwZWN0ZWRfYnkYCiADKAsyFC5yZWpvaW4udjEuU3VzcGljaW9uEhQKDHByb3RvY29sX21pbhgLIAEoDRIUCgxwcm90b2NvbF9tYXgYDCABKA0SEAoIZGVwYXJ0ZWQYDSABKAkSGgoScGFydGl0aW9uc19hd2FpdGVkGA4gASgNEhQKDGlzX3JlYWRfb25seRgPIAEoCBIPCgdwcm9jZXNzGBAgASgGIjAKCVN1c3BpY2lvbhIQCghvYnNlcnZlchgBIAEoCRIRCgltaXNzZWRfbXMYAiABKAQiTgoLQ2hhbmdlRW50cnkSDwoHdmVyc2lvbhgBIAEoBBIUCgxpc3N1ZWRfYXRfbXMYAiABKAQSCgoCYnkYAyABKAkSDAoEd2hhdBgEIAEoCSJPChBNZW1iZXJzaGlwUG9saWN5EhEKCWF1dG9fam9pbhgBIAEoCBIYChByZXBsYWNlX2FmdGVyX21zGAIgASgEEg4KBnBhdXNlZBgDIAEoCCKMAQoQU2V0UG9saWN5UmVxdWVzdBIWCglhdXRvX2pvaW4YASABKAhIAIgBARIdChByZXBsYWNlX2FmdGVyX21zGAIgASgESAGIAQESEwoGcGF1c2VkGAMgASgISAKIAQFCDAoKX2F1dG9fam9pbkITChFfcmVwbGFjZV9hZnRlcl9tc0IJCgdfcGF1c2VkIkAKEVNldFBvbGljeVJlc3BvbnNlEisKBnBvbGljeRgBIAEoCzIbLnJlam9pbi52MS5NZW1iZXJzaGlwUG9saWN5IlIKBlJlc2l6ZRIMCgRub2RlGAEgASgJEhMKBndlaWdodBgCIAEoDUgAiAEBEhEKBHpvbmUYAyABKAlIAYgBAUIJCgdfd2VpZ2h0QgcKBV96b25lIvcBCg1DaGFuZ2VSZXF1ZXN0EiAKBGpvaW4YASABKAsyEC5yZWpvaW4udjEuTm9kZXNIABIPCgVsZWF2ZRgCIAEoCUgAEhAKBnJlbW92ZRgDIAEoCUgAEikKB3JlcGxhY2UYBCABKAsyFi5yZWpvaW4udjEuUmVwbGFjZW1lbnRIABIjCgZyZXNpemUYBSABKAsyES5yZWpvaW4udjEuUmVzaXplSAASEAoGY2FuY2VsGAYgASgISAASDgoGY29tbWl0GAcgASgIEhgKEGV4cGVjdGVkX3ZlcnNpb24YCCABKAQSDQoFZm9yY2UYCSABKAhCBgoEd2lzaCIWCgVOb2RlcxINCgVub2RlcxgBIAMoCSIoCgtSZXBsYWNlbWVudBIMCgRnb25lGAEgASgJEgsKA25ldxgCIAEoCSKTAQoOQ2hhbmdlUmVzcG9uc2USDwoHdmVyc2lvbhgBIAEoBBIMCgR3aGF0GAIgASgJEiAKBnNoYXJlcxgDIAMoCzIQLnJlam9pbi52MS5TaGFyZRIUCgxjb3BpZXNfbW92ZWQYBCABKA0SFAoMY29waWVzX3RvdGFsGAUgASgNEhQKDGlzX2NvbW1pdHRlZBgGIAEoCCJECgVTaGFyZRIMCgRub2RlGAEgASgJEg4KBmJlZm9yZRgCIAEoDRINCgVhZnRlchgDIAEoDRIOCgZnYWluZWQYBCABKA0iIQoSQW50aUVudHJvcHlSZXF1ZXN0EgsKA25vdxgBIAEoCCK6AQoTQW50aUVudHJvcHlSZXNwb25zZRIXCg9yb3VuZHNfZmluaXNoZWQYASABKAQSFgoOZmluaXNoZWRfYXRfbXMYAiABKAQSFQoNa2V5c19yZXBhaXJlZBgDIAEoBBIRCglleGNoYW5nZXMYBCABKAQSGAoQZXhjaGFuZ2VzX2ZhaWxlZBgFIAEoBBIWCg5pc19pbl9wcm9ncmVzcxgGIAEoCBIWCg5leGNoYW5nZXNfbGVmdBgHIAEoBCIOCgxIaW50c1JlcXVlc3QiNgoNSGludHNSZXNwb25zZRIlCgVob21lcxgBIAMoCzIWLnJlam9pbi52MS5IaW50c09mSG9tZSJNCgtIaW50c09mSG9tZRIMCgRob21lGAEgASgJEg0KBWNvdW50GAIgASgEEg0KBWJ5dGVzGAMgASgEEhIKCndhaXRpbmdfbXMYBCABKAQiEgoQVHJhbnNmZXJzUmVxdWVzdCI7ChFUcmFuc2ZlcnNSZXNwb25zZRImCgl0cmFuc2ZlcnMYASADKAsyEy5yZWpvaW4udjEuVHJhbnNmZXIitgEKCFRyYW5zZmVyEhEKCXBhcnRpdGlvbhgBIAEoDRInCgVzdGFnZRgCIAEoDjIYLnJlam9pbi52MS5UcmFuc2ZlclN0YWdlEhIKCmtleXNfbW92ZWQYAyABKAQSGAoQY29tcGFyaXNvbnNfZG9uZRgEIAEoBBIYChBjb21wYXJpc29uc19sZWZ0GAUgASgEEhAKCGZhaWx1cmVzGAYgASgEEhQKDGxhc3RfZmFpbHVyZRgHIAEoCSIaCgtSZWFwUmVxdWVzdBILCgNub3cYASABKAgioAEKDFJlYXBSZXNwb25zZRIWCg53YWxrc19maW5pc2hlZBgBIAEoBBISCgppc193YWxraW5nGAIgASgIEg8KB3BlbmRpbmcYAyABKAQSDwoHZ3JhbnRlZBgEIAEoBBIPCgdyZWZ1c2VkGAUgASgEEhkKEXRvbWJzdG9uZXNfcmVhcGVkGAYgASgEEhYKDmFjdG9yc19yZXRpcmVkGAcgASgEIi0KDkV4cGxhaW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwitQEKD0V4cGxhaW5SZXNwb25zZRIMCgRub2RlGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoDRIJCgFuGAMgASgNEigKCHJlcGxpY2FzGAQgAygLMhYucmVqb2luLnYxLlJlcGxpY2FWaWV3EiYKBmFuc3dlchgFIAEoCzIWLnJlam9pbi52MS5HZXRSZXNwb25zZRISCgp1bmFuc3dlcmVkGAYgASgJEhAKCGlzX2VxdWFsGAcgASgIIv4BCgtSZXBsaWNhVmlldxIMCgRub2RlGAEgASgJEiQKBHJvbGUYAiABKA4yFi5yZWpvaW4udjEuUmVwbGljYVJvbGUSEQoJdW5yZWFjaGVkGAMgASgJEiQKCHNpYmxpbmdzGAQgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSEwoLb2JqZWN0X2hhc2gYBSABKAQSDgoGYWN0b3JzGAYgASgNEg0KBWFjdG9yGAcgASgJEioKCHJldGFpbmVkGAggAygLMhgucmVqb2luLnYxLlJldGFpbmVkTWVyZ2USIgoFaGludHMYCSADKAsyEy5yZWpvaW4udjEuSGludFZpZXciPgoISGludFZpZXcSDAoEaG9tZRgBIAEoCRIkCghzaWJsaW5ncxgCIAMoCzISLnJlam9pbi52MS5TaWJsaW5nIhsKDFNjcnViUmVxdWVzdBILCgNub3cYASABKAgiawoNU2NydWJSZXNwb25zZRIWCg53YWxrc19maW5pc2hlZBgBIAEoBBISCgppc193YWxraW5nGAIgASgIEg0KBWl0ZW1zGAMgASgEEg8KB2NvcnJ1cHQYBCABKAQSDgoGZmFpbGVkGAUgASgJKosBCgRSb2xlEhQKEFJPTEVfVU5TUEVDSUZJRUQQABIPCgtST0xFX01FTUJFUhABEhAKDFJPTEVfSk9JTklORxACEhAKDFJPTEVfTEVBVklORxADEhYKElJPTEVfV0FOVFNfVE9fSk9JThAEEg0KCVJPTEVfUEFTVBAFEhEKDVJPTEVfRFJBSU5JTkcQBiqhAQoNVHJhbnNmZXJTdGFnZRIeChpUUkFOU0ZFUl9TVEFHRV9VTlNQRUNJRklFRBAAEhoKFlRSQU5TRkVSX1NUQUdFX0NPUFlJTkcQARIZChVUUkFOU0ZFUl9TVEFHRV9DT1BJRUQQAhIcChhUUkFOU0ZFUl9TVEFHRV9SRUxFQVNJTkcQAxIbChdUUkFOU0ZFUl9TVEFHRV9SRUxFQVNFRBAEKnoKC1JlcGxpY2FSb2xlEhwKGFJFUExJQ0FfUk9MRV9VTlNQRUNJRklFRBAAEhgKFFJFUExJQ0FfUk9MRV9QUklNQVJZEAESGQoVUkVQTElDQV9ST0xFX0ZBTExCQUNLEAISGAoUUkVQTElDQV9ST0xFX1BFTkRJTkcQAzLqBwoHQ2x1c3RlchJFCgZTdGF0dXMSGC5yZWpvaW4udjEuU3RhdHVzUmVxdWVzdBoZLnJlam9pbi52MS5TdGF0dXNSZXNwb25zZSIG6uAYAggBEj8KBFJpbmcSFi5yZWpvaW4udjEuUmluZ1JlcXVlc3QaFy5yZWpvaW4udjEuUmluZ1Jlc3BvbnNlIgbq4BgCCAESXQoOUHJlZmVyZW5jZUxpc3QSIC5yZWpvaW4udjEuUHJlZmVyZW5jZUxpc3RSZXF1ZXN0GiEucmVqb2luLnYxLlByZWZlcmVuY2VMaXN0UmVzcG9uc2UiBurgGAIQARJICgdNZW1iZXJzEhkucmVqb2luLnYxLk1lbWJlcnNSZXF1ZXN0GhoucmVqb2luLnYxLk1lbWJlcnNSZXNwb25zZSIG6uAYAggBEkcKBkNoYW5nZRIYLnJlam9pbi52MS5DaGFuZ2VSZXF1ZXN0GhkucmVqb2luLnYxLkNoYW5nZVJlc3BvbnNlIgjq4BgEOAEoARJQCglTZXRQb2xpY3kSGy5yZWpvaW4udjEuU2V0UG9saWN5UmVxdWVzdBocLnJlam9pbi52MS5TZXRQb2xpY3lSZXNwb25zZSII6uAYBDgBKAESVAoLTG9jYWxSZWNvcmQSHS5yZWpvaW4udjEuTG9jYWxSZWNvcmRSZXF1ZXN0Gh4ucmVqb2luLnYxLkxvY2FsUmVjb3JkUmVzcG9uc2UiBurgGAIYARJWCgtBbnRpRW50cm9weRIdLnJlam9pbi52MS5BbnRpRW50cm9weVJlcXVlc3QaHi5yZWpvaW4udjEuQW50aUVudHJvcHlSZXNwb25zZSII6uAYBDgBKAESQgoFSGludHMSFy5yZWpvaW4udjEuSGludHNSZXF1ZXN0GhgucmVqb2luLnYxLkhpbnRzUmVzcG9uc2UiBurgGAIoARJOCglUcmFuc2ZlcnMSGy5yZWpvaW4udjEuVHJhbnNmZXJzUmVxdWVzdBocLnJlam9pbi52MS5UcmFuc2ZlcnNSZXNwb25zZSIG6uAYAigBEkEKBFJlYXASFi5yZWpvaW4udjEuUmVhcFJlcXVlc3QaFy5yZWpvaW4udjEuUmVhcFJlc3BvbnNlIgjq4BgEOAEoARJICgdFeHBsYWluEhkucmVqb2luLnYxLkV4cGxhaW5SZXF1ZXN0GhoucmVqb2luLnYxLkV4cGxhaW5SZXNwb25zZSIG6uAYAhgBEkQKBVNjcnViEhcucmVqb2luLnYxLlNjcnViUmVxdWVzdBoYLnJlam9pbi52MS5TY3J1YlJlc3BvbnNlIgjq4BgEOAEoAWIGcHJvdG8z", [file_rejoin_v1_access, file_rejoin_v1_kv]);
+  fileDesc("ChdyZWpvaW4vdjEvY2x1c3Rlci5wcm90bxIJcmVqb2luLnYxIg8KDVN0YXR1c1JlcXVlc3Qi3gIKDlN0YXR1c1Jlc3BvbnNlEgwKBG5vZGUYASABKAkSDwoHdmVyc2lvbhgCIAEoCRIRCgl1cHRpbWVfbXMYAyABKAQSHgoFcGVlcnMYBCADKAsyDy5yZWpvaW4udjEuUGVlchIRCglyaW5nX2hhc2gYBSABKAQSFQoNbWV0YWRhdGFfaGFzaBgGIAEoBBIPCgdzdG9yYWdlGAcgASgJEhkKEWR1cmFibGVfYXZhaWxhYmxlGAggASgIEjkKCGNvdW50ZXJzGAkgAygLMicucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSEAoIZGVwYXJ0ZWQYCiABKAkSJgoJc2hvcnRhZ2VzGAsgAygLMhMucmVqb2luLnYxLlNob3J0YWdlGi8KDUNvdW50ZXJzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgEOgI4ASJnCghTaG9ydGFnZRIOCgZidWNrZXQYASABKAkSCQoBbhgCIAEoDRISCgpwYXJ0aXRpb25zGAMgASgNEhgKEHBhcnRpdGlvbnNfdG90YWwYBCABKA0SEgoKb3duZXJzX21pbhgFIAEoDSJRCgRQZWVyEgwKBG5vZGUYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIUCgxpc19jb25uZWN0ZWQYAyABKAgSFAoMaXNfc3VzcGVjdGVkGAQgASgIIhAKDk1ldHJpY3NSZXF1ZXN0IlgKD01ldHJpY3NSZXNwb25zZRIMCgRub2RlGAEgASgJEg0KBWF0X21zGAIgASgEEigKB3NhbXBsZXMYAyADKAsyFy5yZWpvaW4udjEuTWV0cmljU2FtcGxlIo8BCgxNZXRyaWNTYW1wbGUSDAoEbmFtZRgBIAEoCRIzCgZsYWJlbHMYAiADKAsyIy5yZWpvaW4udjEuTWV0cmljU2FtcGxlLkxhYmVsc0VudHJ5Eg0KBXZhbHVlGAMgASgBGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiDQoLUmluZ1JlcXVlc3QikwEKDFJpbmdSZXNwb25zZRIiCgdtZW1iZXJzGAEgAygLMhEucmVqb2luLnYxLk1lbWJlchIlCgpwYXJ0aXRpb25zGAIgAygLMhEucmVqb2luLnYxLk93bmVycxIRCglyaW5nX2hhc2gYAyABKAQSFwoPcGFydGl0aW9uX2NvdW50GAQgASgNEgwKBG5vZGUYBSABKAkiRQoGTWVtYmVyEgwKBG5vZGUYASABKAkSDgoGd2VpZ2h0GAIgASgNEgwKBHpvbmUYAyABKAkSDwoHYWRkcmVzcxgEIAEoCSInCgZPd25lcnMSDQoFbm9kZXMYASADKAkSDgoGZnV0dXJlGAIgAygJIjQKFVByZWZlcmVuY2VMaXN0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMIlYKFlByZWZlcmVuY2VMaXN0UmVzcG9uc2USEQoJcGFydGl0aW9uGAEgASgNEg0KBW5vZGVzGAIgAygJEgkKAW4YAyABKA0SDwoHcGVuZGluZxgEIAMoCSIxChJMb2NhbFJlY29yZFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDCKMAQoTTG9jYWxSZWNvcmRSZXNwb25zZRIkCghzaWJsaW5ncxgBIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEhMKC29iamVjdF9oYXNoGAIgASgEEg4KBmFjdG9ycxgDIAEoDRIqCghyZXRhaW5lZBgEIAMoCzIYLnJlam9pbi52MS5SZXRhaW5lZE1lcmdlIqMBCg1SZXRhaW5lZE1lcmdlEgsKA2RvdBgBIAEoCRIRCgltZXJnZWRfYnkYAiABKAkSFAoMbWVyZ2VkX2F0X21zGAMgASgEEiIKBmlucHV0cxgEIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEg0KBWVwb2NoGAUgASgEEgwKBGZ1ZWwYBiABKAQSDAoEbm9kZRgHIAEoCRINCgVzaG93bhgIIAEoDSIQCg5NZW1iZXJzUmVxdWVzdCKiAgoPTWVtYmVyc1Jlc3BvbnNlEiIKBW5vZGVzGAEgAygLMhMucmVqb2luLnYxLk5vZGVJbmZvEg8KB3ZlcnNpb24YAiABKAQSGQoRcGFydGl0aW9uc19tb3ZpbmcYAyABKA0SGAoQcGFydGl0aW9uc190b3RhbBgEIAEoDRIjCgNsb2cYBSADKAsyFi5yZWpvaW4udjEuQ2hhbmdlRW50cnkSKwoGcG9saWN5GAYgASgLMhsucmVqb2luLnYxLk1lbWJlcnNoaXBQb2xpY3kSFwoPY2x1c3Rlcl92ZXJzaW9uGAcgASgNEhQKDHVua25vd25fcm93cxgIIAEoDRIWCg5ub2Rlc19kcmFpbmluZxgJIAMoCRIMCgRub2RlGAogASgJIvkCCghOb2RlSW5mbxIMCgRub2RlGAEgASgJEh0KBHJvbGUYAiABKA4yDy5yZWpvaW4udjEuUm9sZRIOCgZ3ZWlnaHQYAyABKA0SDAoEem9uZRgEIAEoCRIUCgxwZWVyX2FkZHJlc3MYBSABKAkSFgoOY2xpZW50X2FkZHJlc3MYBiABKAkSFAoMaXNfY29ubmVjdGVkGAcgASgIEhgKEHBhcnRpdGlvbnNfZmlyc3QYCCABKA0SFwoPcGFydGl0aW9uc19oZWxkGAkgASgNEioKDHN1c3BlY3RlZF9ieRgKIAMoCzIULnJlam9pbi52MS5TdXNwaWNpb24SFAoMcHJvdG9jb2xfbWluGAsgASgNEhQKDHByb3RvY29sX21heBgMIAEoDRIQCghkZXBhcnRlZBgNIAEoCRIaChJwYXJ0aXRpb25zX2F3YWl0ZWQYDiABKA0SFAoMaXNfcmVhZF9vbmx5GA8gASgIEg8KB3Byb2Nlc3MYECABKAYiMAoJU3VzcGljaW9uEhAKCG9ic2VydmVyGAEgASgJEhEKCW1pc3NlZF9tcxgCIAEoBCJOCgtDaGFuZ2VFbnRyeRIPCgd2ZXJzaW9uGAEgASgEEhQKDGlzc3VlZF9hdF9tcxgCIAEoBBIKCgJieRgDIAEoCRIMCgR3aGF0GAQgASgJIk8KEE1lbWJlcnNoaXBQb2xpY3kSEQoJYXV0b19qb2luGAEgASgIEhgKEHJlcGxhY2VfYWZ0ZXJfbXMYAiABKAQSDgoGcGF1c2VkGAMgASgIIowBChBTZXRQb2xpY3lSZXF1ZXN0EhYKCWF1dG9fam9pbhgBIAEoCEgAiAEBEh0KEHJlcGxhY2VfYWZ0ZXJfbXMYAiABKARIAYgBARITCgZwYXVzZWQYAyABKAhIAogBAUIMCgpfYXV0b19qb2luQhMKEV9yZXBsYWNlX2FmdGVyX21zQgkKB19wYXVzZWQiQAoRU2V0UG9saWN5UmVzcG9uc2USKwoGcG9saWN5GAEgASgLMhsucmVqb2luLnYxLk1lbWJlcnNoaXBQb2xpY3kiUgoGUmVzaXplEgwKBG5vZGUYASABKAkSEwoGd2VpZ2h0GAIgASgNSACIAQESEQoEem9uZRgDIAEoCUgBiAEBQgkKB193ZWlnaHRCBwoFX3pvbmUi9wEKDUNoYW5nZVJlcXVlc3QSIAoEam9pbhgBIAEoCzIQLnJlam9pbi52MS5Ob2Rlc0gAEg8KBWxlYXZlGAIgASgJSAASEAoGcmVtb3ZlGAMgASgJSAASKQoHcmVwbGFjZRgEIAEoCzIWLnJlam9pbi52MS5SZXBsYWNlbWVudEgAEiMKBnJlc2l6ZRgFIAEoCzIRLnJlam9pbi52MS5SZXNpemVIABIQCgZjYW5jZWwYBiABKAhIABIOCgZjb21taXQYByABKAgSGAoQZXhwZWN0ZWRfdmVyc2lvbhgIIAEoBBINCgVmb3JjZRgJIAEoCEIGCgR3aXNoIhYKBU5vZGVzEg0KBW5vZGVzGAEgAygJIigKC1JlcGxhY2VtZW50EgwKBGdvbmUYASABKAkSCwoDbmV3GAIgASgJIpMBCg5DaGFuZ2VSZXNwb25zZRIPCgd2ZXJzaW9uGAEgASgEEgwKBHdoYXQYAiABKAkSIAoGc2hhcmVzGAMgAygLMhAucmVqb2luLnYxLlNoYXJlEhQKDGNvcGllc19tb3ZlZBgEIAEoDRIUCgxjb3BpZXNfdG90YWwYBSABKA0SFAoMaXNfY29tbWl0dGVkGAYgASgIIkQKBVNoYXJlEgwKBG5vZGUYASABKAkSDgoGYmVmb3JlGAIgASgNEg0KBWFmdGVyGAMgASgNEg4KBmdhaW5lZBgEIAEoDSIhChJBbnRpRW50cm9weVJlcXVlc3QSCwoDbm93GAEgASgIIroBChNBbnRpRW50cm9weVJlc3BvbnNlEhcKD3JvdW5kc19maW5pc2hlZBgBIAEoBBIWCg5maW5pc2hlZF9hdF9tcxgCIAEoBBIVCg1rZXlzX3JlcGFpcmVkGAMgASgEEhEKCWV4Y2hhbmdlcxgEIAEoBBIYChBleGNoYW5nZXNfZmFpbGVkGAUgASgEEhYKDmlzX2luX3Byb2dyZXNzGAYgASgIEhYKDmV4Y2hhbmdlc19sZWZ0GAcgASgEIg4KDEhpbnRzUmVxdWVzdCI2Cg1IaW50c1Jlc3BvbnNlEiUKBWhvbWVzGAEgAygLMhYucmVqb2luLnYxLkhpbnRzT2ZIb21lIk0KC0hpbnRzT2ZIb21lEgwKBGhvbWUYASABKAkSDQoFY291bnQYAiABKAQSDQoFYnl0ZXMYAyABKAQSEgoKd2FpdGluZ19tcxgEIAEoBCISChBUcmFuc2ZlcnNSZXF1ZXN0IjsKEVRyYW5zZmVyc1Jlc3BvbnNlEiYKCXRyYW5zZmVycxgBIAMoCzITLnJlam9pbi52MS5UcmFuc2ZlciK2AQoIVHJhbnNmZXISEQoJcGFydGl0aW9uGAEgASgNEicKBXN0YWdlGAIgASgOMhgucmVqb2luLnYxLlRyYW5zZmVyU3RhZ2USEgoKa2V5c19tb3ZlZBgDIAEoBBIYChBjb21wYXJpc29uc19kb25lGAQgASgEEhgKEGNvbXBhcmlzb25zX2xlZnQYBSABKAQSEAoIZmFpbHVyZXMYBiABKAQSFAoMbGFzdF9mYWlsdXJlGAcgASgJIhoKC1JlYXBSZXF1ZXN0EgsKA25vdxgBIAEoCCKgAQoMUmVhcFJlc3BvbnNlEhYKDndhbGtzX2ZpbmlzaGVkGAEgASgEEhIKCmlzX3dhbGtpbmcYAiABKAgSDwoHcGVuZGluZxgDIAEoBBIPCgdncmFudGVkGAQgASgEEg8KB3JlZnVzZWQYBSABKAQSGQoRdG9tYnN0b25lc19yZWFwZWQYBiABKAQSFgoOYWN0b3JzX3JldGlyZWQYByABKAQiLQoORXhwbGFpblJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDCK1AQoPRXhwbGFpblJlc3BvbnNlEgwKBG5vZGUYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEgkKAW4YAyABKA0SKAoIcmVwbGljYXMYBCADKAsyFi5yZWpvaW4udjEuUmVwbGljYVZpZXcSJgoGYW5zd2VyGAUgASgLMhYucmVqb2luLnYxLkdldFJlc3BvbnNlEhIKCnVuYW5zd2VyZWQYBiABKAkSEAoIaXNfZXF1YWwYByABKAgi/gEKC1JlcGxpY2FWaWV3EgwKBG5vZGUYASABKAkSJAoEcm9sZRgCIAEoDjIWLnJlam9pbi52MS5SZXBsaWNhUm9sZRIRCgl1bnJlYWNoZWQYAyABKAkSJAoIc2libGluZ3MYBCADKAsyEi5yZWpvaW4udjEuU2libGluZxITCgtvYmplY3RfaGFzaBgFIAEoBBIOCgZhY3RvcnMYBiABKA0SDQoFYWN0b3IYByABKAkSKgoIcmV0YWluZWQYCCADKAsyGC5yZWpvaW4udjEuUmV0YWluZWRNZXJnZRIiCgVoaW50cxgJIAMoCzITLnJlam9pbi52MS5IaW50VmlldyI+CghIaW50VmlldxIMCgRob21lGAEgASgJEiQKCHNpYmxpbmdzGAIgAygLMhIucmVqb2luLnYxLlNpYmxpbmciGwoMU2NydWJSZXF1ZXN0EgsKA25vdxgBIAEoCCJrCg1TY3J1YlJlc3BvbnNlEhYKDndhbGtzX2ZpbmlzaGVkGAEgASgEEhIKCmlzX3dhbGtpbmcYAiABKAgSDQoFaXRlbXMYAyABKAQSDwoHY29ycnVwdBgEIAEoBBIOCgZmYWlsZWQYBSABKAkqiwEKBFJvbGUSFAoQUk9MRV9VTlNQRUNJRklFRBAAEg8KC1JPTEVfTUVNQkVSEAESEAoMUk9MRV9KT0lOSU5HEAISEAoMUk9MRV9MRUFWSU5HEAMSFgoSUk9MRV9XQU5UU19UT19KT0lOEAQSDQoJUk9MRV9QQVNUEAUSEQoNUk9MRV9EUkFJTklORxAGKqEBCg1UcmFuc2ZlclN0YWdlEh4KGlRSQU5TRkVSX1NUQUdFX1VOU1BFQ0lGSUVEEAASGgoWVFJBTlNGRVJfU1RBR0VfQ09QWUlORxABEhkKFVRSQU5TRkVSX1NUQUdFX0NPUElFRBACEhwKGFRSQU5TRkVSX1NUQUdFX1JFTEVBU0lORxADEhsKF1RSQU5TRkVSX1NUQUdFX1JFTEVBU0VEEAQqegoLUmVwbGljYVJvbGUSHAoYUkVQTElDQV9ST0xFX1VOU1BFQ0lGSUVEEAASGAoUUkVQTElDQV9ST0xFX1BSSU1BUlkQARIZChVSRVBMSUNBX1JPTEVfRkFMTEJBQ0sQAhIYChRSRVBMSUNBX1JPTEVfUEVORElORxADMrQICgdDbHVzdGVyEkUKBlN0YXR1cxIYLnJlam9pbi52MS5TdGF0dXNSZXF1ZXN0GhkucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlIgbq4BgCCAESSAoHTWV0cmljcxIZLnJlam9pbi52MS5NZXRyaWNzUmVxdWVzdBoaLnJlam9pbi52MS5NZXRyaWNzUmVzcG9uc2UiBurgGAIIARI/CgRSaW5nEhYucmVqb2luLnYxLlJpbmdSZXF1ZXN0GhcucmVqb2luLnYxLlJpbmdSZXNwb25zZSIG6uAYAggBEl0KDlByZWZlcmVuY2VMaXN0EiAucmVqb2luLnYxLlByZWZlcmVuY2VMaXN0UmVxdWVzdBohLnJlam9pbi52MS5QcmVmZXJlbmNlTGlzdFJlc3BvbnNlIgbq4BgCEAESSAoHTWVtYmVycxIZLnJlam9pbi52MS5NZW1iZXJzUmVxdWVzdBoaLnJlam9pbi52MS5NZW1iZXJzUmVzcG9uc2UiBurgGAIIARJHCgZDaGFuZ2USGC5yZWpvaW4udjEuQ2hhbmdlUmVxdWVzdBoZLnJlam9pbi52MS5DaGFuZ2VSZXNwb25zZSII6uAYBDgBKAESUAoJU2V0UG9saWN5EhsucmVqb2luLnYxLlNldFBvbGljeVJlcXVlc3QaHC5yZWpvaW4udjEuU2V0UG9saWN5UmVzcG9uc2UiCOrgGAQ4ASgBElQKC0xvY2FsUmVjb3JkEh0ucmVqb2luLnYxLkxvY2FsUmVjb3JkUmVxdWVzdBoeLnJlam9pbi52MS5Mb2NhbFJlY29yZFJlc3BvbnNlIgbq4BgCGAESVgoLQW50aUVudHJvcHkSHS5yZWpvaW4udjEuQW50aUVudHJvcHlSZXF1ZXN0Gh4ucmVqb2luLnYxLkFudGlFbnRyb3B5UmVzcG9uc2UiCOrgGAQ4ASgBEkIKBUhpbnRzEhcucmVqb2luLnYxLkhpbnRzUmVxdWVzdBoYLnJlam9pbi52MS5IaW50c1Jlc3BvbnNlIgbq4BgCKAESTgoJVHJhbnNmZXJzEhsucmVqb2luLnYxLlRyYW5zZmVyc1JlcXVlc3QaHC5yZWpvaW4udjEuVHJhbnNmZXJzUmVzcG9uc2UiBurgGAIoARJBCgRSZWFwEhYucmVqb2luLnYxLlJlYXBSZXF1ZXN0GhcucmVqb2luLnYxLlJlYXBSZXNwb25zZSII6uAYBDgBKAESSAoHRXhwbGFpbhIZLnJlam9pbi52MS5FeHBsYWluUmVxdWVzdBoaLnJlam9pbi52MS5FeHBsYWluUmVzcG9uc2UiBurgGAIYARJECgVTY3J1YhIXLnJlam9pbi52MS5TY3J1YlJlcXVlc3QaGC5yZWpvaW4udjEuU2NydWJSZXNwb25zZSII6uAYBDgBKAFiBnByb3RvMw", [file_rejoin_v1_access, file_rejoin_v1_kv]);
 
 /**
  * @generated from message rejoin.v1.StatusRequest
@@ -185,6 +185,80 @@ export const PeerSchema: GenMessage<Peer> = /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 3);
 
 /**
+ * @generated from message rejoin.v1.MetricsRequest
+ */
+export type MetricsRequest = Message<"rejoin.v1.MetricsRequest"> & {
+};
+
+/**
+ * Describes the message rejoin.v1.MetricsRequest.
+ * Use `create(MetricsRequestSchema)` to create a new message.
+ */
+export const MetricsRequestSchema: GenMessage<MetricsRequest> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_cluster, 4);
+
+/**
+ * @generated from message rejoin.v1.MetricsResponse
+ */
+export type MetricsResponse = Message<"rejoin.v1.MetricsResponse"> & {
+  /**
+   * @generated from field: string node = 1;
+   */
+  node: string;
+
+  /**
+   * The node's wall clock, in milliseconds since 1970.
+   *
+   * @generated from field: uint64 at_ms = 2;
+   */
+  atMs: bigint;
+
+  /**
+   * @generated from field: repeated rejoin.v1.MetricSample samples = 3;
+   */
+  samples: MetricSample[];
+};
+
+/**
+ * Describes the message rejoin.v1.MetricsResponse.
+ * Use `create(MetricsResponseSchema)` to create a new message.
+ */
+export const MetricsResponseSchema: GenMessage<MetricsResponse> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_cluster, 5);
+
+/**
+ * One line of a page for Prometheus; see docs/metrics.md. A histogram has samples `_bucket`, which are cumulative and have the
+ * label `le` (`0.001`, ..., `+Inf`), `_sum` and `_count`.
+ *
+ * @generated from message rejoin.v1.MetricSample
+ */
+export type MetricSample = Message<"rejoin.v1.MetricSample"> & {
+  /**
+   * Such as `rejoin_puts_total`.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * @generated from field: map<string, string> labels = 2;
+   */
+  labels: { [key: string]: string };
+
+  /**
+   * @generated from field: double value = 3;
+   */
+  value: number;
+};
+
+/**
+ * Describes the message rejoin.v1.MetricSample.
+ * Use `create(MetricSampleSchema)` to create a new message.
+ */
+export const MetricSampleSchema: GenMessage<MetricSample> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_cluster, 6);
+
+/**
  * @generated from message rejoin.v1.RingRequest
  */
 export type RingRequest = Message<"rejoin.v1.RingRequest"> & {
@@ -195,7 +269,7 @@ export type RingRequest = Message<"rejoin.v1.RingRequest"> & {
  * Use `create(RingRequestSchema)` to create a new message.
  */
 export const RingRequestSchema: GenMessage<RingRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 4);
+  messageDesc(file_rejoin_v1_cluster, 7);
 
 /**
  * @generated from message rejoin.v1.RingResponse
@@ -238,7 +312,7 @@ export type RingResponse = Message<"rejoin.v1.RingResponse"> & {
  * Use `create(RingResponseSchema)` to create a new message.
  */
 export const RingResponseSchema: GenMessage<RingResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 5);
+  messageDesc(file_rejoin_v1_cluster, 8);
 
 /**
  * @generated from message rejoin.v1.Member
@@ -272,7 +346,7 @@ export type Member = Message<"rejoin.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 6);
+  messageDesc(file_rejoin_v1_cluster, 9);
 
 /**
  * @generated from message rejoin.v1.Owners
@@ -298,7 +372,7 @@ export type Owners = Message<"rejoin.v1.Owners"> & {
  * Use `create(OwnersSchema)` to create a new message.
  */
 export const OwnersSchema: GenMessage<Owners> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 7);
+  messageDesc(file_rejoin_v1_cluster, 10);
 
 /**
  * @generated from message rejoin.v1.PreferenceListRequest
@@ -320,7 +394,7 @@ export type PreferenceListRequest = Message<"rejoin.v1.PreferenceListRequest"> &
  * Use `create(PreferenceListRequestSchema)` to create a new message.
  */
 export const PreferenceListRequestSchema: GenMessage<PreferenceListRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 8);
+  messageDesc(file_rejoin_v1_cluster, 11);
 
 /**
  * @generated from message rejoin.v1.PreferenceListResponse
@@ -356,7 +430,7 @@ export type PreferenceListResponse = Message<"rejoin.v1.PreferenceListResponse">
  * Use `create(PreferenceListResponseSchema)` to create a new message.
  */
 export const PreferenceListResponseSchema: GenMessage<PreferenceListResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 9);
+  messageDesc(file_rejoin_v1_cluster, 12);
 
 /**
  * @generated from message rejoin.v1.LocalRecordRequest
@@ -378,7 +452,7 @@ export type LocalRecordRequest = Message<"rejoin.v1.LocalRecordRequest"> & {
  * Use `create(LocalRecordRequestSchema)` to create a new message.
  */
 export const LocalRecordRequestSchema: GenMessage<LocalRecordRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 10);
+  messageDesc(file_rejoin_v1_cluster, 13);
 
 /**
  * @generated from message rejoin.v1.LocalRecordResponse
@@ -416,7 +490,7 @@ export type LocalRecordResponse = Message<"rejoin.v1.LocalRecordResponse"> & {
  * Use `create(LocalRecordResponseSchema)` to create a new message.
  */
 export const LocalRecordResponseSchema: GenMessage<LocalRecordResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 11);
+  messageDesc(file_rejoin_v1_cluster, 14);
 
 /**
  * @generated from message rejoin.v1.RetainedMerge
@@ -480,7 +554,7 @@ export type RetainedMerge = Message<"rejoin.v1.RetainedMerge"> & {
  * Use `create(RetainedMergeSchema)` to create a new message.
  */
 export const RetainedMergeSchema: GenMessage<RetainedMerge> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 12);
+  messageDesc(file_rejoin_v1_cluster, 15);
 
 /**
  * @generated from message rejoin.v1.MembersRequest
@@ -493,7 +567,7 @@ export type MembersRequest = Message<"rejoin.v1.MembersRequest"> & {
  * Use `create(MembersRequestSchema)` to create a new message.
  */
 export const MembersRequestSchema: GenMessage<MembersRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 13);
+  messageDesc(file_rejoin_v1_cluster, 16);
 
 /**
  * @generated from message rejoin.v1.MembersResponse
@@ -572,7 +646,7 @@ export type MembersResponse = Message<"rejoin.v1.MembersResponse"> & {
  * Use `create(MembersResponseSchema)` to create a new message.
  */
 export const MembersResponseSchema: GenMessage<MembersResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 14);
+  messageDesc(file_rejoin_v1_cluster, 17);
 
 /**
  * @generated from message rejoin.v1.NodeInfo
@@ -681,7 +755,7 @@ export type NodeInfo = Message<"rejoin.v1.NodeInfo"> & {
  * Use `create(NodeInfoSchema)` to create a new message.
  */
 export const NodeInfoSchema: GenMessage<NodeInfo> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 15);
+  messageDesc(file_rejoin_v1_cluster, 18);
 
 /**
  * @generated from message rejoin.v1.Suspicion
@@ -707,7 +781,7 @@ export type Suspicion = Message<"rejoin.v1.Suspicion"> & {
  * Use `create(SuspicionSchema)` to create a new message.
  */
 export const SuspicionSchema: GenMessage<Suspicion> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 16);
+  messageDesc(file_rejoin_v1_cluster, 19);
 
 /**
  * @generated from message rejoin.v1.ChangeEntry
@@ -741,7 +815,7 @@ export type ChangeEntry = Message<"rejoin.v1.ChangeEntry"> & {
  * Use `create(ChangeEntrySchema)` to create a new message.
  */
 export const ChangeEntrySchema: GenMessage<ChangeEntry> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 17);
+  messageDesc(file_rejoin_v1_cluster, 20);
 
 /**
  * @generated from message rejoin.v1.MembershipPolicy
@@ -774,7 +848,7 @@ export type MembershipPolicy = Message<"rejoin.v1.MembershipPolicy"> & {
  * Use `create(MembershipPolicySchema)` to create a new message.
  */
 export const MembershipPolicySchema: GenMessage<MembershipPolicy> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 18);
+  messageDesc(file_rejoin_v1_cluster, 21);
 
 /**
  * @generated from message rejoin.v1.SetPolicyRequest
@@ -801,7 +875,7 @@ export type SetPolicyRequest = Message<"rejoin.v1.SetPolicyRequest"> & {
  * Use `create(SetPolicyRequestSchema)` to create a new message.
  */
 export const SetPolicyRequestSchema: GenMessage<SetPolicyRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 19);
+  messageDesc(file_rejoin_v1_cluster, 22);
 
 /**
  * @generated from message rejoin.v1.SetPolicyResponse
@@ -820,7 +894,7 @@ export type SetPolicyResponse = Message<"rejoin.v1.SetPolicyResponse"> & {
  * Use `create(SetPolicyResponseSchema)` to create a new message.
  */
 export const SetPolicyResponseSchema: GenMessage<SetPolicyResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 20);
+  messageDesc(file_rejoin_v1_cluster, 23);
 
 /**
  * Changes a member's weight or zone. Unset fields stay unchanged.
@@ -851,7 +925,7 @@ export type Resize = Message<"rejoin.v1.Resize"> & {
  * Use `create(ResizeSchema)` to create a new message.
  */
 export const ResizeSchema: GenMessage<Resize> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 21);
+  messageDesc(file_rejoin_v1_cluster, 24);
 
 /**
  * @generated from message rejoin.v1.ChangeRequest
@@ -935,7 +1009,7 @@ export type ChangeRequest = Message<"rejoin.v1.ChangeRequest"> & {
  * Use `create(ChangeRequestSchema)` to create a new message.
  */
 export const ChangeRequestSchema: GenMessage<ChangeRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 22);
+  messageDesc(file_rejoin_v1_cluster, 25);
 
 /**
  * @generated from message rejoin.v1.Nodes
@@ -952,7 +1026,7 @@ export type Nodes = Message<"rejoin.v1.Nodes"> & {
  * Use `create(NodesSchema)` to create a new message.
  */
 export const NodesSchema: GenMessage<Nodes> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 23);
+  messageDesc(file_rejoin_v1_cluster, 26);
 
 /**
  * @generated from message rejoin.v1.Replacement
@@ -976,7 +1050,7 @@ export type Replacement = Message<"rejoin.v1.Replacement"> & {
  * Use `create(ReplacementSchema)` to create a new message.
  */
 export const ReplacementSchema: GenMessage<Replacement> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 24);
+  messageDesc(file_rejoin_v1_cluster, 27);
 
 /**
  * @generated from message rejoin.v1.ChangeResponse
@@ -1022,7 +1096,7 @@ export type ChangeResponse = Message<"rejoin.v1.ChangeResponse"> & {
  * Use `create(ChangeResponseSchema)` to create a new message.
  */
 export const ChangeResponseSchema: GenMessage<ChangeResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 25);
+  messageDesc(file_rejoin_v1_cluster, 28);
 
 /**
  * Copies of partitions on one node.
@@ -1058,7 +1132,7 @@ export type Share = Message<"rejoin.v1.Share"> & {
  * Use `create(ShareSchema)` to create a new message.
  */
 export const ShareSchema: GenMessage<Share> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 26);
+  messageDesc(file_rejoin_v1_cluster, 29);
 
 /**
  * @generated from message rejoin.v1.AntiEntropyRequest
@@ -1077,7 +1151,7 @@ export type AntiEntropyRequest = Message<"rejoin.v1.AntiEntropyRequest"> & {
  * Use `create(AntiEntropyRequestSchema)` to create a new message.
  */
 export const AntiEntropyRequestSchema: GenMessage<AntiEntropyRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 27);
+  messageDesc(file_rejoin_v1_cluster, 30);
 
 /**
  * @generated from message rejoin.v1.AntiEntropyResponse
@@ -1132,7 +1206,7 @@ export type AntiEntropyResponse = Message<"rejoin.v1.AntiEntropyResponse"> & {
  * Use `create(AntiEntropyResponseSchema)` to create a new message.
  */
 export const AntiEntropyResponseSchema: GenMessage<AntiEntropyResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 28);
+  messageDesc(file_rejoin_v1_cluster, 31);
 
 /**
  * @generated from message rejoin.v1.HintsRequest
@@ -1145,7 +1219,7 @@ export type HintsRequest = Message<"rejoin.v1.HintsRequest"> & {
  * Use `create(HintsRequestSchema)` to create a new message.
  */
 export const HintsRequestSchema: GenMessage<HintsRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 29);
+  messageDesc(file_rejoin_v1_cluster, 32);
 
 /**
  * @generated from message rejoin.v1.HintsResponse
@@ -1164,7 +1238,7 @@ export type HintsResponse = Message<"rejoin.v1.HintsResponse"> & {
  * Use `create(HintsResponseSchema)` to create a new message.
  */
 export const HintsResponseSchema: GenMessage<HintsResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 30);
+  messageDesc(file_rejoin_v1_cluster, 33);
 
 /**
  * @generated from message rejoin.v1.HintsOfHome
@@ -1200,7 +1274,7 @@ export type HintsOfHome = Message<"rejoin.v1.HintsOfHome"> & {
  * Use `create(HintsOfHomeSchema)` to create a new message.
  */
 export const HintsOfHomeSchema: GenMessage<HintsOfHome> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 31);
+  messageDesc(file_rejoin_v1_cluster, 34);
 
 /**
  * @generated from message rejoin.v1.TransfersRequest
@@ -1213,7 +1287,7 @@ export type TransfersRequest = Message<"rejoin.v1.TransfersRequest"> & {
  * Use `create(TransfersRequestSchema)` to create a new message.
  */
 export const TransfersRequestSchema: GenMessage<TransfersRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 32);
+  messageDesc(file_rejoin_v1_cluster, 35);
 
 /**
  * @generated from message rejoin.v1.TransfersResponse
@@ -1232,7 +1306,7 @@ export type TransfersResponse = Message<"rejoin.v1.TransfersResponse"> & {
  * Use `create(TransfersResponseSchema)` to create a new message.
  */
 export const TransfersResponseSchema: GenMessage<TransfersResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 33);
+  messageDesc(file_rejoin_v1_cluster, 36);
 
 /**
  * @generated from message rejoin.v1.Transfer
@@ -1285,7 +1359,7 @@ export type Transfer = Message<"rejoin.v1.Transfer"> & {
  * Use `create(TransferSchema)` to create a new message.
  */
 export const TransferSchema: GenMessage<Transfer> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 34);
+  messageDesc(file_rejoin_v1_cluster, 37);
 
 /**
  * @generated from message rejoin.v1.ReapRequest
@@ -1304,7 +1378,7 @@ export type ReapRequest = Message<"rejoin.v1.ReapRequest"> & {
  * Use `create(ReapRequestSchema)` to create a new message.
  */
 export const ReapRequestSchema: GenMessage<ReapRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 35);
+  messageDesc(file_rejoin_v1_cluster, 38);
 
 /**
  * @generated from message rejoin.v1.ReapResponse
@@ -1321,7 +1395,7 @@ export type ReapResponse = Message<"rejoin.v1.ReapResponse"> & {
   isWalking: boolean;
 
   /**
-   * Keys that are being attested, or that wait until `tombstone_horizon_ms` is over.
+   * Keys that are being attested, or that wait until `tombstone_horizon` is over.
    *
    * @generated from field: uint64 pending = 3;
    */
@@ -1361,7 +1435,7 @@ export type ReapResponse = Message<"rejoin.v1.ReapResponse"> & {
  * Use `create(ReapResponseSchema)` to create a new message.
  */
 export const ReapResponseSchema: GenMessage<ReapResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 36);
+  messageDesc(file_rejoin_v1_cluster, 39);
 
 /**
  * @generated from message rejoin.v1.ExplainRequest
@@ -1383,7 +1457,7 @@ export type ExplainRequest = Message<"rejoin.v1.ExplainRequest"> & {
  * Use `create(ExplainRequestSchema)` to create a new message.
  */
 export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 37);
+  messageDesc(file_rejoin_v1_cluster, 40);
 
 /**
  * @generated from message rejoin.v1.ExplainResponse
@@ -1440,7 +1514,7 @@ export type ExplainResponse = Message<"rejoin.v1.ExplainResponse"> & {
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
 export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 38);
+  messageDesc(file_rejoin_v1_cluster, 41);
 
 /**
  * @generated from message rejoin.v1.ReplicaView
@@ -1503,7 +1577,7 @@ export type ReplicaView = Message<"rejoin.v1.ReplicaView"> & {
  * Use `create(ReplicaViewSchema)` to create a new message.
  */
 export const ReplicaViewSchema: GenMessage<ReplicaView> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 39);
+  messageDesc(file_rejoin_v1_cluster, 42);
 
 /**
  * A hint for the key, kept for another node.
@@ -1527,7 +1601,7 @@ export type HintView = Message<"rejoin.v1.HintView"> & {
  * Use `create(HintViewSchema)` to create a new message.
  */
 export const HintViewSchema: GenMessage<HintView> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 40);
+  messageDesc(file_rejoin_v1_cluster, 43);
 
 /**
  * @generated from message rejoin.v1.ScrubRequest
@@ -1546,7 +1620,7 @@ export type ScrubRequest = Message<"rejoin.v1.ScrubRequest"> & {
  * Use `create(ScrubRequestSchema)` to create a new message.
  */
 export const ScrubRequestSchema: GenMessage<ScrubRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 41);
+  messageDesc(file_rejoin_v1_cluster, 44);
 
 /**
  * @generated from message rejoin.v1.ScrubResponse
@@ -1589,7 +1663,7 @@ export type ScrubResponse = Message<"rejoin.v1.ScrubResponse"> & {
  * Use `create(ScrubResponseSchema)` to create a new message.
  */
 export const ScrubResponseSchema: GenMessage<ScrubResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 42);
+  messageDesc(file_rejoin_v1_cluster, 45);
 
 /**
  * @generated from enum rejoin.v1.Role
@@ -1739,6 +1813,17 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof StatusRequestSchema;
     output: typeof StatusResponseSchema;
+  },
+  /**
+   * The queried node's metrics, as `GET /metrics` has them. Samples with the label `bucket` are omitted unless the caller may read
+   * that bucket.
+   *
+   * @generated from rpc rejoin.v1.Cluster.Metrics
+   */
+  metrics: {
+    methodKind: "unary";
+    input: typeof MetricsRequestSchema;
+    output: typeof MetricsResponseSchema;
   },
   /**
    * Members, partitions and owners as the queried node knows them: all that a client needs to find the nodes of a key by itself
