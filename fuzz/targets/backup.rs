@@ -76,8 +76,11 @@ pub fn seeds() -> Vec<Vec<u8>> {
         replaced: vec![bytes_of::replaced()],
     };
     let blocks = [
+        Block::Base(header.link()),
         Block::Catalog(bytes_of::catalog().encode()),
         Block::Plugin(Digest([5; 32]), Bytes::from("\0asm")),
+        Block::Hints(vec![saved.clone()]),
+        Block::Removed(vec![bytes_of::key("gone")]),
         Block::Records(vec![saved.clone(), saved]),
         Block::Mark(3),
     ];

@@ -225,10 +225,9 @@ async fn a_restore_into_the_living_cluster_takes_nothing_back_that_was_written_o
         contexts.insert(key, nodes[0].put("notes", key, "old").await.context);
     }
     let out = path(folder.path());
-    rejoin(&harness, &["create", "--out", out])
-        .await
-        .expect("a backup");
-    std::fs::rename(folder.path().join("dev.backup"), &file).expect("named by its cluster");
+    let made = rejoin(&harness, &["create", "--out", out]).await;
+    let made = made.expect("a backup");
+    std::fs::rename(made["file"].as_str().expect("a path"), &file).expect("it has a dated name");
     nodes[1]
         .put_after("notes", "changed", "new", &contexts["changed"])
         .await;

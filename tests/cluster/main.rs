@@ -7,6 +7,7 @@
 
 mod access;
 mod authors;
+mod backup_jobs;
 mod backups;
 mod bad_input;
 mod batches;

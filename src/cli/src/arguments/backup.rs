@@ -3,37 +3,53 @@
 //! Invariant: anything that could make a backup incomplete needs an explicit flag.
 
 use super::help::CommandHelp as _;
-use clap::{Args, Subcommand};
-use std::path::PathBuf;
+use super::quantity::bytes;
+use clap::{Args, Subcommand, value_parser};
+use rejoin_core::limits::N_MAX;
+use std::num::NonZeroUsize;
+
+/// A full backup and its increments: all are open at the same time when the last one is read.
+pub const CHAIN_FILES_MAX: u16 = 100;
 
 #[derive(Debug, Subcommand)]
 pub enum Backup {
-    /// Write all data of a running cluster to a file.
-    #[command(example = "rejoin backup create --out backups")]
+    /// Write all data of a running cluster to a file, an object store or standard output.
+    #[command(example = "rejoin backup create --out monday.backup")]
+    #[command(example = "rejoin backup create --out s3://backups/rejoin --incremental --keep 14")]
+    #[command(example = "rejoin backup create --out - | gzip > monday.backup.gz")]
     Create(Create),
-    /// Check a whole backup file, without a cluster, and make its retained merges again.
+    /// Show the backups in a folder or an object store.
+    #[command(offline())]
+    #[command(example = "rejoin backup list s3://backups/rejoin")]
+    List {
+        /// A path, or a URL (s3://, gs://, az://).
+        folder: String,
+    },
+    /// Check a whole backup, without a cluster, and make its retained merges again.
     #[command(offline())]
     #[command(example = "rejoin backup verify monday.backup")]
-    Verify {
-        /// The backup.
-        file: PathBuf,
-        /// Check only that the file is whole; run no plugin.
-        #[arg(long)]
-        skip_merges: bool,
-    },
+    #[command(example = "rejoin backup verify s3://backups/rejoin")]
+    Verify(VerifyArgs),
     /// Merge a backup into a running cluster of any size. Safe to repeat.
     #[command(example = "rejoin backup restore monday.backup")]
-    Restore {
-        /// The backup.
-        file: PathBuf,
-    },
+    #[command(example = "rejoin backup restore s3://backups/rejoin --n 1")]
+    Restore(RestoreArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct Create {
-    /// The file to write, or a folder to create it in. An interrupted backup is resumed.
-    #[arg(long, value_name = "FILE|FOLDER")]
-    pub out: PathBuf,
+    /// A file; a folder or a URL (s3://, gs://, az://), in which the backup gets a dated name; or `-` for standard output.
+    #[arg(long, value_name = "LOCATION")]
+    pub out: String,
+    /// Write only what has changed since the newest backup in the folder.
+    #[arg(long)]
+    pub incremental: bool,
+    /// With --incremental: make a full backup every so many runs.
+    #[arg(long, value_name = "COUNT", default_value_t = 7, requires = "incremental", value_parser = value_parser!(u16).range(1..=i64::from(CHAIN_FILES_MAX)))]
+    pub full_every: u16,
+    /// Afterwards remove this cluster's backups from the folder, except for the newest COUNT and those that they are based on.
+    #[arg(long, value_name = "COUNT")]
+    pub keep: Option<NonZeroUsize>,
     /// Only this bucket; may be given several times.
     #[arg(long = "bucket", value_name = "BUCKET")]
     pub buckets: Vec<String>,
@@ -46,4 +62,31 @@ pub struct Create {
     /// If partitions are moving, wait for them to finish before starting.
     #[arg(long, conflicts_with = "while_members_change")]
     pub wait: bool,
+    /// The size of each part of an upload to an object store. A backup has at most 10,000 parts.
+    #[arg(long, value_name = "SIZE", default_value = "16MiB", value_parser = part_size)]
+    pub part_size: u64,
+}
+
+#[derive(Debug, Args)]
+pub struct VerifyArgs {
+    /// A file or URL; a folder, for its newest backup; or `-` for standard input.
+    pub location: String,
+    /// Check only that the backup is whole; run no plugin.
+    #[arg(long)]
+    pub skip_merges: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// A file or URL; a folder, for its newest backup; or `-` for standard input.
+    pub location: String,
+    /// Replicas of each key in the buckets that are created; their quorums are adjusted [default: as in the backup].
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u8).range(1..=i64::from(N_MAX)))]
+    pub n: Option<u8>,
+}
+
+/// Within the limits of S3, which the other stores accept too.
+fn part_size(text: &str) -> Result<u64, String> {
+    let size = Some(bytes(text)?).filter(|size| (5 << 20..=2 << 30).contains(size));
+    size.ok_or_else(|| "give 5MiB to 2GiB".to_owned())
 }

@@ -7,9 +7,10 @@
 use bytes::Bytes;
 use rejoin_core::codec::{DecodeError, Reader, Writer};
 use rejoin_core::limits::operations::SAVED_BYTES_MAX;
-use rejoin_core::limits::{BUCKETS_MAX, NODES_KNOWN_MAX};
-use rejoin_core::names::Digest;
+use rejoin_core::limits::{BUCKET_STORED_BYTES_MAX, BUCKETS_MAX, KEY_BYTES_MAX, NODES_KNOWN_MAX};
+use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::replica::backup_record::BackupRecord;
+use xxhash_rust::xxh3::xxh3_64;
 
 const NAME_BYTES_MAX: usize = 256;
 
@@ -32,6 +33,13 @@ pub struct Header {
     pub ring_hash: Option<u64>,
 }
 
+/// Identifies the backup that an increment is based on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BaseLink {
+    pub created_at_ms: u64,
+    pub header_hash: u64,
+}
+
 /// What a backup holds. A key of which a node kept something for another is there more than once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize)]
 pub struct Totals {
@@ -47,10 +55,16 @@ pub struct Totals {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Block {
     Header(Header),
+    /// Only in an increment.
+    Base(BaseLink),
     /// The rows of buckets and plugins.
     Catalog(Bytes),
     Plugin(Digest, Bytes),
+    /// What nodes kept for other nodes, in no order.
+    Hints(Vec<BackupRecord>),
     Records(Vec<BackupRecord>),
+    /// Keys that the base has and the cluster no longer had.
+    Removed(Vec<Key>),
     /// All records of so many partitions stand before it, from the first on.
     Mark(u64),
     End(Totals, Bytes),
@@ -60,9 +74,12 @@ impl Block {
     pub(super) fn kind(&self) -> u8 {
         match self {
             Self::Header(_) => b'H',
+            Self::Base(_) => b'B',
             Self::Catalog(_) => b'C',
             Self::Plugin(..) => b'P',
+            Self::Hints(_) => b'I',
             Self::Records(_) => b'R',
+            Self::Removed(_) => b'D',
             Self::Mark(_) => b'M',
             Self::End(..) => b'E',
         }
@@ -72,12 +89,22 @@ impl Block {
         let mut writer = Writer::default();
         match self {
             Self::Header(header) => header.encode(&mut writer),
+            Self::Base(link) => {
+                writer.number(link.created_at_ms);
+                writer.fixed(link.header_hash);
+            }
             Self::Catalog(rows) => writer.raw(rows),
             Self::Plugin(digest, bytes) => {
                 writer.raw(&digest.0);
                 writer.raw(bytes);
             }
-            Self::Records(records) => {
+            Self::Removed(keys) => {
+                for key in keys {
+                    writer.bytes(key.bucket().as_str().as_bytes());
+                    writer.bytes(key.bytes());
+                }
+            }
+            Self::Hints(records) | Self::Records(records) => {
                 for saved in records {
                     writer.bytes(&saved.encode());
                 }
@@ -96,20 +123,18 @@ impl Block {
         let mut reader = Reader::new(payload);
         let block = match kind {
             b'H' => Self::Header(Header::decode(&mut reader)?),
+            b'B' => Self::Base(BaseLink {
+                created_at_ms: reader.number()?,
+                header_hash: reader.fixed()?,
+            }),
             b'C' => Self::Catalog(reader.raw(reader.remaining())?),
             b'P' => {
                 let digest = reader.digest()?;
                 Self::Plugin(digest, reader.raw(reader.remaining())?)
             }
-            b'R' => {
-                let mut records = Vec::new();
-                while reader.remaining() > 0 {
-                    records.push(BackupRecord::decode(
-                        reader.bytes("a record", SAVED_BYTES_MAX)?,
-                    )?);
-                }
-                Self::Records(records)
-            }
+            b'I' => Self::Hints(until_end(&mut reader, record)?),
+            b'R' => Self::Records(until_end(&mut reader, record)?),
+            b'D' => Self::Removed(until_end(&mut reader, key)?),
             b'M' => Self::Mark(reader.number()?),
             b'E' => Self::End(Totals::decode(&mut reader)?, reader.raw(32)?),
             _ => return Ok(None),
@@ -119,7 +144,39 @@ impl Block {
     }
 }
 
+fn until_end<T>(
+    reader: &mut Reader,
+    item: fn(&mut Reader) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
+    let mut items = Vec::new();
+    while reader.remaining() > 0 {
+        items.push(item(reader)?);
+    }
+    Ok(items)
+}
+
+fn record(reader: &mut Reader) -> Result<BackupRecord, DecodeError> {
+    BackupRecord::decode(reader.bytes("a record", SAVED_BYTES_MAX)?)
+}
+
+fn key(reader: &mut Reader) -> Result<Key, DecodeError> {
+    let bucket = reader.text("a bucket name", BUCKET_STORED_BYTES_MAX)?;
+    let bytes = reader.bytes("a key", KEY_BYTES_MAX)?;
+    let key = BucketName::stored(&bucket).and_then(|bucket| Key::new(bucket, bytes));
+    key.map_err(|_| DecodeError::Malformed("a key"))
+}
+
 impl Header {
+    /// How an increment refers to this backup.
+    pub fn link(&self) -> BaseLink {
+        let mut writer = Writer::default();
+        self.encode(&mut writer);
+        BaseLink {
+            created_at_ms: self.created_at_ms,
+            header_hash: xxh3_64(&writer.finish()),
+        }
+    }
+
     fn encode(&self, writer: &mut Writer) {
         writer.bytes(self.cluster.as_bytes());
         writer.bytes(self.version.as_bytes());
@@ -188,12 +245,14 @@ impl Totals {
     pub(super) fn count(&mut self, block: &Block) {
         match block {
             Block::Plugin(..) => self.plugins += 1,
-            Block::Records(records) => records.iter().for_each(|saved| self.count_record(saved)),
-            Block::Header(_) | Block::Catalog(_) | Block::Mark(_) | Block::End(..) => {}
+            Block::Hints(records) | Block::Records(records) => {
+                records.iter().for_each(|saved| self.count_record(saved));
+            }
+            _ => {}
         }
     }
 
-    fn count_record(&mut self, saved: &BackupRecord) {
+    pub(super) fn count_record(&mut self, saved: &BackupRecord) {
         let versions = saved.object.versions();
         let tombstones = versions.filter(|(_, version)| version.is_tombstone());
         self.records += 1;

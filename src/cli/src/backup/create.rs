@@ -6,13 +6,23 @@
 //! Invariant: what was acknowledged before the backup began is in it, if no node was done without and nothing moved.
 
 use super::block::{Block, Header};
-use super::file::{FileOffset, FileReader, FileWriter};
+use super::chain::BackupChain;
+use super::file::{FileOffset, FileWriter};
+use super::increment::{Increment, IncrementCounts, UNREADABLE_BASE};
+use super::index::{BackupName, IndexEntry};
+use super::location::{BackupFolder, BackupLocation};
+use super::part_file::{Checkpoint, PartFile};
+use super::sink::{BackupSink, PipeSink};
 use super::sources::{BackupSource, unite_partition};
 use super::verify::ContentsView;
 use crate::arguments::Server;
 use crate::arguments::backup::Create;
 use crate::cluster::change_progress::settle;
 use crate::connection::Connection;
+use crate::output::{Format, lines};
+use crate::progress::ProgressLine;
+use crate::readable::size;
+use crate::streams;
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
 use rejoin_client::placement::{scheme_of, url};
@@ -21,24 +31,13 @@ use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest};
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_sandbox::library::digest_of;
-use rejoin_system::files;
 use rejoin_wire::proto::v1 as proto;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
-use rustix::io::Errno;
-use std::collections::BTreeSet;
-use std::fs::{File, TryLockError};
-use std::io::{BufReader, BufWriter, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::fmt::{self, Display, Formatter};
 use tonic::Request;
 
-/// Between two lines on how far it is.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-
-type Output = FileWriter<BufWriter<File>>;
-
 pub async fn run(create: Create, server: &Server) -> anyhow::Result<()> {
+    let location = BackupLocation::parse(&create.out)?;
+    check_location(&location, &create)?;
     let connection = Connection::open(server).await?;
     if create.wait {
         settle(None, &connection, server.format()).await?;
@@ -51,9 +50,8 @@ pub async fn run(create: Create, server: &Server) -> anyhow::Result<()> {
         );
     }
     let catalog = wanted(&outline, &create.buckets)?;
-    let file = file_name(&create.out, &outline)?;
     let mut sources = open_sources(&outline, &create, server).await?;
-    let header = Header {
+    let mut header = Header {
         cluster: outline.cluster.clone(),
         version: outline.version.clone(),
         created_at_ms: outline.now_ms,
@@ -63,19 +61,39 @@ pub async fn run(create: Create, server: &Server) -> anyhow::Result<()> {
         buckets: create.buckets.clone(),
         ring_hash: (!create.while_members_change).then_some(outline.ring_hash),
     };
-    let part = part_of(&file);
-    let out = claim(&part)?;
-    let mut run = match Checkpoint::read(&out, &part, &header)? {
-        Some(left) => Run::resume(out, &part, left, &header)?,
-        None => Run::begin(out, header, catalog, &connection, &sources).await?,
+    let mut target = Target::open(&location, &create, &mut header, server.format())?;
+    let created_at_ms = header.created_at_ms;
+    let mut run = match target.left.take() {
+        Some(left) => Run::resume(target, left, server.format()),
+        None => Run::begin(target, header, catalog, &connection, &sources).await?,
     };
     run.hints(&sources).await?;
-    run.copies(&mut sources, outline.partition_count).await?;
+    run.copies(&mut sources, outline.partition_count, server.format())
+        .await?;
     check_still(&connection, &outline, create.while_members_change).await?;
-    let catalog = run.catalog.clone();
-    let place = run.end(&part, &file)?;
-    let view = CreateView::new(&place, &file, &catalog);
-    server.format().print(&view);
+    let mut view = run.end()?;
+    if let BackupLocation::Folder(folder) = &location {
+        let expired = apply_retention(folder, &outline.cluster, created_at_ms, &create);
+        view.expired = expired.with_context(|| format!("after writing {}", view.file))?;
+    }
+    match location {
+        BackupLocation::Pipe => errln!("{}", server.format().render(&view)),
+        _ => server.format().print(&view),
+    }
+    Ok(())
+}
+
+fn check_location(location: &BackupLocation, create: &Create) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        matches!(location, BackupLocation::Folder(_))
+            || (!create.incremental && create.keep.is_none()),
+        "--incremental and --keep need a folder, and {} is none; end a path with `/` to create one",
+        create.out
+    );
+    anyhow::ensure!(
+        !(matches!(location, BackupLocation::Pipe) && streams::is_terminal()),
+        "a backup is binary and standard output is a terminal; redirect it, or name a file"
+    );
     Ok(())
 }
 
@@ -112,79 +130,6 @@ fn wanted(outline: &proto::OutlineResponse, buckets: &[String]) -> anyhow::Resul
     Ok(all.of_buckets(&names))
 }
 
-fn file_name(out: &Path, outline: &proto::OutlineResponse) -> anyhow::Result<PathBuf> {
-    let file = match out.is_dir() {
-        true => out.join(format!("{}.backup", outline.cluster)),
-        false => out.to_owned(),
-    };
-    anyhow::ensure!(
-        !file.exists(),
-        "{} is there already; name another file, or move it away",
-        file.display()
-    );
-    Ok(file)
-}
-
-/// Under this name a backup is written until it is whole.
-fn part_of(file: &Path) -> PathBuf {
-    let mut name = file.as_os_str().to_owned();
-    name.push(".part");
-    name.into()
-}
-
-/// Opens the file for this run alone. What an interrupted run has left is in it.
-fn claim(part: &Path) -> anyhow::Result<File> {
-    loop {
-        let mut options = files::options();
-        let options = options.read(true).write(true).create(true).truncate(false);
-        let out = options.open(part);
-        let out = out.with_context(|| format!("writing {}", part.display()))?;
-        match out.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => anyhow::bail!(
-                "another backup writes {}; wait until it has ended, or name another file",
-                part.display()
-            ),
-            Err(TryLockError::Error(error)) => {
-                let error: Result<File, _> = Err(error);
-                return error.with_context(|| format!("locking {}", part.display()));
-            }
-        }
-        // A run that ended between the two has given this file its name.
-        let own = out.metadata()?;
-        let is_same =
-            |there: std::fs::Metadata| (there.dev(), there.ino()) == (own.dev(), own.ino());
-        if std::fs::metadata(part).is_ok_and(is_same) {
-            return Ok(out);
-        }
-    }
-}
-
-/// Gives the file its name, unless there is one of that name by now.
-fn name(part: &Path, file: &Path) -> anyhow::Result<()> {
-    let named = match renameat_with(CWD, part, CWD, file, RenameFlags::NOREPLACE) {
-        // This file system knows no such rename.
-        Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) if !file.exists() => {
-            std::fs::rename(part, file)
-        }
-        named => named.map_err(Into::into),
-    };
-    named.with_context(|| {
-        format!(
-            "naming {}; what was written stays in {}",
-            file.display(),
-            part.display()
-        )
-    })?;
-    File::open(folder_of(file))?.sync_all()?;
-    Ok(())
-}
-
-fn folder_of(file: &Path) -> &Path {
-    let folder = file.parent().filter(|folder| folder.as_os_str() != "");
-    folder.unwrap_or(Path::new("."))
-}
-
 async fn open_sources(
     outline: &proto::OutlineResponse,
     create: &Create,
@@ -211,78 +156,189 @@ async fn open_sources(
     Ok(sources)
 }
 
+/// The file that a run writes, and what it builds on.
+struct Target {
+    file: String,
+    sink: Box<dyn BackupSink>,
+    left: Option<Checkpoint>,
+    increment: Option<Increment>,
+}
+
+impl Target {
+    fn open(
+        location: &BackupLocation,
+        create: &Create,
+        header: &mut Header,
+        format: Format,
+    ) -> anyhow::Result<Self> {
+        let (sink, left): (Box<dyn BackupSink>, _) = match location {
+            BackupLocation::Folder(folder) => return Self::dated(folder, create, header, format),
+            BackupLocation::Pipe => (Box::new(PipeSink), None),
+            BackupLocation::File(BackupFolder::Local(folder), name) => {
+                let file = folder.join(name);
+                let mut part = PartFile::claim(&file, file.clone())?;
+                let left = part.resume(header)?;
+                (Box::new(part), left)
+            }
+            BackupLocation::File(folder, name) => {
+                (folder.create(name, name, create.part_size)?, None)
+            }
+        };
+        Ok(Self {
+            file: create.out.clone(),
+            sink,
+            left,
+            increment: None,
+        })
+    }
+
+    /// A new file in a folder. It resumes nothing: a scheduled run must not pass off yesterday's records as today's.
+    fn dated(
+        folder: &BackupFolder,
+        create: &Create,
+        header: &mut Header,
+        format: Format,
+    ) -> anyhow::Result<Self> {
+        let cluster = header.cluster.clone();
+        anyhow::ensure!(
+            !cluster.contains('/'),
+            "the cluster's name {cluster:?} cannot be part of a file name; name a file"
+        );
+        folder.prepare()?;
+        let index = folder.index()?;
+        let newest = index.newest_first(&cluster).next();
+        let mut base = None;
+        if let Some(newest) = newest {
+            // Names must sort in the order of the runs, also after a clock was set back.
+            header.created_at_ms = header.created_at_ms.max(newest.name.created_at_ms + 1);
+            base = open_base(folder, newest, create, format)?;
+        }
+        let base = base.filter(|base| base.header().partitions == header.partitions);
+        let name = BackupName {
+            cluster,
+            created_at_ms: header.created_at_ms,
+            base_ms: base.as_ref().map(|base| base.header().created_at_ms),
+        };
+        let file = name.to_string();
+        Ok(Self {
+            increment: base.map(Increment::new).transpose()?,
+            sink: folder.create(&file, &name.cluster, create.part_size)?,
+            file: folder.path_of(&file),
+            left: None,
+        })
+    }
+}
+
+/// The newest backup of a folder, unless the next one is to be a full one.
+fn open_base(
+    folder: &BackupFolder,
+    newest: &IndexEntry,
+    create: &Create,
+    format: Format,
+) -> anyhow::Result<Option<BackupChain>> {
+    match newest.chain_length {
+        _ if !create.incremental => Ok(None),
+        Some(length) if length >= usize::from(create.full_every) => Ok(None),
+        Some(_) => {
+            let base = BackupChain::open(folder, &newest.name.to_string());
+            base.map(Some).context(UNREADABLE_BASE)
+        }
+        None => {
+            let name = &newest.name;
+            format.note(format_args!(
+                "a base of {name} is missing; making a full backup"
+            ));
+            Ok(None)
+        }
+    }
+}
+
+/// Removes what `--keep` does not keep, once the folder lists the new backup with its whole chain.
+fn apply_retention(
+    folder: &BackupFolder,
+    cluster: &str,
+    created_at_ms: u64,
+    create: &Create,
+) -> anyhow::Result<Vec<String>> {
+    let index = folder.index()?;
+    let new = index.get(cluster, created_at_ms);
+    anyhow::ensure!(
+        new.is_some_and(|new| new.chain_length.is_some()),
+        "{folder} does not list it with all its bases; make another, and let only one job write there"
+    );
+    let keep = create.keep.map_or(usize::MAX, usize::from);
+    let expired = index.expired(cluster, keep).into_iter();
+    let remove = |name: String| folder.remove(&name).map(|()| folder.path_of(&name));
+    expired.map(BackupName::to_string).map(remove).collect()
+}
+
 /// A backup on its way.
 struct Run {
-    output: Output,
+    file: String,
+    output: FileWriter<Box<dyn BackupSink>>,
+    increment: Option<Increment>,
     catalog: Catalog,
-    buckets: BTreeSet<BucketName>,
     /// Partitions that are written to their end.
     done: u32,
-    progress_at: Instant,
 }
 
 impl Run {
-    fn new(output: Output, catalog: Catalog, done: u32) -> Self {
-        let buckets = catalog.buckets().map(|(name, _)| name.clone()).collect();
-        Self {
-            output,
-            catalog,
-            buckets,
-            done,
-            progress_at: Instant::now(),
-        }
-    }
-
     async fn begin(
-        mut out: File,
+        target: Target,
         header: Header,
         catalog: Catalog,
         connection: &Connection,
         sources: &[BackupSource],
     ) -> anyhow::Result<Self> {
-        out.set_len(0)?;
-        out.seek(SeekFrom::Start(0))?;
-        let mut output = FileWriter::begin(BufWriter::new(out), header)?;
+        let increment = target.increment;
+        let mut output = FileWriter::begin(target.sink, header)?;
+        if let Some(increment) = &increment {
+            output.block(&Block::Base(increment.link()))?;
+        }
         output.block(&Block::Catalog(catalog.encode()))?;
         for (digest, facts) in catalog.plugins() {
+            if increment.as_ref().is_some_and(|it| it.has_plugin(digest)) {
+                continue;
+            }
             let bytes = plugin(digest, connection, sources).await;
             let bytes = bytes.with_context(|| format!("the plugin {}", facts.name))?;
             output.block(&Block::Plugin(digest, bytes))?;
         }
-        Ok(Self::new(output, catalog, 0))
+        Ok(Self {
+            file: target.file,
+            output,
+            increment,
+            catalog,
+            done: 0,
+        })
     }
 
     /// Goes on with what an interrupted run of the same backup has left.
-    fn resume(
-        mut out: File,
-        part: &Path,
-        left: Checkpoint,
-        header: &Header,
-    ) -> anyhow::Result<Self> {
-        errln!(
-            "going on with {}: {} of {} partitions are there",
-            part.display(),
-            left.done,
-            header.partitions
-        );
-        out.set_len(left.place.bytes)?;
-        out.seek(SeekFrom::End(0))?;
-        let output = FileWriter::resume(BufWriter::new(out), left.place);
-        Ok(Self::new(output, left.catalog, left.done))
+    fn resume(target: Target, left: Checkpoint, format: Format) -> Self {
+        let (file, done) = (target.file, left.done);
+        format.note(format_args!("resuming {file} after {done} partitions"));
+        Self {
+            file,
+            output: FileWriter::resume(target.sink, left.place),
+            increment: None,
+            catalog: left.catalog,
+            done,
+        }
     }
 
-    fn take(&mut self, record: BackupRecord) -> anyhow::Result<()> {
-        // A bucket that was created since is not described, so its keys could not be restored.
-        if self.buckets.contains(&record.key.bucket().of(0)) {
-            self.output.record(record)?;
-        }
-        Ok(())
+    /// A bucket that was created since is not described, so its keys could not be restored.
+    fn describes(&self, record: &BackupRecord) -> bool {
+        self.catalog.bucket(&record.key.bucket().of(0)).is_some()
     }
 
     async fn hints(&mut self, sources: &[BackupSource]) -> anyhow::Result<()> {
         for source in sources {
-            let read = source.hints(|record| self.take(record)).await;
-            read.with_context(|| format!("reading what {} keeps for others", source.node))?;
+            let read = source.hints(|record| match self.describes(&record) {
+                true => Ok(self.output.hint(record)?),
+                false => Ok(()),
+            });
+            let why = || format!("reading what {} keeps for others", source.node);
+            read.await.with_context(why)?;
         }
         Ok(())
     }
@@ -291,82 +347,42 @@ impl Run {
         &mut self,
         sources: &mut [BackupSource],
         partitions: u32,
+        format: Format,
     ) -> anyhow::Result<()> {
+        let mut progress = ProgressLine::new(format);
         while self.done < partitions {
-            let partition = self.done;
-            unite_partition(sources, partition, |record| self.take(record)).await?;
+            unite_partition(sources, self.done, |record| self.take(record)).await?;
+            if let Some(increment) = &mut self.increment {
+                increment.end_partition(u64::from(self.done), &mut self.output)?;
+            }
             self.done += 1;
             self.output.block(&Block::Mark(u64::from(self.done)))?;
-            if self.progress_at.elapsed() >= PROGRESS_INTERVAL || self.done == partitions {
-                self.progress_at = Instant::now();
-                let place = self.output.place();
-                errln!(
-                    "{} of {partitions} partitions, {} records, {} bytes",
-                    self.done,
-                    place.totals.records,
-                    place.bytes
-                );
-            }
+            let place = self.output.place();
+            progress.show(&format!(
+                "{} of {partitions} partitions, {} records, {}",
+                self.done,
+                place.totals.records,
+                size(place.bytes)
+            ));
         }
         Ok(())
     }
 
-    /// The file gets its name when all of it is on the disk.
-    fn end(self, part: &Path, file: &Path) -> anyhow::Result<FileOffset> {
-        let (mut out, place) = self.output.end()?;
-        out.flush()?;
-        out.get_ref().sync_all()?;
-        name(part, file)?;
-        Ok(place)
-    }
-}
-
-/// What an interrupted run has left: as far as the last partition that is complete.
-struct Checkpoint {
-    catalog: Catalog,
-    done: u32,
-    place: FileOffset,
-}
-
-impl Checkpoint {
-    /// None: it left nothing of use.
-    fn read(out: &File, part: &Path, wanted: &Header) -> anyhow::Result<Option<Self>> {
-        let Ok((mut reader, header)) = FileReader::open(BufReader::new(out)) else {
-            return Ok(None);
-        };
-        let is_same = header.cluster == wanted.cluster
-            && header.partitions == wanted.partitions
-            && header.buckets == wanted.buckets
-            && header.without == wanted.without;
-        anyhow::ensure!(
-            is_same,
-            "{} was left by another backup; remove it, or name another file",
-            part.display()
-        );
-        // Without a hash this run takes what may be missing.
-        anyhow::ensure!(
-            wanted.ring_hash.is_none() || header.ring_hash == wanted.ring_hash,
-            "the members have changed since {} was begun, and a key that moved may be missing; remove it, or pass --while-members-change",
-            part.display()
-        );
-        let mut catalog = None;
-        let mut left = None;
-        // Whatever cannot be read is where the run was interrupted.
-        while let Ok(Some(block)) = reader.block() {
-            match block {
-                Block::Catalog(rows) => catalog = Catalog::decode(rows).ok(),
-                Block::Mark(done) => {
-                    let done = u32::try_from(done).unwrap_or_default();
-                    left = catalog.clone().map(|catalog| Self {
-                        catalog,
-                        done,
-                        place: reader.place().clone(),
-                    });
-                }
-                _ => {}
-            }
+    fn take(&mut self, record: BackupRecord) -> anyhow::Result<()> {
+        if !self.describes(&record) {
+            return Ok(());
         }
-        Ok(left)
+        match &mut self.increment {
+            Some(increment) => increment.record(u64::from(self.done), record, &mut self.output),
+            None => Ok(self.output.record(record)?),
+        }
+    }
+
+    fn end(self) -> anyhow::Result<CreateView> {
+        let (sink, place) = self.output.end()?;
+        sink.commit()?;
+        let counts = self.increment.map(|increment| increment.counts());
+        Ok(CreateView::new(&place, self.file, &self.catalog, counts))
     }
 }
 
@@ -408,96 +424,26 @@ async fn plugin_of(digest: Digest, connection: &Connection) -> anyhow::Result<By
 }
 
 views! {
-    struct CreateView from (end: &FileOffset, file: &Path, catalog: &Catalog) {
-        file: String = file.display().to_string(),
+    struct CreateView from (end: &FileOffset, file: String, catalog: &Catalog, counts: Option<IncrementCounts>) {
+        file: String = file,
         bytes: u64,
         #[serde(flatten)]
         contents: ContentsView = ContentsView::new(catalog, end.totals),
-    } => "{file}: {bytes} bytes, {contents}"
+        incremental: Option<IncrementCounts> = counts,
+        /// The backups that retention has removed.
+        expired: Vec<String> = Vec::new(),
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn header(ring_hash: Option<u64>) -> Header {
-        Header {
-            cluster: "c".to_owned(),
-            version: "0".to_owned(),
-            created_at_ms: 1,
-            partitions: 8,
-            nodes: vec!["n1".to_owned()],
-            without: Vec::new(),
-            buckets: Vec::new(),
-            ring_hash,
+impl Display for CreateView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}: {}, {}", self.file, size(self.bytes), self.contents)?;
+        if let Some(IncrementCounts { unchanged, removed }) = self.incremental {
+            writeln!(
+                f,
+                "keys since the last backup: {unchanged} unchanged, {removed} gone"
+            )?;
         }
-    }
-
-    #[test]
-    fn one_run_at_a_time_writes_a_file_and_the_next_one_finds_what_it_left() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let part = folder.path().join("b.part");
-        let mut first = claim(&part).expect("nobody writes it");
-        let second = claim(&part).expect_err("the first one does");
-        assert!(
-            format!("{second:#}").contains("another backup writes"),
-            "{second:#}"
-        );
-        first.write_all(b"left").expect("written");
-        drop(first);
-        claim(&part).expect("nobody writes it any more");
-        assert_eq!(std::fs::read(&part).expect("it is there"), b"left");
-    }
-
-    #[test]
-    fn a_backup_replaces_no_file_that_was_made_meanwhile() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let [file, part] = ["b", "b.part"].map(|name| folder.path().join(name));
-        for path in [&file, &part] {
-            std::fs::write(path, path.display().to_string()).expect("written");
-        }
-        let refused = name(&part, &file).expect_err("there is one");
-        assert!(format!("{refused:#}").contains("stays in"), "{refused:#}");
-        let kept = std::fs::read_to_string(&file).expect("it is there");
-        assert_eq!(kept, file.display().to_string());
-        std::fs::remove_file(&file).expect("removed");
-        name(&part, &file).expect("there is none");
-        assert!(!part.exists());
-        assert_eq!(folder_of(Path::new("b")), Path::new("."));
-    }
-
-    #[test]
-    fn what_was_written_under_another_ring_is_not_taken_up() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let part = folder.path().join("b.part");
-        let begun = |ring_hash| {
-            let mut output = FileWriter::begin(Vec::new(), header(ring_hash)).expect("memory");
-            let catalog = Block::Catalog(Catalog::default().encode());
-            output.block(&catalog).expect("memory");
-            output.block(&Block::Mark(3)).expect("memory");
-            let (bytes, _) = output.end().expect("memory");
-            std::fs::write(&part, bytes).expect("written");
-            claim(&part).expect("nobody writes it")
-        };
-        let done =
-            |left: anyhow::Result<Option<Checkpoint>>| left.map(|left| left.map(|left| left.done));
-        let file = begun(Some(7));
-        assert_eq!(
-            done(Checkpoint::read(&file, &part, &header(Some(7)))).ok(),
-            Some(Some(3))
-        );
-        drop(file);
-        for ring_hash in [Some(7), None] {
-            let file = begun(ring_hash);
-            let refused =
-                done(Checkpoint::read(&file, &part, &header(Some(8)))).expect_err("another ring");
-            assert!(format!("{refused:#}").contains("the members have changed"));
-        }
-        // Who goes on although members change has said so.
-        let file = begun(Some(7));
-        assert_eq!(
-            done(Checkpoint::read(&file, &part, &header(None))).ok(),
-            Some(Some(3))
-        );
+        lines(f, "removed ", &self.expired)
     }
 }

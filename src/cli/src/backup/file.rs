@@ -7,8 +7,10 @@
 
 use super::block::{Block, Header, Totals};
 use bytes::Bytes;
+use rejoin_core::causality::version::Version;
 use rejoin_core::codec::DecodeError;
 use rejoin_core::limits::operations::{BACKUP_BLOCK_BYTES, BACKUP_BLOCK_BYTES_MAX};
+use rejoin_core::names::Key;
 use rejoin_core::replica::backup_record::BackupRecord;
 use sha2::{Digest as _, Sha256};
 use std::io::{self, Read, Write};
@@ -73,7 +75,8 @@ impl FileOffset {
 pub struct FileWriter<W> {
     out: W,
     place: FileOffset,
-    waiting: Vec<BackupRecord>,
+    /// The hints, records or removed keys that the next block will have.
+    waiting: Option<Block>,
     waiting_bytes: usize,
 }
 
@@ -91,14 +94,46 @@ impl<W: Write> FileWriter<W> {
         Self {
             out,
             place,
-            waiting: Vec::new(),
+            waiting: None,
             waiting_bytes: 0,
         }
     }
 
+    pub fn hint(&mut self, saved: BackupRecord) -> io::Result<()> {
+        let bytes = size_bytes(&saved);
+        match &mut self.waiting {
+            Some(Block::Hints(hints)) => hints.push(saved),
+            _ => self.start(Block::Hints(vec![saved]))?,
+        }
+        self.grow(bytes)
+    }
+
     pub fn record(&mut self, saved: BackupRecord) -> io::Result<()> {
-        self.waiting_bytes += saved.object.size_bytes();
-        self.waiting.push(saved);
+        let bytes = size_bytes(&saved);
+        match &mut self.waiting {
+            Some(Block::Records(records)) => records.push(saved),
+            _ => self.start(Block::Records(vec![saved]))?,
+        }
+        self.grow(bytes)
+    }
+
+    pub fn removed(&mut self, key: Key) -> io::Result<()> {
+        let bytes = key_bytes(&key);
+        match &mut self.waiting {
+            Some(Block::Removed(keys)) => keys.push(key),
+            _ => self.start(Block::Removed(vec![key]))?,
+        }
+        self.grow(bytes)
+    }
+
+    fn start(&mut self, block: Block) -> io::Result<()> {
+        self.flush()?;
+        self.waiting = Some(block);
+        Ok(())
+    }
+
+    fn grow(&mut self, bytes: usize) -> io::Result<()> {
+        self.waiting_bytes += bytes;
         match self.waiting_bytes >= BACKUP_BLOCK_BYTES {
             true => self.flush(),
             false => Ok(()),
@@ -106,11 +141,10 @@ impl<W: Write> FileWriter<W> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let records = std::mem::take(&mut self.waiting);
         self.waiting_bytes = 0;
-        match records.is_empty() {
-            true => Ok(()),
-            false => self.block(&Block::Records(records)),
+        match self.waiting.take() {
+            Some(block) => self.block(&block),
+            None => Ok(()),
         }
     }
 
@@ -144,6 +178,17 @@ impl<W: Write> FileWriter<W> {
         self.block(&Block::End(self.place.totals, digest))?;
         Ok((self.out, self.place))
     }
+}
+
+/// About what a record takes in a block. Its merge log may be far larger than its object.
+fn size_bytes(saved: &BackupRecord) -> usize {
+    let inputs = saved.replaced.iter().flat_map(|merge| &merge.inputs);
+    let log_bytes: usize = inputs.map(Version::size_bytes).sum();
+    key_bytes(&saved.key) + saved.object.size_bytes() + log_bytes
+}
+
+fn key_bytes(key: &Key) -> usize {
+    key.bucket().as_str().len() + key.bytes().len()
 }
 
 /// Reads a backup, block by block.

@@ -5,20 +5,20 @@
 //!
 //! Invariant: every retained merge is counted once, as equal, different or skipped.
 
-use super::block::Block;
-use super::file::FileReader;
+use super::chain::ChainItem;
 use crate::plugin::offline::OfflineLibrary;
 use anyhow::Context as _;
+use bytes::Bytes;
 use rejoin_core::limits::{GUEST_WALL_MS_MAX, PLUGIN_BYTES_MAX, VALUE_BYTES_MAX};
 use rejoin_core::metadata::catalog::Catalog;
-use rejoin_core::names::Key;
+use rejoin_core::names::{Digest, Key};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::verdict::{Verdict, believe};
 use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::replica::record::fingerprint;
 use rejoin_sandbox::library::Library;
-use std::io::Read;
+use std::collections::BTreeMap;
 
 /// Differences that are printed.
 const SHOWN_MAX: u64 = 20;
@@ -32,35 +32,46 @@ pub struct MergeCounts {
     pub skipped: u64,
 }
 
-/// Reads a backup that is known to be whole.
-pub async fn repeat_all(input: impl Read, catalog: &Catalog) -> anyhow::Result<MergeCounts> {
-    let offline = OfflineLibrary::open(PLUGIN_BYTES_MAX)?;
-    let (mut reader, _) = FileReader::open(input)?;
-    let mut counts = MergeCounts::default();
-    while let Some(block) = reader.block()? {
-        match block {
-            Block::Plugin(digest, bytes) if !catalog.uses_of(digest).is_empty() => {
-                offline
-                    .library
-                    .admit(bytes)
-                    .await
-                    .with_context(|| format!("compiling the plugin {digest}"))?;
-            }
-            Block::Records(records) => {
-                for record in &records {
-                    for merge in &record.replaced {
-                        counts.add(
-                            &record.key,
-                            merge,
-                            repeat(&offline.library, catalog, &record.key, merge)?,
-                        );
-                    }
+/// Repeats the merges of a backup while it is read. A plugin is compiled when its first merge comes.
+#[derive(Default)]
+pub struct MergeCheck {
+    /// The plugins that buckets use and that are not compiled yet.
+    plugins: BTreeMap<Digest, Bytes>,
+    offline: Option<OfflineLibrary>,
+    counts: MergeCounts,
+}
+
+impl MergeCheck {
+    pub fn counts(&self) -> MergeCounts {
+        self.counts
+    }
+
+    pub async fn take(&mut self, item: ChainItem, catalog: &Catalog) -> anyhow::Result<()> {
+        match item {
+            ChainItem::Plugin(digest, _) if catalog.uses_of(digest).is_empty() => {}
+            ChainItem::Plugin(digest, bytes) => self.plugins.extend([(digest, bytes)]),
+            ChainItem::Hint(record) | ChainItem::Record(_, record) => {
+                for merge in &record.replaced {
+                    let library = self.library_with(merge.merged_by).await?;
+                    let is_equal = repeat(library, catalog, &record.key, merge)?;
+                    self.counts.add(&record.key, merge, is_equal);
                 }
             }
-            _ => {}
         }
+        Ok(())
     }
-    Ok(counts)
+
+    async fn library_with(&mut self, plugin: Option<Digest>) -> anyhow::Result<&Library> {
+        let offline = match &mut self.offline {
+            Some(offline) => offline,
+            none => none.insert(OfflineLibrary::open(PLUGIN_BYTES_MAX)?),
+        };
+        if let Some((digest, bytes)) = plugin.and_then(|it| self.plugins.remove_entry(&it)) {
+            let admitted = offline.library.admit(bytes).await;
+            admitted.with_context(|| format!("compiling the plugin {digest}"))?;
+        }
+        Ok(&offline.library)
+    }
 }
 
 impl MergeCounts {

@@ -1,16 +1,17 @@
-//! `rejoin backup restore`: reads a file to its end, and then merges all that is in it into a running cluster.
+//! `rejoin backup restore`: reads a backup to its end, and then merges all that is in it into a running cluster.
 //!
 //! A bucket or plugin that is there already stays as it is. A record is merged into all copies of its owners, never put
 //! in the place of one, so it can be repeated, also after it was interrupted.
 //!
 //! Invariant: what is told as restored is on the disks of all its owners.
 
-use super::block::Block;
-use super::file::FileReader;
-use super::verify::{ContentsView, VerifiedBackup, verify_file};
+use super::chain::{BackupChain, ChainItem, ChainTip};
+use super::verify::{ContentsView, verify};
 use crate::arguments::Server;
+use crate::arguments::backup::RestoreArgs;
 use crate::connection::Connection;
 use crate::plugin::push;
+use crate::progress::ProgressLine;
 use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_core::bucket::Properties;
@@ -22,10 +23,7 @@ use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_wire::bucket as wire;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::BufReader;
-use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tonic::{Code, Request, Status};
 
 /// Bytes of the records of one request.
@@ -34,12 +32,13 @@ const BATCH_BYTES: usize = 8 * 1024 * 1024;
 const BATCH_TIMEOUT: Duration = Duration::from_secs(60);
 const ATTEMPTS_MAX: u32 = 4;
 const PAUSE: Duration = Duration::from_secs(1);
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-pub async fn run(file: &Path, server: &Server) -> anyhow::Result<()> {
-    let verified = verify_file(file)?;
+pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> {
+    let format = server.format();
+    let tip = ChainTip::find(&arguments.location)?.spooled()?;
+    let verified = verify(tip.open()?, None, format).await?;
     let contents = ContentsView::new(&verified.catalog, verified.totals);
-    errln!("whole: {contents}");
+    format.note(format_args!("whole: {contents}"));
     let connection = Connection::open(server).await?;
     let mut restore = Restore {
         connection,
@@ -49,9 +48,15 @@ pub async fn run(file: &Path, server: &Server) -> anyhow::Result<()> {
         records: 0,
         buckets_created: 0,
         plugins_pushed: 0,
-        progress_at: Instant::now(),
+        n: arguments.n,
     };
-    let outcome = restore.file(file, &verified).await;
+    let outcome = restore
+        .chain(
+            tip.open()?,
+            verified.totals.records,
+            ProgressLine::new(format),
+        )
+        .await;
     let records = restore.records;
     outcome.with_context(|| {
         format!(
@@ -59,7 +64,7 @@ pub async fn run(file: &Path, server: &Server) -> anyhow::Result<()> {
             verified.totals.records
         )
     })?;
-    server.format().print(&RestoreView::new(&restore));
+    format.print(&RestoreView::new(&restore));
     Ok(())
 }
 
@@ -80,39 +85,40 @@ struct Restore {
     records: u64,
     buckets_created: u64,
     plugins_pushed: u64,
-    progress_at: Instant,
+    /// Replaces the N of the buckets that are created.
+    n: Option<u8>,
 }
 
 impl Restore {
-    async fn file(&mut self, file: &Path, verified: &VerifiedBackup) -> anyhow::Result<()> {
+    async fn chain(
+        &mut self,
+        mut chain: BackupChain,
+        total: u64,
+        mut progress: ProgressLine,
+    ) -> anyhow::Result<()> {
         self.there = self.plugins().await?;
-        let open = File::open(file)?;
-        let (mut reader, _) = FileReader::open(BufReader::new(open))?;
-        let mut are_buckets_there = false;
-        while let Some(block) = reader.block()? {
-            if let Block::Plugin(digest, bytes) = block {
-                let is_bound = verified
-                    .catalog
-                    .buckets()
-                    .any(|(_, bucket)| bucket.plugins().any(|bound| bound == digest));
-                match self.plugin(digest, bytes).await {
-                    Err(error) if !is_bound => {
-                        errln!("left out, since no bucket is bound to it: {error:#}")
-                    }
-                    pushed => pushed?,
+        let catalog = chain.catalog().clone();
+        let mut item = chain.item()?;
+        while let Some(ChainItem::Plugin(digest, bytes)) = item {
+            let mut bound = catalog.buckets().flat_map(|(_, bucket)| bucket.plugins());
+            match self.plugin(digest, bytes).await {
+                Err(error) if !bound.any(|bound| bound == digest) => {
+                    errln!("left out, since no bucket is bound to it: {error:#}")
                 }
-                continue;
+                pushed => pushed?,
             }
-            let is_catalog = matches!(block, Block::Catalog(_));
-            if !is_catalog && !are_buckets_there {
-                self.buckets(&verified.catalog).await?;
-                are_buckets_there = true;
+            item = chain.item()?;
+        }
+        self.buckets(&catalog).await?;
+        while let Some(next) = item {
+            let (ChainItem::Hint(saved) | ChainItem::Record(_, saved)) = next else {
+                anyhow::bail!("the backup has a plugin among its records");
+            };
+            if self.add(&saved) {
+                self.send().await?;
+                progress.show(&format!("restored {} of {total} records", self.records));
             }
-            if let Block::Records(records) = block {
-                for saved in records {
-                    self.record(&saved, verified.totals.records).await?;
-                }
-            }
+            item = chain.item()?;
         }
         self.send().await
     }
@@ -148,11 +154,14 @@ impl Restore {
                     one_line(&incident.finding)
                 );
             }
-            let properties = &catalog.restricted(properties);
-            let created = patiently(async || self.bucket(name, properties).await).await;
+            let mut properties = catalog.restricted(properties);
+            if let Some(n) = self.n {
+                set_replicas(&mut properties, n);
+            }
+            let created = patiently(async || self.bucket(name, &properties).await).await;
             let is_created = created.with_context(|| {
                 format!(
-                    "creating the bucket {name}; create it with other properties, and restore again"
+                    "creating the bucket {name}; pass --n, or create it with other properties, and restore again"
                 )
             })?;
             self.buckets_created += u64::from(is_created);
@@ -188,18 +197,12 @@ impl Restore {
         Ok(true)
     }
 
-    async fn record(&mut self, saved: &BackupRecord, total: u64) -> anyhow::Result<()> {
+    /// Adds a record to the batch. Returns whether that is full.
+    fn add(&mut self, saved: &BackupRecord) -> bool {
         let bytes = saved.encode();
         self.batch_bytes += bytes.len();
         self.batch.push(bytes);
-        if self.batch_bytes >= BATCH_BYTES || self.batch.len() == RESTORE_RECORDS_MAX {
-            self.send().await?;
-            if self.progress_at.elapsed() >= PROGRESS_INTERVAL {
-                self.progress_at = Instant::now();
-                errln!("{} of {total} records", self.records);
-            }
-        }
-        Ok(())
+        self.batch_bytes >= BATCH_BYTES || self.batch.len() == RESTORE_RECORDS_MAX
     }
 
     /// Sends what waits.
@@ -220,6 +223,23 @@ impl Restore {
         self.connection.backups().restore(request).await?;
         Ok(())
     }
+}
+
+/// Lowers the quorums to a new N. Read and write quorums that overlapped still do.
+fn set_replicas(properties: &mut Properties, n: u8) {
+    let overlap = |it: &Properties| it.r.saturating_add(it.w) > it.n;
+    let overlapped = overlap(properties);
+    properties.n = n;
+    let Properties { r, w, pr, pw, .. } = properties;
+    for quorum in [r, w, pr, pw] {
+        *quorum = n.min(*quorum);
+    }
+    if overlapped && !overlap(properties) {
+        let majority = n / 2 + 1;
+        properties.r = properties.r.max(majority);
+        properties.w = properties.w.max(majority);
+    }
+    properties.dw = properties.dw.map(|dw| dw.min(properties.w));
 }
 
 /// Asks again if a node was away for a moment, or has just started and not heard from the others yet. Every step of a
@@ -257,4 +277,32 @@ fn pieces(record: &Bytes) -> impl Iterator<Item = proto::RecordPiece> + '_ {
             more: end < length,
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quorums_follow_a_new_n_and_overlap_if_they_did() {
+        for ((n, r, w), wanted) in [
+            ((3, 2, 2), (1, 1, 1)),
+            ((3, 2, 2), (5, 3, 3)),
+            ((1, 1, 1), (3, 2, 2)),
+            ((3, 1, 1), (5, 1, 1)),
+            ((3, 1, 3), (2, 1, 2)),
+        ] {
+            let mut it = Properties {
+                n,
+                r,
+                w,
+                pw: w,
+                dw: Some(w),
+                ..Properties::default()
+            };
+            set_replicas(&mut it, wanted.0);
+            assert_eq!((it.n, it.r, it.w), wanted);
+            assert_eq!(it.check(), Ok(()));
+        }
+    }
 }

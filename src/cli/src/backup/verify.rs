@@ -1,30 +1,73 @@
-//! `rejoin backup verify`: reads a file from its first byte to its last, and decodes all that is in it.
+//! `rejoin backup verify`: reads a backup from its first byte to its last, and decodes all that is in it.
 //!
-//! Needs no cluster and keeps one block in memory.
+//! Needs no cluster and reads each file once, so a pipe will do.
 //!
-//! Invariant: what it calls whole is whole: every checksum, the digest of all, every object, every plugin.
+//! Invariant: what it calls whole is whole: every file of the chain, every checksum, every object, every plugin.
 
-use super::block::{Block, Header, Totals};
-use super::file::FileReader;
-use crate::backup::merges::MergeCounts;
-use anyhow::Context as _;
+use super::block::{Header, Totals};
+use super::chain::{BackupChain, ChainItem, ChainTip};
+use super::merges::{MergeCheck, MergeCounts};
+use crate::arguments::backup::VerifyArgs;
+use crate::output::{Format, lines};
+use crate::progress::ProgressLine;
+use crate::readable::{count, size};
 use rejoin_core::metadata::catalog::Catalog;
-use rejoin_core::names::Digest;
-use rejoin_sandbox::library::digest_of;
-use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
-use std::fs::File;
-use std::io::{BufReader, Read};
-use std::path::Path;
 
-/// A file that is whole.
+/// Records between two reports of progress.
+const PROGRESS_RECORDS: u64 = 64;
+
+/// A backup that is whole.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifiedBackup {
     pub header: Header,
     /// The definitions of the buckets and plugins.
     pub catalog: Catalog,
+    /// What a restore would bring back.
     pub totals: Totals,
+    /// The files of its chain, the oldest first.
+    pub files: Vec<String>,
     pub bytes: u64,
+}
+
+pub async fn run(arguments: VerifyArgs, format: Format) -> anyhow::Result<()> {
+    let chain = ChainTip::find(&arguments.location)?.open()?;
+    let mut check = (!arguments.skip_merges).then(MergeCheck::default);
+    let verified = verify(chain, check.as_mut(), format).await?;
+    let merges = check.filter(|_| verified.totals.merges > 0);
+    let merges = merges.map(|check| check.counts());
+    format.print(&VerifyView::new(&verified.header, &verified, merges));
+    merges.map_or(Ok(()), |counts| counts.verdict())
+}
+
+/// Reads a backup to its end.
+pub async fn verify(
+    mut chain: BackupChain,
+    mut merges: Option<&mut MergeCheck>,
+    format: Format,
+) -> anyhow::Result<VerifiedBackup> {
+    let mut progress = ProgressLine::new(format);
+    let mut totals = Totals::default();
+    while let Some(item) = chain.item()? {
+        match &item {
+            ChainItem::Plugin(..) => totals.plugins += 1,
+            ChainItem::Hint(record) | ChainItem::Record(_, record) => totals.count_record(record),
+        }
+        if let Some(merges) = &mut merges {
+            merges.take(item, chain.catalog()).await?;
+        }
+        if totals.records.is_multiple_of(PROGRESS_RECORDS) {
+            let read = size(chain.bytes_read());
+            progress.show(&format!("verified {} records, {read}", totals.records));
+        }
+    }
+    Ok(VerifiedBackup {
+        header: chain.header().clone(),
+        catalog: chain.catalog().clone(),
+        totals,
+        files: chain.names(),
+        bytes: chain.bytes_read(),
+    })
 }
 
 views! {
@@ -38,6 +81,7 @@ views! {
         #[serde(flatten)]
         contents: ContentsView = ContentsView::new(&backup.catalog, backup.totals),
         merges_repeated: Option<MergeCounts> = merges,
+        files: Vec<String> = backup.files.clone(),
         bytes: u64 = backup.bytes,
     }
 
@@ -52,11 +96,12 @@ views! {
 
 impl Display for VerifyView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (bytes, cluster, nodes) = (self.bytes, &self.cluster, self.nodes.join(", "));
+        let (bytes, cluster, nodes) = (size(self.bytes), &self.cluster, self.nodes.join(", "));
         writeln!(
             f,
-            "whole: {bytes} bytes of the cluster {cluster:?}, read from {nodes}"
+            "whole: {bytes} of the cluster {cluster:?}, read from {nodes}"
         )?;
+        lines(f, "  ", &self.files)?;
         if !self.without.is_empty() {
             writeln!(f, "done without {}", self.without.join(", "))?;
         }
@@ -77,81 +122,40 @@ impl Display for ContentsView {
         let Self { buckets, totals } = self;
         write!(
             f,
-            "{buckets} buckets, {} plugins, {} records with {} values and {} tombstones, {} merges that can be undone",
-            totals.plugins, totals.records, totals.values, totals.tombstones, totals.merges
+            "{}, {}, {} with {} and {}, {} that can be undone",
+            count(*buckets as u64, "bucket"),
+            count(totals.plugins, "plugin"),
+            count(totals.records, "record"),
+            count(totals.values, "value"),
+            count(totals.tombstones, "tombstone"),
+            count(totals.merges, "merge")
         )
     }
-}
-
-/// Reads a file to its end.
-pub fn verify_file(file: &Path) -> anyhow::Result<VerifiedBackup> {
-    let open = File::open(file).with_context(|| format!("opening {}", file.display()))?;
-    verify(BufReader::new(open)).with_context(|| format!("{} is not whole", file.display()))
-}
-
-/// Reads a backup to its end.
-pub fn verify(input: impl Read) -> anyhow::Result<VerifiedBackup> {
-    let (mut reader, header) = FileReader::open(input)?;
-    let mut catalog = None;
-    let mut plugins = BTreeSet::new();
-    while let Some(block) = reader.block()? {
-        match block {
-            Block::Catalog(rows) => {
-                anyhow::ensure!(catalog.is_none(), "it has two lists of its buckets");
-                let rows = Catalog::decode(rows).context("the list of its buckets")?;
-                catalog = Some(rows);
-            }
-            Block::Plugin(digest, bytes) => {
-                anyhow::ensure!(
-                    digest_of(&bytes) == digest,
-                    "the plugin {digest} has other bytes"
-                );
-                plugins.insert(digest);
-            }
-            Block::Records(records) => {
-                let known = catalog.as_ref().context("records before the buckets")?;
-                for saved in records {
-                    anyhow::ensure!(
-                        known.bucket(&saved.key.bucket().of(0)).is_some(),
-                        "{} is of a bucket that it does not describe",
-                        saved.key
-                    );
-                }
-            }
-            Block::Header(_) | Block::Mark(_) | Block::End(..) => {}
-        }
-    }
-    let catalog = catalog.context("it has no list of its buckets")?;
-    if let Some(lacking) = needed(&catalog).find(|digest| !plugins.contains(digest)) {
-        anyhow::bail!("it lacks the plugin {lacking}, which one of its buckets uses");
-    }
-    Ok(VerifiedBackup {
-        header,
-        catalog,
-        totals: reader.place().totals,
-        bytes: reader.place().bytes,
-    })
-}
-
-/// The plugins that buckets use.
-fn needed(catalog: &Catalog) -> impl Iterator<Item = Digest> + '_ {
-    catalog
-        .buckets()
-        .flat_map(|(_, properties)| properties.plugins())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup::file::FileWriter;
+    use crate::backup::block::Block;
+    use crate::backup::file::{FileOffset, FileReader, FileWriter};
     use bytes::Bytes;
+    use futures_util::FutureExt as _;
     use rejoin_core::bucket::Properties;
     use rejoin_core::causality::dot::{ActorSource, Incarnation};
     use rejoin_core::causality::object::Object;
     use rejoin_core::causality::version::Version;
+    use rejoin_core::limits::operations::BACKUP_BLOCK_BYTES;
     use rejoin_core::metadata::row::{Fact, Subject};
     use rejoin_core::names::{BucketName, Key, NodeId};
     use rejoin_core::replica::backup_record::BackupRecord;
+    use rejoin_core::replica::record::MergeLogEntry;
+    use rejoin_sandbox::library::digest_of;
+
+    fn verify(file: &[u8]) -> anyhow::Result<VerifiedBackup> {
+        let chain = BackupChain::of_stream("it", Box::new(std::io::Cursor::new(file.to_vec())))?;
+        let verified = super::verify(chain, None, Format::Json).now_or_never();
+        verified.expect("only merges wait")
+    }
 
     fn carts() -> BucketName {
         BucketName::new("carts").expect("a good name")
@@ -229,6 +233,22 @@ mod tests {
             }
         }
         assert_eq!(records, [saved("a"), saved("b")]);
+    }
+
+    #[test]
+    fn the_merge_logs_of_small_records_count_towards_the_size_of_a_block() {
+        let mut record = saved("a");
+        let (dot, _) = record.object.versions().next().expect("it has three");
+        record.replaced.push(MergeLogEntry {
+            dot,
+            merged_by: None,
+            merged_at_ms: 1,
+            inputs: vec![Version::value(vec![0; BACKUP_BLOCK_BYTES], 1)],
+            provenance: None,
+        });
+        let mut writer = FileWriter::resume(Vec::new(), FileOffset::default());
+        writer.record(record).expect("memory");
+        assert_eq!(writer.place().totals.records, 1, "the block is written");
     }
 
     #[test]
