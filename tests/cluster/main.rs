@@ -11,6 +11,7 @@ mod backup_jobs;
 mod backups;
 mod bad_input;
 mod batches;
+mod benchmarks;
 mod client;
 mod command_line;
 mod conditions;

@@ -355,6 +355,10 @@ async fn command_line(harness: &Secured) {
         "backup", "create", "--out", &backup, "--server", &url, "--ca", &ca,
     ];
     succeeds(&create).await;
+    let bench = "bench --keys 4 --clients 2 --operations 8 --warm-up 0 --coordination client";
+    let mut bench = Vec::from_iter(bench.split(' '));
+    bench.extend(["--ack", "buffered", "--server", &url, "--ca", &ca]);
+    succeeds(&bench).await;
     let refused = fails(&get).await;
     assert!(refused.contains("--ca"), "{refused}");
     let peer_ca = file("authority/peer-ca.crt");

@@ -12,6 +12,7 @@ pub mod output;
 
 pub mod arguments;
 pub mod backup;
+mod bench;
 pub mod bucket;
 pub mod certificates;
 pub mod cluster;
@@ -128,6 +129,7 @@ async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
         Command::Plugin(plugin) => plugin::run(plugin, &server).await,
         Command::Explain(key) => explain::run(key, &server).await,
         Command::Backup(backup) => backup::run(backup, &server).await,
+        Command::Bench(bench) => bench::run(*bench, &server).await,
         Command::Cluster(cluster) => cluster::run(cluster, &server).await,
         Command::Cert(command) => certificates::run(command, server.format()),
         Command::Storage(command) => storage::run(command, server.format()),

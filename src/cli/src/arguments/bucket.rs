@@ -41,7 +41,7 @@ pub struct SetBucket {
     pub reset: Vec<String>,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub struct BucketProperties {
     /// Replicas of each key [default: 3].
     #[arg(long, value_name = "COUNT")]

@@ -2,6 +2,7 @@
 
 pub mod author;
 pub mod backup;
+pub mod bench;
 pub mod bucket;
 pub mod certificate;
 pub mod cluster;
@@ -107,6 +108,13 @@ pub enum Command {
     /// Create, verify and restore backups of a cluster.
     #[command(subcommand)]
     Backup(Backup),
+    /// Measure a cluster's throughput and latency, in a bucket of its own.
+    #[command(example = "rejoin bench --workload put --clients 64")]
+    #[command(example = "rejoin bench --workload read-mostly --distribution zipf --rate 2000")]
+    #[command(
+        example = "rejoin bench --workload get --conflicts 20 --resolver shopping-cart --merge-on-put false"
+    )]
+    Bench(Box<bench::Bench>),
     /// Inspect nodes, the ring and replicas; add and remove members.
     #[command(subcommand)]
     Cluster(ClusterCommand),

@@ -56,9 +56,8 @@ async fn create(
     format: Format,
 ) -> anyhow::Result<()> {
     let CreateBucket { bucket, properties } = create;
-    properties.check_bound()?;
     let has_resolver = properties.resolver.is_some();
-    let properties = Some(self::properties(properties, connection).await?);
+    let properties = Some(new_properties(properties, connection).await?);
     let request = proto::CreateBucketRequest { bucket, properties };
     let mut buckets = connection.buckets();
     let reply = if has_resolver {
@@ -207,6 +206,15 @@ impl BucketProperties {
         );
         Ok(())
     }
+}
+
+/// The properties of a bucket that is to be created.
+pub(crate) async fn new_properties(
+    given: BucketProperties,
+    connection: &Connection,
+) -> anyhow::Result<proto::Properties> {
+    given.check_bound()?;
+    properties(given, connection).await
 }
 
 async fn properties(

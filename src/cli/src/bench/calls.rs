@@ -1,0 +1,313 @@
+//! The gRPC calls that one client has open: unary ones, batches, or streams.
+//!
+//! A batch and a stream use the same methods. A batch is closed as soon as it is sent.
+//!
+//! Invariant: every operation that was sent is completed exactly once, also if its call breaks or stays silent.
+
+use super::workload::{BenchOperation, key_bytes};
+use crate::arguments::bench::CallStyle;
+use crate::connection::Connection;
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{Stream, StreamExt as _, TryFutureExt as _};
+use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::proto::v1::{batch_get_response, batch_put_response};
+use std::collections::HashMap;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tokio_stream::StreamMap;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Response, Status};
+use tonic_types::StatusExt as _;
+
+/// The error of an operation whose call ended or stayed silent without an answer to it.
+const NO_ANSWER: &str = "NO_ANSWER";
+
+/// What a benchmark keeps of a response.
+pub struct BenchReply {
+    pub context: Bytes,
+    /// The values that a get returned, or the live versions after a put.
+    pub versions: usize,
+    /// The bucket's policy merged versions.
+    pub is_merged: bool,
+}
+
+/// A reply, or the reason of an error.
+pub type CallOutcome = Result<BenchReply, String>;
+
+/// An operation with the moment from which its latency counts.
+pub struct TimedOperation {
+    pub operation: BenchOperation,
+    pub since: Instant,
+}
+
+enum CallEvent {
+    Item(u64, CallOutcome),
+    /// With the reason why the remaining operations failed.
+    End(String),
+}
+
+struct OpenCall {
+    /// By their index in the call.
+    pending: HashMap<u64, TimedOperation>,
+    sent: u64,
+    /// When it last answered, or began to owe an answer.
+    heard_at: Instant,
+}
+
+/// A call that takes further operations.
+struct Writable {
+    call: u64,
+    requests: mpsc::Sender<RequestItem>,
+}
+
+pub struct OpenCalls {
+    style: CallStyle,
+    depth: usize,
+    bucket: String,
+    calls: HashMap<u64, OpenCall>,
+    events: StreamMap<u64, BoxStream<'static, CallEvent>>,
+    /// By connection, and by whether it carries puts.
+    writable: HashMap<(usize, bool), Writable>,
+    opened: u64,
+}
+
+impl OpenCalls {
+    pub fn new(style: CallStyle, depth: usize, bucket: String) -> Self {
+        Self {
+            style,
+            depth,
+            bucket,
+            calls: HashMap::new(),
+            events: StreamMap::new(),
+            writable: HashMap::new(),
+            opened: 0,
+        }
+    }
+
+    pub fn in_flight(&self) -> usize {
+        self.calls.values().map(|call| call.pending.len()).sum()
+    }
+
+    /// How many operations may be sent now.
+    pub fn room(&self) -> usize {
+        match (self.style, self.in_flight()) {
+            (CallStyle::Batch, 1..) => 0,
+            (_, in_flight) => self.depth - in_flight,
+        }
+    }
+
+    pub fn send(&mut self, timed: TimedOperation, connections: &[Connection], place: usize) {
+        let (connection, is_put) = (&connections[place], timed.operation.is_put());
+        let item = RequestItem::of(&timed.operation);
+        let id = if self.style == CallStyle::Unary {
+            let event = unary(connection.clone(), self.bucket.clone(), is_put, item);
+            self.open(stream::once(event))
+        } else {
+            if !self.writable.contains_key(&(place, is_put)) {
+                let (requests, items) = mpsc::channel(self.depth);
+                let call = self.open(streaming(connection, self.bucket.clone(), is_put, items));
+                self.writable
+                    .insert((place, is_put), Writable { call, requests });
+            }
+            let writable = &self.writable[&(place, is_put)];
+            // There is room for all that is in flight. If the call has broken, its end fails the operation.
+            let _ = writable.requests.try_send(item);
+            writable.call
+        };
+        let call = self.calls.get_mut(&id).expect("a writable call is open");
+        if call.pending.is_empty() {
+            call.heard_at = Instant::now();
+        }
+        call.pending.insert(call.sent, timed);
+        call.sent += 1;
+    }
+
+    /// Ends the requests of the batches that `send` has begun.
+    pub fn close_batches(&mut self) {
+        if self.style == CallStyle::Batch {
+            self.writable.clear();
+        }
+    }
+
+    /// Waits for the next event of any call, and returns what it completes. Safe to cancel.
+    pub async fn completed(&mut self) -> Vec<(TimedOperation, CallOutcome)> {
+        match self.events.next().await {
+            None => std::future::pending().await,
+            Some((id, CallEvent::End(reason))) => self.end(id, &reason),
+            Some((id, CallEvent::Item(index, outcome))) => {
+                let call = self.calls.get_mut(&id).expect("only open calls are polled");
+                call.heard_at = Instant::now();
+                Vec::from_iter(call.pending.remove(&index).map(|timed| (timed, outcome)))
+            }
+        }
+    }
+
+    /// Gives up the calls that have owed an answer for too long.
+    pub fn expired(&mut self, timeout: Duration) -> Vec<(TimedOperation, CallOutcome)> {
+        let is_silent = |it: &OpenCall| !it.pending.is_empty() && it.heard_at.elapsed() > timeout;
+        let silent = self.calls.iter().filter(|(_, call)| is_silent(call));
+        let silent: Vec<u64> = silent.map(|(id, _)| *id).collect();
+        let ended = silent.into_iter().flat_map(|id| self.end(id, NO_ANSWER));
+        ended.collect()
+    }
+
+    fn open(&mut self, events: impl Stream<Item = CallEvent> + Send + 'static) -> u64 {
+        self.opened += 1;
+        let end = stream::once(async { CallEvent::End(NO_ANSWER.to_owned()) });
+        self.events.insert(self.opened, events.chain(end).boxed());
+        let call = OpenCall {
+            pending: HashMap::new(),
+            sent: 0,
+            heard_at: Instant::now(),
+        };
+        self.calls.insert(self.opened, call);
+        self.opened
+    }
+
+    fn end(&mut self, id: u64, reason: &str) -> Vec<(TimedOperation, CallOutcome)> {
+        self.events.remove(&id);
+        self.writable.retain(|_, writable| writable.call != id);
+        let pending = self.calls.remove(&id).into_iter();
+        let pending = pending.flat_map(|call| call.pending.into_values());
+        pending.map(|it| (it, Err(reason.to_owned()))).collect()
+    }
+}
+
+/// The fields in which requests differ; a get has only the key.
+#[derive(Default)]
+struct RequestItem {
+    key: Bytes,
+    value: Bytes,
+    context: Bytes,
+}
+
+impl RequestItem {
+    fn of(operation: &BenchOperation) -> Self {
+        let key = key_bytes(operation.key());
+        match operation {
+            BenchOperation::Put { value, context, .. } => Self {
+                key,
+                value: value.clone(),
+                context: context.clone(),
+            },
+            _ => Self {
+                key,
+                ..Self::default()
+            },
+        }
+    }
+
+    fn get(self, bucket: String) -> proto::GetRequest {
+        proto::GetRequest {
+            bucket,
+            key: self.key,
+            ..proto::GetRequest::default()
+        }
+    }
+
+    fn put(self, bucket: String) -> proto::PutRequest {
+        proto::PutRequest {
+            bucket,
+            key: self.key,
+            value: self.value,
+            context: self.context,
+            ..proto::PutRequest::default()
+        }
+    }
+}
+
+async fn unary(
+    connection: Connection,
+    bucket: String,
+    is_put: bool,
+    item: RequestItem,
+) -> CallEvent {
+    let mut kv = connection.kv();
+    let reply = if is_put {
+        let reply = kv.put(connection.request(item.put(bucket))).await;
+        reply.map(|reply| reply.into_inner().into())
+    } else {
+        let reply = kv.get(connection.request(item.get(bucket))).await;
+        reply.map(|reply| reply.into_inner().into())
+    };
+    CallEvent::Item(0, reply.map_err(|status| reason_of(&status)))
+}
+
+fn streaming(
+    connection: &Connection,
+    bucket: String,
+    is_put: bool,
+    items: mpsc::Receiver<RequestItem>,
+) -> BoxStream<'static, CallEvent> {
+    let (mut kv, items) = (connection.kv(), ReceiverStream::new(items));
+    if is_put {
+        let requests = items.map(move |item| item.put(bucket.clone()));
+        events(async move { kv.batch_put(requests).await })
+    } else {
+        let requests = items.map(move |item| item.get(bucket.clone()));
+        events(async move { kv.batch_get(requests).await })
+    }
+}
+
+fn events<R: Into<CallEvent> + 'static>(
+    call: impl Future<Output = Result<Response<tonic::Streaming<R>>, Status>> + Send + 'static,
+) -> BoxStream<'static, CallEvent> {
+    let replies = call.map_ok(Response::into_inner).try_flatten_stream();
+    let event = |reply: Result<R, Status>| match reply {
+        Ok(reply) => reply.into(),
+        Err(status) => CallEvent::End(reason_of(&status)),
+    };
+    replies.map(event).boxed()
+}
+
+/// A node's reason, or else the gRPC code.
+fn reason_of(status: &Status) -> String {
+    let info = status.get_details_error_info();
+    info.map_or_else(|| format!("{:?}", status.code()), |info| info.reason)
+}
+
+impl From<proto::GetResponse> for BenchReply {
+    fn from(reply: proto::GetResponse) -> Self {
+        let resolution = reply.resolved.map(|resolved| resolved.resolution());
+        Self {
+            context: reply.context,
+            versions: reply.values.len(),
+            is_merged: resolution == Some(proto::Resolution::Merged),
+        }
+    }
+}
+
+impl From<proto::PutResponse> for BenchReply {
+    fn from(reply: proto::PutResponse) -> Self {
+        let resolution = reply.resolved.map(|resolved| resolved.resolution());
+        Self {
+            context: reply.context,
+            versions: reply.siblings as usize,
+            is_merged: resolution == Some(proto::Resolution::Merged),
+        }
+    }
+}
+
+impl From<proto::BatchGetResponse> for CallEvent {
+    fn from(reply: proto::BatchGetResponse) -> Self {
+        let outcome = match reply.outcome {
+            Some(batch_get_response::Outcome::Response(reply)) => Ok(reply.into()),
+            Some(batch_get_response::Outcome::Error(error)) => Err(error.reason),
+            None => Err(NO_ANSWER.to_owned()),
+        };
+        Self::Item(reply.index, outcome)
+    }
+}
+
+impl From<proto::BatchPutResponse> for CallEvent {
+    fn from(reply: proto::BatchPutResponse) -> Self {
+        let outcome = match reply.outcome {
+            Some(batch_put_response::Outcome::Response(reply)) => Ok(reply.into()),
+            Some(batch_put_response::Outcome::Error(error)) => Err(error.reason),
+            None => Err(NO_ANSWER.to_owned()),
+        };
+        Self::Item(reply.index, outcome)
+    }
+}

@@ -1,0 +1,77 @@
+//! The nodes of a benchmark, and which of them gets an operation.
+//!
+//! Dynamo 6.4. The ring is read once: a benchmark neither retries nor avoids a node that fails, it counts the failures.
+//!
+//! Invariant: with client-driven coordination every operation goes to a primary of its key.
+
+use super::workload::key_bytes;
+use crate::arguments::Server;
+use crate::arguments::bench::{Bench, Coordination};
+use crate::connection::Connection;
+use anyhow::Context as _;
+use rejoin_client::placement::{RoutingTable, scheme_of, url};
+use rejoin_core::names::{BucketName, Key};
+use rejoin_wire::proto::v1 as proto;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub struct Routes {
+    pub bucket: BucketName,
+    pub urls: Vec<Arc<str>>,
+    /// With client-driven coordination: the ring, whose targets are `urls`, and the bucket's N.
+    ring: Option<(RoutingTable, u8)>,
+}
+
+impl Routes {
+    pub fn new(
+        bench: &Bench,
+        ring: proto::RingResponse,
+        n: u8,
+        server: &Server,
+    ) -> anyhow::Result<Self> {
+        let is_client_driven = bench.load.coordination == Coordination::Client;
+        anyhow::ensure!(
+            bench.via.is_empty() || !is_client_driven,
+            "with --coordination client the ring chooses the nodes; leave out --via"
+        );
+        let answered = server.server.as_str().into();
+        let table = RoutingTable::of(ring, &answered, &BTreeMap::new())?;
+        let scheme = scheme_of(&server.server);
+        let urls = match &bench.via[..] {
+            [] => table.targets().map(|(_, it)| Arc::clone(&it.url)).collect(),
+            via => via.iter().map(|address| url(address, scheme)).collect(),
+        };
+        Ok(Self {
+            bucket: BucketName::new(&bench.bucket)?,
+            urls,
+            ring: is_client_driven.then_some((table, n)),
+        })
+    }
+
+    /// The connections of one client: to all nodes, or to the one whose turn it is.
+    pub async fn connect(&self, client: usize, server: &Server) -> anyhow::Result<Vec<Connection>> {
+        let urls = match self.ring {
+            Some(_) => &self.urls[..],
+            None => std::slice::from_ref(&self.urls[client % self.urls.len()]),
+        };
+        let mut connections = Vec::new();
+        for url in urls {
+            let connection = Connection::open_at(url, server).await;
+            connections
+                .push(connection.context("connecting the clients (--via chooses the nodes)")?);
+        }
+        Ok(connections)
+    }
+
+    /// Which of a client's connections gets an operation on a key. `turn` spreads the load over its primaries.
+    pub fn connection_for(&self, key: usize, turn: usize) -> usize {
+        let Some((table, n)) = &self.ring else {
+            return 0;
+        };
+        let key = Key::new(self.bucket.clone(), key_bytes(key)).expect("the keys are short");
+        let primaries = table.primaries(&key, *n);
+        let primary = &primaries[turn % primaries.len()];
+        let place = table.targets().position(|(node, _)| node == primary);
+        place.expect("the table has a target for every owner")
+    }
+}

@@ -1,0 +1,176 @@
+//! `rejoin bench`: what it sends, what it counts, and what it leaves behind. No test here depends on how fast anything is.
+
+use super::harness::{Harness, Node, texts, until};
+use rejoin_wire::proto::v1 as proto;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+use tokio::process::Child;
+
+const BUCKET: &str = "rejoin-bench";
+
+async fn bench(harness: &Harness, options: &str) -> Value {
+    let line = format!("bench --warm-up 0 {options}");
+    let report = harness.run(0, &line).await.expect(options).remove(0);
+    assert_eq!(report["errors"], json!({}), "{options}");
+    report
+}
+
+fn number(value: &Value) -> u64 {
+    value
+        .as_u64()
+        .unwrap_or_else(|| panic!("{value} is no count"))
+}
+
+async fn total(nodes: &[Node], counter: &str) -> u64 {
+    let mut total = 0;
+    for node in nodes {
+        total += node.counter(counter).await;
+    }
+    total
+}
+
+/// Starts an endless benchmark of gets through one node, and waits until it measures.
+async fn start_gets(harness: &Harness, place: usize, options: &str) -> Child {
+    let node = harness.node(place).await;
+    let before = node.counter("gets").await;
+    let line = format!(
+        "bench --workload get --keys 5 --clients 1 --warm-up 0 --duration 1h --via {} {options}",
+        harness.cluster.url(place)
+    );
+    let child = harness.command(0, &line).stdout(Stdio::piped()).spawn();
+    until("it measures", async || {
+        node.counter("gets").await > before + 1
+    })
+    .await;
+    child.expect("it starts")
+}
+
+async fn interrupt(child: Child) -> Value {
+    let id = child.id().and_then(|id| Pid::from_raw(id as i32));
+    kill_process(id.expect("it runs"), Signal::INT).expect("it runs");
+    let output = child.wait_with_output().await.expect("it ends");
+    assert!(output.status.success(), "{output:?}");
+    serde_json::from_slice(&output.stdout).expect("a report")
+}
+
+#[tokio::test]
+async fn every_style_of_call_makes_the_operations_that_it_reports_and_no_conflict() {
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
+    for (calls, workload, puts) in [
+        ("unary", "put", 200..=200),
+        ("batch", "mixed", 60..=140),
+        ("stream", "read-mostly", 1..=30),
+        ("stream", "get", 0..=0),
+    ] {
+        let gets_before = total(&nodes, "gets").await;
+        let options = format!(
+            "--calls {calls} --workload {workload} --operations 200 --clients 3 --depth 4 --keys 20 --distribution zipf"
+        );
+        let report = bench(&harness, &options).await;
+        let gets = number(&report["get"]["count"]);
+        assert_eq!(report["operations"], 200, "{options}");
+        assert!(puts.contains(&(200 - gets)), "{options}: {report}");
+        assert_eq!(total(&nodes, "gets").await - gets_before, gets, "{options}");
+        assert_eq!(report["versions_per_get"]["1"].as_u64().unwrap_or(0), gets);
+        assert_eq!(report["servers"]["processes"], 3);
+        assert!(report["servers"]["context_switches_per_operation"].as_f64() > Some(0.0));
+        assert!(number(&report["servers"]["anonymous_bytes"]) > 3 << 20);
+        assert!(nodes[0].properties(BUCKET).await.is_none(), "it is removed");
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn conflicts_show_as_siblings_without_a_resolver_and_as_merges_with_one() {
+    let harness = Harness::of(1).await;
+    let options = "--conflicts 50 --keys 20 --clients 2 --operations 200 --value-size 100B";
+    let plain = bench(&harness, &format!("{options} --workload get")).await;
+    let conflicted = number(&plain["versions_per_get"]["2"]);
+    assert!((60..=140).contains(&conflicted), "{plain}");
+    assert_eq!(plain["versions_per_get"]["1"], 200 - conflicted);
+
+    harness.node(0).await.push_file("shopping-cart.wasm").await;
+    let options = format!("{options} --resolver shopping-cart --merge-on-put");
+    let on_get = bench(&harness, &format!("{options} false --workload get")).await;
+    assert_eq!(on_get["versions_per_get"], json!({"1": 200}));
+    assert_eq!(on_get["merged_gets"], conflicted, "the same keys are drawn");
+    let on_put = bench(&harness, &format!("{options} true --workload put")).await;
+    let [merged, puts] = [&on_put["merged_puts"], &on_put["put"]["count"]].map(number);
+    assert!((puts / 4..=3 * puts / 4).contains(&merged), "{on_put}");
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn client_driven_puts_are_never_forwarded_and_server_driven_ones_are() {
+    let harness = Harness::of(3).await;
+    let nodes = harness.nodes().await;
+    let options = "--workload put --n 1 --ack buffered --keys 30 --clients 3 --operations 60";
+    for calls in ["unary", "stream --depth 2"] {
+        let options = format!("{options} --coordination client --calls {calls}");
+        let report = bench(&harness, &options).await;
+        assert_eq!(report["bucket"]["ack"], "buffered");
+    }
+    assert_eq!(total(&nodes, "forwards").await, 0);
+    bench(&harness, options).await;
+    assert!(total(&nodes, "forwards").await > 0);
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn an_open_loop_charges_a_paused_node_for_every_operation_that_had_to_wait() {
+    let harness = Harness::of(1).await;
+    let running = start_gets(&harness, 0, "--rate 100").await;
+    harness.cluster.pause(0);
+    let begun = Instant::now();
+    tokio::time::sleep(Duration::from_secs(1)).await; // The fault, not a wait for a result.
+    let pause = begun.elapsed().as_secs_f64();
+    harness.cluster.resume(0);
+    let report = interrupt(running).await;
+
+    // A closed loop would charge the pause once. Here 100 gets a second waited for half of it on average.
+    let seconds = |row: &Value| (number(&row["mean_us"]) * number(&row["count"])) as f64 / 1e6;
+    let charged = seconds(&report["get"]) + seconds(&report["failed"]);
+    assert!(charged > 0.8 * (100.0 * pause) * (pause / 2.0), "{report}");
+    let sent = number(&report["get"]["count"]) + number(&report["failed"]["count"]);
+    assert!(sent <= number(&report["elapsed_ms"]) / 10 + 1, "{report}");
+    assert!(harness.node(0).await.properties(BUCKET).await.is_none());
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn the_operations_of_a_stream_that_breaks_are_counted_as_failed() {
+    let mut harness = Harness::of(3).await;
+    let running = start_gets(&harness, 2, "--calls stream --depth 2").await;
+    harness.kill(2).await;
+    harness.restart(2).await;
+    let report = interrupt(running).await;
+    let errors = report["errors"].as_object().expect("counts by reason");
+    let failed = number(&report["failed"]["count"]);
+    assert!(failed > 0, "{report}");
+    assert_eq!(errors.values().map(number).sum::<u64>(), failed);
+    assert_eq!(report["servers"], Value::Null, "one of them has ended");
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn an_existing_bucket_is_not_touched_and_its_own_is_removed_after_an_error() {
+    let harness = Harness::of(3).await;
+    let node = harness.node(0).await;
+    node.create("notes", proto::Properties::default()).await;
+    node.put("notes", "key", "mine").await;
+    let refused = harness.run(0, "bench --bucket notes").await;
+    assert!(refused.expect_err("it exists").contains("--bucket"));
+    assert_eq!(texts(&node.get("notes", "key").await), ["mine"]);
+
+    let failed = harness.run(0, "bench --value-bytes-max 100B").await;
+    assert!(
+        failed
+            .expect_err("no value fits")
+            .contains("a put failed with")
+    );
+    assert!(node.properties(BUCKET).await.is_none());
+    harness.end().await;
+}
