@@ -69,6 +69,8 @@ class Cluster:
         self.folder = Path(tempfile.mkdtemp(prefix="rejoin-clients-"))
         # What a client needs besides the URLs, under the names that the command line reads.
         self.credentials: dict[str, str] = {}
+        # Further lines for the configuration file of a node, by its name; set them before the `with` block.
+        self.settings: dict[str, list[str]] = {}
         ports = iter(free_ports(3 * len(NAMES)))
         self.nodes: dict[str, Node] = {}
         for name, port, peer_port, proxy_port in zip(NAMES, ports, ports, ports):
@@ -157,6 +159,7 @@ class Cluster:
             f'peer = "127.0.0.1:{node.peer_port}"',
             "shards = 1",
             "guest_threads = 1",
+            *self.settings.get(node.name, []),
         ]
         lines += self._security(node) if self.tls else ["insecure = true"]
         for member in self.nodes.values():

@@ -37,7 +37,8 @@ pub async fn ask_over(
     request: &str,
     headers: &str,
 ) -> Page {
-    let asked = format!("{request} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n{headers}\r\n");
+    let asked =
+        format!("{request} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n");
     stream.write_all(asked.as_bytes()).await.expect("sent");
     let mut answer = String::new();
     let read = timeout(WAIT_MAX, stream.read_to_string(&mut answer)).await;
@@ -129,6 +130,31 @@ fn the_reference_of_the_metrics_is_what_their_definitions_say() {
     for metric in all {
         let says = |text: &str| !text.is_empty() && !text.ends_with('.') && !text.contains('|');
         assert!(says(metric.help) && says(metric.alert), "{}", metric.name);
+    }
+}
+
+/// A rule with a misspelled metric would never fire, and its test for promtool could have the same mistake.
+#[test]
+fn alerts_and_dashboard_use_metrics_that_exist_and_each_alert_has_a_test() {
+    let read = |file: &str| {
+        let path = format!("{}/deploy/monitoring/{file}", env!("CARGO_MANIFEST_DIR"));
+        std::fs::read_to_string(path).expect(file)
+    };
+    let (alerts, tests, defined) = (read("alerts.yml"), read("alerts.test.yml"), defined());
+    for text in [&alerts, &read("dashboard.json")] {
+        let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        let names: Vec<&str> = words.filter(|word| word.starts_with("rejoin_")).collect();
+        assert!(!names.is_empty());
+        for name in names {
+            let histogram = name.strip_suffix("_bucket").or(name.strip_suffix("_count"));
+            assert!(defined.contains_key(histogram.unwrap_or(name)), "{name}");
+        }
+    }
+    for (_, alert) in alerts
+        .lines()
+        .filter_map(|line| line.split_once("- alert: "))
+    {
+        assert!(tests.contains(&format!("\"{alert}\"")), "{alert}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Traces and metrics as an OpenTelemetry collector receives them.
 
 use super::harness::{Harness, Node, getting, putting, until};
-use super::metrics::sample;
+use super::metrics::{ask_over, sample};
 use metrics::metrics_service_server::{MetricsService, MetricsServiceServer};
 use opentelemetry_proto::tonic::collector::metrics::v1 as metrics;
 use opentelemetry_proto::tonic::collector::trace::v1 as traces;
@@ -11,12 +11,16 @@ use opentelemetry_proto::tonic::metrics::v1::number_data_point::Value;
 use opentelemetry_proto::tonic::metrics::v1::{Metric, ResourceMetrics};
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, Span};
+use rejoin_core::names::NodeId;
+use rejoin_security::authority::{Authority, Realm, found};
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use tonic::transport::Server;
+use tokio::net::TcpStream;
 use tonic::transport::server::TcpIncoming;
+use tonic::transport::{Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status};
 use traces::trace_service_server::{TraceService, TraceServiceServer};
 
@@ -52,16 +56,23 @@ impl MetricsService for Collector {
 }
 
 impl Collector {
-    /// A collector, and a cluster with a bucket that sends to it.
-    async fn with_cluster(nodes: usize, sample_one_in: &str) -> (Arc<Self>, Harness) {
+    /// A collector that runs until the test ends, and its address.
+    fn serve(mut server: Server) -> (Arc<Self>, SocketAddr) {
         let collector = Arc::new(Self::default());
         let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
-        let url = format!("http://{}", incoming.local_addr().expect("its address"));
-        let serving = Server::builder()
+        let address = incoming.local_addr().expect("its address");
+        let serving = server
             .add_service(TraceServiceServer::from_arc(Arc::clone(&collector)))
             .add_service(MetricsServiceServer::from_arc(Arc::clone(&collector)))
             .serve_with_incoming(incoming);
         tokio::spawn(serving);
+        (collector, address)
+    }
+
+    /// A collector, and a cluster with a bucket that sends to it.
+    async fn with_cluster(nodes: usize, sample_one_in: &str) -> (Arc<Self>, Harness) {
+        let (collector, address) = Self::serve(Server::builder());
+        let url = format!("http://{address}");
         let settings = [
             ("REJOIN_OTLP_ENDPOINT", url.as_str()),
             ("REJOIN_OTLP_SAMPLE_ONE_IN", sample_one_in),
@@ -185,4 +196,39 @@ async fn metrics_and_sampled_spans_arrive_after_the_collector_has_failed() {
     harness.end().await;
     let is_root = |span: &Span| span.name == "rejoin.v1.Kv/Get" && span.parent_span_id.is_empty();
     assert!(collector.spans().iter().any(is_root));
+}
+
+#[tokio::test]
+async fn a_request_by_http_has_its_span_at_a_collector_with_tls() {
+    let made = found(Realm::Clients, 1).expect("an authority");
+    let authority = Authority::load(Realm::Clients, made.certificate.as_bytes(), &made.key);
+    let name = NodeId::new("collector").expect("a name");
+    let issued = authority
+        .expect("it fits")
+        .for_server(&name, &["127.0.0.1".to_owned()], 1);
+    let issued = issued.expect("a certificate");
+    let identity = Identity::from_pem(&issued.certificate, &*issued.key);
+    let server = Server::builder().tls_config(ServerTlsConfig::new().identity(identity));
+    let (collector, address) = Collector::serve(server.expect("it fits"));
+    let ca = tempfile::NamedTempFile::new().expect("a temporary file");
+    std::fs::write(&ca, &made.certificate).expect("written");
+    let url = format!("https://{address}");
+    let settings = [
+        ("REJOIN_OTLP_ENDPOINT", url.as_str()),
+        ("REJOIN_OTLP_CA", ca.path().to_str().expect("a name")),
+    ];
+    let harness = Harness::with_settings(StorageEngine::Sled, 1, 0, &settings).await;
+    let node = harness.cluster.url(0).replace("http://", "");
+    let stream = TcpStream::connect(node).await.expect("it listens");
+    let header = format!("traceparent: 00-{TRACE_ID}-{PARENT_ID}-01\r\n");
+    let page = ask_over(stream, "GET /v1/status", &header).await;
+    assert_eq!(page.status, 200, "{}", page.body);
+    harness.end().await;
+    let is_child = |span: &Span| hex::encode(&span.parent_span_id) == PARENT_ID;
+    let span = collector
+        .spans()
+        .into_iter()
+        .find(is_child)
+        .expect("a span");
+    assert_eq!(span.name, "rejoin.v1.Cluster/Status");
 }
