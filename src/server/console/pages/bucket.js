@@ -1,0 +1,201 @@
+// One bucket: its traffic, its properties, its plugins now and before, and the report of its shadow resolver.
+
+import { PLUGIN_TIMEOUT_MS, call } from "../data/api.js";
+import { textOfKey } from "../data/bytes.js";
+import { cluster } from "../data/cluster.js";
+import { coalesce } from "../data/schedule.js";
+import { confirm, inform } from "../views/actions.js";
+import { activate, policyText, rollBack, shadow, stopShadow, togglePause } from "../views/bindings.js";
+import { LATENCY, REQUESTS, metricGaps, trafficCharts } from "../views/chart.js";
+import { h, patch } from "../views/dom.js";
+import { compact, count, duration, enumText, latency, plural, short, size } from "../views/format.js";
+import {
+  badge,
+  button,
+  card,
+  code,
+  columns,
+  facts,
+  heading,
+  hint,
+  link,
+  live,
+  message,
+  missing,
+  notice,
+  pluginLink,
+  problemNotice,
+  row,
+  table,
+  tiles,
+} from "../views/widgets.js";
+
+const REPORT_PAUSE_MS = 3_000;
+
+export function bucketPage({ bucket }, signal) {
+  const render = () => (cluster.bucket(bucket) ? bucketView(cluster.bucket(bucket)) : missing("bucket", bucket));
+  return { title: bucket, content: [live(signal, render), shadowRegion(bucket, signal)] };
+}
+
+function bucketView(described) {
+  const { bucket } = described;
+  const { metrics } = cluster;
+  return [
+    heading(
+      bucket,
+      link("All buckets", "buckets"),
+      link("Explore keys", "keys", { bucket }, "button"),
+      link("Open the inbox", "inbox", { bucket }, "button"),
+    ),
+    h("div", { class: "stack" }, warnings(described)),
+    tiles([
+      ["Requests per second", compact(metrics.rate(REQUESTS, { bucket }))],
+      ["Latency, p99", latency(metrics.quantile(LATENCY, 0.99, { bucket }))],
+      ["Merges per second", compact(metrics.rate("rejoin_guest_questions_total", { bucket, role: "resolver" }))],
+      ["Keys with siblings", count(cluster.keysWithSiblings(described))],
+    ]),
+    trafficCharts({ bucket }),
+    columns(pluginsCard(described), propertiesCard(described.properties)),
+    h("div", { class: "stack" }, historyCard(described), metricGaps()),
+  ];
+}
+
+function warnings({ bucket, incident, transition }) {
+  const shortage = cluster.status.shortages.find((shortage) => shortage.bucket === bucket);
+  return [
+    incident &&
+      notice("bad", incident.is_quarantine ? "The resolver is quarantined." : "The resolver broke a law.", message(incident.message)),
+    shortage &&
+      notice(
+        "warn",
+        "Too few owners.",
+        `${shortage.partitions} of ${shortage.partitions_total} partitions have fewer than ${shortage.n} reachable owners; the fewest is ${shortage.owners_min}.`,
+      ),
+    transition &&
+      notice(
+        "info",
+        "N, R or W is changing.",
+        `${transition.nodes_complete} of ${transition.nodes_total} nodes have copied what they lack. Until all have, reads wait for ${transition.answers} of ${transition.replicas} replicas.`,
+      ),
+  ];
+}
+
+function pluginsCard(described) {
+  const { bucket, properties, activation } = described;
+  const { resolver, validator, policy, merge_on_put } = properties;
+  return card(
+    "Plugins",
+    facts([
+      ["Resolver", [policyText(properties), " ", activation?.is_paused && badge("warn", "paused")]],
+      resolver?.params ? ["Params", code(textOfKey(resolver.params))] : undefined,
+      policy !== "POLICY_SIBLINGS" && ["Merges", merge_on_put ? "on read and on put" : "on read only"],
+      resolver && ["Fuel per call", `at most ${count(resolver.fuel)}`],
+      [
+        "Validator",
+        validator ? [pluginLink(validator.plugin), properties.validator_mode === "VALIDATOR_MODE_WARN" && " (only warns)"] : "none",
+      ],
+      ["Epoch", activation?.epoch],
+    ]),
+    row(
+      cluster.plugins.length > 0
+        ? button("Activate a plugin", () => activate({ bucket }))
+        : link("Upload a plugin", "plugins", {}, "button"),
+      resolver && [
+        button("Run a shadow", () => shadow({ bucket })),
+        button(activation.is_paused ? "Resume" : "Pause", () => togglePause(described)),
+      ],
+    ),
+  );
+}
+
+function propertiesCard({ n, r, w, pr, pw, ...properties }) {
+  return card(
+    "Properties",
+    facts([
+      ["N / R / W", `${n} / ${r} / ${w}`],
+      pr + pw > 0 && ["PR / PW", `${pr} / ${pw}`],
+      ["Acknowledged", enumText(properties.ack, "ACK_")],
+      ["Largest value", size(properties.value_bytes_max)],
+      ["Time to live", Number(properties.ttl_ms) > 0 ? duration(properties.ttl_ms) : "no expiry"],
+      ["Merge log", `${plural(properties.retain_merges, "merge")} per key, for ${duration(properties.retain_ms)}`],
+      ["Ancestors", properties.ancestors || "none"],
+    ]),
+  );
+}
+
+function historyCard({ bucket, activation }) {
+  const rows = (activation?.past ?? []).map((past) => [
+    past.epoch,
+    policyText(past),
+    past.validator ? pluginLink(past.validator.plugin) : "none",
+    button(`Roll back to epoch ${past.epoch}`, () => rollBack(bucket, past)),
+  ]);
+  return rows.length > 0 && card("Earlier bindings", table(["Epoch", "Resolver", "Validator", "Action"], rows));
+}
+
+function shadowRegion(bucket, signal) {
+  const region = h("div", { class: "stack" });
+  const load = coalesce(signal, REPORT_PAUSE_MS, async () => {
+    const report = await cluster.poll("Plugins/ShadowReport", { bucket }).then((reply) => reportView(bucket, reply), problemNotice);
+    const actions = row(
+      button("Replay stored siblings", () => replay(bucket)),
+      button("Stop the shadow", () => stopShadow(bucket)),
+    );
+    patch(region, hasShadow() && card("Shadow report", h("div", { class: "stack" }, report), actions));
+  });
+  const hasShadow = () => Boolean(cluster.bucket(bucket)?.activation?.shadow);
+  cluster.subscribe(signal, () => (hasShadow() ? load() : region.replaceChildren()));
+  return region;
+}
+
+function replay(bucket) {
+  confirm({
+    title: "Replay stored siblings?",
+    fields: hint("Every node runs both resolvers on its siblings and its merge log. This takes up to 20 s, and stores nothing."),
+    submit: "Replay",
+    busy: "Replaying…",
+    async run() {
+      const report = await call("Plugins/ShadowReport", { bucket, replay: true }, { timeoutMs: PLUGIN_TIMEOUT_MS });
+      inform("Result of the replay", reportView(bucket, report));
+      return "The replay is done.";
+    },
+  });
+}
+
+function reportView(bucket, report) {
+  const differences = report.differences.map(({ key, active, shadow }) => [
+    link(textOfKey(key), "keys", { bucket, key: textOfKey(key) }),
+    code(short(active)),
+    code(short(shadow)),
+  ]);
+  const cost = (role) => [
+    pluginLink(report[role]),
+    count(report[`${role}_fuel_p50`]),
+    count(report[`${role}_fuel_p99`]),
+    size(report[`${role}_bytes`]),
+  ];
+  return [
+    hint(
+      pluginLink(report.shadow),
+      " beside ",
+      pluginLink(report.active),
+      `: ${plural(report.calls, "call")} on ${report.nodes_reached} of ${report.nodes_total} nodes.`,
+    ),
+    tiles([
+      ["Same result", count(report.same)],
+      ["Different", count(report.different)],
+      ["Failed", count(report.failed)],
+      ["Skipped", count(report.dropped)],
+    ]),
+    report.last_failure && notice("bad", "Last failure:", message(report.last_failure)),
+    report.nodes_cut > 0 && hint(`On ${plural(report.nodes_cut, "node")}, not all siblings were replayed.`),
+    table(["Resolver", "Fuel, p50", "Fuel, p99", "Size of all results"], [cost("active"), cost("shadow")]),
+    differences.length > 0 &&
+      h(
+        "details",
+        {},
+        h("summary", {}, "Keys with different results"),
+        table(["Key", "Hash of the resolver's result", "Hash of the shadow's result"], differences),
+      ),
+  ];
+}

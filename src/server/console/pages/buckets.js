@@ -1,0 +1,81 @@
+// The buckets with their traffic and siblings, and the dialog that creates one.
+
+import { PLUGIN_TIMEOUT_MS, call } from "../data/api.js";
+import { cluster } from "../data/cluster.js";
+import { confirm } from "../views/actions.js";
+import { policyText, resolvers } from "../views/bindings.js";
+import { LATENCY, REQUESTS, metricGaps } from "../views/chart.js";
+import { h } from "../views/dom.js";
+import { compact, count, latency } from "../views/format.js";
+import {
+  badge,
+  bucketLink,
+  button,
+  empty,
+  field,
+  heading,
+  hint,
+  link,
+  live,
+  pluginName,
+  select,
+  table,
+  tourLink,
+} from "../views/widgets.js";
+
+export function bucketsPage(_params, signal) {
+  const content = [
+    heading("Buckets", "A bucket holds keys, and says how they are replicated and merged.", button("Create a bucket", create)),
+    live(signal, () =>
+      cluster.buckets.length > 0
+        ? [bucketTable(), metricGaps()]
+        : empty("No buckets", "Create one, or let the tour make one with a conflict in it.", tourLink()),
+    ),
+  ];
+  return { title: "Buckets", content };
+}
+
+function bucketTable() {
+  const headers = ["Bucket", "N / R / W", "Resolver", "Requests/s", "Latency, p99", "Merges/s", "Keys with siblings"];
+  return h("div", { class: "card" }, table(headers, cluster.buckets.map(cells)));
+}
+
+function cells(described) {
+  const { bucket, properties, activation, incident } = described;
+  const { metrics, status } = cluster;
+  const warnings = [
+    incident && "incident",
+    activation?.is_paused && "paused",
+    status.shortages.some((short) => short.bucket === bucket) && "lacks owners",
+  ];
+  return [
+    [bucketLink(bucket), warnings.filter(Boolean).map((warning) => [" ", badge("warn", warning)])],
+    `${properties.n} / ${properties.r} / ${properties.w}`,
+    policyText(properties),
+    compact(metrics.rate(REQUESTS, { bucket })),
+    latency(metrics.quantile(LATENCY, 0.99, { bucket })),
+    compact(metrics.rate("rejoin_guest_questions_total", { bucket, role: "resolver" })),
+    link(count(cluster.keysWithSiblings(described)), "inbox", { bucket }),
+  ];
+}
+
+function create() {
+  const choices = [["", "None: keep siblings"], ...resolvers().map(({ plugin }) => [plugin.digest, pluginName(plugin.digest)])];
+  const number = (name, value) => field(name.toUpperCase(), h("input", { name, type: "number", min: 1, value, required: true }));
+  const n = Math.min(3, cluster.nodes.length);
+  confirm({
+    title: "Create a bucket",
+    fields: [
+      field("Name", h("input", { name: "bucket", required: true, autocomplete: "off" }), "Lower-case letters, digits, -, _ and ."),
+      field("Resolver", select({ name: "plugin" }, choices)),
+      h("div", { class: "thirds" }, number("n", 3), number("r", Math.min(2, n)), number("w", Math.min(2, n))),
+      hint("Each key has N replicas. A get waits for R of them, and a put for W."),
+    ],
+    submit: "Create",
+    async run({ bucket, plugin, n, r, w }) {
+      const properties = { n: Number(n), r: Number(r), w: Number(w), resolver: plugin ? { plugin } : undefined };
+      await call("Buckets/Create", { bucket, properties }, { timeoutMs: PLUGIN_TIMEOUT_MS });
+      return `The bucket ${bucket} is created.`;
+    },
+  });
+}

@@ -1,0 +1,160 @@
+// The nodes: load, disk, hints and transfers of each, and what a membership change waits for.
+
+import { cluster } from "../data/cluster.js";
+import { coalesce } from "../data/schedule.js";
+import { LATENCY, REQUESTS, chart } from "../views/chart.js";
+import { h, patch } from "../views/dom.js";
+import { compact, count, duration, enumText, latency, names, plural, size, time } from "../views/format.js";
+import {
+  badge,
+  card,
+  code,
+  facts,
+  heading,
+  hint,
+  message,
+  nodeColor,
+  nodeHealth,
+  nodeName,
+  notice,
+  problemNotice,
+  table,
+} from "../views/widgets.js";
+
+const DETAILS_PAUSE_MS = 2_000;
+
+export function nodesPage(_params, signal) {
+  const region = h("div", { class: "stack" });
+  let details = { hints: [], transfers: [] };
+  const render = () =>
+    patch(region, [
+      h("div", { class: "stack" }, changeCard()),
+      h(
+        "div",
+        { class: "cards" },
+        cluster.nodes.map((node) => nodeCard(node, details)),
+      ),
+      historyCard(),
+    ]);
+  // These methods need an administrator, so they are called only when the metrics say that there is something to see.
+  const askIf = (metric, method) => (cluster.metrics.now.sum(metric) > 0 ? cluster.askAll(method) : []);
+  const loadDetails = coalesce(signal, DETAILS_PAUSE_MS, async () => {
+    details = {
+      hints: await askIf("rejoin_hints_pending", "Cluster/Hints"),
+      transfers: await askIf("rejoin_transfers_pending", "Cluster/Transfers"),
+    };
+    render();
+  });
+  cluster.subscribe(signal, render);
+  cluster.subscribe(signal, loadDetails);
+  return {
+    title: "Nodes",
+    content: [heading("Nodes", `Health is as ${cluster.status.node} sees it. Each node reports its own figures.`), region],
+  };
+}
+
+function changeCard() {
+  const { partitions_moving: moving, partitions_total: total, nodes_draining: draining, log } = cluster.members;
+  if (moving === 0 && draining.length === 0) return undefined;
+  return card(
+    "Membership change",
+    h(
+      "p",
+      {},
+      log.length > 0 && [h("strong", {}, message(log.at(-1).what)), ": "],
+      `${count(moving)} of ${count(total)} partitions must still move.`,
+    ),
+    h("progress", { max: total, value: total - moving, "aria-label": "Partitions in place" }),
+    moving > 0 && obstacle(),
+    draining.length > 0 && notice("info", "Draining:", `${names(draining)} must hand off data before the change is over.`),
+  );
+}
+
+function obstacle() {
+  if (cluster.members.policy?.paused)
+    return notice("warn", "Transfers are paused.", code("rejoin cluster policy --paused false"), " resumes them.");
+  const awaited = cluster.members.nodes.filter((node) => node.partitions_awaited > 0);
+  const absent = awaited.map(({ node }) => node).filter((node) => cluster.healthOf(node) !== "up");
+  if (absent.length > 0) {
+    const remedy = ["Start it again. If it will not come back, run ", code(`rejoin cluster remove ${absent[0]}`), "."];
+    return notice("bad", `The change waits for ${names(absent)}, which cannot be reached.`, remedy);
+  }
+  return (
+    awaited.length > 0 &&
+    hint(`It waits for ${names(awaited.map((node) => `${node.node} (${plural(node.partitions_awaited, "partition")})`))}.`)
+  );
+}
+
+function nodeCard(info, details) {
+  const { node } = info;
+  const hasMetrics = cluster.metrics.now.select("rejoin_uptime_seconds", { node }).length > 0;
+  return card(
+    [
+      nodeName(node),
+      nodeHealth(node),
+      info.role !== "ROLE_MEMBER" && badge("info", enumText(info.role, "ROLE_")),
+      info.is_read_only && badge("bad", "disk nearly full"),
+    ],
+    hasMetrics ? load(node) : withoutMetrics(node),
+    facts([
+      ["Address", code(info.client_address || "not known")],
+      ["Partitions", `${count(info.partitions_held)}, first owner of ${count(info.partitions_first)}`],
+      ["Weight", info.zone ? [`${info.weight} in zone `, code(info.zone)] : info.weight],
+      info.suspected_by.length > 0 && [
+        "Not reached by",
+        names(info.suspected_by.map((by) => `${by.observer} for ${duration(by.missed_ms)}`)),
+      ],
+      ...(hasMetrics ? figures(node, details) : []),
+    ]),
+  );
+}
+
+function withoutMetrics(node) {
+  const problem = cluster.metricProblems.get(node);
+  if (problem?.code === "Unreachable") {
+    return notice("plain", "No figures:", `${problem.message}. Below is what ${cluster.status.node} knows.`);
+  }
+  return problem ? problemNotice(problem) : hint(`No figures. Below is what ${cluster.status.node} knows.`);
+}
+
+function load(node) {
+  return chart([{ label: "requests per second", color: nodeColor(node), points: cluster.metrics.rates(REQUESTS, { node }) }], compact);
+}
+
+function figures(node, details) {
+  const gauge = (name) => cluster.metrics.now.sum(`rejoin_${name}`, { node });
+  const [free, total] = [gauge("disk_free_bytes"), gauge("disk_size_bytes")];
+  const used = h("meter", { max: total, value: total - free, high: 0.9 * total, optimum: 0, "aria-label": `Used disk space of ${node}` });
+  const queue = (length, answers, describe) => {
+    const { reply, problem } = answers.find((answer) => answer.node === node) ?? {};
+    if (length === 0) return "none";
+    return reply ? describe(reply) : [count(length), problem && problemNotice(problem)];
+  };
+  return [
+    ["Running for", duration(1000 * gauge("uptime_seconds"))],
+    ["Latency, p99", latency(cluster.metrics.quantile(LATENCY, 0.99, { node }))],
+    total > 0 && ["Disk", [`${size(free)} free of ${size(total)}`, used]],
+    ["Hints", queue(gauge("hints_pending"), details.hints, hintLines)],
+    ["Transfers", queue(gauge("transfers_pending"), details.transfers, transferLines)],
+  ];
+}
+
+function hintLines({ homes }) {
+  return homes.map((kept) =>
+    h("p", {}, `${count(kept.count)} for ${kept.home}, ${size(kept.bytes)}, waiting for ${duration(kept.waiting_ms)}`),
+  );
+}
+
+function transferLines({ transfers }) {
+  const stages = [...Map.groupBy(transfers, ({ stage }) => enumText(stage, "TRANSFER_STAGE_"))];
+  const failing = transfers.find((transfer) => transfer.last_failure);
+  return [
+    h("p", {}, stages.map(([stage, all]) => `${count(all.length)} ${stage}`).join(", ")),
+    failing && notice("warn", `Partition ${failing.partition} failed:`, message(failing.last_failure)),
+  ];
+}
+
+function historyCard() {
+  const rows = cluster.members.log.toReversed().map((entry) => [message(entry.what), time(entry.issued_at_ms), entry.by]);
+  return rows.length > 0 && card("Membership history", table(["Change", "Time", "Committed by"], rows));
+}

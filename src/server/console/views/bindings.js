@@ -1,0 +1,142 @@
+// The dialogs that change which plugins a bucket runs: activate, shadow, roll back and pause.
+//
+// Invariant: a plugin is named by its digest and a rollback by its epoch, so the request does what the dialog showed.
+
+import { PLUGIN_TIMEOUT_MS, call } from "../data/api.js";
+import { base64OfText } from "../data/bytes.js";
+import { cluster } from "../data/cluster.js";
+import { confirm } from "./actions.js";
+import { h } from "./dom.js";
+import { badge, code, field, hint, pluginLink, pluginName, select } from "./widgets.js";
+
+const GRADES = [
+  { tone: "warn", name: "deterministic" },
+  { tone: "warn", name: "order-independent" },
+  { tone: "good", name: "lawful" },
+];
+
+export function resolvers() {
+  return cluster.plugins.filter(({ plugin }) => plugin.is_resolver);
+}
+
+export function gradeBadge({ law_check }) {
+  const grade = GRADES[law_check?.grade];
+  return grade ? badge(grade.tone, `grade ${law_check.grade}: ${grade.name}`) : badge("plain", "not graded");
+}
+
+/** What merges the siblings under `Properties` or a `PastBinding`. */
+export function policyText({ policy, resolver }) {
+  if (resolver) return pluginLink(resolver.plugin);
+  return policy === "POLICY_LAST_WRITE_WINS" ? "last write wins" : "none: siblings are kept";
+}
+
+export function pluginField(plugins) {
+  return field(
+    "Plugin",
+    select(
+      { name: "plugin", required: true },
+      plugins.map(({ plugin }) => [plugin.digest, pluginName(plugin.digest)]),
+    ),
+  );
+}
+
+export function paramsField(help) {
+  return field("Params (optional)", h("input", { name: "params", autocomplete: "off", spellcheck: "false" }), help);
+}
+
+/** `given` has the `bucket` or the `plugin`; the dialog asks for the other. */
+export function activate(given) {
+  confirm({
+    title: given.plugin ? `Activate ${pluginName(given.plugin)}?` : `Activate a plugin in ${given.bucket}?`,
+    fields: [
+      hint("Every member first runs the plugin's samples, and all must get the same results. You can roll back afterwards."),
+      choice(given, cluster.plugins),
+      paramsField("Empty keeps the current params."),
+      field(
+        "Merge on put",
+        select({ name: "merge_on_put" }, [
+          ["", "As it is now"],
+          ["true", "On"],
+          ["false", "Off"],
+        ]),
+        "It needs a resolver of grade 2.",
+      ),
+    ],
+    submit: "Activate",
+    busy: "The members compare results…",
+    async run({ merge_on_put, ...values }) {
+      const request = { ...requestOf(given, values), merge_on_put: merge_on_put ? merge_on_put === "true" : undefined };
+      const reply = await call("Plugins/Activate", request, { timeoutMs: PLUGIN_TIMEOUT_MS });
+      return `${pluginName(reply.digest)} is active in ${request.bucket}, ${reach(reply)}.`;
+    },
+  });
+}
+
+export function shadow(given) {
+  confirm({
+    title: "Run a shadow resolver?",
+    fields: [
+      hint("A shadow runs beside the bucket's resolver. Its results are compared, and neither stored nor returned."),
+      choice(given, resolvers()),
+      paramsField("Empty uses the params of the bucket's resolver."),
+    ],
+    submit: "Start the shadow",
+    async run(values) {
+      const request = requestOf(given, values);
+      const reply = await call("Plugins/Shadow", request, { timeoutMs: PLUGIN_TIMEOUT_MS });
+      return `The shadow runs in ${request.bucket}, ${reach(reply)}.`;
+    },
+  });
+}
+
+export function stopShadow(bucket) {
+  confirm({
+    title: "Stop the shadow?",
+    fields: hint("Its report is no longer shown."),
+    submit: "Stop the shadow",
+    run: async () => `The shadow is stopped, ${reach(await call("Plugins/Shadow", { bucket }))}.`,
+  });
+}
+
+export function rollBack(bucket, past) {
+  confirm({
+    title: `Roll ${bucket} back to epoch ${past.epoch}?`,
+    fields: [
+      h("p", {}, "Resolver: ", policyText(past), ". Validator: ", past.validator ? pluginLink(past.validator.plugin) : "none", "."),
+      hint("Values that were merged on put since then stay. ", code(`rejoin plugin unmerge ${bucket}`), " merges them again."),
+    ],
+    submit: "Roll back",
+    kind: "danger",
+    run: async () => `${bucket} is rolled back, ${reach(await call("Plugins/Rollback", { bucket, to_epoch: past.epoch }))}.`,
+  });
+}
+
+export function togglePause({ bucket, activation }) {
+  const is_paused = !activation.is_paused;
+  const verb = is_paused ? "Pause" : "Resume";
+  confirm({
+    title: `${verb} the resolver of ${bucket}?`,
+    fields: hint("While it is paused, gets return siblings and puts add siblings. The validator still runs."),
+    submit: verb,
+    run: async () => `The resolver is ${verb.toLowerCase()}d, ${reach(await call("Plugins/Pause", { bucket, is_paused }))}.`,
+  });
+}
+
+function choice(given, plugins) {
+  if (given.bucket) return pluginField(plugins);
+  return field(
+    "Bucket",
+    select(
+      { name: "bucket", required: true },
+      cluster.buckets.map(({ bucket }) => [bucket, bucket]),
+    ),
+  );
+}
+
+function requestOf(given, { params, ...chosen }) {
+  return { ...given, ...chosen, params: params ? base64OfText(params) : undefined };
+}
+
+function reach({ nodes_reached, nodes_total }) {
+  return `on ${nodes_reached} of ${nodes_total} nodes`;
+}

@@ -1,0 +1,138 @@
+// One conflict of the inbox: its siblings, a dry run of a resolver, and the put that resolves it.
+//
+// Invariant: the put carries the context of the siblings on the screen. A write that arrives meanwhile is announced, never
+// replaced unseen.
+
+import { PLUGIN_TIMEOUT_MS, call } from "../data/api.js";
+import { base64OfText, keyOfText, textOf } from "../data/bytes.js";
+import { coalesce } from "../data/schedule.js";
+import { announce, confirm, form } from "./actions.js";
+import { paramsField, pluginField, resolvers } from "./bindings.js";
+import { h } from "./dom.js";
+import { plural } from "./format.js";
+import { inResolverOrder, letterOf, siblingsView, valueView } from "./siblings.js";
+import { button, card, code, columns, field, hint, link, message, notice, pluginName, problemNotice, row } from "./widgets.js";
+
+const RECHECK_PAUSE_MS = 1_000;
+
+/** Returns the `element`, and `onChange`, to be called when the key may have changed. */
+export function conflictView(params, signal) {
+  const target = { bucket: params.bucket, key: keyOfText(params.key) };
+  const get = () => call("Kv/Get", { ...target, with_siblings: true }, { signal });
+  const staleness = h("div", { role: "status" });
+  const body = h("div", { class: "stack" });
+  /** A promise of the `GetResponse` on the screen, or of undefined if the get failed. */
+  let shown;
+
+  function load() {
+    shown = get().then(show, (problem) => body.replaceChildren(problemNotice(problem)));
+    return shown;
+  }
+
+  function show(found) {
+    staleness.replaceChildren();
+    body.replaceChildren(found.values.length > 1 ? unresolved(target, found, onResolved) : settled(params));
+    return found;
+  }
+
+  async function onResolved({ siblings }) {
+    announce(siblings > 1 ? "Stored. A write that you had not seen remains as a sibling." : "The conflict is resolved.");
+    await load();
+    body.closest("[tabindex]")?.focus();
+  }
+
+  const onChange = coalesce(signal, RECHECK_PAUSE_MS, async () => {
+    const compared = shown;
+    const before = await compared;
+    if (!before || before.values.length < 2) return load();
+    const now = await get().catch(() => before);
+    if (compared !== shown || dotsOf(now) === dotsOf(before)) return;
+    staleness.replaceChildren(notice("warn", "This key has changed since you opened it.", button("Show it as it is now", load)));
+  });
+
+  load();
+  return { element: [staleness, body], onChange };
+}
+
+function dotsOf({ siblings }) {
+  return siblings
+    .map(({ dot }) => dot)
+    .sort()
+    .join();
+}
+
+function settled(params) {
+  return notice("good", "This key has no unresolved siblings.", link("See how it reads now", "keys", params));
+}
+
+function unresolved(target, found, onResolved) {
+  const resolving = { ...target, context: found.context };
+  const editor = valueEditor();
+  const use = (sibling, index) => !sibling.tombstone && button(`Start from ${letterOf(index)}`, () => editor.load(sibling.value));
+  const put = form({
+    fields: editor.fields,
+    submit: `Replace ${plural(found.siblings.length, "sibling")}`,
+    buttons: button("Delete the key", () => confirmDelete(resolving, onResolved), "quiet"),
+    run: async () => onResolved(await call("Kv/Put", { ...resolving, ...editor.read() })),
+  });
+  return h(
+    "div",
+    { class: "stack" },
+    notice("warn", "Not merged:", message(found.resolved.reason)),
+    siblingsView(inResolverOrder(found.siblings), use),
+    columns(card("Try a resolver", trial(target, editor)), card("Resolve by put", put)),
+  );
+}
+
+/** A text field for the new value. A loaded value keeps its type, metadata and expiry, and its exact bytes until it is edited. */
+function valueEditor() {
+  const text = h("textarea", { rows: 6, spellcheck: "false", required: true, oninput: () => (isEdited = true) });
+  let origin = {};
+  let isEdited = true;
+  return {
+    fields: field("New value", text, "The siblings that it replaces are not kept."),
+    load(value) {
+      const content = textOf(value.value);
+      [origin, isEdited] = [value, false];
+      Object.assign(text, {
+        value: content ?? "",
+        required: false,
+        placeholder: content === undefined ? "Binary: stored unchanged, unless you type here" : "",
+      });
+      text.focus();
+    },
+    read: () => ({
+      value: isEdited ? base64OfText(text.value) : origin.value,
+      content_type: origin.content_type,
+      metadata: origin.metadata,
+      ttl_ms: origin.expires_at_ms && String(Math.max(1, Number(origin.expires_at_ms) - Date.now())),
+    }),
+  };
+}
+
+function trial(target, editor) {
+  if (resolvers().length === 0) return hint("There is no resolver yet. ", link("Upload one", "plugins"), " to try it on these siblings.");
+  const outcome = h("div", { role: "status" });
+  async function run({ plugin, params }) {
+    outcome.replaceChildren();
+    const request = { ...target, resolver: { plugin, params: base64OfText(params) }, dry_run: true };
+    const { value } = await call("Inbox/Resolve", request, { timeoutMs: PLUGIN_TIMEOUT_MS });
+    const use = value && row(button("Start from this result", () => editor.load(value)));
+    outcome.replaceChildren(h("div", { class: "stack" }, valueView(`Result of ${pluginName(plugin)}`, { value, tombstone: !value }), use));
+  }
+  const fields = [pluginField(resolvers()), paramsField("A dry run stores nothing.")];
+  return [form({ fields, submit: "Try resolver", kind: "", run }), outcome];
+}
+
+function confirmDelete(resolving, onResolved) {
+  confirm({
+    title: "Delete the key?",
+    fields: hint("This deletes the siblings that you see in ", code(resolving.bucket), ". It cannot be undone."),
+    submit: "Delete",
+    kind: "danger",
+    async run() {
+      await onResolved(await call("Kv/Delete", resolving));
+      return "The siblings are deleted.";
+    },
+  });
+}

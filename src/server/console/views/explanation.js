@@ -1,0 +1,82 @@
+// Why a key reads as it does: the answer of `Cluster.Explain`, with the merges that made the value.
+
+import { h } from "./dom.js";
+import { enumText, plural, time } from "./format.js";
+import { inResolverOrder, mergeView, resolverText, siblingsView, valueView } from "./siblings.js";
+import { badge, card, code, hint, link, message, nodeName, notice, table } from "./widgets.js";
+
+/** What a get returns, and how. `params` are the bucket and the key as they stand in an address. */
+export function answerView({ answer, unanswered, replicas }, params) {
+  if (!answer) return notice("bad", "A get fails:", message(unanswered));
+  const { resolution, plugin, fuel, reason } = answer.resolved ?? {};
+  const siblings = inResolverOrder(answer.siblings);
+  if (resolution === "RESOLUTION_SIBLINGS") {
+    const resolve = link("Resolve it in the inbox", "inbox", params);
+    return [notice("warn", "Not merged:", message(reason), ". ", resolve), siblingsView(siblings)];
+  }
+  if (resolution === "RESOLUTION_MERGED") {
+    const result = { value: answer.values[0], tombstone: answer.values.length === 0 };
+    return [
+      notice("good", "Merged on read.", "The siblings stay stored, and each get returns their merge."),
+      mergeView({ siblings, by: resolverText(plugin, fuel), result }),
+      answer.ancestor !== undefined && valueView("Common ancestor", { value: { value: answer.ancestor } }),
+    ];
+  }
+  const merge = currentMerge(answer, replicas);
+  if (merge) return [notice("good", "Merged on put.", provenance(merge)), retainedView(merge, answer)];
+  if (answer.values.length === 0) {
+    return notice(
+      "plain",
+      "Not found.",
+      siblings.length > 0 ? "The key was deleted, or has expired." : "No replica that answered has this key.",
+    );
+  }
+  return siblings.length > 1 ? siblingsView(siblings) : valueView("Value", siblings[0]);
+}
+
+/** The merge log without the entry that `answerView` shows. */
+export function mergeLogView({ answer, replicas }) {
+  const current = answer && currentMerge(answer, replicas);
+  const merges = mergesOf(replicas).filter((merge) => merge.dot !== current?.dot);
+  const entry = (merge) => h("details", {}, h("summary", {}, provenance(merge)), retainedView(merge, answer));
+  return merges.length > 0 && card("Earlier merges", merges.map(entry));
+}
+
+export function replicasView({ partition, n, replicas, is_equal }) {
+  const holdsNothing = (replica) => replica.siblings.length + replica.hints.length === 0;
+  const shown = replicas.filter((replica) => replica.role !== "REPLICA_ROLE_FALLBACK" || !holdsNothing(replica));
+  const rows = shown.map((replica) => [nodeName(replica.node), enumText(replica.role, "REPLICA_ROLE_"), holdings(replica)]);
+  const agreement = is_equal ? badge("good", "all primaries hold the same") : badge("warn", "the primaries differ, or not all answer");
+  return card("Replicas", hint(`Partition ${partition}, N = ${n}: `, agreement), table(["Node", "Role", "Versions"], rows));
+}
+
+function holdings({ unreached, siblings, hints }) {
+  if (unreached) return [badge("bad", "not reached"), " ", message(unreached)];
+  return h(
+    "span",
+    { class: "row" },
+    siblings.length === 0 && "none",
+    siblings.map(({ dot, tombstone }) => code(tombstone ? `${dot} (delete)` : dot)),
+    hints.map((kept) => badge("info", `a hint for ${kept.home} with ${plural(kept.siblings.length, "version")}`)),
+  );
+}
+
+/** The merge log entries of all replicas, newest first. */
+function mergesOf(replicas) {
+  const byDot = new Map(replicas.flatMap((replica) => replica.retained).map((merge) => [merge.dot, merge]));
+  return [...byDot.values()].sort((a, b) => Number(b.merged_at_ms) - Number(a.merged_at_ms));
+}
+
+/** The entry of the merge that made the key's only version. */
+function currentMerge({ siblings }, replicas) {
+  return siblings.length === 1 ? mergesOf(replicas).find((merge) => merge.dot === siblings[0].dot) : undefined;
+}
+
+function provenance({ node, merged_at_ms, inputs }) {
+  return `${node || "A node"} merged ${plural(inputs.length, "value")} at ${time(merged_at_ms)}, and keeps them in its merge log.`;
+}
+
+function retainedView(merge, answer) {
+  const result = answer?.siblings.find((sibling) => sibling.dot === merge.dot);
+  return mergeView({ siblings: inResolverOrder(merge.inputs), by: resolverText(merge.merged_by, merge.fuel), result });
+}

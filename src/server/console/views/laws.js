@@ -1,0 +1,48 @@
+// The result of a resolver's law check: what its grade allows, and the counterexample that decided it.
+
+import { h } from "./dom.js";
+import { count, names, plural } from "./format.js";
+import { badge, code, facts, hint, message, notice } from "./widgets.js";
+
+/** By grade. */
+const STEPS = [
+  ["Deterministic", "Same siblings, same bytes. It may merge on read."],
+  ["Order-independent", "The order of the siblings does not matter."],
+  ["Lawful", "Nor do groups and repetitions. It may merge on put."],
+];
+
+/** The parts of a finding that has a counterexample. A finding of another form is shown whole. */
+const COUNTEREXAMPLE = /^(.*?)\. Siblings: (.*?)(?:; expected: (.*))?; got: (.*) \(from (.*?)\)\. Its author should mend it: (.*)$/s;
+
+export function lawReport({ law_check, laws }) {
+  if (!law_check) return hint("This plugin has no law check: only resolvers are graded.");
+  const { grade, cases, fuel_median, fuel_most, finding } = law_check;
+  const step = ([name, meaning], index) =>
+    h(
+      "li",
+      {},
+      index <= grade ? badge("good", "passed") : badge(index === grade + 1 ? "bad" : "plain", "not passed"),
+      h("div", {}, h("strong", {}, `Grade ${index}: ${name}`), hint(meaning)),
+    );
+  return [
+    h("ol", { class: "grades" }, STEPS.map(step)),
+    finding && findingView(finding),
+    hint(
+      `Tested, not proved, on ${plural(cases, "case")}. Fuel: median ${count(fuel_median)}, at most ${count(fuel_most)}. `,
+      laws.length > 0 && message(`The author claims: ${names(laws)}.`),
+    ),
+  ];
+}
+
+function findingView(finding) {
+  const [, law, siblings, expected, got, origin, fix] = COUNTEREXAMPLE.exec(finding) ?? [];
+  if (!law) return notice("warn", "Finding:", message(finding));
+  const example = [
+    ["Siblings", code(siblings)],
+    expected && ["Expected", code(expected)],
+    ["Got", expected ? code(got) : message(got)],
+    ["Found in", message(origin)],
+    ["Fix", message(fix)],
+  ];
+  return notice("warn", "Counterexample.", "It is ", message(law), ".", facts(example));
+}
