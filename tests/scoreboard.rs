@@ -177,8 +177,11 @@ fn row(line: &str) -> Option<Row> {
     })
 }
 
-/// Whether a function of this name stands under an attribute that makes it a test.
+/// Whether a function of this name stands under an attribute that makes it a test, or `node --test` has a test of this name.
 fn is_test(text: &str, name: &str) -> bool {
+    if text.contains(&format!("\ntest(\"{name}\", ")) {
+        return true;
+    }
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let declares = |line: &str| {
         let line = line.strip_prefix("async ").unwrap_or(line);
