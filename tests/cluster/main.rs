@@ -64,6 +64,7 @@ mod settings;
 mod shortages;
 mod siblings;
 mod supervising;
+mod systemd;
 mod terminal;
 mod three_way;
 mod transport;

@@ -7,6 +7,7 @@
 //! with everything synced and exit status 0. Probes are answered from before the database is opened until the last sync.
 
 pub(crate) mod restart;
+mod systemd;
 
 use crate::arguments::Serve;
 use crate::output::Format;
@@ -29,6 +30,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use systemd::Systemd;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
@@ -97,17 +99,20 @@ pub async fn run(serve: Serve, format: Format) -> anyhow::Result<()> {
     installed.context("starting the thread of the log")?;
     let secrets = NodeSecrets::load(&config)?;
     let monitoring = Monitoring::new(&config, &secrets);
-    let Some(address) = config.metrics else {
-        return run_node(config, secrets, &monitoring, format).await;
+    let listener = match config.metrics {
+        Some(address) => Some(bind("metrics", address).await?),
+        None => None,
     };
-    let listener = bind("metrics", address).await?;
     let config = Config {
-        metrics: Some(listener.local_addr()?),
+        metrics: listener.as_ref().map(TcpListener::local_addr).transpose()?,
         ..config
     };
+    let pages = async { Some(Arc::clone(&monitoring).serve(listener?).await) };
+    let systemd = Systemd::default();
     tokio::select! {
-        ended = run_node(config, secrets, &monitoring, format) => ended,
-        never = Arc::clone(&monitoring).serve(listener) => match never {},
+        ended = run_node(config, secrets, &monitoring, &systemd, format) => ended,
+        Some(never) = pages => match never {},
+        never = systemd.feed_watchdog() => match never {},
     }
 }
 
@@ -115,6 +120,7 @@ async fn run_node(
     config: Config,
     secrets: NodeSecrets,
     monitoring: &Monitoring,
+    systemd: &Systemd,
     format: Format,
 ) -> anyhow::Result<()> {
     let mut signals = Signals::listen()?;
@@ -160,7 +166,11 @@ async fn run_node(
     if let Err(error) = streams::announce(&ready) {
         tracing::warn!(%error, "the ready line could not be printed");
     }
+    systemd.ready(&node).await;
     let end = end_of(&node, &folder, &mut signals).await;
+    if !matches!(end, End::Room) {
+        systemd.stopping().await;
+    }
     let stop = Stop {
         node,
         running,
