@@ -1,0 +1,168 @@
+"""The Helm chart: its manifests fit the schemas of Kubernetes, and its pods run from the image."""
+
+import dataclasses
+import functools
+import os
+import re
+import shutil
+import unittest
+import urllib.request
+
+import yaml
+
+from artifacts import DEPLOY, eventually, new_folder, run, version
+from containers import ClusterTest, Container, Credentials, add_host
+
+CHART = DEPLOY / "kubernetes"
+RELEASE, NAMESPACE = "rejoin", "stores"
+# The oldest that the chart accepts and the validator knows, and the newest.
+KUBERNETES_VERSIONS = ("1.32", "1.37")
+METRICS_TOKEN = os.urandom(16).hex()
+EVERY_OPTION = (
+    "replicas=5,image.tag=next,imagePullSecrets[0].name=registry,secrets.keys=a,secrets.trust=b,storage.className=fast,"
+    "env.REJOIN_SHARDS=4,podAnnotations.team=shop,nodeSelector.disk=ssd,tolerations[0].operator=Exists,oneNodePerMachine=false"
+)
+
+
+def render(*options):
+    return run("helm", "template", RELEASE, CHART, "--namespace", NAMESPACE, "--kube-version", KUBERNETES_VERSIONS[0], *options)
+
+
+@functools.cache
+def manifests():
+    return {(found["kind"], found["metadata"]["name"]): found for found in yaml.safe_load_all(render("--set", "replicas=4"))}
+
+
+@functools.cache
+def busybox_root():
+    """Takes the place of the init container's image."""
+    root = new_folder()
+    (root / "bin").mkdir()
+    shutil.copy(shutil.which("busybox"), root / "bin")
+    for library in re.findall(r"/\S+", run("sh", "-c", f"ldd {root}/bin/busybox 2>/dev/null || true")):
+        run("install", "-D", library, f"{root}{library}")
+    run("chroot", root, "/bin/busybox", "--install", "-s", "/bin")
+    return root
+
+
+class Pod:
+    """One pod of the StatefulSet, with what the kubelet would give it."""
+
+    def __init__(self, ordinal, credentials):
+        stateful_set = manifests()["StatefulSet", RELEASE]["spec"]
+        self.spec = stateful_set["template"]["spec"]
+        [self.container] = self.spec["containers"]
+        self.name = f"{RELEASE}-{ordinal}"
+        self.host = f"{self.name}.{stateful_set['serviceName']}.{NAMESPACE}.svc.cluster.local"
+        self.network = add_host(self.host)
+        secrets = secrets_of(self, credentials)
+        claims = [{"name": claim["metadata"]["name"]} for claim in stateful_set["volumeClaimTemplates"]]
+        self.volumes = {volume["name"]: self.make_volume(volume, secrets) for volume in self.spec["volumes"] + claims}
+
+    def make_volume(self, volume, secrets):
+        """Root owns every volume; the pod reaches it through `fsGroup`."""
+        folder = new_folder()
+        secret = volume.get("secret")
+        for name, text in (secrets[secret["secretName"]] if secret else {}).items():
+            (folder / name).write_text(text)
+            (folder / name).chmod(secret["defaultMode"])
+        run("chgrp", "--recursive", self.spec["securityContext"]["fsGroup"], folder)
+        folder.chmod(0o2775)
+        return folder
+
+    def environment(self, container):
+        variables = {}
+        for variable in container["env"]:
+            if "valueFrom" in variable:
+                value = {"metadata.name": self.name}[variable["valueFrom"]["fieldRef"]["fieldPath"]]
+            else:
+                value = re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], variable["value"])
+            variables[variable["name"]] = value
+        return variables
+
+    def mounts(self, container):
+        return {
+            mount["mountPath"]: (self.volumes[mount["name"]], "ro" if mount.get("readOnly") else "rw")
+            for mount in container["volumeMounts"]
+        }
+
+    def start(self, test):
+        user = tuple(self.spec["securityContext"][field] for field in ("runAsUser", "runAsGroup"))
+        for init in self.spec["initContainers"]:
+            environment = {"PATH": "/bin"} | self.environment(init)
+            test.start(Container(busybox_root(), self.network, init["command"], environment, user, self.mounts(init))).wait()
+        main = Container.of_image(self.network, self.container["args"], self.environment(self.container), self.mounts(self.container))
+        self.node = test.start(dataclasses.replace(main, user=user))
+
+    def get(self, port_name, path, headers=None):
+        [port] = [port["containerPort"] for port in self.container["ports"] if port["name"] == port_name]
+        request = urllib.request.Request(f"http://{self.host}:{port}{path}", headers=headers or {})
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=10) as response:
+            return response.read().decode()
+
+    def passes(self, probe):
+        request = self.container[probe]["httpGet"]
+        eventually(lambda: self.get(request["port"], request["path"]))
+
+
+def secrets_of(pod, credentials):
+    """The two secrets of docs/deploy.md, as far as one pod reads them."""
+    files = {file.name: file.read_text() for file in credentials.of_node(pod.name, pod.host).iterdir()}
+    keys = {name: text for name, text in files.items() if name.startswith(pod.name)}
+    trust = {name: text for name, text in files.items() if name not in keys}
+    return {
+        f"{RELEASE}-keys": keys | {"join-token": credentials.join_token, "metrics-token": METRICS_TOKEN},
+        f"{RELEASE}-trust": trust | {"access.toml": credentials.access},
+    }
+
+
+class Chart(unittest.TestCase):
+    def test_the_manifests_fit_the_schemas(self):
+        run("helm", "lint", "--strict", "--kube-version", KUBERNETES_VERSIONS[0], CHART)
+        for kubernetes, text in zip(KUBERNETES_VERSIONS, (render(), render("--set", EVERY_OPTION))):
+            file = new_folder() / "manifests.yaml"
+            file.write_text(text)
+            report = run("kubernetes-validate", "--strict", "--kubernetes-version", kubernetes, file)
+            self.assertEqual(report.count("passed for resource"), len(manifests()), report)
+
+    def test_the_services_and_the_budget_select_the_pods(self):
+        stateful_set = manifests()["StatefulSet", RELEASE]["spec"]
+        labels = stateful_set["template"]["metadata"]["labels"]
+        headless = manifests()["Service", stateful_set["serviceName"]]["spec"]
+        budget = manifests()["PodDisruptionBudget", RELEASE]["spec"]
+        for selector in (headless["selector"], manifests()["Service", RELEASE]["spec"]["selector"], budget["selector"]["matchLabels"]):
+            self.assertLessEqual(selector.items(), labels.items())
+        self.assertTrue(headless["publishNotReadyAddresses"])
+
+
+class StatefulSet(ClusterTest):
+    def test_three_pods_create_a_cluster_and_a_fourth_joins_it(self):
+        credentials = Credentials()
+        pods = [Pod(ordinal, credentials) for ordinal in range(4)]
+        clients = [credentials.client(pod.host) for pod in pods]
+        self.assertEqual(pods[0].container["image"], f"rejoin:{version()}")
+
+        # The kubelet must not restart a pod only because the others are not there yet.
+        pods[0].start(self)
+        pods[0].passes("startupProbe")
+        pods[0].passes("livenessProbe")
+        for pod in pods[1:3]:
+            pod.start(self)
+        for pod in pods[:3]:
+            pod.passes("readinessProbe")
+        self.check_merge(clients[0], clients[2])
+        self.assertIn("rejoin_build_info", pods[0].get("metrics", "/metrics", {"Authorization": f"Bearer {METRICS_TOKEN}"}))
+
+        pods[3].start(self)
+        pods[3].passes("readinessProbe")
+        self.assertEqual(eventually(lambda: clients[3]("get", "scores", "anna")).strip(), "7")
+
+        # A founder comes back with a new volume, and must not create a second cluster.
+        pods[1].node.stop()
+        pods[1].volumes["data"] = pods[1].make_volume({"name": "data"}, secrets={})
+        pods[1].start(self)
+        pods[1].passes("readinessProbe")
+        clients[1].wait_for_peers(3)
+        self.assertEqual(eventually(lambda: clients[1]("get", "scores", "anna")).strip(), "7")
+        for pod in pods:
+            pod.node.stop()
