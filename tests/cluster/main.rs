@@ -67,6 +67,7 @@ mod supervising;
 mod systemd;
 mod terminal;
 mod three_way;
+mod top;
 mod transport;
 mod unread;
 mod upgrading;

@@ -2,14 +2,18 @@
 
 use super::harness::{Harness, WAIT_MAX, rejoin_binary};
 use nix::pty::{Winsize, openpty};
+use nix::sys::termios::{LocalFlags, tcgetattr};
+use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
+use std::io::Write as _;
 use std::process::ExitStatus;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 pub struct Terminal {
     child: Child,
+    keyboard: File,
     output: tokio::fs::File,
     shown: Vec<u8>,
 }
@@ -36,9 +40,40 @@ impl Terminal {
             .expect("it starts");
         Self {
             child,
+            keyboard: pty.master.try_clone().expect("the same terminal").into(),
             output: File::from(pty.master).into(),
             shown: Vec::new(),
         }
+    }
+
+    /// Waits until the command has written this text. Returns all that it has shown.
+    pub async fn until_shown(&mut self, text: &str) -> String {
+        let deadline = Instant::now() + WAIT_MAX;
+        loop {
+            let shown = String::from_utf8_lossy(&self.shown).into_owned();
+            if shown.contains(text) {
+                return shown;
+            }
+            let read = timeout_at(deadline, self.output.read_buf(&mut self.shown)).await;
+            assert!(matches!(read, Ok(Ok(1..))), "no {text:?} in {shown:?}");
+        }
+    }
+
+    pub fn press(&mut self, key: u8) {
+        self.keyboard
+            .write_all(&[key])
+            .expect("the terminal is open");
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        let pid = self.child.id().and_then(|id| Pid::from_raw(id as i32));
+        kill_process(pid.expect("it runs"), signal).expect("it runs");
+    }
+
+    /// Whether the terminal passes keys on at once, instead of whole lines.
+    pub fn is_raw(&self) -> bool {
+        let settings = tcgetattr(&self.keyboard).expect("a terminal");
+        !settings.local_flags.contains(LocalFlags::ICANON)
     }
 
     /// Waits for the end of the command. Returns all that it has shown.

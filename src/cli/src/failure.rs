@@ -73,6 +73,7 @@ impl CommandEffect {
             | Command::Keys(_)
             | Command::Watch(_)
             | Command::Explain(_)
+            | Command::Top(_)
             | Command::Backup(Backup::Create(_) | Backup::List { .. } | Backup::Verify(_))
             | Command::Inbox(InboxCommand::List { .. } | InboxCommand::Watch { .. })
             | Command::Bucket(Bucket::List | Bucket::Describe { .. })

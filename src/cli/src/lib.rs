@@ -31,6 +31,7 @@ pub mod serve;
 pub mod storage;
 pub mod table;
 pub mod tokens;
+mod top;
 pub mod watch;
 
 use arguments::{Arguments, Command};
@@ -131,6 +132,7 @@ async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
         Command::Backup(backup) => backup::run(backup, &server).await,
         Command::Bench(bench) => bench::run(*bench, &server).await,
         Command::Cluster(cluster) => cluster::run(cluster, &server).await,
+        Command::Top(top) => top::run(top, &server).await,
         Command::Cert(command) => certificates::run(command, server.format()),
         Command::Storage(command) => storage::run(command, server.format()),
         Command::Token(token) => tokens::run(token, server.format()),

@@ -1,4 +1,5 @@
-//! Standard output and standard error of the commands: the one place of the command line that writes to them.
+//! Standard output and standard error of the commands: the one place of the command line that writes to them, except
+//! for the screen of `rejoin top`.
 //!
 //! `outln!` writes a line of the answer, `errln!` a line about it. A reader that has closed standard output wants no
 //! more: later lines go nowhere, commands that list stop at `is_closed`, and the exit status is that of the work.

@@ -38,6 +38,14 @@ impl Table {
         }
     }
 
+    pub fn headings(&self) -> &[&'static str] {
+        &self.headings
+    }
+
+    pub fn rows(&self) -> &[Vec<String>] {
+        &self.rows
+    }
+
     /// The width of each column.
     pub fn widths(&self) -> Vec<usize> {
         let width = |(column, heading): (usize, &&str)| {

@@ -15,6 +15,7 @@ pub mod quantity;
 pub mod serve;
 pub mod storage;
 pub mod token;
+pub mod top;
 
 pub use author::{BuildPlugin, NewPlugin, TestPlugin};
 use backup::Backup;
@@ -118,6 +119,14 @@ pub enum Command {
     /// Inspect nodes, the ring and replicas; add and remove members.
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Show the load of all nodes, buckets and plugins, live; q quits.
+    ///
+    /// Rates and percentiles are those of the last interval. A node is `late` if it has not answered for an interval, and
+    /// `down` if the request has failed. DISK is the used share of the file system. CONFLICTS is the number of keys with
+    /// siblings, estimated from their replicas. MAX SIBLINGS and TRAPS count from the start of the nodes.
+    #[command(example = "rejoin top")]
+    #[command(example = "rejoin top --interval 10s --json")]
+    Top(top::TopArgs),
     /// Create certificates for nodes and clients.
     #[command(subcommand, offline())]
     Cert(Certificate),
