@@ -26,8 +26,9 @@ use tower::service_fn;
 
 const NODES: usize = 3;
 const ROUNDS: usize = 3;
-const UNARY_PUTS: usize = 19_200;
-const STREAMED_PUTS: usize = 192_000;
+/// Unary clients, and their puts: enough for the steps of 10 ms in which CPU time is counted.
+const UNARY_RUNS: [(usize, usize); 3] = [(1, 3_200), (16, 9_600), (64, 12_800)];
+const STREAMED_PUTS: usize = 96_000;
 /// The puts in flight of one streaming client, and the most values of one frame between nodes.
 const WINDOW: usize = 64;
 const QUEUE: usize = 1024;
@@ -210,8 +211,8 @@ fn main() -> Result<()> {
     let (_nodes, urls) = start_nodes()?;
     let clients = Runtime::new()?;
     for _ in 0..ROUNDS {
-        for count in [1, 16, 64] {
-            clients.block_on(fan_out("unary", &urls, count, UNARY_PUTS, unary_client))?;
+        for (count, puts) in UNARY_RUNS {
+            clients.block_on(fan_out("unary", &urls, count, puts, unary_client))?;
         }
         let streamed = fan_out("streaming", &urls, NODES, STREAMED_PUTS, streaming_client);
         clients.block_on(streamed)?;
