@@ -24,7 +24,11 @@ export function setUp(cluster, options) {
   let browser;
   before(async () => {
     await cluster.start(options);
-    browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ["--disable-gpu"], timeout: TIMEOUT_MS });
+    browser = await chromium.launch({
+      executablePath: process.env.CHROMIUM,
+      args: ["--disable-gpu"],
+      timeout: TIMEOUT_MS,
+    });
   });
   after(async () => {
     await browser?.close();
@@ -37,7 +41,10 @@ export function setUp(cluster, options) {
     page.on("pageerror", (error) => errors.add(error.stack));
     page.on(
       "console",
-      (line) => line.type() === "error" && !expectedErrors?.test(line.text()) && errors.add(`${line.text()} ${line.location().url}`),
+      (line) =>
+        line.type() === "error" &&
+        !expectedErrors?.test(line.text()) &&
+        errors.add(`${line.text()} ${line.location().url}`),
     );
     test.after(async () => {
       if (!test.passed) test.diagnostic(`${[...errors].join("\n")}\n${await page.locator("body").innerText()}`);
@@ -61,7 +68,9 @@ export async function checkPage(page, name) {
     if (folder) await page.screenshot({ path: join(folder, `${name}-${variant}.png`), fullPage: true });
     const found = await page.evaluate(async () => {
       const { violations } = await window.axe.run({ resultTypes: ["violations"] });
-      const wide = [document.documentElement, ...document.querySelectorAll("dialog")].filter((box) => box.scrollWidth > box.clientWidth);
+      const wide = [document.documentElement, ...document.querySelectorAll("dialog")].filter(
+        (box) => box.scrollWidth > box.clientWidth,
+      );
       return [
         ...violations.flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html}: ${node.failureSummary}`)),
         ...wide.map((box) => `${box.tagName} scrolls horizontally`),

@@ -43,7 +43,10 @@ export class Cluster {
     this.#folder = await mkdtemp(join(tmpdir(), "rejoin-console-"));
     if (access) await this.writeAccess(access);
     const environment = access && { REJOIN_ACCESS_FILE: join(this.#folder, "access.toml") };
-    const { ready } = await this.#spawn(["dev", "--nodes", nodes, "--port", 0, "--json", "--data", join(this.#folder, "dev")], environment);
+    const { ready } = await this.#spawn(
+      ["dev", "--nodes", nodes, "--port", 0, "--json", "--data", join(this.#folder, "dev")],
+      environment,
+    );
     this.urls = JSON.parse(ready).urls;
   }
 
@@ -86,7 +89,8 @@ export class Cluster {
 
   /** Returns the digest. */
   async upload(name) {
-    return (await this.#post(`${this.urls[0]}/v1/plugins`, "application/wasm", await readFile(pluginFile(name)))).plugin.digest;
+    return (await this.#post(`${this.urls[0]}/v1/plugins`, "application/wasm", await readFile(pluginFile(name)))).plugin
+      .digest;
   }
 
   /** Puts each value without a context, so that they are siblings. */
@@ -113,12 +117,18 @@ export class Cluster {
 
   /** Waits for the first line of output, which says that the process is ready. */
   async #spawn(args, environment) {
-    const child = spawn(process.env.REJOIN, args, { env: { ...process.env, ...environment }, stdio: ["ignore", "pipe", "pipe"] });
+    const child = spawn(process.env.REJOIN, args, {
+      env: { ...process.env, ...environment },
+      stdio: ["ignore", "pipe", "pipe"],
+    });
     this.#processes.push(child);
     let log = "";
     child.stderr.on("data", (text) => (log = (log + text).slice(-4096)));
     const ended = once(child, "close").then(() => Promise.reject(new Error(`rejoin ${args[0]} ended: ${log}`)));
-    const [ready] = await Promise.race([once(createInterface(child.stdout), "line", { signal: AbortSignal.timeout(TIMEOUT_MS) }), ended]);
+    const [ready] = await Promise.race([
+      once(createInterface(child.stdout), "line", { signal: AbortSignal.timeout(TIMEOUT_MS) }),
+      ended,
+    ]);
     return { child, ready };
   }
 }

@@ -49,7 +49,8 @@ test("a_newcomer_sees_a_merged_conflict_and_resolves_one_that_the_resolver_could
 test("a_conflict_arrives_live_from_a_node_that_did_not_serve_the_page", async (t) => {
   await cluster.call("Buckets/Create", { bucket: "single", properties: { n: 1 } });
   let key = 0;
-  while ((await cluster.call("Cluster/PreferenceList", { bucket: "single", key: base64(`k${key}`) })).nodes[0] === "n1") key++;
+  while ((await cluster.call("Cluster/PreferenceList", { bucket: "single", key: base64(`k${key}`) })).nodes[0] === "n1")
+    key++;
   const page = await open(t, "inbox?bucket=single");
   await see(page, "Watching 3 nodes");
   await see(page, "0 unresolved conflicts");
@@ -142,7 +143,12 @@ test("hostile_keys_and_values_are_shown_as_text_and_keep_their_bytes", async (t)
     '{"big":12345678901234567890123}',
     `${"[".repeat(999)}${"]".repeat(999)}`,
   );
-  await cluster.call("Kv/Put", { bucket: "hostile", key: base64(key), content_type: "text/html", metadata: { [markup]: markup } });
+  await cluster.call("Kv/Put", {
+    bucket: "hostile",
+    key: base64(key),
+    content_type: "text/html",
+    metadata: { [markup]: markup },
+  });
   await cluster.call("Inbox/Claim", { bucket: "hostile", key: base64(key), owner: markup });
   const page = await open(t, "inbox?bucket=hostile");
   await page.getByRole("button", { name: `claimed by ${markup}` }).click();

@@ -7,7 +7,8 @@ import { Cluster, eventually, pluginFile } from "./cluster.js";
 
 const cluster = new Cluster();
 const open = setUp(cluster);
-const boundTo = async (bucket) => (await cluster.call("Buckets/Describe", { bucket })).bucket.properties.resolver.plugin;
+const boundTo = async (bucket) =>
+  (await cluster.call("Buckets/Describe", { bucket })).bucket.properties.resolver.plugin;
 
 /** Waits until a chart's legend shows a value above zero, and makes `traffic` meanwhile. */
 function seeMeasured(scope, label, traffic) {
@@ -73,7 +74,10 @@ test("a_plugin_is_uploaded_with_its_counterexample_then_shadowed_activated_and_r
 });
 
 test("traffic_fuel_traps_and_logs_of_all_nodes_are_shown", async (t) => {
-  const [plugin, shadow] = [await cluster.upload("corpus/bin/trap-on-empty"), await cluster.upload("corpus/bin/first-wins")];
+  const [plugin, shadow] = [
+    await cluster.upload("corpus/bin/trap-on-empty"),
+    await cluster.upload("corpus/bin/first-wins"),
+  ];
   await cluster.call("Buckets/Create", { bucket: "fragile", properties: { resolver: { plugin } } });
   await cluster.call("Plugins/Shadow", { bucket: "fragile", plugin: shadow });
   let keys = 0;
@@ -145,7 +149,9 @@ test("a_join_shows_pending_owners_and_what_it_waits_for_and_a_failure_shows_hint
   await eventually(() => cluster.call("Cluster/Change", { join: { nodes: ["n4"] }, commit: true }));
   const { partitions } = await cluster.call("Cluster/Ring");
   const page = await open(t, "", { expectedErrors: /ERR_CONNECTION|ERR_EMPTY_RESPONSE|blocked by CORS|ERR_FAILED/ });
-  await page.getByLabel("Partition", { exact: true }).fill(String(partitions.findIndex(({ future }) => future.slice(0, 3).includes("n4"))));
+  await page
+    .getByLabel("Partition", { exact: true })
+    .fill(String(partitions.findIndex(({ future }) => future.slice(0, 3).includes("n4"))));
   await see(page.locator(".facts > div", { hasText: "Pending owners" }), "n4");
   await seeMeasured(page, "put and delete", () => cluster.put("moved", `k${Math.random()}`, "value"));
   await checkPage(page, "overview");

@@ -21,10 +21,18 @@ import { address, button, missingPage, notice } from "./views/widgets.js";
 const SECTIONS = [
   { path: "", label: "Overview", page: overviewPage },
   { path: "nodes", label: "Nodes", page: nodesPage },
-  { path: "buckets", label: "Buckets", page: (params, signal) => (params.bucket ? bucketPage : bucketsPage)(params, signal) },
+  {
+    path: "buckets",
+    label: "Buckets",
+    page: (params, signal) => (params.bucket ? bucketPage : bucketsPage)(params, signal),
+  },
   { path: "inbox", label: "Inbox", page: inboxPage },
   { path: "keys", label: "Keys", page: keysPage },
-  { path: "plugins", label: "Plugins", page: (params, signal) => (params.digest ? pluginPage : pluginsPage)(params, signal) },
+  {
+    path: "plugins",
+    label: "Plugins",
+    page: (params, signal) => (params.digest ? pluginPage : pluginsPage)(params, signal),
+  },
   { path: "tour", label: "Tour", page: tourPage },
 ];
 
@@ -60,7 +68,8 @@ function navigate() {
 function showConnection() {
   const { status, problem } = cluster;
   patch(document.getElementById("session"), [
-    status && h("span", { class: `state ${problem ? "bad" : "good"}` }, `${problem ? "Lost" : "Live from"} ${status.node}`),
+    status &&
+      h("span", { class: `state ${problem ? "bad" : "good"}` }, `${problem ? "Lost" : "Live from"} ${status.node}`),
     session.hasToken() && button("Sign out", session.signOut, "quiet"),
   ]);
   patch(

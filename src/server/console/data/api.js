@@ -96,6 +96,7 @@ async function post(path, body, headers, { base = HOME, signal, token = sessionS
 
 function asProblem(error) {
   if (error instanceof Problem) return error;
-  const detail = error.name === "TimeoutError" ? "the node did not answer in time" : "this browser cannot reach the node";
+  const detail =
+    error.name === "TimeoutError" ? "the node did not answer in time" : "this browser cannot reach the node";
   return new Problem({ detail, code: "Unreachable" });
 }

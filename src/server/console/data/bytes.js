@@ -41,7 +41,9 @@ export function keyOfText(text) {
 
 /** Text from the cluster with its hidden characters spelled out; line breaks and tabs stay. */
 export function visible(text) {
-  return text.replace(HIDDEN, (hidden) => ("\n\t".includes(hidden) ? hidden : `\\u{${hidden.codePointAt(0).toString(16)}}`));
+  return text.replace(HIDDEN, (hidden) =>
+    "\n\t".includes(hidden) ? hidden : `\\u{${hidden.codePointAt(0).toString(16)}}`,
+  );
 }
 
 export function hex(byte) {

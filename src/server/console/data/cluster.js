@@ -70,7 +70,8 @@ class Cluster {
   healthOf(name) {
     const node = this.members.nodes.find((node) => node.node === name);
     if (!node?.is_connected) return "down";
-    const isSuspected = node.suspected_by.length > 0 || this.status.peers.some((peer) => peer.node === name && peer.is_suspected);
+    const isSuspected =
+      node.suspected_by.length > 0 || this.status.peers.some((peer) => peer.node === name && peer.is_suspected);
     return isSuspected ? "suspected" : "up";
   }
 
@@ -135,7 +136,8 @@ class Cluster {
     const status = await call("Cluster/Status");
     const lists = ["Cluster/Members", "Buckets/List", "Plugins/List"].map((method) => call(method));
     const [members, { buckets }, { plugins }] = await Promise.all(lists);
-    const isRingKnown = this.ring?.ring_hash === status.ring_hash && !members.partitions_moving && !this.members.partitions_moving;
+    const isRingKnown =
+      this.ring?.ring_hash === status.ring_hash && !members.partitions_moving && !this.members.partitions_moving;
     const ring = isRingKnown ? this.ring : await call("Cluster/Ring");
     return { status, members, ring, buckets, plugins: plugins.sort(byNameAndVersion) };
   }

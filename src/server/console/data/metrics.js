@@ -20,7 +20,9 @@ class Samples {
   select(name, filter = {}) {
     const tests = Object.entries(filter);
     const passes = (value, test) => (test instanceof Function ? test(value ?? "") : test === value);
-    return (this.#byName.get(name) ?? []).filter(({ labels }) => tests.every(([label, test]) => passes(labels[label], test)));
+    return (this.#byName.get(name) ?? []).filter(({ labels }) =>
+      tests.every(([label, test]) => passes(labels[label], test)),
+    );
   }
 
   sum(name, filter) {
@@ -46,7 +48,9 @@ export class MetricHistory {
     const samples = replies.flatMap(({ node, samples }) =>
       samples.map(({ name, labels, value }) => ({ name, labels: { ...labels, node }, value: Number(value) })),
     );
-    const counters = new Map(samples.filter(({ name }) => COUNTER.test(name)).map((sample) => [seriesOf(sample), sample]));
+    const counters = new Map(
+      samples.filter(({ name }) => COUNTER.test(name)).map((sample) => [seriesOf(sample), sample]),
+    );
     const grown = [...counters].flatMap(([series, sample]) => this.#growthOf(series, sample));
     if (this.#nodes.size > 0) this.#intervals.push({ at, seconds: (at - this.#at) / 1000, growth: new Samples(grown) });
     this.#intervals = this.#intervals.filter((interval) => interval.at > at - HISTORY_MS);

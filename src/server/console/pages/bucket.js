@@ -64,7 +64,11 @@ function warnings({ bucket, incident, transition }) {
   const shortage = cluster.status.shortages.find((shortage) => shortage.bucket === bucket);
   return [
     incident &&
-      notice("bad", incident.is_quarantine ? "The resolver is quarantined." : "The resolver broke a law.", message(incident.message)),
+      notice(
+        "bad",
+        incident.is_quarantine ? "The resolver is quarantined." : "The resolver broke a law.",
+        message(incident.message),
+      ),
     shortage &&
       notice(
         "warn",
@@ -92,7 +96,9 @@ function pluginsCard(described) {
       resolver && ["Fuel per call", `at most ${count(resolver.fuel)}`],
       [
         "Validator",
-        validator ? [pluginLink(validator.plugin), properties.validator_mode === "VALIDATOR_MODE_WARN" && " (only warns)"] : "none",
+        validator
+          ? [pluginLink(validator.plugin), properties.validator_mode === "VALIDATOR_MODE_WARN" && " (only warns)"]
+          : "none",
       ],
       ["Epoch", activation?.epoch],
     ]),
@@ -136,7 +142,9 @@ function historyCard({ bucket, activation }) {
 function shadowRegion(bucket, signal) {
   const region = h("div", { class: "stack" });
   const load = coalesce(signal, REPORT_PAUSE_MS, async () => {
-    const report = await cluster.poll("Plugins/ShadowReport", { bucket }).then((reply) => reportView(bucket, reply), problemNotice);
+    const report = await cluster
+      .poll("Plugins/ShadowReport", { bucket })
+      .then((reply) => reportView(bucket, reply), problemNotice);
     const actions = row(
       button("Replay stored siblings", () => replay(bucket)),
       button("Stop the shadow", () => stopShadow(bucket)),
@@ -151,7 +159,9 @@ function shadowRegion(bucket, signal) {
 function replay(bucket) {
   confirm({
     title: "Replay stored siblings?",
-    fields: hint("Every node runs both resolvers on its siblings and its merge log. This takes up to 20 s, and stores nothing."),
+    fields: hint(
+      "Every node runs both resolvers on its siblings and its merge log. This takes up to 20 s, and stores nothing.",
+    ),
     submit: "Replay",
     busy: "Replaying…",
     async run() {

@@ -25,7 +25,11 @@ import {
 
 export function bucketsPage(_params, signal) {
   const content = [
-    heading("Buckets", "A bucket holds keys, and says how they are replicated and merged.", button("Create a bucket", create)),
+    heading(
+      "Buckets",
+      "A bucket holds keys, and says how they are replicated and merged.",
+      button("Create a bucket", create),
+    ),
     live(signal, () =>
       cluster.buckets.length > 0
         ? [bucketTable(), metricGaps()]
@@ -60,13 +64,21 @@ function cells(described) {
 }
 
 function create() {
-  const choices = [["", "None: keep siblings"], ...resolvers().map(({ plugin }) => [plugin.digest, pluginName(plugin.digest)])];
-  const number = (name, value) => field(name.toUpperCase(), h("input", { name, type: "number", min: 1, value, required: true }));
+  const choices = [
+    ["", "None: keep siblings"],
+    ...resolvers().map(({ plugin }) => [plugin.digest, pluginName(plugin.digest)]),
+  ];
+  const number = (name, value) =>
+    field(name.toUpperCase(), h("input", { name, type: "number", min: 1, value, required: true }));
   const n = Math.min(3, cluster.nodes.length);
   confirm({
     title: "Create a bucket",
     fields: [
-      field("Name", h("input", { name: "bucket", required: true, autocomplete: "off" }), "Lower-case letters, digits, -, _ and ."),
+      field(
+        "Name",
+        h("input", { name: "bucket", required: true, autocomplete: "off" }),
+        "Lower-case letters, digits, -, _ and .",
+      ),
       field("Resolver", select({ name: "plugin" }, choices)),
       h("div", { class: "thirds" }, number("n", 3), number("r", Math.min(2, n)), number("w", Math.min(2, n))),
       hint("Each key has N replicas. A get waits for R of them, and a put for W."),

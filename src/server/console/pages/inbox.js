@@ -9,7 +9,19 @@ import { conflictView } from "../views/conflict.js";
 import { h } from "../views/dom.js";
 import { duration, plural } from "../views/format.js";
 import { KeyList, chosenBucket, placeholder } from "../views/key-list.js";
-import { badge, button, empty, heading, hint, link, message, missingPage, problemNotice, row, tourLink } from "../views/widgets.js";
+import {
+  badge,
+  button,
+  empty,
+  heading,
+  hint,
+  link,
+  message,
+  missingPage,
+  problemNotice,
+  row,
+  tourLink,
+} from "../views/widgets.js";
 
 const CONFLICTS_MAX = 200;
 /** A page may be empty while there are more, so the pages are bounded too. */
@@ -19,7 +31,10 @@ const RENDER_PAUSE_MS = 200;
 
 export function inboxPage(params, signal) {
   const bucket = chosenBucket(params);
-  const title = heading("Conflict inbox", "Concurrent writes that no resolver has merged. All of them stay stored until you decide.");
+  const title = heading(
+    "Conflict inbox",
+    "Concurrent writes that no resolver has merged. All of them stay stored until you decide.",
+  );
   if (!bucket)
     return {
       title: "Inbox",
@@ -37,7 +52,9 @@ export function inboxPage(params, signal) {
   const inbox = new Inbox(bucket, signal);
   const total = h("p", { role: "status" });
   const render = coalesce(signal, RENDER_PAUSE_MS, () => {
-    const text = inbox.isListed ? `${plural(inbox.conflicts.size, "unresolved conflict")}${inbox.isCut ? " or more" : ""}` : "";
+    const text = inbox.isListed
+      ? `${plural(inbox.conflicts.size, "unresolved conflict")}${inbox.isCut ? " or more" : ""}`
+      : "";
     if (total.textContent !== text) total.textContent = text;
     list.show(inbox.oldestFirst().map(entry), footer(inbox, relist));
   });
@@ -121,7 +138,12 @@ class Inbox {
 
 function entry([key, { siblings, since, reason, claimed_by }]) {
   const content = [
-    h("span", { class: "row" }, badge("warn", plural(siblings, "sibling")), h("small", {}, `${duration(performance.now() - since)} old`)),
+    h(
+      "span",
+      { class: "row" },
+      badge("warn", plural(siblings, "sibling")),
+      h("small", {}, `${duration(performance.now() - since)} old`),
+    ),
     h("small", { class: "reason" }, message(reason)),
     claimed_by && badge("info", ["claimed by ", message(claimed_by)]),
   ];
@@ -136,6 +158,12 @@ function footer({ bucket, conflicts, isListed, isCut, problem }, relist) {
   if (conflicts.size > 0) return again;
   return [
     hint("New conflicts appear here at once. Siblings that the resolver merges on read are not listed."),
-    hint("To make one, ", link("take the tour", "tour"), ", or ", link("put a key", "keys", { bucket }), " twice without a context."),
+    hint(
+      "To make one, ",
+      link("take the tour", "tour"),
+      ", or ",
+      link("put a key", "keys", { bucket }),
+      " twice without a context.",
+    ),
   ];
 }

@@ -9,7 +9,18 @@ import { confirm } from "../views/actions.js";
 import { h, patch } from "../views/dom.js";
 import { answerView, mergeLogView, replicasView } from "../views/explanation.js";
 import { KeyList, chosenBucket, placeholder } from "../views/key-list.js";
-import { button, empty, field, heading, hint, missingPage, problemNotice, row, select, tourLink } from "../views/widgets.js";
+import {
+  button,
+  empty,
+  field,
+  heading,
+  hint,
+  missingPage,
+  problemNotice,
+  row,
+  select,
+  tourLink,
+} from "../views/widgets.js";
 
 const KEYS_MAX = 200;
 const PAGES_MAX = 20;
@@ -23,7 +34,10 @@ export function keysPage(params, signal) {
   if (!bucket)
     return {
       title: "Keys",
-      content: [heading("Key explorer", summary), empty("No buckets", "The tour makes a bucket with a merged key.", tourLink())],
+      content: [
+        heading("Key explorer", summary),
+        empty("No buckets", "The tour makes a bucket with a merged key.", tourLink()),
+      ],
     };
   if (!cluster.bucket(bucket)) return missingPage("bucket", bucket);
 
@@ -120,7 +134,11 @@ class Keys {
     const found = new Set();
     const request = { bucket: this.#bucket, prefix: this.prefix };
     for (let pages = 0; pages < PAGES_MAX && found.size < KEYS_MAX; pages++) {
-      const page = await call("Kv/ListKeys", { ...request, page_size: KEYS_MAX - found.size }, { signal: this.#signal });
+      const page = await call(
+        "Kv/ListKeys",
+        { ...request, page_size: KEYS_MAX - found.size },
+        { signal: this.#signal },
+      );
       for (const key of page.keys) found.add(textOfKey(key));
       request.page_token = page.next_page_token;
       if (!request.page_token) break;
@@ -138,7 +156,11 @@ function footer({ found, isListed, isCut, problem }) {
 
 function keyView(params, signal) {
   const element = h("div", { class: "stack" });
-  const views = (reply) => [h("div", { class: "stack" }, answerView(reply, params)), replicasView(reply), mergeLogView(reply)];
+  const views = (reply) => [
+    h("div", { class: "stack" }, answerView(reply, params)),
+    replicasView(reply),
+    mergeLogView(reply),
+  ];
   const explain = coalesce(signal, EXPLAIN_PAUSE_MS, async () => {
     const request = { bucket: params.bucket, key: keyOfText(params.key) };
     patch(element, await call("Cluster/Explain", request, { signal }).then(views, problemNotice));
@@ -155,9 +177,16 @@ function put(bucket, list) {
   confirm({
     title: `Put a value into ${bucket}`,
     fields: [
-      field("Key", h("input", { name: "key", required: true, value: list.selected, autocomplete: "off", spellcheck: "false" })),
+      field(
+        "Key",
+        h("input", { name: "key", required: true, value: list.selected, autocomplete: "off", spellcheck: "false" }),
+      ),
       field("Value", h("textarea", { name: "value", rows: 5, spellcheck: "false" })),
-      field("Write", select({ name: "mode" }, modes), "A put without a context to a key that has a value makes a conflict."),
+      field(
+        "Write",
+        select({ name: "mode" }, modes),
+        "A put without a context to a key that has a value makes a conflict.",
+      ),
     ],
     submit: "Put",
     async run({ key, value, mode }) {

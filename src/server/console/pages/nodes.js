@@ -49,7 +49,10 @@ export function nodesPage(_params, signal) {
   cluster.subscribe(signal, loadDetails);
   return {
     title: "Nodes",
-    content: [heading("Nodes", `Health is as ${cluster.status.node} sees it. Each node reports its own figures.`), region],
+    content: [
+      heading("Nodes", `Health is as ${cluster.status.node} sees it. Each node reports its own figures.`),
+      region,
+    ],
   };
 }
 
@@ -66,7 +69,8 @@ function changeCard() {
     ),
     h("progress", { max: total, value: total - moving, "aria-label": "Partitions in place" }),
     moving > 0 && obstacle(),
-    draining.length > 0 && notice("info", "Draining:", `${names(draining)} must hand off data before the change is over.`),
+    draining.length > 0 &&
+      notice("info", "Draining:", `${names(draining)} must hand off data before the change is over.`),
   );
 }
 
@@ -81,7 +85,9 @@ function obstacle() {
   }
   return (
     awaited.length > 0 &&
-    hint(`It waits for ${names(awaited.map((node) => `${node.node} (${plural(node.partitions_awaited, "partition")})`))}.`)
+    hint(
+      `It waits for ${names(awaited.map((node) => `${node.node} (${plural(node.partitions_awaited, "partition")})`))}.`,
+    )
   );
 }
 
@@ -118,13 +124,22 @@ function withoutMetrics(node) {
 }
 
 function load(node) {
-  return chart([{ label: "requests per second", color: nodeColor(node), points: cluster.metrics.rates(REQUESTS, { node }) }], compact);
+  return chart(
+    [{ label: "requests per second", color: nodeColor(node), points: cluster.metrics.rates(REQUESTS, { node }) }],
+    compact,
+  );
 }
 
 function figures(node, details) {
   const gauge = (name) => cluster.metrics.now.sum(`rejoin_${name}`, { node });
   const [free, total] = [gauge("disk_free_bytes"), gauge("disk_size_bytes")];
-  const used = h("meter", { max: total, value: total - free, high: 0.9 * total, optimum: 0, "aria-label": `Used disk space of ${node}` });
+  const used = h("meter", {
+    max: total,
+    value: total - free,
+    high: 0.9 * total,
+    optimum: 0,
+    "aria-label": `Used disk space of ${node}`,
+  });
   const queue = (length, answers, describe) => {
     const { reply, problem } = answers.find((answer) => answer.node === node) ?? {};
     if (length === 0) return "none";
@@ -155,6 +170,8 @@ function transferLines({ transfers }) {
 }
 
 function historyCard() {
-  const rows = cluster.members.log.toReversed().map((entry) => [message(entry.what), time(entry.issued_at_ms), entry.by]);
+  const rows = cluster.members.log
+    .toReversed()
+    .map((entry) => [message(entry.what), time(entry.issued_at_ms), entry.by]);
   return rows.length > 0 && card("Membership history", table(["Change", "Time", "Committed by"], rows));
 }

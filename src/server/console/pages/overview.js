@@ -51,7 +51,11 @@ function summary() {
       ["Keys with siblings", link(count(siblings), "inbox")],
     ]),
     buckets.length === 0 &&
-      empty("See a conflict and its merge", "There are no buckets yet. The tour makes one, and two clients that disagree.", tourLink()),
+      empty(
+        "See a conflict and its merge",
+        "There are no buckets yet. The tour makes one, and two clients that disagree.",
+        tourLink(),
+      ),
   ];
 }
 
@@ -60,7 +64,10 @@ function health() {
   if (all.length === 0) return notice("good", "Nothing needs attention.", "All nodes are up.");
   const urgency = (finding) => ["info", "warn", "bad"].findIndex((tone) => finding.classList.contains(tone));
   all.sort((a, b) => urgency(b) - urgency(a));
-  return [all.slice(0, FINDINGS_MAX), all.length > FINDINGS_MAX && h("p", {}, `And ${all.length - FINDINGS_MAX} more.`)];
+  return [
+    all.slice(0, FINDINGS_MAX),
+    all.length > FINDINGS_MAX && h("p", {}, `And ${all.length - FINDINGS_MAX} more.`),
+  ];
 }
 
 function nodeFindings() {
@@ -77,9 +84,19 @@ function nodeFindings() {
     about("bad", "Disk nearly full:", (node) => node.is_read_only),
     about("info", "Waiting to join:", (node) => node.role === "ROLE_WANTS_TO_JOIN"),
     lacking.length > 0 &&
-      notice("warn", "Fewer than N owners are reachable", "for some keys of ", link(plural(lacking.length, "bucket"), "buckets"), "."),
+      notice(
+        "warn",
+        "Fewer than N owners are reachable",
+        "for some keys of ",
+        link(plural(lacking.length, "bucket"), "buckets"),
+        ".",
+      ),
     members.partitions_moving > 0 &&
-      notice("info", `${plural(members.partitions_moving, "partition")} must move.`, link("See what they wait for", "nodes")),
+      notice(
+        "info",
+        `${plural(members.partitions_moving, "partition")} must move.`,
+        link("See what they wait for", "nodes"),
+      ),
   ];
 }
 
@@ -92,7 +109,11 @@ function bucketFindings(bucket) {
     cluster.metrics.now.max("rejoin_guest_breaker_open", { bucket: name }) > 0 &&
       notice("bad", "A plugin fails too often in", bucketLink(name), "."),
     siblings > 0 &&
-      notice("info", `${plural(siblings, "key")} with siblings in ${name}.`, link("Open the inbox", "inbox", { bucket: name })),
+      notice(
+        "info",
+        `${plural(siblings, "key")} with siblings in ${name}.`,
+        link("Open the inbox", "inbox", { bucket: name }),
+      ),
   ];
 }
 

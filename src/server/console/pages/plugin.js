@@ -63,9 +63,18 @@ function pluginView({ plugin, buckets, is_quarantined }) {
       "div",
       { class: "stack" },
       is_quarantined &&
-        notice("bad", "Quarantined.", "Two nodes got different results from it. ", code("rejoin plugin release"), " lifts this."),
+        notice(
+          "bad",
+          "Quarantined.",
+          "Two nodes got different results from it. ",
+          code("rejoin plugin release"),
+          " lifts this.",
+        ),
     ),
-    columns(card("Law report", lawReport(plugin)), h("div", { class: "stack" }, card("About", about), versionsCard(plugin.name))),
+    columns(
+      card("Law report", lawReport(plugin)),
+      h("div", { class: "stack" }, card("About", about), versionsCard(plugin.name)),
+    ),
     charts(digest),
     metricGaps(),
   ];
@@ -73,7 +82,11 @@ function pluginView({ plugin, buckets, is_quarantined }) {
 
 function versionsCard(name) {
   const versions = cluster.plugins.filter(({ plugin }) => plugin.name === name);
-  const rows = versions.map(({ plugin, buckets }) => [pluginLink(plugin.digest), gradeBadge(plugin), buckets.join(", ") || "none"]);
+  const rows = versions.map(({ plugin, buckets }) => [
+    pluginLink(plugin.digest),
+    gradeBadge(plugin),
+    buckets.join(", ") || "none",
+  ]);
   return card("Versions", table(["Version", "Law check", "Buckets"], rows));
 }
 
@@ -110,7 +123,11 @@ function statsCard(answers) {
   const rows = answers.flatMap(({ node, reply }) =>
     (reply?.stats ?? []).map((stats) => [
       nodeName(node),
-      [bucketLink(stats.bucket), ` as ${stats.role} `, stats.breaker !== "closed" && badge("bad", `breaker ${stats.breaker}`)],
+      [
+        bucketLink(stats.bucket),
+        ` as ${stats.role} `,
+        stats.breaker !== "closed" && badge("bad", `breaker ${stats.breaker}`),
+      ],
       h("span", { class: "row" }, Object.entries(stats.outcomes).sort().map(outcomeBadge)),
       `${count(stats.fuel_p50)} / ${count(stats.fuel_p99)}`,
       latency(stats.wall_us_p99 / 1e6),
@@ -118,7 +135,11 @@ function statsCard(answers) {
     ]),
   );
   const headers = ["Node", "Bucket", "Outcomes", "Fuel, p50 / p99", "Time, p99", "Memory"];
-  return card("Calls since each node started", rows.length > 0 ? table(headers, rows) : hint("No calls yet."), unanswered(answers));
+  return card(
+    "Calls since each node started",
+    rows.length > 0 ? table(headers, rows) : hint("No calls yet."),
+    unanswered(answers),
+  );
 }
 
 function outcomeBadge([outcome, calls]) {
@@ -144,5 +165,8 @@ function logCard(answers) {
 
 function unanswered(answers) {
   const failed = answers.filter(({ problem }) => problem);
-  return failed.length > 0 && hint(`Without ${names(failed.map(({ node }) => node))}: ${visible(failed[0].problem.message)}.`);
+  return (
+    failed.length > 0 &&
+    hint(`Without ${names(failed.map(({ node }) => node))}: ${visible(failed[0].problem.message)}.`)
+  );
 }

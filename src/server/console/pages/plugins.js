@@ -8,7 +8,21 @@ import { gradeBadge } from "../views/bindings.js";
 import { h } from "../views/dom.js";
 import { short, size } from "../views/format.js";
 import { lawReport } from "../views/laws.js";
-import { badge, bucketLink, button, code, empty, field, heading, hint, live, pluginLink, row, table, tourLink } from "../views/widgets.js";
+import {
+  badge,
+  bucketLink,
+  button,
+  code,
+  empty,
+  field,
+  heading,
+  hint,
+  live,
+  pluginLink,
+  row,
+  table,
+  tourLink,
+} from "../views/widgets.js";
 
 export function pluginsPage(_params, signal) {
   const none = () =>
@@ -18,7 +32,11 @@ export function pluginsPage(_params, signal) {
       tourLink(),
     );
   const content = [
-    heading("Plugins", "Your WebAssembly: resolvers merge siblings, validators check values.", button("Upload a plugin", askForFile)),
+    heading(
+      "Plugins",
+      "Your WebAssembly: resolvers merge siblings, validators check values.",
+      button("Upload a plugin", askForFile),
+    ),
     live(signal, () => (cluster.plugins.length > 0 ? pluginTable() : none())),
   ];
   return { title: "Plugins", content };
@@ -26,7 +44,12 @@ export function pluginsPage(_params, signal) {
 
 function pluginTable() {
   const rows = cluster.plugins.map(({ plugin, buckets, is_ready, is_quarantined }) => [
-    [pluginLink(plugin.digest), " ", is_quarantined && badge("bad", "quarantined"), !is_ready && badge("warn", "not compiled here")],
+    [
+      pluginLink(plugin.digest),
+      " ",
+      is_quarantined && badge("bad", "quarantined"),
+      !is_ready && badge("warn", "not compiled here"),
+    ],
     code(short(plugin.digest)),
     [plugin.is_resolver && "resolver", plugin.is_validator && "validator"].filter(Boolean).join(", "),
     gradeBadge(plugin),
@@ -62,6 +85,9 @@ function uploadReport({ plugin, evidence, coverage }) {
   return [
     lawReport(plugin),
     coverage && hint(`The search: ${coverage}.`),
-    evidence.length > 0 && [hint("Save the counterexamples for ", code("rejoin plugin replay"), ":"), row(evidence.map(download))],
+    evidence.length > 0 && [
+      hint("Save the counterexamples for ", code("rejoin plugin replay"), ":"),
+      row(evidence.map(download)),
+    ],
   ];
 }

@@ -15,7 +15,11 @@ const RESOLVER_FILE = "shopping-cart.wasm";
 
 export function tourPage() {
   const content = [
-    heading("Tour", ["Three steps on this cluster, in the bucket ", code(BUCKET), ". They need the role of an administrator."]),
+    heading("Tour", [
+      "Three steps on this cluster, in the bucket ",
+      code(BUCKET),
+      ". They need the role of an administrator.",
+    ]),
     step({
       title: "1. Give a bucket a resolver",
       text: "A resolver is a WebAssembly function: siblings in, one value out. This one merges shopping carts. The cluster tests its merge laws before it may run.",

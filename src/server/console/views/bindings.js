@@ -49,7 +49,9 @@ export function activate(given) {
   confirm({
     title: given.plugin ? `Activate ${pluginName(given.plugin)}?` : `Activate a plugin in ${given.bucket}?`,
     fields: [
-      hint("Every member first runs the plugin's samples, and all must get the same results. You can roll back afterwards."),
+      hint(
+        "Every member first runs the plugin's samples, and all must get the same results. You can roll back afterwards.",
+      ),
       choice(given, cluster.plugins),
       paramsField("Empty keeps the current params."),
       field(
@@ -102,12 +104,25 @@ export function rollBack(bucket, past) {
   confirm({
     title: `Roll ${bucket} back to epoch ${past.epoch}?`,
     fields: [
-      h("p", {}, "Resolver: ", policyText(past), ". Validator: ", past.validator ? pluginLink(past.validator.plugin) : "none", "."),
-      hint("Values that were merged on put since then stay. ", code(`rejoin plugin unmerge ${bucket}`), " merges them again."),
+      h(
+        "p",
+        {},
+        "Resolver: ",
+        policyText(past),
+        ". Validator: ",
+        past.validator ? pluginLink(past.validator.plugin) : "none",
+        ".",
+      ),
+      hint(
+        "Values that were merged on put since then stay. ",
+        code(`rejoin plugin unmerge ${bucket}`),
+        " merges them again.",
+      ),
     ],
     submit: "Roll back",
     kind: "danger",
-    run: async () => `${bucket} is rolled back, ${reach(await call("Plugins/Rollback", { bucket, to_epoch: past.epoch }))}.`,
+    run: async () =>
+      `${bucket} is rolled back, ${reach(await call("Plugins/Rollback", { bucket, to_epoch: past.epoch }))}.`,
   });
 }
 
@@ -118,7 +133,8 @@ export function togglePause({ bucket, activation }) {
     title: `${verb} the resolver of ${bucket}?`,
     fields: hint("While it is paused, gets return siblings and puts add siblings. The validator still runs."),
     submit: verb,
-    run: async () => `The resolver is ${verb.toLowerCase()}d, ${reach(await call("Plugins/Pause", { bucket, is_paused }))}.`,
+    run: async () =>
+      `The resolver is ${verb.toLowerCase()}d, ${reach(await call("Plugins/Pause", { bucket, is_paused }))}.`,
   });
 }
 

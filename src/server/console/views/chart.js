@@ -18,8 +18,11 @@ export function chart(series, format) {
   const end = points.at(-1)?.at ?? 0;
   const span = Math.max(SPAN_MIN_MS, end - (points[0]?.at ?? 0));
   const top = roundUp(Math.max(0, ...points.map(({ value }) => value ?? 0)));
-  const position = ({ at, value }) => `${(100 - (100 * (end - at)) / span).toFixed(2)} ${(100 - (100 * value) / (top || 1)).toFixed(2)}`;
-  const lines = series.map((one, index) => svg("path", { class: one.color ?? color(index), d: pathOf(one.points, position) }));
+  const position = ({ at, value }) =>
+    `${(100 - (100 * (end - at)) / span).toFixed(2)} ${(100 - (100 * value) / (top || 1)).toFixed(2)}`;
+  const lines = series.map((one, index) =>
+    svg("path", { class: one.color ?? color(index), d: pathOf(one.points, position) }),
+  );
   const legend = series.map(({ label, points, ...one }, index) => {
     const latest = points.findLast(({ value }) => value !== undefined)?.value;
     return h("span", { class: `swatch ${one.color ?? color(index)}` }, `${label} `, h("b", {}, format(latest)));
@@ -57,15 +60,19 @@ export function trafficCharts(filter) {
 /** Says which nodes the figures of a page leave out. */
 export function metricGaps() {
   const own = cluster.metricProblems.get(cluster.status.node);
-  if (own?.isDenial) return h("div", { class: "stack" }, hint("Rates and latencies are not shown."), problemNotice(own));
+  if (own?.isDenial)
+    return h("div", { class: "stack" }, hint("Rates and latencies are not shown."), problemNotice(own));
   const asked = new Set(cluster.contacts.map(({ node }) => node));
-  const left = cluster.nodes.map(({ node }) => node).filter((node) => !asked.has(node) || cluster.metricProblems.has(node));
+  const left = cluster.nodes
+    .map(({ node }) => node)
+    .filter((node) => !asked.has(node) || cluster.metricProblems.has(node));
   return left.length > 0 && hint(`The figures leave out ${names(left)}, from which this browser gets no metrics.`);
 }
 
 /** A gap in the values is a gap in the line. A short stroke shows a point that has no neighbour. */
 function pathOf(points, position) {
-  const step = (point, index) => (points[index - 1]?.value === undefined ? `M${position(point)}h-0.5h0.5` : `L${position(point)}`);
+  const step = (point, index) =>
+    points[index - 1]?.value === undefined ? `M${position(point)}h-0.5h0.5` : `L${position(point)}`;
   return points.map((point, index) => (point.value === undefined ? "" : step(point, index))).join("");
 }
 

@@ -1,7 +1,7 @@
 // One conflict of the inbox: its siblings, a dry run of a resolver, and the put that resolves it.
 //
-// Invariant: the put carries the context of the siblings on the screen. A write that arrives meanwhile is announced, never
-// replaced unseen.
+// Invariant: the put carries the context of the get that is on the screen. A write that arrives meanwhile is
+// announced, and is not replaced.
 
 import { PLUGIN_TIMEOUT_MS, call } from "../data/api.js";
 import { base64OfText, keyOfText, textOf } from "../data/bytes.js";
@@ -11,7 +11,20 @@ import { paramsField, pluginField, resolvers } from "./bindings.js";
 import { h } from "./dom.js";
 import { plural } from "./format.js";
 import { inResolverOrder, letterOf, siblingsView, valueView } from "./siblings.js";
-import { button, card, code, columns, field, hint, link, message, notice, pluginName, problemNotice, row } from "./widgets.js";
+import {
+  button,
+  card,
+  code,
+  columns,
+  field,
+  hint,
+  link,
+  message,
+  notice,
+  pluginName,
+  problemNotice,
+  row,
+} from "./widgets.js";
 
 const RECHECK_PAUSE_MS = 1_000;
 
@@ -36,7 +49,9 @@ export function conflictView(params, signal) {
   }
 
   async function onResolved({ siblings }) {
-    announce(siblings > 1 ? "Stored. A write that you had not seen remains as a sibling." : "The conflict is resolved.");
+    announce(
+      siblings > 1 ? "Stored. A write that you had not seen remains as a sibling." : "The conflict is resolved.",
+    );
     await load();
     body.closest("[tabindex]")?.focus();
   }
@@ -47,7 +62,9 @@ export function conflictView(params, signal) {
     if (!before || before.values.length < 2) return load();
     const now = await get().catch(() => before);
     if (compared !== shown || dotsOf(now) === dotsOf(before)) return;
-    staleness.replaceChildren(notice("warn", "This key has changed since you opened it.", button("Show it as it is now", load)));
+    staleness.replaceChildren(
+      notice("warn", "This key has changed since you opened it.", button("Show it as it is now", load)),
+    );
   });
 
   load();
@@ -68,7 +85,8 @@ function settled(params) {
 function unresolved(target, found, onResolved) {
   const resolving = { ...target, context: found.context };
   const editor = valueEditor();
-  const use = (sibling, index) => !sibling.tombstone && button(`Start from ${letterOf(index)}`, () => editor.load(sibling.value));
+  const use = (sibling, index) =>
+    !sibling.tombstone && button(`Start from ${letterOf(index)}`, () => editor.load(sibling.value));
   const put = form({
     fields: editor.fields,
     submit: `Replace ${plural(found.siblings.length, "sibling")}`,
@@ -111,14 +129,17 @@ function valueEditor() {
 }
 
 function trial(target, editor) {
-  if (resolvers().length === 0) return hint("There is no resolver yet. ", link("Upload one", "plugins"), " to try it on these siblings.");
+  if (resolvers().length === 0)
+    return hint("There is no resolver yet. ", link("Upload one", "plugins"), " to try it on these siblings.");
   const outcome = h("div", { role: "status" });
   async function run({ plugin, params }) {
     outcome.replaceChildren();
     const request = { ...target, resolver: { plugin, params: base64OfText(params) }, dry_run: true };
     const { value } = await call("Inbox/Resolve", request, { timeoutMs: PLUGIN_TIMEOUT_MS });
     const use = value && row(button("Start from this result", () => editor.load(value)));
-    outcome.replaceChildren(h("div", { class: "stack" }, valueView(`Result of ${pluginName(plugin)}`, { value, tombstone: !value }), use));
+    outcome.replaceChildren(
+      h("div", { class: "stack" }, valueView(`Result of ${pluginName(plugin)}`, { value, tombstone: !value }), use),
+    );
   }
   const fields = [pluginField(resolvers()), paramsField("A dry run stores nothing.")];
   return [form({ fields, submit: "Try resolver", kind: "", run }), outcome];
@@ -127,7 +148,7 @@ function trial(target, editor) {
 function confirmDelete(resolving, onResolved) {
   confirm({
     title: "Delete the key?",
-    fields: hint("This deletes the siblings that you see in ", code(resolving.bucket), ". It cannot be undone."),
+    fields: hint("This deletes the siblings that were loaded from ", code(resolving.bucket), ". It cannot be undone."),
     submit: "Delete",
     kind: "danger",
     async run() {

@@ -45,9 +45,19 @@ export function mergeLogView({ answer, replicas }) {
 export function replicasView({ partition, n, replicas, is_equal }) {
   const holdsNothing = (replica) => replica.siblings.length + replica.hints.length === 0;
   const shown = replicas.filter((replica) => replica.role !== "REPLICA_ROLE_FALLBACK" || !holdsNothing(replica));
-  const rows = shown.map((replica) => [nodeName(replica.node), enumText(replica.role, "REPLICA_ROLE_"), holdings(replica)]);
-  const agreement = is_equal ? badge("good", "all primaries hold the same") : badge("warn", "the primaries differ, or not all answer");
-  return card("Replicas", hint(`Partition ${partition}, N = ${n}: `, agreement), table(["Node", "Role", "Versions"], rows));
+  const rows = shown.map((replica) => [
+    nodeName(replica.node),
+    enumText(replica.role, "REPLICA_ROLE_"),
+    holdings(replica),
+  ]);
+  const agreement = is_equal
+    ? badge("good", "all primaries hold the same")
+    : badge("warn", "the primaries differ, or not all answer");
+  return card(
+    "Replicas",
+    hint(`Partition ${partition}, N = ${n}: `, agreement),
+    table(["Node", "Role", "Versions"], rows),
+  );
 }
 
 function holdings({ unreached, siblings, hints }) {

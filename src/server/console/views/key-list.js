@@ -85,7 +85,11 @@ export class KeyList {
 
   #renderList() {
     const item = ({ key, content }) => {
-      const attributes = { type: "button", "aria-current": key === this.selected && "true", onclick: () => this.select(key) };
+      const attributes = {
+        type: "button",
+        "aria-current": key === this.selected && "true",
+        onclick: () => this.select(key),
+      };
       return h("li", {}, h("button", attributes, h("span", { class: "key" }, key), content));
     };
     patch(this.#list, this.#entries.map(item));
@@ -98,13 +102,21 @@ export class KeyList {
     cluster.subscribe(signal, () => {
       const entry = (bucket) => {
         const siblings = cluster.keysWithSiblings(bucket);
-        const attributes = { href: address(path, { bucket: bucket.bucket }), "aria-current": bucket.bucket === current && "true" };
+        const attributes = {
+          href: address(path, { bucket: bucket.bucket }),
+          "aria-current": bucket.bucket === current && "true",
+        };
         return h("a", attributes, bucket.bucket, siblings > 0 && h("small", {}, `${siblings} with siblings`));
       };
       patch(links, cluster.buckets.map(entry));
     });
     const open = cluster.buckets.length > 1 && cluster.buckets.length <= BUCKETS_UNFOLDED_MAX;
-    return h("details", { class: "chooser", open }, h("summary", {}, h("small", {}, "Bucket "), h("strong", {}, current)), links);
+    return h(
+      "details",
+      { class: "chooser", open },
+      h("summary", {}, h("small", {}, "Bucket "), h("strong", {}, current)),
+      links,
+    );
   }
 }
 

@@ -12,7 +12,8 @@ const STEPS = [
 ];
 
 /** The parts of a finding that has a counterexample. A finding of another form is shown whole. */
-const COUNTEREXAMPLE = /^(.*?)\. Siblings: (.*?)(?:; expected: (.*))?; got: (.*) \(from (.*?)\)\. Its author should mend it: (.*)$/s;
+const COUNTEREXAMPLE =
+  /^(.*?)\. Siblings: (.*?)(?:; expected: (.*))?; got: (.*) \(from (.*?)\)\. Its author should mend it: (.*)$/s;
 
 export function lawReport({ law_check, laws }) {
   if (!law_check) return hint("This plugin has no law check: only resolvers are graded.");

@@ -16,7 +16,13 @@ const N_DEFAULT = 3;
 /** The picture, with a control that selects a partition. */
 export function ringView(signal) {
   const picture = svg("svg", { class: "ring", viewBox: "-100 -100 200 200", role: "img", onclick: pick });
-  const slider = h("input", { type: "range", min: 0, max: cluster.ring.partitions.length - 1, value: 0, oninput: render });
+  const slider = h("input", {
+    type: "range",
+    min: 0,
+    max: cluster.ring.partitions.length - 1,
+    value: 0,
+    oninput: render,
+  });
   const details = h("div", { class: "stack" });
 
   function pick({ clientX, clientY }) {
@@ -27,11 +33,17 @@ export function ringView(signal) {
   }
 
   function render() {
-    const n = Math.max(...cluster.buckets.map(({ properties }) => properties.n), cluster.buckets.length ? 1 : N_DEFAULT);
+    const n = Math.max(
+      ...cluster.buckets.map(({ properties }) => properties.n),
+      cluster.buckets.length ? 1 : N_DEFAULT,
+    );
     const partitions = cluster.ring.partitions.map((owners) => ownersOf(owners, n));
     const selected = slider.valueAsNumber;
     const { primaries, pending } = partitions[selected] ?? { primaries: [], pending: [] };
-    picture.setAttribute("aria-label", `The ring of ${partitions.length} partitions. The table of nodes has the same figures.`);
+    picture.setAttribute(
+      "aria-label",
+      `The ring of ${partitions.length} partitions. The table of nodes has the same figures.`,
+    );
     slider.setAttribute("aria-valuetext", `${selected}, kept by ${primaries.join(", ")}`);
     patch(picture, draw(partitions, selected));
     patch(details, [
@@ -39,7 +51,9 @@ export function ringView(signal) {
         [`Owners of ${selected}`, h("span", { class: "row" }, primaries.map(owner))],
         pending.length > 0 && ["Pending owners", h("span", { class: "row" }, pending.map(owner))],
       ]),
-      hint("The outer band is the first owner of each partition. Grey is a node that is down. Marks outside are pending owners."),
+      hint(
+        "The outer band is the first owner of each partition. Grey is a node that is down. Marks outside are pending owners.",
+      ),
     ]);
   }
 
@@ -66,7 +80,10 @@ function draw(partitions, selected) {
     ...pending.slice(0, 1).map((node) => ({ node, d: outline(index, PENDING) })),
   ]);
   const paths = [...Map.groupBy(sectors, ({ node }) => node)].map(([node, own]) =>
-    svg("path", { class: cluster.healthOf(node) === "down" ? "color-down" : nodeColor(node), d: own.map(({ d }) => d).join("") }),
+    svg("path", {
+      class: cluster.healthOf(node) === "down" ? "color-down" : nodeColor(node),
+      d: own.map(({ d }) => d).join(""),
+    }),
   );
   const moving = cluster.members.partitions_moving;
   return [
@@ -80,7 +97,8 @@ function draw(partitions, selected) {
 
 /** `from` and `to` are in turns, clockwise from the top. Each arc has two halves, because one cannot draw a full circle. */
 function sector(from, to, { inner, outer }) {
-  const point = (turn, radius) => [Math.sin, (angle) => -Math.cos(angle)].map((f) => (radius * f(2 * Math.PI * turn)).toFixed(2));
+  const point = (turn, radius) =>
+    [Math.sin, (angle) => -Math.cos(angle)].map((f) => (radius * f(2 * Math.PI * turn)).toFixed(2));
   const arc = (end, radius, sweep) =>
     [(from + to) / 2, end].map((turn) => `A${radius} ${radius} 0 0 ${sweep} ${point(turn, radius)}`).join("");
   return `M${point(from, outer)}${arc(to, outer, 1)}L${point(to, inner)}${arc(from, inner, 0)}Z`;

@@ -54,7 +54,10 @@ export function mergeView({ siblings, by, result }) {
     siblingCards(comparison, { isDropped: (line) => inResult?.(line).length === 0 }),
     funnel(comparison.shown.length),
     h("p", { class: "resolver" }, by),
-    result && [h("div", { class: "arrow" }), h("div", { class: "result" }, valueCard({ title: "Result", sibling: result, value, markOf }))],
+    result && [
+      h("div", { class: "arrow" }),
+      h("div", { class: "result" }, valueCard({ title: "Result", sibling: result, value, markOf })),
+    ],
     remarks(comparison),
   );
 }
@@ -92,7 +95,8 @@ function remarks({ values, isCommon, liveCount, leftOut }) {
     liveCount > 1 &&
       values.every(({ lines }) => lines.every(isCommon)) &&
       hint("The siblings have the same lines; their order or spacing may differ."),
-    leftOut > 0 && hint(`Not shown: ${plural(leftOut, "later sibling")}. `, code("rejoin get --siblings"), " prints all."),
+    leftOut > 0 &&
+      hint(`Not shown: ${plural(leftOut, "more sibling")}. `, code("rejoin get --siblings"), " prints all."),
   ];
 }
 
@@ -113,7 +117,12 @@ function valueCard({ title, sibling, value, markOf, footer }) {
   return h(
     "div",
     { class: "value" },
-    h("div", { class: "value-title" }, h("strong", {}, title), !sibling.tombstone && h("small", {}, `${value.format}, ${size(bytes)}`)),
+    h(
+      "div",
+      { class: "value-title" },
+      h("strong", {}, title),
+      !sibling.tombstone && h("small", {}, `${value.format}, ${size(bytes)}`),
+    ),
     sibling.tombstone
       ? h("p", { class: "lines muted" }, "A delete: no value")
       : h("div", { class: "lines" }, lineViews(value.lines, markOf)),
@@ -124,9 +133,11 @@ function valueCard({ title, sibling, value, markOf, footer }) {
 function lineViews(lines, markOf) {
   const marks = lines.map(markOf);
   const isFolded = lines.length > LINES_MAX && marks.some(Boolean);
-  const isNearMark = (index) => marks.slice(Math.max(0, index - CONTEXT_LINES), index + CONTEXT_LINES + 1).some(Boolean);
+  const isNearMark = (index) =>
+    marks.slice(Math.max(0, index - CONTEXT_LINES), index + CONTEXT_LINES + 1).some(Boolean);
   const shown = [...lines.keys()].filter((index) => !isFolded || isNearMark(index)).slice(0, LINES_MAX);
-  const gap = (length) => length > 0 && h("div", { class: "line muted" }, h("span", {}, "…"), `${plural(length, "line")} not shown`);
+  const gap = (length) =>
+    length > 0 && h("div", { class: "line muted" }, h("span", {}, "…"), `${plural(length, "line")} not shown`);
   return [
     shown.map((index, place) => [gap(index - (shown[place - 1] ?? -1) - 1), lineView(lines[index], marks[index])]),
     gap(lines.length - 1 - (shown.at(-1) ?? -1)),
@@ -145,5 +156,9 @@ function funnel(siblings) {
     const x = (100 * (index + 0.5)) / siblings;
     return svg("path", { class: color(index), d: `M${x} 0C${x} 80 50 20 50 100` });
   });
-  return svg("svg", { class: "funnel", viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": "true" }, lines);
+  return svg(
+    "svg",
+    { class: "funnel", viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": "true" },
+    lines,
+  );
 }

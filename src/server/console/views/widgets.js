@@ -63,7 +63,12 @@ export function live(signal, render) {
 }
 
 export function heading(title, summary, ...actions) {
-  return h("div", { class: "heading" }, h("div", {}, h("h1", {}, title), h("p", { class: "muted" }, summary)), row(actions));
+  return h(
+    "div",
+    { class: "heading" },
+    h("div", {}, h("h1", {}, title), h("p", { class: "muted" }, summary)),
+    row(actions),
+  );
 }
 
 export function card(title, ...content) {
@@ -109,7 +114,9 @@ export function select(attributes, options, chosen) {
 
 /** Pairs of a name and a value; an entry that is not a pair is left out. */
 export function facts(pairs, kind = "facts") {
-  const entries = pairs.filter(Array.isArray).map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)));
+  const entries = pairs
+    .filter(Array.isArray)
+    .map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)));
   return h("dl", { class: kind }, entries);
 }
 
@@ -159,7 +166,11 @@ export function problemNotice(problem) {
     const needed = role === "any" ? "a role" : ["the role ", code(role)];
     return notice("warn", "Not allowed.", "This needs ", needed, bucket && [" in the bucket ", code(bucket)], ".");
   }
-  return notice("bad", problem.outcome === "unknown" ? "The outcome is unknown:" : "The request failed:", message(problem.message));
+  return notice(
+    "bad",
+    problem.outcome === "unknown" ? "The outcome is unknown:" : "The request failed:",
+    message(problem.message),
+  );
 }
 
 export function empty(title, text, ...actions) {
