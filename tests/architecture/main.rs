@@ -414,6 +414,32 @@ fn unsafe_stands_in_one_listed_file() {
 }
 
 #[test]
+fn what_only_linux_has_stands_in_one_module() {
+    let marks = [
+        "target_os",
+        "os::linux",
+        "seccompiler",
+        "death_signal",
+        "rustix::thread",
+        "\"/proc/",
+        "\"/sys/",
+    ];
+    let is_bound = |file: &Source| marks.iter().any(|mark| file.text.contains(mark));
+    let found = production().into_iter().filter(is_bound);
+    exactly(
+        &found.map(|file| file.path).collect(),
+        &[
+            ("src/system/src/platform/", "it has a fall-back"),
+            (
+                "src/cli/src/bench/usage.rs",
+                "it only reads files of other processes, and reports nothing where they are missing",
+            ),
+        ],
+        "`rejoin dev` must build on other systems: call `rejoin_system::platform`",
+    );
+}
+
+#[test]
 fn channels_are_bounded() {
     let found = files_with(production(), |code| {
         let squeezed: String = code.chars().filter(|c| !c.is_whitespace()).collect();

@@ -3,18 +3,26 @@
 //! On Linux sled believes `sync_file_range`, which neither writes metadata nor empties the disk's cache;
 //! power loss then loses acknowledged writes (law 8). It syncs the file properly when the kernel answers
 //! ENOSYS to that call, so a seccomp filter makes the kernel answer so, for this process and its
-//! children. Elsewhere sled syncs properly by itself. See `docs/decisions/0003-durable-sled.md`.
+//! children. On other systems nothing is promised. See `docs/decisions/0003-durable-sled.md`.
 //!
 //! Does not sync anything itself: that happens inside sled's log write.
 //!
 //! Invariant: `verify` says `Ok` only after watching sled take the safe path in this very process.
 
 use crate::sled_engine::probe;
+use rejoin_system::platform;
 use std::path::Path;
+use std::sync::OnceLock;
 
 /// Why nothing on this system can be promised to be durable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotDurable {
+    /// This is not Linux.
+    #[error(
+        "durable writes are promised on Linux only; on this system a node is for development, and its `peer` \
+         address must be on loopback"
+    )]
+    Platform,
     /// The filter is not there: the process did not call `install`, or could not.
     #[error(
         "sled still trusts sync_file_range, so a power failure could lose acknowledged writes; call \
@@ -41,7 +49,10 @@ pub enum NotDurable {
 /// Call it first thing in `main`. Calling it again changes nothing. Sets `no_new_privs`: programs
 /// started from here gain no rights by setuid.
 pub fn install() -> Result<(), NotDurable> {
-    filter::install()
+    static DONE: OnceLock<Result<(), NotDurable>> = OnceLock::new();
+    let install =
+        || platform::hide_range_sync().map_err(|error| NotDurable::Refused(error.to_string()));
+    DONE.get_or_init(install).clone()
 }
 
 /// Proves that sled syncs its log in this process; leaves nothing behind in `folder`.
@@ -50,9 +61,6 @@ pub fn install() -> Result<(), NotDurable> {
 /// answers: with the filter sled goes on to fsync, which such a file answers with EINVAL; without it
 /// `sync_file_range` answers ESPIPE.
 pub fn verify(folder: &Path) -> Result<(), NotDurable> {
-    if cfg!(not(target_os = "linux")) {
-        return Ok(());
-    }
     let folder = tempfile::Builder::new()
         .prefix("probe-")
         .tempdir_in(folder)
@@ -61,63 +69,5 @@ pub fn verify(folder: &Path) -> Result<(), NotDurable> {
         Ok(probe::SyncCall::Synced) => Ok(()),
         Ok(probe::SyncCall::RangeOnly) => Err(NotDurable::Unfiltered),
         Err(why) => Err(NotDurable::Unknown(why)),
-    }
-}
-
-#[cfg(all(
-    target_os = "linux",
-    any(
-        target_arch = "x86_64",
-        target_arch = "aarch64",
-        target_arch = "riscv64"
-    )
-))]
-mod filter {
-    use super::NotDurable;
-    use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
-    use std::sync::OnceLock;
-
-    #[cfg(target_arch = "x86_64")]
-    const SYNC_FILE_RANGE: i64 = 277;
-    #[cfg(not(target_arch = "x86_64"))]
-    const SYNC_FILE_RANGE: i64 = 84;
-    const ENOSYS: u32 = 38;
-
-    pub fn install() -> Result<(), NotDurable> {
-        static DONE: OnceLock<Result<(), NotDurable>> = OnceLock::new();
-        DONE.get_or_init(|| {
-            let program = program().map_err(|error| NotDurable::Refused(error.to_string()))?;
-            seccompiler::apply_filter_all_threads(&program)
-                .map_err(|error| NotDurable::Refused(error.to_string()))
-        })
-        .clone()
-    }
-
-    /// Everything is allowed but the one call; an empty rule list matches whatever its arguments are.
-    fn program() -> Result<BpfProgram, seccompiler::BackendError> {
-        SeccompFilter::new(
-            [(SYNC_FILE_RANGE, Vec::new())].into(),
-            SeccompAction::Allow,
-            SeccompAction::Errno(ENOSYS),
-            std::env::consts::ARCH.try_into()?,
-        )?
-        .try_into()
-    }
-}
-
-#[cfg(not(all(
-    target_os = "linux",
-    any(
-        target_arch = "x86_64",
-        target_arch = "aarch64",
-        target_arch = "riscv64"
-    )
-)))]
-mod filter {
-    use super::NotDurable;
-
-    /// Elsewhere than on Linux sled needs no filter; on a Linux without one `verify` refuses.
-    pub fn install() -> Result<(), NotDurable> {
-        Ok(())
     }
 }

@@ -15,6 +15,7 @@ use crate::folder::{self, DataFolder, FolderError, MarkerState};
 use crate::marker::{EngineName, Marker};
 use rejoin_core::replica::storage::StorageError;
 use rejoin_system::files;
+use rejoin_system::platform;
 use std::path::{Path, PathBuf};
 
 /// The record inside the database that the marker is compared with.
@@ -139,6 +140,9 @@ pub fn open<D: Database>(folder: &Path, options: &EngineOptions) -> Result<Settl
     let folder = DataFolder::claim(folder, D::NAME)?;
     let found = folder.marker()?;
     if options.durability == Durability::Required {
+        if !platform::HAS_DURABLE_WRITES {
+            return Err(NotDurable::Platform.into());
+        }
         D::prove_durable(folder.path())?;
     }
     let settled: Settled<D> = match (found, folder.engine().exists()) {

@@ -15,7 +15,7 @@ const OTHERS: u32 = 0o077;
 
 /// Makes all new files of this process and its children private to their owner. Call it before starting threads.
 pub fn keep_private() {
-    rustix::process::umask(Mode::from_raw_mode(OTHERS));
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
 }
 
 /// Options that create a file for its owner alone, and fail if the path is a symbolic link.

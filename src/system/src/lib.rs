@@ -7,6 +7,7 @@
 pub mod descriptors;
 pub mod files;
 pub mod opaque;
+pub mod platform;
 pub mod running_time;
 pub mod supervisor;
 pub mod units;

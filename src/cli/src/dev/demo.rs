@@ -10,6 +10,7 @@ use crate::plugin_names::{PluginNames, short};
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use rejoin_core::escape::escape;
+use rejoin_system::platform::HAS_DURABLE_WRITES;
 use rejoin_testkit::local::LocalCluster;
 use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, Instant};
@@ -119,13 +120,17 @@ async fn create_bucket(node: &Connection, plugin: &proto::Plugin) -> anyhow::Res
         plugin: plugin.digest.clone(),
         ..proto::Binding::default()
     };
-    let properties = proto::Properties {
+    let mut properties = proto::Properties {
         n: Some(3),
         r: Some(2),
         w: Some(1),
         resolver: Some(resolver),
         ..proto::Properties::default()
     };
+    if !HAS_DURABLE_WRITES {
+        say("durable writes need Linux: this bucket is buffered");
+        properties.set_ack(proto::Ack::Buffered);
+    }
     let request = node.request(proto::CreateBucketRequest {
         bucket: BUCKET.to_owned(),
         properties: Some(properties.clone()),

@@ -7,6 +7,7 @@ use crate::output::Format;
 use crate::serve::Signals;
 use anyhow::Context as _;
 use rejoin_server::config::StorageEngine;
+use rejoin_system::platform::HAS_DURABLE_WRITES;
 use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring, nodes_in};
 use std::fmt::{self, Display, Formatter};
 use std::path::{Path, PathBuf};
@@ -100,14 +101,20 @@ impl Display for DevView {
             1 => " --r 1 --w 1",
             _ => "",
         };
+        let ack = if HAS_DURABLE_WRITES {
+            ""
+        } else {
+            writeln!(f, "durable writes need Linux: buckets here are buffered")?;
+            " --ack buffered"
+        };
         writeln!(f, "\nin another terminal:")?;
-        writeln!(f, "  {rejoin} bucket create notes{alone}")?;
+        writeln!(f, "  {rejoin} bucket create notes{alone}{ack}")?;
         writeln!(f, "  {rejoin} put notes hello 'world'")?;
         writeln!(f, "  {rejoin} get notes hello")?;
         writeln!(f, "  {rejoin} plugin push {plugin}")?;
         writeln!(
             f,
-            "  {rejoin} bucket create carts --resolver shopping-cart{alone}"
+            "  {rejoin} bucket create carts --resolver shopping-cart{alone}{ack}"
         )?;
         writeln!(
             f,

@@ -21,6 +21,7 @@ use rejoin_server::server::monitoring::Monitoring;
 use rejoin_server::server::secrets::NodeSecrets;
 use rejoin_server::server::{Addresses, Running, Services};
 use rejoin_server::telemetry::log;
+use rejoin_system::platform;
 use rejoin_system::running_time::timeout;
 use rejoin_system::supervisor::{Ended, blocking};
 use restart::{ListenAddresses, is_full, lacks_room, restart, wait_for_room};
@@ -50,8 +51,7 @@ impl Serve {
     /// Asks the kernel to end this process with its parent, if the parent asked for it.
     pub fn follow_parent(&self) -> anyhow::Result<()> {
         if self.with_parent {
-            let signal = Some(rustix::process::Signal::TERM);
-            rustix::process::set_parent_process_death_signal(signal)?;
+            platform::end_with_parent()?;
         }
         Ok(())
     }

@@ -12,6 +12,7 @@ use anyhow::Context as _;
 use rejoin_core::limits::disk::{ROOM_DOUBT_MS, ROOM_LOOK_MS, ROOM_TOLD_MS};
 use rejoin_storage::open::OpenError;
 use rejoin_storage::space::{CRITICAL_BYTES, Space};
+use rejoin_system::platform;
 use rejoin_system::supervisor::blocking;
 use std::io;
 use std::net::SocketAddr;
@@ -82,7 +83,12 @@ pub fn restart(at: Option<&ListenAddresses>) -> anyhow::Error {
     tracing::info!("there is room again: starting over");
     let mut arguments = std::env::args_os();
     let name = arguments.next();
-    let mut command = Command::new(program());
+    let Some(program) = program() else {
+        return anyhow::anyhow!(
+            "there is room again, but the program's file is gone; start the node again"
+        );
+    };
+    let mut command = Command::new(program);
     command.args(arguments);
     if let Some(name) = name {
         command.arg0(name);
@@ -104,9 +110,9 @@ pub fn restart(at: Option<&ListenAddresses>) -> anyhow::Error {
 }
 
 /// This program, also if it was replaced or removed since it was started.
-fn program() -> PathBuf {
+fn program() -> Option<PathBuf> {
     let own = std::env::current_exe().ok().filter(|path| path.exists());
-    own.unwrap_or_else(|| PathBuf::from("/proc/self/exe"))
+    own.or_else(|| platform::own_program().map(Path::to_owned))
 }
 
 /// Of the folder, or of the nearest above it that exists.

@@ -5,9 +5,9 @@
 //!
 //! Invariant: ends by itself, since CPU time and memory are bounded and stdin ends with the parent.
 
-use super::confinement::confine;
 use crate::engine::tunables;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
+use rejoin_system::platform;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::io::{Read, Write};
 use std::process::ExitCode;
@@ -64,9 +64,11 @@ fn bound(limits: Limits) -> Result<(), String> {
     };
     set(Resource::Core, 0, 0)?;
     set(Resource::Cpu, limits.cpu_s, limits.cpu_s + 1)?;
-    set(Resource::As, limits.memory_bytes, limits.memory_bytes)?;
+    let limited = platform::limit_memory(limits.memory_bytes);
+    limited.map_err(|error| format!("no limit on memory: {error}"))?;
+    // A second fence: the compiler reads what a stranger wrote, and has no use for files, sockets or programs.
     // Where the kernel has no such filter, the limits above still hold, and plugins are still served.
-    let _ = confine();
+    let _ = platform::confine();
     Ok(())
 }
 

@@ -6,7 +6,6 @@
 //! Invariant: what a compilation costs the node is bounded, whatever the component is.
 
 pub mod child;
-mod confinement;
 
 use crate::upload_error::UploadError;
 use rejoin_core::limits::{

@@ -159,7 +159,7 @@ pub fn check_editable(node: &Node) -> Result<(), Status> {
     Err(status::new(code, reason, Some("not-stored"), error))
 }
 
-/// A node that keeps its data in memory cannot acknowledge durably.
+/// A node that keeps its data in memory, or does not run on Linux, cannot acknowledge durably.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn check_durability(node: &Node, properties: &Properties) -> Result<(), Status> {
     let is_durable = match properties.dw {
@@ -169,7 +169,7 @@ pub fn check_durability(node: &Node, properties: &Properties) -> Result<(), Stat
     if !is_durable || node.store.is_durable() {
         return Ok(());
     }
-    let error = "this node keeps its data in memory; choose `ack` buffered, and no dw";
+    let error = "this node keeps its data in memory, or does not run on Linux; choose `ack` buffered, and no dw";
     Err(status::invalid("NOT_DURABLE", error))
 }
 

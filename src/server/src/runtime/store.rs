@@ -10,6 +10,7 @@ use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::scrub::Scrubbed;
 use rejoin_storage::sled_engine::SledStorage;
 use rejoin_storage::space::{Space, Watermark};
+use rejoin_system::platform;
 use std::ops::Range;
 use std::path::Path;
 
@@ -76,7 +77,7 @@ impl Store {
     /// How full the disk under the data folder is, if known. Memory is never full; an engine that has hit a full disk stays
     /// exhausted, even if space was freed since.
     pub fn watermark(&self, data: &Path) -> Option<Watermark> {
-        if !self.is_durable() {
+        if matches!(self, Self::Memory(_)) {
             return Some(Watermark::Ok);
         }
         if let Err(StorageError::Full(_) | StorageError::ReadOnly(_)) = self.check() {
@@ -115,12 +116,22 @@ impl Store {
 fn options(config: &Config) -> EngineOptions {
     EngineOptions {
         cache_bytes: config.cache_bytes as u64,
-        durability: Durability::Required,
+        durability: durability(config),
         on_loss: match config.quarantine {
             true => OnLoss::Quarantine,
             false => OnLoss::Refuse,
         },
     }
+}
+
+/// Where durability cannot be promised, only a cluster on one machine starts. Nodes on other machines could create durable buckets,
+/// and would count this node's acknowledgements.
+fn durability(config: &Config) -> Durability {
+    if platform::HAS_DURABLE_WRITES || !config.peer.ip().is_loopback() {
+        return Durability::Required;
+    }
+    tracing::warn!("durable writes are promised on Linux only; this node takes buffered buckets");
+    Durability::Forgone
 }
 
 fn tell(history: &History) {

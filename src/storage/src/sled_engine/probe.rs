@@ -21,20 +21,12 @@ pub enum SyncCall {
 }
 
 /// Flushes a sled whose file takes everything and keeps nothing. Leaves files in `folder`.
-#[cfg(target_os = "linux")]
 pub fn flush_to_nowhere(folder: &Path) -> Result<SyncCall, String> {
     flush_to("/dev/null", &folder.join("null")).or_else(|why| {
         flush_to("/dev/zero", &folder.join("zero")).map_err(|also| why + "; " + &also)
     })
 }
 
-/// Elsewhere sled calls fsync without a detour.
-#[cfg(not(target_os = "linux"))]
-pub fn flush_to_nowhere(_folder: &Path) -> Result<SyncCall, String> {
-    Ok(SyncCall::Synced)
-}
-
-#[cfg(target_os = "linux")]
 fn flush_to(device: &str, folder: &Path) -> Result<SyncCall, String> {
     std::fs::create_dir(folder)
         .and_then(|()| std::os::unix::fs::symlink(device, folder.join("db")))
@@ -46,7 +38,6 @@ fn flush_to(device: &str, folder: &Path) -> Result<SyncCall, String> {
     }
 }
 
-#[cfg(target_os = "linux")]
 fn judge(device: &str, fault: &str) -> Result<SyncCall, String> {
     match fault {
         _ if fault.contains("os error 22") || fault.contains("code: 22") => Ok(SyncCall::Synced),

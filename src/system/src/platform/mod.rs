@@ -1,0 +1,43 @@
+//! What only Linux has: seccomp, `/proc` and `prctl`. Other Unix systems get a fall-back that is enough for `rejoin dev`.
+//!
+//! Invariant: no other module needs an interface that only Linux has; `tests/architecture` checks the known ones.
+
+#[cfg(any(test, not(target_os = "linux")))]
+mod fallback;
+#[cfg(target_os = "linux")]
+mod linux;
+pub mod usage;
+
+#[cfg(not(target_os = "linux"))]
+pub use fallback::*;
+#[cfg(target_os = "linux")]
+pub use linux::*;
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::{fallback, linux};
+
+    /// The items of an array have one type, so a signature that differs does not compile.
+    #[test]
+    fn the_fallback_has_the_interface_of_linux_and_promises_nothing() {
+        let _ = [linux::confine, fallback::confine];
+        let _ = [linux::hide_range_sync, fallback::hide_range_sync];
+        let _ = [linux::limit_memory, fallback::limit_memory];
+        let _ = [linux::end_with_parent, fallback::end_with_parent];
+        let durable = [linux::HAS_DURABLE_WRITES, fallback::HAS_DURABLE_WRITES];
+        assert_eq!(durable, [true, false]);
+        let program = [linux::own_program, fallback::own_program];
+        assert_eq!(program.map(|find| find().is_some()), [true, false]);
+        let usage = [linux::process_usage, fallback::process_usage];
+        assert_eq!(usage.map(|read| read().threads.is_some()), [true, false]);
+    }
+
+    #[test]
+    fn the_fallback_lets_a_node_and_its_compiler_start_and_says_that_it_confines_nothing() {
+        fallback::hide_range_sync().expect("nothing to do");
+        fallback::end_with_parent().expect("nothing to do");
+        fallback::limit_memory(1).expect("nothing to do");
+        let refused = fallback::confine().expect_err("it cannot");
+        assert_eq!(refused.kind(), std::io::ErrorKind::Unsupported);
+    }
+}
