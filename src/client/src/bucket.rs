@@ -13,6 +13,7 @@ use crate::session_contexts::{Seen, SessionContexts, covers};
 use crate::value::{OpaqueContext, Read, Value, Written};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
 use rejoin_core::bucket::Ack;
 use rejoin_core::limits::{CLIENT_REQUESTS_PER_NODE_MAX, DEADLINE_MAX_MS};
 use rejoin_core::names::{BucketName, Key};
@@ -404,7 +405,7 @@ impl IntoFuture for Delete {
 /// ```
 pub fn batch<T: Send + 'static>(
     requests: impl IntoIterator<Item: IntoFuture<IntoFuture = RequestFuture<T>>>,
-) -> Pin<Box<dyn Future<Output = Vec<Result<T, Error>>> + Send>> {
+) -> BoxFuture<'static, Vec<Result<T, Error>>> {
     let requests: Vec<_> = requests.into_iter().map(IntoFuture::into_future).collect();
     let results = futures_util::stream::iter(requests).buffered(CLIENT_REQUESTS_PER_NODE_MAX);
     Box::pin(results.collect())

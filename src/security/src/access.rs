@@ -1,6 +1,6 @@
 //! Authentication and authorization for a node, based on an access file that is reloaded while the node runs.
 //!
-//! Without an access file every request is allowed; the configuration permits that on loopback only.
+//! Without an access file every request is allowed; the configuration permits that on loopback and on a declared private network.
 //!
 //! Invariant: an invalid file changes nothing, and a valid file applies from the next request, also on open connections and
 //! streams.

@@ -226,13 +226,13 @@ impl World {
         node: usize,
         change: ChangeId,
         partition: PartitionId,
-        setup: transfer::TransferStage,
+        stage: transfer::TransferStage,
     ) {
         let now = self.nodes[node].now(self.now_ms);
         self.trace.note(self.now_ms, &[b'm', node as u8], || {
-            format!("n{node} has {setup:?} partition {partition:?} for change {change}")
+            format!("n{node} has {stage:?} partition {partition:?} for change {change}")
         });
-        let setup = match setup {
+        let stage = match stage {
             transfer::TransferStage::Copied => PartitionStage::Copied,
             transfer::TransferStage::Released => PartitionStage::Released,
             transfer::TransferStage::Drained => PartitionStage::Drained,
@@ -242,7 +242,7 @@ impl World {
             return;
         }
         if let Some(membership) = &mut self.nodes[node].member.membership {
-            membership.on_moved(now, change, partition, setup);
+            membership.on_moved(now, change, partition, stage);
             self.nodes[node].disturb();
         }
     }

@@ -659,8 +659,8 @@ impl World {
             Effect::Progress {
                 change,
                 partition,
-                setup,
-            } => self.on_progress(node, change, partition, setup),
+                stage,
+            } => self.on_progress(node, change, partition, stage),
             Effect::Reported { reported, share } => self.on_reported(node, reported, share),
             Effect::Changed(_) => {} // Nobody watches.
         }

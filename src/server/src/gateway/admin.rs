@@ -28,7 +28,7 @@ pub const PLUGIN_PROPERTIES: [&str; 2] = ["resolver", "validator"];
 /// Bytes of a bucket's properties as JSON: room for the params of two plugins in base64.
 const PROPERTIES_BYTES_MAX: usize = 256 * 1024;
 
-fn respond(name: &str, answered: Answered<impl Message>) -> Result<Response, Problem> {
+fn respond(name: &str, answered: Answered<impl Message>) -> Result<Response, Status> {
     let message = MessageJson::of(name, &answered.content)?;
     Ok((answered.headers, json::respond(JSON, &message)).into_response())
 }
@@ -40,7 +40,7 @@ fn respond(name: &str, answered: Answered<impl Message>) -> Result<Response, Pro
 pub async fn status(call: GrpcCall) -> Result<Response, Problem> {
     let asking =
         call.ask::<proto::StatusResponse>("Cluster/Status", proto::StatusRequest::default());
-    respond("StatusResponse", asking.await?)
+    Ok(respond("StatusResponse", asking.await?)?)
 }
 
 /// List the buckets
@@ -50,7 +50,7 @@ pub async fn status(call: GrpcCall) -> Result<Response, Problem> {
 pub async fn list_buckets(call: GrpcCall) -> Result<Response, Problem> {
     let asking =
         call.ask::<proto::ListBucketsResponse>("Buckets/List", proto::ListBucketsRequest {});
-    respond("ListBucketsResponse", asking.await?)
+    Ok(respond("ListBucketsResponse", asking.await?)?)
 }
 
 /// Describe a bucket
@@ -63,7 +63,7 @@ pub async fn describe_bucket(
 ) -> Result<Response, Problem> {
     let request = proto::DescribeBucketRequest { bucket };
     let asking = call.ask::<proto::DescribeBucketResponse>("Buckets/Describe", request);
-    respond("DescribeBucketResponse", asking.await?)
+    Ok(respond("DescribeBucketResponse", asking.await?)?)
 }
 
 /// Create a bucket
@@ -141,7 +141,7 @@ pub async fn remove_bucket(
     let force = query.force.unwrap_or_default();
     let request = proto::RemoveBucketRequest { bucket, force };
     let asking = call.ask::<proto::RemoveBucketResponse>("Buckets/Remove", request);
-    respond("RemoveBucketResponse", asking.await?)
+    Ok(respond("RemoveBucketResponse", asking.await?)?)
 }
 
 async fn plugins(call: &GrpcCall) -> Result<Answered<proto::ListPluginsResponse>, Status> {
@@ -153,7 +153,7 @@ async fn plugins(call: &GrpcCall) -> Result<Answered<proto::ListPluginsResponse>
     responses((status = 200, description = "Those that concern the caller", body = ref("#/components/schemas/ListPluginsResponse"))),
 )]
 pub async fn list_plugins(call: GrpcCall) -> Result<Response, Problem> {
-    respond("ListPluginsResponse", plugins(&call).await?)
+    Ok(respond("ListPluginsResponse", plugins(&call).await?)?)
 }
 
 /// Upload a plugin
@@ -179,5 +179,5 @@ pub async fn push_plugin(call: GrpcCall, body: Body) -> Result<Response, Problem
     let Answered { headers, content } = call.open("Plugins/Upload", requests).await?;
     let progress: proto::UploadProgress = decoded(last(content).await?)?;
     let content = progress.pushed.unwrap_or_default();
-    respond("PushResponse", Answered { headers, content })
+    Ok(respond("PushResponse", Answered { headers, content })?)
 }
