@@ -1,63 +1,168 @@
-//! How much of a raw append log's rate of durable puts the engines reach, in the same run.
+//! The storage engines side by side, and beside a raw append log. With the feature `compare-fjall`, fjall is among them.
 //!
-//! One writer, then 64, put 1 KiB each and wait; one committer syncs for all who wait, as a node does. Prints
-//! the rates, the CPU per put, and their ratios, which are the figures to compare: the rates are the disk's.
-//! Then the bytes on disk of each engine after the same keys were overwritten some times, over the live ones.
+//! *Durable puts*: one writer, then 64, put 1 KiB each and wait; one committer syncs for all who wait, as a node does. Compare the
+//! CPU per put and the ratios: the rates are the disk's. *Churn*: the same keys are overwritten. *Growth*: a process of its own
+//! writes `REJOIN_BENCH_KEYS` small keys, a million by default, and is killed; the next two open what it left.
 
+#[cfg(feature = "compare-fjall")]
+#[path = "../tests/power_loss/fjall_engine.rs"]
+mod fjall_engine;
 mod group_commit;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use group_commit::{MANY, PUTS, VALUE, measure, raw_log};
+use group_commit::{MANY, PUTS, VALUE, cpu_us, measure, raw_log};
 use rejoin_core::replica::storage::{Batch, Storage};
 use rejoin_storage::durability;
 use rejoin_storage::open::EngineOptions;
 use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::sled_engine::SledStorage;
 use std::path::Path;
+use std::process::Command;
+use std::time::Instant;
 
-const ROUNDS: u64 = 3;
-const CHURN_KEYS: u64 = 10_000;
-const CHURN_ROUNDS: u64 = 7;
+/// The allocator of a node.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-fn batch(round: u64, n: u64) -> Batch {
+const ENGINES: &[&str] = &[
+    "sled",
+    "redb",
+    #[cfg(feature = "compare-fjall")]
+    "fjall",
+];
+const ROUNDS: u64 = 5;
+const CHURN_KEYS: u64 = 100_000;
+const CHURN_ROUNDS: u64 = 5;
+const KEY_BYTES: u64 = 32;
+const SMALL_VALUE_BYTES: usize = 100;
+const GETS: u64 = 50_000;
+const CACHE_BYTES: u64 = 32 * 1024 * 1024;
+const MIB: f64 = 1024.0 * 1024.0;
+
+/// Makes handles of one open database.
+type Engine = Box<dyn Fn() -> Box<dyn Storage + Send> + Sync>;
+
+fn open(name: &str, folder: &Path) -> Result<Engine> {
+    fn handles(storage: impl Storage + Clone + Send + Sync) -> Engine {
+        Box::new(move || Box::new(storage.clone()))
+    }
+    let options = EngineOptions {
+        cache_bytes: CACHE_BYTES,
+        ..EngineOptions::default()
+    };
+    Ok(match name {
+        "sled" => handles(SledStorage::open(folder, options)?.storage),
+        "redb" => handles(RedbStorage::open(folder, options)?.storage),
+        #[cfg(feature = "compare-fjall")]
+        "fjall" => handles(fjall_engine::Fjall::open(folder, CACHE_BYTES)?),
+        _ => bail!("{name} is no engine"),
+    })
+}
+
+/// Keys come in no order, as they do after hashing.
+fn key(number: u64) -> Bytes {
+    let hash = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    format!("{hash:016x}{number:016x}").into()
+}
+
+fn put(number: u64, value: &[u8]) -> Batch {
     let mut batch = Batch::default();
-    let key = (round * MANY * PUTS + n).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    batch.put(
-        Bytes::from(format!("{key:032x}")),
-        Bytes::from_static(&VALUE),
-    );
+    batch.put(key(number), Bytes::copy_from_slice(value));
     batch
 }
 
-/// Puts a second of an engine.
-fn rate<S>(name: &str, writers: u64, round: u64, storage: &S) -> f64
-where
-    S: Storage + Clone + Send + Sync,
-{
-    let mut committer = storage.clone();
-    measure(
-        name,
-        writers,
-        |n| storage.clone().apply(batch(round, n)).expect("applies"),
-        move || committer.sync().expect("syncs"),
-    )
-}
-
-/// Overwrites the same keys, with a sync for every 64.
-fn churn(storage: &mut impl Storage) -> Result<()> {
-    for round in 0..CHURN_ROUNDS {
-        for n in 0..CHURN_KEYS {
-            let mut batch = Batch::default();
-            let key = format!("{:032x}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-            batch.put(Bytes::from(key), Bytes::from(vec![round as u8; 1024]));
-            storage.apply(batch)?;
-            if n % 64 == 0 {
-                storage.sync()?;
+fn durable_puts(folder: &Path) -> Result<()> {
+    let opened = ENGINES.iter().map(|name| open(name, &folder.join(name)));
+    let engines: Vec<Engine> = opened.collect::<Result<_>>()?;
+    for writers in [1, MANY] {
+        println!("\n{writers} writers");
+        for round in 0..ROUNDS {
+            let raw = raw_log(&folder.join("log"), writers)?;
+            for (name, engine) in ENGINES.iter().zip(&engines) {
+                let first = (writers * ROUNDS + round) * MANY * PUTS;
+                let apply = |n| engine().apply(put(first + n, &VALUE)).expect("applies");
+                let (mut committer, before) = (engine(), written_bytes()?);
+                let rate = measure(name, writers, apply, move || {
+                    committer.sync().expect("syncs")
+                });
+                let payload = writers * PUTS * (KEY_BYTES + VALUE.len() as u64);
+                let amplified = (written_bytes()? - before) / payload as f64;
+                let share = 100.0 * rate / raw;
+                println!("  {share:.0} % of the raw log, writes {amplified:.1} x the payload");
             }
         }
     }
-    Ok(storage.sync()?)
+    Ok(())
+}
+
+/// Overwrites the same keys, with a sync for every 64.
+fn churn(name: &str, folder: &Path) -> Result<()> {
+    let mut storage = open(name, folder)?();
+    let (before, cpu) = (written_bytes()?, cpu_us());
+    let puts = CHURN_ROUNDS * CHURN_KEYS;
+    for number in 0..puts {
+        // Random, so that no engine can compress it.
+        let value: [u8; VALUE.len()] = rand::random();
+        storage.apply(put(number % CHURN_KEYS, &value))?;
+        if number % 64 == 0 {
+            storage.sync()?;
+        }
+    }
+    storage.sync()?;
+    let item = (KEY_BYTES + VALUE.len() as u64) as f64;
+    println!(
+        "{name}: {:.0} us CPU a put, writes {:.1} x the payload, takes {:.1} x the live bytes",
+        (cpu_us() - cpu) / puts as f64,
+        (written_bytes()? - before) / (puts as f64 * item),
+        taken(folder)? as f64 / (CHURN_KEYS as f64 * item),
+    );
+    Ok(())
+}
+
+/// One step of the growth, in a process of its own.
+fn grow(step: &str, name: &str, folder: &Path) -> Result<()> {
+    let keys = std::env::var("REJOIN_BENCH_KEYS").map_or(Ok(1_000_000), |keys| keys.parse())?;
+    let begun = Instant::now();
+    let mut storage = open(name, folder)?();
+    if step != "fill" {
+        println!("{name}: opens in {:.2?} {step}", begun.elapsed());
+        let cpu = cpu_us();
+        for number in 0..GETS {
+            ensure!(
+                storage.get(&key(number * 7919 % keys))?.is_some(),
+                "a key is lost"
+            );
+        }
+        println!("  {:.1} us CPU a get", (cpu_us() - cpu) / GETS as f64);
+        return Ok(());
+    }
+    for number in 0..keys {
+        storage.apply(put(number, &rand::random::<[u8; SMALL_VALUE_BYTES]>()))?;
+        if number % 10_000 == 0 {
+            storage.sync()?;
+        }
+    }
+    storage.sync()?;
+    println!(
+        "{name}: {keys} keys in {:.0?}, {:.0} MiB of memory, {} bytes a key on disk",
+        begun.elapsed(),
+        process_figure("status", "RssAnon:")? * 1024.0 / MIB,
+        taken(folder)? / keys,
+    );
+    std::process::exit(0) // Without closing the database, as after a kill.
+}
+
+/// Bytes that this process has sent to the disk.
+fn written_bytes() -> Result<f64> {
+    process_figure("io", "write_bytes:")
+}
+
+fn process_figure(file: &str, label: &str) -> Result<f64> {
+    let text = std::fs::read_to_string(Path::new("/proc/self").join(file))?;
+    let line = text.lines().find_map(|line| line.strip_prefix(label));
+    let figure = line.and_then(|line| line.split_whitespace().next());
+    Ok(figure.with_context(|| format!("no {label}"))?.parse()?)
 }
 
 /// Bytes that the files of a folder take on the disk.
@@ -65,9 +170,11 @@ fn taken(folder: &Path) -> Result<u64> {
     let mut bytes = 0;
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
-        bytes += match path.is_dir() {
-            true => taken(&path)?,
-            false => std::os::unix::fs::MetadataExt::blocks(&path.metadata()?) * 512,
+        // An engine may remove a file meanwhile.
+        bytes += match path.metadata() {
+            Ok(found) if found.is_dir() => taken(&path)?,
+            Ok(found) => std::os::unix::fs::MetadataExt::blocks(&found) * 512,
+            Err(_) => 0,
         };
     }
     Ok(bytes)
@@ -75,37 +182,23 @@ fn taken(folder: &Path) -> Result<u64> {
 
 fn main() -> Result<()> {
     durability::install().context("a durable engine needs the filter")?;
-    let folder = tempfile::tempdir_in(".").context("the working folder must be on a disk")?;
-    let path = |name: &str| folder.path().join(name);
-    let sled = SledStorage::open(&path("sled"), EngineOptions::default())?.storage;
-    let redb = RedbStorage::open(&path("redb"), EngineOptions::default())?.storage;
-    for writers in [1, MANY] {
-        println!("{writers} writers");
-        for round in 0..ROUNDS {
-            let raw = raw_log(&path("log"), writers)?;
-            let sled = rate("sled", writers, round, &sled);
-            let redb = rate("redb", writers, round, &redb);
-            let of_raw = |rate: f64| 100.0 * rate / raw;
-            println!(
-                "of the raw log: sled {:.0} %, redb {:.0} %; sled over redb {:.2}",
-                of_raw(sled),
-                of_raw(redb),
-                sled / redb
-            );
+    if let [_, step, name, folder] = &Vec::from_iter(std::env::args())[..] {
+        return grow(step, name, Path::new(folder));
+    }
+    let room = || tempfile::tempdir_in(".").context("the working folder must be on a disk");
+    durable_puts(room()?.path())?;
+    println!("\nchurn");
+    for name in ENGINES {
+        churn(name, room()?.path())?;
+    }
+    println!("\ngrowth");
+    for name in ENGINES {
+        let folder = room()?;
+        for step in ["fill", "after a kill", "after a stop"] {
+            let mut command = Command::new(std::env::current_exe()?);
+            let status = command.args([step, name]).arg(folder.path()).status()?;
+            ensure!(status.success(), "{name} failed: {step}");
         }
     }
-    let live = (CHURN_KEYS * (1024 + 32)) as f64;
-    let mut churned = SledStorage::open(&path("sled-churn"), EngineOptions::default())?.storage;
-    churn(&mut churned)?;
-    println!(
-        "sled takes {:.1} times the live bytes",
-        taken(&path("sled-churn"))? as f64 / live
-    );
-    let mut churned = RedbStorage::open(&path("redb-churn"), EngineOptions::default())?.storage;
-    churn(&mut churned)?;
-    println!(
-        "redb takes {:.1} times the live bytes",
-        taken(&path("redb-churn"))? as f64 / live
-    );
     Ok(())
 }

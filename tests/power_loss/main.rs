@@ -12,6 +12,8 @@
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
 mod disk;
+#[cfg(feature = "compare-fjall")]
+mod fjall_engine;
 mod log;
 mod recording;
 mod tracer;
@@ -169,4 +171,20 @@ fn redb_survives_a_second_failure_while_it_recovers() -> Result<()> {
         "redb_survives_a_second_failure_while_it_recovers",
         Engine::Redb,
     )
+}
+
+/// Why fjall is not offered as an engine (decision 0013). If this fails, try the other workloads and decide again.
+#[cfg(feature = "compare-fjall")]
+#[test]
+fn fjall_does_not_survive_every_power_failure() -> Result<()> {
+    if is_recorded_process()? {
+        return Ok(());
+    }
+    let test = "fjall_does_not_survive_every_power_failure";
+    let mut faults = 0;
+    for workload in [Workload::Overwrites, Workload::Large, Workload::Groups] {
+        faults += measure(test, Engine::Fjall, workload, images(IMAGES))?.faults();
+    }
+    ensure!(faults > 0, "fjall has passed");
+    Ok(())
 }

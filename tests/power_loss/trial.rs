@@ -3,6 +3,8 @@
 //! Invariant: a recording whose replay is not the folder that the process left is no evidence, and fails.
 
 use super::disk::{Disk, Naming, Survival, replay, same};
+#[cfg(feature = "compare-fjall")]
+use super::fjall_engine::Fjall;
 use super::log::{Log, Syncing};
 use super::recording::{Event, Recording};
 use super::tracer::{End, follow};
@@ -31,14 +33,18 @@ pub enum Engine {
     /// A control: without the filter it believes `sync_file_range`.
     SledUnfiltered,
     Redb,
+    #[cfg(feature = "compare-fjall")]
+    Fjall,
     SyncedLog,
     UnsyncedLog,
 }
 
-const ENGINES: [Engine; 5] = [
+const ENGINES: &[Engine] = &[
     Engine::Sled,
     Engine::SledUnfiltered,
     Engine::Redb,
+    #[cfg(feature = "compare-fjall")]
+    Engine::Fjall,
     Engine::SyncedLog,
     Engine::UnsyncedLog,
 ];
@@ -121,6 +127,11 @@ fn work(engine: Engine, workload: Option<Workload>, seed: u64, room: &Path) -> R
         }
         Engine::Redb => {
             let storage = RedbStorage::open(&folder, options(Durability::Required))?.storage;
+            perform(workload, seed, storage, &teller)
+        }
+        #[cfg(feature = "compare-fjall")]
+        Engine::Fjall => {
+            let storage = Fjall::open(&folder, EngineOptions::default().cache_bytes)?;
             perform(workload, seed, storage, &teller)
         }
         Engine::SyncedLog => perform(
@@ -356,6 +367,15 @@ impl Trial {
             Engine::Redb => {
                 let opened = RedbStorage::open(folder, options)?;
                 (Box::new(opened.storage), told(opened.history))
+            }
+            #[cfg(feature = "compare-fjall")]
+            Engine::Fjall => {
+                let opened = Fjall::open(folder, options.cache_bytes);
+                let refused = |error: fjall::Error| OpenError::Engine {
+                    folder: folder.to_owned(),
+                    reason: error.to_string(),
+                };
+                (Box::new(opened.map_err(refused)?), None)
             }
             Engine::SyncedLog | Engine::UnsyncedLog => {
                 let log = Log::open(folder, Syncing::Pretended);
