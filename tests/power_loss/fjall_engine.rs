@@ -21,8 +21,8 @@ impl Fjall {
         let database = Database::builder(folder.join("fjall"));
         let database = database.cache_size(cache_bytes).open()?;
         let items = database.keyspace("items", KeyspaceCreateOptions::default)?;
-        // As our engines do, so that only fjall's own files are on trial.
-        std::fs::File::open(folder)?.sync_all()?;
+        // As our engines do. Without it, the name of a new keyspace can be lost.
+        sync_tree(folder)?;
         Ok(Self { database, items })
     }
 }
@@ -54,6 +54,18 @@ impl Storage for Fjall {
 
     fn sync(&mut self) -> Result<(), StorageError> {
         self.database.persist(PersistMode::SyncData).map_err(failed)
+    }
+}
+
+fn sync_tree(path: &Path) -> std::io::Result<()> {
+    if path.is_dir() {
+        for entry in std::fs::read_dir(path)? {
+            sync_tree(&entry?.path())?;
+        }
+    }
+    match std::fs::File::open(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()), // Compacted meanwhile.
+        opened => opened?.sync_all(),
     }
 }
 

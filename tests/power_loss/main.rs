@@ -173,18 +173,20 @@ fn redb_survives_a_second_failure_while_it_recovers() -> Result<()> {
     )
 }
 
-/// Why fjall is not offered as an engine (decision 0013). If this fails, try the other workloads and decide again.
+/// For the comparison in decision 0013; no node uses fjall.
 #[cfg(feature = "compare-fjall")]
 #[test]
-fn fjall_does_not_survive_every_power_failure() -> Result<()> {
+fn fjall_loses_nothing_under_any_workload() -> Result<()> {
     if is_recorded_process()? {
         return Ok(());
     }
-    let test = "fjall_does_not_survive_every_power_failure";
-    let mut faults = 0;
-    for workload in [Workload::Overwrites, Workload::Large, Workload::Groups] {
-        faults += measure(test, Engine::Fjall, workload, images(IMAGES))?.faults();
+    for workload in Workload::ALL {
+        let images = match workload {
+            Workload::Bursts => BURST_IMAGES,
+            _ => IMAGES,
+        };
+        let test = "fjall_loses_nothing_under_any_workload";
+        nothing_is_lost(test, Engine::Fjall, workload, images)?;
     }
-    ensure!(faults > 0, "fjall has passed");
     Ok(())
 }

@@ -369,14 +369,14 @@ impl Trial {
                 (Box::new(opened.storage), told(opened.history))
             }
             #[cfg(feature = "compare-fjall")]
-            Engine::Fjall => {
-                let opened = Fjall::open(folder, options.cache_bytes);
-                let refused = |error: fjall::Error| OpenError::Engine {
-                    folder: folder.to_owned(),
-                    reason: error.to_string(),
-                };
-                (Box::new(opened.map_err(refused)?), None)
-            }
+            Engine::Fjall => match Fjall::open(folder, options.cache_bytes) {
+                Ok(fjall) => (Box::new(fjall), None),
+                // A node would put it aside, and start empty.
+                Err(error) => {
+                    let empty = rejoin_storage::memory::MemoryStorage::new();
+                    (Box::new(empty), Some(error.to_string()))
+                }
+            },
             Engine::SyncedLog | Engine::UnsyncedLog => {
                 let log = Log::open(folder, Syncing::Pretended);
                 let log = log.map_err(|error| OpenError::Engine {
