@@ -149,6 +149,9 @@ async fn plain_text_beyond_loopback_has_to_be_asked_for_by_name() {
     assert!(complaint.contains("private-network"), "{complaint}");
     let private = [far[0], far[1], ("REJOIN_PLAIN_TEXT", "private-network")];
     check(&private).await.expect("it was asked for");
+    let mut by_option = serve(Path::new("unused"), &far);
+    let by_option = by_option.args(["--check", "--plain-text", "private-network"]);
+    printed(by_option).await.expect("it was asked for");
     let both = [
         ("REJOIN_INSECURE", "false"),
         ("REJOIN_TLS_KEY", "n1.key"),

@@ -118,7 +118,7 @@ fn run(arguments: Arguments) -> anyhow::Result<()> {
 async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
     let Arguments { command, server } = arguments;
     match command {
-        Command::Serve(serve) => serve::run(serve, server.format()).await,
+        Command::Serve(serve) => serve::run(serve, &server).await,
         Command::Dev(dev) => dev::run(dev, server.format()).await,
         Command::Get(get) => key_value::get(get, &server).await,
         Command::Put(put) => key_value::put(put, &server).await,

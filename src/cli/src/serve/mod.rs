@@ -9,7 +9,7 @@
 pub(crate) mod restart;
 mod systemd;
 
-use crate::arguments::Serve;
+use crate::arguments::{Serve, Server};
 use crate::output::Format;
 use crate::streams;
 use anyhow::Context as _;
@@ -56,7 +56,7 @@ impl Serve {
         Ok(())
     }
 
-    fn load(&self) -> anyhow::Result<Config> {
+    fn load(&self, global: &Server) -> anyhow::Result<Config> {
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let address = |address: Option<SocketAddr>| address.map(|address| address.to_string());
         let given = [
@@ -68,6 +68,7 @@ impl Serve {
             ("advertise_client", self.advertise_client.clone()),
             ("advertise_peer", self.advertise_peer.clone()),
             ("join_token_file", path(&self.join_token_file)),
+            ("plain_text", global.credential.plain_text.clone()),
         ];
         let given = given.into_iter();
         let given = given.filter_map(|(name, value)| Some((name, value?.into())));
@@ -85,8 +86,8 @@ impl Serve {
     }
 }
 
-pub async fn run(serve: Serve, format: Format) -> anyhow::Result<()> {
-    let config = serve.load()?;
+pub async fn run(serve: Serve, global: &Server) -> anyhow::Result<()> {
+    let (config, format) = (serve.load(global)?, global.format());
     if serve.check {
         NodeSecrets::load(&config)?;
         format.print(&ConfigView(config));
