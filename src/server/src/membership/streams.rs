@@ -101,14 +101,11 @@ pub async fn accept(
     let disk = context.membership.snapshot().disk;
     let hello = tokio_stream::once(context.identity.hello(disk));
     let frames = hello.chain(frames(queue)).map(Ok);
-    let (me, closed) = (
-        context.identity.node.clone(),
-        context.peers.closed().shared(),
-    );
-    let last = closed.clone();
+    let (me, peers) = (context.identity.node.clone(), Arc::clone(&context.peers));
+    let closed = peers.closed();
     // A stream that ends for another reason, as when its name was taken, has nothing to wait for.
     let goodbye = async move {
-        let why = last.now_or_never();
+        let why = peers.close_reason();
         let ends = |why| Err(Status::unavailable(format!("{me} ends: {why}")));
         futures_util::stream::iter(why.map(ends))
     };

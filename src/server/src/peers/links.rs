@@ -190,6 +190,12 @@ impl Peers {
         self.closed.borrow().is_some()
     }
 
+    /// Why the streams have to end, if they do. Known from the moment of `close`, whereas the futures of `closed` are woken one
+    /// after another.
+    pub fn close_reason(&self) -> Option<String> {
+        self.closed.borrow().clone()
+    }
+
     /// Resolves with the reason when the streams have to end.
     pub fn closed(&self) -> impl Future<Output = String> + Send + 'static {
         let mut closed = self.closed.subscribe();
