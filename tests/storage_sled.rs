@@ -9,6 +9,7 @@ use rejoin_core::replica::storage::{Batch, Storage, StorageError};
 use rejoin_storage::durability::{self, NotDurable};
 use rejoin_storage::open::{Durability, EngineOptions, History, OnLoss, OpenError};
 use rejoin_storage::sled_engine::SledStorage;
+use std::cmp::Reverse;
 use std::fs;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
@@ -302,7 +303,7 @@ fn nothing_is_ever_put_beside_the_log() {
 /// What stands in sled, behind the engine's back.
 fn raw(folder: &Path) -> sled::Db {
     let config = sled::Config::new().path(folder.join("sled"));
-    let config = config.segment_size(8 * 1024 * 1024).flush_every_ms(None);
+    let config = config.segment_size(SEGMENT_BYTES).flush_every_ms(None);
     loop {
         match config.open() {
             Ok(db) => return db,
@@ -339,25 +340,43 @@ fn a_corrupt_item_is_reported_passed_over_counted_and_repaired() {
     assert_eq!(storage.scan(range, 10).expect("scans").len(), 3);
 }
 
-/// Writes more than two segments.
+const SEGMENT_BYTES: usize = 8 * 1024 * 1024;
+/// Their values do not fit into two segments.
+const FILLED_KEYS: usize = 10_000;
+
+/// The syncs keep the part of the log that sled takes for unfinished within the last two segments.
 fn fill(folder: &Path) {
     let Opened { mut storage, .. } = open(folder);
-    for n in 0..6_000 {
+    for n in 0..FILLED_KEYS {
         put(&mut storage, &format!("key {n}"), vec![b'?'; 2_000]);
+        if n % 250 == 0 {
+            storage.sync().expect("syncs");
+        }
     }
 }
 
-/// Breaks the values in the first segment; an open reads only the last one again.
+/// Breaks the values in all segments but the latest two, where damage would look like the end of the log. It takes them all
+/// because sled moves pages as its threads find time, so any single segment may hold nothing that is alive.
 fn break_values(folder: &Path) {
     let db = folder.join("sled/db");
     let mut bytes = fs::read(&db).expect("reads");
-    let parts = bytes[..8 * 1024 * 1024].chunks_mut(64);
-    let values = parts.filter(|part| part.iter().all(|byte| *byte == b'?'));
-    values.for_each(|part| part[0] = b'!');
+    let mut segments: Vec<&mut [u8]> = bytes.chunks_mut(SEGMENT_BYTES).collect();
+    segments.sort_by_key(|segment| Reverse(place_in_log(segment)));
+    for segment in segments.into_iter().skip(2) {
+        let parts = segment.chunks_mut(64);
+        let values = parts.filter(|part| part.iter().all(|byte| *byte == b'?'));
+        values.for_each(|part| part[0] = b'!');
+    }
     fs::write(&db, bytes).expect("writes");
 }
 
-/// sled makes one beside the writes, soon or late; without any it reads the whole log again.
+/// The sequence number that follows the checksum in a segment's header, where its bits are inverted. None without a header.
+fn place_in_log(segment: &[u8]) -> Option<i64> {
+    let stored = i64::from_le_bytes(segment.get(4..12)?.try_into().ok()?);
+    Some(stored ^ i64::MAX).filter(|place| place % SEGMENT_BYTES as i64 == 0)
+}
+
+/// sled makes one when it opens; without any it reads the whole log again.
 fn forget_snapshots(folder: &Path) {
     for entry in fs::read_dir(folder.join("sled")).expect("lists") {
         let path = entry.expect("an entry").path();
@@ -391,7 +410,7 @@ fn a_broken_page_stops_the_engine_and_the_next_start_puts_it_aside() {
         history,
     } = open(folder.path());
     assert_eq!(history, History::Continued);
-    let mut reads = (0..6_000).map(|n| storage.get(format!("key {n}").as_bytes()));
+    let mut reads = (0..FILLED_KEYS).map(|n| storage.get(format!("key {n}").as_bytes()));
     let error = reads.find_map(Result::err).expect("a page is broken");
     assert!(matches!(error, StorageError::Failed(_)), "{error}");
     assert!(matches!(storage.sync(), Err(StorageError::Failed(_))));
