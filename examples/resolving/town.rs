@@ -48,6 +48,7 @@ impl Town {
             spares: 0,
             wiring: Wiring::Ports(port),
             storage: StorageEngine::Sled,
+            shards: [0, 0],
             settings,
             certificates: Vec::new(),
         })

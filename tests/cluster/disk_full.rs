@@ -128,6 +128,7 @@ impl Scene {
             spares: 0,
             wiring: Wiring::Links,
             storage,
+            shards: [1, 2],
             settings: settings
                 .map(|(name, value)| (name, value.to_owned()))
                 .to_vec(),

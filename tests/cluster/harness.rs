@@ -82,6 +82,8 @@ impl Harness {
             spares,
             wiring: Wiring::Links,
             storage,
+            // A node with one request thread has another scheduler than one with several.
+            shards: [1, 2],
             // A busy machine must not starve what these tests wait for, hints need not be waited for long, and the
             // horizon is the shortest that is safe.
             settings: [

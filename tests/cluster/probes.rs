@@ -118,9 +118,9 @@ async fn a_node_that_still_opens_its_database_is_live_and_not_started() {
 }
 
 /// A ready node, of which one part hangs from now on.
-async fn hanging(part: &str) -> (Harness, TempDir) {
+async fn hanging(how: &str, part: &str) -> (Harness, TempDir) {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let order = format!("hang {part} {}/break", folder.path().display());
+    let order = format!("{how} {part} {}/break", folder.path().display());
     let settings = [(BREAK_VARIABLE, &*order), ("REJOIN_SYNC_TIMEOUT", "5s")];
     let harness = Harness::with_settings(StorageEngine::Sled, 1, 0, &settings).await;
     says(address(&harness), "/readyz", "ready").await;
@@ -132,7 +132,7 @@ async fn hanging(part: &str) -> (Harness, TempDir) {
 
 #[tokio::test]
 async fn a_node_that_stops_is_live_and_not_ready_until_it_has_ended() {
-    let (harness, _folder) = hanging("steward").await;
+    let (harness, _folder) = hanging("hang", "steward").await;
     let pid = Pid::from_raw(harness.process(0) as i32).expect("it runs");
     kill_process(pid, Signal::TERM).expect("it runs");
     let client = harness.cluster.url(0).replace("http://", "");
@@ -146,7 +146,14 @@ async fn a_node_that_stops_is_live_and_not_ready_until_it_has_ended() {
 
 #[tokio::test]
 async fn a_node_whose_shard_hangs_is_neither_live_nor_ready() {
-    let (harness, _folder) = hanging("shard-0").await;
+    let (harness, _folder) = hanging("hang", "shard-0").await;
+    says(address(&harness), "/livez", "stuck").await;
+    assert_eq!(statuses(address(&harness)).await, [503, 200, 503]);
+}
+
+#[tokio::test]
+async fn a_node_whose_only_request_thread_is_blocked_still_says_that_it_is_stuck() {
+    let (harness, _folder) = hanging("freeze", "shard-0").await;
     says(address(&harness), "/livez", "stuck").await;
     assert_eq!(statuses(address(&harness)).await, [503, 200, 503]);
 }

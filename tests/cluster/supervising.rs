@@ -66,7 +66,7 @@ async fn a_shard_that_panics_ends_its_node_with_the_reason_and_the_others_are_to
     nodes[1].put("notes", "key", "value").await;
     cluster.break_at(1).await;
     cluster.ended("n2").await;
-    let why = "the thread shard-0 panicked";
+    let why = "the task shard-0 panicked";
     let log = cluster.log(1);
     assert!(
         log.contains(&format!("rejoin: the node stopped itself: {why}")),
@@ -98,7 +98,7 @@ async fn any_thread_or_task_that_ends_unasked_ends_its_node() {
         ("end", "dialler", "the task dialler ended"),
         ("panic", "clients", "the task clients panicked"),
         ("end", "nodes", "the task nodes ended"),
-        ("end", "shard-0", "the thread shard-0 ended"),
+        ("end", "shard-0", "the task shard-0 ended"),
     ];
     for (how, part, why) in parts {
         let mut cluster = Breakable::of(1, how, part).await;

@@ -189,6 +189,7 @@ impl Secured {
             spares,
             wiring: Wiring::Links,
             storage: StorageEngine::Sled,
+            shards: [1, 2],
             settings: settings
                 .map(|(name, value)| (name, value.to_owned()))
                 .into_iter()

@@ -21,7 +21,7 @@ use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution};
 use rejoin_core::reconcile::question::Question;
 use rejoin_core::repair::schedule::ShardShare;
 use rejoin_core::repair::settings::RepairSettings;
-use rejoin_core::replica::storage::Storage as _;
+use rejoin_core::replica::storage::{Storage as _, StorageError};
 use rejoin_core::ring::change::RingChange;
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::Partitions;
@@ -38,7 +38,7 @@ use rejoin_server::runtime::clock::{Clock, VirtualTime};
 use rejoin_server::runtime::inbox::{GetOutcome, INBOX_MAX, Input, PutOutcome, ShardProgress};
 use rejoin_server::runtime::shard_router::{ShardHandle, ShardRouter};
 use rejoin_server::runtime::store::Store;
-use rejoin_server::shard::commit::Committing;
+use rejoin_server::shard::commit::{Committing, Disk};
 use rejoin_server::shard::{Shard, ShardIo};
 use rejoin_storage::memory::MemoryStorage;
 use rejoin_system::supervisor::Supervisor;
@@ -501,16 +501,11 @@ fn start(
     let peers = Arc::new(Peers::new(id.clone()));
     let committing = Committing::default();
     let (failed, _) = watch::channel(None);
-    let (disk, waits) = (store.clone(), executor.clone());
-    let sync = Box::new(move || {
-        let (mut disk, waits) = (disk.clone(), waits.clone());
-        let synced = async move {
-            waits.sleep(waits.draw(6)).await;
-            disk.sync()
-        };
-        Box::pin(synced) as BoxFuture<'static, _>
-    });
-    let serving = committing.clone().serve(sync, Arc::clone(&peers), failed);
+    let disk = ShellDisk {
+        store: store.clone(),
+        executor: executor.clone(),
+    };
+    let serving = committing.clone().serve(disk, Arc::clone(&peers), failed);
     drop(supervisor.task("commit", serving));
     let workers = Workers::in_tasks(Arc::new(guest), 2, 64, &supervisor);
     let guests = Arc::new(Guests::new(Arc::new(workers), clock, Default::default()));
@@ -609,6 +604,31 @@ async fn cut(executor: SeededExecutor, is_cut: Arc<AtomicBool>) {
         if is_cut.load(SeqCst) {
             return;
         }
+    }
+}
+
+/// Syncs after a while.
+struct ShellDisk {
+    store: Store,
+    executor: SeededExecutor,
+}
+
+impl Disk for ShellDisk {
+    fn sync(&mut self) -> BoxFuture<'static, Result<(), StorageError>> {
+        let (mut store, executor) = (self.store.clone(), self.executor.clone());
+        Box::pin(async move {
+            executor.sleep(executor.draw(6)).await;
+            store.sync()
+        })
+    }
+
+    fn linger(&mut self, released: usize) -> BoxFuture<'static, ()> {
+        let executor = self.executor.clone();
+        Box::pin(async move {
+            if released > 1 {
+                executor.sleep(executor.draw(3)).await;
+            }
+        })
     }
 }
 

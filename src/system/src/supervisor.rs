@@ -5,7 +5,7 @@
 //! *Request work* has a caller that waits for its result: a panic is logged and returned to that caller, so that no request ends
 //! a node. The supervisor does not react to a failure: it passes the reason to its creator.
 //!
-//! Nothing here needs tokio but `on_runtime`, `for_request` and `blocking`: a test runs the same work on an executor of
+//! Nothing here needs tokio but `on_runtime`, `starting_on`, `for_request` and `blocking`: a test runs the same work on an executor of
 //! its own.
 //!
 //! Invariant: an unexpected end is reported, once per thread or task, until the node stops.
@@ -24,8 +24,8 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
 /// Set to `HOW NAME FILE`, it breaks the named thread or task once the file `FILE.PID` exists (with this process's id), and
-/// removes the file. `HOW` is `panic`, `end`, `hang`, or `block`, which also occupies a thread for blocking work. Only tests of
-/// the node's reaction set it.
+/// removes the file. `HOW` is `panic`, `end`, `hang`, `block`, which also occupies a thread for blocking work, or `freeze`,
+/// which stops the thread of the task like a hung disk. Only tests of the node's reaction set it.
 pub const BREAK_VARIABLE: &str = "REJOIN_BREAK";
 const BREAK_LOOK: Duration = Duration::from_millis(20);
 /// A panic closes its channels before it is caught, so the services that read them return first. Their report waits this long,
@@ -36,13 +36,13 @@ const RETURN_GRACE: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub struct Supervisor {
     shared: Arc<Shared>,
+    /// Runs a task to its end, concurrently with the caller.
+    start: Arc<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>,
     /// `None` on an executor without a clock.
     return_grace: Option<Duration>,
 }
 
 struct Shared {
-    /// Runs a task to its end, concurrently with the caller.
-    start: Box<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>,
     /// Called with the reason when a thread or task ends unexpectedly.
     on_end: Box<dyn Fn(String) + Send + Sync>,
     is_stopping: AtomicBool,
@@ -95,12 +95,20 @@ impl Supervisor {
     ) -> Self {
         Self {
             return_grace: None,
+            start: Arc::new(start),
             shared: Arc::new(Shared {
-                start: Box::new(start),
                 on_end: Box::new(on_end),
                 is_stopping: AtomicBool::new(false),
                 running: watch::Sender::new(0),
             }),
+        }
+    }
+
+    /// The same supervisor, which starts its tasks on another runtime.
+    pub fn starting_on(&self, runtime: tokio::runtime::Handle) -> Self {
+        Self {
+            start: Arc::new(move |task| drop(runtime.spawn(task))),
+            ..self.clone()
         }
     }
 
@@ -116,6 +124,15 @@ impl Supervisor {
         work: impl Future<Output = ()> + Send + 'static,
     ) -> Ended {
         self.run(name.into(), Kind::Service, work.map(|()| None))
+    }
+
+    /// A service that is told to end after the others, so `all_ended` does not wait for it.
+    pub fn late_service(
+        &self,
+        name: impl Into<String>,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> Ended {
+        self.run(name.into(), Kind::Server, work.map(|()| None))
     }
 
     /// A service that may end with an error, and that ends after all others.
@@ -172,7 +189,7 @@ impl Supervisor {
                 Err(panic) => supervisor.panicked("task", &name, &*panic),
             }
         };
-        (self.shared.start)(Box::pin(work));
+        (self.start)(Box::pin(work));
         Ended(ended)
     }
 
@@ -353,6 +370,9 @@ async fn broken(name: &str, order: &str) -> bool {
             }));
             std::future::pending().await
         }
+        "freeze" => loop {
+            std::thread::park();
+        },
         how => how == "hang",
     }
 }

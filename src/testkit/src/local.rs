@@ -46,6 +46,8 @@ pub struct ClusterPlan {
     pub spares: usize,
     pub wiring: Wiring,
     pub storage: StorageEngine,
+    /// The setting `shards` of the nodes at even and at odd places.
+    pub shards: [u16; 2],
     /// `REJOIN_...` variables of the nodes.
     pub settings: Vec<(&'static str, String)>,
     /// Of each node by its place; empty: they go without.
@@ -203,6 +205,7 @@ impl LocalCluster {
         let config = Config {
             cluster: "dev".to_owned(),
             storage: self.plan.storage,
+            shards: self.plan.shards[place % 2],
             client: client_address(self.plan.wiring, place),
             peer: listen_address(self.plan.wiring, place),
             members: members.filter(|_| is_founder).collect(),

@@ -167,6 +167,7 @@ impl SecuredNode {
             spares: 0,
             wiring: Wiring::Links,
             storage: StorageEngine::Sled,
+            shards: [1, 2],
             settings: settings
                 .map(|(name, value)| (name, value.to_owned()))
                 .collect(),

@@ -51,6 +51,7 @@ impl Reopened {
             spares: 0,
             wiring: Wiring::Links,
             storage,
+            shards: [1, 2],
             settings: settings.into(),
             certificates: Vec::new(),
         };

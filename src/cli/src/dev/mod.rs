@@ -67,6 +67,7 @@ fn plan(folder: PathBuf, nodes: usize, wiring: Wiring) -> anyhow::Result<Cluster
         spares: 0,
         wiring,
         storage: StorageEngine::Sled,
+        shards: [0, 0],
         settings: Vec::new(),
         certificates: Vec::new(),
     })

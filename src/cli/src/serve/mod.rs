@@ -146,7 +146,7 @@ async fn run_node(
             return Ok(());
         }
     };
-    let (services, running) = match started {
+    let (services, running, _request_threads) = match started {
         Ok(started) => started,
         Err(error) if is_full(&error) => {
             drop(listeners); // Nobody shall wait for an answer here.
@@ -156,7 +156,7 @@ async fn run_node(
     };
     let node = Arc::clone(&services.node);
     let (cutting, cut) = watch::channel(false);
-    let supervisor = &node.supervisor;
+    let supervisor = &services.request_tasks;
     let serving = serve_clients(Arc::clone(&services), listeners.clients, closed(&node));
     let clients = supervisor.server("clients", until_cut(serving, cut.clone()));
     let serving = serve_peers(Arc::clone(&services), listeners.peers, closed(&node));

@@ -73,6 +73,8 @@ pub const CLIENT_CONNECTION_WINDOW_BYTES: u32 = 256 * 1024 * 1024;
 /// Requests of one connection that were given up before the node has seen them. A client that asks with short deadlines while the
 /// node is paused gives up all that it may have in progress, many times over.
 pub const RESETS_PENDING_MAX: usize = 16 * REQUESTS_PER_CONNECTION_MAX;
+/// Bytes of small responses that a connection joins into one write; one TLS record.
+pub const COALESCED_BYTES_MAX: usize = 16 * 1024;
 /// Bytes of a status's message: it is sent twice, escaped, in headers of which other libraries take 8 KiB.
 pub const STATUS_MESSAGE_BYTES_MAX: usize = 2 * 1024;
 /// Bytes of answers that a client's connection may leave unread before its further requests are rejected: what a gigabit carries

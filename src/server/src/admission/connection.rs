@@ -7,6 +7,7 @@
 
 use super::budget::ConnectionBudget;
 use super::budget::stall_timeout::StallTimeout;
+use super::coalescing::Coalescing;
 use super::slots::{ConnectionSlot, ConnectionUse};
 use rejoin_core::limits::transport::REQUESTS_PER_CONNECTION_MAX;
 use rejoin_security::connection::ConnectionInfo;
@@ -43,7 +44,7 @@ pub struct OpenedConnection {
 impl OpenedConnection {
     pub fn holding(self, slot: ConnectionSlot, account: Arc<ConnectionBudget>) -> ServedConnection {
         ServedConnection {
-            stream: self.stream,
+            stream: Coalescing::new(self.stream),
             first_words: self.first_words,
             replayed: 0,
             stall_timeout: StallTimeout::with(account, self.info.remote),
@@ -57,7 +58,7 @@ impl OpenedConnection {
 
 /// A connection that is served, and holds one of the slots.
 pub struct ServedConnection {
-    stream: Stream,
+    stream: Coalescing<Stream>,
     /// The bytes that the acceptor has already read.
     first_words: Vec<u8>,
     /// How many of them were replayed.

@@ -12,6 +12,7 @@ pub(crate) mod audit_hook;
 pub mod authentication;
 pub mod authorization;
 pub mod budget;
+mod coalescing;
 pub(crate) mod connection;
 pub(crate) mod connection_limit;
 pub mod deadline;

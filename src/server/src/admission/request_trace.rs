@@ -84,7 +84,9 @@ fn taken_or_drawn(given: Option<&str>) -> String {
 
 /// Returns the request id to the client.
 pub fn say_name(metadata: &mut MetadataMap, id: &str) {
-    if let Ok(id) = id.parse() {
+    if let Ok(mut id) = id.parse::<AsciiMetadataValue>() {
+        // Keeps it out of HPACK's table, where each new id would be compared with all earlier ones.
+        id.set_sensitive(true);
         metadata.insert(REQUEST_ID, id);
     }
 }

@@ -121,7 +121,7 @@ pub struct Config {
     /// Equal partitions of the ring; the same on every node, for ever.
     #[serde(default = "defaults::partitions")]
     pub partitions: u16,
-    /// Shards of this node; 0: one per core.
+    /// Shards of this node, and threads that serve requests; 0: one per core but one.
     #[serde(default)]
     pub shards: u16,
     /// Threads on which plugins run; 0: one per core.
@@ -443,7 +443,8 @@ impl Config {
 
     /// One per core unless told otherwise; a core's worth of guests must leave room for requests.
     pub fn shards(&self) -> usize {
-        or_cores(self.shards).min(64)
+        // One core is left to syncs, plugins and the kernel.
+        or_else(self.shards, cores().saturating_sub(1).max(1)).min(64)
     }
 
     /// The settings of a shard with this share.
@@ -467,13 +468,17 @@ impl Config {
     }
 
     pub fn guest_threads(&self) -> usize {
-        or_cores(self.guest_threads).min(64)
+        or_else(self.guest_threads, cores()).min(64)
     }
 }
 
-fn or_cores(asked: u16) -> usize {
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+fn or_else(asked: u16, default: usize) -> usize {
     match asked {
-        0 => std::thread::available_parallelism().map_or(1, usize::from),
+        0 => default,
         asked => usize::from(asked),
     }
 }

@@ -1,4 +1,4 @@
-//! What every part of a node uses: the clock, the store, the inboxes of the shards and their change feed.
+//! What every part of a node uses: the clock, the store, the request threads, the inboxes of the shards and their change feed.
 //!
 //! Knows nothing of peers or plugins.
 
@@ -6,5 +6,6 @@ pub mod change_feed;
 pub mod clock;
 pub mod failure;
 pub mod inbox;
+pub mod request_threads;
 pub mod shard_router;
 pub mod store;

@@ -247,6 +247,7 @@ pub async fn serve_peers(
         host: Arc::clone(&services.host),
         claims: Arc::clone(&services.claims),
         streams: Opaque::new(services.streams.clone()),
+        request_tasks: services.request_tasks.clone(),
     })
     .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
     .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);

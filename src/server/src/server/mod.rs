@@ -36,6 +36,7 @@ use crate::plugins::shadow::Shadows;
 use crate::runtime::clock::Clock;
 use crate::runtime::failure::NodeFailure;
 use crate::runtime::inbox::{INBOX_MAX, Input, ShardProgress};
+use crate::runtime::request_threads::RequestThreads;
 use crate::runtime::shard_router::{ShardHandle, ShardRouter};
 use crate::shard::commit::Committer;
 use crate::shard::disk::watch_disk;
@@ -59,11 +60,10 @@ use rejoin_sandbox::library::Library;
 use rejoin_storage::space::Watermark;
 use rejoin_system::descriptors::raise_limit;
 use rejoin_system::opaque::Opaque;
-use rejoin_system::supervisor::{Supervisor, blocking, until_stopped};
+use rejoin_system::supervisor::{Ended, Supervisor, blocking, until_stopped};
 use secrets::NodeSecrets;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::thread::JoinHandle;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 /// The capacity for queued progress reports: all three transfer stages of every partition.
@@ -76,6 +76,8 @@ pub struct Services {
     claims: Arc<Claims>,
     scrubber: Opaque<Arc<Scrubber>>,
     streams: PeerContext,
+    /// Starts tasks on the request threads; the node's own supervisor starts them beside those.
+    pub request_tasks: Supervisor,
 }
 
 /// The running components that have to be stopped.
@@ -83,24 +85,28 @@ pub struct Running {
     stopping: watch::Sender<bool>,
     supervisor: Supervisor,
     peers: Arc<Peers>,
-    shards: Vec<JoinHandle<()>>,
+    shards: Vec<Ended>,
     shard_router: ShardRouter,
     committer: Committer,
 }
 
 impl Services {
     /// Starts everything but the listeners, which are bound to `addresses` already. Blocks while the database is
-    /// opened, and needs a runtime: call it through `supervisor::blocking`.
+    /// opened, and needs a runtime: call it through `supervisor::blocking`. The request threads are to be dropped last, when the
+    /// listeners have ended.
     pub fn start(
         config: Config,
         secrets: NodeSecrets,
         addresses: Addresses,
-    ) -> anyhow::Result<(Arc<Self>, Running)> {
+    ) -> anyhow::Result<(Arc<Self>, Running, RequestThreads)> {
         let slots = ListenerSlots::within(raise_limit(DESCRIPTORS_WANTED))?;
         let clock = Clock::start(config.clock_offset_ms);
         let (failing, failed) = watch::channel(None);
         let telling = failing.clone();
         let supervisor = Supervisor::on_runtime(move |why| NodeFailure::Ended(why).tell(&telling));
+        let threads = RequestThreads::start(config.shards(), &supervisor)
+            .context("starting the request threads")?;
+        let request_tasks = supervisor.starting_on(threads.handle().clone());
         #[cfg(feature = "otlp")]
         let collector = export::install(&config)?;
         let instruments = instruments(&config);
@@ -129,8 +135,8 @@ impl Services {
             &bootstrap,
             &committer,
             (&io, watermark),
-            &supervisor,
-        )?;
+            &request_tasks,
+        );
         let (membership_task, membership) = MembershipTask::open(
             bootstrap.identity,
             bootstrap.catalog,
@@ -181,6 +187,7 @@ impl Services {
             streams: peer_context(&node),
             node: Arc::clone(&node),
             host,
+            request_tasks,
             claims: Arc::default(),
             scrubber: Opaque::new(Arc::new(scrubber)),
         });
@@ -205,7 +212,7 @@ impl Services {
             shard_router,
             committer,
         };
-        Ok((services, running))
+        Ok((services, running, threads))
     }
 
     /// Starts the background work of the slices.
@@ -218,7 +225,7 @@ impl Services {
         let fresh = keep_fresh(Arc::clone(&node.transport), stop.clone());
         drop(supervisor.service("certificates", fresh));
         let (config, streams) = (node.config.clone(), self.streams.clone());
-        let meeting = meet_everybody(config, streams, supervisor.clone(), stop.clone());
+        let meeting = meet_everybody(config, streams, self.request_tasks.clone(), stop.clone());
         drop(supervisor.service("dialler", meeting));
         let ready = Arc::clone(&plugins).keep_as_listed(stop.clone());
         drop(supervisor.service("plugins", ready));
@@ -295,12 +302,12 @@ fn start_shards(
     committer: &Committer,
     ((progress, shadows), watermark): (&(mpsc::Sender<ShardProgress>, Arc<Shadows>), Watermark),
     supervisor: &Supervisor,
-) -> anyhow::Result<(ShardRouter, Vec<JoinHandle<()>>)> {
+) -> (ShardRouter, Vec<Ended>) {
     let partitions = bootstrap.identity.partitions;
     let alone = Placement::alone(partitions, bootstrap.identity.me.clone());
     let alone = Arc::new(alone); // Until the membership node publishes the placement.
     let mut lines = Vec::new();
-    let mut threads = Vec::new();
+    let mut tasks = Vec::new();
     for number in 0..config.shards() {
         let (inbox, queue) = mpsc::channel(INBOX_MAX);
         let incarnation = Incarnation(rand::random());
@@ -328,14 +335,13 @@ fn start_shards(
             supervisor: supervisor.clone(),
         };
         let shard = Shard::new(machine, io, clock);
-        threads.push(shard.start(number, queue).context("starting a shard")?);
+        tasks.push(supervisor.late_service(format!("shard-{number}"), shard.serve(queue)));
         lines.push(ShardHandle {
             inbox,
             life: incarnation.0,
         });
     }
-    let shard_router = ShardRouter::new(partitions, lines);
-    Ok((shard_router, threads))
+    (ShardRouter::new(partitions, lines), tasks)
 }
 
 impl Running {
@@ -346,13 +352,10 @@ impl Running {
         self.stopping.send_replace(true);
         self.supervisor.all_ended().await;
         self.shard_router.tell_all(|| Input::Stop).await;
-        let shards = std::mem::take(&mut self.shards);
-        let ended = blocking("the end of the shards", move || {
-            for shard in shards {
-                let _ = shard.join(); // The supervisor has reported any panic.
-            }
-            self.committer.stop();
-        });
+        for shard in self.shards {
+            shard.wait().await;
+        }
+        let ended = blocking("the last sync", move || self.committer.stop());
         if let Err(error) = ended.await {
             tracing::error!(%error, "stopping");
         }

@@ -16,6 +16,7 @@ use crate::plugins::stage::serve_stage;
 use crate::plugins::unmerge::step::{serve_list, serve_step};
 use rejoin_core::reconcile::question::Question;
 use rejoin_system::opaque::Opaque;
+use rejoin_system::supervisor::Supervisor;
 use rejoin_wire::proto::peer as proto;
 use rejoin_wire::proto::peer::peer_server::Peer;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ pub struct PeerService {
     pub host: Arc<PluginHost>,
     pub claims: Arc<Claims>,
     pub streams: Opaque<PeerContext>,
+    pub request_tasks: Supervisor,
 }
 
 impl PeerService {
@@ -44,7 +46,7 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<proto::Frame>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
-        streams::accept(&self.streams, &self.node.supervisor, request).await
+        streams::accept(&self.streams, &self.request_tasks, request).await
     }
 
     async fn fetch_plugin(

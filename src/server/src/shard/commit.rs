@@ -1,6 +1,7 @@
 //! Group commit: one sync of the disk for all acknowledgements that wait for one (Dynamo 5, durable writes).
 //!
-//! Runs on its own thread, because a sync blocks. Messages submitted during a sync wait for the next one.
+//! Runs on its own thread, because a sync blocks. Messages submitted during a sync wait for the next one. Under load the
+//! thread also lingers between two syncs, so that each covers more writes; a lone writer never waits for that.
 //!
 //! Invariant: a message is released only after a sync that began after it was submitted (law 8). After a sync that failed, or
 //! never returned, nothing is released any more, and the node stops: a retry could report success for data that is not on the
@@ -17,8 +18,12 @@ use rejoin_core::replica::storage::{Storage, StorageError};
 use rejoin_system::supervisor::{Supervisor, breakable};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
+
+/// A sync that covers so many writes shows that there are several writers.
+const LINGER_RELEASES_MIN: usize = 2;
+const LINGER_MAX: Duration = Duration::from_millis(2);
 
 /// A message that waits for the disk.
 pub struct Release {
@@ -34,8 +39,43 @@ pub struct Committer {
     thread: Option<JoinHandle<()>>,
 }
 
-/// Syncs a disk; on a dedicated thread the sync blocks and the future is ready at once.
-pub type DiskSync = Box<dyn FnMut() -> BoxFuture<'static, Result<(), StorageError>> + Send>;
+/// A disk to sync; on a dedicated thread each call blocks, and its future is ready at once.
+pub trait Disk: Send {
+    fn sync(&mut self) -> BoxFuture<'static, Result<(), StorageError>>;
+
+    /// Lets further writes arrive, after a sync that released so many messages.
+    fn linger(&mut self, released: usize) -> BoxFuture<'static, ()>;
+}
+
+/// The node's storage, and how long its syncs take.
+struct TimedDisk<S> {
+    storage: S,
+    durations: Arc<SharedHistogram>,
+    last_sync: Duration,
+}
+
+impl<S: Storage + Send> Disk for TimedDisk<S> {
+    fn sync(&mut self) -> BoxFuture<'static, Result<(), StorageError>> {
+        let begun = Instant::now();
+        let synced = self.storage.sync();
+        self.last_sync = begun.elapsed();
+        self.durations.observe(self.last_sync.as_micros() as u64);
+        Box::pin(ready(synced))
+    }
+
+    fn linger(&mut self, released: usize) -> BoxFuture<'static, ()> {
+        std::thread::sleep(linger_time(released, self.last_sync));
+        Box::pin(ready(()))
+    }
+}
+
+/// No longer than a sync takes, so that lingering at most doubles the wait for the disk.
+fn linger_time(released: usize, last_sync: Duration) -> Duration {
+    match released >= LINGER_RELEASES_MIN {
+        true => last_sync.min(LINGER_MAX),
+        false => Duration::ZERO,
+    }
+}
 
 /// Hands messages to the committing thread.
 #[derive(Clone, Default)]
@@ -67,7 +107,7 @@ struct Waiting {
 impl Committer {
     /// Starts the thread. `failed` is told of a sync that failed; `durations` gets the microseconds of each sync.
     pub fn start<S: Storage + Send + 'static>(
-        mut storage: S,
+        storage: S,
         peers: Arc<Peers>,
         failed: watch::Sender<Option<NodeFailure>>,
         durations: Arc<SharedHistogram>,
@@ -78,15 +118,14 @@ impl Committer {
             .build()?;
         let committing = Committing::default();
         let own = committing.clone();
-        let sync: DiskSync = Box::new(move || {
-            let begun = Instant::now();
-            let synced = storage.sync();
-            durations.observe(begun.elapsed().as_micros() as u64);
-            Box::pin(ready(synced))
-        });
+        let disk = TimedDisk {
+            storage,
+            durations,
+            last_sync: Duration::ZERO,
+        };
         // The thread returns by itself after it has reported a failed sync.
         let thread = supervisor.thread("commit", move || {
-            let serving = own.serve(sync, peers, failed);
+            let serving = own.serve(disk, peers, failed);
             runtime.block_on(breakable("commit".to_owned(), serving));
         })?;
         Ok(Self {
@@ -112,23 +151,25 @@ impl Committing {
     /// Syncs and releases submitted messages until told to stop, or until a sync fails.
     pub async fn serve(
         self,
-        mut sync: DiskSync,
+        mut disk: impl Disk,
         peers: Arc<Peers>,
         failed: watch::Sender<Option<NodeFailure>>,
     ) {
         while let Some(releases) = self.queue.take().await {
-            if let Err(error) = sync().await {
+            if let Err(error) = disk.sync().await {
                 tracing::error!(%error, "the disk cannot be synced; nothing is acknowledged any more");
                 self.queue.has_failed();
                 NodeFailure::of(error).tell(&failed);
                 return;
             }
             self.queue.synced();
+            let released = releases.len();
             for release in releases {
                 deliver(release, &peers).await;
             }
+            disk.linger(released).await;
         }
-        if let Err(error) = sync().await {
+        if let Err(error) = disk.sync().await {
             tracing::error!(%error, "the last sync failed");
             NodeFailure::of(error).tell(&failed);
         }
@@ -215,5 +256,19 @@ async fn deliver(release: Release, peers: &Peers) {
     }
     if peers.send(&to, message).is_err() {
         tracing::debug!(%to, "an acknowledgement had nowhere to go");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lone_writer_never_waits_and_several_wait_no_longer_than_a_sync_or_the_limit() {
+        let (fast, slow) = (Duration::from_micros(300), Duration::from_secs(1));
+        assert_eq!(linger_time(0, slow), Duration::ZERO);
+        assert_eq!(linger_time(1, slow), Duration::ZERO);
+        assert_eq!(linger_time(2, fast), fast);
+        assert_eq!(linger_time(64, slow), LINGER_MAX);
     }
 }

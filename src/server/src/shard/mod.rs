@@ -1,8 +1,9 @@
-//! A shard's thread: feeds the machine and carries out its effects.
+//! A shard's task: feeds the machine and carries out its effects.
 //!
 //! Reads of the disk happen here, in microseconds as a rule; syncs, peers and guests elsewhere.
 //!
-//! Invariant: a shard never blocks on another thread, so no sender blocks on its inbox for ever.
+//! Invariant: a shard never waits for another task, so no sender waits on its inbox for ever. It yields after each slice of
+//! background work, because connections share its thread.
 
 pub mod commit;
 pub mod disk;
@@ -20,20 +21,18 @@ use crate::runtime::inbox::{
 use crate::runtime::store::Store;
 use crate::telemetry::traces::Traced;
 use commit::{Committing, Release};
+use futures_util::future::BoxFuture;
 use rejoin_core::limits::{SHARD_TURN_BYTES, SHARD_WAITING_MAX};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::router::Machine;
-use rejoin_core::names::{ClientId, RequestId};
+use rejoin_core::names::{ClientId, Millis, RequestId};
 use rejoin_core::reconcile::question::Question;
-use rejoin_system::supervisor::{Supervisor, breakable};
+use rejoin_system::supervisor::Supervisor;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot};
 
-/// The default stack size of a thread.
-const STACK_BYTES: usize = 2 * 1024 * 1024;
 /// Inputs taken before the effects are carried out.
 const TURN_MAX: usize = 256;
 
@@ -56,6 +55,8 @@ pub struct Shard {
     machine: Machine<Store>,
     io: ShardIo,
     clock: Clock,
+    /// Rings at this time, which is the machine's next deadline or earlier.
+    alarm: Option<(Millis, BoxFuture<'static, ()>)>,
     clients: Clients,
     traced: Traced,
     /// Requests that certainly never left, to be told to the machine.
@@ -68,9 +69,10 @@ pub struct Shard {
 }
 
 /// How a turn of a shard ended.
-#[derive(PartialEq, Eq)]
 enum TurnEnd {
     Done,
+    /// It has served timers, or as many inputs as it may; the next turn may have no reason to wait.
+    Long,
     /// The shard was told to stop.
     Last,
 }
@@ -91,6 +93,7 @@ impl Shard {
             machine,
             io,
             clock,
+            alarm: None,
             clients: Clients::default(),
             traced: Traced::default(),
             undelivered: VecDeque::new(),
@@ -100,51 +103,39 @@ impl Shard {
         }
     }
 
-    /// Starts the thread of a shard, which serves until it is told to stop.
-    pub fn start(
-        self,
-        number: usize,
-        inbox: mpsc::Receiver<Input>,
-    ) -> std::io::Result<JoinHandle<()>> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .build()?;
-        let (supervisor, name) = (self.io.supervisor.clone(), format!("shard-{number}"));
-        supervisor.service_thread(name.clone(), STACK_BYTES, move || {
-            runtime.block_on(breakable(name, self.serve(inbox)));
-        })
-    }
-
     /// Serves until it is told to stop.
     pub async fn serve(mut self, mut inbox: mpsc::Receiver<Input>) {
         loop {
             let turn = self.turn(&mut inbox).await;
             // Also before a stop: clients and peers still get the answers to earlier inputs.
             self.carry_out();
-            if turn == TurnEnd::Last {
-                return;
+            match turn {
+                TurnEnd::Done => {}
+                TurnEnd::Long => tokio::task::yield_now().await,
+                TurnEnd::Last => return,
             }
         }
     }
 
     /// Waits for something to happen and tells the machine. Every input that leaves the queue is taken.
     async fn turn(&mut self, inbox: &mut mpsc::Receiver<Input>) -> TurnEnd {
-        let mut next = match self.machine.next_deadline() {
+        self.set_alarm();
+        let mut next = match &mut self.alarm {
             None => inbox.recv().await,
-            Some(at) => {
-                let clock = self.clock;
-                tokio::select! {
-                    // Inputs that have arrived come before timers that are due now.
-                    biased;
-                    input = inbox.recv() => input,
-                    () = clock.sleep_until(at) => {
+            Some((_, ringing)) => tokio::select! {
+                // Inputs that have arrived come before timers that are due now.
+                biased;
+                input = inbox.recv() => input,
+                () = ringing => {
+                    self.alarm = None;
+                    if self.is_due() {
                         self.step(Event::Tick);
-                        return TurnEnd::Done;
                     }
+                    return TurnEnd::Long;
                 }
-            }
+            },
         };
-        let mut taken = 0;
+        let (mut taken, mut end) = (0, TurnEnd::Done);
         loop {
             match next {
                 None | Some(Input::Stop) => return TurnEnd::Last,
@@ -152,6 +143,7 @@ impl Shard {
             }
             taken += 1;
             if taken == TURN_MAX || self.effect_bytes >= SHARD_TURN_BYTES {
+                end = TurnEnd::Long;
                 break;
             }
             match inbox.try_recv() {
@@ -161,9 +153,20 @@ impl Shard {
         }
         if self.is_due() {
             self.step(Event::Tick);
+            end = TurnEnd::Long;
         }
         self.look_at_queue(inbox.len());
-        TurnEnd::Done
+        end
+    }
+
+    /// An alarm that is too early stays: it rings once for nothing, whereas a new timer for each request costs a system call.
+    fn set_alarm(&mut self) {
+        if let Some(at) = self.machine.next_deadline()
+            && self.alarm.as_ref().is_none_or(|(set, _)| at < *set)
+        {
+            let clock = self.clock;
+            self.alarm = Some((at, Box::pin(async move { clock.sleep_until(at).await })));
+        }
     }
 
     /// The machine is told when the queue becomes too long, and when it is not any more.
