@@ -241,7 +241,9 @@ pub fn messages() -> Vec<Message> {
             key: key("k"),
             hint_for: hint_for.clone(),
             placement_version,
+            known: Some(object().clock_hash()),
         },
+        Message::ReadMatch { request_id },
         Message::ReadReply {
             request_id,
             outcome: Ok(object()),

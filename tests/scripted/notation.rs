@@ -132,6 +132,7 @@ impl Names {
             Message::Read { key, hint_for, .. } => {
                 format!("read {}{}", name(key), in_place_of(hint_for))
             }
+            Message::ReadMatch { .. } => "has the same".to_owned(),
             Message::ReadReply { outcome, .. } => match outcome {
                 Ok(object) => format!("has {}", self.object(object)),
                 Err(failure) => format!("failed: {failure}"),

@@ -2,7 +2,7 @@
 //!
 //! Objects, versions and contexts travel in the core's canonical bytes.
 
-use crate::fingerprints::RepairDecodeError;
+use crate::fingerprints::{RepairDecodeError, encode_fingerprints};
 use crate::objects::{decode_object, decode_replaced, decode_version};
 use crate::proto::peer as proto;
 use crate::{keys, put_error, repair, resolved, warning};
@@ -11,7 +11,7 @@ use proto::envelope::Body;
 use rejoin_core::bucket::Ack;
 use rejoin_core::causality::context::{Context, ContextError};
 use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
-use rejoin_core::causality::object::Object;
+use rejoin_core::causality::object::{ClockHash, Object};
 use rejoin_core::causality::version::Version;
 use rejoin_core::codec::{DecodeError, Reader, Writer};
 use rejoin_core::coordinator::replica_slot::Standing;
@@ -72,7 +72,9 @@ pub fn decode(envelope: proto::Envelope) -> Decoded<Message> {
             key: Key::new(BucketName::stored(&read.bucket)?, read.key)?,
             hint_for: decode_home(&read.hint_for)?,
             placement_version: read.placement_version,
+            known: decode_known(&read.known),
         }),
+        Body::ReadMatch(_) => Ok(Message::ReadMatch { request_id }),
         Body::ReadReply(reply) => Ok(Message::ReadReply {
             request_id,
             outcome: match reply.failure {
@@ -108,13 +110,16 @@ fn encode_body(message: &Message) -> Body {
             key,
             hint_for,
             placement_version,
+            known,
             ..
         } => Body::Read(proto::Read {
             bucket: key.bucket().as_str().to_owned(),
             key: key.bytes().clone(),
             hint_for: encode_home(hint_for),
             placement_version: *placement_version,
+            known: encode_fingerprints(known.iter().map(|known| &known.0)),
         }),
+        Message::ReadMatch { .. } => Body::ReadMatch(proto::ReadMatch {}),
         Message::ReadReply {
             outcome, standing, ..
         } => Body::ReadReply(proto::ReadReply {
@@ -181,6 +186,11 @@ fn encode_body(message: &Message) -> Body {
         Message::Ping { .. } => Body::Ping(proto::Ping {}),
         Message::Pong { .. } => Body::Pong(proto::Pong {}),
     }
+}
+
+/// Anything but a hash matches nothing, so the object is sent.
+fn decode_known(known: &[u8]) -> Option<ClockHash> {
+    Some(ClockHash(u128::from_be_bytes(known.try_into().ok()?)))
 }
 
 fn encode_standing(standing: Standing) -> u32 {

@@ -167,6 +167,7 @@ impl Speaker {
                 key: key.clone(),
                 hint_for: None,
                 placement_version: 0,
+                known: None,
             },
             Message::Write {
                 request_id: request_id(2),

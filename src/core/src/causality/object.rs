@@ -15,6 +15,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_128;
 
 const FORMAT: u8 = 1;
 
@@ -53,6 +54,10 @@ pub struct Object {
     /// The bytes that `entries` was decoded from, until it changes. The values are slices of them, so they cost no memory.
     canonical: Option<Bytes>,
 }
+
+/// See `Object::clock_hash`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClockHash(pub u128);
 
 impl PartialEq for Object {
     fn eq(&self, other: &Self) -> bool {
@@ -244,6 +249,18 @@ impl Object {
             let mine = self.entries.get(actor);
             mine.is_some_and(|mine| mine.n >= theirs.n && mine.covered() >= theirs.covered())
         })
+    }
+
+    /// Tells the objects of one key apart without looking at their values: a dot names one value (law 4), so the clock and the
+    /// number of versions under each actor decide all else.
+    pub fn clock_hash(&self) -> ClockHash {
+        let mut writer = Writer::with_capacity(32 * self.actors());
+        for (actor, entry) in self.entries.iter() {
+            actor.encode(&mut writer);
+            writer.number(entry.n);
+            writer.number(entry.covered());
+        }
+        ClockHash(xxh3_128(&writer.finish()))
     }
 
     /// Bytes of all versions, roughly.

@@ -93,9 +93,19 @@ impl GetCoordinator {
         }
     }
 
-    /// The replicas that the router must send requests to, without duplicates.
-    pub fn take_replica_requests(&mut self) -> Vec<ReplicaRequest> {
-        std::mem::take(&mut self.replica_requests)
+    /// The replicas that the router must send requests to, without duplicates. If `first` is among them, it comes alone, and
+    /// the others with the next call.
+    pub fn take_replica_requests(&mut self, first: &NodeId) -> Vec<ReplicaRequest> {
+        let requests = &mut self.replica_requests;
+        match requests.iter().position(|request| request.to == *first) {
+            Some(place) => vec![requests.remove(place)],
+            None => std::mem::take(requests),
+        }
+    }
+
+    /// What a replica has said that it holds.
+    pub fn reply_of(&self, node: &NodeId) -> Option<&Object> {
+        self.replies.get(node)
     }
 
     /// The estimated bytes of all replies, based on those received; 0: no reply yet.

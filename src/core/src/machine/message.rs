@@ -6,7 +6,7 @@
 //! Invariant: every request but a probe has a reply with its request id, even if it only reports a failed delivery.
 
 use crate::bucket::Ack;
-use crate::causality::object::Object;
+use crate::causality::object::{ClockHash, Object};
 use crate::coordinator::replica_slot::Standing;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::names::{Key, NodeId, RequestId};
@@ -25,11 +25,17 @@ pub enum Message {
         hint_for: Option<NodeId>,
         /// The precedence of the placement that the sender used to find the replicas.
         placement_version: u64,
+        /// The object that the sender holds itself, which need not be sent back.
+        known: Option<ClockHash>,
     },
     ReadReply {
         request_id: RequestId,
         outcome: Result<Object, ReplicaFailure>,
         standing: Standing,
+    },
+    /// Stands for a `ReadReply` with the `known` object and `Standing::Asked`.
+    ReadMatch {
+        request_id: RequestId,
     },
     /// Merge this object into the receiver's replica: a replica write or a read repair.
     Write {
@@ -138,7 +144,7 @@ impl Message {
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
             Self::List { .. } | Self::ListReply { .. } => None,
             Self::Repair { .. } | Self::Repaired { .. } => None,
-            Self::Ping { .. } | Self::Pong { .. } => None,
+            Self::Ping { .. } | Self::Pong { .. } | Self::ReadMatch { .. } => None,
         }
     }
 
@@ -149,6 +155,7 @@ impl Message {
             Self::Forward { request_id, .. } | Self::ForwardReply { request_id, .. } => *request_id,
             Self::List { request_id, .. } | Self::ListReply { request_id, .. } => *request_id,
             Self::Repair { request_id, .. } | Self::Repaired { request_id, .. } => *request_id,
+            Self::ReadMatch { request_id } => *request_id,
             Self::Ping { request_id } | Self::Pong { request_id } => *request_id,
         }
     }
@@ -193,7 +200,7 @@ impl Message {
             }),
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
             Self::Repaired { .. } => None,
-            Self::ListReply { .. } => None,
+            Self::ListReply { .. } | Self::ReadMatch { .. } => None,
             Self::Ping { .. } | Self::Pong { .. } => None, // The next probe will tell.
         }
     }

@@ -24,18 +24,21 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) {
             key,
             hint_for,
             placement_version,
+            known,
         } => {
             let call = ReplicaCall::new(cx, &from, hint_for, placement_version);
             let standing = call.standing(cx, cx.view.partition_of(&key), key.bucket());
-            let outcome = call.read(cx, &key, standing);
-            cx.outbox.send(
-                from,
-                Message::ReadReply {
+            let reply = match (call.read(cx, &key, standing), standing, known) {
+                (Ok(object), Standing::Asked, Some(known)) if object.clock_hash() == known => {
+                    Message::ReadMatch { request_id }
+                }
+                (outcome, ..) => Message::ReadReply {
                     request_id,
                     outcome,
                     standing,
                 },
-            );
+            };
+            cx.outbox.send(from, reply);
         }
         Message::Write {
             request_id,

@@ -250,6 +250,7 @@ impl Router {
                 outcome,
             } if hints.awaits(request_id) => hints.on_reply(cx, request_id, &from, outcome),
             Message::ReadReply { .. }
+            | Message::ReadMatch { .. }
             | Message::WriteReply { .. }
             | Message::ListReply { .. }
             | Message::Forward { .. }

@@ -956,7 +956,7 @@ fn feed(message: &Message) -> Vec<u8> {
         }
         | Message::Write { object, .. } => bytes.extend(object.encode()),
         Message::Read { .. } => bytes.push(1),
-        Message::ReadReply { .. } => bytes.push(2),
+        Message::ReadReply { .. } | Message::ReadMatch { .. } => bytes.push(2),
         Message::WriteReply { outcome, .. } => bytes.push(3 + u8::from(outcome.is_ok())),
         Message::Forward { .. } => bytes.push(5),
         Message::ForwardReply { outcome, .. } => bytes.push(6 + u8::from(outcome.is_ok())),

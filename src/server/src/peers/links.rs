@@ -564,7 +564,7 @@ fn asked(message: &Message) -> Option<Asked> {
         Message::ReadReply { .. } | Message::WriteReply { .. } | Message::ForwardReply { .. } => {
             None
         }
-        Message::ListReply { .. } => None,
+        Message::ListReply { .. } | Message::ReadMatch { .. } => None,
         Message::Ping { .. } | Message::Pong { .. } => None,
     }
 }

@@ -212,6 +212,7 @@ fn answered(from: &NodeId, message: &Message) -> Option<String> {
             let versions = object.versions().count();
             Some(format!("{from} has {versions} versions"))
         }
+        Message::ReadMatch { .. } => Some(format!("{from} has the same versions")),
         Message::ReadReply {
             outcome: Err(failure),
             ..

@@ -82,7 +82,8 @@ impl PeerHealth {
                 TreeAnswer::Refused(TreeRefusal::Unreachable) => Some(&ReplicaFailure::Unreachable),
                 _ => None,
             },
-            Message::ForwardReply { outcome: Ok(_), .. } | Message::Pong { .. } => None,
+            Message::ForwardReply { outcome: Ok(_), .. } => None,
+            Message::ReadMatch { .. } | Message::Pong { .. } => None,
             // The shell reports an undelivered forward in the same form, so this proves nothing about the connection.
             Message::ForwardReply {
                 outcome: Err(error),

@@ -65,6 +65,15 @@ impl Gets {
         });
     }
 
+    /// A replica holds what this node holds.
+    pub fn on_match(&mut self, cx: &mut ShardContext, id: RequestId, from: NodeId) {
+        let me = cx.view.me().clone();
+        self.step(cx, id, |get| match get.reply_of(&me).cloned() {
+            Some(object) => get.on_reply(from, object),
+            None => get.on_failure(&from), // Nothing was named that it could match.
+        });
+    }
+
     /// The end of a wait round, the deadline, or the end of the wait for stragglers.
     pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
         let Some(get) = self.open.get(&id) else {
@@ -203,14 +212,22 @@ fn admit(
     ))
 }
 
+/// This node is asked before the others, and answers within the step. They then send only an object that differs from its own.
 fn send_reads(cx: &mut ShardContext, request_id: RequestId, get: &mut GetCoordinator) {
-    for ReplicaRequest { to, hint_for } in get.take_replica_requests() {
+    let replica_requests = get.take_replica_requests(cx.view.me());
+    if replica_requests.is_empty() {
+        return;
+    }
+    let own = get.reply_of(cx.view.me()).filter(|own| !own.is_empty());
+    let known = own.map(Object::clock_hash);
+    for ReplicaRequest { to, hint_for } in replica_requests {
         cx.activity.fallbacks += u64::from(hint_for.is_some());
         let message = Message::Read {
             request_id,
             key: get.key.clone(),
             hint_for,
             placement_version: cx.view.placement().precedence(),
+            known,
         };
         cx.outbox.send(to, message);
     }

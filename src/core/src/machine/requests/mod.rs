@@ -104,6 +104,7 @@ impl ClientRequests {
             Message::ReadReply {
                 outcome, standing, ..
             } => self.gets.on_reply(cx, id, from, outcome, standing),
+            Message::ReadMatch { .. } => self.gets.on_match(cx, id, from),
             Message::ListReply {
                 outcome, standing, ..
             } => self.listings.on_reply(cx, id, &from, outcome, standing),
