@@ -34,13 +34,15 @@ mod neighbours;
 #[path = "resolving/town.rs"]
 mod town;
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use std::path::PathBuf;
 use town::Town;
 
 /// Measures what resolving costs, and prints tables.
 #[derive(Debug, Clone, Parser)]
 struct Arguments {
+    /// The tables to print [default: all].
+    parts: Vec<Part>,
     /// The nodes take this port and those after it, and the ones 100 higher.
     #[arg(long, default_value_t = 17_001)]
     port: u16,
@@ -64,13 +66,32 @@ struct Arguments {
     conflicts: usize,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Part {
+    Call,
+    Get,
+    Upload,
+    Neighbour,
+    Background,
+}
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     let town = Town::start(arguments.port, arguments.binary.clone()).await?;
-    costs::of_merging(&town, arguments.keys).await?;
-    costs::of_uploading(&town, arguments.uploads).await?;
-    neighbours::noisy(&town, arguments.seconds, arguments.turns).await?;
-    neighbours::converging(&town, arguments.seconds, arguments.conflicts).await?;
+    let parts = match arguments.parts.is_empty() {
+        true => Part::value_variants(),
+        false => &arguments.parts,
+    };
+    let seconds = arguments.seconds;
+    for part in parts {
+        match part {
+            Part::Call => costs::of_calling()?,
+            Part::Get => costs::of_merging(&town, arguments.keys).await?,
+            Part::Upload => costs::of_uploading(&town, arguments.uploads).await?,
+            Part::Neighbour => neighbours::noisy(&town, seconds, arguments.turns).await?,
+            Part::Background => neighbours::converging(&town, seconds, arguments.conflicts).await?,
+        }
+    }
     town.end().await
 }

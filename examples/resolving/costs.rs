@@ -1,4 +1,4 @@
-//! What a resolved get costs, and how long an upload takes to be active.
+//! What a call and a resolved get cost, and how long an upload takes to be active.
 //!
 //! Invariant: each resolved get returned what the native merge makes of the same siblings.
 
@@ -8,12 +8,56 @@ use crate::town::{
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use rejoin_cli::plugin::push;
+use rejoin_core::bucket::{Binding, Policy, Properties};
+use rejoin_core::causality::version::Version;
+use rejoin_core::names::{BucketName, Key};
+use rejoin_core::reconcile::verdict::Verdict;
+use rejoin_sandbox::library::digest_of;
+use rejoin_sandbox::local::LocalResolver;
 use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, Instant};
 
 const SIBLINGS: [usize; 3] = [2, 5, 20];
 /// Gets before the measured ones, of another key.
 const WARM_UP: usize = 100;
+const CALLS: usize = 10_000;
+
+/// One call with a fresh instance against the same merge in native code, in turns on this thread.
+pub fn of_calling() -> anyhow::Result<()> {
+    println!("\n## The call alone: two siblings, p50 of {CALLS} calls in this process\n");
+    println!("| Siblings | call, us | native merge, us | difference, us | fuel |");
+    println!("|---|---|---|---|---|");
+    let plugin = cart_plugin();
+    let bucket = Properties {
+        policy: Policy::Resolver(Binding::new(digest_of(&plugin))),
+        ..Properties::default()
+    };
+    let resolver = LocalResolver::new(&plugin, &bucket)?;
+    let key = Key::new(BucketName::new("carts")?, Bytes::from("key"))?;
+    let tiny = [r#"{"items":{"a":1}}"#, r#"{"items":{"b":1}}"#].map(Bytes::from);
+    for (what, values) in [("one item", tiny.to_vec()), ("1 KiB", carts(2))] {
+        let siblings = values.iter().map(|value| Version::value(value.clone(), 1));
+        let siblings: Vec<Version> = siblings.collect();
+        let (mut times, mut used): ([Vec<Duration>; 2], u64) = Default::default();
+        for _ in 0..CALLS {
+            let begun = Instant::now();
+            let verdict = resolver.resolve(key.clone(), siblings.clone(), None);
+            times[0].push(begun.elapsed());
+            let begun = Instant::now();
+            let expected = merged(&values)?;
+            times[1].push(begun.elapsed());
+            let Verdict::One { version, fuel } = verdict else {
+                anyhow::bail!("not merged: {verdict:?}");
+            };
+            ensure!(version.bytes() == Some(&expected.into()), "another merge");
+            used = fuel;
+        }
+        let [call, native] = times.map(|times| micros(median(times)));
+        let more = call - native;
+        println!("| {what} | {call:.1} | {native:.1} | {more:.1} | {used} |");
+    }
+    Ok(())
+}
 
 /// A get that resolves for the first time and again, one that returns siblings, and the merge itself, in turns.
 pub async fn of_merging(town: &Town, keys: usize) -> anyhow::Result<()> {

@@ -10,6 +10,7 @@ mod calls;
 mod compiling;
 mod determinism;
 mod generated;
+mod inline;
 mod laws;
 mod plugin_contract;
 mod plugin_test;

@@ -82,6 +82,11 @@ impl GuestEngine {
         self.slots.take()
     }
 
+    /// The same without waiting.
+    pub fn free_slot(&self) -> Option<Slot<'_>> {
+        self.slots.try_take()
+    }
+
     /// Names the compiler, its settings and this CPU: native code of another name is of no use.
     pub fn compatibility(&self) -> u64 {
         let mut hasher = Xxh3::new();
@@ -154,6 +159,12 @@ impl Slots {
             .unwrap_or_else(PoisonError::into_inner);
         *free -= 1;
         Slot(self)
+    }
+
+    fn try_take(&self) -> Option<Slot<'_>> {
+        let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
+        *free = free.checked_sub(1)?;
+        Some(Slot(self))
     }
 }
 

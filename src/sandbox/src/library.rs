@@ -22,7 +22,7 @@ use crate::upload_error::UploadError;
 use bytes::Bytes;
 use rejoin_core::limits::{GUEST_WALL_MS_MAX, PLUGINS_STORED_MAX};
 use rejoin_core::names::Digest;
-use rejoin_core::reconcile::answer::GuestFailure;
+use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::Question;
 use rejoin_system::supervisor::{Supervisor, blocking};
 use sha2::{Digest as _, Sha256};
@@ -208,6 +208,17 @@ impl Library {
         caller.answer(question)
     }
 
+    /// Answers a question within the budget of a short call, without waiting for the disk or a slot. `None` if that gives no
+    /// answer; otherwise the answer and the fuel are those of `answer`.
+    pub fn answer_inline(&self, question: &Question) -> Option<CallReport> {
+        let loaded = self.loaded(question.binding.digest)?;
+        let caller = Caller {
+            inline: Some(self.engine.free_slot()?),
+            ..self.caller(&loaded.plugin)
+        };
+        Some(caller.answer(question)).filter(|report| !matches!(report.answer, Answer::Failed(_)))
+    }
+
     /// Upgrades a value under the key and binding of a question, on this thread.
     pub(crate) fn upgrade_value(&self, question: &Question, value: &Bytes) -> CallReport {
         self.ready(question.binding.digest)
@@ -271,6 +282,7 @@ impl Library {
             engine: &self.engine,
             plugin,
             wall_ms: self.settings.guest_wall_ms,
+            inline: None,
         }
     }
 

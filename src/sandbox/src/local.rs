@@ -96,6 +96,7 @@ impl LocalResolver {
             engine: &self.engine,
             plugin: &self.plugin,
             wall_ms: GUEST_WALL_MS_MAX,
+            inline: None,
         };
         believe(
             caller.answer(&question).answer,

@@ -33,6 +33,15 @@ pub const GUEST_HANDLES_MAX: usize = 256;
 pub const GUEST_STACK_BYTES_MAX: usize = 512 * 1024;
 /// Fuel for bringing an instance up, before the call's own; the same on every node (law 7).
 pub const GUEST_INIT_FUEL: u64 = 50_000_000;
+/// Fuel of a call that runs inline, on the thread of its request: a millisecond at most. One that needs more runs again on a
+/// guest thread.
+pub const GUEST_INLINE_FUEL: u64 = 1_000_000;
+/// Its linear memory, because fuel does not count page faults.
+pub const GUEST_INLINE_MEMORY_BYTES: usize = 4 * 1024 * 1024;
+/// The time beyond which a call does not count as short, whatever its fuel.
+pub const GUEST_INLINE_WALL_US: u64 = 2_000;
+/// Short calls in a row after which a plugin is called inline for a bucket; a plugin can waste one inline call in so many.
+pub const GUEST_INLINE_STREAK: u32 = 16;
 /// Lines that one call may log; the rest is dropped and counted.
 pub const GUEST_LOG_LINES_MAX: usize = 16;
 /// Bytes of one logged line; the rest is cut off.

@@ -17,6 +17,8 @@ use wasmtime::{ResourceLimiter, Result, StoreContextMut, Trap};
 /// What one call may use.
 pub(super) struct Budget {
     pub(super) fuel: u64,
+    /// Fuel for bringing the instance up.
+    pub(super) start_fuel: u64,
     pub(super) wall_ms: u64,
     /// Bytes that the guest may hand over at a time, checked before they are copied.
     pub(super) output_bytes: usize,

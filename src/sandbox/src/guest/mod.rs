@@ -29,7 +29,7 @@ use wit_types::{
     DescriptionTaken, RefusalTaken, ResolutionTaken, ResolveGiven, SiblingGiven, ValidateGiven,
 };
 
-use crate::engine::{GuestEngine, TICK_MS};
+use crate::engine::{GuestEngine, Slot, TICK_MS};
 use crate::instrument::TRACE_FUNCTION;
 use crate::upload_error::UploadError;
 use host::{Budget, Host, Phase};
@@ -37,8 +37,8 @@ use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{
     DEADLINE_DEFAULT_MS, DESCRIPTION_BYTES_MAX, DESCRIPTION_SAMPLES_MAX, FUEL_DEFAULT,
-    GUEST_HANDLES_MAX, GUEST_INIT_FUEL, GUEST_LOG_LINES_MAX, GUEST_MEMORY_BYTES_MAX,
-    RESOLVED_SLACK_BYTES, VALUE_BYTES_MAX,
+    GUEST_HANDLES_MAX, GUEST_INIT_FUEL, GUEST_INLINE_FUEL, GUEST_INLINE_MEMORY_BYTES,
+    GUEST_LOG_LINES_MAX, GUEST_MEMORY_BYTES_MAX, RESOLVED_SLACK_BYTES, VALUE_BYTES_MAX,
 };
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution, shown};
 use rejoin_core::reconcile::question::{Ask, Question};
@@ -53,6 +53,8 @@ pub(super) struct Caller<'a> {
     pub(super) engine: &'a GuestEngine,
     pub(super) plugin: &'a Plugin,
     pub(super) wall_ms: u64,
+    /// The slot of a call that runs inline: it waits for nothing, and has only the budget of a short call.
+    pub(super) inline: Option<Slot<'a>>,
 }
 
 /// A guest's result, with the fuel that it took.
@@ -77,6 +79,7 @@ pub(super) fn introduce(
         engine,
         plugin: &plugin,
         wall_ms: DEADLINE_DEFAULT_MS,
+        inline: None,
     }
     .describe()?;
     plugin.is_three_way = description.is_three_way;
@@ -276,11 +279,21 @@ impl Caller<'_> {
     /// What a bucket grants, on this node's clock.
     fn granted(&self, binding: &Binding, output_bytes: usize) -> Budget {
         let limits = &binding.limits;
-        Budget {
+        let granted = Budget {
             wall_ms: self.wall_ms.min(binding.wall_ms()),
             memory_bytes: limits.memory_bytes,
             log_lines: limits.log_lines,
             ..self.budget(binding.fuel, output_bytes)
+        };
+        match self.inline {
+            None => granted,
+            Some(_) => Budget {
+                fuel: granted.fuel.min(GUEST_INLINE_FUEL),
+                start_fuel: GUEST_INLINE_FUEL,
+                memory_bytes: granted.memory_bytes.min(GUEST_INLINE_MEMORY_BYTES),
+                wall_ms: granted.wall_ms.min(TICK_MS),
+                ..granted
+            },
         }
     }
 
@@ -288,6 +301,7 @@ impl Caller<'_> {
         let wall_ms = self.wall_ms;
         Budget {
             fuel,
+            start_fuel: GUEST_INIT_FUEL,
             wall_ms,
             output_bytes,
             memory_bytes: GUEST_MEMORY_BYTES_MAX,
@@ -300,7 +314,7 @@ impl Caller<'_> {
         budget: &Budget,
         call: impl FnOnce(&mut Store<Host>, &Instance) -> wasmtime::Result<R>,
     ) -> Ran<R> {
-        let _slot = self.engine.slot();
+        let _slot = self.inline.is_none().then(|| self.engine.slot());
         let started = Instant::now();
         let host = Host::new(budget.memory_bytes, budget.log_lines);
         let mut store = Store::new(self.engine.wasmtime(), host);
@@ -308,8 +322,8 @@ impl Caller<'_> {
         store.set_hostcall_fuel(budget.output_bytes);
         store.set_max_component_handles(GUEST_HANDLES_MAX);
         store.set_epoch_deadline(budget.wall_ms.div_ceil(TICK_MS) + 1);
-        let (mut phase, mut start_fuel) = (Phase::Start, GUEST_INIT_FUEL);
-        let result = self.start(&mut store).and_then(|instance| {
+        let (mut phase, mut start_fuel) = (Phase::Start, budget.start_fuel);
+        let result = self.start(&mut store, start_fuel).and_then(|instance| {
             phase = Phase::Call;
             start_fuel -= store.get_fuel()?;
             store.set_fuel(budget.fuel)?;
@@ -322,8 +336,17 @@ impl Caller<'_> {
             Phase::Call => budget.fuel.saturating_sub(store.get_fuel().unwrap_or(0)),
         };
         let (host, digest) = (store.data_mut(), self.plugin.digest);
+        // A guest can outlive a refusal of memory, and overrun its fuel between two checks. With the whole budget its answer, or
+        // the fuel reported, would have been another (law 7).
+        let has_met_a_limit =
+            host.refused.is_some() || fuel == budget.fuel || start_fuel == budget.start_fuel;
+        let result = match result {
+            Ok(_) if self.inline.is_some() && has_met_a_limit => Err(GuestFailure::Busy),
+            Ok(made) => Ok(made),
+            Err(error) => Err(failure::failure(digest, &error, host, phase, budget)),
+        };
         Ran {
-            result: result.map_err(|error| failure::failure(digest, &error, host, phase, budget)),
+            result,
             log: std::mem::take(&mut host.log),
             wall_us,
             fuel,
@@ -333,8 +356,8 @@ impl Caller<'_> {
     }
 
     /// Brings an instance up on fuel of its own, so that the call itself has exactly the bucket's.
-    fn start(&self, store: &mut Store<Host>) -> wasmtime::Result<Instance> {
-        store.set_fuel(GUEST_INIT_FUEL)?;
+    fn start(&self, store: &mut Store<Host>, fuel: u64) -> wasmtime::Result<Instance> {
+        store.set_fuel(fuel)?;
         self.plugin.pre.instantiate(store)
     }
 }

@@ -1,7 +1,8 @@
-//! The threads on which guests run, so that no guest ever holds up the asynchronous workers.
+//! The threads on which guests run, so that no long call holds up requests.
 //!
 //! A bounded, fair queue in front of a fixed number of threads; before it the memory of earlier merges, breakers and
-//! budgets. Knows nothing of what an answer is for.
+//! budgets. A call that is likely to be short is tried inline first, on the thread that asks, because the two wake-ups would
+//! cost more than the call. Knows nothing of what an answer is for.
 //!
 //! Invariant: every question gets exactly one report, also when the queue is full, a worker panics, or
 //! the pool is shut down.
@@ -11,6 +12,7 @@ mod budget;
 mod memo;
 mod plugin_limits;
 mod queue;
+mod streak;
 
 pub use breaker::Breaker;
 pub use plugin_limits::Tenant;
@@ -25,6 +27,7 @@ use queue::{FairQueue, Pushed};
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::GuestFailure;
 use rejoin_core::reconcile::question::Question;
+use rejoin_system::platform;
 use rejoin_system::supervisor::{Supervisor, breakable};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
@@ -49,6 +52,11 @@ pub trait Answering: Send + Sync {
         question: &'a Question,
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, CallReport>;
+
+    /// The same answer at once, if it takes next to no time.
+    fn answer_inline(&self, _question: &Question) -> Option<CallReport> {
+        None
+    }
 }
 
 impl Answering for Library {
@@ -59,6 +67,10 @@ impl Answering for Library {
         deadline: Option<Instant>,
     ) -> BoxFuture<'a, CallReport> {
         Box::pin(async move { self.answer_by(question, deadline) })
+    }
+
+    fn answer_inline(&self, question: &Question) -> Option<CallReport> {
+        Library::answer_inline(self, question)
     }
 }
 
@@ -117,8 +129,11 @@ impl Workers {
             let shared = Arc::clone(&workers.shared);
             let name = format!("guest-{number}");
             let work = breakable(name.clone(), async move { shared.work().await });
-            let thread =
-                supervisor.service_thread(name, STACK_BYTES, move || runtime.block_on(work))?;
+            let thread = supervisor.service_thread(name, STACK_BYTES, move || {
+                // The kernel preempts a long call as soon as a request needs the core.
+                platform::lower_thread_priority();
+                runtime.block_on(work);
+            })?;
             workers.threads.push(thread);
         }
         Ok(workers)
@@ -171,6 +186,10 @@ impl Workers {
             Ok(number) => number,
             Err(failure) => return CallReport::failed(failure),
         };
+        if let Some(report) = shared.try_inline(&question) {
+            shared.note(&question, number, name, &report);
+            return report;
+        }
         let (reply, answered) = oneshot::channel();
         shared.push(Job {
             question,
@@ -288,13 +307,30 @@ impl Shared {
         answered.unwrap_or_else(|_| CallReport::failed(lost(question.binding.digest)))
     }
 
-    fn finish(&self, job: Job, report: CallReport) {
-        let (tenant, binding) = (Tenant::of(&job.question), &job.question.binding);
-        let (now_ms, number) = (self.now_ms(), job.number);
-        lock(&self.tenants).on_report(now_ms, number, &tenant, binding, &report);
-        if let Some(name) = job.name {
+    /// After a panic the call runs again on a guest thread, which reports it.
+    fn try_inline(&self, question: &Question) -> Option<CallReport> {
+        let tenant = Tenant::of(question);
+        if !lock(&self.tenants).streak(&tenant)?.allows_inline() {
+            return None;
+        }
+        let answering = AssertUnwindSafe(|| self.answering.answer_inline(question));
+        let report = catch_unwind(answering).unwrap_or_default();
+        if report.is_none() {
+            lock(&self.tenants).streak(&tenant)?.on_miss();
+        }
+        report
+    }
+
+    fn note(&self, question: &Question, number: u64, name: Option<Name>, report: &CallReport) {
+        let (tenant, binding) = (Tenant::of(question), &question.binding);
+        lock(&self.tenants).on_report(self.now_ms(), number, &tenant, binding, report);
+        if let Some(name) = name {
             lock(&self.memo).put(name, &report.answer);
         }
+    }
+
+    fn finish(&self, job: Job, report: CallReport) {
+        self.note(&job.question, job.number, job.name, &report);
         // Whoever asked may be gone.
         let _ = job.reply.send(report);
     }

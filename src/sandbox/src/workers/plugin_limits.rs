@@ -1,4 +1,4 @@
-//! What a node remembers of each plugin in each bucket: its breaker and what is left of its fuel.
+//! What a node remembers of each plugin in each bucket: its breaker, what is left of its fuel, and whether its calls are short.
 //!
 //! Is told what time it is. Runs nothing and queues nothing.
 //!
@@ -6,6 +6,7 @@
 
 use super::breaker::Breaker;
 use super::budget::Budget;
+use super::streak::Streak;
 use crate::guest::CallReport;
 use rejoin_core::bucket::Binding;
 use rejoin_core::limits::GUEST_TENANTS_MAX;
@@ -34,6 +35,7 @@ impl Tenant {
 struct Known {
     breaker: Breaker,
     budget: Budget,
+    streak: Streak,
     used_ms: u64,
 }
 
@@ -59,6 +61,7 @@ impl Tenants {
         let known = self.known.entry(tenant).or_insert_with(|| Known {
             breaker: Breaker::default(),
             budget: Budget::full(rate, now_ms),
+            streak: Streak::default(),
             used_ms: now_ms,
         });
         known.used_ms = now_ms;
@@ -88,6 +91,7 @@ impl Tenants {
             return;
         };
         known.budget.spend(report.fuel);
+        known.streak.on_report(report);
         match &report.answer {
             Answer::Failed(failure) if is_plugins_fault(failure, binding) => {
                 known.breaker.on_failure(now_ms, number);
@@ -95,6 +99,11 @@ impl Tenants {
             Answer::Failed(_) => known.breaker.on_nothing(now_ms, number),
             Answer::Resolved { .. } | Answer::Judged { .. } => known.breaker.on_success(number),
         }
+    }
+
+    /// The latest calls of a tenant that was admitted.
+    pub fn streak(&mut self, tenant: &Tenant) -> Option<&mut Streak> {
+        Some(&mut self.known.get_mut(tenant)?.streak)
     }
 
     /// The breaker of each tenant.

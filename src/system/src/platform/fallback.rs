@@ -19,6 +19,9 @@ pub fn confine() -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// Does nothing: elsewhere a nice value is that of the whole process.
+pub fn lower_thread_priority() {}
+
 /// Does nothing: a process on macOS starts with more address space than a useful limit allows.
 pub fn limit_memory(_bytes: u64) -> io::Result<()> {
     Ok(())

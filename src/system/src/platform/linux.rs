@@ -13,6 +13,9 @@ use std::{fs, io};
 /// Whether synced writes are known to survive a power failure here.
 pub const HAS_DURABLE_WRITES: bool = true;
 
+/// A third of an ordinary thread's share of a busy core: enough to end a call within its time.
+const NICENESS: i32 = 5;
+
 /// The unit of the times in `/proc`, which is part of the kernel's interface.
 const TICK_MS: u64 = 10;
 
@@ -53,6 +56,11 @@ fn refusing(calls: &[i64], answer: Errno) -> Result<BpfProgram, BackendError> {
         std::env::consts::ARCH.try_into()?,
     )?
     .try_into()
+}
+
+/// Has the scheduler prefer all other threads of this process to the calling one, for good. Where that is refused, nothing changes.
+pub fn lower_thread_priority() {
+    let _ = rustix::process::nice(NICENESS);
 }
 
 /// Limits the address space of this process for good.

@@ -22,6 +22,10 @@ mod tests {
     fn the_fallback_has_the_interface_of_linux_and_promises_nothing() {
         let _ = [linux::confine, fallback::confine];
         let _ = [linux::hide_range_sync, fallback::hide_range_sync];
+        let _ = [
+            linux::lower_thread_priority,
+            fallback::lower_thread_priority,
+        ];
         let _ = [linux::limit_memory, fallback::limit_memory];
         let _ = [linux::end_with_parent, fallback::end_with_parent];
         let durable = [linux::HAS_DURABLE_WRITES, fallback::HAS_DURABLE_WRITES];
