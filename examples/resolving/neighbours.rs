@@ -220,11 +220,7 @@ pub async fn converging(town: &Town, seconds: u64, conflicts: usize) -> anyhow::
         let merges = town.count("background_merges").await?;
         let open = town.count("conflicts_open").await?;
         ensure!(open >= conflicts as u64, "{open} conflicts");
-        let properties = proto::Properties {
-            merge_on_put: Some(true),
-            ..resolved(&cart)
-        };
-        town.create(bucket, properties).await?;
+        town.merge_on_put(bucket).await?;
         let begun = Instant::now();
         let merged = async || {
             while begun.elapsed() < CONVERGE_PATIENCE {

@@ -120,6 +120,23 @@ impl Town {
         Ok(())
     }
 
+    /// Has a bucket merge on put, and so in the background.
+    pub async fn merge_on_put(&self, bucket: &str) -> anyhow::Result<()> {
+        let node = &self.nodes[0];
+        let asked = node.binding_request(proto::UpdateBucketRequest {
+            bucket: bucket.to_owned(),
+            properties: Some(proto::Properties {
+                merge_on_put: Some(true),
+                ..proto::Properties::default()
+            }),
+            update_mask: Some(prost_types::FieldMask {
+                paths: vec!["merge_on_put".to_owned()],
+            }),
+        });
+        node.buckets().update(asked).await?;
+        Ok(())
+    }
+
     /// Stores these values beside each other under each of so many keys.
     pub async fn fill(&self, bucket: &str, keys: usize, values: &[Bytes]) -> anyhow::Result<()> {
         let values: Arc<[Bytes]> = values.into();
