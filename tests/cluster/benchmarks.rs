@@ -41,7 +41,8 @@ async fn start_gets(harness: &Harness, place: usize, options: &str) -> Child {
     );
     let child = harness.command(0, &line).stdout(Stdio::piped()).spawn();
     until("it measures", async || {
-        node.counter("gets").await > before + 1
+        // At most two are in flight, so a third shows that one has been answered.
+        node.counter("gets").await > before + 2
     })
     .await;
     child.expect("it starts")
@@ -172,5 +173,16 @@ async fn an_existing_bucket_is_not_touched_and_its_own_is_removed_after_an_error
             .contains("a put failed with")
     );
     assert!(node.properties(BUCKET).await.is_none());
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn a_bucket_that_is_kept_has_all_its_keys_afterwards() {
+    let harness = Harness::of(3).await;
+    bench(&harness, "--keep --workload get --keys 7 --operations 1").await;
+    let node = harness.node(0).await;
+    assert!(node.properties(BUCKET).await.is_some());
+    let keys = harness.run(0, &format!("keys {BUCKET}")).await;
+    assert_eq!(keys.expect("it lists").len(), 7);
     harness.end().await;
 }

@@ -12,7 +12,7 @@ pub mod output;
 
 pub mod arguments;
 pub mod backup;
-mod bench;
+pub mod bench;
 pub mod bucket;
 pub mod certificates;
 pub mod cluster;

@@ -31,6 +31,9 @@ pub struct Bench {
     /// The bucket to create, and to remove afterwards. It must not exist.
     #[arg(long, default_value = "rejoin-bench")]
     pub bucket: String,
+    /// Leave the bucket and its data in the cluster.
+    #[arg(long)]
+    pub keep: bool,
     #[command(flatten, next_help_heading = "Bucket options")]
     pub properties: BucketProperties,
 }

@@ -42,8 +42,8 @@ impl BenchClient {
     /// Returns when all its operations of the phase are completed.
     pub async fn run(&mut self, phase: &BenchPhase) -> BenchTally {
         let load = self.workload.load;
-        let (style, depth) = match phase.kind {
-            PhaseKind::Load => (load.calls, self.workload.depth()),
+        let (style, depth) = match (&phase.kind, load.calls) {
+            (PhaseKind::Load, _) | (_, CallStyle::Stream) => (load.calls, self.workload.depth()),
             _ => (CallStyle::Unary, FILL_DEPTH.div_ceil(load.clients.into())),
         };
         let run = ClientRun {

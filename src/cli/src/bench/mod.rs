@@ -3,7 +3,8 @@
 //! A run is a series of `phase`s: it fills a bucket, warms up, and measures. In each, every `client` draws operations from
 //! the `workload` and sends them over its `calls`. docs/performance.md says how to read the `report`.
 //!
-//! Invariant: it writes only to a bucket that it has created, and removes that bucket, also after an error or a signal.
+//! Invariant: it writes only to a bucket that it has created, and removes that bucket, also after an error or a signal, unless it
+//! is told to keep it.
 
 mod calls;
 mod client;
@@ -11,7 +12,7 @@ mod phase;
 mod report;
 mod routes;
 mod tally;
-mod usage;
+pub mod usage;
 mod workload;
 
 use crate::arguments::Server;
@@ -70,7 +71,10 @@ pub async fn run(bench: Bench, server: &Server) -> anyhow::Result<()> {
         run.format
             .print(&BenchView::new(results, workload.load, &properties));
     }
-    let removed = remove_bucket(&bench.bucket, &connection).await;
+    let removed = match bench.keep {
+        true => Ok(()),
+        false => remove_bucket(&bench.bucket, &connection).await,
+    };
     if let (Err(_), Err(error)) = (&results, &removed) {
         run.format.note(error);
     }
