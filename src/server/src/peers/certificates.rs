@@ -81,10 +81,23 @@ fn not_after(certificate: &CertificateDer<'_>) -> Option<u64> {
 }
 
 /// Checks the files every few seconds and on SIGHUP, until told to stop.
-pub async fn keep_fresh(transport: Arc<Transport>, mut stopping: watch::Receiver<bool>) {
-    let mut asked = signal(SignalKind::hangup())
+///
+/// Listens from this call on: a SIGHUP that came before the task had run would end the process.
+pub fn keep_fresh(
+    transport: Arc<Transport>,
+    stopping: watch::Receiver<bool>,
+) -> impl Future<Output = ()> {
+    let asked = signal(SignalKind::hangup())
         .inspect_err(|error| tracing::warn!(%error, "SIGHUP is not listened to"))
         .ok();
+    look_when(asked, transport, stopping)
+}
+
+async fn look_when(
+    mut asked: Option<Signal>,
+    transport: Arc<Transport>,
+    mut stopping: watch::Receiver<bool>,
+) {
     loop {
         tokio::select! {
             () = tokio::time::sleep(Duration::from_millis(KEYS_INTERVAL_MS)) => {}
