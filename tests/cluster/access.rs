@@ -461,6 +461,7 @@ async fn a_broken_access_file_changes_nothing_and_is_told() {
     secured.hang_up(); // Which also looks at once.
     until("the metrics say so", async || {
         secured.metric("rejoin_access_file_broken").await == 1.0
+            && secured.metric("rejoin_access_file_failures_total").await > 0.0
     })
     .await;
     reader

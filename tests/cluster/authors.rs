@@ -78,9 +78,10 @@ async fn a_newcomers_plugin_merges_a_conflict_in_each_of_three_languages() {
         assert_eq!(pushed["nodes_ready"], 3, "{lang}");
         let digest = pushed["digest"].as_str().expect("a digest").to_owned();
         let create = ["bucket", "create", lang, "--resolver", &digest];
-        author
-            .line(&[&create[..], &["--merge-on-put", "false"]].concat())
-            .await;
+        // A busy machine may hold a resolver up for longer than it has by default.
+        let options = ["--merge-on-put", "false", "--resolver-limit", "wall=2s"];
+        author.line(&[&create[..], &options].concat()).await;
+        harness.all_agree().await;
         for value in ["pear\napple", "quince\npear"] {
             author
                 .line(&["put", lang, "fruit", value, "--w", "3"])

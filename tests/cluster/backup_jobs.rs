@@ -24,6 +24,7 @@ impl Job {
         let harness = Harness::of(3).await;
         let node = harness.node(0).await;
         node.create("notes", proto::Properties::default()).await;
+        harness.all_agree().await;
         let folder = tempfile::tempdir().expect("a temporary folder");
         Self {
             harness,
@@ -110,6 +111,7 @@ async fn a_chain_brings_back_neither_reaped_deletes_nor_removed_buckets() {
     }
     for bucket in ["removed", "reused"] {
         node.create(bucket, proto::Properties::default()).await;
+        job.harness.all_agree().await;
         node.put(bucket, "key", "old").await;
     }
     let full = job.create("--incremental").await;
@@ -162,6 +164,7 @@ async fn verify_repeats_the_merges_of_an_increment_with_the_plugin_of_its_base()
         ..proto::Properties::default()
     };
     job.node.create("carts", merged).await;
+    job.harness.all_agree().await;
     let mut plugins = Vec::new();
     for key in ["anna", "ben"] {
         for cart in [r#"{"items":{"bread":1}}"#, r#"{"items":{"eggs":2}}"#] {

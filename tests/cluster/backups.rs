@@ -51,7 +51,7 @@ fn path(path: &Path) -> &str {
 }
 
 /// Siblings, a tombstone, a value with all that can be said of it, siblings with a resolver, and a merge on put.
-async fn fill(nodes: &[Node]) {
+async fn fill(harness: &Harness, nodes: &[Node]) {
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     nodes[0].create("notes", proto::Properties::default()).await;
     nodes[0].create_resolved("carts", &plugin).await;
@@ -62,6 +62,7 @@ async fn fill(nodes: &[Node]) {
         ..proto::Properties::default()
     };
     nodes[0].create("merged", merged).await;
+    harness.all_agree().await;
     nodes[0].put("notes", "siblings", "apple").await;
     nodes[1].put("notes", "siblings", "pear").await;
     let gone = nodes[0].put("notes", "gone", "plum").await;
@@ -110,7 +111,7 @@ async fn a_backup_under_writes_is_restored_into_a_cluster_of_another_size_with_s
     let file = folder.path().join("all.backup");
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
-    fill(&nodes).await;
+    fill(&harness, &nodes).await;
     let (stop, written) = (
         Arc::new(AtomicBool::new(false)),
         Arc::new(AtomicU64::new(0)),
@@ -220,6 +221,7 @@ async fn a_restore_into_the_living_cluster_takes_nothing_back_that_was_written_o
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let mut contexts = BTreeMap::new();
     for key in ["kept", "changed", "deleted"] {
         contexts.insert(key, nodes[0].put("notes", key, "old").await.context);
@@ -255,7 +257,7 @@ async fn a_damaged_or_cut_backup_is_told_and_nothing_of_it_is_restored() {
     let [file, flipped, cut] = ["good", "flipped", "cut"].map(|name| folder.path().join(name));
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
-    fill(&nodes).await;
+    fill(&harness, &nodes).await;
     rejoin(&harness, &["create", "--out", path(&file)])
         .await
         .expect("a backup");
@@ -331,6 +333,7 @@ async fn what_only_a_fallback_keeps_is_in_the_backup_and_a_missing_node_has_to_b
     rejoin(&harness, &["restore", path(&file)])
         .await
         .expect("it is restored");
+    harness.all_agree().await;
     for node in &nodes {
         let asked = proto::GetRequest {
             r: Some(1),
@@ -349,6 +352,7 @@ async fn an_interrupted_backup_is_taken_up_behind_its_last_whole_partition() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     for count in 0..40 {
         nodes[0].put("notes", &count.to_string(), "value").await;
     }
@@ -378,6 +382,7 @@ async fn a_restore_waits_for_all_owners_and_says_who_is_missing() {
     let mut harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     nodes[0].put("notes", "key", "value").await;
     let folder = folder();
     let file = folder.path().join("all.backup");
@@ -449,6 +454,7 @@ async fn a_bucket_that_was_removed_and_created_again_is_saved_as_what_it_is_now(
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     nodes[0].put("notes", "old", "gone").await;
     let asked = proto::RemoveBucketRequest {
         bucket: "notes".to_owned(),
@@ -457,6 +463,7 @@ async fn a_bucket_that_was_removed_and_created_again_is_saved_as_what_it_is_now(
     let removed = nodes[0].connection.buckets().remove(asked).await;
     removed.expect("the bucket is removed");
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     nodes[0].put("notes", "new", "kept").await;
     let folder = folder();
     let file = folder.path().join("saved");
@@ -468,6 +475,7 @@ async fn a_bucket_that_was_removed_and_created_again_is_saved_as_what_it_is_now(
     let nodes = harness.nodes().await;
     let restored = rejoin(&harness, &["restore", path(&file)]).await;
     restored.expect("it is restored");
+    harness.all_agree().await;
     assert_eq!(texts(&nodes[1].get("notes", "new").await), ["kept"]);
     assert!(texts(&nodes[1].get("notes", "old").await).is_empty());
     harness.end().await;

@@ -969,6 +969,7 @@ async fn bad_input_has_its_own_error_and_leaves_nothing_behind() {
         ..proto::Properties::default()
     };
     node.create("small", small).await;
+    harness.all_agree().await;
     let own = node.put("notes", "key", "value").await.context;
     let foreign = node.put("notes", "other", "value").await.context;
     let contexts = bad_contexts(foreign, own);

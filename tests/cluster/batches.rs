@@ -1,6 +1,6 @@
 //! Many requests over one stream: each is answered on its own, in whatever order they are ready.
 
-use super::harness::{Harness, Node, error_info, getting, putting, texts};
+use super::harness::{Harness, Node, error_info, getting, putting, texts, until};
 use proto::batch_get_response::Outcome as Got;
 use proto::batch_put_response::Outcome as Stored;
 use rejoin_core::limits::{BATCH_ITEMS_MAX, BATCHES_MAX};
@@ -20,6 +20,7 @@ async fn notes() -> (Harness, Vec<Node>) {
         ..proto::Properties::default()
     };
     nodes[0].create("notes", properties).await;
+    harness.all_agree().await;
     (harness, nodes)
 }
 
@@ -90,6 +91,7 @@ async fn twenty_thousand_small_puts_break_no_connection_of_a_client_or_a_peer() 
         ..proto::Properties::default()
     };
     node.create("n", both).await;
+    harness.all_agree().await;
     let puts = (0..PUTS).map(|number| putting("n", &number.to_string(), "x"));
     let stored = put_batch(&node, puts.collect()).await;
     assert_eq!(stored.len(), PUTS);
@@ -204,7 +206,7 @@ async fn a_request_that_fails_says_why_and_ends_neither_its_batch_nor_its_neighb
 async fn a_slow_request_holds_up_no_other() {
     let (harness, nodes) = notes().await;
     nodes[0].put("notes", "key", "value").await;
-    harness.cluster.pause(2);
+    harness.pause(2).await;
     let slow = proto::GetRequest {
         r: Some(3),
         ..getting("notes", "key")
@@ -231,10 +233,21 @@ async fn a_slow_request_holds_up_no_other() {
 #[tokio::test]
 async fn a_batch_ends_at_its_own_deadline() {
     let (harness, nodes) = notes().await;
-    let mut asked = Request::new(tokio_stream::pending::<proto::PutRequest>());
-    asked.set_timeout(Duration::from_millis(300));
-    let replies = nodes[0].connection.kv().batch_put(asked).await;
-    let mut replies = replies.expect("a stream").into_inner();
+    let mut opened = None;
+    until("the batch begins before its deadline", async || {
+        let mut asked = Request::new(tokio_stream::pending::<proto::PutRequest>());
+        asked.set_timeout(Duration::from_millis(300));
+        match nodes[0].connection.kv().batch_put(asked).await {
+            Ok(replies) => opened = Some(replies.into_inner()),
+            Err(status) => assert!(
+                matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded),
+                "{status}"
+            ),
+        }
+        opened.is_some()
+    })
+    .await;
+    let mut replies = opened.expect("a stream");
     let status: Status = replies.message().await.expect_err("its time is over");
     assert_eq!(status.code(), Code::DeadlineExceeded, "{status}");
     let (reason, metadata) = error_info(&status);
@@ -266,6 +279,6 @@ async fn a_node_answers_so_many_batches_at_a_time_and_says_so() {
     assert_eq!(error_info(&status).0, "OVERLOADED");
     held.clear();
     let claim = "places are free again";
-    super::harness::until(claim, async || open().await.is_ok()).await;
+    until(claim, async || open().await.is_ok()).await;
     harness.end().await;
 }

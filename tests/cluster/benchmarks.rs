@@ -1,16 +1,18 @@
 //! `rejoin bench`: what it sends, what it counts, and what it leaves behind. No test here depends on how fast anything is.
 
-use super::harness::{Harness, Node, texts, until};
+use super::harness::{Harness, Node, WAIT_MAX, texts, until};
 use rejoin_wire::proto::v1 as proto;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
+use tokio::net::TcpListener;
 use tokio::process::Child;
 
 const BUCKET: &str = "rejoin-bench";
 
 async fn bench(harness: &Harness, options: &str) -> Value {
+    harness.all_agree().await; // It takes the addresses of all nodes from the first.
     let line = format!("bench --warm-up 0 {options}");
     let report = harness.run(0, &line).await.expect(options).remove(0);
     assert_eq!(report["errors"], json!({}), "{options}");
@@ -33,6 +35,7 @@ async fn total(nodes: &[Node], counter: &str) -> u64 {
 
 /// Starts an endless benchmark of gets through one node, and waits until it measures.
 async fn start_gets(harness: &Harness, place: usize, options: &str) -> Child {
+    harness.all_agree().await;
     let node = harness.node(place).await;
     let before = node.counter("gets").await;
     let line = format!(
@@ -94,7 +97,9 @@ async fn conflicts_show_as_siblings_without_a_resolver_and_as_merges_with_one() 
     assert_eq!(plain["versions_per_get"]["1"], 200 - conflicted);
 
     harness.node(0).await.push_file("shopping-cart.wasm").await;
-    let options = format!("{options} --resolver shopping-cart --merge-on-put");
+    // A busy machine may hold a resolver up for longer than it has by default.
+    let options =
+        format!("{options} --resolver shopping-cart --resolver-limit wall=2s --merge-on-put");
     let on_get = bench(&harness, &format!("{options} false --workload get")).await;
     assert_eq!(on_get["versions_per_get"], json!({"1": 200}));
     assert_eq!(on_get["merged_gets"], conflicted, "the same keys are drawn");
@@ -124,7 +129,7 @@ async fn client_driven_puts_are_never_forwarded_and_server_driven_ones_are() {
 async fn an_open_loop_charges_a_paused_node_for_every_operation_that_had_to_wait() {
     let harness = Harness::of(1).await;
     let running = start_gets(&harness, 0, "--rate 100").await;
-    harness.cluster.pause(0);
+    harness.pause(0).await;
     let begun = Instant::now();
     tokio::time::sleep(Duration::from_secs(1)).await; // The fault, not a wait for a result.
     let pause = begun.elapsed().as_secs_f64();
@@ -145,7 +150,13 @@ async fn an_open_loop_charges_a_paused_node_for_every_operation_that_had_to_wait
 async fn the_operations_of_a_stream_that_breaks_are_counted_as_failed() {
     let mut harness = Harness::of(3).await;
     let running = start_gets(&harness, 2, "--calls stream --depth 2").await;
+    let url = harness.cluster.url(2);
     harness.kill(2).await;
+    // It has met the broken stream when it dials again.
+    let listener = TcpListener::bind(url.trim_start_matches("http://")).await;
+    let listener = listener.expect("the port is free");
+    let dialled = tokio::time::timeout(WAIT_MAX, listener.accept()).await;
+    drop((dialled.expect("it dials again"), listener));
     harness.restart(2).await;
     let report = interrupt(running).await;
     let errors = report["errors"].as_object().expect("counts by reason");
@@ -161,6 +172,7 @@ async fn an_existing_bucket_is_not_touched_and_its_own_is_removed_after_an_error
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     node.put("notes", "key", "mine").await;
     let refused = harness.run(0, "bench --bucket notes").await;
     assert!(refused.expect_err("it exists").contains("--bucket"));

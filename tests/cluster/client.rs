@@ -25,13 +25,22 @@ use tonic::{Code, Streaming};
 
 /// So many nodes in memory, with the bucket `notes`.
 async fn notes(nodes: usize, properties: proto::Properties) -> (Harness, Vec<Node>) {
-    let harness = Harness::stored_in(StorageEngine::Memory, nodes).await;
+    notes_with(nodes, properties, &[]).await
+}
+
+async fn notes_with(
+    nodes: usize,
+    properties: proto::Properties,
+    settings: &[(&'static str, &str)],
+) -> (Harness, Vec<Node>) {
+    let harness = Harness::with_settings(StorageEngine::Memory, nodes, 0, settings).await;
     let properties = proto::Properties {
         ack: proto::Ack::Buffered.into(),
         ..properties
     };
     let nodes = harness.nodes().await;
     nodes[0].create("notes", properties).await;
+    harness.all_agree().await;
     (harness, nodes)
 }
 
@@ -98,7 +107,9 @@ fn fastest(key: &str, context: &OpaqueContext) -> Option<String> {
 
 #[tokio::test]
 async fn s6_4_d42_requests_go_straight_to_a_node_that_keeps_the_key() {
-    let (harness, nodes) = notes(5, proto::Properties::default()).await;
+    // A get need not see a put that a fallback has taken for a slow replica.
+    let settings = [("REJOIN_FALLBACK_AFTER", "5s")];
+    let (harness, nodes) = notes_with(5, proto::Properties::default(), &settings).await;
     let addresses = addresses(&harness);
     let bucket = client(&harness).await.bucket("notes");
     let mut coordinators = BTreeSet::new();
@@ -177,7 +188,7 @@ async fn a_node_that_hangs_costs_a_get_some_time_and_no_answer() {
             .await
             .expect("the put");
     }
-    harness.cluster.pause(0);
+    harness.pause(0).await;
     for number in 0..12 {
         let read = bucket
             .get(format!("key-{number}"))
@@ -195,8 +206,8 @@ async fn a_put_cut_off_on_its_way_is_an_unknown_outcome_and_is_not_sent_again() 
     let link = link_to(&harness, 0).await;
     let client = client_of_one(&harness, link.address().to_string()).await;
     let bucket = client.bucket("notes");
-    harness.cluster.pause(1);
-    harness.cluster.pause(2);
+    harness.pause(1).await;
+    harness.pause(2).await;
     let put = bucket
         .put("key", "perhaps")
         .deadline(Duration::from_secs(10));
@@ -237,7 +248,8 @@ async fn a_put_for_which_there_was_no_connection_is_not_stored() {
     let get = bucket.get("key").deadline(Duration::from_millis(500));
     let error = get.await.expect_err("the only node that it knows is gone");
     assert!(matches!(error, Error::Unanswered { .. }), "{error}");
-    let put = bucket.put("key", "no").deadline(Duration::from_millis(500));
+    // The attempts end before the time does: one that the deadline cuts off has an unknown outcome.
+    let put = bucket.put("key", "no").deadline(Duration::from_secs(10));
     let error = put.await.expect_err("the only node that it knows is gone");
     assert!(matches!(error, Error::NotStored { .. }), "{error}");
     assert!(error.is_retry_safe() && !error.may_be_stored());
@@ -294,7 +306,7 @@ async fn a_session_is_not_shown_nothing_for_ever_once_all_nodes_have_forgotten_w
     let removed = nodes[0].connection.buckets().remove(remove).await;
     removed.expect("it is removed");
     nodes[0].create("notes", alone()).await;
-    let get = || session.get("key").deadline(Duration::from_secs(1));
+    let get = || session.get("key");
     let error = get().await.expect_err("the session has just seen a value");
     assert_eq!(error, Error::Behind);
     until(
@@ -342,7 +354,7 @@ async fn a_session_that_cannot_be_shown_its_write_says_so() {
         read.is_ok_and(|read| read.found == Found::Nothing)
     })
     .await;
-    let get = session.get("key").deadline(Duration::from_secs(1));
+    let get = session.get("key");
     let error = get.await.expect_err("nobody has what the session wrote");
     assert_eq!(error, Error::Behind);
     assert!(error.is_retry_safe());
@@ -440,21 +452,22 @@ async fn a_request_at_fault_is_refused_at_once() {
 
 // ---- The change feed ----
 
-/// Events until one names `dot`.
-async fn until_told(watch: &mut Watch, dot: &str) -> Vec<WatchEvent> {
+/// Events until all these dots were named. Nodes and shards tell in no common order.
+async fn until_told(watch: &mut Watch, mut untold: BTreeSet<&str>) -> Vec<WatchEvent> {
     let mut events = Vec::new();
-    loop {
+    while !untold.is_empty() {
         let next = tokio::time::timeout(crate::harness::WAIT_MAX, watch.next()).await;
         let event = next
             .expect("it is told in time")
             .expect("the watch goes on");
-        let is_last =
-            matches!(&event, WatchEvent::Changed { dots, .. } if dots.contains(&dot.to_owned()));
-        events.push(event);
-        if is_last {
-            return events;
+        if let WatchEvent::Changed { dots, .. } = &event {
+            for dot in dots {
+                untold.remove(dot.as_str());
+            }
         }
+        events.push(event);
     }
+    events
 }
 
 #[tokio::test]
@@ -469,6 +482,7 @@ async fn a_watch_of_all_nodes_tells_each_write_once() {
             },
         )
         .await;
+    harness.all_agree().await;
     let client = client(&harness).await;
     let mut watch = client.watch("notes").await.expect("a watch");
     let bucket = client.session().bucket("notes");
@@ -485,7 +499,8 @@ async fn a_watch_of_all_nodes_tells_each_write_once() {
     }
     let last = bucket.delete("key-0").w(3).await.expect("the delete").dot;
     let mut told: BTreeMap<String, usize> = BTreeMap::new();
-    for event in until_told(&mut watch, &last).await {
+    let written = dots.keys().chain([&last]).map(String::as_str).collect();
+    for event in until_told(&mut watch, written).await {
         let WatchEvent::Changed {
             key,
             dots: named,
@@ -509,15 +524,14 @@ async fn a_watch_of_all_nodes_tells_each_write_once() {
         dots.keys().collect::<Vec<_>>()
     );
 
-    let log = harness.cluster.log_file(0);
-    harness_ends_with(watch, harness, &log).await;
+    harness_ends_with(watch, harness).await;
 }
 
 /// The nodes stop at once although somebody watches.
-async fn harness_ends_with(watch: Watch, mut harness: Harness, log: &std::path::Path) {
+async fn harness_ends_with(watch: Watch, mut harness: Harness) {
     let stopped = harness.cluster.stop_node(0).await;
     assert!(stopped.expect("it can be stopped"));
-    let said = std::fs::read_to_string(log).expect("a log");
+    let said = harness.log(0);
     assert!(
         !said.contains("cut off"),
         "watchers do not hold a node up: {said}"
@@ -693,6 +707,7 @@ async fn a_watch_ends_with_its_bucket_and_does_not_go_on_in_the_next_one_of_the_
         ..proto::Properties::default()
     };
     nodes[0].create("notes", again).await;
+    harness.all_agree().await;
     nodes[0].put("notes", "successor", "value").await;
     let (told, reason) = until_ended(stream).await;
     assert_eq!((told, reason.as_str()), (vec![], "BUCKET_REMOVED"));
@@ -818,6 +833,7 @@ async fn a_client_creates_a_bucket_fills_it_by_a_batch_and_lists_it_page_by_page
     };
     let created = client.create_bucket("notes", properties.clone()).await;
     created.expect("it is new");
+    harness.all_agree().await;
     let again = client.create_bucket("notes", properties).await;
     assert!(matches!(again, Err(Error::Refused { reason, .. }) if reason == "BUCKET_EXISTS"));
 

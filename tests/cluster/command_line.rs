@@ -110,6 +110,7 @@ async fn shell() -> (Harness, Shell) {
 async fn put_get_and_delete_speak_json_and_their_contexts_fit_each_other() {
     let (harness, shell) = shell().await;
     shell.line(&["bucket", "create", "notes"]).await;
+    harness.all_agree().await;
     let first = shell
         .line(&["put", "notes", "key", "apple", "--meta", "by=anna"])
         .await;
@@ -159,6 +160,7 @@ async fn put_get_and_delete_speak_json_and_their_contexts_fit_each_other() {
 async fn keys_are_listed_one_in_a_line_and_puts_can_be_conditional_and_temporary() {
     let (harness, shell) = shell().await;
     shell.line(&["bucket", "create", "notes"]).await;
+    harness.all_agree().await;
     assert!(shell.lines(&["keys", "notes"]).await.is_empty());
     for key in ["anna", "arno", "bert"] {
         let stored = ["put", "notes", key, "v", "--w", "3", "--if-absent"];
@@ -210,6 +212,7 @@ async fn keys_are_listed_one_in_a_line_and_puts_can_be_conditional_and_temporary
 async fn a_value_comes_from_standard_input_and_goes_to_standard_output_alone() {
     let (harness, shell) = shell().await;
     shell.line(&["bucket", "create", "notes"]).await;
+    harness.all_agree().await;
     let stored = shell
         .run(&["put", "notes", "key", "-"], "from a pipe")
         .await;
@@ -360,6 +363,7 @@ async fn what_fails_exits_with_its_status_and_says_what_to_do() {
 async fn a_script_tells_failures_apart_by_their_exit_status_and_their_json() {
     let (harness, shell) = shell().await;
     shell.line(&["bucket", "create", "notes"]).await;
+    harness.all_agree().await;
     for value in ["apple", "pear"] {
         shell
             .line(&["put", "notes", "key", value, "--w", "3"])
@@ -380,7 +384,7 @@ async fn a_script_tells_failures_apart_by_their_exit_status_and_their_json() {
     assert_eq!(failure, json!(["other", null]));
 
     // With one replica silent, the others store a put and cannot confirm it.
-    harness.cluster.pause(2);
+    harness.pause(2).await;
     let put = ["put", "notes", "key", "plum", "--w", "3", "--json"];
     let put = [&put[..], &["--timeout", "1s"]].concat();
     let error = shell.error(exit::UNKNOWN_OUTCOME, &put).await;

@@ -9,6 +9,7 @@ async fn notes() -> (Harness, Vec<Node>) {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     (harness, nodes)
 }
 

@@ -1,6 +1,6 @@
 //! `rejoin storage convert`: a node goes on with another engine, as the same member with the same records.
 
-use super::harness::{Harness, getting, putting, rejoin_binary, texts};
+use super::harness::{Harness, error_info, getting, putting, rejoin_binary, texts, until};
 use rejoin_wire::proto::v1 as proto;
 use std::process::Output;
 use tokio::process::Command;
@@ -45,6 +45,11 @@ async fn a_node_serves_the_same_siblings_and_contexts_after_each_conversion() {
         harness.restart(0).await;
         let node = harness.node(0).await;
         assert_eq!(node.status().await.storage, to);
+        until("its shards know the bucket", async || {
+            let got = node.try_get(getting("notes", "key")).await;
+            !got.is_err_and(|status| error_info(&status).0 == "NO_NEWS")
+        })
+        .await;
         let after = node.try_get(getting("notes", "key")).await.expect("a get");
         assert!(texts(&after) == values && after.context == before.context);
     }

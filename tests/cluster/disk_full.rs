@@ -19,7 +19,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tonic::Code;
@@ -30,6 +30,7 @@ const SCARCE_BYTES: u64 = (FULL_BYTES + CRITICAL_BYTES) / 2;
 /// Too little for anything.
 const SPENT_BYTES: u64 = CRITICAL_BYTES / 2;
 const WAITS: &str = "this node waits for room";
+const STARTS_OVER: &str = "starting over";
 const ENGINES: [StorageEngine; 2] = [StorageEngine::Sled, StorageEngine::Redb];
 
 /// A file system in memory.
@@ -177,9 +178,16 @@ impl Scene {
         until("a write meets a disk without a byte", async || {
             self.disks[0].empty();
             tokio::time::sleep(Duration::from_millis(1_300)).await;
+            // The try before may have succeeded too late to be seen: then the node starts over now.
+            until("it takes values", async || {
+                let stored = put(&self.nodes[0], "probe").await;
+                stored.is_ok_and(|stored| stored.coordinator == "n1")
+            })
+            .await;
+            let before = self.log(0).matches(WAITS).count();
             self.disks[0].use_up();
             tokio::time::sleep(Duration::from_secs(1)).await;
-            self.log(0).contains(WAITS)
+            self.log(0).matches(WAITS).count() > before
         })
         .await;
         self.disks[0].leave(0);
@@ -370,14 +378,22 @@ async fn below_the_critical_mark_a_node_writes_nothing_whatever_the_others_repai
             before,
             "nothing is written"
         );
-        assert!(scene.nodes[1].counter("hints_pending").await > 0);
+        until("another node keeps hints for it", async || {
+            scene.nodes[1].counter("hints_pending").await > 0
+        })
+        .await;
         scene.make_room(&keys).await;
         scene.check_processes();
     }
 }
 
 /// Puts durably until told to stop; the keys that were acknowledged.
-async fn put_on(nodes: Vec<Node>, name: String, stop: Arc<AtomicBool>) -> Vec<String> {
+async fn put_on(
+    nodes: Vec<Node>,
+    name: String,
+    stop: Arc<AtomicBool>,
+    count: Arc<AtomicUsize>,
+) -> Vec<String> {
     let mut acknowledged = Vec::new();
     for turn in 0.. {
         if stop.load(Ordering::SeqCst) {
@@ -389,21 +405,34 @@ async fn put_on(nodes: Vec<Node>, name: String, stop: Arc<AtomicBool>) -> Vec<St
             ..putting("notes", &key, &"value".repeat(1_000))
         };
         match nodes[turn % nodes.len()].try_put(asked).await {
-            Ok(_) => acknowledged.push(key),
+            Ok(_) => {
+                acknowledged.push(key);
+                count.fetch_add(1, Ordering::SeqCst);
+            }
             Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
         }
     }
     acknowledged
 }
 
-/// Four clients that put; what ends them, and what they return.
-fn begin_writing(nodes: &[Node]) -> (Arc<AtomicBool>, Vec<JoinHandle<Vec<String>>>) {
+/// Four clients that have put some keys and go on; what ends them, and what they return.
+async fn begin_writing(nodes: &[Node]) -> (Arc<AtomicBool>, Vec<JoinHandle<Vec<String>>>) {
     let stop = Arc::new(AtomicBool::new(false));
+    let count = Arc::new(AtomicUsize::new(0));
     let writers = (0..4).map(|n| {
         let (nodes, stop) = (nodes.to_vec(), Arc::clone(&stop));
-        tokio::spawn(put_on(nodes, format!("writer-{n}"), stop))
+        tokio::spawn(put_on(
+            nodes,
+            format!("writer-{n}"),
+            stop,
+            Arc::clone(&count),
+        ))
     });
     let writers = writers.collect();
+    until("some puts are acknowledged", async || {
+        count.load(Ordering::SeqCst) > 20
+    })
+    .await;
     (stop, writers)
 }
 
@@ -414,7 +443,7 @@ async fn a_node_whose_disk_has_no_byte_left_is_back_by_itself_in_the_same_proces
         let Some(mut scene) = Scene::of(storage, 1).await else {
             return;
         };
-        let (stop, writers) = begin_writing(&scene.nodes);
+        let (stop, writers) = begin_writing(&scene.nodes).await;
         scene.use_up().await;
         // It reads on, and the others write on.
         put(&scene.nodes[1], "meanwhile")
@@ -429,9 +458,10 @@ async fn a_node_whose_disk_has_no_byte_left_is_back_by_itself_in_the_same_proces
         }
         assert!(keys.len() > 20, "{keys:?}");
 
+        let starts = scene.log(0).matches(STARTS_OVER).count();
         scene.disks[0].empty();
         until("it has started over", async || {
-            scene.log(0).contains("starting over")
+            scene.log(0).matches(STARTS_OVER).count() > starts
         })
         .await;
         let url = scene.cluster.url(0);
@@ -447,9 +477,18 @@ async fn a_node_whose_disk_has_no_byte_left_is_back_by_itself_in_the_same_proces
         })
         .await;
         scene.check_processes();
+        let (existing, lost) = ("an existing database", "the database is lost");
+        until("it tells what it has opened", async || {
+            let log = scene.log(0);
+            let latest = log.rsplit(STARTS_OVER).next().unwrap_or_default();
+            [existing, lost, "a new database"]
+                .iter()
+                .any(|told| latest.contains(told))
+        })
+        .await;
         let log = scene.log(0);
-        assert!(log.contains("an existing database"), "{log}");
-        assert!(!log.contains("the database is lost"), "{log}");
+        assert!(log.contains(existing), "{log}");
+        assert!(!log.contains(lost), "{log}");
         scene.nodes[0] = Node::at(&url).await;
         scene.make_room(&[]).await;
         for node in &scene.nodes {
@@ -476,7 +515,7 @@ async fn a_node_that_reads_on_without_a_byte_ends_cleanly_when_it_is_told_to_and
         let Some(mut scene) = Scene::of(storage, 1).await else {
             return;
         };
-        let (stop, writers) = begin_writing(&scene.nodes);
+        let (stop, writers) = begin_writing(&scene.nodes).await;
         scene.use_up().await;
         let is_clean = scene.cluster.stop_node(0).await.expect("it ends");
         assert!(is_clean, "{}", scene.log(0));

@@ -23,13 +23,14 @@ async fn put_for(node: &Node, key: &str, value: &str, ttl_ms: Option<u64>) -> pr
 
 /// Four nodes, so that each key has one that keeps no copy of it, and the bucket `notes`.
 async fn notes(ttl_ms: Option<u64>) -> (Harness, Vec<Node>) {
-    let harness = Harness::of(4).await;
+    let harness = Harness::without_fallbacks(4).await;
     let nodes = harness.nodes().await;
     let properties = proto::Properties {
         ttl_ms,
         ..proto::Properties::default()
     };
     nodes[0].create("notes", properties).await;
+    harness.all_agree().await;
     (harness, nodes)
 }
 

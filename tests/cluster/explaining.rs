@@ -21,10 +21,11 @@ async fn explain(node: &Node, bucket: &str, key: &str) -> proto::ExplainResponse
 
 #[tokio::test]
 async fn explain_shows_every_replica_its_siblings_and_what_the_resolver_makes_of_them() {
-    let harness = Harness::of(4).await;
+    let harness = Harness::without_fallbacks(4).await;
     let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     nodes[0].create_resolved("carts", &plugin).await;
+    harness.all_agree().await;
     nodes[0].put("carts", "anna", BREAD).await;
     nodes[1].put("carts", "anna", EGGS).await;
     until("all replicas hold the same", async || {
@@ -70,6 +71,7 @@ async fn explain_shows_what_a_merge_on_put_replaced_and_by_whom_it_was_merged() 
         ..proto::Properties::default()
     };
     nodes[0].create("carts", properties).await;
+    harness.all_agree().await;
     nodes[0].put("carts", "anna", BREAD).await;
     nodes[1].put("carts", "anna", EGGS).await;
     converged(&nodes, "carts", "anna").await;
@@ -163,10 +165,11 @@ fn traced<T>(message: T) -> tonic::Request<T> {
 
 #[tokio::test]
 async fn a_traced_request_comes_back_with_its_steps_and_its_own_name() {
-    let mut harness = Harness::of(4).await;
+    let mut harness = Harness::without_fallbacks(4).await;
     let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     nodes[0].create_resolved("carts", &plugin).await;
+    harness.all_agree().await;
     nodes[0].put("carts", "anna", BREAD).await;
     nodes[1].put("carts", "anna", EGGS).await;
     let listed = nodes[0].preference("carts", "anna").await.nodes;

@@ -15,7 +15,20 @@ async fn notes() -> (Harness, Vec<Node>) {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     (harness, nodes)
+}
+
+/// Another key of `notes` in the same partition, and so of the same shard.
+async fn beside(node: &Node, key: &str) -> String {
+    let partition = node.preference("notes", key).await.partition;
+    let mut keys = (0..).map(|count| format!("probe-{count}"));
+    loop {
+        let other = keys.next().expect("endless");
+        if node.preference("notes", &other).await.partition == partition {
+            return other;
+        }
+    }
 }
 
 /// The random number of the process that made a dot.
@@ -46,6 +59,7 @@ async fn a_cluster_killed_as_a_whole_comes_back_with_buckets_plugins_and_data() 
     let node = harness.node(0).await;
     let plugin = node.push_file("shopping-cart.wasm").await;
     node.create_resolved("carts", &plugin).await;
+    harness.all_agree().await;
     node.put("carts", "anna", BREAD).await;
     harness.node(1).await.put("carts", "anna", EGGS).await;
     for place in 0..3 {
@@ -96,6 +110,8 @@ async fn with_one_of_three_nodes_down_two_of_three_go_on() {
 #[tokio::test]
 async fn a_known_shortage_is_refused_before_anything_is_stored_and_no_deadline_is_blamed() {
     let (mut harness, nodes) = notes().await;
+    // Each shard learns of the loss by itself.
+    let probed = beside(&nodes[0], "key").await;
     harness.kill(2).await;
     nodes[0].reaches(1).await;
     nodes[1].reaches(1).await;
@@ -107,7 +123,7 @@ async fn a_known_shortage_is_refused_before_anything_is_stored_and_no_deadline_i
         until("the node knows of the loss", async || {
             let probe = proto::PutRequest {
                 w: Some(3),
-                ..putting("notes", "probe", "value")
+                ..putting("notes", &probed, "value")
             };
             let status = node.try_put(probe).await.unwrap_err();
             assert_eq!(
@@ -144,10 +160,12 @@ async fn no_acknowledged_key_is_not_found_while_the_nodes_of_a_cluster_start_one
     let mut harness = Harness::of(5).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let keys: Vec<String> = (0..8).map(|n| format!("key-{n}")).collect();
     for key in &keys {
         let all = proto::PutRequest {
             w: Some(3),
+            pw: Some(3), // Not a fallback in the place of a slow replica.
             ..putting("notes", key, "value")
         };
         nodes[0].try_put(all).await.expect("all are there");
@@ -254,7 +272,7 @@ async fn with_two_of_three_nodes_down_the_outcome_is_told_as_it_is() {
 #[tokio::test]
 async fn a_paused_node_holds_nobody_up_and_catches_up_when_it_goes_on() {
     let (harness, nodes) = notes().await;
-    harness.cluster.pause(2);
+    harness.pause(2).await;
     for turn in 0..10 {
         let asked = putting("notes", "key", &turn.to_string());
         nodes[turn % 2]
@@ -344,6 +362,7 @@ async fn a_node_that_was_cut_off_during_an_upload_has_the_plugin_after_the_heal(
         plugins.first().is_some_and(|plugin| plugin.is_ready)
     })
     .await;
+    harness.all_agree().await;
     nodes[0].put("carts", "anna", BREAD).await;
     nodes[1].put("carts", "anna", EGGS).await;
     let found = nodes[2].get("carts", "anna").await;

@@ -1,7 +1,8 @@
 //! Guests in production: deadlines, remembered merges, what is measured, conflicts that go by themselves, dry runs.
 
 use super::harness::{
-    Harness, Node, bound, error_info, getting, plugin_bytes, putting, resolved, texts, until,
+    Harness, Node, bound, error_info, getting, most_time, plugin_bytes, putting, resolved, texts,
+    until,
 };
 use super::written_plugins::{KEEP, LOOP, TRAP, resolver, resolver_with};
 use bytes::Bytes;
@@ -129,6 +130,7 @@ async fn a_get_whose_plugin_loops_answers_siblings_within_its_deadline() {
         ..properties
     };
     node.create("endless", shown_only).await;
+    harness.all_agree().await;
     node.put("endless", "key", "apple").await;
     harness.node(1).await.put("endless", "key", "pear").await;
     // Longer than the slice of a guest, and shorter.
@@ -152,7 +154,12 @@ async fn the_second_read_of_the_same_siblings_runs_no_guest() {
     let plugin = node.push_file("shopping-cart.wasm").await;
     let asked = connection(&harness, 0, 5_000).await;
     let conflict = async |bread: &str| {
-        node.create_resolved("carts", &plugin).await;
+        harness
+            .node(0)
+            .await
+            .create_resolved("carts", &plugin)
+            .await;
+        harness.all_agree().await;
         node.put("carts", "anna", bread).await;
         harness.node(1).await.put("carts", "anna", GOOD).await;
     };
@@ -198,7 +205,8 @@ async fn a_plugin_that_keeps_failing_rests_and_its_author_reads_why() {
     let node = harness.node(0).await;
     let pushed = node.push(resolver("trapper", TRAP)).await;
     let digest = pushed.plugin.expect("a description").digest;
-    node.create_resolved("bad", &digest).await;
+    harness.node(0).await.create_resolved("bad", &digest).await;
+    harness.all_agree().await;
     node.put("bad", "key", "apple").await;
     harness.node(1).await.put("bad", "key", "pear").await;
     let mut reasons = Vec::new();
@@ -241,7 +249,12 @@ async fn keys_in_conflict_are_listed_and_go_once_their_bucket_merges() {
     let harness = Harness::with_settings(StorageEngine::Sled, 3, 0, &quick).await;
     let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
-    nodes[0].create_resolved("carts", &plugin).await;
+    harness
+        .node(0)
+        .await
+        .create_resolved("carts", &plugin)
+        .await;
+    harness.all_agree().await;
     for number in 0..40 {
         let key = format!("cart-{number}");
         nodes[0].put("carts", &key, GOOD).await;
@@ -294,6 +307,7 @@ async fn with_validator(node: &Node, bucket: &str, mode: proto::ValidatorMode) -
     let properties = proto::Properties {
         validator: Some(bound(&digest)),
         validator_mode: mode.into(),
+        validator_limits: most_time(),
         ..proto::Properties::default()
     };
     node.create(bucket, properties).await;
@@ -305,6 +319,7 @@ async fn a_validator_that_only_warns_lets_values_in_and_says_what_is_wrong() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
     with_validator(&node, "carts", proto::ValidatorMode::Warn).await;
+    harness.all_agree().await;
     let stored = node.put("carts", "anna", BAD).await;
     assert_eq!(stored.warnings.len(), 1, "{:?}", stored.warnings);
     let warning = &stored.warnings[0];
@@ -334,10 +349,11 @@ async fn a_dry_run_says_which_existing_keys_would_fail_and_stores_nothing() {
     let pushed = node.push(plugin_bytes("cart-validator.wasm")).await;
     let digest = pushed.plugin.expect("a description").digest;
     node.create("carts", proto::Properties::default()).await;
+    harness.all_agree().await;
+    // All replicas are waited for: one that is late would get a hint, which is a write.
     for number in 0..100 {
         let value = if number < 3 { BAD } else { GOOD };
-        let stored = node.try_put(putting("carts", &format!("key-{number}"), value));
-        stored.await.expect("nothing is checked yet");
+        node.put("carts", &format!("key-{number}"), value).await;
     }
     let asked = connection(&harness, 1, 10_000).await;
     let before = node.counter("storage_writes").await;

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use rejoin_cli::connection::Connection;
 use rejoin_cli::plugin::push;
+use rejoin_core::limits::GUEST_WALL_MS_MAX;
 use rejoin_server::config::StorageEngine;
 use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring};
 use rejoin_wire::proto::v1 as proto;
@@ -34,6 +35,12 @@ impl Harness {
     /// Starts nodes that keep their data on disk, and waits until they know each other.
     pub async fn of(nodes: usize) -> Self {
         Self::stored_in(StorageEngine::Sled, nodes).await
+    }
+
+    /// Nodes that wait for a slow replica, so that no fallback answers in its place or keeps a hint for it.
+    pub async fn without_fallbacks(nodes: usize) -> Self {
+        let settings = [("REJOIN_FALLBACK_AFTER", "8s")];
+        Self::with_settings(StorageEngine::Sled, nodes, 0, &settings).await
     }
 
     pub async fn stored_in(storage: StorageEngine, nodes: usize) -> Self {
@@ -184,6 +191,19 @@ impl Harness {
         self.cluster.process(place).expect("it runs")
     }
 
+    /// Pauses a node, and waits until it stands still: its other threads run on until one of them has taken the signal.
+    pub async fn pause(&self, place: usize) {
+        self.cluster.pause(place);
+        let threads = format!("/proc/{}/task", self.process(place));
+        until("all its threads stand still", async || {
+            let threads = std::fs::read_dir(&threads).into_iter().flatten().flatten();
+            threads
+                .filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok())
+                .all(|stat| stat.contains(") T "))
+        })
+        .await;
+    }
+
     pub async fn kill(&mut self, place: usize) {
         self.cluster.kill(place).await.expect("it can be killed");
     }
@@ -204,10 +224,25 @@ impl Harness {
         }
     }
 
+    /// What a node has logged so far, in all its lives. A thread of the node writes the log, so a line may come after the
+    /// event that it tells of: to assert that a line is there, use [`Self::logs`].
+    pub fn log(&self, place: usize) -> String {
+        let log = std::fs::read(self.cluster.log_file(place)).unwrap_or_default();
+        String::from_utf8_lossy(&log).into_owned()
+    }
+
+    /// Waits until a node has logged this text, and returns its log.
+    pub async fn logs(&self, place: usize, text: &str) -> String {
+        until(&format!("node {place} logs {text:?}"), async || {
+            self.log(place).contains(text)
+        })
+        .await;
+        self.log(place)
+    }
+
     fn print_logs(&self) {
         for (place, name) in self.cluster.names().enumerate() {
-            let log = std::fs::read_to_string(self.cluster.log_file(place));
-            println!("--- {name} said:\n{}", log.unwrap_or_default());
+            println!("--- {name} said:\n{}", self.log(place));
         }
     }
 }
@@ -275,6 +310,14 @@ pub fn putting(bucket: &str, key: &str, value: &str) -> proto::PutRequest {
         value: value.to_owned().into(),
         ..proto::PutRequest::default()
     }
+}
+
+/// The most time that a guest can have: a busy machine must not decide what it answers.
+pub fn most_time() -> Option<proto::GuestLimits> {
+    Some(proto::GuestLimits {
+        wall_ms: Some(GUEST_WALL_MS_MAX),
+        ..proto::GuestLimits::default()
+    })
 }
 
 /// A plugin with its defaults.
@@ -383,6 +426,7 @@ impl Node {
     pub async fn create_resolved(&self, bucket: &str, plugin: &str) {
         let properties = proto::Properties {
             resolver: Some(bound(plugin)),
+            resolver_limits: most_time(),
             merge_on_put: Some(false),
             ..proto::Properties::default()
         };

@@ -6,7 +6,7 @@
 //!
 //! Invariant: no time is asserted but the deadline that the client itself gave.
 
-use super::harness::{Harness, Node, bound, getting, putting, resolved, texts};
+use super::harness::{Harness, Node, bound, getting, most_time, putting, resolved, texts};
 use super::written_plugins::sleeper;
 use bytes::Bytes;
 use rejoin_cli::connection::Connection;
@@ -94,6 +94,7 @@ impl Load {
         };
         let nodes = harness.nodes().await;
         nodes[0].create("notes", proto::Properties::default()).await;
+        harness.all_agree().await;
         load.with(nodes)
     }
 
@@ -145,9 +146,11 @@ async fn hostile_resolvers_cost_their_bucket_its_merges_and_nobody_else_anything
                 fuel: 1_000_000,
                 ..bound(&digest)
             }),
+            resolver_limits: most_time(),
             ..proto::Properties::default()
         };
         nodes[0].create(name, properties).await;
+        harness.all_agree().await;
         check_behaves(&nodes, name).await;
         check_hostile(&nodes, name, reason).await;
     }

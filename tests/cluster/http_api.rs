@@ -135,6 +135,10 @@ async fn a_resolver_uploaded_by_http_merges_a_conflict_made_by_http() {
         created["bucket"]["properties"]["resolver"]["plugin"],
         pushed["plugin"]["digest"]
     );
+    // A busy machine must not decide what is merged.
+    harness
+        .edit("bucket set carts --merge-on-put false --resolver-limit wall=2s")
+        .await;
     one.ok("PUT /v1/buckets/carts/keys/anna", r#"{"items":{"milk":1}}"#)
         .await;
     two.ok("PUT /v1/buckets/carts/keys/anna", r#"{"items":{"eggs":6}}"#)

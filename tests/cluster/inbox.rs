@@ -13,7 +13,7 @@ async fn with_conflicts() -> Harness {
     node.create("b", Default::default()).await;
     node.remove("b").await;
     harness
-        .edit("bucket create b --resolver shopping-cart --merge-on-put false")
+        .edit("bucket create b --resolver shopping-cart --merge-on-put false --resolver-limit wall=2s")
         .await;
     for (key, values) in [
         ("anna", ["pear", "plum"]),

@@ -63,6 +63,11 @@ async fn miscompile(harness: &mut Harness, plugin: &Bytes, other: &Bytes) {
     std::fs::write(file, sealed).unwrap();
     harness.restart(0).await;
     harness.all_connected().await;
+    let node = harness.node(0).await;
+    until("its plugins are loaded again", async || {
+        node.plugins().await.iter().all(|plugin| plugin.is_ready)
+    })
+    .await;
 }
 
 async fn audited() -> Harness {
@@ -88,7 +93,7 @@ async fn a_law_broken_on_live_siblings_stops_merging_everywhere_and_the_advice_u
     let faulty = faulty_under(b"customer");
     nodes[0].push(faulty.clone()).await;
     harness
-        .edit("bucket create b --resolver faulty --merge-on-put true")
+        .edit("bucket create b --resolver faulty --merge-on-put true --resolver-limit wall=2s")
         .await;
     assert_eq!(conflict(&nodes[0], "harmless").await, 1);
     until("the key was checked", async || {
@@ -144,7 +149,9 @@ async fn a_node_that_merges_other_bytes_quarantines_the_plugin_and_a_backup_show
     let mut harness = audited().await;
     let (greatest, node) = (chooser("greatest", "1.0.0", false), harness.node(0).await);
     node.push(greatest.clone()).await;
-    harness.edit("bucket create b --resolver greatest").await;
+    harness
+        .edit("bucket create b --resolver greatest --resolver-limit wall=2s")
+        .await;
     conflict(&node, "sound").await;
     until("the merge was audited", async || {
         node.counter("merges_audited").await > 0
@@ -215,7 +222,9 @@ async fn other_fuel_alone_is_a_mismatch_and_an_operator_lifts_the_quarantine() {
     let mut harness = audited().await;
     let plain = resolver("plain", written_plugins::KEEP);
     harness.node(0).await.push(plain.clone()).await;
-    harness.edit("bucket create b --resolver plain").await;
+    harness
+        .edit("bucket create b --resolver plain --resolver-limit wall=2s")
+        .await;
     miscompile(
         &mut harness,
         &plain,

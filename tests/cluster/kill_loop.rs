@@ -211,6 +211,7 @@ impl Game {
             ..proto::Properties::default()
         };
         self.harness.node(0).await.create(BUCKET, properties).await;
+        self.harness.all_agree().await;
     }
 
     /// Writes, kills these nodes at some moment, goes on with the others, and starts the killed again.
@@ -404,7 +405,9 @@ async fn no_durable_write_is_lost_to_kills_while_a_member_joins_and_leaves() {
                 crate::harness::until("n1 knows that n4 holds nothing any more", async || {
                     let seen = asked.members().await;
                     let mut nodes = seen.nodes.iter();
-                    nodes.all(|node| node.role() != proto::Role::Leaving)
+                    nodes.all(|node| {
+                        node.role() != proto::Role::Leaving && !node.departed.contains("hands over")
+                    })
                 })
                 .await;
             }

@@ -3,6 +3,7 @@
 use super::harness::{Harness, Node, WAIT_MAX, error_info, putting, until};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,14 +12,15 @@ use tonic::{Code, Request, Status};
 /// Puts under way at a time.
 const AT_ONCE: usize = 32;
 
-async fn notes(ack: proto::Ack) -> (Harness, Vec<Node>) {
-    let harness = Harness::of(4).await;
+async fn notes(ack: proto::Ack, settings: &[(&'static str, &str)]) -> (Harness, Vec<Node>) {
+    let harness = Harness::with_settings(StorageEngine::Sled, 4, 0, settings).await;
     let nodes = harness.nodes().await;
     let properties = proto::Properties {
         ack: ack.into(),
         ..proto::Properties::default()
     };
     nodes[0].create("notes", properties).await;
+    harness.all_agree().await;
     (harness, nodes)
 }
 
@@ -87,7 +89,12 @@ fn assert_exactly(mut listed: Vec<String>, wanted: &BTreeSet<String>, how: &str)
 
 #[tokio::test]
 async fn the_pages_show_every_live_key_exactly_once_and_hide_what_is_gone() {
-    let (harness, nodes) = notes(proto::Ack::Buffered).await;
+    // Nothing else may write meanwhile: no hint for a slow replica, and no removal of tombstones.
+    let quiet = [
+        ("REJOIN_FALLBACK_AFTER", "8s"),
+        ("REJOIN_REAP_INTERVAL", "0"),
+    ];
+    let (harness, nodes) = notes(proto::Ack::Buffered, &quiet).await;
     let keys = |name: &'static str, count: usize| (0..count).map(move |n| format!("{name}-{n:04}"));
     put_all(&nodes, keys("live", 700), None).await;
     put_all(&nodes, keys("dead", 150), None).await;
@@ -99,6 +106,7 @@ async fn the_pages_show_every_live_key_exactly_once_and_hide_what_is_gone() {
     nodes[0]
         .create("notes2", proto::Properties::default())
         .await;
+    harness.all_agree().await;
     nodes[0].put("notes2", "live-0000", "value").await;
     nodes[0].put("notes2", "other", "value").await;
     let live: BTreeSet<String> = keys("live", 700).collect();
@@ -132,11 +140,14 @@ async fn writes(nodes: &[Node]) -> u64 {
 
 #[tokio::test]
 async fn listing_goes_on_without_one_node_and_says_when_too_few_are_left() {
-    let (mut harness, nodes) = notes(proto::Ack::Durable).await;
+    let (mut harness, nodes) = notes(proto::Ack::Durable, &[]).await;
     let keys = || (0..200).map(|number| format!("key-{number}"));
     put_all(&nodes, keys(), None).await;
     let mut live: BTreeSet<String> = keys().collect();
     harness.kill(3).await;
+    for node in &nodes[..3] {
+        node.reaches(2).await;
+    }
     assert_exactly(listed(&nodes[..3], "", 50).await, &live, "three nodes");
     for number in 0..20 {
         let late = format!("late-{number}");
@@ -149,6 +160,7 @@ async fn listing_goes_on_without_one_node_and_says_when_too_few_are_left() {
     // With others to stand in, two of a key's nodes may be away; alone, a node is not two.
     harness.kill(2).await;
     harness.kill(1).await;
+    nodes[0].reaches(0).await;
     let status = first_error(&nodes[0]).await;
     assert_eq!(status.code(), Code::Unavailable, "{status}");
     assert_eq!(error_info(&status).0, "TOO_FEW_REPLICAS");
@@ -178,7 +190,7 @@ async fn first_error(node: &Node) -> Status {
 
 #[tokio::test]
 async fn a_listing_that_is_short_of_time_gives_what_it_has_and_goes_on_from_there() {
-    let (harness, nodes) = notes(proto::Ack::Buffered).await;
+    let (harness, nodes) = notes(proto::Ack::Buffered, &[]).await;
     let keys = || (0..300).map(|number| format!("key-{number}"));
     put_all(&nodes, keys(), None).await;
     let mut found = Vec::new();

@@ -24,8 +24,7 @@ fn parsed(log: &str) -> Vec<Value> {
 
 /// The lines of the first node that have this message.
 fn lines(harness: &Harness, message: &str) -> Vec<Value> {
-    let log = std::fs::read_to_string(harness.cluster.log_file(0)).expect("a log");
-    let mut lines = parsed(&log);
+    let mut lines = parsed(&harness.log(0));
     lines.retain(|line| line["message"] == message);
     lines
 }
@@ -59,16 +58,22 @@ async fn slow_requests_are_all_counted_and_logged_without_their_keys() {
     let harness = Harness::with_settings(StorageEngine::Sled, 2, 0, &settings).await;
     let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     // Each of these waits for the paused member, until its deadline.
-    harness.cluster.pause(1);
+    harness.pause(1).await;
     let puts = (0..40).map(|number| {
         let put = putting("notes", &format!("secret-{number}"), "value");
         node.try_put(put)
     });
     futures_util::future::join_all(puts).await;
     harness.cluster.resume(1);
-    let slow = sample(&harness, 0, "rejoin_slow_requests_total").await;
-    assert!(slow > 0.0);
+    // The client may have given up before the node has.
+    let mut slow = 0.0;
+    until("they are counted", async || {
+        slow = sample(&harness, 0, "rejoin_slow_requests_total").await;
+        slow > 0.0
+    })
+    .await;
     let message = "a slow request";
     until("each is logged, or counted in a later line", async || {
         drop(node.try_put(putting("notes", "secret", "value")).await);
@@ -81,7 +86,7 @@ async fn slow_requests_are_all_counted_and_logged_without_their_keys() {
     let facts = [&line["level"], &line["bucket"], &line["operation"]];
     assert_eq!(facts, ["WARN", "notes", "put"]);
     assert!(line["ms"].as_u64() >= Some(1) && line["span"]["id"].is_string());
-    let log = std::fs::read_to_string(harness.cluster.log_file(0)).expect("a log");
+    let log = harness.log(0);
     assert!(!log.contains("secret"), "{log}");
     harness.end().await;
 }

@@ -3,7 +3,7 @@
 //! Walks the descriptors of the services, so that a request that is added later is asked as well.
 
 use super::access::raw::refusal;
-use super::harness::Harness;
+use super::harness::{Harness, getting, until};
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use prost_types::field_descriptor_proto::Type;
@@ -73,6 +73,12 @@ async fn said(harness: &Harness, place: usize) -> Vec<(String, Code, String)> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_node_that_has_heard_from_another_says_that_there_is_no_such_bucket() {
     let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
+    let member = harness.node(0).await;
+    until("the member has heard from another", async || {
+        let got = member.try_get(getting("nowhere", "key")).await;
+        got.is_err_and(|status| status.code() == Code::NotFound)
+    })
+    .await;
     let by_member = said(&harness, 0).await;
     assert!(by_member.len() > 15, "{by_member:?}");
     for (path, code, reason) in by_member {

@@ -129,6 +129,7 @@ async fn all_keys_are_on_their_primaries(harness: &Harness, places: &[usize], re
 async fn with_load_bucket(harness: &Harness) {
     let node = harness.node(0).await;
     node.create("load", proto::Properties::default()).await;
+    harness.all_agree().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -141,7 +142,9 @@ async fn a_node_with_the_token_joins_by_itself_under_load_and_leaves_again() {
     harness.restart(3).await;
     node.settles_with(4).await;
     load.more(100).await;
-    let joined = harness.node(3).await.members().await;
+    let fourth = harness.node(3).await;
+    fourth.settles_with(4).await;
+    let joined = fourth.members().await;
     let newcomer = joined.nodes.iter().find(|node| node.node == "n4");
     assert!(newcomer.expect("it is listed").partitions_held > 100);
     node.change(proto::change_request::Wish::Leave("n4".to_owned()), true)
@@ -209,6 +212,7 @@ async fn the_stop_button_keeps_a_newcomer_waiting_until_it_is_released() {
         ..proto::SetPolicyRequest::default()
     };
     assert!(node.set_policy(paused).await.paused);
+    harness.all_agree().await;
     harness.restart(3).await;
     until("the newcomer is heard of", async || {
         let members = node.members().await;
@@ -296,12 +300,18 @@ async fn a_leave_is_committed_by_the_number_that_members_shows_and_its_node_ends
     let ended = timeout(WAIT_MAX, harness.cluster.ended()).await;
     let ended = ended.expect("it ends").expect("it is waited for");
     assert_eq!((&*ended.name, ended.status.code()), ("n4", Some(0)));
-    let log = std::fs::read_to_string(harness.cluster.log_file(3)).expect("a log");
-    assert!(log.contains("n4 has left the cluster"), "{log}");
+    harness.logs(3, "n4 has left the cluster").await;
     // Whatever starts it again does not start it for ever: it stays, and joins when it is told to.
     harness.restart(3).await;
-    let log = std::fs::read_to_string(harness.cluster.log_file(3)).expect("a log");
-    assert!(log.contains("rejoin cluster join n4"), "{log}");
+    let advice = "waits to be let in again: `rejoin cluster join n4`";
+    harness.logs(3, advice).await;
+    // It ended when any one member knew that.
+    let node = harness.node(0).await;
+    until("n1 knows that n4 holds nothing any more", async || {
+        let nodes = node.members().await.nodes;
+        !nodes.iter().any(|one| one.departed.contains("hands over"))
+    })
+    .await;
     let next = members["next_plan"].to_string();
     let join = ["cluster", "join", "n4", "--commit", &next, "--wait"];
     shell.line(&join).await;
@@ -313,6 +323,7 @@ async fn a_leave_is_committed_by_the_number_that_members_shows_and_its_node_ends
 #[tokio::test]
 async fn members_names_the_process_of_each_node_and_says_that_it_takes_writes() {
     let mut harness = Harness::of(2).await;
+    harness.all_agree().await;
     let shell = Shell {
         url: harness.cluster.url(0),
     };

@@ -84,6 +84,7 @@ async fn large_values_that_replaced_each_other_are_not_held_by_what_is_remembere
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let before = sizes(&harness);
     let puts = scale(PUTS, 600);
     let value = Bytes::from(vec![b'v'; 1024 * 1000]);
@@ -131,6 +132,7 @@ async fn small_values_cost_little(storage: StorageEngine) {
     let harness = Harness::stored_in(storage, 3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let before = sizes(&harness);
     let puts = scale(PUTS, 40_000);
     let keys = scale(KEYS, 20_000);
@@ -223,6 +225,7 @@ async fn many_gets_of_a_large_key_take_turns_and_do_not_fill_the_node() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let letters = ('a'..).take(SIBLINGS);
     let values: Vec<String> = letters
         .map(|letter| letter.to_string().repeat(1024 * 1000))

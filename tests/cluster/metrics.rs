@@ -182,6 +182,7 @@ async fn the_histograms_count_what_was_asked_and_the_gauges_say_how_the_node_is(
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let before = samples(&page(&harness, 0, "/metrics").await);
     for number in 0..7 {
         node.put("notes", &format!("key-{number}"), "value").await;
@@ -219,7 +220,11 @@ async fn the_histograms_count_what_was_asked_and_the_gauges_say_how_the_node_is(
         ("rejoin_hints_pending", 0.0),
         ("rejoin_transfers_pending", 0.0),
     ] {
-        assert_eq!(after[gauge], value, "{gauge}");
+        // Who is up is looked at once a second, so the start may still show.
+        until(&format!("{gauge} is {value}"), async || {
+            sample(&harness, 0, gauge).await == value
+        })
+        .await;
     }
     for positive in [
         "rejoin_disk_free_bytes",
@@ -252,6 +257,7 @@ async fn the_rpc_has_the_samples_of_the_page() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     node.put("notes", "key", "value").await;
     let shown = samples(&page(&harness, 0, "/metrics").await);
     let asked = node
@@ -282,7 +288,12 @@ async fn guests_are_measured_by_plugin_and_role() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
     let plugin = node.push_file("shopping-cart.wasm").await;
-    node.create_resolved("carts", &plugin).await;
+    harness
+        .node(0)
+        .await
+        .create_resolved("carts", &plugin)
+        .await;
+    harness.all_agree().await;
     node.put("carts", "anna", r#"{"items":{"milk":1}}"#).await;
     let other = harness.node(1).await;
     other.put("carts", "anna", r#"{"items":{"eggs":2}}"#).await;
@@ -332,6 +343,11 @@ async fn a_node_that_says_that_it_is_ready_knows_its_buckets() {
         harness.kill(2).await;
         let bucket = format!("bucket-{round}");
         node.create(&bucket, proto::Properties::default()).await;
+        let other = harness.node(1).await;
+        until("whoever is asked for news knows the bucket", async || {
+            other.properties(&bucket).await.is_some()
+        })
+        .await;
         if round % 2 == 1 {
             std::fs::remove_dir_all(harness.cluster.folder(2)).expect("it was there");
         }

@@ -232,13 +232,15 @@ async fn failing_calls(workdir: &mut Workdir, harness: &Harness) {
             let file = format!("{plugin}.wasm");
             workdir.done(&servers[0], &["plugin", "push", &file]).await;
         }
-        let verb = match more.contains(&"--resolver-limit") {
-            true => "set",
-            false => "create",
+        // On a busy machine the clock must not come before the mistake.
+        let (verb, time) = match more.contains(&"--resolver-limit") {
+            true => ("set", &[][..]),
+            false => ("create", &["--resolver-limit", "wall=2s"][..]),
         };
         let create = ["bucket", verb, plugin, "--resolver", plugin];
-        let create = [&create[..], &["--merge-on-put", "false"], more].concat();
+        let create = [&create[..], &["--merge-on-put", "false"], time, more].concat();
         workdir.done(&servers[0], &create).await;
+        harness.all_agree().await;
         for (server, value) in servers.iter().zip(["apple", "pear"]) {
             workdir
                 .done(server, &["put", plugin, "fruit", value, "--w", "3"])

@@ -56,10 +56,9 @@ async fn a_second_process_of_a_name_is_refused_and_the_first_stays() {
     harness.all_agree().await;
     let folder = TempDir::new().expect("a folder");
     let (mut child, log) = second(&harness, 1, &folder, &[]);
-    let told = "a second process was not let in";
-    until("both sides say so", async || {
-        let is_told = says(&harness.cluster.log_file(0), told);
-        is_told && says(&log, "node n2 runs already")
+    harness.logs(0, "a second process was not let in").await;
+    until("the second says so too", async || {
+        says(&log, "node n2 runs already")
     })
     .await;
     for number in 0..10 {
@@ -89,14 +88,9 @@ async fn an_operator_gives_the_name_to_another_process() {
     let folder = TempDir::new().expect("a folder");
     let (mut child, _) = second(&harness, 1, &folder, &["--take-over"]);
     let taken = "a process takes the place of another";
-    until("the others have let it in", async || {
-        says(&harness.cluster.log_file(0), taken) && says(&harness.cluster.log_file(2), taken)
-    })
-    .await;
-    until("the first is refused now", async || {
-        says(&harness.cluster.log_file(1), "node n2 runs already")
-    })
-    .await;
+    harness.logs(0, taken).await;
+    harness.logs(2, taken).await;
+    harness.logs(1, "node n2 runs already").await;
     child.kill().await.expect("it ends");
     harness.all_connected().await;
     let node = harness.node(0).await;

@@ -142,6 +142,7 @@ async fn what_is_odd_is_refused_with_a_true_code_a_reason_and_an_outcome() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let mut requests = connected(&harness).await;
     for odd in odd_requests() {
         let answered = timeout(WAIT_MAX, answered(&mut requests, &odd)).await;

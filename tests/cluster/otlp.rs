@@ -85,6 +85,7 @@ impl Collector {
             ..proto::Properties::default()
         };
         harness.node(0).await.create("notes", properties).await;
+        harness.all_agree().await;
         (collector, harness)
     }
 

@@ -95,6 +95,7 @@ async fn a_flood_is_held_back_or_turned_away_early_and_no_node_is_given_up_or_gr
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let calm = rounds(&nodes, "calm").await;
     let before: Vec<u64> = (0..3).map(|place| resident_kib(&harness, place)).collect();
     let tally = Arc::new(Tally::default());
@@ -195,8 +196,9 @@ async fn a_node_that_stands_still_does_not_hold_the_others_up() {
     let harness = Harness::of(4).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let calm = rounds(&nodes[..3], "calm").await;
-    harness.cluster.pause(3);
+    harness.pause(3).await;
     let beside = rounds(&nodes[..3], "beside").await;
     harness.cluster.resume(3);
     let ratio = beside.1.as_secs_f64() / calm.1.as_secs_f64();
@@ -238,6 +240,7 @@ async fn connections_that_never_speak_lose_their_places_to_those_that_do() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let before = resident_kib(&harness, 0);
     let address = client_address(&harness, 0);
     let mut silent = Vec::new();
@@ -280,6 +283,7 @@ async fn giant_headers_are_refused_and_cost_nobody_else_anything() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     for bytes in [17 * 1024, 64 * 1024, 1024 * 1024] {
         let hostile = harness.node(0).await;
         let mut asked = Request::new(getting("notes", "key"));
@@ -370,6 +374,7 @@ async fn a_flood_of_resets_costs_other_connections_nothing_and_no_memory() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let before = resident_kib(&harness, 0);
     let mut ended = 0;
     for _ in 0..4 {
@@ -403,6 +408,7 @@ async fn clients_that_never_read_hold_nobody_up_and_give_back_what_they_held() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let large = "v".repeat(256 * 1024);
     nodes[0].put("notes", "large", &large).await;
     let before = resident_kib(&harness, 0);

@@ -73,7 +73,7 @@ async fn a_preview_says_what_the_put_then_does_and_stores_nothing() {
     }
     node.push_file("cart-validator.wasm").await;
     harness
-        .edit("bucket set true --validator cart-validator")
+        .edit("bucket set true --validator cart-validator --validator-limit wall=2s")
         .await;
     for put in ["put true k nonsense", "put false k {} --if-absent"] {
         assert_eq!(

@@ -95,12 +95,15 @@ async fn a_node_whose_log_and_output_nobody_reads_reconnects_to_a_peer_that_rest
     };
     node.create("notes", properties).await;
     let metrics = address("metrics").parse().expect("an address");
-    let page = ask(metrics, "GET", "/metrics").await.body;
-    let dropped = page
-        .lines()
-        .find_map(|line| line.strip_prefix("rejoin_log_lines_dropped_total "));
-    let dropped: f64 = dropped.expect("it is counted").parse().expect("a number");
-    assert!(dropped > 0.0, "{dropped}");
+    until("the thread of the log has dropped a line", async || {
+        let page = ask(metrics, "GET", "/metrics").await.body;
+        let dropped = page
+            .lines()
+            .find_map(|line| line.strip_prefix("rejoin_log_lines_dropped_total "));
+        let dropped: f64 = dropped.expect("it is counted").parse().expect("a number");
+        dropped > 0.0
+    })
+    .await;
     terminate(&process);
     let status = ended(process).await;
     assert!(status.success(), "{status}");
@@ -423,7 +426,7 @@ async fn the_text_names_plugins_and_its_tables_fit_a_narrow_terminal() {
     let harness = Harness::of(1).await;
     for line in [
         "plugin push plugins/bin/shopping-cart.wasm",
-        "bucket create carts --n 1 --r 1 --w 1 --resolver shopping-cart --ttl 90m",
+        "bucket create carts --n 1 --r 1 --w 1 --resolver shopping-cart --resolver-limit wall=2s --ttl 90m",
         r#"put carts anna {"items":{"milk":1}}"#,
         r#"put carts anna {"items":{"eggs":1}}"#,
     ] {

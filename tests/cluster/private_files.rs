@@ -13,7 +13,11 @@ use tokio::process::Command;
 fn open_to_others(folder: &Path, found: &mut Vec<String>) {
     for entry in std::fs::read_dir(folder).expect("a folder") {
         let entry = entry.expect("an entry");
-        let (path, facts) = (entry.path(), entry.metadata().expect("facts"));
+        let (path, facts) = match entry.metadata() {
+            // The node runs, and has renamed or deleted it.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+            facts => (entry.path(), facts.expect("facts")),
+        };
         let mode = facts.permissions().mode() & 0o777;
         if !facts.is_symlink() && mode & 0o077 != 0 {
             found.push(format!("{mode:o} {}", path.display()));

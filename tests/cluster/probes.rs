@@ -55,6 +55,9 @@ async fn a_node_is_ready_while_it_reaches_a_quorum_and_live_without_one() {
     let (node, at) = (harness.node(0).await, address(&harness));
     node.create("notes", proto::Properties::default()).await;
     node.create("strict", with_quorums(3, 3)).await;
+    harness.all_agree().await;
+    // Who is up is looked at once a second, so the start may still show.
+    reaches(&harness, 3.0).await;
     says(at, "/readyz", "ready").await;
     harness.kill(2).await;
     reaches(&harness, 2.0).await;
@@ -66,7 +69,7 @@ async fn a_node_is_ready_while_it_reaches_a_quorum_and_live_without_one() {
         0.0
     );
     // This one keeps its connections, and answers nothing.
-    harness.cluster.pause(1);
+    harness.pause(1).await;
     says(at, "/readyz", "no quorum: this node reaches 1 of the 2").await;
     assert_eq!(statuses(at).await, [200, 200, 503]);
     assert_eq!(sample(&harness, 0, "rejoin_members_down").await, 2.0);
@@ -83,6 +86,7 @@ async fn a_node_alone_stays_ready_if_no_bucket_needs_another() {
     let mut harness = Harness::of(2).await;
     let node = harness.node(0).await;
     node.create("carts", with_quorums(1, 1)).await;
+    reaches(&harness, 2.0).await;
     says(address(&harness), "/readyz", "ready").await;
     harness.kill(1).await;
     reaches(&harness, 1.0).await;

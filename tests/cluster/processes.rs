@@ -29,7 +29,12 @@ async fn sigterm_ends_a_node_with_status_0_though_clients_and_peers_are_connecte
     let mut harness = Harness::of(3).await;
     let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let busy = tokio::spawn(get_for_ever(node.clone()));
+    until("the client is at work", async || {
+        node.counter("gets").await > 0
+    })
+    .await;
     let stopped = timeout(STOPS_WITHIN, harness.cluster.stop_node(0)).await;
     let well = stopped.expect("within seconds").expect("it was there");
     assert!(well, "exit status 0");
@@ -371,10 +376,13 @@ async fn health_says_serving() {
     let harness = Harness::of(1).await;
     let mut health = HealthClient::new(channel(&harness).await);
     for service in ["", "rejoin.v1.Kv"] {
-        let service = service.to_owned();
-        let reply = health.check(HealthCheckRequest { service }).await;
-        let reply = reply.expect("an answer").into_inner();
-        assert_eq!(reply.status(), ServingStatus::Serving);
+        // A task of its own says so, after the listener has opened.
+        until("it serves", async || {
+            let service = service.to_owned();
+            let reply = health.check(HealthCheckRequest { service }).await;
+            reply.expect("an answer").into_inner().status() == ServingStatus::Serving
+        })
+        .await;
     }
     let service = "no.such.Service".to_owned();
     let refused = health.check(HealthCheckRequest { service }).await;

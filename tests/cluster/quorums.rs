@@ -8,6 +8,7 @@ async fn a_put_is_read_back_from_every_node() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     for (place, writer) in nodes.iter().enumerate() {
         let key = format!("from-{place}");
         let stored = writer.try_put(putting("notes", &key, "hello")).await;
@@ -27,6 +28,7 @@ async fn r_and_w_of_a_request_replace_those_of_the_bucket() {
     let harness = Harness::of(3).await;
     let node = harness.node(1).await;
     node.create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     for asked in 1..=3 {
         let put = proto::PutRequest {
             w: Some(asked),
@@ -48,7 +50,7 @@ async fn r_and_w_of_a_request_replace_those_of_the_bucket() {
 
 #[tokio::test]
 async fn a_bucket_keeps_as_many_copies_as_its_n_on_the_first_of_the_preference_list() {
-    let harness = Harness::of(3).await;
+    let harness = Harness::without_fallbacks(3).await;
     let nodes = harness.nodes().await;
     for n in 1..=3u32 {
         let bucket = format!("copies-{n}");
@@ -101,7 +103,7 @@ async fn holders(nodes: &[Node], bucket: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn a_put_through_a_node_that_keeps_no_copy_is_forwarded_to_a_primary() {
-    let harness = Harness::of(5).await;
+    let harness = Harness::without_fallbacks(5).await;
     let nodes = harness.nodes().await;
     for n in [1, 3] {
         let bucket = format!("few-{n}");
@@ -110,6 +112,7 @@ async fn a_put_through_a_node_that_keeps_no_copy_is_forwarded_to_a_primary() {
             ..proto::Properties::default()
         };
         nodes[0].create(&bucket, properties).await;
+        harness.all_agree().await;
         for number in 0..10 {
             for (place, node) in nodes.iter().enumerate() {
                 check_coordinator(node, &bucket, &format!("key-{number}-{place}")).await;
@@ -148,6 +151,7 @@ async fn nodes_agree_on_ring_and_metadata() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[2].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let expected = nodes[0].status().await;
     for node in &nodes[1..] {
         let status = node.status().await;
@@ -199,6 +203,7 @@ async fn no_key_is_missed_while_n_is_raised_and_the_added_replicas_are_filled() 
             ..proto::Properties::default()
         };
         nodes[0].create(&bucket, properties).await;
+        harness.all_agree().await;
         for (place, key) in keys.iter().enumerate() {
             let stored = nodes[place % nodes.len()].try_put(putting(&bucket, key, "first"));
             stored.await.expect("the put");
@@ -220,6 +225,7 @@ async fn no_key_is_missed_while_n_is_raised_and_the_added_replicas_are_filled() 
             assert!(made.is_err(), "{key} was made over an acknowledged one");
         }
         assert_eq!(missed, Vec::<String>::new(), "{bucket}");
+        harness.all_agree().await;
         until("the replicas are filled", async || {
             transition(&nodes[3], &bucket).await.is_none()
         })

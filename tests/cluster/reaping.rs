@@ -46,12 +46,17 @@ async fn f81_deleted_keys_leave_all_disks_after_a_killed_node_is_back_and_not_be
     let mut harness = Harness::of(4).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let mut contexts: Vec<Bytes> = Vec::new();
     for number in 0..KEYS {
         let stored = nodes[number % 4].put("notes", &key(number), "value").await;
         contexts.push(stored.context);
     }
     harness.kill(3).await;
+    // A delete that is forwarded to a dead node has an unknown outcome.
+    for node in &nodes[..3] {
+        node.reaches(2).await;
+    }
     for (number, context) in contexts.iter().enumerate() {
         nodes[number % 3]
             .delete("notes", &key(number), context)
@@ -73,9 +78,10 @@ async fn f81_deleted_keys_leave_all_disks_after_a_killed_node_is_back_and_not_be
     .await;
     assert!(records(&nodes[..3]).await >= before, "nothing went");
 
+    // It may vouch before this test sees that it is connected.
+    let back = Instant::now();
     harness.restart(3).await;
     harness.all_connected().await;
-    let back = Instant::now();
     let nodes = harness.nodes().await;
     let patience = 3 * WAIT_MAX + Duration::from_millis(TOMBSTONE_HORIZON_MS_MIN);
     let gone = timeout(patience, async {

@@ -27,6 +27,7 @@ async fn notes() -> (Harness, Vec<Node>) {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     for number in 0..KEYS {
         nodes[number % 3].put("notes", &key(number), "old").await;
     }
@@ -81,6 +82,7 @@ async fn a_bucket_without_keys_is_removed_as_it_is() {
     remove(&nodes[2], "notes", false)
         .await
         .expect("nothing in it");
+    harness.all_agree().await;
     is_unknown(&nodes[0]).await;
     harness.end().await;
 }
@@ -95,6 +97,10 @@ async fn a_node_that_was_down_when_a_bucket_was_removed_brings_nothing_back() {
         clears(node, KEYS as u64).await;
     }
     nodes[0].create("notes", proto::Properties::default()).await;
+    until("the other node knows the new bucket", async || {
+        nodes[1].properties("notes").await.is_some()
+    })
+    .await;
     let stored = nodes[1].try_put(putting("notes", &key(0), "new")).await;
     stored.expect("a bucket like any other");
     harness.restart(2).await;

@@ -1,6 +1,7 @@
 //! Anti-entropy between real processes: what a node lost comes back without a read, and then nothing is written.
 
 use super::harness::{Harness, Node, WAIT_MAX, error_info, getting, putting, rejoin_binary, until};
+use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use std::process::Stdio;
 use tokio::process::Command;
@@ -37,6 +38,7 @@ async fn a_founder_on_an_empty_disk_that_hears_nobody_does_not_say_that_there_is
     let mut harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     nodes[0].put("notes", "key", "kept").await;
     harness.kill(2).await;
     std::fs::remove_dir_all(harness.cluster.folder(2)).expect("the folder was there");
@@ -55,16 +57,23 @@ async fn a_founder_on_an_empty_disk_that_hears_nobody_does_not_say_that_there_is
         wiped.try_get(getting("notes", "key")).await.is_ok()
     })
     .await;
-    let nothing = wiped.try_get(getting("nothing", "key")).await;
-    assert_eq!(nothing.expect_err("there is none").code(), Code::NotFound);
+    // It has the bucket a moment before it learns that it lacks nothing.
+    until("it says that there is no other", async || {
+        let nothing = wiped.try_get(getting("nothing", "key")).await;
+        nothing.expect_err("there is none").code() == Code::NotFound
+    })
+    .await;
     harness.end().await;
 }
 
 #[tokio::test]
 async fn a_wiped_node_has_its_records_back_after_one_round_and_three_more_write_nothing() {
-    let mut harness = Harness::of(3).await;
+    // A round in the background would be counted too, and could leave nothing to repair.
+    let on_command = [("REJOIN_ANTI_ENTROPY_INTERVAL", "0")];
+    let mut harness = Harness::with_settings(StorageEngine::Sled, 3, 0, &on_command).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     for number in 0..KEYS {
         nodes[number % 3].put("notes", &key(number), "value").await;
     }
@@ -77,6 +86,7 @@ async fn a_wiped_node_has_its_records_back_after_one_round_and_three_more_write_
         wiped.properties("notes").await.is_some()
     })
     .await;
+    harness.all_agree().await;
     let status = repair_now(&harness, 2).await;
     assert_eq!(status["exchanges_failed"], 0, "{status}");
     assert_eq!(status["is_in_progress"], false, "{status}");

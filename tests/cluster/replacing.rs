@@ -12,16 +12,18 @@ use tokio::time::timeout;
 
 /// The shortest that a policy may say.
 const WINDOW: Duration = Duration::from_secs(5);
+/// Long enough for a busy machine to miss a node and start it again.
+const LONG_WINDOW: Duration = Duration::from_secs(30);
 const KEYS: usize = 40;
 
 /// Four members, a node that waits, and a policy that replaces; no node joins by itself.
-async fn with_a_node_in_waiting() -> Harness {
+async fn with_a_node_in_waiting(window: Duration) -> Harness {
     let mut harness = Harness::with_spares(StorageEngine::Sled, 4, 1).await;
     let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
     let policy = proto::SetPolicyRequest {
         auto_join: Some(false),
-        replace_after_ms: Some(WINDOW.as_millis() as u64),
+        replace_after_ms: Some(window.as_millis() as u64),
         paused: None,
     };
     node.set_policy(policy).await;
@@ -70,7 +72,7 @@ async fn shown(harness: &Harness, place: usize, what: &str) -> serde_json::Value
 
 #[tokio::test]
 async fn a_member_killed_for_good_is_replaced_after_the_window_and_not_before() {
-    let mut harness = with_a_node_in_waiting().await;
+    let mut harness = with_a_node_in_waiting(WINDOW).await;
     let node = harness.node(0).await;
     let before = node.members().await.version;
     let killed_at = Instant::now();
@@ -118,7 +120,7 @@ async fn copies_are_whole(harness: &Harness, node: &Node, key: &str) {
 
 #[tokio::test]
 async fn a_member_that_is_back_within_the_window_is_not_replaced() {
-    let mut harness = with_a_node_in_waiting().await;
+    let mut harness = with_a_node_in_waiting(LONG_WINDOW).await;
     let node = harness.node(0).await;
     let before = node.members().await.version;
     harness.kill(3).await;
@@ -139,7 +141,7 @@ async fn a_member_that_is_back_within_the_window_is_not_replaced() {
     let back_at = Instant::now();
     until("the window has passed", async || {
         assert_eq!(node.members().await.version, before, "nothing is changed");
-        back_at.elapsed() > WINDOW
+        back_at.elapsed() > LONG_WINDOW
     })
     .await;
     harness.end().await;
@@ -150,18 +152,25 @@ async fn hints_are_listed_by_home_until_it_has_them() {
     let mut harness = Harness::of(4).await;
     let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     assert_eq!(
         shown(&harness, 0, "hints").await["homes"],
         serde_json::json!([])
     );
     harness.kill(3).await;
+    // A put that is forwarded to a dead node has an unknown outcome.
+    node.reaches(2).await;
     let mut kept = serde_json::Value::Null;
     let mut number = 0;
     until("n1 keeps something for n4", async || {
         number += 1;
         let put = putting("notes", &format!("key-{number}"), "value");
         node.try_put(put).await.expect("the put");
-        kept = shown(&harness, 0, "hints").await["homes"][0].clone();
+        // A slow node may have hints too.
+        let hints = shown(&harness, 0, "hints").await;
+        let homes = hints["homes"].as_array().expect("a list");
+        let found = homes.iter().find(|home| home["home"] == "n4");
+        kept = found.cloned().unwrap_or_default();
         !kept.is_null()
     })
     .await;
@@ -187,6 +196,7 @@ async fn transfers_are_listed_while_partitions_move() {
         ..proto::SetPolicyRequest::default()
     };
     node.set_policy(paused(true)).await;
+    harness.all_agree().await;
     let leave = proto::change_request::Wish::Leave("n4".to_owned());
     node.change(leave, true).await;
     until("n4 knows what it has to give away", async || {

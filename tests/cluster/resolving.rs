@@ -1,6 +1,6 @@
 //! Siblings and the code that resolves them: view on read, merge on put, and guests that misbehave.
 
-use super::harness::{Harness, Node, bound, converged, getting, resolved, texts};
+use super::harness::{Harness, Node, bound, converged, getting, most_time, resolved, texts};
 use super::written_plugins::{KEEP, LOOP, PICK_TENTH, TRAP, resolver};
 use rejoin_wire::proto::v1 as proto;
 
@@ -29,6 +29,7 @@ async fn a_resolved_get_stores_nothing_and_every_node_computes_the_same() {
     let (harness, nodes) = three().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     nodes[0].create_resolved("carts", &plugin).await;
+    harness.all_agree().await;
     nodes[0].put("carts", "anna", BREAD).await;
     nodes[1].put("carts", "anna", EGGS).await;
     let stored = converged(&nodes, "carts", "anna").await;
@@ -66,6 +67,7 @@ async fn a_put_with_the_context_of_a_resolved_get_leaves_one_version() {
     let (harness, nodes) = three().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     nodes[0].create_resolved("carts", &plugin).await;
+    harness.all_agree().await;
     nodes[0].put("carts", "anna", BREAD).await;
     nodes[1].put("carts", "anna", EGGS).await;
     let seen = nodes[2].get("carts", "anna").await;
@@ -85,10 +87,12 @@ async fn a_merge_on_put_leaves_one_version_and_every_replica_keeps_what_it_repla
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     let properties = proto::Properties {
         resolver: Some(bound(&plugin)),
+        resolver_limits: most_time(),
         merge_on_put: Some(true),
         ..proto::Properties::default()
     };
     nodes[0].create("carts", properties).await;
+    harness.all_agree().await;
     nodes[0].put("carts", "anna", BREAD).await;
     let merged = nodes[1].put("carts", "anna", EGGS).await;
     assert_eq!(merged.siblings, 1);
@@ -136,6 +140,7 @@ async fn last_write_wins_must_be_asked_for_and_drops_all_but_the_latest() {
             ..proto::Properties::default()
         };
         nodes[0].create(bucket, properties).await;
+        harness.all_agree().await;
         // In the same millisecond the greater value wins.
         nodes[0].put(bucket, "key", "1 earlier").await;
         nodes[1].put(bucket, "key", "2 later").await;
@@ -160,18 +165,20 @@ async fn plugins_from_c_and_a_core_module_resolve_like_any_other() {
     ] {
         let (harness, nodes) = three().await;
         for (file, expected) in files {
-            resolves_as(&nodes, file, expected).await;
+            resolves_as(&harness, &nodes, file, expected).await;
         }
         harness.end().await;
     }
 }
 
-async fn resolves_as(nodes: &[Node], file: &str, expected: &str) {
+async fn resolves_as(harness: &Harness, nodes: &[Node], file: &str, expected: &str) {
     let pushed = nodes[0].push(super::harness::plugin_bytes(file)).await;
     let plugin = pushed.plugin.expect("a description");
     assert_eq!((pushed.nodes_ready, pushed.nodes_total), (3, 3), "{file}");
     assert!(plugin.is_resolver && !plugin.is_validator, "{file}");
+    harness.all_agree().await;
     nodes[1].create_resolved(file, &plugin.digest).await;
+    harness.all_agree().await;
     nodes[0].put(file, "key", "12").await;
     wait_for_the_next_millisecond(&nodes[0], file).await;
     nodes[1].put(file, "key", "5").await;
@@ -196,6 +203,7 @@ async fn wait_for_the_next_millisecond(node: &Node, bucket: &str) {
 async fn uploading_a_plugin_again_changes_nothing() {
     let (harness, nodes) = three().await;
     let first = nodes[0].push_file("max.wasm").await;
+    harness.all_agree().await;
     let before = nodes[0].status().await.metadata_hash;
     assert_eq!(nodes[1].push_file("max.wasm").await, first);
     assert_eq!(nodes[1].status().await.metadata_hash, before);
@@ -221,14 +229,17 @@ async fn a_guest_that_misbehaves_keeps_the_siblings_and_says_why() {
                 fuel: 100_000,
                 ..bound(&digest)
             }),
+            resolver_limits: most_time(),
             merge_on_put: Some(false),
             ..proto::Properties::default()
         };
         nodes[0].create(name, properties).await;
+        harness.all_agree().await;
         check_siblings_stay(&nodes, name, reason).await;
     }
     assert!(nodes[0].counter("guest_failures").await > 0);
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     nodes[0].put("notes", "key", "the node lives").await;
     harness.end().await;
 }
@@ -253,10 +264,12 @@ async fn counters_and_sets_lose_nothing_when_every_node_writes_without_having_re
         let plugin = nodes[0].push_file(file).await;
         let properties = proto::Properties {
             resolver: Some(bound(&plugin)),
+            resolver_limits: most_time(),
             merge_on_put: Some(true),
             ..proto::Properties::default()
         };
         nodes[0].create(bucket, properties).await;
+        harness.all_agree().await;
     }
     for total in 1..=4 {
         for (place, node) in nodes.iter().enumerate() {
@@ -290,10 +303,12 @@ async fn a_lawful_resolver_that_fails_on_a_put_keeps_the_siblings() {
             fuel: 100_000,
             ..bound(&plugin)
         }),
+        resolver_limits: most_time(),
         merge_on_put: Some(true),
         ..proto::Properties::default()
     };
     nodes[0].create("carts", properties).await;
+    harness.all_agree().await;
     let cart = |item: &str| {
         let items = (0..400).map(|number| format!(r#""{item} {number}":1"#));
         let items: Vec<String> = items.collect();

@@ -96,6 +96,7 @@ async fn a_replaced_node_that_comes_back_with_its_disk_resurrects_nothing() {
         ..proto::SetPolicyRequest::default()
     };
     node.set_policy(policy).await;
+    harness.all_agree().await;
     harness.kill(1).await;
     harness.restart(4).await;
     until("the spare is heard of", async || {
@@ -111,6 +112,9 @@ async fn a_replaced_node_that_comes_back_with_its_disk_resurrects_nothing() {
     node.change(replace, true).await;
     node.settles_with(4).await;
     let members = [0, 2, 3, 4];
+    for place in members {
+        harness.node(place).await.settles_with(4).await;
+    }
     delete_for_good(&harness, &members, &contexts).await;
 
     harness.restart(1).await;
@@ -126,13 +130,11 @@ async fn a_replaced_node_that_comes_back_with_its_disk_resurrects_nothing() {
         .await;
     let refused = refused.expect_err("it serves nothing");
     assert_eq!(super::harness::error_info(&refused).0, "DEPARTED");
-    let log = std::fs::read_to_string(harness.cluster.log_file(1)).expect("a log");
-    assert!(log.contains("this node left the cluster by"), "{log}");
+    harness.logs(1, "this node left the cluster by").await;
     until("the members say so", async || {
         let mut told = 0;
         for place in members {
-            let log = std::fs::read_to_string(harness.cluster.log_file(place)).expect("a log");
-            told += usize::from(log.contains("is back with its old data"));
+            told += usize::from(harness.log(place).contains("is back with its old data"));
             let seen = harness.node(place).await.members().await;
             let past = seen.nodes.iter().find(|node| node.node == "n2");
             let past = past.expect("it is remembered");
@@ -228,6 +230,7 @@ async fn a_node_that_left_alive_joins_anew_once_it_has_handed_over_everything() 
     })
     .await;
     node.settles_with(4).await;
+    leaver.settles_with(4).await;
     for number in 0..KEYS {
         let found = leaver.get("notes", &key(number)).await;
         assert_eq!(found.values.len(), 1, "{number}");

@@ -45,6 +45,7 @@ async fn what_has_rotted_unread_is_found_by_a_scrub_and_filled_again() {
     let mut harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     for number in 0..KEYS {
         nodes[number % 3]
             .put("notes", &format!("key-{number}"), "value")

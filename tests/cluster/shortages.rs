@@ -68,6 +68,7 @@ async fn idle_connections_to_both_ports_keep_neither_the_disk_nor_clients_nor_a_
     let mut harness = Harness::with_files(3, FILES).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     nodes[0].try_put(durably("before")).await.expect("the put");
     let members = nodes[0].members().await.nodes;
     let peer = members.iter().find(|node| node.node == "n1");
@@ -155,12 +156,7 @@ async fn a_node_whose_disk_finds_no_file_descriptor_waits_for_one() {
         let node = node.clone();
         async move { node.try_put(put()).await }
     });
-    let log = harness.cluster.log_file(0);
-    until("the disk waits", async || {
-        let log = std::fs::read_to_string(&log).expect("a log");
-        log.contains("waits for file descriptors")
-    })
-    .await;
+    harness.logs(0, "waits for file descriptors").await;
     prlimit(Some(process), Resource::Nofile, before).expect("it runs on");
     drop(waiting.await.expect("no panic")); // Its deadline may have passed meanwhile.
     node.try_put(put()).await.expect("the next one");
@@ -204,7 +200,7 @@ async fn a_pause_that_hits_a_sync_ends_no_node() {
     };
     for _ in 0..3 {
         goes_on().await;
-        harness.cluster.pause(0);
+        harness.pause(0).await;
         let paused = Instant::now();
         until("a sync would have taken too long", async || {
             paused.elapsed() > Duration::from_millis(SYNC_TIMEOUT_MS + 1_000)

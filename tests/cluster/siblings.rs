@@ -10,6 +10,7 @@ async fn notes() -> (Harness, Vec<Node>) {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     (harness, nodes)
 }
 
@@ -117,6 +118,7 @@ async fn a_context_of_another_key_is_refused_and_nothing_is_stored() {
     nodes[0]
         .create("others", proto::Properties::default())
         .await;
+    harness.all_agree().await;
     let stored = nodes[0].put("notes", "key", "value").await;
     for (bucket, key) in [("notes", "other"), ("others", "key")] {
         let asked = proto::PutRequest {

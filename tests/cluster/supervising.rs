@@ -45,11 +45,6 @@ impl Breakable {
         until("the part is broken", async || !Path::new(&file).exists()).await;
     }
 
-    fn log(&self, place: usize) -> String {
-        let log = std::fs::read_to_string(self.harness.cluster.log_file(place));
-        log.expect("a log")
-    }
-
     /// Waits until a node ends by itself, with status 1.
     async fn ended(&mut self, name: &str) {
         let ended = timeout(WAIT_MAX, self.harness.cluster.ended()).await;
@@ -63,11 +58,12 @@ async fn a_shard_that_panics_ends_its_node_with_the_reason_and_the_others_are_to
     let mut cluster = Breakable::of(3, "panic", "shard-0").await;
     let nodes = cluster.harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    cluster.harness.all_agree().await;
     nodes[1].put("notes", "key", "value").await;
     cluster.break_at(1).await;
     cluster.ended("n2").await;
     let why = "the task shard-0 panicked";
-    let log = cluster.log(1);
+    let log = cluster.harness.log(1);
     assert!(
         log.contains(&format!("rejoin: the node stopped itself: {why}")),
         "{log}"
@@ -75,10 +71,7 @@ async fn a_shard_that_panics_ends_its_node_with_the_reason_and_the_others_are_to
     // By its own word, not by a connection that broke.
     for place in [0, 2] {
         let told = format!("n2 ends: {why}");
-        until("the others are told", async || {
-            cluster.log(place).contains(&told)
-        })
-        .await;
+        cluster.harness.logs(place, &told).await;
     }
     let strict = proto::GetRequest {
         r: Some(2),
@@ -104,7 +97,7 @@ async fn any_thread_or_task_that_ends_unasked_ends_its_node() {
         let mut cluster = Breakable::of(1, how, part).await;
         cluster.break_at(0).await;
         cluster.ended("n1").await;
-        let log = cluster.log(0);
+        let log = cluster.harness.log(0);
         assert!(
             log.contains(&format!("rejoin: the node stopped itself: {why}")),
             "{log}"
@@ -126,13 +119,10 @@ async fn a_second_signal_ends_a_stop_that_hangs() {
     cluster.break_at(0).await;
     let pid = Pid::from_raw(cluster.harness.process(0) as i32).expect("it runs");
     kill_process(pid, Signal::TERM).expect("it runs");
-    until("it is stopping", async || {
-        cluster.log(0).contains("stopping")
-    })
-    .await;
+    cluster.harness.logs(0, "stopping").await;
     kill_process(pid, Signal::INT).expect("it runs");
     cluster.ended("n1").await;
-    let log = cluster.log(0);
+    let log = cluster.harness.log(0);
     assert!(
         log.contains("SIGINT came while the node was stopping"),
         "{log}"
@@ -193,19 +183,15 @@ async fn streams_in_which_nothing_is_said_are_told_of_a_stop_and_hold_nothing_up
                 .expect_err("it was not whole"),
         );
     };
-    let log = cluster.harness.cluster.log_file(0);
     let ended = async {
         let pid = Pid::from_raw(cluster.harness.process(0) as i32).expect("it runs");
         kill_process(pid, Signal::TERM).expect("it runs");
-        until("it has ended", async || {
-            std::fs::read_to_string(&log).is_ok_and(|log| log.contains("stopped"))
-        })
-        .await;
+        cluster.harness.logs(0, "stopped").await;
     };
     timeout(WAIT_MAX, async { tokio::join!(stop, ended) })
         .await
         .expect("in time");
-    let log = cluster.log(0);
+    let log = cluster.harness.log(0);
     assert!(!log.contains("open requests were cut off"), "{log}");
     cluster.harness.end().await;
 }

@@ -88,11 +88,7 @@ async fn a_node_whose_shard_hangs_sends_no_keep_alive() {
     std::fs::write(&order, "").expect("written");
     until("the shard hangs", async || !Path::new(&order).exists()).await;
 
-    let log = harness.cluster.log_file(0);
-    let warnings = || {
-        let log = std::fs::read_to_string(&log).expect("a log");
-        log.matches("a shard does not answer").count()
-    };
+    let warnings = || harness.log(0).matches("a shard does not answer").count();
     let mut heard_after_warnings = async || {
         let wanted = warnings() + 5;
         until("the node warns", async || {

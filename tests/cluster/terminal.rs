@@ -3,6 +3,7 @@
 use super::harness::{Harness, WAIT_MAX, rejoin_binary};
 use nix::pty::{Winsize, openpty};
 use nix::sys::termios::{LocalFlags, tcgetattr};
+use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::io::Write as _;
@@ -28,6 +29,10 @@ impl Terminal {
             ws_ypixel: 0,
         };
         let pty = openpty(&size, None).expect("a terminal");
+        // A node that another test starts now would inherit the terminal, and keep it from ending.
+        for end in [&pty.slave, &pty.master] {
+            fcntl_setfd(end, FdFlags::CLOEXEC).expect("it is open");
+        }
         let stream = || pty.slave.try_clone().expect("the same terminal");
         let child = Command::new(rejoin_binary())
             .args(["--server", &harness.cluster.url(0)])

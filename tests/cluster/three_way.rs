@@ -33,12 +33,16 @@ async fn an_item_removed_on_one_side_of_a_cut_stays_removed_only_with_ancestors(
     for (bucket, settings, _) in buckets {
         harness
             .edit(&format!(
-                "bucket create {bucket} --w 1 --resolver {settings}"
+                "bucket create {bucket} --w 1 --resolver-limit wall=2s --resolver {settings}"
             ))
             .await;
         bases.push(nodes[0].put(bucket, "k", &cart("bread milk")).await.context);
     }
     harness.cluster.isolate(2);
+    // A node that has not noticed the cut would later seem to be connected again.
+    for (node, peers) in nodes.iter().zip([1, 1, 0]) {
+        node.reaches(peers).await;
+    }
     for ((bucket, ..), base) in buckets.iter().zip(bases) {
         let put = async |at: usize, items, context| {
             nodes[at]
@@ -75,7 +79,9 @@ async fn a_writer_who_does_not_read_between_removing_and_adding_keeps_the_item()
     let nodes = harness.nodes().await;
     nodes[0].push_file("shopping-cart.wasm").await;
     harness
-        .edit("bucket create b --n 1 --resolver shopping-cart --ancestors 4")
+        .edit(
+            "bucket create b --n 1 --resolver shopping-cart --ancestors 4 --resolver-limit wall=2s",
+        )
         .await;
     // One of the nodes forwards.
     for node in &nodes {
@@ -114,7 +120,7 @@ async fn such_a_writer_keeps_the_item_also_after_changing_to_another_coordinator
     let nodes = harness.nodes().await;
     nodes[0].push_file("shopping-cart.wasm").await;
     harness
-        .edit("bucket create b --resolver shopping-cart --ancestors 4 --merge-on-put false")
+        .edit("bucket create b --resolver shopping-cart --ancestors 4 --merge-on-put false --resolver-limit wall=2s")
         .await;
     let mut context = nodes[0].put("b", "k", &cart("milk")).await.context;
     nodes[0]
@@ -141,7 +147,7 @@ async fn siblings_of_two_formats_merge_into_the_newer_one() {
     for (bucket, siblings) in [("true", 1), ("false", 2)] {
         harness
             .edit(&format!(
-                "bucket create {bucket} --resolver upgraded-tags --merge-on-put {bucket}"
+                "bucket create {bucket} --resolver upgraded-tags --merge-on-put {bucket} --resolver-limit wall=2s"
             ))
             .await;
         node.put(bucket, "k", "v1:pear,apple").await;

@@ -75,7 +75,8 @@ async fn top_shows_the_load_of_nodes_buckets_and_plugins_and_a_dead_node() {
 #[tokio::test]
 async fn the_screen_goes_on_beside_a_silent_node_and_every_exit_restores_the_terminal() {
     let harness = Harness::of(3).await;
-    harness.cluster.pause(2);
+    harness.all_agree().await; // Only gossip tells where the others take clients.
+    harness.pause(2).await;
     let top = ["top", "--interval", "100ms", "--timeout", "1m"];
     let mut terminal = Terminal::run(&harness, &top, 100);
     terminal.until_shown("n3").await;

@@ -7,7 +7,9 @@ mod metrics;
 mod revocation;
 
 use super::command_line::exit;
-use super::harness::{Node, WAIT_MAX, bound, plugin_bytes, putting, rejoin_binary, texts, until};
+use super::harness::{
+    Node, WAIT_MAX, bound, most_time, plugin_bytes, putting, rejoin_binary, texts, until,
+};
 use rejoin_cli::connection::Connection;
 use rejoin_client::{Client, Found, Tls};
 use rejoin_security::names::PEER_HOST;
@@ -214,6 +216,20 @@ impl Secured {
         }
     }
 
+    /// Waits until all nodes know the same of ring and metadata.
+    async fn all_agree(&self) {
+        let nodes = self.nodes().await;
+        until("all nodes agree", async || {
+            let mut hashes = std::collections::BTreeSet::new();
+            for node in &nodes {
+                let status = node.status().await;
+                hashes.insert((status.ring_hash, status.metadata_hash));
+            }
+            hashes.len() == 1
+        })
+        .await;
+    }
+
     async fn node(&self, place: usize) -> Node {
         self.node_for(place, &self.tls).await
     }
@@ -262,7 +278,8 @@ impl Secured {
     }
 
     fn log(&self, place: usize) -> String {
-        std::fs::read_to_string(self.cluster.log_file(place)).expect("a log")
+        let log = std::fs::read(self.cluster.log_file(place)).expect("a log");
+        String::from_utf8_lossy(&log).into_owned()
     }
 
     async fn logs(&self, place: usize, text: &str) {
@@ -307,9 +324,11 @@ async fn three_nodes_with_certificates_store_and_merge_and_their_clients_find_al
     let plugin = pushed.plugin.expect("a description").digest;
     let properties = proto::Properties {
         resolver: Some(bound(&plugin)),
+        resolver_limits: most_time(),
         ..proto::Properties::default()
     };
     nodes[0].create("carts", properties).await;
+    harness.all_agree().await;
     nodes[0]
         .put("carts", "anna", r#"{"items":{"milk":1}}"#)
         .await;
@@ -323,6 +342,7 @@ async fn three_nodes_with_certificates_store_and_merge_and_their_clients_find_al
     // The client is told of one node, and asks the owners of each key: all three, by the addresses of their ring.
     let client = harness.client().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let notes = client.bucket("notes");
     for number in 0..30 {
         let (key, value) = (format!("key-{number}"), format!("value-{number}"));
@@ -591,6 +611,7 @@ impl Load {
         let (is_over, answered) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
         let nodes = harness.nodes().await;
         nodes[0].create("notes", proto::Properties::default()).await;
+        harness.all_agree().await;
         let work = |(place, node): (usize, Node)| {
             let (is_over, answered) = (Arc::clone(&is_over), Arc::clone(&answered));
             tokio::spawn(async move {
@@ -980,6 +1001,7 @@ async fn a_certificate_names_a_caller_of_the_access_file_and_a_strange_peer_is_w
     for bucket in ["notes", "secrets"] {
         operator.create(bucket, proto::Properties::default()).await;
     }
+    harness.all_agree().await;
     for name in ["anna", "stranger"] {
         harness.registry.client(name, name).await;
     }

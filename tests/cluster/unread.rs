@@ -32,6 +32,7 @@ async fn harness_with_a_large_value() -> (Harness, Vec<Node>) {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     nodes[0].put("notes", "large", &large()).await;
     (harness, nodes)
 }
@@ -93,6 +94,7 @@ fn grown_kib(harness: &Harness, before: u64) -> u64 {
 async fn a_client_that_reads_no_answer_is_turned_away_and_everybody_else_is_served() {
     let (harness, nodes) = harness_with_a_large_value().await;
     nodes[0].create("names", proto::Properties::default()).await;
+    harness.all_agree().await;
     for key in 0..300 {
         let key = format!("{key:0>2000}");
         let put = nodes[0].try_put(putting("names", &key, "value")).await;

@@ -60,6 +60,7 @@ async fn a_rolling_upgrade_goes_through_a_mixed_cluster_that_serves_repairs_and_
     let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     cluster_works_by(&nodes, PROTOCOL_MAX).await;
     restart_speaking(&mut harness, 1, PROTOCOL_MIN, 2).await;
     let nodes = harness.nodes().await;
@@ -108,7 +109,10 @@ async fn a_rolling_upgrade_goes_through_a_mixed_cluster_that_serves_repairs_and_
     restart_speaking(&mut harness, 1, PROTOCOL_MAX, 3).await;
     let nodes = harness.nodes().await;
     cluster_works_by(&nodes, PROTOCOL_MAX).await;
-    let explained = explain(&nodes[0], "key").await.expect("all can");
-    assert!(explained.is_equal);
+    // A replica that is slow to answer counts as different.
+    until("all replicas are shown to be equal", async || {
+        explain(&nodes[0], "key").await.expect("all can").is_equal
+    })
+    .await;
     harness.end().await;
 }

@@ -153,6 +153,7 @@ async fn a_plugin_whose_file_has_rotted_works_on_and_has_it_again_from_another_n
     let nodes = harness.nodes().await;
     let digest = nodes[0].push_file("shopping-cart.wasm").await;
     nodes[0].create_resolved("carts", &digest).await;
+    harness.all_agree().await;
     for (node, item) in nodes.iter().zip(["bread", "milk"]) {
         let cart = format!(r#"{{"items":{{"{item}":1}}}}"#);
         node.put("carts", "anna", &cart).await;

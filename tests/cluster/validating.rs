@@ -1,7 +1,7 @@
 //! Validators: what they refuse is stored nowhere, and a bucket whose validator fails takes nothing in.
 
 use super::harness::{
-    Harness, Node, bound, error_info, getting, plugin_bytes, putting, resolved, texts,
+    Harness, Node, bound, error_info, getting, most_time, plugin_bytes, putting, resolved, texts,
 };
 use super::written_plugins::{TRAP, validator};
 use bytes::Bytes;
@@ -17,6 +17,7 @@ async fn validated(node: &Node, bucket: &str, plugin: Bytes, n: u32) {
     let properties = proto::Properties {
         n: Some(n),
         validator: Some(bound(&plugin.digest)),
+        validator_limits: most_time(),
         ..proto::Properties::default()
     };
     node.create(bucket, properties).await;
@@ -35,6 +36,7 @@ async fn a_refused_value_is_stored_nowhere_whichever_node_it_came_to() {
     let nodes = harness.nodes().await;
     // With one copy, two of three nodes forward.
     validated(&nodes[0], "carts", plugin_bytes("cart-validator.wasm"), 1).await;
+    harness.all_agree().await;
     for node in &nodes {
         let refused = node
             .try_put(putting("carts", "anna", BAD))
@@ -66,6 +68,7 @@ async fn a_delete_is_not_validated() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
     validated(&node, "carts", plugin_bytes("cart-validator.wasm"), 3).await;
+    harness.all_agree().await;
     let stored = node.put("carts", "anna", GOOD).await;
     node.delete("carts", "anna", &stored.context).await;
     assert!(node.get("carts", "anna").await.values.is_empty());
@@ -77,6 +80,7 @@ async fn a_bucket_whose_validator_traps_takes_nothing_in() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
     validated(&node, "closed", validator("trapper", TRAP), 3).await;
+    harness.all_agree().await;
     let refused = node
         .try_put(putting("closed", "key", "value"))
         .await
@@ -101,10 +105,13 @@ async fn a_merged_value_that_the_validator_refuses_leaves_the_siblings() {
             params: few_items.into(),
             ..bound(&validator)
         }),
+        resolver_limits: most_time(),
+        validator_limits: most_time(),
         merge_on_put: Some(true),
         ..proto::Properties::default()
     };
     nodes[0].create("carts", properties).await;
+    harness.all_agree().await;
     let cart = |item: &str| {
         let items = (0..11).map(|number| format!(r#""{item} {number}":1"#));
         let items: Vec<String> = items.collect();

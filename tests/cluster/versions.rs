@@ -2,7 +2,7 @@
 //! one that is only tried.
 
 use super::command_line::{Shell, exit};
-use super::harness::{Harness, Node, bound, error_info, texts, until};
+use super::harness::{Harness, Node, bound, error_info, most_time, texts, until};
 use super::written_plugins::{chooser, resolver, versioned};
 use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
@@ -32,16 +32,19 @@ fn digest(reply: &proto::PushResponse) -> String {
 
 /// A bucket that merges on put by `joining@1.2.3`, which keeps the greatest value; the digests of that and of a version
 /// 1.2.4, as lawful and wrong, which keeps the least.
-async fn two_versions(node: &Node) -> (String, String) {
+async fn two_versions(harness: &Harness) -> (String, String) {
+    let node = harness.node(0).await;
     let first = digest(&node.push(chooser("joining", "1.2.3", false)).await);
     let next = digest(&node.push(chooser("joining", "1.2.4", true)).await);
     let properties = proto::Properties {
         resolver: Some(bound(&first)),
+        resolver_limits: most_time(),
         merge_on_put: Some(true),
         ack: proto::Ack::Buffered.into(),
         ..proto::Properties::default()
     };
     node.create_again("carts", properties).await;
+    harness.all_agree().await;
     (first, next)
 }
 
@@ -111,6 +114,7 @@ async fn unmerge(node: &Node, dry_run: bool) -> proto::UnmergeProgress {
 async fn a_taken_name_and_version_is_refused_and_nothing_of_it_is_kept() {
     let (harness, nodes) = three().await;
     let first = digest(&nodes[0].push(resolver("joining", CONCATENATE)).await);
+    harness.all_agree().await;
     let again = digest(&nodes[1].push(resolver("joining", CONCATENATE)).await);
     assert_eq!(again, first, "the same bytes are welcome");
     let other = resolver("joining", PICK_FIRST);
@@ -127,7 +131,7 @@ async fn a_taken_name_and_version_is_refused_and_nothing_of_it_is_kept() {
 #[tokio::test]
 async fn an_activation_is_staged_on_all_members_and_then_counts_an_epoch() {
     let (harness, nodes) = three().await;
-    let (first, next) = two_versions(&nodes[0]).await;
+    let (first, next) = two_versions(&harness).await;
 
     let reply = activate(&nodes[1], "joining", &[])
         .await
@@ -149,6 +153,7 @@ async fn an_activation_is_staged_on_all_members_and_then_counts_an_epoch() {
             .iter()
             .all(|member| member.agrees && member.calls > 0)
     );
+    harness.all_agree().await;
     for node in &nodes {
         let now = bucket(node).await;
         let resolver = now
@@ -173,7 +178,7 @@ async fn an_activation_is_staged_on_all_members_and_then_counts_an_epoch() {
 #[tokio::test]
 async fn a_member_that_is_down_has_to_be_left_out_by_name() {
     let (mut harness, nodes) = three().await;
-    two_versions(&nodes[0]).await;
+    two_versions(&harness).await;
     let gone = nodes[2].status().await.node;
     harness.kill(2).await;
     nodes[0].reaches(1).await;
@@ -197,10 +202,11 @@ async fn a_member_that_is_down_has_to_be_left_out_by_name() {
 #[tokio::test]
 async fn what_a_bad_version_merged_is_put_back_through_the_good_one() {
     let (harness, nodes) = three().await;
-    let (first, _) = two_versions(&nodes[0]).await;
+    let (first, _) = two_versions(&harness).await;
     activate(&nodes[0], "joining@1.2.4", &[])
         .await
         .expect("all are there");
+    harness.all_agree().await;
     for number in 0..60 {
         let key = format!("key{number}");
         for (node, word) in nodes.iter().zip(["apple ", "bread ", "cheese "]) {
@@ -250,6 +256,7 @@ async fn a_resolver_that_is_tried_is_reported_where_it_differs_and_changes_nothi
     let next = versioned("joining", "1.2.4", PICK_FIRST_OF_SEVENTHS);
     let next = digest(&nodes[0].push(next).await);
     nodes[0].create_resolved("carts", &first).await;
+    harness.all_agree().await;
     let asked = proto::ShadowRequest {
         bucket: "carts".to_owned(),
         plugin: "joining@1.2.4".to_owned(),
@@ -316,8 +323,9 @@ async fn a_resolver_that_is_tried_is_reported_where_it_differs_and_changes_nothi
 #[tokio::test]
 async fn recorded_conflicts_are_replayed_through_a_resolver_that_is_tried() {
     let (harness, nodes) = three().await;
-    let (first, next) = two_versions(&nodes[0]).await;
+    let (first, next) = two_versions(&harness).await;
     nodes[0].create_resolved("viewed", &first).await;
+    harness.all_agree().await;
     // Merged on put, and recorded; or still standing. The least is the greatest where both are the same.
     for bucket in ["carts", "viewed"] {
         for number in 0..30 {
@@ -378,7 +386,7 @@ async fn stored_and_written(nodes: &[Node]) -> Vec<(u64, u64)> {
 #[tokio::test]
 async fn a_paused_resolver_leaves_siblings_until_it_is_resumed() {
     let (harness, nodes) = three().await;
-    two_versions(&nodes[0]).await;
+    two_versions(&harness).await;
     for (is_paused, shown) in [(true, 2), (false, 1)] {
         let asked = proto::PauseRequest {
             bucket: "carts".to_owned(),
@@ -407,7 +415,7 @@ async fn a_paused_resolver_leaves_siblings_until_it_is_resumed() {
 #[tokio::test]
 async fn the_command_line_goes_from_one_version_to_the_next_and_back() {
     let (harness, nodes) = three().await;
-    let (first, next) = two_versions(&nodes[0]).await;
+    let (first, next) = two_versions(&harness).await;
     let shell = Shell {
         url: harness.cluster.url(1),
     };
@@ -421,9 +429,11 @@ async fn the_command_line_goes_from_one_version_to_the_next_and_back() {
         (&active["epoch"], &active["digest"]),
         (&json!(1), &json!(next))
     );
+    harness.all_agree().await;
     nodes[0].put("carts", "anna", "apple ").await;
     nodes[1].put("carts", "anna", "bread ").await;
     let back = shell.line(&["plugin", "rollback", "carts"]).await;
+    harness.all_agree().await;
     assert_eq!(
         (&back["now"]["epoch"], &back["now"]["resolver"]),
         (&json!(2), &json!(first))

@@ -13,6 +13,7 @@ async fn a_large_value_is_stored_and_its_put_warned_whoever_was_asked() {
         ..proto::Properties::default()
     };
     nodes[0].create("notes", properties).await;
+    harness.all_agree().await;
     let fits = nodes[0].put("notes", "fits", "ten bytes!").await;
     assert!(fits.warnings.is_empty(), "{:?}", fits.warnings);
     let mut counted = 0;
@@ -42,6 +43,7 @@ async fn a_key_with_many_siblings_is_written_and_its_put_warned() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     for number in 1..=SIBLINGS_WARN {
         let stored = node.put("notes", "key", &number.to_string()).await;
         assert!(stored.warnings.is_empty(), "{number} siblings are not many");

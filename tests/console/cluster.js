@@ -2,7 +2,7 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -48,10 +48,22 @@ export class Cluster {
       environment,
     );
     this.urls = JSON.parse(ready).urls;
+    // The nodes listen now, but may not have met yet.
+    await eventually(async () => {
+      const all = await Promise.all(this.urls.map((url) => this.call("Cluster/Status", {}, url)));
+      for (const { node, peers, metadata_hash } of all) {
+        const reached = peers.filter((peer) => peer.is_connected && !peer.is_suspected);
+        if (reached.length < nodes - 1) throw new Error(`${node} does not reach all others`);
+        if (metadata_hash !== all[0].metadata_hash) throw new Error(`${node} has other metadata`);
+      }
+    });
   }
 
-  writeAccess(text) {
-    return writeFile(join(this.#folder, "access.toml"), text, { mode: 0o600 });
+  /** In one step, so that no node reads half of it. */
+  async writeAccess(text) {
+    const file = join(this.#folder, "access.toml");
+    await writeFile(`${file}.new`, text, { mode: 0o600 });
+    await rename(`${file}.new`, file);
   }
 
   /** Starts a node that asks to join, and returns its process. */

@@ -56,7 +56,8 @@ test("a_plugin_is_uploaded_with_its_counterexample_then_shadowed_activated_and_r
   await checkPage(page, "activate");
   await press(dialog, "Activate");
   await see(page, "average 1.0.0 is active in scores, on 3 of 3 nodes.");
-  assert.deepEqual((await cluster.get("scores", "anna")).map(String), ["5"]);
+  // A busy node may stop a merge by its clock, and return the siblings.
+  await eventually(async () => assert.deepEqual((await cluster.get("scores", "anna")).map(String), ["5"]));
 
   const rollBack = card(page, "Earlier bindings").getByRole("button").first();
   await rollBack.click();

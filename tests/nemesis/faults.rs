@@ -258,8 +258,10 @@ impl Faults {
         let members: Vec<usize> = (0..NODES).collect();
         loop {
             self.settle().await?;
-            let rounds = Rounds::begin(&self.doors, &members).await;
-            let rounds = rounds.ok_or("a node does not answer")?;
+            let Some(rounds) = Rounds::begin(&self.doors, &members).await else {
+                self.patient(began, "a node does not answer")?;
+                continue;
+            };
             while let Some(why) = rounds.unfinished(&self.doors, &self.names).await {
                 self.tend().await;
                 self.patient(began, &why)?;

@@ -6,10 +6,11 @@ use super::checker::UNION;
 use super::doors::Doors;
 use super::harness::Node;
 use super::schedule::NODES;
-use super::settling::members;
+use super::settling::{members, status};
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::Role;
 use rejoin_wire::proto::v1::change_request::Wish;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -89,6 +90,15 @@ impl Changes {
     pub async fn towards_rest(&self, back: usize, spare: usize) -> Option<String> {
         let mut others = self.founders();
         others.retain(|(place, _)| *place != back);
+        // One that has not heard of the spare's join yet would say that nothing is left to do.
+        let mut hashes = BTreeSet::new();
+        for (_, node) in &others {
+            let said = status(node).await;
+            hashes.extend(said.map(|said| (said.ring_hash, said.metadata_hash)));
+        }
+        if hashes.len() > 1 {
+            return Some("the members do not agree on ring and metadata".to_owned());
+        }
         for (_, node) in others {
             let Some(reply) = members(&node).await else {
                 continue;

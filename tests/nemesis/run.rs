@@ -131,7 +131,7 @@ async fn four_disks_wiped_at_once_are_found_to_have_lost_what_was_acknowledged()
         }],
     };
     let clients = Clients { seed: 1, teams: 1 };
-    run(&mut faults, &[wiped], clients, Duration::from_secs(1)).await;
+    run(&mut faults, &[wiped], clients, Duration::MAX).await;
     let verdict = judge(&history::read(history.path()));
     let is_loss = |finding: &Finding| matches!(finding, Finding::Lost { .. });
     let losses = verdict.findings.iter().filter(|finding| is_loss(finding));

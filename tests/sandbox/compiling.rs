@@ -30,6 +30,14 @@ fn bomb(functions: usize) -> Vec<u8> {
     bytes
 }
 
+/// The plain budget, except for the clock: a busy machine must not decide which limit is met.
+fn patient() -> CompileBudget {
+    CompileBudget {
+        wall_ms: settings().compile.wall_ms,
+        ..CompileBudget::default()
+    }
+}
+
 async fn compile(component: &[u8], budget: CompileBudget) -> Result<Vec<u8>, UploadError> {
     Compiler::new(compiler(), budget).compile(component).await
 }
@@ -43,7 +51,7 @@ fn budget_of(error: UploadError) -> String {
 
 #[tokio::test]
 async fn a_plain_plugin_compiles_within_a_tenth_of_the_memory() {
-    let mut budget = CompileBudget::default();
+    let mut budget = patient();
     budget.memory_bytes /= 10;
     let component = Text::resolver(PICK_FIRST).component();
     compile(&component, budget)
@@ -55,7 +63,7 @@ async fn a_plain_plugin_compiles_within_a_tenth_of_the_memory() {
 async fn a_bomb_meets_the_limit_of_cpu_time() {
     let budget = CompileBudget {
         cpu_s: 1,
-        ..CompileBudget::default()
+        ..patient()
     };
     let error = compile(&bomb(12), budget).await.unwrap_err();
     assert_eq!(error.code(), "P040");
@@ -66,7 +74,7 @@ async fn a_bomb_meets_the_limit_of_cpu_time() {
 async fn a_bomb_meets_the_limit_of_memory() {
     let budget = CompileBudget {
         memory_bytes: 120 << 20,
-        ..CompileBudget::default()
+        ..patient()
     };
     let error = compile(&bomb(12), budget).await.unwrap_err();
     assert_eq!(budget_of(error), "120 MiB of memory");
@@ -76,7 +84,7 @@ async fn a_bomb_meets_the_limit_of_memory() {
 async fn a_bomb_meets_the_limit_of_wall_clock() {
     let budget = CompileBudget {
         wall_ms: 100,
-        ..CompileBudget::default()
+        ..patient()
     };
     let error = compile(&bomb(12), budget).await.unwrap_err();
     assert_eq!(budget_of(error), "100 ms of time");
@@ -96,7 +104,7 @@ async fn a_bomb_costs_the_library_nothing_but_the_wait() {
 #[tokio::test]
 async fn a_missing_or_foreign_compiler_is_the_nodes_fault() {
     for program in ["/no/such/program", "/bin/false", "/bin/cat"] {
-        let compiler = Compiler::new(PathBuf::from(program), CompileBudget::default());
+        let compiler = Compiler::new(PathBuf::from(program), patient());
         let error = compiler
             .compile(&Text::resolver(PICK_FIRST).component())
             .await
@@ -108,7 +116,7 @@ async fn a_missing_or_foreign_compiler_is_the_nodes_fault() {
 
 #[tokio::test]
 async fn what_is_no_component_is_refused_by_the_child_too() {
-    let error = compile(b"\0asm\x0d\0\x01\0\xff", CompileBudget::default())
+    let error = compile(b"\0asm\x0d\0\x01\0\xff", patient())
         .await
         .unwrap_err();
     assert_eq!(error.code(), "P041", "{error}");

@@ -2,7 +2,7 @@
 
 use super::plugins::{CONCATENATE, TempLibrary, Text, question};
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use rejoin_core::limits::{
     BREAKER_FAILURES, FUEL_MAX, GUEST_FUEL_PER_SECOND_MAX, GUEST_MEMORY_BYTES_MIN,
 };
@@ -45,7 +45,8 @@ async fn a_noisy_bucket_leaves_every_other_its_answers() {
     let temp = TempLibrary::open();
     let burner = temp.admit(Text::resolver(BURN).component()).await;
     let quick = temp.admit(Text::resolver(CONCATENATE).component()).await;
-    let workers = Workers::start(temp.library.clone(), 2, 16, &Supervisor::of_library()).unwrap();
+    // Tasks of this thread, so that no place in the queue is freed before all have asked.
+    let workers = Workers::in_tasks(temp.library.clone(), 2, 16, &Supervisor::of_library());
     let noise = join_all((0..200).map(|number| {
         let mut question = numbered(burner, "noisy", number);
         question.binding.limits.fuel_per_second = GUEST_FUEL_PER_SECOND_MAX;
@@ -56,7 +57,7 @@ async fn a_noisy_bucket_leaves_every_other_its_answers() {
         workers.ask(numbered(quick, &bucket, number), None)
     }));
     // The noise comes first: it fills the queue before anybody else asks.
-    let (noise, others) = tokio::join!(noise, others);
+    let (noise, others) = tokio::task::unconstrained(join(noise, others)).await;
     assert!(others.iter().all(is_resolved), "{others:?}");
     let turned_away = noise.iter().filter(|report| !is_resolved(report));
     assert!(

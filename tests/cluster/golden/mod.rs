@@ -57,10 +57,19 @@ impl Reopened {
         };
         let cluster = LocalCluster::start(plan).await.expect("the nodes start");
         let reopened = Self { cluster, folder };
-        for node in reopened.nodes().await {
-            node.reaches(NODES - 1).await;
-        }
+        reopened.all_ready().await;
         reopened
+    }
+
+    /// Waits until the nodes reach each other and have compiled their plugins, without which nothing is merged.
+    async fn all_ready(&self) {
+        for node in self.nodes().await {
+            node.reaches(NODES - 1).await;
+            until("its plugins are ready", async || {
+                node.plugins().await.iter().all(|plugin| plugin.is_ready)
+            })
+            .await;
+        }
     }
 
     async fn nodes(&self) -> Vec<Node> {
@@ -79,9 +88,7 @@ impl Reopened {
         for place in 0..NODES {
             self.cluster.start_node(place).await.expect("it starts");
         }
-        for node in self.nodes().await {
-            node.reaches(NODES - 1).await;
-        }
+        self.all_ready().await;
     }
 }
 

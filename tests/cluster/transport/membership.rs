@@ -55,7 +55,6 @@ impl Speaker {
             .ca_certificate(authority)
             .identity(registry.identity(&format!("{name}/{name}.peer")));
         let mut calls = dialled(address, Some(tls)).await.expect("a handshake");
-        let (frames, queue) = mpsc::channel(64);
         let hello = peer_proto::Hello {
             cluster: "dev".to_owned(),
             node: name.to_owned(),
@@ -71,9 +70,19 @@ impl Speaker {
             hello: Some(hello),
             ..Default::default()
         };
-        frames.send(hello).await.expect("room");
-        let linked = calls.link(Request::new(ReceiverStream::new(queue))).await;
-        let mut heard = linked.expect("a link").into_inner();
+        let mut link = None;
+        // A process that has ended keeps its name until the node has noticed.
+        until("the name is free", async || {
+            let (frames, queue) = mpsc::channel(64);
+            frames.send(hello.clone()).await.expect("room");
+            match calls.link(Request::new(ReceiverStream::new(queue))).await {
+                Ok(heard) => link = Some((frames, heard.into_inner())),
+                Err(status) => assert_eq!(status.code(), Code::AlreadyExists, "{status}"),
+            }
+            link.is_some()
+        })
+        .await;
+        let (frames, mut heard) = link.expect("a link");
         let hello = heard.message().await.expect("an answer").expect("a frame");
         assert!(hello.hello.is_some());
         Self {
@@ -353,6 +362,7 @@ async fn membership_decides_who_is_heard_and_not_the_certificate_alone() {
     let pushed = node.push(plugin_bytes("shopping-cart.wasm")).await;
     let plugin = pushed.plugin.expect("a description").digest;
     node.create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     node.put("notes", "secret", "kept").await;
     let policy = proto::SetPolicyRequest {
         auto_join: Some(false),
@@ -455,8 +465,8 @@ async fn who_is_no_member_does_not_choose_how_much_is_logged() {
         answered.await.is_ok()
     })
     .await;
-    let seconds = began.elapsed().as_secs() as usize + 1;
     let lines = harness.log(0)[before..].lines().count();
+    let seconds = began.elapsed().as_secs() as usize + 1;
     // Ten lines a second of each of two kinds; all the rest is counted in them.
     assert!(lines <= 20 * (seconds + 1) + 20, "{lines} in {seconds} s");
     harness.end().await;

@@ -48,6 +48,7 @@ async fn with_notes() -> Secured {
     let harness = Secured::asking().await;
     let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     harness
 }
 
@@ -56,6 +57,7 @@ async fn a_revoked_client_is_cut_off_and_refused_while_another_is_served_by_the_
     let harness = Secured::asking().await;
     let operator = harness.node(0).await;
     operator.create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     harness.registry.client("anna", "anna").await;
     let anna = harness.registry.shown_by("anna", "anna");
     let before = harness.processes();
@@ -156,6 +158,7 @@ async fn a_revoked_node_is_cut_off_from_its_peers_until_it_has_another_certifica
     let harness = Secured::of(3, 0).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
+    harness.all_agree().await;
     let before = harness.processes();
     harness.registry.revoke(&["--node", "n3"]).await;
     // The third one is in the hands of somebody who takes no lists.

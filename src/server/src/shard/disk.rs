@@ -126,10 +126,10 @@ async fn note_watermark(
     }
     node.watermark.send_replace(found);
     node.peers.tell_full(node.is_disk_full());
-    tracing::warn!(watermark = ?found, "the disk of the data folder");
     if before.room() != found.room() {
         node.shards.tell_all(|| Input::Room(found.room())).await;
     }
+    tracing::warn!(watermark = ?found, "the disk of the data folder");
 }
 
 #[cfg(test)]
