@@ -5,6 +5,7 @@
 //!
 //! Invariant: what a client sends as metadata is bounded and printable before it is logged or sent back.
 
+use crate::telemetry::request_span;
 use crate::telemetry::traces::{Trace, TraceStep};
 use http::HeaderMap;
 use rejoin_core::limits::operations::{REQUEST_ID_BYTES_MAX, TRACE_STEP_BYTES_MAX};
@@ -12,7 +13,7 @@ use std::future::Future;
 use std::time::Instant;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Response, Status};
-use tracing::Instrument as _;
+use tracing::Level;
 
 /// The header that carries the request id.
 const REQUEST_ID: &str = "x-request-id";
@@ -29,18 +30,19 @@ pub async fn traced<T>(
     // A sampled request has a trace already.
     let trace = wants_trace.then(|| Trace::current().unwrap_or_else(Trace::begin));
     let begun = Instant::now();
-    let span = tracing::info_span!("request", id, operation);
     let served = async {
         let outcome = match &trace {
             Some(trace) => trace.clone().scope(request).await,
             None => request.await,
         };
-        let ms = begun.elapsed().as_millis() as u64;
-        let code = outcome.as_ref().err().map(Status::code);
-        tracing::debug!(ms, ?code, "answered");
+        if tracing::enabled!(Level::DEBUG) {
+            let ms = begun.elapsed().as_millis() as u64;
+            let code = outcome.as_ref().err().map(Status::code);
+            request_span::current().in_scope(|| tracing::debug!(ms, ?code, "answered"));
+        }
         outcome
     };
-    let outcome = served.instrument(span).await;
+    let outcome = request_span::scope(id.clone(), operation, served).await;
     let steps = trace.map(|trace| trace.steps()).unwrap_or_default();
     match outcome {
         Ok(answer) => {

@@ -6,6 +6,7 @@ pub mod log;
 pub mod metrics;
 #[cfg(feature = "otlp")]
 pub mod otlp;
+pub mod request_span;
 pub mod slow_requests;
 pub mod traces;
 

@@ -5,6 +5,7 @@
 //! Invariant: every slow request is counted, and an overloaded node logs only a few lines a second.
 
 use super::metrics::label::{Label, Operation, Outcome};
+use super::request_span;
 use rejoin_core::names::BucketId;
 use rejoin_security::rate_limit::RateLimit;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,6 +45,7 @@ impl SlowRequests {
         }
         self.count.fetch_add(1, Ordering::Relaxed);
         if let Some(unlisted) = self.lines.take() {
+            let _request = request_span::current().entered();
             tracing::warn!(
                 bucket = Label::bucket(bucket.map(BucketId::stored)).value(),
                 operation = Label::operation(operation).value(),
