@@ -109,7 +109,7 @@ fn banned_crates_stay_out() {
 }
 
 /// `gc` stays compiled in while its proposals are off (RUSTSEC-2026-0570); one compiler, because two could
-/// give a guest different fuel.
+/// give a guest different fuel. `async` lets the host pause a guest (decision 0046), and gives the guest nothing.
 #[test]
 fn wasmtime_is_built_with_gc_and_without_a_second_compiler_or_text() {
     let manifest = read("Cargo.toml");
@@ -122,7 +122,7 @@ fn wasmtime_is_built_with_gc_and_without_a_second_compiler_or_text() {
         line.contains("\"gc\""),
         "the feature `gc` is missing: {line}"
     );
-    for feature in ["winch", "wat", "async", "component-model-async"] {
+    for feature in ["winch", "wat", "component-model-async", "stack-switching"] {
         assert!(
             !line.contains(&format!("\"{feature}\"")),
             "the feature `{feature}`: {line}"

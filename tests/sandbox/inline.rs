@@ -3,9 +3,11 @@
 use super::plugins::{CONCATENATE, PICK_FIRST, TempLibrary, Text, question};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use rejoin_core::limits::{GUEST_INLINE_FUEL, GUEST_INLINE_MEMORY_BYTES, GUEST_INLINE_STREAK};
+use rejoin_core::limits::{
+    GUEST_INLINE_FUEL, GUEST_INLINE_MEMORY_BYTES, GUEST_INLINE_STREAK, GUEST_SLICE_FUEL,
+};
 use rejoin_core::names::Digest;
-use rejoin_core::reconcile::answer::{Answer, Resolution};
+use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution};
 use rejoin_core::reconcile::question::Question;
 use rejoin_sandbox::guest::CallReport;
 use rejoin_sandbox::library::Library;
@@ -44,6 +46,27 @@ async fn an_inline_call_gives_the_answer_and_the_fuel_of_any_other_or_none() {
     assert!(
         (1..6).contains(&answered),
         "both sides of the limit were met"
+    );
+}
+
+#[tokio::test]
+async fn a_call_of_several_slices_takes_exactly_the_fuel_that_short_ones_predict() {
+    let temp = TempLibrary::open();
+    let digest = temp.admit(Text::resolver(BURN_BY_LENGTH).component()).await;
+    let asking = |length| question(digest, &[&"x".repeat(length), "z"]);
+    let [one, two] = [1, 2].map(|length| temp.library.answer(&asking(length)).fuel);
+    let (mut long, needed) = (asking(2_001), one + 2_000 * (two - one));
+    assert!(needed > 2 * GUEST_SLICE_FUEL);
+    long.binding.fuel = needed + 1;
+    let (resolution, fuel) = (Resolution::Pick(0), needed);
+    let answer = temp.library.answer(&long).answer;
+    assert_eq!(answer, Answer::Resolved { resolution, fuel });
+    long.binding.fuel = needed - 100;
+    let fuel = long.binding.fuel;
+    let answer = temp.library.answer(&long).answer;
+    assert_eq!(
+        answer,
+        Answer::Failed(GuestFailure::OutOfFuel { digest, fuel })
     );
 }
 

@@ -121,6 +121,7 @@ fn pool(concurrency: usize) -> PoolingAllocationConfig {
         .total_core_instances(per_call(GUEST_INSTANCES_MAX))
         .total_memories(per_call(GUEST_MEMORIES_MAX))
         .total_tables(per_call(GUEST_TABLES_MAX))
+        .total_stacks(per_call(1))
         .max_core_instances_per_component(GUEST_INSTANCES_MAX as u32)
         .max_memories_per_component(GUEST_MEMORIES_MAX as u32)
         .max_memories_per_module(2)

@@ -29,7 +29,9 @@ pub const GUEST_MEMORIES_MAX: usize = 4;
 pub const GUEST_TABLES_MAX: usize = 32;
 /// Handles that the components within a guest may hold for each other; stubs of WASI were seen to make none.
 pub const GUEST_HANDLES_MAX: usize = 256;
-/// Native stack of a guest; far below the 2 MiB of the thread that it runs on.
+/// Fuel after which a call on a guest thread offers its core to other threads: about a millisecond.
+pub const GUEST_SLICE_FUEL: u64 = 4_000_000;
+/// Native stack of a guest; far below the 2 MiB of the fiber that it runs on.
 pub const GUEST_STACK_BYTES_MAX: usize = 512 * 1024;
 /// Fuel for bringing an instance up, before the call's own; the same on every node (law 7).
 pub const GUEST_INIT_FUEL: u64 = 50_000_000;

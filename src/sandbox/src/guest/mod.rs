@@ -38,11 +38,14 @@ use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{
     DEADLINE_DEFAULT_MS, DESCRIPTION_BYTES_MAX, DESCRIPTION_SAMPLES_MAX, FUEL_DEFAULT,
     GUEST_HANDLES_MAX, GUEST_INIT_FUEL, GUEST_INLINE_FUEL, GUEST_INLINE_MEMORY_BYTES,
-    GUEST_LOG_LINES_MAX, GUEST_MEMORY_BYTES_MAX, RESOLVED_SLACK_BYTES, VALUE_BYTES_MAX,
+    GUEST_LOG_LINES_MAX, GUEST_MEMORY_BYTES_MAX, GUEST_SLICE_FUEL, RESOLVED_SLACK_BYTES,
+    VALUE_BYTES_MAX,
 };
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution, shown};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::verdict::output_bytes_max;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 use wasmtime::Store;
 use wasmtime::component::Instance;
@@ -102,7 +105,7 @@ impl Caller<'_> {
         question: &Question,
         siblings: &[Version],
     ) -> Result<CallReport, &'static str> {
-        let ran = self.resolve_then(question, siblings, |_, _, taken| Ok(taken))?;
+        let ran = self.resolve_then(question, siblings, async |_, _, taken| Ok(taken))?;
         Ok(ran.report(|taken, fuel| Answer::Resolved {
             resolution: taken.into(),
             fuel,
@@ -115,10 +118,10 @@ impl Caller<'_> {
         let Ask::Resolve(siblings) = &question.ask else {
             return Ok(Vec::new());
         };
-        let ran = self.resolve_then(question, siblings, |store, instance, _| {
+        let ran = self.resolve_then(question, siblings, async |store, instance, _| {
             store.set_hostcall_fuel(GUEST_MEMORY_BYTES_MAX);
             let trace = instance.get_typed_func::<(), (Vec<u8>,)>(&mut *store, TRACE_FUNCTION)?;
-            Ok(trace.call(store, ())?.0)
+            Ok(trace.call_async(store, ()).await?.0)
         });
         let ran = ran.map_err(|role| GuestFailure::WrongRole { digest, role })?;
         Ok(ran.result?.0)
@@ -128,7 +131,7 @@ impl Caller<'_> {
         &self,
         question: &Question,
         siblings: &[Version],
-        then: impl FnOnce(&mut Store<Host>, &Instance, ResolutionTaken) -> wasmtime::Result<R>,
+        then: impl AsyncFnOnce(&mut Store<Host>, &Instance, ResolutionTaken) -> wasmtime::Result<R>,
     ) -> Result<Ran<R>, &'static str> {
         let function = self.plugin.resolve.as_ref().ok_or("resolver")?;
         let Binding { params, limits, .. } = &question.binding;
@@ -137,7 +140,7 @@ impl Caller<'_> {
         let mut ancestor = common_ancestor(siblings)
             .filter(|_| self.plugin.is_three_way)
             .cloned();
-        let ran = self.run(&budget, |store, instance| {
+        let ran = self.run(&budget, async |store, instance| {
             let mut siblings = Cow::Borrowed(siblings);
             if self.plugin.upgrade.is_some() {
                 let values = siblings
@@ -148,7 +151,7 @@ impl Caller<'_> {
                         Content::Tombstone => None,
                     });
                 for value in values.chain(&mut ancestor) {
-                    *value = self.upgrade_in(store, instance, question, value)?;
+                    *value = self.upgrade_in(store, instance, question, value).await?;
                 }
                 siblings.to_mut().sort();
                 store.set_hostcall_fuel(output_bytes);
@@ -163,14 +166,14 @@ impl Caller<'_> {
                 extra.as_slice(),
                 &params[..],
             );
-            let (mut taken,) = resolve.call(&mut *store, given)?;
+            let (mut taken,) = resolve.call_async(&mut *store, given).await?;
             // The caller has only the siblings as they were before the upgrade.
             if let (ResolutionTaken::Pick(index), Cow::Owned(upgraded)) = (&taken, &siblings)
                 && let Some(value) = upgraded.get(*index as usize).and_then(Version::bytes)
             {
                 taken = ResolutionTaken::Merged(value.to_vec());
             }
-            then(store, instance, taken)
+            then(store, instance, taken).await
         });
         Ok(ran)
     }
@@ -178,8 +181,8 @@ impl Caller<'_> {
     /// Upgrades one value, and reports it as a merge.
     pub(super) fn upgrade(&self, question: &Question, value: &Bytes) -> CallReport {
         let budget = self.granted(&question.binding, upgraded_bytes_max(value));
-        let ran = self.run(&budget, |store, instance| {
-            self.upgrade_in(store, instance, question, value)
+        let ran = self.run(&budget, async |store, instance| {
+            self.upgrade_in(store, instance, question, value).await
         });
         ran.report(|value, fuel| Answer::Resolved {
             resolution: Resolution::Merged(value),
@@ -187,7 +190,7 @@ impl Caller<'_> {
         })
     }
 
-    fn upgrade_in(
+    async fn upgrade_in(
         &self,
         store: &mut Store<Host>,
         instance: &Instance,
@@ -199,10 +202,12 @@ impl Caller<'_> {
         };
         store.set_hostcall_fuel(upgraded_bytes_max(value));
         let upgrade = instance.get_typed_func::<UpgradeGiven, (Vec<u8>,)>(&mut *store, function)?;
-        let (upgraded,) = upgrade.call(
-            store,
-            (question.key.bytes(), value, &question.binding.params),
-        )?;
+        let (upgraded,) = upgrade
+            .call_async(
+                store,
+                (question.key.bytes(), value, &question.binding.params),
+            )
+            .await?;
         Ok(upgraded.into())
     }
 
@@ -214,14 +219,14 @@ impl Caller<'_> {
         let function = self.plugin.validate.as_ref().ok_or("validator")?;
         let params = &question.binding.params;
         let budget = self.granted(&question.binding, RESOLVED_SLACK_BYTES);
-        let ran = self.run(&budget, |store, instance| {
+        let ran = self.run(&budget, async |store, instance| {
             let validate = instance.get_typed_func::<ValidateGiven, (Result<(), RefusalTaken>,)>(
                 &mut *store,
                 function,
             )?;
             let incoming = SiblingGiven::of(incoming);
             let given = (&question.key.bytes()[..], incoming, &[][..], &params[..]);
-            Ok(validate.call(store, given)?.0)
+            Ok(validate.call_async(store, given).await?.0)
         });
         Ok(ran.report(|taken, fuel| Answer::Judged {
             judgement: judgement(taken),
@@ -237,13 +242,13 @@ impl Caller<'_> {
             return Err(UploadError::NoRole);
         }
         let budget = self.budget(FUEL_DEFAULT, DESCRIPTION_BYTES_MAX);
-        let ran = self.run(&budget, |store, instance| {
+        let ran = self.run(&budget, async |store, instance| {
             if let Err(error) = plugin.check_shapes(store, instance) {
                 return Ok(Err(error));
             }
             let describe = instance
                 .get_typed_func::<(), (DescriptionTaken,)>(&mut *store, &plugin.describe)?;
-            Ok(Ok(describe.call(store, ())?.0))
+            Ok(Ok(describe.call_async(store, ()).await?.0))
         });
         let (taken, _) = ran
             .result
@@ -263,10 +268,10 @@ impl Caller<'_> {
     pub(super) fn check_params(&self, params: &[u8]) -> Result<(), ParamsError> {
         let function = &self.plugin.check_params;
         let budget = self.budget(FUEL_DEFAULT, RESOLVED_SLACK_BYTES);
-        let ran = self.run(&budget, |store, instance| {
+        let ran = self.run(&budget, async |store, instance| {
             let check = instance
                 .get_typed_func::<(&[u8],), (Result<(), String>,)>(&mut *store, function)?;
-            Ok(check.call(store, (params,))?.0)
+            Ok(check.call_async(store, (params,)).await?.0)
         });
         let digest = self.plugin.digest;
         let (said, _) = ran.result?;
@@ -312,7 +317,7 @@ impl Caller<'_> {
     fn run<R>(
         &self,
         budget: &Budget,
-        call: impl FnOnce(&mut Store<Host>, &Instance) -> wasmtime::Result<R>,
+        call: impl AsyncFnOnce(&mut Store<Host>, &Instance) -> wasmtime::Result<R>,
     ) -> Ran<R> {
         let _slot = self.inline.is_none().then(|| self.engine.slot());
         let started = Instant::now();
@@ -327,7 +332,7 @@ impl Caller<'_> {
             phase = Phase::Call;
             start_fuel -= store.get_fuel()?;
             store.set_fuel(budget.fuel)?;
-            let taken = call(&mut store, &instance)?;
+            let taken = in_slices(call(&mut store, &instance))?;
             Ok((taken, budget.fuel.saturating_sub(store.get_fuel()?)))
         });
         let wall_us = started.elapsed().as_micros() as u64;
@@ -357,8 +362,22 @@ impl Caller<'_> {
 
     /// Brings an instance up on fuel of its own, so that the call itself has exactly the bucket's.
     fn start(&self, store: &mut Store<Host>, fuel: u64) -> wasmtime::Result<Instance> {
+        store.fuel_async_yield_interval(Some(GUEST_SLICE_FUEL))?;
         store.set_fuel(fuel)?;
-        self.plugin.pre.instantiate(store)
+        in_slices(self.plugin.pre.instantiate_async(store))
+    }
+}
+
+/// Runs a guest to its end on this thread. It pauses after each slice of fuel, and waits for nothing else.
+///
+/// The kernel lets a running thread finish its time slice of some milliseconds. Yielding gives the core to a request much sooner.
+fn in_slices<T>(guest: impl Future<Output = T>) -> T {
+    let mut guest = pin!(guest);
+    loop {
+        match guest.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(result) => return result,
+            Poll::Pending => std::thread::yield_now(),
+        }
     }
 }
 
