@@ -20,11 +20,11 @@ MIB = 1024 * 1024
 class Cluster:
     """Nodes without certificates on loopback; `settings` are fields of their configuration."""
 
-    def __init__(self, nodes, **settings):
+    def __init__(self, nodes, port=PORT, **settings):
         self.folder = tempfile.TemporaryDirectory(dir=".")
-        self.urls = [f"http://127.0.0.1:{PORT + place}" for place in range(nodes)]
+        self.urls = [f"http://127.0.0.1:{port + place}" for place in range(nodes)]
         self.processes = {}
-        peer = lambda place: f"127.0.0.1:{PORT + 100 + place}"
+        peer = lambda place: f"127.0.0.1:{port + 100 + place}"
         members = "".join(f'[[members]]\nnode = "n{place}"\npeer = "{peer(place)}"\n' for place in range(nodes))
         for place, url in enumerate(self.urls):
             own = {"node": f"n{place}", "data": str(self.data(place)), "client": url.removeprefix("http://"), "peer": peer(place)}
@@ -56,7 +56,7 @@ class Cluster:
         command = [REJOIN, "serve", "--config", self.data(place).with_suffix(".toml")]
         self.processes[place] = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         if not self.processes[place].stdout.readline():
-            raise SystemExit(f"node {place} did not start; is port {PORT + place} free? REJOIN_PORT selects others")
+            raise SystemExit(f"node {place} did not start; is the port of {self.urls[place]} free? REJOIN_PORT selects others")
         return time.monotonic() - begun
 
     def stop(self, place):

@@ -2,6 +2,9 @@
 //!
 //! Dynamo 4.5, 4.6 and 5 (the state machine of a read, read repair). Stores nothing but what a replica lacks.
 //!
+//! A hedged get asks only R replicas at first. It asks the others as soon as one is late, fails, or shows that repair may be needed
+//! (decision 0047).
+//!
 //! Invariant: the resolved value goes to the client alone (law 6); a replica is sent stored versions only.
 
 use super::guest_deadline::{out_of_time, resolve_by};
@@ -43,6 +46,13 @@ enum Phase {
     Answered,
 }
 
+/// The reads that a get has not sent, because R others may be enough.
+#[derive(Debug)]
+struct Hedge {
+    held_back: Vec<ReplicaRequest>,
+    until: Millis,
+}
+
 /// A get in flight.
 #[derive(Debug)]
 pub struct GetCoordinator {
@@ -54,6 +64,7 @@ pub struct GetCoordinator {
     properties: Properties,
     tracker: QuorumTracker,
     replica_requests: Vec<ReplicaRequest>,
+    hedge: Option<Hedge>,
     round: WaitRound,
     /// What each replica that answered holds.
     replies: BTreeMap<NodeId, Object>,
@@ -84,6 +95,7 @@ impl GetCoordinator {
             properties,
             replica_requests: tracker.replica_requests(),
             tracker,
+            hedge: None,
             round,
             replies: BTreeMap::new(),
             merged: Object::default(),
@@ -91,6 +103,31 @@ impl GetCoordinator {
             largest: 0,
             phase: Phase::Gathering,
         }
+    }
+
+    /// Holds back the reads beyond the quorum, at most `until` then. `me` is asked, and the others take turns by `turn`.
+    pub fn hedge(&mut self, until: Millis, me: &NodeId, turn: usize) {
+        let needed = self.tracker.needed();
+        let quorum = usize::from(needed.answers.max(needed.primaries));
+        let requests = &mut self.replica_requests;
+        if quorum >= requests.len() {
+            return;
+        }
+        requests.sort_by_key(|request| request.to != *me);
+        let own = usize::from(requests[0].to == *me);
+        let others = &mut requests[own..];
+        others.rotate_left(turn % others.len());
+        let held_back = requests.split_off(quorum);
+        self.hedge = Some(Hedge { held_back, until });
+    }
+
+    /// Releases the reads that were held back. Says whether there were any.
+    fn ask_all(&mut self) -> bool {
+        let Some(hedge) = self.hedge.take() else {
+            return false;
+        };
+        self.replica_requests.extend(hedge.held_back);
+        true
     }
 
     /// The replicas that the router must send requests to, without duplicates. If `first` is among them, it comes alone, and
@@ -134,6 +171,11 @@ impl GetCoordinator {
         if self.replies.contains_key(&from) || !self.tracker.asks(&from) {
             return GetStep::Wait; // The network delivered it twice.
         }
+        let is_unsettled =
+            || object.is_empty() || self.replies.values().any(|held| *held != object);
+        if self.hedge.is_some() && is_unsettled() {
+            self.ask_all();
+        }
         self.fastest.get_or_insert_with(|| from.clone());
         self.largest = self.largest.max(object.size_bytes());
         if self.phase == Phase::Gathering {
@@ -151,6 +193,7 @@ impl GetCoordinator {
         standing: Standing,
         left: Option<Object>,
     ) -> GetStep {
+        self.ask_all();
         let knows = left.as_ref().is_some_and(|object| !object.is_empty());
         if let Some(object) = left.filter(|_| self.tracker.asks(from))
             && self.phase == Phase::Gathering
@@ -163,6 +206,7 @@ impl GetCoordinator {
     }
 
     pub fn on_failure(&mut self, from: &NodeId) -> GetStep {
+        self.ask_all();
         let (verdict, replica_request) = self.tracker.on_failure(from);
         self.replica_requests.extend(replica_request);
         self.advance(verdict)
@@ -170,6 +214,7 @@ impl GetCoordinator {
 
     /// A replica is overloaded.
     pub fn on_overloaded(&mut self, from: &NodeId) -> GetStep {
+        self.ask_all();
         let (verdict, replica_request) = self.tracker.on_overloaded(from);
         self.replica_requests.extend(replica_request);
         self.advance(verdict)
@@ -282,6 +327,9 @@ impl GetCoordinator {
 
     /// When `on_timer` is due, as long as the client has no answer.
     pub fn wakes_at(&self) -> Millis {
+        if let (Phase::Gathering, Some(hedge)) = (&self.phase, &self.hedge) {
+            return hedge.until.min(self.deadline);
+        }
         match &self.phase {
             Phase::Gathering if self.tracker.is_worth_waking() || self.is_short() => {
                 self.round.ends_at().min(self.deadline)
@@ -291,7 +339,7 @@ impl GetCoordinator {
         }
     }
 
-    /// Handles the client's deadline or the end of a wait round.
+    /// Handles the client's deadline, the end of the hedge or that of a wait round.
     pub fn on_timer(&mut self, now: Millis) -> GetStep {
         if self.phase == Phase::Gathering && self.is_short() {
             return self.on_verdict(QuorumState::Impossible);
@@ -300,7 +348,9 @@ impl GetCoordinator {
             return self.on_deadline();
         }
         self.round.restart(now);
-        self.replica_requests.extend(self.tracker.on_late());
+        if !self.ask_all() {
+            self.replica_requests.extend(self.tracker.on_late());
+        }
         GetStep::Wait
     }
 
@@ -328,7 +378,10 @@ impl GetCoordinator {
 
     /// The nodes that did not answer in time.
     pub fn silent(&self) -> Vec<NodeId> {
-        self.tracker.silent()
+        match self.hedge {
+            Some(_) => Vec::new(), // No round has passed, and not all were asked.
+            None => self.tracker.silent(),
+        }
     }
 
     pub fn asks(&self, node: &NodeId) -> bool {
@@ -381,7 +434,7 @@ impl GetCoordinator {
 
     /// Whether all contacted nodes have responded.
     pub fn is_complete(&self) -> bool {
-        self.phase == Phase::Answered && self.tracker.is_complete()
+        self.phase == Phase::Answered && (self.hedge.is_some() || self.tracker.is_complete())
     }
 
     /// The stale primaries, and the merged object to repair them with.

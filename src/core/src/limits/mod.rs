@@ -196,6 +196,10 @@ pub const RETAINED_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 
 /// Leaves of a hash tree (4.7): 4 KiB a tree, and one in 256 keys is listed for each key that differs.
 pub const TREE_LEAVES: usize = 256;
+/// A partition with fewer key ranges than this is listed whole: a search would save little.
+pub const TREE_RANGES_MIN: usize = 16;
+/// Slices that are read to find the sum of a part of a key range; the range may have grown since it was one slice.
+pub const TREE_RANGE_SLICES_MAX: usize = 2;
 /// Records that are looked at in one go, for a hash tree or a list of keys; a client waits behind them.
 pub const SLICE_ITEMS_MAX: usize = 256;
 /// Bytes of records after which a slice ends early.
@@ -233,6 +237,8 @@ pub const BACKGROUND_RATE_MAX: u64 = 4_096;
 pub const BACKGROUND_RATE_MIN: u64 = 8;
 /// What a background merge costs in such items: a guest runs, and all replicas write durably.
 pub const CONVERGE_ITEMS: i64 = 16;
+/// What the delivery of a hint costs in such items while there are clients: both nodes write, and the receiver syncs.
+pub const HINT_ITEMS: i64 = 16;
 /// Background work backs off when the 99th percentile of requests takes longer (6.5).
 pub const FOREGROUND_P99_MS_DEFAULT: u64 = 50;
 /// Seconds over which the percentile is taken (6.5).
@@ -255,6 +261,8 @@ pub const SUSPECT_MS_MAX: u64 = 60_000;
 pub const FIRST_CONTACT_MS: u64 = 5_000;
 /// Probes are small, but there is one for each shard.
 pub const PROBE_MS_MIN: u64 = 50;
+/// With hedging, one get in this many still asks all replicas, so that read repair reaches them whatever R is.
+pub const UNHEDGED_ONE_IN: u64 = 16;
 /// Below one round trip, every request would use fallbacks.
 pub const FALLBACK_AFTER_MS_MIN: u64 = 10;
 /// How long a put waits for stragglers after its answer, before what they miss becomes a hint.

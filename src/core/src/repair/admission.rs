@@ -116,6 +116,13 @@ impl Admission {
         is_permitted
     }
 
+    /// Whether a client's request has ended in this second or the one before.
+    pub fn has_clients(&mut self, now: Millis) -> bool {
+        self.advance(now);
+        let mut latest = self.window.back().into_iter().chain([&self.current]);
+        latest.any(|second| second.requests > 0)
+    }
+
     /// Milliseconds from one item to the next.
     fn pause_ms(&self) -> u64 {
         1_000_u64.div_ceil(self.rate)

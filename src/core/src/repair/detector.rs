@@ -83,6 +83,11 @@ impl Detector {
         self.doubts.get(peer).is_some_and(|doubt| doubt.is_down)
     }
 
+    /// Whether a peer is suspected or down.
+    pub fn is_doubted(&self, peer: &NodeId) -> bool {
+        self.doubts.contains_key(peer)
+    }
+
     /// The peers that are down, and for how long nothing has come back from them.
     pub fn opinions(&self, now: Millis) -> Vec<(NodeId, u64)> {
         let down = self.doubts.iter().filter(|(_, doubt)| doubt.is_down);

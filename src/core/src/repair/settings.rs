@@ -22,6 +22,8 @@ pub struct RepairSettings {
     pub probe_ms: u64,
     /// How long a replica may be silent before a fallback is asked.
     pub fallback_after_ms: u64,
+    /// How long a get waits for R replicas before it asks the others; 0: it asks all at once.
+    pub hedge_after_ms: u64,
     /// How long a process waits for its first contact with a peer; 0: not at all.
     pub first_contact_ms: u64,
     /// Hints that are kept.
@@ -51,6 +53,7 @@ impl Default for RepairSettings {
             suspect_ms: SUSPECT_MS,
             probe_ms: PROBE_MS,
             fallback_after_ms: FALLBACK_AFTER_MS,
+            hedge_after_ms: 0,
             first_contact_ms: 0,
             hints_max: HINTS_MAX,
             hint_bytes_max: HINT_BYTES_MAX,

@@ -133,6 +133,8 @@ fn fresh_seeds_of_any_base_unfold_to_every_kind_of_run() {
         let plans: Vec<Plan> = (0..100).map(|n| Plan::of(plan::fresh(base + n))).collect();
         assert!(plans.iter().any(|plan| plan.rebinds), "{base}");
         assert!(plans.iter().any(|plan| plan.has_deaf_nodes), "{base}");
+        let hedges = |plan: &Plan| plan.settings().hedge_after_ms > 0;
+        assert!(plans.iter().any(hedges), "{base}");
     }
 }
 

@@ -234,6 +234,11 @@ impl Plan {
             reap_interval_ms,
             tombstone_horizon_ms,
             converge_quiet_ms: self.converge_quiet_ms,
+            // No kept seed is among these.
+            hedge_after_ms: match self.seed >= fresh(0) && self.seed % 11 == 1 {
+                true => 1 + self.seed % 5,
+                false => 0,
+            },
             first_contact_ms: match self.tells_of_connections {
                 true => FIRST_CONTACT_MS,
                 false => 0,

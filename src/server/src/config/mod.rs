@@ -154,6 +154,9 @@ pub struct Config {
     /// How long a replica may be silent before a fallback is used.
     #[serde(default = "defaults::fallback_after", with = "duration")]
     pub fallback_after: Duration,
+    /// How long a get waits for R replicas before it asks the others; 0: it asks all at once.
+    #[serde(default, with = "duration")]
+    pub hedge_after: Duration,
     /// The time before a hint that was not taken is offered again; doubled with each failure.
     #[serde(default = "defaults::hint_retry", with = "duration")]
     pub hint_retry: Duration,
@@ -235,6 +238,7 @@ impl Config {
             audit_one_in: defaults::audit_one_in(),
             probe: defaults::probe(),
             fallback_after: defaults::fallback_after(),
+            hedge_after: Duration::ZERO,
             hint_retry: defaults::hint_retry(),
             hints_max: defaults::hints_max(),
             hint_bytes_max: defaults::hint_bytes_max(),
@@ -406,6 +410,8 @@ impl Config {
             time("suspect", self.suspect, SUSPECT_MS_MIN..=SUSPECT_MS_MAX),
             time("probe", self.probe, PROBE_MS_MIN..=SUSPECT_MS_MAX),
             time("fallback_after", self.fallback_after, fallbacks),
+            time("hedge_after", self.hedge_after, 1..=DEADLINE_MAX_MS)
+                .or_zero("to ask all replicas at once"),
             time("hint_retry", self.hint_retry, retries),
             time("sync_timeout", self.sync_timeout, syncs),
         ]
@@ -454,6 +460,7 @@ impl Config {
             suspect_ms: milliseconds(self.suspect),
             probe_ms: milliseconds(self.probe),
             fallback_after_ms: milliseconds(self.fallback_after),
+            hedge_after_ms: milliseconds(self.hedge_after),
             first_contact_ms: FIRST_CONTACT_MS,
             hints_max: self.hints_max,
             hint_bytes_max: self.hint_bytes_max,

@@ -5,7 +5,7 @@
 //! Invariant: a hint is deleted only after every node that should have it has acknowledged it from its disk.
 
 use crate::bucket::Ack;
-use crate::limits::HINT_DELIVERY_MS;
+use crate::limits::{HINT_DELIVERY_MS, HINT_ITEMS};
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::context::view::ShardView;
@@ -146,8 +146,13 @@ impl HintDelivery {
         if hints.is_empty() {
             self.offers.on_end(home, now, settings.hint_retry_ms);
         }
+        // A backlog is delivered within a second or two, before latencies could lower the rate.
+        let items = match cx.rate.has_clients(now) {
+            true => HINT_ITEMS,
+            false => 1,
+        };
         for hint in hints {
-            if !cx.permit(WorkKind::Hints) {
+            if !cx.rate.permit_heavy(now, WorkKind::Hints, items) {
                 return self.offers.hold(home, cx.rate.next_permit_at(now));
             }
             if self.offers.on_sent(&hint) {

@@ -128,6 +128,17 @@ impl PeerHealth {
         self.contacts.is_unconnected(peer) || self.is_down(peer)
     }
 
+    /// Whether the owners of a key stay as they are, and each can be expected to answer at once.
+    pub fn is_calm(&self, list: &PreferenceList, now: Millis) -> bool {
+        let is_doubtful = |node| {
+            self.detector.is_doubted(node)
+                || self.contacts.is_unconnected(node)
+                || self.contacts.is_awaited(node)
+                || self.load.is_busy(node, now)
+        };
+        list.pending.is_empty() && list.heirs.is_empty() && !list.primaries.iter().any(is_doubtful)
+    }
+
     /// Chooses the nodes that a get or a listing asks.
     pub fn read_tracker(
         &self,

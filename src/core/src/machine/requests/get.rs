@@ -8,7 +8,7 @@ use crate::coordinator::get::{GetCoordinator, GetStep};
 use crate::coordinator::quorum::Needed;
 use crate::coordinator::replica_slot::{ReplicaRequest, Standing};
 use crate::coordinator::request::{GetError, GetRequest};
-use crate::limits::READ_REPAIR_WINDOW_MS;
+use crate::limits::{READ_REPAIR_WINDOW_MS, UNHEDGED_ONE_IN};
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
 use crate::machine::effect::Effect;
@@ -16,11 +16,13 @@ use crate::machine::message::{Message, ReplicaFailure};
 use crate::names::{ClientId, Millis, NodeId, RequestId};
 use crate::replica::merge_log::as_much_as_fits;
 use std::collections::BTreeMap;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The open gets of a shard.
 #[derive(Debug, Default)]
 pub struct Gets {
     open: BTreeMap<RequestId, Box<GetCoordinator>>,
+    started: u64,
 }
 
 impl Gets {
@@ -32,7 +34,8 @@ impl Gets {
         expected_bytes: usize,
         deadline: Millis,
     ) {
-        match admit(cx, client, request, deadline) {
+        self.started += 1;
+        match admit(cx, client, request, deadline, self.started) {
             Ok(get) => {
                 let id = cx.in_flight.open(InFlightKind::Get, deadline);
                 self.open.insert(id, Box::new(get));
@@ -186,6 +189,7 @@ fn admit(
     client: ClientId,
     request: GetRequest,
     deadline: Millis,
+    number: u64,
 ) -> Result<GetCoordinator, GetError> {
     if let Some(limit) = cx.in_flight.overload() {
         return Err(GetError::Overloaded { limit });
@@ -201,7 +205,7 @@ fn admit(
         .view
         .preference_list(cx.view.partition_of(&key), properties.n);
     let tracker = cx.peers.read_tracker(&list, properties, needed);
-    Ok(GetCoordinator::start(
+    let mut get = GetCoordinator::start(
         client,
         key,
         properties.clone(),
@@ -209,7 +213,16 @@ fn admit(
         cx.wait_round(),
         cx.now.wall_ms,
         deadline,
-    ))
+    );
+    let (now, after_ms) = (cx.now.monotonic, cx.view.settings().hedge_after_ms);
+    if after_ms > 0 && cx.peers.is_calm(&list, now) {
+        // Hashed, so that no pattern of requests keeps a key from one of its replicas.
+        let turn = xxh3_64(&number.to_le_bytes());
+        if !turn.is_multiple_of(UNHEDGED_ONE_IN) {
+            get.hedge(now.after(after_ms), cx.view.me(), (turn >> 32) as usize);
+        }
+    }
+    Ok(get)
 }
 
 /// This node is asked before the others, and answers within the step. They then send only an object that differs from its own.

@@ -12,6 +12,7 @@ mod clocks;
 mod cluster;
 mod contact;
 mod converging;
+mod hedging;
 mod interrupted;
 mod merge_inputs;
 mod moving;

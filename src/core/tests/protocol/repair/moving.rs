@@ -333,6 +333,42 @@ fn wait_for_a_second(cluster: &mut Cluster) -> u64 {
 }
 
 #[test]
+fn s6_5_hints_are_delivered_more_slowly_while_there_are_clients() {
+    let taken_ms = |has_clients: bool| {
+        let settings = RepairSettings {
+            anti_entropy_interval_ms: 0,
+            ..RepairSettings::default()
+        };
+        let mut cluster = Cluster::with(&["a", "b", "c"], 1, settings);
+        cluster.silent.insert(node("c"));
+        for number in 0..1_000 {
+            assert!(cluster.put("a", &key("notes", &format!("key-{number}")), "missed by c"));
+        }
+        cluster.run(20_000);
+        cluster.silent.clear();
+        let mut begun_ms = None;
+        for _ in 0..6_000 {
+            if has_clients {
+                cluster.get("a", &key("notes", "other"));
+            }
+            cluster.run(10);
+            let kept = cluster.machines[&node("a")].hints();
+            match kept.iter().map(|backlog| backlog.count).sum() {
+                0 => return cluster.now_ms - begun_ms.expect("there were hints"),
+                1_000_usize => {}
+                _ => begun_ms = begun_ms.or(Some(cluster.now_ms)),
+            }
+        }
+        panic!("the hints stay");
+    };
+    let (alone, beside) = (taken_ms(false), taken_ms(true));
+    assert!(
+        alone < 500 && (3_000..5_000).contains(&beside),
+        "{alone} and {beside} ms"
+    );
+}
+
+#[test]
 fn s6_5_d44_hints_give_way_to_clients_that_wait() {
     let settings = RepairSettings {
         anti_entropy_interval_ms: 0,
