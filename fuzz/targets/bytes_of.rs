@@ -346,7 +346,10 @@ fn answers() -> Vec<TreeAnswer> {
     vec![
         TreeAnswer::Root(u128::MAX - 5),
         TreeAnswer::Building { records: 12 },
-        TreeAnswer::Leaves(Box::new(*Tree::default().leaves())),
+        TreeAnswer::Leaves {
+            leaves: Box::new(*Tree::default().leaves()),
+            has_sums: false,
+        },
         TreeAnswer::Keys {
             keys: vec![(key("a"), 1)],
             covered: Some(key("b")),

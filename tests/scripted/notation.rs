@@ -78,6 +78,7 @@ impl Names {
         match ask {
             TreeQuery::Root => "what is your root".to_owned(),
             TreeQuery::Leaves => "what are your leaves".to_owned(),
+            TreeQuery::Sum { .. } => "is your sum of these keys the same".to_owned(),
             TreeQuery::Keys { .. } => "what are your keys in the leaves that differ".to_owned(),
             TreeQuery::Copy { key } => format!("what have you of {}", name(key)),
             TreeQuery::Give { key, object, .. } => {
@@ -106,7 +107,8 @@ impl Names {
         match answer {
             TreeAnswer::Root(_) => "root".to_owned(),
             TreeAnswer::Building { records } => format!("tree is built, at {records} records"),
-            TreeAnswer::Leaves(_) => "leaves".to_owned(),
+            TreeAnswer::Leaves { .. } => "leaves".to_owned(),
+            TreeAnswer::Sum { is_equal } => format!("the same: {is_equal}"),
             TreeAnswer::Keys { keys, .. } => {
                 let names: Vec<String> = keys.iter().map(|(key, _)| name(key)).collect();
                 format!("keys {}", names.join(","))

@@ -19,6 +19,7 @@ use rejoin_core::machine::message::Message;
 use rejoin_core::names::{Key, RequestId};
 use rejoin_core::repair::hash_tree::{LeafSet, Leaves};
 use rejoin_core::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use rejoin_core::repair::key_ranges::KeySpan;
 use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::ring::change::ChangeId;
 use rejoin_core::ring::partition::PartitionId;
@@ -28,6 +29,11 @@ pub fn encode_ask(partition: PartitionId, n: u8, ask: &TreeQuery) -> proto::Repa
     let body = match ask {
         TreeQuery::Root => Body::Root(proto::Nothing {}),
         TreeQuery::Leaves => Body::Leaves(proto::Nothing {}),
+        TreeQuery::Sum { span, sum } => Body::Sum(proto::SumAsk {
+            after: span.after.as_ref().map(encode_key),
+            upto: span.upto.as_ref().map(encode_key),
+            sum: encode_hash(*sum),
+        }),
         TreeQuery::Keys {
             leaves,
             after,
@@ -70,6 +76,13 @@ pub fn decode_ask(request_id: RequestId, repair: proto::Repair) -> Decoded<Messa
     let ask = match repair.ask.ok_or(RepairDecodeError::Missing("question"))? {
         Body::Root(_) => TreeQuery::Root,
         Body::Leaves(_) => TreeQuery::Leaves,
+        Body::Sum(ask) => TreeQuery::Sum {
+            span: KeySpan {
+                after: ask.after.map(decode_key).transpose()?,
+                upto: ask.upto.map(decode_key).transpose()?,
+            },
+            sum: decode_hash("sum", &ask.sum)?,
+        },
         Body::Keys(keys) => TreeQuery::Keys {
             leaves: LeafSet::from_bytes(&keys.leaves)
                 .ok_or(RepairDecodeError::Missing("set of leaves"))?,
@@ -112,9 +125,10 @@ pub fn decode_ask(request_id: RequestId, repair: proto::Repair) -> Decoded<Messa
 pub fn encode_answer(answer: &TreeAnswer) -> proto::Repaired {
     use proto::repaired::Answer as Body;
     let body = match answer {
-        TreeAnswer::Root(root) => Body::Root(Bytes::copy_from_slice(&root.to_be_bytes())),
+        TreeAnswer::Root(root) => Body::Root(encode_hash(*root)),
         TreeAnswer::Building { records } => Body::Building(*records),
-        TreeAnswer::Leaves(leaves) => Body::Leaves(encode_fingerprints(leaves.iter())),
+        TreeAnswer::Leaves { leaves, .. } => Body::Leaves(encode_fingerprints(leaves.iter())),
+        TreeAnswer::Sum { is_equal } => Body::IsSumEqual(*is_equal),
         TreeAnswer::Keys { keys, covered } => Body::Keys(proto::KeysReply {
             keys: keys.iter().map(|(key, _)| encode_key(key)).collect(),
             fingerprints: encode_fingerprints(keys.iter().map(|(_, fingerprint)| fingerprint)),
@@ -129,7 +143,10 @@ pub fn encode_answer(answer: &TreeAnswer) -> proto::Repaired {
         }),
         TreeAnswer::Refused(refusal) => Body::Refused(encode_refusal(refusal)),
     };
-    proto::Repaired { answer: Some(body) }
+    proto::Repaired {
+        answer: Some(body),
+        has_sums: matches!(answer, TreeAnswer::Leaves { has_sums: true, .. }),
+    }
 }
 
 pub fn decode_answer(request_id: RequestId, repaired: proto::Repaired) -> Decoded<Message> {
@@ -138,10 +155,8 @@ pub fn decode_answer(request_id: RequestId, repaired: proto::Repaired) -> Decode
         .answer
         .ok_or(RepairDecodeError::Missing("answer"))?
     {
-        Body::Root(root) => match decode_fingerprints(&root, 1)?.first() {
-            Some(root) => TreeAnswer::Root(*root),
-            None => return Err(RepairDecodeError::Missing("root")),
-        },
+        Body::Root(root) => TreeAnswer::Root(decode_hash("root", &root)?),
+        Body::IsSumEqual(is_equal) => TreeAnswer::Sum { is_equal },
         Body::Building(records) => TreeAnswer::Building { records },
         Body::Leaves(leaves) => {
             let leaves = decode_fingerprints(&leaves, TREE_LEAVES)?;
@@ -149,7 +164,10 @@ pub fn decode_answer(request_id: RequestId, repaired: proto::Repaired) -> Decode
                 Ok(leaves) => leaves,
                 Err(_) => return Err(RepairDecodeError::Missing("leaves")),
             };
-            TreeAnswer::Leaves(Box::new(leaves))
+            TreeAnswer::Leaves {
+                leaves: Box::new(leaves),
+                has_sums: repaired.has_sums,
+            }
         }
         Body::Keys(reply) => {
             let limit = SLICE_ITEMS_MAX + SLICE_CHUNK_ITEMS;
@@ -178,6 +196,15 @@ pub fn decode_answer(request_id: RequestId, repaired: proto::Repaired) -> Decode
     };
     let answer = Box::new(answer);
     Ok(Message::Repaired { request_id, answer })
+}
+
+fn encode_hash(hash: u128) -> Bytes {
+    Bytes::copy_from_slice(&hash.to_be_bytes())
+}
+
+fn decode_hash(what: &'static str, bytes: &Bytes) -> Decoded<u128> {
+    let hash = decode_fingerprints(bytes, 1)?.pop();
+    hash.ok_or(RepairDecodeError::Missing(what))
 }
 
 fn bounded(what: &'static str, found: u32, limit: usize) -> Decoded<usize> {
@@ -280,6 +307,13 @@ mod tests {
         let asks = [
             TreeQuery::Root,
             TreeQuery::Leaves,
+            TreeQuery::Sum {
+                span: KeySpan {
+                    after: Some(key("a")),
+                    upto: None,
+                },
+                sum: u128::MAX - 5,
+            },
             TreeQuery::Keys {
                 leaves,
                 after: None,
@@ -321,7 +355,16 @@ mod tests {
         let answers = [
             TreeAnswer::Root(u128::MAX - 5),
             TreeAnswer::Building { records: 12 },
-            TreeAnswer::Leaves(Box::new([3; TREE_LEAVES])),
+            TreeAnswer::Leaves {
+                leaves: Box::new([3; TREE_LEAVES]),
+                has_sums: false,
+            },
+            TreeAnswer::Leaves {
+                leaves: Box::new([3; TREE_LEAVES]),
+                has_sums: true,
+            },
+            TreeAnswer::Sum { is_equal: false },
+            TreeAnswer::Sum { is_equal: true },
             TreeAnswer::Keys {
                 keys: vec![(key("a"), 1), (key("b"), u128::MAX)],
                 covered: Some(key("b")),
@@ -345,6 +388,7 @@ mod tests {
     #[test]
     fn more_keys_than_a_slice_has_and_keys_without_fingerprints_are_refused() {
         let reply = |keys: usize, fingerprints: usize| proto::Repaired {
+            has_sums: false,
             answer: Some(proto::repaired::Answer::Keys(proto::KeysReply {
                 keys: vec![encode_key(&key("a")); keys],
                 fingerprints: vec![0; fingerprints * FINGERPRINT_BYTES].into(),

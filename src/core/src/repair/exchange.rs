@@ -1,15 +1,18 @@
 //! One exchange with one peer about one partition: from the roots down to the records that differ (Dynamo 4.7).
 //!
 //! Knows what to ask next and what an answer means. Sends, reads and writes nothing. Only keys that differ move, so an
-//! interrupted exchange resumes by starting again.
+//! interrupted exchange resumes by starting again. If few leaves of a large partition differ, it bisects the key ranges, and lists
+//! only those that differ.
 //!
 //! Invariant: an exchange ends: every answer advances it, and without one for `EXCHANGE_STALL_MS` it has failed (law 12).
 
 use super::difference::{KeyRepair, Mode, differences, up_to};
 use super::hash_tree::{LeafSet, Tree};
 use super::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use super::key_ranges::{KeyRanges, KeySpan};
 use crate::limits::{EXCHANGE_STALL_MS, EXCHANGE_WINDOW, EXCHANGE_WINDOW_BYTES, TREE_WAIT_MS};
 use crate::names::{Key, Millis, NodeId};
+use crate::replica::layout::order;
 use crate::replica::listing::Slice;
 use crate::ring::partition::PartitionId;
 use std::collections::VecDeque;
@@ -32,6 +35,8 @@ pub enum ExchangeStep {
     Grow,
     /// Put this question to the peer; the answer goes to `on_answer`.
     Ask(TreeQuery),
+    /// Add up the local records of this span; the sum goes to `on_sum`.
+    Sum(KeySpan),
     /// List the local keys after this one; they go to `on_slice`.
     List(Option<Key>),
     /// Move this key, if background work may; then `on_begun`, or `put_back`.
@@ -60,6 +65,8 @@ pub enum ExchangeError {
 enum Stage {
     Root,
     Leaves,
+    /// Compares the sums of a span; the local one once it is known.
+    Sum(KeySpan, Option<u128>),
     /// Lists the local keys after this one.
     List(Option<Key>),
     /// Compares them with the peer's; after `after`, up to `upto`, where none means the end of the partition.
@@ -87,6 +94,10 @@ pub struct Exchange {
     /// As far as the peer has built its tree.
     peer_records: u64,
     leaves: LeafSet,
+    /// Bisections that may still begin. They are bounded, since writes in flight and outgrown ranges look like differences.
+    searches_left: usize,
+    /// The end of the shortest span that the latest bisection found to differ; none: that of the partition.
+    differs_upto: Option<Key>,
     todo: VecDeque<(Key, KeyRepair)>,
     in_flight: usize,
     bytes_in_flight: usize,
@@ -106,6 +117,8 @@ impl Exchange {
             deadline: now.after(EXCHANGE_STALL_MS),
             peer_records: 0,
             leaves: LeafSet::default(),
+            searches_left: 0,
+            differs_upto: None,
             todo: VecDeque::new(),
             in_flight: 0,
             bytes_in_flight: 0,
@@ -148,6 +161,11 @@ impl Exchange {
             }
             Stage::Root => self.ask(TreeQuery::Root),
             Stage::Leaves => self.ask(TreeQuery::Leaves),
+            Stage::Sum(span, None) => ExchangeStep::Sum(span.clone()),
+            Stage::Sum(span, Some(sum)) => {
+                let (span, sum) = (span.clone(), *sum);
+                self.ask(TreeQuery::Sum { span, sum })
+            }
             Stage::List(after) => ExchangeStep::List(after.clone()),
             Stage::Keys { after, upto, .. } => {
                 let (leaves, after, upto) = (self.leaves, after.clone(), upto.clone());
@@ -196,8 +214,12 @@ impl Exchange {
         self.on_progress(now);
         match next {
             Some(after) => {
-                self.stage = Stage::List(Some(after.clone()));
-                ExchangeStep::List(Some(after))
+                let upto = self.differs_upto.as_ref();
+                match upto.is_some_and(|upto| order(upto) <= order(&after)) {
+                    true => self.search(Some(after)),
+                    false => self.stage = Stage::List(Some(after)),
+                }
+                self.turn(now, None)
             }
             None if self.found == 0 && self.job.mode == Mode::Both => {
                 self.stage = Stage::Doubt;
@@ -207,6 +229,54 @@ impl Exchange {
                 self.finish();
                 self.turn(now, None)
             }
+        }
+    }
+
+    /// Looks for the first difference after a key.
+    fn search(&mut self, after: Option<Key>) {
+        self.stage = match self.searches_left.checked_sub(1) {
+            Some(left) => {
+                self.searches_left = left;
+                Stage::Sum(KeySpan { after, upto: None }, None)
+            }
+            None => Stage::List(after),
+        };
+    }
+
+    /// Halves the span that holds the first difference, until it lies within one range.
+    fn bisect(&mut self, compared: KeySpan, is_equal: bool, ranges: Option<&KeyRanges>) {
+        let after = match (is_equal, compared.upto) {
+            (true, None) => {
+                self.stage = Stage::Move(None);
+                return;
+            }
+            (true, upto) => upto,
+            (false, upto) => {
+                self.differs_upto = upto;
+                compared.after
+            }
+        };
+        let upto = self.differs_upto.clone();
+        let differing = KeySpan { after, upto };
+        let upto = ranges.and_then(|ranges| ranges.middle(&differing)).cloned();
+        self.stage = match upto {
+            Some(_) => Stage::Sum(KeySpan { upto, ..differing }, None),
+            None => Stage::List(differing.after),
+        };
+    }
+
+    /// The sum of the local records of a span. Where it is not known, the span counts as different.
+    pub fn on_sum(
+        &mut self,
+        now: Millis,
+        span: KeySpan,
+        sum: Option<u128>,
+        ranges: Option<&KeyRanges>,
+    ) {
+        self.on_progress(now);
+        match sum {
+            Some(_) => self.stage = Stage::Sum(span, sum),
+            None => self.bisect(span, false, ranges),
         }
     }
 
@@ -233,7 +303,13 @@ impl Exchange {
     }
 
     /// The answer to the question of a stage.
-    pub fn on_answer(&mut self, now: Millis, answer: TreeAnswer, tree: Option<&Tree>) {
+    pub fn on_answer(
+        &mut self,
+        now: Millis,
+        answer: TreeAnswer,
+        tree: Option<&Tree>,
+        ranges: Option<&KeyRanges>,
+    ) {
         if !self.is_waiting {
             return;
         }
@@ -257,16 +333,24 @@ impl Exchange {
                 Some(_) => self.stage = Stage::Leaves,
                 None => {} // It was lost meanwhile: build it, and ask again.
             },
-            (Stage::Leaves, TreeAnswer::Leaves(theirs)) => match tree {
+            (Stage::Leaves, TreeAnswer::Leaves { leaves, has_sums }) => match tree {
                 Some(tree) => {
-                    self.leaves = tree.differing(&theirs);
+                    self.leaves = tree.differing(&leaves);
+                    let count = self.leaves.count();
+                    if has_sums && ranges.is_some_and(|ranges| ranges.is_worth_searching(count)) {
+                        self.searches_left = 2 * count + 2;
+                    }
                     match self.leaves.is_empty() {
                         true => self.finish(),
-                        false => self.stage = Stage::List(None),
+                        false => self.search(None),
                     }
                 }
                 None => self.stage = Stage::Root,
             },
+            (Stage::Sum(span, _), TreeAnswer::Sum { is_equal }) => {
+                let span = std::mem::take(span);
+                self.bisect(span, is_equal, ranges);
+            }
             (Stage::Keys { mine, upto, .. }, TreeAnswer::Keys { keys, covered }) => {
                 let mine = up_to(std::mem::take(mine), covered.as_ref());
                 let theirs = up_to(keys, covered.as_ref().or(upto.as_ref()));

@@ -102,6 +102,10 @@ impl LeafSet {
         self.0.iter().all(|bits| *bits == 0)
     }
 
+    pub fn count(&self) -> usize {
+        self.0.iter().map(|bits| bits.count_ones() as usize).sum()
+    }
+
     /// Whether a key is in one of the leaves.
     pub fn holds(&self, key: &Key) -> bool {
         let leaf = leaf_of(key);

@@ -6,9 +6,10 @@
 //! Invariant: a tree that is given out equals one built from what is stored at that moment.
 
 use super::hash_tree::Tree;
+use super::key_ranges::KeyRanges;
 use crate::bucket::BucketTable;
 use crate::bucket::removed::RemovedBuckets;
-use crate::limits::{TREE_AGE_MS_MAX, TREE_QUIET_MS};
+use crate::limits::{SLICE_ITEMS_MAX, TREE_AGE_MS_MAX, TREE_QUIET_MS, TREE_RANGES_MIN};
 use crate::names::{BucketName, Key, Millis};
 use crate::replica::fingerprint::TreeUpdate;
 use crate::replica::layout::order;
@@ -21,7 +22,9 @@ use std::sync::Arc;
 #[derive(Debug, Clone)]
 struct PartitionTrees {
     trees: BTreeMap<u8, Tree>,
+    ranges: KeyRanges,
     progress: BuildProgress,
+    /// Records that the build has scanned.
     records: u64,
     /// Records of buckets that are in no tree.
     has_unknown_buckets: bool,
@@ -61,6 +64,12 @@ impl HashTrees {
         }
     }
 
+    /// The key ranges of a partition; none if its trees have to be built first.
+    pub fn ranges(&self, partition: PartitionId) -> Option<&KeyRanges> {
+        let entry = self.partitions.get(&partition)?;
+        self.is_built(partition).then_some(&entry.ranges)
+    }
+
     pub fn is_built(&self, partition: PartitionId) -> bool {
         let entry = self.partitions.get(&partition);
         entry.is_some_and(|entry| matches!(entry.progress, BuildProgress::Done(_)))
@@ -73,21 +82,31 @@ impl HashTrees {
             .map_or(0, |entry| entry.records)
     }
 
-    /// Starts building trees that are missing or too old to be trusted.
-    pub fn want(&mut self, partition: PartitionId, now: Millis) {
-        let too_old = |entry: &PartitionTrees| match entry.progress {
-            BuildProgress::Done(at) => now.since(at) > TREE_AGE_MS_MAX,
-            BuildProgress::Upto(_) => false,
+    /// Drops trees that are too old to be trusted, or whose partition has outgrown its key ranges by half.
+    pub fn drop_if_stale(&mut self, partition: PartitionId, now: Millis) {
+        let is_stale = |entry: &PartitionTrees| {
+            let BuildProgress::Done(at) = entry.progress else {
+                return false;
+            };
+            let records: u64 = entry.trees.values().map(Tree::records).sum();
+            let room = (entry.records / 2).max((TREE_RANGES_MIN * SLICE_ITEMS_MAX) as u64);
+            now.since(at) > TREE_AGE_MS_MAX || records > entry.records + room
         };
-        if self.partitions.get(&partition).is_some_and(too_old) {
+        if self.partitions.get(&partition).is_some_and(is_stale) {
             self.partitions.remove(&partition);
         }
+    }
+
+    /// Starts building trees that are missing or stale.
+    pub fn want(&mut self, partition: PartitionId, now: Millis) {
+        self.drop_if_stale(partition, now);
         self.marks += 1;
         let mark = self.marks;
         self.partitions
             .entry(partition)
             .or_insert_with(|| PartitionTrees {
                 trees: BTreeMap::new(),
+                ranges: KeyRanges::default(),
                 progress: BuildProgress::Upto(None),
                 records: 0,
                 has_unknown_buckets: false,
@@ -122,12 +141,16 @@ impl HashTrees {
         let Some(entry) = self.partitions.get_mut(&partition) else {
             return;
         };
+        entry.progress = match slice.items.last() {
+            Some((key, _)) if !slice.is_last => {
+                entry.ranges.end_at(key.clone());
+                BuildProgress::Upto(Some(key.clone()))
+            }
+            _ => BuildProgress::Done(now),
+        };
         for (key, fingerprint) in &slice.items {
             match buckets.get(key.bucket()) {
-                Some(properties) => {
-                    let tree = entry.trees.entry(properties.n).or_default();
-                    tree.replace(key, 0, *fingerprint);
-                }
+                Some(properties) => entry.replace(properties.n, key, 0, *fingerprint),
                 None if self.removed.contains(key.bucket()) => {}
                 None => {
                     entry.has_unknown_buckets = true;
@@ -136,10 +159,6 @@ impl HashTrees {
             }
         }
         entry.records += slice.items.len() as u64;
-        entry.progress = match slice.items.last() {
-            Some((key, _)) if !slice.is_last => BuildProgress::Upto(Some(key.clone())),
-            _ => BuildProgress::Done(now),
-        };
     }
 
     /// Updates the trees as the copies change.
@@ -178,10 +197,7 @@ impl HashTrees {
             return; // The build will reach this key.
         }
         match buckets.get(key.bucket()) {
-            Some(properties) => {
-                let tree = entry.trees.entry(properties.n).or_default();
-                tree.replace(key, before, after);
-            }
+            Some(properties) => entry.replace(properties.n, key, before, after),
             None if self.removed.contains(key.bucket()) => {}
             None => {
                 entry.has_unknown_buckets = true;
@@ -240,6 +256,11 @@ impl HashTrees {
 }
 
 impl PartitionTrees {
+    fn replace(&mut self, n: u8, key: &Key, before: u128, after: u128) {
+        self.trees.entry(n).or_default().replace(key, before, after);
+        self.ranges.replace(n, key, before, after);
+    }
+
     fn has_passed(&self, key: &Key) -> bool {
         match &self.progress {
             BuildProgress::Done(_) => true,

@@ -5,6 +5,7 @@
 //! Invariant: every question and every answer has a bound of its own.
 
 use super::hash_tree::{LeafSet, Leaves};
+use super::key_ranges::KeySpan;
 use crate::causality::object::Object;
 use crate::names::Key;
 use crate::replica::record::MergeLogEntry;
@@ -17,6 +18,8 @@ pub enum TreeQuery {
     Root,
     /// The leaves of the receiver's tree.
     Leaves,
+    /// Whether the fingerprints of the receiver's records in this span have this sum.
+    Sum { span: KeySpan, sum: u128 },
     /// The receiver's keys in these leaves, with their fingerprints: those after `after` and up to `upto`.
     Keys {
         leaves: LeafSet,
@@ -57,7 +60,15 @@ pub enum TreeAnswer {
     Building {
         records: u64,
     },
-    Leaves(Box<Leaves>),
+    Leaves {
+        leaves: Box<Leaves>,
+        /// It understands [`TreeQuery::Sum`], which a node of an earlier release does not.
+        has_sums: bool,
+    },
+    /// Whether the sums are known to be equal.
+    Sum {
+        is_equal: bool,
+    },
     /// The keys in the order of the storage. They are all up to `upto` of the question, or up to `covered`.
     Keys {
         keys: Vec<(Key, u128)>,
@@ -98,7 +109,11 @@ impl TreeQuery {
                 replaced,
             } => key.bytes().len() + object.size_bytes() + retained_bytes(replaced),
             Self::Copy { key } => key.bytes().len(),
-            Self::Keys { after, upto, .. } => {
+            Self::Keys { after, upto, .. }
+            | Self::Sum {
+                span: KeySpan { after, upto },
+                ..
+            } => {
                 let keys = after.iter().chain(upto);
                 keys.map(|key| key.bytes().len()).sum()
             }
@@ -114,11 +129,15 @@ impl TreeAnswer {
     /// Bytes that the answer takes in a queue, roughly.
     pub fn size_bytes(&self) -> usize {
         match self {
-            Self::Leaves(leaves) => size_of_val(leaves.as_slice()),
+            Self::Leaves { leaves, .. } => size_of_val(leaves.as_slice()),
             Self::Keys { keys, .. } => keys.iter().map(|(key, _)| key.bytes().len() + 64).sum(),
             Self::Copy { object, replaced } => object.size_bytes() + retained_bytes(replaced),
             Self::Granted(granted) => granted.len(),
-            Self::Root(_) | Self::Building { .. } | Self::Done { .. } | Self::Refused(_) => 0,
+            Self::Root(_)
+            | Self::Sum { .. }
+            | Self::Building { .. }
+            | Self::Done { .. }
+            | Self::Refused(_) => 0,
         }
     }
 }

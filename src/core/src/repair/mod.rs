@@ -16,6 +16,7 @@ pub mod hash_tree;
 pub mod hash_trees;
 pub mod hints;
 pub mod inquiry;
+pub mod key_ranges;
 pub mod misplaced;
 pub mod schedule;
 pub mod settings;

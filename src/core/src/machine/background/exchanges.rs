@@ -4,7 +4,7 @@
 //!
 //! Invariant: what arrives is merged with `sync`, and what is sent is acknowledged from the disk (laws 5, 8).
 
-use super::tree_queries::{refusal_of, whole_copy};
+use super::tree_queries::{refusal_of, sum_of, whole_copy};
 use crate::bucket::Ack;
 use crate::causality::object::Object;
 use crate::limits::TRANSFERS_MAX;
@@ -188,7 +188,10 @@ impl RunningExchange {
         let now = cx.now.monotonic;
         let Job { partition, n, .. } = self.exchange.job;
         let step = self.exchange.turn(now, cx.hash_trees.tree(partition, n));
-        let reads_records = matches!(step, ExchangeStep::List(_) | ExchangeStep::Move(..));
+        let reads_records = matches!(
+            step,
+            ExchangeStep::Sum(_) | ExchangeStep::List(_) | ExchangeStep::Move(..)
+        );
         self.is_throttled = reads_records && !cx.permit(WorkKind::Exchanges);
         match step {
             ExchangeStep::Wait => return ExchangeProgress::Waits,
@@ -201,7 +204,16 @@ impl RunningExchange {
                 cx.outbox
                     .acknowledge(cx.view.me().clone(), message, Ack::Durable);
             }
-            ExchangeStep::List(_) if self.is_throttled => self.exchange.on_held(now),
+            ExchangeStep::Sum(_) | ExchangeStep::List(_) if self.is_throttled => {
+                self.exchange.on_held(now)
+            }
+            ExchangeStep::Sum(span) => {
+                let (sum, ranges) = (
+                    sum_of(cx, partition, n, &span),
+                    cx.hash_trees.ranges(partition),
+                );
+                self.exchange.on_sum(now, span, sum, ranges);
+            }
             ExchangeStep::List(after) => self.list(cx, after),
             ExchangeStep::Move(key, need) if self.is_throttled => {
                 self.exchange.put_back(now, key, need)
@@ -294,8 +306,9 @@ impl RunningExchange {
         match (query, answer) {
             (OpenQuery::Sync, _) if from == cx.view.me() => exchange.on_synced(),
             (OpenQuery::Stage, answer) => {
-                let tree = cx.hash_trees.tree(exchange.job.partition, exchange.job.n);
-                exchange.on_answer(now, answer, tree);
+                let Job { partition, n, .. } = exchange.job;
+                let tree = cx.hash_trees.tree(partition, n);
+                exchange.on_answer(now, answer, tree, cx.hash_trees.ranges(partition));
             }
             (OpenQuery::Fetch(key, need), TreeAnswer::Copy { object, replaced }) => {
                 self.on_fetched(cx, key, need, &object, &replaced)

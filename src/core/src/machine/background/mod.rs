@@ -270,7 +270,9 @@ impl Background {
                 .begin(view.me, view.placement, view.counts, view.share);
         }
         self.exchanges.fill(ExchangePurpose::Round, now, || {
-            self.rounds.next(now, cx.now.wall_ms)
+            let job = self.rounds.next(now, cx.now.wall_ms)?;
+            cx.hash_trees.drop_if_stale(job.partition, now);
+            Some(job)
         });
         self.handoff.start_transfers(&mut self.exchanges, now);
         self.transitions.start_backfills(cx, &mut self.exchanges);

@@ -8,12 +8,13 @@ use super::hints::HintDelivery;
 use super::tombstone_gc;
 use crate::bucket::Ack;
 use crate::causality::object::Object;
-use crate::limits::N_MAX;
+use crate::limits::{N_MAX, TREE_RANGE_SLICES_MAX};
 use crate::machine::context::ShardContext;
 use crate::machine::context::view::ShardView;
 use crate::machine::requests::ClientRequests;
 use crate::names::Key;
 use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
+use crate::repair::key_ranges::KeySpan;
 use crate::replica::merge_log::as_much_as_fits;
 use crate::replica::record::MergeLogEntry;
 use crate::replica::storage::StorageError;
@@ -58,9 +59,15 @@ pub fn answer(
                     records: cx.hash_trees.records(partition),
                 },
                 (Some(tree), TreeQuery::Root) => TreeAnswer::Root(tree.root()),
-                (Some(tree), _) => TreeAnswer::Leaves(Box::new(*tree.leaves())),
+                (Some(tree), _) => TreeAnswer::Leaves {
+                    leaves: Box::new(*tree.leaves()),
+                    has_sums: true,
+                },
             })
         }
+        TreeQuery::Sum { span, sum } => Ok(TreeAnswer::Sum {
+            is_equal: sum_of(cx, partition, n, &span) == Some(sum),
+        }),
         TreeQuery::Keys {
             leaves,
             after,
@@ -135,6 +142,37 @@ fn accept(
     Ok(TreeAnswer::Done {
         is_changed: written.map_err(refusal_of)?,
     })
+}
+
+/// The sum of this node's records in a span; none if finding it would take more than a few slices. The listing that follows then
+/// also reports an error of the storage.
+pub fn sum_of(cx: &ShardContext, partition: PartitionId, n: u8, span: &KeySpan) -> Option<u128> {
+    let before = match &span.after {
+        Some(after) => sum_upto(cx, partition, n, Some(after))?,
+        None => 0,
+    };
+    Some(sum_upto(cx, partition, n, span.upto.as_ref())?.wrapping_sub(before))
+}
+
+fn sum_upto(cx: &ShardContext, partition: PartitionId, n: u8, upto: Option<&Key>) -> Option<u128> {
+    let (mut sum, after) = cx.hash_trees.ranges(partition)?.whole_upto(n, upto)?;
+    if upto.is_none() || after == upto {
+        return Some(sum);
+    }
+    let mut after = after.cloned();
+    for _ in 0..TREE_RANGE_SLICES_MAX {
+        let mut slice = cx.store.slice(partition, after.as_ref(), upto).ok()?;
+        let counted = slice
+            .items
+            .iter()
+            .filter(|(key, _)| cx.view.n_of(key) == Some(n));
+        sum = counted.fold(sum, |sum, (_, number)| sum.wrapping_add(*number));
+        after = slice.items.pop().map(|(key, _)| key);
+        if slice.is_last || after.as_ref() == upto {
+            return Some(sum);
+        }
+    }
+    None
 }
 
 /// This node's object of a key, with as much of its merge log as fits in a message, latest first.

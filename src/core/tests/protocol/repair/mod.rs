@@ -7,6 +7,7 @@
 
 mod acknowledging;
 mod attestations;
+mod bisection;
 mod clearing;
 mod clocks;
 mod cluster;
@@ -110,26 +111,6 @@ fn s4_7_d22_only_keys_that_differ_move() {
     cluster.run(10_000);
     cluster.check_settled(&keys);
     assert_eq!(moved(&cluster), 4, "asked of two peers, and given to both");
-}
-
-/// The hash trees have a fixed size, so the bytes grow with the partition; this is its share of ten million keys.
-#[test]
-fn one_difference_among_ten_million_keys_moves_kilobytes() {
-    let key = |number| key("notes", &format!("key-{number:08}"));
-    let keys: Vec<Key> = (0..10_000_000 / 256).map(key).collect();
-    let mut cluster = filled(&["a", "b"], 1, &keys);
-    let first = cluster.put_to_one(&keys[7], "second");
-    cluster.sent.clear();
-    cluster.step(&first, Event::ExchangeNow);
-    cluster.run(60_000);
-    cluster.check_settled(&keys[..8]);
-    let repairs = cluster.sent.iter().map(|(_, _, message)| message);
-    let repairs =
-        repairs.filter(|m| matches!(m, Message::Repair { .. } | Message::Repaired { .. }));
-    let sizes: Vec<usize> = repairs.map(Message::size_bytes).collect();
-    let bytes: usize = sizes.iter().sum();
-    println!("{} messages, {bytes} bytes", sizes.len());
-    assert!(bytes < 100_000, "{bytes}");
 }
 
 #[test]
