@@ -5,10 +5,8 @@
 //! ```
 //!
 //! Starts three nodes and measures in turns, so that what else the machine does meets both sides of each ratio: a get
-//! that resolves against one that returns siblings and against the same merge as native Rust; the way from the start of
-//! an upload to an active resolver; the latencies of one bucket beside another whose plugin burns all of its fuel; and
-//! those of clients while conflicts that nobody reads are merged in the background. Nodes and clients share the
-//! machine, so absolute figures are worth little, ratios more.
+//! that resolves against one that returns siblings and against the same merge as native Rust, and the way from the start of
+//! an upload to an active resolver. Nodes and clients share the machine, so absolute figures are worth little, ratios more.
 //!
 //! Invariant: a figure is printed only if every answer that went into it was the right one.
 
@@ -29,8 +27,6 @@ pub mod three_way;
 
 #[path = "resolving/costs.rs"]
 mod costs;
-#[path = "resolving/neighbours.rs"]
-mod neighbours;
 #[path = "resolving/town.rs"]
 mod town;
 
@@ -55,15 +51,6 @@ struct Arguments {
     /// Uploads.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=90))]
     uploads: u32,
-    /// Seconds of each turn beside a neighbour.
-    #[arg(long, default_value_t = 4)]
-    seconds: u64,
-    /// Turns of each kind.
-    #[arg(long, default_value_t = 4)]
-    turns: usize,
-    /// Cold keys in conflict.
-    #[arg(long, default_value_t = 2_000)]
-    conflicts: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -71,8 +58,6 @@ enum Part {
     Call,
     Get,
     Upload,
-    Neighbour,
-    Background,
 }
 
 #[tokio::main]
@@ -83,14 +68,11 @@ async fn main() -> anyhow::Result<()> {
         true => Part::value_variants(),
         false => &arguments.parts,
     };
-    let seconds = arguments.seconds;
     for part in parts {
         match part {
             Part::Call => costs::of_calling()?,
             Part::Get => costs::of_merging(&town, arguments.keys).await?,
             Part::Upload => costs::of_uploading(&town, arguments.uploads).await?,
-            Part::Neighbour => neighbours::noisy(&town, seconds, arguments.turns).await?,
-            Part::Background => neighbours::converging(&town, seconds, arguments.conflicts).await?,
         }
     }
     town.end().await

@@ -39,8 +39,6 @@ impl Town {
             .context("this example lies in no folder")?
             .join("rejoin");
         let folder = tempfile::tempdir()?;
-        // Conflicts that nobody reads are merged at once, and not in the middle of another measurement.
-        let settings = vec![("REJOIN_CONVERGE_QUIET", "1s".to_owned())];
         let cluster = LocalCluster::start(ClusterPlan {
             binary: binary.unwrap_or(beside),
             folder: folder.path().to_owned(),
@@ -49,7 +47,7 @@ impl Town {
             wiring: Wiring::Ports(port),
             storage: StorageEngine::Sled,
             shards: [0, 0],
-            settings,
+            settings: Vec::new(),
             certificates: Vec::new(),
         })
         .await?;
@@ -87,18 +85,6 @@ impl Town {
         Ok(())
     }
 
-    /// A counter of all nodes together.
-    pub async fn count(&self, name: &str) -> anyhow::Result<u64> {
-        let mut sum = 0;
-        for node in &self.nodes {
-            let counters = status(node).await?.counters;
-            sum += counters
-                .get(name)
-                .with_context(|| format!("no counter {name}"))?;
-        }
-        Ok(sum)
-    }
-
     /// Uploads a plugin and returns its digest.
     pub async fn push(&self, bytes: Bytes) -> anyhow::Result<String> {
         let reply = push(bytes, &self.nodes[0]).await?;
@@ -117,23 +103,6 @@ impl Town {
             properties: Some(properties),
         });
         node.buckets().create(asked).await?;
-        Ok(())
-    }
-
-    /// Has a bucket merge on put, and so in the background.
-    pub async fn merge_on_put(&self, bucket: &str) -> anyhow::Result<()> {
-        let node = &self.nodes[0];
-        let asked = node.binding_request(proto::UpdateBucketRequest {
-            bucket: bucket.to_owned(),
-            properties: Some(proto::Properties {
-                merge_on_put: Some(true),
-                ..proto::Properties::default()
-            }),
-            update_mask: Some(prost_types::FieldMask {
-                paths: vec!["merge_on_put".to_owned()],
-            }),
-        });
-        node.buckets().update(asked).await?;
         Ok(())
     }
 
