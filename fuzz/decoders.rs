@@ -40,7 +40,7 @@ mod sandbox {
 pub use sandbox::*;
 
 /// In place of Wasmtime's, which would have to be compiled for it: no native code is told from other native code. Both are
-/// refused; `tests/fuzz_corpus.rs` asks the real one.
+/// refused; `tests/in_process/fuzz_corpus.rs` asks the real one.
 pub struct Engine;
 
 impl Engine {

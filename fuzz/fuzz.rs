@@ -3,7 +3,7 @@
 //! With `REJOIN_FUZZ_SEEDS=FOLDER` it writes the seeds of all targets, one folder each, and ends.
 #![no_main]
 
-// The targets name the real crates, against which `tests/fuzz_corpus.rs` compiles them.
+// The targets name the real crates, against which `tests/in_process/fuzz_corpus.rs` compiles them.
 extern crate decoders as rejoin_cli;
 extern crate decoders as rejoin_sandbox;
 extern crate decoders as rejoin_storage;

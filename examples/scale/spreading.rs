@@ -4,8 +4,9 @@
 //!
 //! Invariant: all but the CPU times follow from the seed.
 
+use super::gossip_network::Sent;
 use super::layouts::{members, partitions};
-use super::town::{Sent, Telling, Town, catalog, movers};
+use super::town::{Telling, Town, catalog, movers};
 use anyhow::{Context, ensure};
 use rejoin_core::codec::Writer;
 use rejoin_core::membership::plan::{Requester, Wish, plan};
@@ -85,13 +86,13 @@ pub fn rounds(
 ) -> anyhow::Result<(Idle, Vec<Spread>)> {
     let mut town = Town::new(nodes, partitions, seed);
     town.run_for(IDLE_MS);
-    let quiet = town.sent;
+    let quiet = town.network.sent;
     town.miss(Some(1));
     town.run_for(MISSING_MS);
     let idle = Idle {
         nodes,
         a_second: quiet.over(IDLE_MS / 1_000),
-        missing_a_second: town.sent.since(quiet).over(MISSING_MS / 1_000),
+        missing_a_second: town.network.sent.since(quiet).over(MISSING_MS / 1_000),
     };
     town.miss(None);
     let mut spreads = Vec::new();
@@ -107,7 +108,7 @@ pub fn rounds(
 }
 
 fn spread(town: &mut Town, nodes: u16, wish: &Wish, telling: Telling) -> anyhow::Result<Spread> {
-    let (before, start_ms, start_cpu) = (town.sent, town.now_ms, cpu_ms());
+    let (before, start_ms, start_cpu) = (town.network.sent, town.network.now_ms, cpu_ms());
     let version = town.commit(wish, telling);
     let all_know = town.run_until_all_know(version, start_ms + LIMIT_MS);
     ensure!(
@@ -117,8 +118,8 @@ fn spread(town: &mut Town, nodes: u16, wish: &Wish, telling: Telling) -> anyhow:
     Ok(Spread {
         nodes,
         telling,
-        reached_ms: town.now_ms - start_ms,
-        sent: town.sent.since(before),
+        reached_ms: town.network.now_ms - start_ms,
+        sent: town.network.sent.since(before),
         cpu_ms_per_node: (cpu_ms() - start_cpu) / f64::from(nodes),
     })
 }
@@ -166,7 +167,7 @@ pub fn state(nodes: u16) -> anyhow::Result<State> {
 pub fn whole(nodes: u16, partitions: Partitions, seed: u64) -> anyhow::Result<Whole> {
     let mut town = Town::new(nodes, partitions, seed);
     town.run_for(1_000);
-    let (before, start_ms) = (town.sent, town.now_ms);
+    let (before, start_ms) = (town.network.sent, town.network.now_ms);
     town.work();
     let version = town.commit(&town.joining(), Telling::Push { loss: 0.0 });
     let movers = town.movers();
@@ -179,7 +180,7 @@ pub fn whole(nodes: u16, partitions: Partitions, seed: u64) -> anyhow::Result<Wh
     Ok(Whole {
         nodes,
         movers,
-        took_ms: town.now_ms - start_ms,
-        sent: town.sent.since(before),
+        took_ms: town.network.now_ms - start_ms,
+        sent: town.network.sent.since(before),
     })
 }

@@ -5,10 +5,8 @@
 //!
 //! Invariant: the same seed gives the same messages.
 
+use super::gossip_network::{GossipNetwork, Sent};
 use super::layouts::members;
-use rand::{RngExt, SeedableRng};
-use rand_chacha::ChaCha8Rng;
-use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::membership::node::MembershipNode;
 use rejoin_core::membership::plan::Wish;
 use rejoin_core::membership::snapshot::{MembershipEffect, NodeIdentity, PartitionStage};
@@ -19,28 +17,17 @@ use rejoin_core::names::{Millis, NodeId, Now};
 use rejoin_core::ring::change::RingChange;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_core::ring::placement::Placement;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// A cluster of stewards, the last of which is not a member yet.
 pub struct Town {
     names: Vec<NodeId>,
     stewards: Vec<MembershipNode>,
-    /// What is on its way, by the time of its arrival: from whom, to whom, what.
-    mail: BTreeMap<(u64, u64), (usize, usize, Gossip)>,
+    pub network: GossipNetwork<usize>,
     /// When each steward wants to be told of the time.
     due: BTreeSet<(Millis, usize)>,
-    pub now_ms: u64,
-    pub sent: Sent,
-    loss: f64,
-    rng: ChaCha8Rng,
     /// Whether duties are fulfilled.
     does_work: bool,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Sent {
-    pub messages: u64,
-    pub bytes: u64,
 }
 
 impl Sent {
@@ -114,12 +101,8 @@ impl Town {
         let mut town = Self {
             names,
             stewards: Vec::new(),
-            mail: BTreeMap::new(),
+            network: GossipNetwork::new(seed, 1..11),
             due: BTreeSet::new(),
-            now_ms: 0,
-            sent: Sent::default(),
-            loss: 0.0,
-            rng: ChaCha8Rng::seed_from_u64(seed),
             does_work: false,
         };
         for number in 0..usize::from(nodes) {
@@ -138,10 +121,7 @@ impl Town {
     }
 
     fn now(&self) -> Now {
-        Now {
-            monotonic: Millis(self.now_ms),
-            wall_ms: 1_700_000_000_000 + self.now_ms,
-        }
+        self.network.now()
     }
 
     /// What lets the last node in.
@@ -154,9 +134,9 @@ impl Town {
     pub fn commit(&mut self, wish: &Wish, telling: Telling) -> u64 {
         let (now, mut effects) = (self.now(), Vec::new());
         let committed = self.stewards[0].commit(now, wish, None, false, &mut effects);
-        self.loss = 0.0;
+        self.network.loss = 0.0;
         match telling {
-            Telling::Push { loss } => self.loss = loss,
+            Telling::Push { loss } => self.network.loss = loss,
             Telling::RoundsAlone => {
                 effects.retain(|effect| !matches!(effect, MembershipEffect::Send { .. }));
             }
@@ -184,9 +164,9 @@ impl Town {
     }
 
     pub fn run_for(&mut self, ms: u64) {
-        let end_ms = self.now_ms + ms;
+        let end_ms = self.network.now_ms + ms;
         while self.step(end_ms) {}
-        self.now_ms = end_ms;
+        self.network.now_ms = end_ms;
     }
 
     /// Runs until all see this change, or until time is up; says whether they do.
@@ -235,13 +215,13 @@ impl Town {
 
     /// The next thing that happens, if it happens by then.
     fn step(&mut self, end_ms: u64) -> bool {
-        let mail_ms = self.mail.first_key_value().map(|((at_ms, _), _)| *at_ms);
+        let mail_ms = self.network.next_arrival_ms();
         let tick_ms = self.due.first().map_or(u64::MAX, |(at, _)| at.0);
         let at_ms = mail_ms.unwrap_or(u64::MAX).min(tick_ms);
         if at_ms > end_ms {
             return false;
         }
-        self.now_ms = self.now_ms.max(at_ms);
+        self.network.now_ms = self.network.now_ms.max(at_ms);
         match mail_ms.filter(|mail_ms| *mail_ms <= tick_ms) {
             Some(_) => self.deliver(),
             None => self.tick(),
@@ -264,10 +244,9 @@ impl Town {
     }
 
     fn deliver(&mut self) {
-        let Some((_, (from, to, gossip))) = self.mail.pop_first() else {
+        let Some((from, to, gossip)) = self.network.receive() else {
             return;
         };
-        let gossip = Gossip::decode(gossip.encode()).expect("what was sent can be read");
         let (now, mut effects) = (self.now(), Vec::new());
         let from = self.names[from].clone();
         let due = self.stewards[to].next_deadline();
@@ -285,14 +264,8 @@ impl Town {
             let MembershipEffect::Send { to, gossip } = effect else {
                 continue;
             };
-            self.sent.messages += 1;
-            self.sent.bytes += gossip.encode().len() as u64;
-            if !self.rng.random_bool(self.loss) {
-                let to = self.names.binary_search(&to).expect("it is in town");
-                let at_ms = self.now_ms + self.rng.random_range(1..=10);
-                let key = (at_ms, self.sent.messages);
-                self.mail.insert(key, (from, to, gossip));
-            }
+            let to = self.names.binary_search(&to).expect("it is in town");
+            self.network.send(from, to, &gossip);
         }
         if is_news && self.does_work {
             self.fulfil(from);

@@ -1,6 +1,6 @@
 //! What reads bytes from outside, one function each: any bytes must be an answer and never a panic, within bounds.
 //!
-//! `fuzz/run` lets libFuzzer look for bytes that are not, `tests/fuzz_corpus.rs` tries those that were found, and
+//! `fuzz/run` lets libFuzzer look for bytes that are not, `tests/in_process/fuzz_corpus.rs` tries those that were found, and
 //! mutations of them. A panic is a finding; so is a property that does not hold.
 
 mod backup;

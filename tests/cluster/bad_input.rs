@@ -1,6 +1,6 @@
 //! Bad input of every kind to every RPC of `rejoin.v1`: its own code, its own reason, the numbers, and the fix.
 //!
-//! One table, because that is what it is. What a plugin can do wrong beyond its upload is in `tests/sandbox`;
+//! One table, because that is what it is. What a plugin can do wrong beyond its upload is in `tests/in_process/sandbox`;
 //! a `grpc-timeout` of zero never leaves a client of ours, so `admission::deadline` tests it.
 //!
 //! Invariant: after the whole table the cluster is as it was: same metadata, no write, no file more.

@@ -3,6 +3,7 @@
 //! `REJOIN_BUCKETS` says how many.
 
 use super::harness::{Harness, until};
+use rejoin_testkit::suite;
 use rejoin_wire::proto::v1 as proto;
 use std::time::Instant;
 
@@ -22,7 +23,9 @@ async fn known(harness: &Harness, place: usize) -> usize {
 #[tokio::test]
 async fn a_thousand_buckets_are_there_again_after_a_kill_and_after_a_stop() {
     let count = std::env::var("REJOIN_BUCKETS").ok();
-    let count = count.map_or(BUCKETS, |count| count.parse().expect("a number"));
+    let count = count.map_or(suite::size(BUCKETS), |count| {
+        count.parse().expect("a number")
+    });
     let mut harness = Harness::of(3).await;
     let node = harness.node(0).await;
     let began = Instant::now();

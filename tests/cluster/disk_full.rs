@@ -1,8 +1,7 @@
 //! Disks that run full under real nodes: the others take what a full node leaves to them, nothing is written where there is
 //! no room, and a node whose disk had no byte left is back by itself, in the same process, when there is.
 //!
-//! The folders of full nodes are small file systems in memory, which takes root to mount; where they cannot be mounted a
-//! test says that it was skipped.
+//! The folders of full nodes are small file systems in memory, which takes root to mount; without it these tests fail.
 //!
 //! Invariant: the file systems are gone when a test is over, also when it fails.
 #![cfg(target_os = "linux")]
@@ -37,14 +36,18 @@ const ENGINES: [StorageEngine; 2] = [StorageEngine::Sled, StorageEngine::Redb];
 struct Disk(PathBuf);
 
 impl Disk {
-    /// None: this user may not.
-    fn mount(folder: &Path) -> Option<Self> {
+    fn mount(folder: &Path) -> Self {
         std::fs::create_dir_all(folder).expect("a folder");
         let size = format!("size={DISK_MIB}m,mode=700");
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &size, "rejoin-test"]);
-        let mounted = mount.arg(folder).output().ok()?;
-        mounted.status.success().then(|| Self(folder.to_owned()))
+        let mounted = mount.arg(folder).output().expect("`mount` is installed");
+        assert!(
+            mounted.status.success(),
+            "mounting a small file system needs root: {}",
+            String::from_utf8_lossy(&mounted.stderr)
+        );
+        Self(folder.to_owned())
     }
 
     fn ballast(&self) -> PathBuf {
@@ -107,15 +110,11 @@ struct Scene {
 }
 
 impl Scene {
-    async fn of(storage: StorageEngine, small: usize) -> Option<Self> {
+    async fn of(storage: StorageEngine, small: usize) -> Self {
         let folder = tempfile::Builder::new().prefix("rejoin-full-").tempdir();
         let folder = folder.expect("a temporary folder");
         let mount = |place: usize| Disk::mount(&folder.path().join(format!("n{}", place + 1)));
-        let disks: Option<Vec<Disk>> = (0..small).map(mount).collect();
-        let Some(disks) = disks else {
-            println!("SKIPPED: a file system in memory cannot be mounted here; run it as root");
-            return None;
-        };
+        let disks: Vec<Disk> = (0..small).map(mount).collect();
         let settings = [
             ("REJOIN_FOREGROUND_P99", "3s"),
             ("REJOIN_HINT_RETRY", "300ms"),
@@ -150,13 +149,13 @@ impl Scene {
             })
             .await;
         }
-        Some(Self {
+        Self {
             processes: (0..3).map(|place| cluster.process(place)).collect(),
             cluster,
             nodes,
             disks,
             _folder: folder,
-        })
+        }
     }
 
     fn log(&self, place: usize) -> String {
@@ -240,12 +239,11 @@ async fn put_some(node: &Node, name: &str, full: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "long, and needs root"]
 async fn clients_that_ask_only_a_full_node_keep_getting_their_puts_stored_and_all_of_it_comes_home()
 {
     for storage in ENGINES {
-        let Some(scene) = Scene::of(storage, 1).await else {
-            return;
-        };
+        let scene = Scene::of(storage, 1).await;
         let node = &scene.nodes[0];
         let before = node.put("notes", "before", "value").await;
 
@@ -287,11 +285,10 @@ async fn clients_that_ask_only_a_full_node_keep_getting_their_puts_stored_and_al
 }
 
 #[tokio::test]
+#[ignore = "long, and needs root"]
 async fn where_all_three_disks_are_full_values_are_refused_with_the_reason_and_taken_again_later() {
     for storage in ENGINES {
-        let Some(scene) = Scene::of(storage, 3).await else {
-            return;
-        };
+        let scene = Scene::of(storage, 3).await;
         for node in &scene.nodes {
             node.put("notes", "before", "value").await;
         }
@@ -331,11 +328,10 @@ async fn where_all_three_disks_are_full_values_are_refused_with_the_reason_and_t
 }
 
 #[tokio::test]
+#[ignore = "long, and needs root"]
 async fn below_the_critical_mark_a_node_writes_nothing_whatever_the_others_repair() {
     for storage in ENGINES {
-        let Some(scene) = Scene::of(storage, 1).await else {
-            return;
-        };
+        let scene = Scene::of(storage, 1).await;
         let keys: Vec<String> = (0..40).map(|turn| format!("key-{turn}")).collect();
         for key in &keys {
             scene.nodes[1].put("notes", key, "value").await;
@@ -437,12 +433,11 @@ async fn begin_writing(nodes: &[Node]) -> (Arc<AtomicBool>, Vec<JoinHandle<Vec<S
 }
 
 #[tokio::test]
+#[ignore = "long, and needs root"]
 async fn a_node_whose_disk_has_no_byte_left_is_back_by_itself_in_the_same_process_and_nothing_acknowledged_is_lost()
  {
     for storage in ENGINES {
-        let Some(mut scene) = Scene::of(storage, 1).await else {
-            return;
-        };
+        let mut scene = Scene::of(storage, 1).await;
         let (stop, writers) = begin_writing(&scene.nodes).await;
         scene.use_up().await;
         // It reads on, and the others write on.
@@ -509,12 +504,11 @@ async fn a_node_whose_disk_has_no_byte_left_is_back_by_itself_in_the_same_proces
 }
 
 #[tokio::test]
+#[ignore = "long, and needs root"]
 async fn a_node_that_reads_on_without_a_byte_ends_cleanly_when_it_is_told_to_and_has_what_it_acknowledged()
  {
     for storage in ENGINES {
-        let Some(mut scene) = Scene::of(storage, 1).await else {
-            return;
-        };
+        let mut scene = Scene::of(storage, 1).await;
         let (stop, writers) = begin_writing(&scene.nodes).await;
         scene.use_up().await;
         let is_clean = scene.cluster.stop_node(0).await.expect("it ends");
@@ -548,14 +542,12 @@ fn serve(config: &Path, folder: &Path) -> std::process::Child {
 }
 
 #[tokio::test]
+#[ignore = "long, and needs root"]
 async fn a_node_that_is_started_on_a_full_disk_waits_for_room_and_ends_cleanly_if_it_is_told_to() {
     for storage in ENGINES {
         let folder = tempfile::Builder::new().prefix("rejoin-full-").tempdir();
         let folder = folder.expect("a temporary folder");
-        let Some(disk) = Disk::mount(&folder.path().join("n1")) else {
-            println!("SKIPPED: a file system in memory cannot be mounted here; run it as root");
-            return;
-        };
+        let disk = Disk::mount(&folder.path().join("n1"));
         let engine = match storage {
             StorageEngine::Redb => "redb",
             _ => "sled",

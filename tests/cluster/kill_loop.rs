@@ -15,6 +15,7 @@ use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rejoin_server::config::StorageEngine;
+use rejoin_testkit::suite;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::change_request::Wish;
 use std::sync::Arc;
@@ -40,7 +41,7 @@ fn seeded() -> StdRng {
 }
 
 fn cycles(default: u64) -> u64 {
-    number_from("REJOIN_KILL_CYCLES").unwrap_or(default)
+    number_from("REJOIN_KILL_CYCLES").unwrap_or(suite::size(default))
 }
 
 /// One key and what its writer was told.

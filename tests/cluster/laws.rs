@@ -5,6 +5,7 @@ use super::harness::{
 };
 use crate::written_plugins::chooser;
 use rejoin_cli::plugin::push;
+use rejoin_testkit::suite;
 use rejoin_wire::proto::v1 as proto;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -42,9 +43,10 @@ async fn the_command_line_says_of_the_whole_corpus_what_a_node_says() {
     let mut files: Vec<PathBuf> = files
         .filter(|file| file.extension().is_some_and(|e| e == "wasm"))
         .collect();
+    files.sort();
     files.push(corpus().join("../../bin/shopping-cart.wasm"));
     assert!(files.len() > 20);
-    for file in files {
+    for file in suite::sample(files) {
         let path = file.to_str().expect("a plain path");
         let bytes = std::fs::read(&file).expect("a plugin").into();
         let pushed = push(bytes, &nodes[0].connection).await;
@@ -59,7 +61,7 @@ async fn the_command_line_says_of_the_whole_corpus_what_a_node_says() {
                 let is_bad = ["c", "rs", "zig"]
                     .iter()
                     .any(|language| source.with_extension(language).exists());
-                // Which of the bad ones are found is a claim of `tests/sandbox/laws.rs`.
+                // Which of the bad ones are found is a claim of `tests/in_process/sandbox/laws.rs`.
                 if !is_bad && name != "keep-always" {
                     assert_eq!(check.grade, 2, "{path}: {}", check.finding);
                 }

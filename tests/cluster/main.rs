@@ -42,6 +42,7 @@ mod memory;
 mod metrics;
 mod mistakes;
 mod names;
+mod nemesis;
 mod odd_requests;
 #[cfg(feature = "otlp")]
 mod otlp;

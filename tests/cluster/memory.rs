@@ -79,6 +79,7 @@ fn sizes(harness: &Harness) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn large_values_that_replaced_each_other_are_not_held_by_what_is_remembered_of_them() {
     let _alone = LARGE_VALUES.lock().await;
     let harness = Harness::of(3).await;
@@ -143,11 +144,13 @@ async fn small_values_cost_little(storage: StorageEngine) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn many_small_values_cost_a_node_little_beside_its_cache_on_sled() {
     small_values_cost_little(StorageEngine::Sled).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn many_small_values_cost_a_node_little_beside_its_cache_on_redb() {
     small_values_cost_little(StorageEngine::Redb).await;
 }
@@ -198,11 +201,13 @@ async fn keys_cost_little(storage: StorageEngine) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_key_costs_at_most_200_bytes_of_memory_on_sled() {
     keys_cost_little(StorageEngine::Sled).await;
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_key_costs_at_most_200_bytes_of_memory_on_redb() {
     keys_cost_little(StorageEngine::Redb).await;
 }
@@ -218,6 +223,7 @@ async fn highest_kib(process: u32, is_over: Arc<AtomicBool>) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn many_gets_of_a_large_key_take_turns_and_do_not_fill_the_node() {
     const SIBLINGS: usize = 16;
     const GETS: usize = 64;

@@ -9,6 +9,7 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::reconcile::verdict::Verdict;
 use rejoin_sandbox::local::LocalResolver;
 use rejoin_server::config::StorageEngine;
+use rejoin_testkit::suite;
 use rejoin_wire::key_value::decode_key;
 use rejoin_wire::proto::v1 as proto;
 
@@ -147,7 +148,7 @@ async fn the_downloaded_resolver_gives_the_nodes_bytes_and_fuel_on_ten_thousand_
             Verdict::Siblings { reason } => assert_eq!(reason, resolved.reason, "seed {seed}"),
         }
     };
-    futures_util::stream::iter(0..10_000)
+    futures_util::stream::iter(0..suite::size(10_000))
         .for_each_concurrent(8, compare)
         .await;
 

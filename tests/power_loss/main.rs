@@ -12,8 +12,12 @@
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
 mod disk;
+mod disk_errors;
 #[cfg(feature = "compare-fjall")]
 mod fjall_engine;
+#[allow(dead_code, reason = "only its client is needed here")]
+#[path = "../cluster/harness.rs"]
+mod harness;
 mod log;
 mod recording;
 mod tracer;

@@ -18,6 +18,7 @@ use rejoin_storage::durability;
 use rejoin_storage::open::{Durability, EngineOptions, History, OpenError};
 use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::sled_engine::SledStorage;
+use rejoin_testkit::suite;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -471,5 +472,7 @@ pub fn seed() -> u64 {
 /// `REJOIN_POWER_IMAGES`, or so many.
 pub fn images(default: usize) -> usize {
     let given = std::env::var("REJOIN_POWER_IMAGES").ok();
-    given.and_then(|text| text.parse().ok()).unwrap_or(default)
+    given
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(suite::size(default))
 }

@@ -6,6 +6,10 @@
 //! Any other failure to write is an error of the command. What standard error does not take is lost.
 //!
 //! Invariant: no write panics, and text reaches a terminal only through `escape::printable`.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "commands reach the standard streams through this module"
+)]
 
 use indicatif::{ProgressBar, ProgressStyle, WeakProgressBar};
 use rejoin_core::escape::printable;

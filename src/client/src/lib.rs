@@ -32,6 +32,10 @@
 //! The client downloads members and owners from any node, and finds the partition of a key as the nodes do. It runs no plugin.
 //!
 //! Invariant: a put is sent a second time only if it is certain that the first one stored nothing.
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests start their own threads")
+)]
 
 pub mod bucket;
 mod calls;

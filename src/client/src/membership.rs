@@ -54,6 +54,10 @@ impl Drop for Fresh {
 
 impl Fresh {
     /// Asks the seeds for the ring, and refreshes it every `interval`.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "runs in the user's program, which has no supervisor"
+    )]
     pub async fn start(
         seeds: Vec<Arc<str>>,
         addresses: BTreeMap<String, String>,
@@ -100,6 +104,10 @@ impl Membership {
         self.stale.notify_one();
     }
 
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "runs in the user's program, which has no supervisor"
+    )]
     async fn keep_fresh(self: Arc<Self>, interval: Duration) {
         loop {
             tokio::select! {

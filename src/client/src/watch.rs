@@ -100,6 +100,10 @@ struct Remembered {
 impl Watch {
     /// Resolves when each node is followed, has failed once or has left the ring, and after `START_TIMEOUT` at the latest;
     /// if no node is followed, returns the last error.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "runs in the user's program, which has no supervisor"
+    )]
     pub(super) async fn start(fresh: Arc<Fresh>, bucket: String) -> Result<Self, Error> {
         let (sender, mut heard) = mpsc::channel(CLIENT_EVENTS_MAX);
         let membership = Arc::clone(&fresh.membership);
@@ -270,6 +274,10 @@ fn urls(placement: &RoutingTable) -> BTreeSet<Arc<str>> {
 }
 
 /// Follows the members of the ring as it changes.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "runs in the user's program, which has no supervisor"
+)]
 async fn follow_all(
     membership: Arc<Membership>,
     bucket: String,

@@ -4,6 +4,14 @@
 //! seed replays a whole cluster, and everything in here can be tested without a file or a socket.
 //!
 //! Invariant: the same inputs in the same order give the same effects in the same order.
+#![cfg_attr(
+    test,
+    allow(
+        clippy::disallowed_methods,
+        clippy::disallowed_types,
+        reason = "only the library must be pure"
+    )
+)]
 
 pub mod bucket;
 pub mod causality;

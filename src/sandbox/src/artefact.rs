@@ -44,7 +44,7 @@ fn checksum(native: &[u8], digest: Digest, engine: &GuestEngine) -> [u8; SEAL_BY
 /// Makes native code runnable.
 ///
 /// `native` comes from our own compiler's child process, directly or through `seal` and `unseal`.
-#[allow(unsafe_code)]
+#[expect(unsafe_code, reason = "native code can only be loaded this way")]
 pub(super) fn load(native: &[u8], engine: &GuestEngine) -> Result<Component, String> {
     // SAFETY: `deserialize` runs whatever it is given as machine code, so it must be given only what
     // `precompile_component` returned. Both callers guarantee that: one hands over what the child

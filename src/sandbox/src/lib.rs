@@ -7,6 +7,10 @@
 //!
 //! Invariant: no byte from outside is compiled in this process, and no native code is accepted from
 //! outside at all.
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests start their own threads")
+)]
 
 mod artefact;
 pub mod compiler;

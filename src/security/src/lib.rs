@@ -3,6 +3,10 @@
 //! Certificates, tokens, roles and the audit log; not what a request does. Knows nothing of nodes.
 //!
 //! Invariant: every name here was proven by a certificate or a token, never only claimed.
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests start their own threads")
+)]
 
 pub mod access;
 mod access_file;

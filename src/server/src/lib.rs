@@ -3,6 +3,10 @@
 //! Carries events to the pure core and effects away from it. Decides nothing about keys.
 //!
 //! Invariant: a shard never waits for the disk, a peer or a guest; each result comes back to it as an event.
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests start their own threads")
+)]
 
 pub mod admission;
 pub mod buckets;

@@ -3,6 +3,10 @@
 //! Knows nothing of nodes.
 //!
 //! Invariant: it depends on no other crate of the workspace.
+#![cfg_attr(
+    test,
+    allow(clippy::disallowed_methods, reason = "tests start their own threads")
+)]
 
 pub mod descriptors;
 pub mod files;

@@ -9,6 +9,10 @@
 //! its own.
 //!
 //! Invariant: an unexpected end is reported, once per thread or task, until the node stops.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "it starts all other threads and tasks"
+)]
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;

@@ -7,3 +7,4 @@
 pub mod links;
 pub mod local;
 pub mod proxy;
+pub mod suite;

@@ -68,6 +68,7 @@ struct Watched {
 
 impl Link {
     /// A link that leads nowhere yet.
+    #[expect(clippy::disallowed_methods, reason = "no node runs this")]
     pub async fn open() -> std::io::Result<Self> {
         let listener = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
@@ -124,6 +125,7 @@ impl Link {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "no node runs this")]
 async fn carry(listener: TcpListener, watched: Watched) {
     let mut connections = JoinSet::new();
     loop {

@@ -166,6 +166,10 @@ impl ToolCommand {
     }
 
     /// The same, with these variables set.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "hands the stream to a build tool"
+    )]
     pub fn run_with(
         &self,
         folder: &Path,

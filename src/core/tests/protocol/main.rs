@@ -3,8 +3,16 @@
 //! Real state machines on storage in memory and on virtual time. Random faults are the subject of `sim`.
 //!
 //! Invariant: every scenario gives the same result on every run with the same seed.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    clippy::print_stderr,
+    clippy::print_stdout,
+    reason = "these rules are for the library"
+)]
 
 mod causality;
+mod gossip_network;
 mod membership;
 mod memory;
 mod repair;

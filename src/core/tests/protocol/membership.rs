@@ -5,6 +5,7 @@
 //!
 //! Invariant: whatever happens, every partition has distinct primaries, and all views agree in the end.
 
+use crate::gossip_network::GossipNetwork;
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -18,7 +19,7 @@ use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts};
 use rejoin_core::metadata::row::{Fact, Subject};
-use rejoin_core::names::{Millis, NodeId, Now};
+use rejoin_core::names::{NodeId, Now};
 use rejoin_core::ring::change::{ChangeProgress, RingChange};
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::{PartitionId, Partitions};
@@ -44,19 +45,12 @@ fn members(places: impl IntoIterator<Item = usize>) -> Vec<Member> {
         .collect()
 }
 
-/// What is on its way, by the time of its arrival.
-type Mail = BTreeMap<(u64, u64), (NodeId, NodeId, Gossip)>;
-
 struct Town {
     memberships: BTreeMap<NodeId, MembershipNode>,
     disks: BTreeMap<NodeId, BTreeMap<Bytes, Bytes>>,
-    mail: Mail,
-    sent: u64,
-    now_ms: u64,
-    loss: f64,
+    network: GossipNetwork<NodeId>,
     /// From whom to whom nothing arrives.
     cuts: BTreeSet<(NodeId, NodeId)>,
-    rng: ChaCha8Rng,
     told: Vec<String>,
     /// Nodes of a change that lost hand over what they hold.
     drains: bool,
@@ -71,12 +65,8 @@ impl Town {
         let mut town = Self {
             memberships: BTreeMap::new(),
             disks: BTreeMap::new(),
-            mail: Mail::new(),
-            sent: 0,
-            now_ms: 0,
-            loss: 0.0,
+            network: GossipNetwork::new(seed, 0..300),
             cuts: BTreeSet::new(),
-            rng: ChaCha8Rng::seed_from_u64(seed),
             told: Vec::new(),
             drains: true,
             decided: BTreeMap::new(),
@@ -102,10 +92,7 @@ impl Town {
     }
 
     fn now(&self) -> Now {
-        Now {
-            monotonic: Millis(self.now_ms),
-            wall_ms: 1_700_000_000_000 + self.now_ms,
-        }
+        self.network.now()
     }
 
     fn start(&mut self, place: usize, catalog: Catalog, token: Option<&'static [u8]>) {
@@ -172,12 +159,7 @@ impl Town {
                     self.names_of_disks.insert(from.clone(), disk);
                 }
                 MembershipEffect::Send { to, gossip } => {
-                    if !self.rng.random_bool(self.loss) {
-                        self.sent += 1;
-                        let at_ms = self.now_ms + self.rng.random_range(0..300);
-                        self.mail
-                            .insert((at_ms, self.sent), (from.clone(), to, gossip));
-                    }
+                    self.network.send(from.clone(), to, &gossip);
                 }
             }
         }
@@ -185,9 +167,9 @@ impl Town {
 
     /// Lets time pass; whoever has a duty fulfils it sooner or later.
     fn run(&mut self, for_ms: u64) {
-        let end_ms = self.now_ms + for_ms;
-        while self.now_ms < end_ms {
-            self.now_ms += 50;
+        let end_ms = self.network.now_ms + for_ms;
+        while self.network.now_ms < end_ms {
+            self.network.now_ms += 50;
             self.deliver();
             let now = self.now();
             for id in self.names() {
@@ -203,12 +185,7 @@ impl Town {
     }
 
     fn deliver(&mut self) {
-        while let Some(entry) = self.mail.first_entry() {
-            if entry.key().0 > self.now_ms {
-                return;
-            }
-            let (from, to, gossip) = entry.remove();
-            let gossip = Gossip::decode(gossip.encode()).expect("what was sent can be read");
+        while let Some((from, to, gossip)) = self.network.receive() {
             let now = self.now();
             let is_cut = self.cuts.contains(&(from.clone(), to.clone()));
             let Some(membership) = self.memberships.get_mut(&to).filter(|_| !is_cut) else {
@@ -244,7 +221,7 @@ impl Town {
         }
         for partition in placement.unsettled() {
             let is_mover = placement.movers(partition).contains(id);
-            if !is_mover || self.rng.random_bool(0.7) {
+            if !is_mover || self.network.rng.random_bool(0.7) {
                 continue;
             }
             let stage = match placement.is_copied(partition) {
@@ -375,7 +352,7 @@ fn check(placement: &Placement) {
 fn s4_8_d24_histories_are_reconciled_by_gossip_although_messages_are_lost() {
     for seed in 0..8 {
         let mut town = Town::of(seed, 6);
-        town.loss = 0.4;
+        town.network.loss = 0.4;
         town.run(2_000);
         town.set_policy(
             3,

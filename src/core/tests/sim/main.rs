@@ -6,6 +6,13 @@
 //! faithful to.
 //!
 //! Invariant: whatever a run does follows from its seed.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    clippy::print_stderr,
+    clippy::print_stdout,
+    reason = "these rules are for the library"
+)]
 
 mod clients;
 mod clocks;
@@ -25,6 +32,9 @@ mod reaping;
 mod replies;
 mod returning;
 mod run;
+#[allow(dead_code, reason = "the testkit itself would bring the whole server")]
+#[path = "../../../testkit/src/suite.rs"]
+mod suite;
 mod trace;
 mod versions;
 mod views;
@@ -56,9 +66,9 @@ fn number(name: &str) -> Option<u64> {
     Some(text.parse().expect("a number"))
 }
 
-/// The seeds of a test that expects no violation: the first `count`, or the first `REJOIN_SEEDS`.
+/// The seeds of a test that expects no violation: the first `count`, a sample of them, or the first `REJOIN_SEEDS`.
 fn survey(count: u64) -> std::ops::Range<u64> {
-    0..number("REJOIN_SEEDS").unwrap_or(count)
+    0..number("REJOIN_SEEDS").unwrap_or(suite::size(count))
 }
 
 /// Returns the hash of the trace. Panics with the command that replays the run, and with the end of its trace.
@@ -116,7 +126,7 @@ fn no_law_breaks_in_fresh_seeds() {
             run::run(seed, Mutant::None, Trace::kept()).trace.tail()
         );
     }
-    let count = number("REJOIN_SEEDS").unwrap_or(SEEDS_DEFAULT);
+    let count = number("REJOIN_SEEDS").unwrap_or(suite::size(SEEDS_DEFAULT));
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = since_1970.expect("after 1970").as_nanos() as u64;
     let base = number("REJOIN_SEED_BASE").map_or(now, plan::fresh);
@@ -218,7 +228,10 @@ fn merges_of_several_owners_breed_no_merges_and_leave_no_conflict() {
         report.assert_lawful(seed);
         merges += report.background_merges;
     }
-    assert!(merges > MUTANT_SEEDS, "{merges} merges prove little");
+    assert!(
+        merges > suite::size(MUTANT_SEEDS),
+        "{merges} merges prove little"
+    );
 }
 
 #[test]

@@ -89,6 +89,10 @@ fn compile(component: &[u8]) -> Result<Vec<u8>, String> {
     artefact.map_err(|error| format!("{error:#}"))
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the child answers its parent here"
+)]
 fn write(artefact: &[u8]) -> ExitCode {
     match std::io::stdout().lock().write_all(artefact) {
         Ok(()) => ExitCode::SUCCESS,
@@ -96,6 +100,10 @@ fn write(artefact: &[u8]) -> ExitCode {
     }
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the child answers its parent here"
+)]
 fn complain(code: u8, message: &str) -> ExitCode {
     let line = format!("{}\n", message.replace('\n', "; "));
     // If the parent reads no more, the exit status says enough.

@@ -198,6 +198,10 @@ impl Opening {
         }
     }
 
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the accept loop joins these tasks, and ends with them"
+    )]
     fn open(&mut self, arrival: NewConnection, slot: ConnectionSlot) {
         let NewConnection { stream, remote, .. } = arrival;
         let (acceptor, unread) = (self.acceptor.clone(), Arc::clone(&self.unread));

@@ -153,6 +153,10 @@ where
         }
     }
 
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the stream joins these tasks, and reports a panic to its client"
+    )]
     fn take(&mut self, request: Q) {
         let left = self.until.map_or(u64::MAX, |until| {
             let left = until.saturating_duration_since(Instant::now());

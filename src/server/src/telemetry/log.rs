@@ -42,6 +42,10 @@ pub fn install_json() -> io::Result<()> {
 /// From now on `tracing` and panics are logged to standard error, as `RUST_LOG` says.
 ///
 /// A second call, as in tests that run two nodes in one process, changes nothing.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the log must outlive the supervisor, to say how the node ended"
+)]
 pub fn install() -> io::Result<()> {
     let (queue, lines) = sync_channel(LOG_LINES_MAX);
     if QUEUE.set(queue).is_err() {

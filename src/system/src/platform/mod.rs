@@ -1,6 +1,6 @@
 //! What only Linux has: seccomp, `/proc` and `prctl`. Other Unix systems get a fall-back that is enough for `rejoin dev`.
 //!
-//! Invariant: no other module needs an interface that only Linux has; `tests/architecture` checks the known ones.
+//! Invariant: no other module needs an interface that only Linux has; `tests/in_process/architecture` checks the known ones.
 
 #[cfg(any(test, not(target_os = "linux")))]
 mod fallback;

@@ -12,14 +12,15 @@ use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
-    GetError, GetReply, GetRequest, PutError, PutRequest, Ttl,
+    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, Ttl,
 };
+use rejoin_core::coordinator::unmerge::{UnmergeError, Unmerged};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
-use rejoin_core::names::{BucketName, ClientId, Key, Millis, NodeId, Now, RequestId};
-use rejoin_core::reconcile::answer::Answer;
+use rejoin_core::names::{BucketName, ClientId, Digest, Key, Millis, NodeId, Now, RequestId};
+use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::Question;
 use rejoin_core::repair::backfill::Reported;
 use rejoin_core::repair::settings::RepairSettings;
@@ -80,6 +81,8 @@ pub struct Cluster {
     pub asked: Vec<(NodeId, RequestId, Question)>,
     /// What answers them; nobody does without it.
     pub guest: Option<fn(&Question) -> Answer>,
+    /// Plugins that a node does not have.
+    pub lacks: BTreeSet<(NodeId, Digest)>,
     answers: VecDeque<(NodeId, RequestId, Answer)>,
     /// Gets and puts that were turned away because there is too much to do.
     pub turned_away: u64,
@@ -91,6 +94,10 @@ pub struct Cluster {
     pub refused: Vec<PutError>,
     /// What the last get was answered.
     pub got: Option<Result<Box<GetReply>, GetError>>,
+    /// The answer to the last put.
+    pub put_outcome: Option<Result<Box<PutReply>, PutError>>,
+    /// The answer to the last unmerge.
+    pub unmerged: Option<Result<Unmerged, UnmergeError>>,
     /// How many keys the last listing named; none: it failed.
     pub listed: Option<usize>,
     /// By how much the wall clocks of some nodes are ahead.
@@ -173,12 +180,15 @@ impl Cluster {
             acknowledged: 0,
             asked: Vec::new(),
             guest: None,
+            lacks: BTreeSet::new(),
             answers: VecDeque::new(),
             turned_away: 0,
             w: None,
             pw: None,
             refused: Vec::new(),
             got: None,
+            put_outcome: None,
+            unmerged: None,
             listed: None,
             ahead_ms: BTreeMap::new(),
             deaf: BTreeSet::new(),
@@ -459,7 +469,8 @@ impl Cluster {
                     self.acknowledged += u64::from(outcome.is_ok());
                     let is_away = matches!(outcome, Err(PutError::Overloaded { .. }));
                     self.turned_away += u64::from(is_away);
-                    self.refused.extend(outcome.err());
+                    self.refused.extend(outcome.clone().err());
+                    self.put_outcome = Some(outcome);
                 }
                 Effect::ReplyGet { outcome, .. } => {
                     self.replies += 1;
@@ -473,14 +484,23 @@ impl Cluster {
                     let is_away = matches!(outcome, Err(GetError::Overloaded { .. }));
                     self.turned_away += u64::from(is_away);
                 }
-                Effect::ReplyRestore { .. } | Effect::ReplyUnmerge { .. } => self.replies += 1,
+                Effect::ReplyRestore { .. } => self.replies += 1,
+                Effect::ReplyUnmerge { outcome, .. } => {
+                    self.replies += 1;
+                    self.unmerged = Some(outcome);
+                }
                 Effect::Ask {
                     request_id,
                     question,
                     ..
                 } => {
                     if let Some(guest) = self.guest {
-                        let answer = guest(&question);
+                        let digest = question.binding.digest;
+                        let answer = if self.lacks.contains(&(id.clone(), digest)) {
+                            Answer::Failed(GuestFailure::Missing { digest })
+                        } else {
+                            guest(&question)
+                        };
                         self.answers.push_back((id.clone(), request_id, answer));
                     }
                     self.asked.push((id.clone(), request_id, question));

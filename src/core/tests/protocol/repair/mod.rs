@@ -10,7 +10,7 @@ mod attestations;
 mod bisection;
 mod clearing;
 mod clocks;
-mod cluster;
+pub mod cluster;
 mod contact;
 mod converging;
 mod hedging;

@@ -347,13 +347,13 @@ fn a_paused_resolver_is_not_asked_and_the_siblings_say_why() {
     town.edit(0, resumed);
     let found = town.get(2, &key(0)).expect("all are there");
     assert_eq!(found.versions.len(), 1);
-    assert_eq!(town.asked, 1, "only what was not paused was asked");
+    assert_eq!(town.asked(), 1, "only what was not paused was asked");
 }
 
 #[test]
 fn a_node_that_lacks_a_version_answers_siblings_and_loses_nothing() {
     let mut town = Town::of(3, &bound(FIRST, true));
-    town.lacks.insert((1, NEXT.digest()));
+    town.lose_plugin(1, NEXT);
     let next = bound(NEXT, true).after(town.properties(0));
     town.edit(0, next);
     town.put(0, &key(0), "apple", Context::default())

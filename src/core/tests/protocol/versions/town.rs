@@ -1,35 +1,28 @@
-//! Machines, the links between them, and the plugins that they all have, but for some.
+//! A cluster whose nodes each have their own view of one bucket, and the plugins that they run.
 //!
 //! Everything is answered at once; a cut link refuses.
 //!
 //! Invariant: a request has its reply when the call returns.
 
-use crate::memory::Memory;
+use crate::repair::cluster::Cluster;
 use bytes::Bytes;
 use rejoin_core::bucket::activation::Blame;
 use rejoin_core::bucket::{Ack, Binding, BucketTable, Policy, Properties};
 use rejoin_core::causality::context::Context;
-use rejoin_core::causality::dot::{Dot, Incarnation};
+use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
     GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, Ttl,
 };
 use rejoin_core::coordinator::unmerge::{Effort, UnmergeError, UnmergeRequest, Unmerged};
-use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
-use rejoin_core::machine::message::Message;
-use rejoin_core::machine::router::Machine;
-use rejoin_core::names::{BucketName, ClientId, Digest, Key, Millis, NodeId, Now};
+use rejoin_core::names::{BucketName, ClientId, Digest, Key, NodeId};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::verdict::{Verdict, believe};
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::replica::record::MergeLogEntry;
-use rejoin_core::ring::member::Member;
-use rejoin_core::ring::partition::Partitions;
-use rejoin_core::ring::placement::Placement;
-use rejoin_core::ring::preference::Ring;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 const TIMEOUT_MS: u64 = 1_000;
@@ -128,67 +121,38 @@ pub fn again(key: &Key, replaced: &MergeLogEntry, binding: &Binding) -> Version 
 }
 
 pub struct Town {
+    cluster: Cluster,
     ids: Vec<NodeId>,
-    machines: Vec<Machine<Memory>>,
     /// What each node knows of the bucket, and how often that was edited.
     known: Vec<(u64, usize, Properties)>,
     /// Every binding that ever was, by epoch and digest.
     bindings: BTreeMap<(u64, Digest), Binding>,
     /// Nodes on different sides do not reach each other.
     side: Vec<usize>,
-    pub lacks: BTreeSet<(usize, Digest)>,
-    /// Questions that a plugin was asked.
-    pub asked: usize,
-    now_ms: u64,
     clients: u64,
-    mail: VecDeque<(usize, usize, Message)>,
-    gets: BTreeMap<ClientId, Result<Box<GetReply>, GetError>>,
-    puts: BTreeMap<ClientId, Result<Box<PutReply>, PutError>>,
-    unmerges: BTreeMap<ClientId, Result<Unmerged, UnmergeError>>,
 }
 
 impl Town {
     pub fn of(nodes: usize, properties: &Properties) -> Self {
-        let ids: Vec<NodeId> = (0..nodes)
-            .map(|place| NodeId::new(&format!("n{place}")).expect("a good name"))
-            .collect();
-        let members = ids.iter().cloned().map(Member::new).collect();
-        let ring = Ring::new(Partitions::new(8).expect("in bounds"), members).expect("distinct");
-        let placement = Arc::new(Placement::still(ring));
-        let machines = ids.iter().zip(1..).map(|(id, life)| {
-            let memory = Memory::default();
-            Machine::new(
-                id.clone(),
-                Incarnation(life),
-                memory,
-                Arc::clone(&placement),
-            )
-        });
-        let mut town = Self {
-            machines: machines.collect(),
-            known: vec![(0, 0, properties.clone()); nodes],
-            bindings: BTreeMap::new(),
-            side: vec![0; nodes],
-            lacks: BTreeSet::new(),
-            asked: 0,
-            now_ms: 1_000,
-            clients: 0,
-            mail: VecDeque::new(),
-            gets: BTreeMap::new(),
-            puts: BTreeMap::new(),
-            unmerges: BTreeMap::new(),
-            ids,
-        };
         let settings = RepairSettings {
             anti_entropy_interval_ms: 0,
             reap_interval_ms: 0,
             converge_quiet_ms: 0, // Every merge here is one of a put.
             ..RepairSettings::default()
         };
-        for node in 0..nodes {
-            town.step(node, Event::Settings(settings));
-            town.learn(node);
-        }
+        let names: Vec<String> = (0..nodes).map(|node| format!("n{node}")).collect();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let mut cluster = Cluster::with(&names, 8, settings);
+        cluster.guest = Some(answer);
+        let mut town = Self {
+            ids: cluster.ids(),
+            cluster,
+            known: vec![(0, 0, properties.clone()); nodes],
+            bindings: BTreeMap::new(),
+            side: vec![0; nodes],
+            clients: 0,
+        };
+        (0..nodes).for_each(|node| town.learn(node));
         town
     }
 
@@ -225,7 +189,8 @@ impl Town {
             self.bindings.insert(of, binding.clone());
         }
         let table = BucketTable::from([(bucket(), properties)]);
-        self.step(node, Event::Buckets(Arc::new(table)));
+        self.cluster
+            .step(&self.ids[node], Event::Buckets(Arc::new(table)));
     }
 
     /// What was bound in an epoch under which a merge was made.
@@ -236,46 +201,55 @@ impl Town {
 
     /// The first so many nodes no longer reach the others.
     pub fn part(&mut self, first: usize) {
-        for (place, side) in self.side.iter_mut().enumerate() {
-            *side = usize::from(place >= first);
-        }
+        self.divide(|node| node >= first);
     }
 
-    pub fn part_alone(&mut self, node: usize) {
-        for (place, side) in self.side.iter_mut().enumerate() {
-            *side = usize::from(place == node);
+    pub fn part_alone(&mut self, alone: usize) {
+        self.divide(|node| node == alone);
+    }
+
+    fn divide(&mut self, is_beyond: impl Fn(usize) -> bool) {
+        self.cluster.cut.clear();
+        for (node, id) in self.ids.iter().enumerate() {
+            self.side[node] = usize::from(is_beyond(node));
+            for other in (0..node).filter(|other| is_beyond(*other) != is_beyond(node)) {
+                self.cluster
+                    .cut
+                    .insert((self.ids[other].clone(), id.clone()));
+            }
         }
     }
 
     /// Everybody is reached again, and has had the time to notice.
     pub fn heal(&mut self) {
-        self.side.fill(0);
+        self.divide(|_| false);
         self.gossip();
-        for _ in 0..8 {
-            self.pass(1_000);
-        }
-    }
-
-    fn pass(&mut self, ms: u64) {
-        let end_ms = self.now_ms + ms;
-        loop {
-            let due = self.machines.iter().enumerate();
-            let due = due.filter_map(|(node, machine)| Some((machine.next_deadline()?.0, node)));
-            let Some((at_ms, node)) = due.min().filter(|(at_ms, _)| *at_ms <= end_ms) else {
-                break;
-            };
-            self.now_ms = self.now_ms.max(at_ms);
-            self.step(node, Event::Tick);
-            self.settle();
-        }
-        self.now_ms = end_ms;
+        self.cluster.run(8_000);
     }
 
     /// Each request has its own time.
     fn client(&mut self) -> ClientId {
-        self.pass(1);
+        self.cluster.run(1);
         self.clients += 1;
         ClientId(self.clients)
+    }
+
+    /// Sends a request to a node, and waits for the reply that `take` finds.
+    fn request<T>(
+        &mut self,
+        node: usize,
+        event: Event,
+        take: impl Fn(&mut Cluster) -> Option<T>,
+    ) -> T {
+        self.cluster.step(&self.ids[node], event);
+        self.cluster.deliver();
+        for _ in 0..30 {
+            if let Some(outcome) = take(&mut self.cluster) {
+                return outcome;
+            }
+            self.cluster.run(100);
+        }
+        panic!("the request did not end by its deadline");
     }
 
     pub fn get(&mut self, node: usize, key: &Key) -> Result<GetReply, GetError> {
@@ -293,11 +267,8 @@ impl Town {
             request,
             timeout_ms: TIMEOUT_MS,
         };
-        self.step(node, event);
-        self.settle();
-        self.wait(|town| town.gets.contains_key(&client));
-        let outcome = self.gets.remove(&client).expect("it ends by its deadline");
-        outcome.map(|reply| *reply)
+        self.request(node, event, |cluster| cluster.got.take())
+            .map(|reply| *reply)
     }
 
     pub fn put(
@@ -344,11 +315,8 @@ impl Town {
             request: Box::new(request),
             timeout_ms: TIMEOUT_MS,
         };
-        self.step(node, event);
-        self.settle();
-        self.wait(|town| town.puts.contains_key(&client));
-        let outcome = self.puts.remove(&client).expect("it ends by its deadline");
-        outcome.map(|reply| *reply)
+        self.request(node, event, |cluster| cluster.put_outcome.take())
+            .map(|reply| *reply)
     }
 
     /// Asks the nodes in turn, as an operator's command does, until one has the whole.
@@ -362,7 +330,7 @@ impl Town {
         for node in 0..self.ids.len() {
             let outcome = loop {
                 match self.unmerge_at(node, key, blame, effort) {
-                    Ok(Unmerged::Later { ms }) => self.pass(ms),
+                    Ok(Unmerged::Later { ms }) => self.cluster.run(ms),
                     other => break other,
                 }
             };
@@ -393,26 +361,13 @@ impl Town {
             request: Box::new(request),
             timeout_ms: TIMEOUT_MS,
         };
-        self.step(node, event);
-        self.settle();
-        self.wait(|town| town.unmerges.contains_key(&client));
-        let outcome = self.unmerges.remove(&client);
-        outcome.expect("it ends by its deadline")
-    }
-
-    fn wait(&mut self, is_over: impl Fn(&Self) -> bool) {
-        for _ in 0..30 {
-            if is_over(self) {
-                return;
-            }
-            self.pass(100);
-        }
+        self.request(node, event, |cluster| cluster.unmerged.take())
     }
 
     /// Every version of a key that stands anywhere.
     pub fn standing(&mut self, key: &Key) -> Vec<(Dot, Version)> {
         let mut found = Vec::new();
-        for machine in &mut self.machines {
+        for machine in self.cluster.machines.values_mut() {
             let (record, _) = machine.inspect(key).expect("memory does not fail");
             let versions = record.object.versions();
             found.extend(versions.map(|(dot, version)| (dot, version.clone())));
@@ -423,67 +378,21 @@ impl Town {
     /// What is retained of a key, and where.
     pub fn retained(&mut self, key: &Key) -> Vec<(usize, MergeLogEntry)> {
         let mut found = Vec::new();
-        for (node, machine) in self.machines.iter_mut().enumerate() {
+        for (node, machine) in self.cluster.machines.values_mut().enumerate() {
             let (_, retained) = machine.inspect(key).expect("memory does not fail");
             found.extend(retained.into_iter().map(|replaced| (node, replaced)));
         }
         found
     }
 
-    fn step(&mut self, node: usize, event: Event) {
-        let now = Now {
-            monotonic: Millis(self.now_ms),
-            wall_ms: self.now_ms,
-        };
-        let mut effects = Vec::new();
-        self.machines[node].step(now, event, &mut effects);
-        for effect in effects {
-            self.carry_out(node, effect);
-        }
+    pub fn lose_plugin(&mut self, node: usize, guest: Guest) {
+        self.cluster
+            .lacks
+            .insert((self.ids[node].clone(), guest.digest()));
     }
 
-    fn carry_out(&mut self, node: usize, effect: Effect) {
-        match effect {
-            Effect::Send { to, message } | Effect::SendOnceSynced { to, message } => {
-                let to = self.ids.iter().position(|id| *id == to).expect("a member");
-                match self.side[node] == self.side[to] {
-                    true => self.mail.push_back((node, to, message)),
-                    false => {
-                        let refusal = message.undelivered();
-                        let refusal = refusal.map(|message| (to, node, message));
-                        self.mail.extend(refusal);
-                    }
-                }
-            }
-            Effect::Ask {
-                request_id,
-                question,
-                ..
-            } => {
-                self.asked += 1;
-                let digest = question.binding.digest;
-                let answer = match self.lacks.contains(&(node, digest)) {
-                    true => Answer::Failed(GuestFailure::Missing { digest }),
-                    false => answer(&question),
-                };
-                self.step(node, Event::Answered { request_id, answer });
-            }
-            Effect::ReplyGet { client, outcome } => drop(self.gets.insert(client, outcome)),
-            Effect::ReplyPut { client, outcome } => drop(self.puts.insert(client, outcome)),
-            Effect::ReplyUnmerge { client, outcome } => {
-                self.unmerges.insert(client, outcome);
-            }
-            Effect::ReplyList { .. } | Effect::ReplyRestore { .. } => {
-                unreachable!("nobody lists or restores keys here")
-            }
-            Effect::Progress { .. } | Effect::Reported { .. } | Effect::Changed(_) => {}
-        }
-    }
-
-    fn settle(&mut self) {
-        while let Some((from, to, message)) = self.mail.pop_front() {
-            let from = self.ids[from].clone();
-            self.step(to, Event::Message { from, message });
-        }
+    /// How many questions plugins were asked.
+    pub fn asked(&self) -> usize {
+        self.cluster.asked.len()
     }
 }

@@ -1,0 +1,17 @@
+//! Faults on a schedule, on real processes under load: five nodes on sled, and a checker of what their clients were told.
+//!
+//! See `docs/testing.md`.
+
+mod checker;
+mod disk;
+mod doors;
+mod faults;
+mod flood;
+mod history;
+mod membership;
+mod operations;
+mod report;
+mod run;
+mod schedule;
+mod settling;
+mod workloads;
