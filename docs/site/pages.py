@@ -1,7 +1,7 @@
 """Turns the repository's Markdown into the input of mdBook.
 
 Pages link to each other and to source files by relative paths, which work in the repository. On the site, docs/ is the root,
-other listed pages are under project/, and each linked file or folder gets a plain page under source/.
+the README is the front page, other listed pages are under project/, and each linked file or folder gets a plain page under source/.
 
 Invariant: the site links to nothing of the repository that it does not contain, so it can be served from anywhere.
 """
@@ -125,6 +125,8 @@ def resolve(page, target):
 
 
 def staged(path):
+    if path == PurePosixPath("README.md"):
+        return PurePosixPath("index.md")
     place = path.relative_to("docs") if path.parts[0] == "docs" else "project" / path
     return place.with_name("index.md") if place.name == "README.md" else place
 
