@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-const TEXT: &str = include_str!("../sandbox/plugin.wat");
+const TEXT: &str = include_str!("../in_process/sandbox/plugin.wat");
 
 /// Instructions that trap.
 pub const TRAP: &str = "unreachable";
