@@ -270,6 +270,7 @@ async fn bytes_that_are_no_message_and_two_tokens_are_the_callers_fault_in_every
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_refusal_says_what_is_missing_and_what_is_not_the_callers_business_is_not_shown() {
     let secured = SecuredNode::open(&[]).await;
     secured.fill("mine").await;

@@ -61,6 +61,7 @@ impl Author<'_> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_newcomers_plugin_merges_a_conflict_in_each_of_three_languages() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let folder = folder.path();

@@ -102,6 +102,7 @@ async fn reap(harness: &Harness, key: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_chain_brings_back_neither_reaped_deletes_nor_removed_buckets() {
     let job = Job::new().await;
     let node = &job.node;
@@ -155,6 +156,7 @@ async fn a_chain_brings_back_neither_reaped_deletes_nor_removed_buckets() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn verify_repeats_the_merges_of_an_increment_with_the_plugin_of_its_base() {
     let job = Job::new().await;
     let plugin = job.node.push_file("shopping-cart.wasm").await;

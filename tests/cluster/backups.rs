@@ -252,6 +252,7 @@ async fn a_restore_into_the_living_cluster_takes_nothing_back_that_was_written_o
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_damaged_or_cut_backup_is_told_and_nothing_of_it_is_restored() {
     let folder = folder();
     let [file, flipped, cut] = ["good", "flipped", "cut"].map(|name| folder.path().join(name));

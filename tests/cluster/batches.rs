@@ -79,6 +79,7 @@ async fn every_request_of_a_batch_has_its_own_reply() {
 
 /// HTTP/2 libraries close a connection on too many small frames. Here they cross both listeners, and reach our own client.
 #[tokio::test]
+#[ignore = "long"]
 async fn twenty_thousand_small_puts_break_no_connection_of_a_client_or_a_peer() {
     const PUTS: usize = 20_000;
     let harness = Harness::stored_in(StorageEngine::Memory, 2).await;

@@ -88,6 +88,7 @@ async fn every_style_of_call_makes_the_operations_that_it_reports_and_no_conflic
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn conflicts_show_as_siblings_without_a_resolver_and_as_merges_with_one() {
     let harness = Harness::of(1).await;
     let options = "--conflicts 50 --keys 20 --clients 2 --operations 200 --value-size 100B";

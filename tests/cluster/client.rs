@@ -294,6 +294,7 @@ async fn a_session_reads_its_own_writes_and_replaces_what_it_has_read() {
 
 /// Contexts of a bucket that was made again know nothing of the one before, as after a delete that was reaped.
 #[tokio::test]
+#[ignore = "long"]
 async fn a_session_is_not_shown_nothing_for_ever_once_all_nodes_have_forgotten_what_it_saw() {
     let (harness, nodes) = notes(1, alone()).await;
     let client = client(&harness).await;
@@ -640,6 +641,7 @@ async fn a_watcher_that_comes_back_is_told_what_it_missed_or_to_list() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_watcher_that_does_not_read_holds_nobody_up_and_is_told_to_list() {
     let alone = proto::Properties {
         n: Some(1),

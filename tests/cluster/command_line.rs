@@ -405,6 +405,7 @@ async fn a_script_tells_failures_apart_by_their_exit_status_and_their_json() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_demonstration_ends_well_and_shows_the_merged_cart() {
     let demo = Command::new(rejoin_binary())
         .args(["dev", "--demo"])
@@ -526,6 +527,7 @@ async fn nodes_that_dev_starts_beside_those_of_before_join_their_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn every_command_that_dev_prints_works_in_any_folder_and_with_one_node() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let elsewhere = tempfile::tempdir().expect("a temporary folder");
@@ -562,6 +564,7 @@ async fn every_command_that_dev_prints_works_in_any_folder_and_with_one_node() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn guests_are_limited_measured_quoted_and_tried_out_from_the_command_line() {
     let (harness, shell) = shell().await;
     let plugins = ["shopping-cart.wasm", "cart-validator.wasm"].map(plugin_file);

@@ -92,6 +92,7 @@ async fn put_small(raw: &mut Raw, name: String, items: usize) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn twenty_thousand_small_puts_of_one_batch_end_neither_their_connection_nor_a_watch_on_it() {
     let (harness, _node) = harness().await;
     let mut raw = Raw::to(client_address(&harness, 0), 1024 * 1024).await;

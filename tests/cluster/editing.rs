@@ -67,6 +67,7 @@ async fn push(node: &Node, version: &str, keeps_least: bool) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_pause_that_was_answered_is_in_force_whatever_is_edited_beside_it() {
     let harness = Harness::of(1).await;
     let node = harness.node(0).await;

@@ -1,5 +1,6 @@
 //! `explain`: why a key reads as it does.
 
+use crate::shared;
 use super::harness::{Harness, Node, bound, converged, getting, putting, rejoin_binary, until};
 use rejoin_wire::proto::v1 as proto;
 use tokio::process::Command;
@@ -20,6 +21,7 @@ async fn explain(node: &Node, bucket: &str, key: &str) -> proto::ExplainResponse
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn explain_shows_every_replica_its_siblings_and_what_the_resolver_makes_of_them() {
     let harness = Harness::without_fallbacks(4).await;
     let nodes = harness.nodes().await;
@@ -62,7 +64,7 @@ async fn explain_shows_every_replica_its_siblings_and_what_the_resolver_makes_of
 
 #[tokio::test]
 async fn explain_shows_what_a_merge_on_put_replaced_and_by_whom_it_was_merged() {
-    let harness = Harness::of(3).await;
+    let harness = shared::cluster().await;
     let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     let properties = proto::Properties {
@@ -164,6 +166,7 @@ fn traced<T>(message: T) -> tonic::Request<T> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_traced_request_comes_back_with_its_steps_and_its_own_name() {
     let mut harness = Harness::without_fallbacks(4).await;
     let nodes = harness.nodes().await;

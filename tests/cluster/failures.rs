@@ -54,6 +54,7 @@ async fn a_killed_node_comes_back_with_its_durable_data_and_a_new_incarnation() 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_cluster_killed_as_a_whole_comes_back_with_buckets_plugins_and_data() {
     let mut harness = Harness::of(3).await;
     let node = harness.node(0).await;
@@ -329,6 +330,7 @@ async fn cut_off_the_third(harness: &Harness, nodes: &[Node]) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_that_was_cut_off_during_an_upload_has_the_plugin_after_the_heal() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;

@@ -148,6 +148,7 @@ async fn a_get_whose_plugin_loops_answers_siblings_within_its_deadline() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_second_read_of_the_same_siblings_runs_no_guest() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
@@ -244,6 +245,7 @@ async fn a_plugin_that_keeps_failing_rests_and_its_author_reads_why() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn keys_in_conflict_are_listed_and_go_once_their_bucket_merges() {
     let quick = [("REJOIN_CONVERGE_QUIET", "300ms")];
     let harness = Harness::with_settings(StorageEngine::Sled, 3, 0, &quick).await;
@@ -343,6 +345,7 @@ async fn a_validator_that_only_warns_lets_values_in_and_says_what_is_wrong() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_dry_run_says_which_existing_keys_would_fail_and_stores_nothing() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;

@@ -12,7 +12,7 @@ use rejoin_server::config::StorageEngine;
 use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring};
 use rejoin_wire::proto::v1 as proto;
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tonic::{Code, Status};
@@ -28,7 +28,7 @@ pub struct Harness {
     pub cluster: LocalCluster,
     /// Without the spares.
     nodes: usize,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 impl Harness {
@@ -110,10 +110,15 @@ impl Harness {
         let harness = Self {
             cluster,
             nodes,
-            _folder: folder,
+            folder,
         };
         harness.all_connected().await;
         harness
+    }
+
+    /// The folder of all nodes.
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
     }
 
     /// A client of the node at `place`.

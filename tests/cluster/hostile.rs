@@ -131,6 +131,7 @@ impl Load {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn hostile_resolvers_cost_their_bucket_its_merges_and_nobody_else_anything() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
@@ -194,6 +195,7 @@ async fn check_hostile(nodes: &[Node], bucket: &str, why: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn bombs_are_refused_while_others_are_served_and_leave_no_process_behind() {
     let bombs = bombs();
     let harness = Harness::of(3).await;

@@ -1,5 +1,6 @@
 //! The HTTP API on real nodes: the same keys, rules and limits as gRPC, and what browsers need and must not get.
 
+use crate::shared;
 use super::access::callers::{Kind, SecuredNode};
 use super::harness::{Harness, WAIT_MAX, getting, plugin_bytes, putting, texts, until};
 use bytes::Bytes;
@@ -123,7 +124,7 @@ async fn event_with(events: &mut Response, line: &str) -> String {
 
 #[tokio::test]
 async fn a_resolver_uploaded_by_http_merges_a_conflict_made_by_http() {
-    let harness = Harness::of(3).await;
+    let harness = shared::cluster().await;
     let [one, two, three] = [0, 1, 2].map(|place| Http::at(harness.cluster.url(place)));
     let pushed = one
         .ok("POST /v1/plugins", plugin_bytes("shopping-cart.wasm"))

@@ -1,13 +1,14 @@
 //! The conflict inbox, through the command line: list, watch, claim and resolve.
 
+use crate::shared::{self, SharedCluster};
 use crate::harness::{Harness, WAIT_MAX, texts};
 use serde_json::Value;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 /// Under `anna` and `bert` are values that the resolver keeps; those under `cart` it merges.
-async fn with_conflicts() -> Harness {
-    let harness = Harness::of(3).await;
+async fn with_conflicts() -> SharedCluster {
+    let harness = shared::cluster().await;
     let node = harness.node(0).await;
     node.push_file("shopping-cart.wasm").await;
     node.create("b", Default::default()).await;

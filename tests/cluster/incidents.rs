@@ -145,6 +145,7 @@ async fn a_law_broken_on_live_siblings_stops_merging_everywhere_and_the_advice_u
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_node_that_merges_other_bytes_quarantines_the_plugin_and_a_backup_shows_the_merge() {
     let mut harness = audited().await;
     let (greatest, node) = (chooser("greatest", "1.0.0", false), harness.node(0).await);

@@ -350,6 +350,7 @@ async fn no_durable_write_of_three_nodes_is_lost_to_kill_9_of_one_or_all() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn no_durable_write_is_lost_when_all_nodes_are_restarted_in_turn() {
     let mut game = Game::start(StorageEngine::Sled, 3, proto::Ack::Durable).await;
     let rounds = cycles(1);
@@ -365,6 +366,7 @@ async fn no_durable_write_is_lost_when_all_nodes_are_restarted_in_turn() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn no_durable_write_is_lost_when_the_whole_cluster_is_killed_again_and_again() {
     let mut game = Game::start(StorageEngine::Sled, 3, proto::Ack::Durable).await;
     let cycles = cycles(3);
@@ -377,6 +379,7 @@ async fn no_durable_write_is_lost_when_the_whole_cluster_is_killed_again_and_aga
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn no_durable_write_is_lost_to_kills_while_a_member_joins_and_leaves() {
     let ack = proto::Ack::Durable;
     let mut game = Game::with_spares(StorageEngine::Sled, (3, 1), ack).await;

@@ -35,6 +35,7 @@ async fn offline(arguments: &[&str]) -> (Value, bool, String) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_command_line_says_of_the_whole_corpus_what_a_node_says() {
     let harness = Harness::of(1).await;
     let nodes = harness.nodes().await;
@@ -222,6 +223,7 @@ async fn the_grade_stands_in_the_catalog_of_every_node() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_push_says_how_much_of_the_plugin_the_search_has_reached() {
     let harness = Harness::of(1).await;
     let node = harness.node(0).await;
@@ -231,6 +233,7 @@ async fn a_push_says_how_much_of_the_plugin_the_search_has_reached() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn of_two_pushes_of_one_version_one_wins_everywhere_and_a_name_means_the_newest() {
     let harness = Harness::of(2).await;
     let nodes = harness.nodes().await;

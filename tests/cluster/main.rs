@@ -1,7 +1,7 @@
 //! Whole clusters: real processes, real sockets, real disks, cuttable links; each test a claim to users.
 //!
-//! Uses only what users touch (gRPC, the command line, signals) and the links between the nodes. Fixed ports,
-//! sleeps and shared clusters are absent: every test starts and ends its own nodes.
+//! Uses only what users touch (gRPC, the command line, signals) and the links between the nodes. No test uses a fixed
+//! port. Each starts and ends its own nodes, or takes its turn on the `shared` cluster.
 //!
 //! Invariant: a test waits for conditions, never for time; its deadlines are generous and only end a failure.
 
@@ -62,6 +62,7 @@ mod resolving;
 mod returning;
 mod scrubbing;
 mod settings;
+mod shared;
 mod shortages;
 mod siblings;
 mod supervising;

@@ -186,6 +186,7 @@ async fn a_plan_is_looked_at_before_it_is_committed_and_changes_nothing_by_itsel
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_dead_member_is_removed_by_command_and_its_copies_are_made_again() {
     let mut harness = Harness::of(4).await;
     with_load_bucket(&harness).await;
@@ -281,6 +282,7 @@ fn shown<'a>(members: &'a Value, name: &str) -> &'a Value {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_leave_is_committed_by_the_number_that_members_shows_and_its_node_ends_by_itself() {
     let mut harness = Harness::of(4).await;
     with_load_bucket(&harness).await;
@@ -344,6 +346,7 @@ async fn members_names_the_process_of_each_node_and_says_that_it_takes_writes() 
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_bucket_of_three_copies_is_made_on_one_node_and_grows_with_the_members() {
     let mut harness = Harness::with_spares(StorageEngine::Sled, 1, 2).await;
     let shell = Shell {

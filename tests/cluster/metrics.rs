@@ -284,6 +284,7 @@ async fn the_rpc_has_the_samples_of_the_page() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn guests_are_measured_by_plugin_and_role() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;

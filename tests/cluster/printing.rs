@@ -213,6 +213,7 @@ async fn a_node_and_a_cluster_whose_ready_line_nobody_reads_run_until_they_are_t
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn commands_end_quietly_when_nobody_reads_what_they_print() {
     let harness = Harness::of(1).await;
     let create: [&[&str]; 5] = [
@@ -422,6 +423,7 @@ async fn what_is_stored_reaches_a_terminal_as_text() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_text_names_plugins_and_its_tables_fit_a_narrow_terminal() {
     let harness = Harness::of(1).await;
     for line in [

@@ -1,11 +1,12 @@
 //! N, R and W: of the bucket, of the request, and what the replies say of them (Dynamo 4.5).
 
+use crate::shared;
 use super::harness::{Harness, Node, getting, putting, texts, until};
 use rejoin_wire::proto::v1 as proto;
 
 #[tokio::test]
 async fn a_put_is_read_back_from_every_node() {
-    let harness = Harness::of(3).await;
+    let harness = shared::cluster().await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     harness.all_agree().await;
@@ -25,7 +26,7 @@ async fn a_put_is_read_back_from_every_node() {
 
 #[tokio::test]
 async fn r_and_w_of_a_request_replace_those_of_the_bucket() {
-    let harness = Harness::of(3).await;
+    let harness = shared::cluster().await;
     let node = harness.node(1).await;
     node.create("notes", proto::Properties::default()).await;
     harness.all_agree().await;

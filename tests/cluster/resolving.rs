@@ -1,7 +1,9 @@
 //! Siblings and the code that resolves them: view on read, merge on put, and guests that misbehave.
 
+use crate::shared;
 use super::harness::{Harness, Node, bound, converged, getting, most_time, resolved, texts};
 use super::written_plugins::{KEEP, LOOP, PICK_TENTH, TRAP, resolver};
+use rejoin_testkit::suite;
 use rejoin_wire::proto::v1 as proto;
 
 const BREAD: &str = r#"{"items":{"bread":2,"milk":1}}"#;
@@ -37,11 +39,11 @@ async fn a_resolved_get_stores_nothing_and_every_node_computes_the_same() {
     let once = nodes[0].get("carts", "anna").await;
     let fuel = once.resolved.expect("it says how it came about").fuel;
     assert!(fuel > 0);
-    // 10,000 gets, by as few clients as keep the nodes busy: more would wait for the cores until their merges are out of time.
+    // Up to 10,000 gets, by as few clients as keep the nodes busy: more would wait for the cores until their merges are out of time.
     let clients = (0..4).map(|client| {
         let (node, plugin) = (nodes[client % 3].clone(), plugin.clone());
         tokio::spawn(async move {
-            for _ in 0..2_500 {
+            for _ in 0..suite::size(2_500) {
                 let asked = getting("carts", "anna");
                 let reply = node.try_get(asked).await.expect("the get");
                 assert_eq!(texts(&reply), [MERGED]);
@@ -64,7 +66,8 @@ async fn a_resolved_get_stores_nothing_and_every_node_computes_the_same() {
 
 #[tokio::test]
 async fn a_put_with_the_context_of_a_resolved_get_leaves_one_version() {
-    let (harness, nodes) = three().await;
+    let harness = shared::cluster().await;
+    let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     nodes[0].create_resolved("carts", &plugin).await;
     harness.all_agree().await;
@@ -83,7 +86,8 @@ async fn a_put_with_the_context_of_a_resolved_get_leaves_one_version() {
 
 #[tokio::test]
 async fn a_merge_on_put_leaves_one_version_and_every_replica_keeps_what_it_replaced() {
-    let (harness, nodes) = three().await;
+    let harness = shared::cluster().await;
+    let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     let properties = proto::Properties {
         resolver: Some(bound(&plugin)),
@@ -132,7 +136,8 @@ fn check_retained(record: &proto::LocalRecordResponse, dot: &str, plugin: &str) 
 
 #[tokio::test]
 async fn last_write_wins_must_be_asked_for_and_drops_all_but_the_latest() {
-    let (harness, nodes) = three().await;
+    let harness = shared::cluster().await;
+    let nodes = harness.nodes().await;
     for (bucket, merge_on_put, versions) in [("stored", None, 1), ("viewed", Some(false), 2)] {
         let properties = proto::Properties {
             policy: proto::Policy::LastWriteWins.into(),
@@ -295,7 +300,8 @@ async fn counters_and_sets_lose_nothing_when_every_node_writes_without_having_re
 
 #[tokio::test]
 async fn a_lawful_resolver_that_fails_on_a_put_keeps_the_siblings() {
-    let (harness, nodes) = three().await;
+    let harness = shared::cluster().await;
+    let nodes = harness.nodes().await;
     let plugin = nodes[0].push_file("shopping-cart.wasm").await;
     let properties = proto::Properties {
         resolver: Some(proto::Binding {

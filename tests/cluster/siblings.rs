@@ -1,13 +1,14 @@
 //! Siblings, contexts and deletes as clients see them (Dynamo 4.1, 4.4).
 
-use super::harness::{Harness, Node, converged, error_info, putting, resolved, texts};
+use crate::shared::{self, SharedCluster};
+use super::harness::{Node, converged, error_info, putting, resolved, texts};
 use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
 use tonic::Code;
 
 /// Three nodes with the bucket `notes`, which has no resolver.
-async fn notes() -> (Harness, Vec<Node>) {
-    let harness = Harness::of(3).await;
+async fn notes() -> (SharedCluster, Vec<Node>) {
+    let harness = shared::cluster().await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;
     harness.all_agree().await;

@@ -1,5 +1,6 @@
 //! What a resolver gets besides the siblings as they were written: their common ancestor, and their upgraded form.
 
+use crate::shared;
 use crate::harness::{Harness, converged, getting, putting, texts};
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
@@ -116,7 +117,7 @@ async fn a_writer_who_does_not_read_between_removing_and_adding_keeps_the_item()
 
 #[tokio::test]
 async fn such_a_writer_keeps_the_item_also_after_changing_to_another_coordinator() {
-    let harness = Harness::of(3).await;
+    let harness = shared::cluster().await;
     let nodes = harness.nodes().await;
     nodes[0].push_file("shopping-cart.wasm").await;
     harness

@@ -1,5 +1,6 @@
 //! Validators: what they refuse is stored nowhere, and a bucket whose validator fails takes nothing in.
 
+use crate::shared;
 use super::harness::{
     Harness, Node, bound, error_info, getting, most_time, plugin_bytes, putting, resolved, texts,
 };
@@ -65,7 +66,7 @@ async fn a_refused_value_is_stored_nowhere_whichever_node_it_came_to() {
 
 #[tokio::test]
 async fn a_delete_is_not_validated() {
-    let harness = Harness::of(3).await;
+    let harness = shared::cluster().await;
     let node = harness.node(0).await;
     validated(&node, "carts", plugin_bytes("cart-validator.wasm"), 3).await;
     harness.all_agree().await;
@@ -77,7 +78,7 @@ async fn a_delete_is_not_validated() {
 
 #[tokio::test]
 async fn a_bucket_whose_validator_traps_takes_nothing_in() {
-    let harness = Harness::of(3).await;
+    let harness = shared::cluster().await;
     let node = harness.node(0).await;
     validated(&node, "closed", validator("trapper", TRAP), 3).await;
     harness.all_agree().await;
@@ -93,7 +94,7 @@ async fn a_bucket_whose_validator_traps_takes_nothing_in() {
 
 #[tokio::test]
 async fn a_merged_value_that_the_validator_refuses_leaves_the_siblings() {
-    let harness = Harness::of(3).await;
+    let harness = shared::cluster().await;
     let nodes = harness.nodes().await;
     let resolver = nodes[0].push_file("shopping-cart.wasm").await;
     let validator = nodes[0].push_file("cart-validator.wasm").await;

@@ -1,5 +1,6 @@
 //! What the reply to a put warns of: large values and many siblings. The write stands all the same.
 
+use crate::shared;
 use super::harness::{Harness, putting, texts};
 use rejoin_core::limits::SIBLINGS_WARN;
 use rejoin_wire::proto::v1 as proto;
@@ -40,7 +41,7 @@ async fn a_large_value_is_stored_and_its_put_warned_whoever_was_asked() {
 
 #[tokio::test]
 async fn a_key_with_many_siblings_is_written_and_its_put_warned() {
-    let harness = Harness::of(3).await;
+    let harness = shared::cluster().await;
     let node = harness.node(0).await;
     node.create("notes", proto::Properties::default()).await;
     harness.all_agree().await;
