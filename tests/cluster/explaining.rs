@@ -1,7 +1,7 @@
 //! `explain`: why a key reads as it does.
 
-use crate::shared;
 use super::harness::{Harness, Node, bound, converged, getting, putting, rejoin_binary, until};
+use crate::shared;
 use rejoin_wire::proto::v1 as proto;
 use tokio::process::Command;
 use tonic::metadata::MetadataMap;

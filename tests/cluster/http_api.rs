@@ -1,8 +1,8 @@
 //! The HTTP API on real nodes: the same keys, rules and limits as gRPC, and what browsers need and must not get.
 
-use crate::shared;
 use super::access::callers::{Kind, SecuredNode};
 use super::harness::{Harness, WAIT_MAX, getting, plugin_bytes, putting, texts, until};
+use crate::shared;
 use bytes::Bytes;
 use prost::Message as _;
 use rejoin_server::config::StorageEngine;

@@ -1,7 +1,7 @@
 //! The conflict inbox, through the command line: list, watch, claim and resolve.
 
-use crate::shared::{self, SharedCluster};
 use crate::harness::{Harness, WAIT_MAX, texts};
+use crate::shared::{self, SharedCluster};
 use serde_json::Value;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};

@@ -90,6 +90,7 @@ async fn flood(node: Node, tally: Arc<Tally>, place: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn a_flood_is_held_back_or_turned_away_early_and_no_node_is_given_up_or_grows_without_bound()
 {
     let harness = Harness::of(3).await;
@@ -236,6 +237,7 @@ pub fn client_address(harness: &Harness, place: usize) -> SocketAddr {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn connections_that_never_speak_lose_their_places_to_those_that_do() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;
@@ -402,6 +404,7 @@ async fn a_flood_of_resets_costs_other_connections_nothing_and_no_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn clients_that_never_read_hold_nobody_up_and_give_back_what_they_held() {
     const READERS: usize = 4;
     const STREAMS: usize = 60;

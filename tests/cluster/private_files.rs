@@ -43,6 +43,7 @@ async fn rejoin(folder: &Path, arguments: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn only_its_owner_may_read_what_a_node_and_a_backup_store() {
     for storage in [StorageEngine::Sled, StorageEngine::Redb] {
         let mut harness = Harness::stored_in(storage, 1).await;

@@ -1,7 +1,7 @@
 //! N, R and W: of the bucket, of the request, and what the replies say of them (Dynamo 4.5).
 
-use crate::shared;
 use super::harness::{Harness, Node, getting, putting, texts, until};
+use crate::shared;
 use rejoin_wire::proto::v1 as proto;
 
 #[tokio::test]

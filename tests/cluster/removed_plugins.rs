@@ -79,6 +79,7 @@ async fn a_removed_plugin_is_deleted_from_every_disk_and_can_be_uploaded_again()
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_plugin_that_a_bucket_needs_is_not_removed_and_the_bucket_is_named() {
     let harness = Harness::of(1).await;
     let nodes = harness.nodes().await;

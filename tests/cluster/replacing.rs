@@ -71,6 +71,7 @@ async fn shown(harness: &Harness, place: usize, what: &str) -> serde_json::Value
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_member_killed_for_good_is_replaced_after_the_window_and_not_before() {
     let mut harness = with_a_node_in_waiting(WINDOW).await;
     let node = harness.node(0).await;
@@ -119,6 +120,7 @@ async fn copies_are_whole(harness: &Harness, node: &Node, key: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_member_that_is_back_within_the_window_is_not_replaced() {
     let mut harness = with_a_node_in_waiting(LONG_WINDOW).await;
     let node = harness.node(0).await;

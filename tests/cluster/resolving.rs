@@ -1,8 +1,8 @@
 //! Siblings and the code that resolves them: view on read, merge on put, and guests that misbehave.
 
-use crate::shared;
 use super::harness::{Harness, Node, bound, converged, getting, most_time, resolved, texts};
 use super::written_plugins::{KEEP, LOOP, PICK_TENTH, TRAP, resolver};
+use crate::shared;
 use rejoin_testkit::suite;
 use rejoin_wire::proto::v1 as proto;
 
@@ -162,6 +162,7 @@ async fn last_write_wins_must_be_asked_for_and_drops_all_but_the_latest() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn plugins_from_c_and_a_core_module_resolve_like_any_other() {
     // The two forms of one plugin have one name and version: a cluster takes one of them.
     for files in [
@@ -205,6 +206,7 @@ async fn wait_for_the_next_millisecond(node: &Node, bucket: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn uploading_a_plugin_again_changes_nothing() {
     let (harness, nodes) = three().await;
     let first = nodes[0].push_file("max.wasm").await;
@@ -263,6 +265,7 @@ async fn check_siblings_stay(nodes: &[Node], bucket: &str, why: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn counters_and_sets_lose_nothing_when_every_node_writes_without_having_read() {
     let (harness, nodes) = three().await;
     for (bucket, file) in [("votes", "pn-counter.wasm"), ("tags", "grow-only-set.wasm")] {

@@ -58,7 +58,9 @@ impl Deref for SharedCluster {
 async fn start() -> Harness {
     let (started, harness) = oneshot::channel();
     std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
         runtime.expect("a runtime").block_on(async {
             let harness = Harness::of(3).await;
             // A static is never dropped. This removes the folder when its input closes, at the end of this process.

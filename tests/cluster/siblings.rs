@@ -1,7 +1,7 @@
 //! Siblings, contexts and deletes as clients see them (Dynamo 4.1, 4.4).
 
-use crate::shared::{self, SharedCluster};
 use super::harness::{Node, converged, error_info, putting, resolved, texts};
+use crate::shared::{self, SharedCluster};
 use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
 use tonic::Code;

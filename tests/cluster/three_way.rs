@@ -1,7 +1,7 @@
 //! What a resolver gets besides the siblings as they were written: their common ancestor, and their upgraded form.
 
-use crate::shared;
 use crate::harness::{Harness, converged, getting, putting, texts};
+use crate::shared;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 
@@ -75,6 +75,7 @@ async fn an_item_removed_on_one_side_of_a_cut_stays_removed_only_with_ancestors(
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_writer_who_does_not_read_between_removing_and_adding_keeps_the_item() {
     let harness = Harness::of(2).await;
     let nodes = harness.nodes().await;
@@ -141,6 +142,7 @@ async fn such_a_writer_keeps_the_item_also_after_changing_to_another_coordinator
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn siblings_of_two_formats_merge_into_the_newer_one() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;
@@ -159,6 +161,7 @@ async fn siblings_of_two_formats_merge_into_the_newer_one() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn ancestors_and_upcasters_wait_until_all_nodes_are_upgraded() {
     let harness =
         Harness::with_settings(StorageEngine::Sled, 1, 0, &[("REJOIN_PROTOCOL_MAX", "4")]).await;

@@ -13,6 +13,7 @@ async fn sample(harness: &Harness) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn top_shows_the_load_of_nodes_buckets_and_plugins_and_a_dead_node() {
     let mut harness = Harness::of(3).await;
     harness

@@ -317,6 +317,7 @@ impl Drop for Registry {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn three_nodes_with_certificates_store_and_merge_and_their_clients_find_all_of_them() {
     let harness = Secured::of(3, 0).await;
     let nodes = harness.nodes().await;

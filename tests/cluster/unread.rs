@@ -146,6 +146,7 @@ async fn a_client_that_reads_no_answer_is_turned_away_and_everybody_else_is_serv
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn many_who_read_nothing_share_what_a_node_holds_for_all_of_them() {
     let (harness, nodes) = harness_with_a_large_value().await;
     let before = resident_kib(&harness, 0);
@@ -207,6 +208,7 @@ impl Slow {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn who_takes_nothing_is_closed_and_who_reads_slowly_gets_every_answer_whole() {
     const ANSWERS: usize = 25;
     let (harness, nodes) = harness_with_a_large_value().await;

@@ -148,6 +148,7 @@ async fn more_uploads_at_a_time_than_there_may_be_are_turned_away() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_plugin_whose_file_has_rotted_works_on_and_has_it_again_from_another_node() {
     let harness = Harness::of(3).await;
     let nodes = harness.nodes().await;

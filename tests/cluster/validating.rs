@@ -1,10 +1,10 @@
 //! Validators: what they refuse is stored nowhere, and a bucket whose validator fails takes nothing in.
 
-use crate::shared;
 use super::harness::{
     Harness, Node, bound, error_info, getting, most_time, plugin_bytes, putting, resolved, texts,
 };
 use super::written_plugins::{TRAP, validator};
+use crate::shared;
 use bytes::Bytes;
 use rejoin_wire::proto::v1 as proto;
 use tonic::{Code, Status};

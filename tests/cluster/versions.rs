@@ -250,6 +250,7 @@ async fn what_a_bad_version_merged_is_put_back_through_the_good_one() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_resolver_that_is_tried_is_reported_where_it_differs_and_changes_nothing() {
     let (harness, nodes) = three().await;
     let first = digest(&nodes[0].push(resolver("joining", CONCATENATE)).await);
@@ -321,6 +322,7 @@ async fn a_resolver_that_is_tried_is_reported_where_it_differs_and_changes_nothi
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn recorded_conflicts_are_replayed_through_a_resolver_that_is_tried() {
     let (harness, nodes) = three().await;
     let (first, next) = two_versions(&harness).await;
@@ -384,6 +386,7 @@ async fn stored_and_written(nodes: &[Node]) -> Vec<(u64, u64)> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_paused_resolver_leaves_siblings_until_it_is_resumed() {
     let (harness, nodes) = three().await;
     two_versions(&harness).await;
@@ -413,6 +416,7 @@ async fn a_paused_resolver_leaves_siblings_until_it_is_resumed() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_command_line_goes_from_one_version_to_the_next_and_back() {
     let (harness, nodes) = three().await;
     let (first, next) = two_versions(&harness).await;

@@ -1,7 +1,7 @@
 //! What the reply to a put warns of: large values and many siblings. The write stands all the same.
 
-use crate::shared;
 use super::harness::{Harness, putting, texts};
+use crate::shared;
 use rejoin_core::limits::SIBLINGS_WARN;
 use rejoin_wire::proto::v1 as proto;
 

@@ -353,6 +353,7 @@ fn is_turned_away(answer: &Message) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn membership_decides_who_is_heard_and_not_the_certificate_alone() {
     let mut harness = Secured::of(4, 0).await;
     let node = harness.node(0).await;

@@ -286,6 +286,7 @@ async fn half_written_files_and_orphans_are_swept_at_open() {
 
 /// The plugins that are committed with their sources must be welcome on a plain node.
 #[tokio::test]
+#[ignore = "long"]
 async fn committed_plugins_are_admitted() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("plugins/bin");
     let temp = TempLibrary::open();

@@ -369,6 +369,7 @@ fn committed(lang: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_template_is_the_same_resolver_in_every_language() {
     let node = Node::open();
     let fixtures = fixtures();

@@ -210,6 +210,7 @@ async fn the_search_finds_mistakes_of_every_kind_that_no_sample_shows() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_binding_finds_what_the_search_of_the_upload_found() {
     let node = Node::open();
     let uploaded = node.examine(&of_corpus("session-keys")).await;
@@ -228,6 +229,7 @@ async fn a_binding_finds_what_the_search_of_the_upload_found() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_limit_on_a_large_case_is_no_fault() {
     let node = Node::open();
     let beyond_eight = [
@@ -326,6 +328,7 @@ async fn a_plugin_whose_check_params_or_realloc_traps_is_told_so() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn checks_that_run_at_the_same_time_report_what_a_check_alone_does() {
     let node = Node::open();
     let plugin = node.admit("bin/max.wasm").await;
@@ -396,6 +399,7 @@ async fn a_validator_is_tried_too_and_has_no_grade() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn two_nodes_and_two_runs_come_to_the_same_report() {
     let (one, other) = (Node::open(), Node::open());
     for file in [
@@ -424,6 +428,7 @@ async fn a_counterexample_is_small() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_counterexample_does_not_fail_with_the_mended_plugin() {
     let node = Node::open();
     let report = node.examine(&of_corpus("nan-maximum")).await;

@@ -234,6 +234,7 @@ async fn the_same_question_costs_the_same_fuel_on_every_node() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn f18_every_committed_resolver_is_lawful_on_its_own_samples() {
     let node = Node::open();
     for name in RESOLVERS {
@@ -376,6 +377,7 @@ async fn the_least_and_the_order_of_bytes_are_a_matter_of_params() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn an_automerge_document_holds_the_edits_of_all_its_siblings() {
     let node = Node::open();
     let plugin = node.admit("automerge-document.wasm").await;

@@ -66,9 +66,9 @@ fn number(name: &str) -> Option<u64> {
     Some(text.parse().expect("a number"))
 }
 
-/// The seeds of a test that expects no violation: the first `count`, a sample of them, or the first `REJOIN_SEEDS`.
+/// The seeds of a test that expects no violation: the first `count`, or the first `REJOIN_SEEDS`.
 fn survey(count: u64) -> std::ops::Range<u64> {
-    0..number("REJOIN_SEEDS").unwrap_or(suite::size(count))
+    0..number("REJOIN_SEEDS").unwrap_or(count)
 }
 
 /// Returns the hash of the trace. Panics with the command that replays the run, and with the end of its trace.
@@ -214,7 +214,7 @@ fn unread(seed: u64, anti_entropy_interval_ms: u64) -> run::Report {
 
 #[test]
 fn after_the_heal_anti_entropy_alone_makes_replicas_equal_and_then_writes_nothing() {
-    for seed in survey(MUTANT_SEEDS) {
+    for seed in survey(suite::size(MUTANT_SEEDS)) {
         let report = unread(seed, 5_000);
         report.assert_lawful(seed);
     }
@@ -228,15 +228,12 @@ fn merges_of_several_owners_breed_no_merges_and_leave_no_conflict() {
         report.assert_lawful(seed);
         merges += report.background_merges;
     }
-    assert!(
-        merges > suite::size(MUTANT_SEEDS),
-        "{merges} merges prove little"
-    );
+    assert!(merges > MUTANT_SEEDS, "{merges} merges prove little");
 }
 
 #[test]
 fn what_merges_replaced_is_kept_alike_by_all_replicas_though_clocks_are_a_day_ahead() {
-    for seed in survey(MUTANT_SEEDS) {
+    for seed in survey(suite::size(MUTANT_SEEDS)) {
         let mut plan = converging::lawful(seed);
         clocks::put_ahead(&mut plan);
         let report = run::run_unread(plan, Trace::hashed());
@@ -256,7 +253,7 @@ fn merges_that_are_not_compared_are_caught() {
 
 #[test]
 fn no_value_is_gone_before_its_time_though_clocks_are_a_day_ahead() {
-    for seed in survey(MUTANT_SEEDS) {
+    for seed in survey(suite::size(MUTANT_SEEDS)) {
         let report = run::run_plan(clocks::lasting(seed), Mutant::None, Trace::hashed());
         report.assert_lawful(seed);
     }
@@ -286,7 +283,7 @@ fn replicas_that_nobody_reads_or_compares_are_caught() {
 
 #[test]
 fn no_law_breaks_while_versions_of_plugins_come_and_go() {
-    for seed in survey(MUTANT_SEEDS) {
+    for seed in survey(suite::size(MUTANT_SEEDS)) {
         let mut plan = Plan::of(seed);
         plan.manners = Manners::Any;
         plan.rebinds = true;
@@ -342,7 +339,7 @@ fn with_one_durable_copy(plan: &mut Plan) {
 
 #[test]
 fn one_durable_copy_of_n_survives_every_loss_of_memory() {
-    for seed in survey(MUTANT_SEEDS) {
+    for seed in survey(suite::size(MUTANT_SEEDS)) {
         let mut plan = Plan::of(seed);
         with_one_durable_copy(&mut plan);
         let report = run::run_plan(plan, Mutant::None, Trace::hashed());
@@ -433,7 +430,7 @@ fn with_deaf_nodes_and_peace(plan: &mut Plan) {
 
 #[test]
 fn no_law_breaks_when_a_node_that_has_not_heard_of_the_others_is_asked_for_a_change() {
-    for seed in survey(MUTANT_SEEDS) {
+    for seed in survey(suite::size(MUTANT_SEEDS)) {
         for adapt in [with_deaf_nodes, with_deaf_nodes_and_peace] {
             let mut plan = Plan::of(seed);
             adapt(&mut plan);
@@ -462,7 +459,7 @@ fn with_other_quorums_and_peace(plan: &mut Plan) {
 
 #[test]
 fn no_law_breaks_while_buckets_get_other_numbers_of_replicas() {
-    for seed in survey(MUTANT_SEEDS) {
+    for seed in survey(suite::size(MUTANT_SEEDS)) {
         for adapt in [with_other_quorums, with_other_quorums_and_peace] {
             let mut plan = Plan::of(seed);
             adapt(&mut plan);
