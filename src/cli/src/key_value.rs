@@ -160,6 +160,7 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         dw: put.write.dw,
         ack: ack_choice(put.write.ack).into(),
         ttl_ms: put.ttl_ms,
+        expires_at_ms: None,
         condition: condition.into(),
     };
     let format = server.format();

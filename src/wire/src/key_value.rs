@@ -66,6 +66,7 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
         content: Content::Value(OwnedBytes::from(request.value).into()),
         content_type: request.content_type,
         metadata: request.metadata.into_iter().collect(),
+        expires_at_ms: request.expires_at_ms,
         ..Version::value(Bytes::new(), 0)
     };
     version.check(VALUE_BYTES_MAX)?;

@@ -27,7 +27,7 @@ pub struct GetRequest {
 pub struct PutRequest {
     pub key: Key,
     pub context: Context,
-    /// The client's value, or a tombstone. Its write time is set by the coordinator.
+    /// The client's value, or a tombstone. Its write time is set by the coordinator, and so is its expiry unless it has one.
     pub version: Version,
     /// Acknowledgements to wait for, in place of the bucket's W.
     pub w: Option<u8>,
@@ -45,8 +45,10 @@ impl PutRequest {
     pub fn stamp(&mut self, wall_ms: u64, bucket_ttl_ms: Option<u64>) {
         self.version.written_at_ms = wall_ms;
         self.version.expires_at_ms = self
-            .ttl
-            .expires_at_ms(wall_ms, bucket_ttl_ms)
+            .version
+            .expires_at_ms
+            .map(|at_ms| at_ms.min(wall_ms.saturating_add(TTL_MS_MAX)))
+            .or(self.ttl.expires_at_ms(wall_ms, bucket_ttl_ms))
             .filter(|_| !self.version.is_tombstone());
     }
 }

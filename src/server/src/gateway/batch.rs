@@ -130,6 +130,7 @@ fn put_request(bucket: &str, line: PutLine) -> Result<proto::PutRequest, Status>
         content_type: line.content_type,
         metadata: line.metadata,
         ttl_ms: line.ttl_ms,
+        expires_at_ms: None,
         w: line.w,
         pw: line.pw,
         dw: line.dw,

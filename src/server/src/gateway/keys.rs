@@ -252,6 +252,7 @@ pub async fn put(
         dw: query.dw,
         ack: ack_number(query.ack),
         ttl_ms,
+        expires_at_ms: None,
         condition: condition.into(),
     };
     let body = BodyReader::new(body, call.account());

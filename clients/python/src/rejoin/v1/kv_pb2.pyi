@@ -360,6 +360,7 @@ class PutRequest(_message.Message):
     TTL_MS_FIELD_NUMBER: _builtins.int
     CONDITION_FIELD_NUMBER: _builtins.int
     DW_FIELD_NUMBER: _builtins.int
+    EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     value: _builtins.bytes
@@ -383,6 +384,11 @@ class PutRequest(_message.Message):
     """How many of the acknowledgements must be durable, 0 to w, whatever `ack` and the bucket say. 1 is the coordinator's own:
     after a power cut of all nodes there is one copy, and the put does not wait for the other disks.
     """
+    expires_at_ms: _builtins.int
+    """When the value expires, in milliseconds since 1970; at most ten years ahead, or it is cut to that. Pass the `expires_at_ms`
+    of the value that is replaced to keep its expiry, whatever the client's clock says. It overrides `ttl_ms`. Nodes before 0.2.0
+    ignore it, so also send the time that is left as `ttl_ms`.
+    """
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
@@ -400,13 +406,16 @@ class PutRequest(_message.Message):
         ttl_ms: _builtins.int | None = ...,
         condition: Global___Condition.ValueType = ...,
         dw: _builtins.int | None = ...,
+        expires_at_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "dw", b"dw", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "content_type", b"content_type", "context", b"context", "dw", b"dw", "key", b"key", "metadata", b"metadata", "pw", b"pw", "ttl_ms", b"ttl_ms", "value", b"value", "w", b"w"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "content_type", b"content_type", "context", b"context", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "key", b"key", "metadata", b"metadata", "pw", b"pw", "ttl_ms", b"ttl_ms", "value", b"value", "w", b"w"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
+    _WhichOneofReturnType__expires_at_ms: _TypeAlias = _typing.Literal["expires_at_ms"]  # noqa: Y015
+    _WhichOneofArgType__expires_at_ms: _TypeAlias = _typing.Literal["_expires_at_ms", b"_expires_at_ms"]  # noqa: Y015
     _WhichOneofReturnType__pw: _TypeAlias = _typing.Literal["pw"]  # noqa: Y015
     _WhichOneofArgType__pw: _TypeAlias = _typing.Literal["_pw", b"_pw"]  # noqa: Y015
     _WhichOneofReturnType__ttl_ms: _TypeAlias = _typing.Literal["ttl_ms"]  # noqa: Y015
@@ -415,6 +424,8 @@ class PutRequest(_message.Message):
     _WhichOneofArgType__w: _TypeAlias = _typing.Literal["_w", b"_w"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__dw) -> _WhichOneofReturnType__dw | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__expires_at_ms) -> _WhichOneofReturnType__expires_at_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__pw) -> _WhichOneofReturnType__pw | None: ...
     @_typing.overload
