@@ -116,6 +116,12 @@ class Cluster:
                 with process:
                     process.kill()
 
+    def stored_values(self, bucket: str, key: str) -> list[dict[str, object]]:
+        """The values of a key on all three replicas, as `rejoin get --json` shows them."""
+        found = self._run("--server", self._url(self.nodes["n1"].port), "--json", "get", bucket, key, "--r", "3")
+        values: list[dict[str, object]] = json.loads(found)["values"]
+        return values
+
     def log(self, name: str) -> str:
         return (self.folder / f"{name}.log").read_text(errors="replace")
 

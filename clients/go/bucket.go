@@ -25,19 +25,26 @@ func (b *Bucket) Get(ctx context.Context, key string, options ...GetOption) (Rea
 	for _, option := range options {
 		option(request)
 	}
-	reply, err := callKey(ctx, b, reads, key, func(ctx context.Context, n *node) (*rejoinpb.GetResponse, error) {
-		return n.kv.Get(ctx, request)
-	})
+	reply, err := b.get(ctx, request)
 	if err != nil {
 		return Read{}, err
 	}
 	return readOf(reply), nil
 }
 
+func (b *Bucket) get(ctx context.Context, request *rejoinpb.GetRequest) (*rejoinpb.GetResponse, error) {
+	return callKey(ctx, b, reads, string(request.Key), func(ctx context.Context, n *node) (*rejoinpb.GetResponse, error) {
+		return n.kv.Get(ctx, request)
+	})
+}
+
 // Put stores a value. It replaces the versions that its causal context covers, and is a sibling of all others. In a
 // session, the default context is the key's latest.
 func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...WriteOption) (Written, error) {
 	request := b.putRequest(Item{key, value, options})
+	if int64(request.GetTtlMs()) < 0 {
+		return Written{}, &Error{ErrRefused, "BAD_TTL", "the time to live is negative"}
+	}
 	reply, err := callKey(ctx, b, writes, key, func(ctx context.Context, n *node) (*rejoinpb.PutResponse, error) {
 		return n.kv.Put(ctx, request)
 	})
@@ -63,31 +70,34 @@ func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption)
 	return Written{Context: reply.Context, Siblings: int(reply.Siblings), Dot: reply.Dot}, nil
 }
 
-// A ChangeFunc returns the new value of a key. value is nil if the key has none.
+// A ChangeFunc returns the new value of a key. value is nil if the key has none. A result of nil is refused: an empty
+// value is []byte{}.
 type ChangeFunc func(value []byte) ([]byte, error)
 
-// A MergeFunc turns siblings into one value.
+// A MergeFunc turns siblings into one value. A result of nil is refused.
 type MergeFunc func(siblings [][]byte) ([]byte, error)
 
 // Update gets the key, and puts what change makes of its value.
 //
 // Siblings go through merge first. If merge is nil they are an [ErrSiblings]; a bucket with a resolver needs none. If
 // another write comes between, the update starts again, so both functions may be called several times. Their errors
-// end the update and are returned. The new value keeps the content type and metadata of the first value read.
+// end the update and are returned. The new value keeps the content type and metadata of the first value read, and
+// expires when the last of the values read would have.
 func (b *Bucket) Update(ctx context.Context, key string, change ChangeFunc, merge MergeFunc) (Written, error) {
+	if change == nil {
+		return Written{}, &Error{Class: ErrRefused, Message: "an update needs a change function"}
+	}
 	for round := 0; ; round++ {
-		read, err := b.Get(ctx, key)
+		reply, err := b.get(ctx, &rejoinpb.GetRequest{Bucket: b.name, Key: []byte(key)})
 		if err != nil {
 			return Written{}, err
 		}
+		read := readOf(reply)
 		value, err := changed(read, change, merge)
 		if err != nil {
 			return Written{}, err
 		}
-		options := []WriteOption{WithCausalContext(read.Context)}
-		if len(read.Values) > 0 {
-			options = append(options, WithContentType(read.Values[0].ContentType), WithMetadata(read.Values[0].Metadata))
-		}
+		options := []WriteOption{WithCausalContext(read.Context), withAttributesOf(reply.Values)}
 		if round == updateConditionalPuts {
 			return b.Put(ctx, key, value, options...)
 		}
@@ -105,12 +115,20 @@ func changed(read Read, change ChangeFunc, merge MergeFunc) ([]byte, error) {
 		for _, sibling := range read.Values {
 			siblings = append(siblings, sibling.Data)
 		}
-		value, err = merge(siblings)
+		value, err = notNil(merge(siblings))
 	}
 	if err != nil {
 		return nil, err
 	}
-	return change(value)
+	return notNil(change(value))
+}
+
+// notNil refuses nil, which means "no value" to the functions of an update and would be stored as an empty one.
+func notNil(value []byte, err error) ([]byte, error) {
+	if value == nil && err == nil {
+		return nil, &Error{Class: ErrRefused, Message: "a function of the update returned nil; return []byte{} for an empty value"}
+	}
+	return value, err
 }
 
 // Keys yields the keys with a prefix, in no order, and ends after an error. A listing is no snapshot, and reads the

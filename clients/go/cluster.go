@@ -40,6 +40,8 @@ type ring struct {
 	hash       uint64
 	partitions []*rejoinpb.Owners
 	members    map[string]*node
+	// The connection of each member whose address is known. Members that share an address share a connection.
+	addressed []*node
 }
 
 type cluster struct {
@@ -238,6 +240,9 @@ func (c *cluster) refresh(ctx context.Context) error {
 			address := cmp.Or(c.config.Addresses[member.Node], member.Address, asked.address)
 			if fresh.members[member.Node], err = c.node(address); err != nil {
 				return err
+			}
+			if cmp.Or(c.config.Addresses[member.Node], member.Address) != "" {
+				fresh.addressed = append(fresh.addressed, fresh.members[member.Node])
 			}
 		}
 		c.ring.Store(fresh)

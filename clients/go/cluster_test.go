@@ -95,6 +95,33 @@ func TestAnUpdateEndsAlthoughEveryRoundIsOvertaken(t *testing.T) {
 	}
 }
 
+func TestABadArgumentStoresNothing(t *testing.T) {
+	ctx, _, bucket := newBucket(t, nil)
+	refused := func(what string, err error) {
+		if !errors.Is(err, ErrRefused) {
+			t.Errorf("%s returned %v", what, err)
+		}
+	}
+	_, err := bucket.Put(ctx, "k", []byte("a"), WithW(3))
+	must(t, err)
+	_, err = bucket.Update(ctx, "k", func([]byte) ([]byte, error) { return nil, nil }, nil)
+	refused("a change to nil", err)
+	_, err = bucket.Put(ctx, "k", []byte("c"), WithTTL(-time.Nanosecond))
+	refused("a negative time to live", err)
+	_, err = bucket.Put(ctx, "k", []byte("b"), WithW(3))
+	must(t, err)
+	change := func([]byte) ([]byte, error) { return []byte("fresh"), nil }
+	_, err = bucket.Update(ctx, "k", change, func([][]byte) ([]byte, error) { return nil, nil })
+	refused("a merge to nil", err)
+	read, err := bucket.Get(ctx, "k")
+	must(t, err)
+	if len(read.Values) != 2 || len(read.Values[0].Data)+len(read.Values[1].Data) != 2 {
+		t.Fatalf("the key has %v", read.Values)
+	}
+	_, err = bucket.Update(ctx, "other", nil, nil)
+	refused("an update without a function", err)
+}
+
 func TestABatchMayBeLongerThanOneStreamTakes(t *testing.T) {
 	ctx, _, bucket := newBucket(t, &rejoinpb.Properties{ValueBytesMax: proto.Uint64(3)})
 	var keys []string

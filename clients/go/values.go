@@ -3,6 +3,7 @@
 package rejoin
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -141,12 +142,37 @@ func WithMetadata(metadata map[string]string) WriteOption {
 // WithTTL sets the value's time to live, in place of the bucket's. 0 means that it never expires.
 func WithTTL(ttl time.Duration) WriteOption {
 	ms := ttl.Milliseconds()
-	if ms == 0 && ttl != 0 {
-		ms = 1
+	if ms == 0 {
+		ms = int64(cmp.Compare(ttl, 0)) // Less than a millisecond must not become for ever.
 	}
-	// A negative duration becomes a number that the node refuses.
+	// A negative duration becomes a number that is refused.
 	unsigned := uint64(ms)
 	return func(request *rejoinpb.PutRequest) { request.TtlMs = &unsigned }
+}
+
+// withAttributesOf keeps the content type and metadata of the first value, and the latest expiry.
+func withAttributesOf(values []*rejoinpb.Value) WriteOption {
+	return func(request *rejoinpb.PutRequest) {
+		if len(values) == 0 {
+			return
+		}
+		request.ContentType = values[0].ContentType
+		request.Metadata = values[0].Metadata
+		request.TtlMs = new(uint64) // 0 keeps the bucket's time to live from applying.
+		last := values[0]
+		for _, value := range values {
+			if value.ExpiresAtMs == nil {
+				return
+			}
+			if *value.ExpiresAtMs > *last.ExpiresAtMs {
+				last = value
+			}
+		}
+		request.ExpiresAtMs = last.ExpiresAtMs
+		// For nodes before 0.2.0, which ignore ExpiresAtMs.
+		now := max(time.Now().UnixMilli(), int64(last.WrittenAtMs))
+		*request.TtlMs = uint64(max(1, int64(*last.ExpiresAtMs)-now))
+	}
 }
 
 // WithCondition refuses the put with the reason CONDITION_FAILED unless the condition holds. This is no

@@ -46,6 +46,7 @@ type Watch struct {
 	// A nil change is a resync.
 	changes  chan *rejoinpb.Changed
 	hasBegun atomic.Bool
+	coverage *coverage
 
 	mutex    sync.Mutex // Guards the fields below.
 	dots     map[string]bool
@@ -55,6 +56,7 @@ type Watch struct {
 // Watch follows the changes of this bucket at all nodes, from now on. ctx bounds only the start; close the watch.
 func (b *Bucket) Watch(ctx context.Context) (*Watch, error) {
 	w := &Watch{cluster: b.cluster, bucket: b.name, changes: make(chan *rejoinpb.Changed, eventsMax), dots: map[string]bool{}}
+	w.coverage = &coverage{cluster: b.cluster, bucket: b.name, answered: map[*node]string{}}
 	w.lifetime, w.end = context.WithCancelCause(b.cluster.lifetime)
 	if err := w.begin(ctx); err != nil {
 		w.Close()
@@ -68,8 +70,10 @@ func (w *Watch) Close() {
 	w.end(ErrWatchClosed)
 }
 
-// Next waits for a change. It returns an [ErrRefused] if the bucket is removed or the caller loses its grant; that ends
-// the watch. If ctx ends first, the watch goes on.
+// Next waits for a change. It returns an [ErrRefused] if the bucket is removed, the caller loses its grant, or the
+// members' addresses lead to too few of them (WRONG_NODE); that ends the watch.
+//
+// If ctx ends first, the watch goes on.
 func (w *Watch) Next(ctx context.Context) (Event, error) {
 	for w.lifetime.Err() == nil {
 		select {
@@ -111,6 +115,8 @@ func (w *Watch) begin(ctx context.Context) error {
 		case failed := <-openings:
 			if failed == nil {
 				isFollowed = true
+			} else if failed.Reason == wrongNode {
+				return failed
 			} else if last.Class != ErrRefused {
 				last = failed
 			}
@@ -172,6 +178,10 @@ func (w *Watch) follow(n *node, report func(*Error)) context.CancelFunc {
 // listen forwards the events of one stream, and returns why it ended.
 func (w *Watch) listen(ctx context.Context, n *node, position []byte, onPosition func([]byte)) *Error {
 	if failed := n.connect(ctx); failed != nil {
+		return failed
+	}
+	defer w.coverage.forget(n)
+	if failed := w.coverage.check(ctx, n); failed != nil {
 		return failed
 	}
 	stream, err := n.kv.Watch(ctx, &rejoinpb.WatchRequest{Bucket: w.bucket, Position: position})

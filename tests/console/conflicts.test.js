@@ -188,3 +188,38 @@ test("the_explorer_lists_by_prefix_and_shows_a_merge_on_read_as_it_happens", asy
   await see(page.locator(".result"), '"tea": 2');
   assert.deepEqual(await markedLines(page.locator(".result")), ['B"milk":4,', 'C"tea":2']);
 });
+
+test("a_value_that_is_typed_keeps_the_type_metadata_and_expiry_of_those_it_replaces", async (t) => {
+  await cluster.call("Buckets/Create", { bucket: "dressed", properties: { w: 3 } });
+  const target = { bucket: "dressed", key: base64("note") };
+  for (const ttl_ms of ["3600000", "7200000"]) {
+    const attributes = { content_type: "text/plain", metadata: { author: "anna" }, ttl_ms };
+    await cluster.call("Kv/Put", { ...target, ...attributes, value: base64(ttl_ms) });
+  }
+  const stored = async () =>
+    (await cluster.call("Kv/Get", target)).values
+      .map(({ content_type, metadata, expires_at_ms }) => ({ content_type, metadata, expires_at_ms }))
+      .sort((a, b) => b.expires_at_ms - a.expires_at_ms);
+  const [last] = await stored();
+  const page = await open(t, "inbox?bucket=dressed");
+  await page.getByRole("button", { name: /^note/ }).click();
+  await page.getByLabel("New value").fill("both");
+  await press(page, "Replace 2 siblings");
+  await see(page, "The conflict is resolved.");
+  assert.deepEqual(await stored(), [last]);
+});
+
+test("a_member_whose_address_leads_to_another_node_does_not_count_as_watched", async (t) => {
+  await cluster.call("Buckets/Create", { bucket: "balanced" });
+  const [, second, third] = cluster.urls;
+  const redirect = (route) => route.continue({ url: route.request().url().replace(second, third) });
+  const prepare = (page) => page.route(`${second}/v1/rpc/**`, redirect);
+  const page = await open(t, "inbox?bucket=balanced", { prepare });
+  const requests = [];
+  page.on("request", (request) => requests.push(request.url()));
+  // The page may show two nodes on its way to three, so look again after n2 has been asked who it is.
+  await page.reload();
+  await eventually(() => assert.ok(requests.includes(`${second}/v1/rpc/Cluster/Status`)));
+  await see(page, "Watching 2 nodes, but not n2");
+  assert.ok(!requests.includes(`${second}/v1/rpc/Inbox/Watch`));
+});

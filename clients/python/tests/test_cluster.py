@@ -7,7 +7,9 @@ import time
 from collections.abc import AsyncIterator, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from typing import Any
+from unittest import mock
 from uuid import uuid4
 
 import pytest
@@ -76,6 +78,37 @@ async def test_an_update_ends_although_every_round_is_overtaken() -> None:
         await bucket.update("k", change, merge=min)
         assert rounds == 8
         assert sorted(value.data for value in (await bucket.get("k")).values) == [b"mine", b"rival"]
+
+
+@in_event_loop
+async def test_an_update_keeps_the_expiry_whatever_the_clock_of_the_client_says() -> None:
+    async with new_bucket() as bucket:
+        await bucket.put("k", "old", ttl=timedelta(hours=1), w=3)
+        before = (await bucket.get("k")).values[0]
+        with mock.patch("time.time", return_value=time.time() + 7200):
+            await bucket.update("k", lambda _: "new")
+        assert [(v.data, v.expires_at) for v in (await bucket.get("k")).values] == [(b"new", before.expires_at)]
+        await bucket.update("k", lambda _: "lasting", ttl=timedelta(0))
+        assert (await bucket.get("k")).values[0].expires_at is None
+
+
+@in_event_loop
+async def test_a_bad_argument_stores_nothing() -> None:
+    nothing: Any = None
+    async with new_bucket() as bucket:
+        await bucket.put("k", "a", w=3)
+        with pytest.raises(TypeError, match="`change` returned None"):
+            await bucket.update("k", lambda _: nothing)
+        with pytest.raises(TypeError, match="str or bytes"):
+            await bucket.put("k", nothing)
+        with pytest.raises(TypeError, match="str or bytes"):
+            await bucket.batch_put([rejoin.Item("k", "c"), rejoin.Item("k", nothing)])
+        with pytest.raises(ValueError, match="negative"):
+            await bucket.put("k", "c", ttl=timedelta(microseconds=-1))
+        await bucket.put("k", "b", w=3)
+        with pytest.raises(TypeError, match="`merge` returned None"):
+            await bucket.update("k", lambda old: old or "fresh", merge=lambda _: nothing)
+        assert sorted(value.data for value in (await bucket.get("k")).values) == [b"a", b"b"]
 
 
 @in_event_loop

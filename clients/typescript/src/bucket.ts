@@ -13,7 +13,17 @@ import type { Nodes, RequestOptions } from "./nodes.js";
 import { downloadResolver, type ResolverModule } from "./plugins.js";
 import type { SessionContexts } from "./session.js";
 import type { Context, Key, Read, Stored, Written } from "./values.js";
-import { textOrBytes, encodeContext, encodeKey, readOf, storedOf, writtenOf } from "./values.js";
+import {
+  encodeContext,
+  encodeKey,
+  encodeTtl,
+  expiryOf,
+  readOf,
+  storedOf,
+  textOrBytes,
+  versionsOf,
+  writtenOf,
+} from "./values.js";
 import { Watch } from "./watch.js";
 
 /** The puts of one update. The last has no condition, so an update ends under any contention. */
@@ -109,7 +119,10 @@ export class Bucket<T> {
 
   /** Stores a value. It replaces the versions that the context covers, and is a sibling of all others. */
   async put(key: Key, value: T, options: PutOptions = {}): Promise<Stored<T>> {
-    const request = this.#putRequest({ ...options, key, value });
+    return this.#put(this.#putRequest({ ...options, key, value }), options);
+  }
+
+  async #put(request: kv.PutRequest, options: RequestOptions): Promise<Stored<T>> {
     const plan = { ...options, effect: "write", key: request.key } as const;
     const response = await this.#nodes.call(plan, (channel, attempt) => kvOf(channel).put(request, attempt));
     return this.#remember(request.key, storedOf(response, this.#codec));
@@ -127,6 +140,10 @@ export class Bucket<T> {
    * Reads the key, merges its siblings, and stores what `change` makes of the value. Starts again if another write
    * came between, so `change` may run several times. `timeoutMs` is for each get and put.
    *
+   * Unless the options say otherwise, the new value keeps the content type and metadata of the first value read, and
+   * expires when the last of the values read would have. If `change` or `merge` returns `undefined`, the update fails
+   * with a `TypeError` and stores nothing.
+   *
    * `UnknownOutcomeError` goes to the caller, who alone knows whether the change may be applied twice.
    */
   async update(
@@ -134,12 +151,25 @@ export class Bucket<T> {
     change: (current: T | undefined) => T | Promise<T>,
     options: UpdateOptions<T> = {},
   ): Promise<Stored<T> & { value: T }> {
+    if (typeof change !== "function") throw new TypeError("`change` must be a function");
     for (let round = 1; ; round++) {
       const read = await this.get(key, options);
-      const value = await change(await currentOf(read, options));
+      const value = defined("change", await change(await currentOf(read, options)));
       const onlyIf = round < UPDATE_ROUNDS_MAX ? "unchanged" : undefined;
+      const versions = versionsOf(read);
+      const { contentType = versions[0]?.contentType, metadata = versions[0]?.metadata } = options;
+      const request = this.#putRequest({
+        ...options,
+        key,
+        value,
+        contentType,
+        metadata,
+        context: read.context,
+        onlyIf,
+      });
+      if (versions.length > 0 && options.ttlMs === undefined) Object.assign(request, expiryOf(versions));
       try {
-        const stored = await this.put(key, value, { ...options, context: read.context, onlyIf });
+        const stored = await this.#put(request, options);
         return { ...stored, value: stored.merged ? stored.merged.value : value };
       } catch (error) {
         if (!(error instanceof RefusedError && error.reason === "CONDITION_FAILED")) throw error;
@@ -203,20 +233,22 @@ export class Bucket<T> {
   }
 
   #putRequest(put: PutItem<T> & PutOptions): kv.PutRequest {
+    const value = this.#codec.encode(put.value);
+    if (!ArrayBuffer.isView(value)) throw new TypeError(`a value must be encoded as a Uint8Array, not ${typeof value}`);
     return create(kv.PutRequestSchema, {
       ...this.#writeFields(put.key, put),
-      value: this.#codec.encode(put.value),
+      value,
       contentType: put.contentType ?? this.#codec.contentType,
       metadata: put.metadata,
-      ttlMs: put.ttlMs === undefined ? undefined : BigInt(Math.ceil(put.ttlMs)),
-      condition: put.onlyIf && CONDITIONS[put.onlyIf],
+      ttlMs: encodeTtl(put.ttlMs),
+      condition: choice("onlyIf", CONDITIONS, put.onlyIf),
     });
   }
 
   #writeFields(name: Key, { context, w, pw, dw, ack }: DeleteOptions) {
     const key = encodeKey(name);
     const seen = context ?? this.#session?.get(this.name, key) ?? "";
-    return { bucket: this.name, key, context: encodeContext(seen), w, pw, dw, ack: ack && ACKS[ack] };
+    return { bucket: this.name, key, context: encodeContext(seen), w, pw, dw, ack: choice("ack", ACKS, ack) };
   }
 
   #remember<Result extends { context: Context }>(key: Uint8Array, result: Result): Result {
@@ -229,10 +261,22 @@ function kvOf({ transport }: Channel) {
   return createClient(kv.Kv, transport);
 }
 
+/** An unknown name must not pass for no choice: a misspelt condition would make a put unconditional. */
+function choice<T>(option: string, choices: Record<string, T>, name: string | undefined): T | undefined {
+  if (!name) return undefined;
+  if (Object.hasOwn(choices, name)) return choices[name];
+  throw new TypeError(`${option} must be ${Object.keys(choices).join(" or ")}, not ${name}`);
+}
+
+function defined<T>(name: string, result: T): T {
+  if (result === undefined) throw new TypeError(`\`${name}\` returned undefined; it must return the new value`);
+  return result;
+}
+
 async function currentOf<T>(read: Read<T>, { merge }: UpdateOptions<T>): Promise<T | undefined> {
   if (read.kind === "absent") return undefined;
   if (read.kind === "value") return read.value;
-  if (merge) return merge(read.siblings.map(({ value }) => value));
+  if (merge) return defined("merge", await merge(read.siblings.map(({ value }) => value)));
   const message = `the key has ${read.siblings.length} siblings (${read.reason}); pass \`merge\`, or bind a resolver`;
   throw new RefusedError({ reason: "SIBLINGS", message });
 }

@@ -21,7 +21,13 @@ export const bytes: Codec<Uint8Array> = {
 /** Strings, as UTF-8. */
 export const text: Codec<string> = {
   contentType: "text/plain; charset=utf-8",
-  encode: (value) => encoder.encode(value),
+  encode(value) {
+    // `TextEncoder` would store nothing for `undefined`, and "[object Object]" for an object.
+    if (["undefined", "object", "function"].includes(typeof value)) {
+      throw new TypeError(`the text codec takes a string, not ${value === null ? "null" : typeof value}`);
+    }
+    return encoder.encode(value);
+  },
   decode: (stored) => decoder.decode(stored),
 };
 
@@ -29,7 +35,11 @@ export const text: Codec<string> = {
 export function json<T>(parse = (value: unknown) => value as T): Codec<T> {
   return {
     contentType: "application/json",
-    encode: (value) => text.encode(JSON.stringify(value)),
+    encode(value) {
+      const encoded: string | undefined = JSON.stringify(value);
+      if (encoded === undefined) throw new TypeError(`JSON has no form for a value of type ${typeof value}`);
+      return text.encode(encoded);
+    },
     decode: (stored) => parse(JSON.parse(text.decode(stored))),
   };
 }

@@ -47,6 +47,14 @@ export interface CallPlan extends RequestOptions {
   key?: Uint8Array;
 }
 
+/** The members as the last refresh found them. */
+export interface Roster {
+  names: string[];
+  /** The addresses that the client uses to reach them, and the number of members that these should lead to. */
+  urls: string[];
+  count: number;
+}
+
 interface Connection {
   channel: Channel;
   failures: number;
@@ -60,6 +68,7 @@ export class Nodes {
   readonly #connections = new Map<string, Connection>();
   readonly #closed = new AbortController();
   #members: string[];
+  #roster: Roster = { names: [], urls: [], count: 0 };
   #refreshedAt = performance.now();
 
   constructor(options: ClusterOptions, dial: (url: string) => Channel) {
@@ -71,6 +80,10 @@ export class Nodes {
   /** The addresses that together reach every member. */
   get members(): readonly string[] {
     return this.#members;
+  }
+
+  get roster(): Roster {
+    return this.#roster;
   }
 
   /** Aborted when the client is closed. */
@@ -85,14 +98,21 @@ export class Nodes {
   /** Asks a node for the members. */
   async refresh(): Promise<void> {
     this.#refreshedAt = performance.now();
-    const addresses = await this.call({ effect: "idempotent" }, async ({ transport, url }, attempt) => {
+    const members = await this.call({ effect: "idempotent" }, async ({ transport, url }, attempt) => {
       const { members } = await createClient(Cluster, transport).ring({}, attempt);
       // The scheme is the seeds', so a node cannot make a TLS client send its token in plain text.
       const scheme = new URL(url).protocol;
-      return members.flatMap(({ address }) => (address ? [`${scheme}//${address}`] : this.#seeds));
+      return members.map(({ node, address }) => ({ node, url: address && `${scheme}//${address}` }));
     });
-    if (this.#options.discover === false || addresses.length === 0) return;
-    this.#members = parseAddresses(addresses);
+    const names = members.map(({ node }) => node);
+    if (this.#options.discover === false || members.length === 0) {
+      this.#roster = { names, urls: this.#members, count: names.length };
+      return;
+    }
+    this.#members = parseAddresses(members.flatMap(({ url }) => url || this.#seeds));
+    // A member whose address is not known yet is like one that is down.
+    const urls = members.flatMap(({ url }) => (url ? new URL(url).origin : []));
+    this.#roster = { names, urls, count: urls.length };
     for (const [url, { channel }] of this.#connections) {
       if (this.#members.includes(url) || this.#seeds.includes(url)) continue;
       channel.close();

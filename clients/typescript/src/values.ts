@@ -47,7 +47,32 @@ export interface Stored<T> extends Written {
 }
 
 export function encodeKey(key: Key): Uint8Array {
-  return typeof key === "string" ? text.encode(key) : key;
+  if (typeof key === "string") return text.encode(key);
+  if (!ArrayBuffer.isView(key)) throw new TypeError(`a key must be a string or a Uint8Array, not ${typeof key}`);
+  return key;
+}
+
+/** Rounds up, because 0 means that the value never expires. */
+export function encodeTtl(ttlMs: number | undefined): bigint | undefined {
+  if (ttlMs === undefined) return undefined;
+  if (ttlMs === null || !(ttlMs >= 0)) throw new RangeError(`ttlMs must be 0 or more, not ${ttlMs}`);
+  return BigInt(Math.ceil(ttlMs));
+}
+
+/** The fields of a put whose value expires when the last of these would have. */
+export function expiryOf(versions: Version<unknown>[]): Pick<kv.PutRequest, "ttlMs" | "expiresAtMs"> {
+  const expiresAtMs = Math.max(...versions.map(({ expiresAt }) => expiresAt?.getTime() ?? Infinity));
+  // 0 keeps the bucket's time to live from applying.
+  if (expiresAtMs === Infinity) return { ttlMs: 0n };
+  const now = Math.max(Date.now(), ...versions.map(({ writtenAt }) => writtenAt.getTime()));
+  // `ttlMs` is for nodes before 0.2.0, which ignore `expiresAtMs`.
+  return { expiresAtMs: BigInt(expiresAtMs), ttlMs: BigInt(Math.max(1, expiresAtMs - now)) };
+}
+
+/** The values of a read, however many there are. */
+export function versionsOf<T>(read: Read<T>): Version<T>[] {
+  if (read.kind === "siblings") return read.siblings;
+  return read.kind === "value" ? [read] : [];
 }
 
 /** A string if the bytes are UTF-8, else the bytes. */

@@ -5,7 +5,8 @@
 // Invariant: each change of a replica on a member is reported at least once, or a `resync` stands in its place.
 
 import { createClient } from "@connectrpc/connect";
-import { RefusedError, type RejoinError } from "./errors.js";
+import { Coverage } from "./coverage.js";
+import { RefusedError, RejoinError } from "./errors.js";
 import { type Changed, Kv, type WatchResponse } from "./gen/rejoin/v1/kv_pb.js";
 import { type Nodes, sleep } from "./nodes.js";
 import { backoffMs, judge, NO_SUCH_BUCKET } from "./retry.js";
@@ -30,6 +31,7 @@ export type WatchEvent =
 export class Watch implements AsyncIterable<WatchEvent> {
   readonly #nodes: Nodes;
   readonly #bucket: string;
+  readonly #coverage: Coverage;
   readonly #closed = new AbortController();
   readonly #followers = new Map<string, Follower>();
   readonly #events = new EventQueue();
@@ -40,6 +42,7 @@ export class Watch implements AsyncIterable<WatchEvent> {
   private constructor(nodes: Nodes, bucket: string, signal?: AbortSignal) {
     this.#nodes = nodes;
     this.#bucket = bucket;
+    this.#coverage = new Coverage(nodes, bucket);
     for (const outer of [nodes.closed, signal]) {
       outer?.throwIfAborted();
       outer?.addEventListener("abort", () => this.close(), { signal: this.#closed.signal });
@@ -60,7 +63,10 @@ export class Watch implements AsyncIterable<WatchEvent> {
     return watch;
   }
 
-  /** Throws `RefusedError` if the bucket is removed or the caller may no longer read it. Waits out all else. */
+  /**
+   * Throws `RefusedError` if the bucket is removed, the caller may no longer read it, or the members' addresses lead to
+   * too few of them (`WRONG_NODE`). Waits out all else.
+   */
   async *[Symbol.asyncIterator](): AsyncIterator<WatchEvent> {
     try {
       for (let event; (event = await this.#events.take());) yield event;
@@ -100,7 +106,8 @@ export class Watch implements AsyncIterable<WatchEvent> {
     const follower: Follower = { ...start, stopped: new AbortController(), failures: 0, lacksBucket: false };
     this.#followers.set(follower.url, follower);
     while (!follower.stopped.signal.aborted) {
-      const { error } = judge(await this.#listen(follower), "idempotent", follower.url);
+      const cause = await this.#listen(follower);
+      const error = cause instanceof RejoinError ? cause : judge(cause, "idempotent", follower.url).error;
       if (!follower.stopped.signal.aborted) this.#onFailure(follower, error);
       follower.onAttempt(error);
       await sleep(backoffMs(++follower.failures), follower.stopped.signal);
@@ -113,6 +120,7 @@ export class Watch implements AsyncIterable<WatchEvent> {
     follower.stopped.signal.addEventListener("abort", () => stream.abort(), { signal: stream.signal });
     const timer = setTimeout(() => stream.abort(new Error(`no event within ${START_MS_MAX} ms`)), START_MS_MAX);
     try {
+      await this.#coverage.check(follower.url, stream.signal);
       const kv = createClient(Kv, this.#nodes.channel(follower.url).transport);
       const request = { bucket: this.#bucket, position: follower.position };
       for await (const response of kv.watch(request, { signal: stream.signal })) {
@@ -125,6 +133,7 @@ export class Watch implements AsyncIterable<WatchEvent> {
     } finally {
       clearTimeout(timer);
       stream.abort();
+      this.#coverage.forget(follower.url);
     }
   }
 

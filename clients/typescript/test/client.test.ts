@@ -112,6 +112,43 @@ for (const [name, connect] of Object.entries(transports)) {
       assert.equal((await numbers.update("contended", overtaken)).siblings, 2);
     });
 
+    test("an update changes the attributes that its options name, and keeps the others", async () => {
+      await numbers.put("dressed", 1, { contentType: "x/y", metadata: { a: "b" }, ttlMs: HOUR_MS, w: 3 });
+      await numbers.update("dressed", () => 2, { ttlMs: 0, metadata: undefined });
+      const read = await numbers.get("dressed");
+      assert.ok(read.kind === "value");
+      assert.deepEqual([read.contentType, read.metadata, read.expiresAt], ["x/y", { a: "b" }, undefined]);
+    });
+
+    test("a bad argument stores nothing", async () => {
+      const nothing = undefined as never;
+      await numbers.put("kept", 1, { w: 3 });
+      for (const bucket of [numbers, client.bucket(name, text), client.bucket(name, bytes)] as (typeof numbers)[]) {
+        await assert.rejects(
+          bucket.update("kept", () => nothing),
+          TypeError,
+        );
+        await assert.rejects(bucket.put("kept", nothing), TypeError);
+      }
+      await assert.rejects(numbers.put("kept", 3, { ttlMs: -0.5 }), RangeError);
+      await assert.rejects(numbers.put("kept", 3, { onlyIf: "missing" as never }), TypeError);
+      await numbers.put("kept", 2, { w: 3 });
+      await assert.rejects(
+        numbers.update("kept", () => 3, { merge: () => nothing }),
+        TypeError,
+      );
+      const read = await numbers.get("kept");
+      assert.deepEqual(read.kind === "siblings" && read.siblings.map(({ value }) => value).sort(), [1, 2]);
+    });
+
+    test("a watch without discovery is refused if its nodes do not have every key", async (t) => {
+      await client.createBucket(`${name}-single`, { n: 1 });
+      const partial = await grpc.connect({ ...options, nodes: nodes.slice(0, 1), discover: false, tls: { ca } });
+      t.after(() => partial.close());
+      await assert.rejects(partial.bucket(`${name}-single`, text).watch(), { reason: "WRONG_NODE" });
+      (await partial.bucket(name, text).watch()).close();
+    });
+
     test("a codec's error reaches the caller as it is", async () => {
       await client.bucket(name, text).put("garbled", "{");
       await assert.rejects(numbers.get("garbled"), SyntaxError);

@@ -10,18 +10,18 @@ use crate::listing::KeyListing;
 use crate::membership::Fresh;
 use crate::resolver::{ResolverModule, download};
 use crate::session_contexts::{Seen, SessionContexts, covers};
-use crate::value::{OpaqueContext, Read, Value, Written};
+use crate::value::{Fetched, OpaqueContext, Read, Value, Written};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use rejoin_core::bucket::Ack;
-use rejoin_core::limits::{CLIENT_REQUESTS_PER_NODE_MAX, DEADLINE_MAX_MS};
+use rejoin_core::limits::{CLIENT_REQUESTS_PER_NODE_MAX, DEADLINE_MAX_MS, TTL_MS_MAX};
 use rejoin_core::names::{BucketName, Key};
 use rejoin_wire::proto::v1 as proto;
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// Conditional puts of one update; one more follows without a condition, so that an update ends under any contention.
 const UPDATE_CONDITIONAL_PUTS: u32 = 7;
@@ -109,7 +109,8 @@ impl Bucket {
     /// Gets the key, and puts what `change` makes of its values: none, one, or siblings that `change` has to merge.
     ///
     /// If another write comes between, the update starts again, so `change` may be called several times; its error ends the
-    /// update. The new value keeps the content type and metadata of the first value read.
+    /// update. The new value keeps the content type and metadata of the first value read, and expires when the last of the
+    /// values read would have.
     ///
     /// ```no_run
     /// # async fn example(notes: rejoin_client::Bucket) -> Result<(), rejoin_client::Error> {
@@ -147,11 +148,17 @@ impl Bucket {
         key: &[u8],
         change: &mut impl FnMut(&[Value]) -> Result<V, E>,
     ) -> Result<Put, E> {
-        let Read { found, context, .. } = self.get(key).await?;
+        let Fetched {
+            read: Read { found, context, .. },
+            expires_at_ms,
+        } = self.get(key).fetch().await?;
         let mut put = self.put(key, change(found.values())?).context(context);
         if let Some(first) = found.values().first() {
             put.asked.content_type.clone_from(&first.content_type);
             put.asked.metadata.extend(first.metadata.clone());
+            put.asked.expires_at_ms = expires_at_ms;
+            // Zero keeps the bucket's time to live from applying. Any other number is for nodes before 0.2.0.
+            put.asked.ttl_ms = Some(expires_at_ms.map_or(0, time_left_ms));
         }
         Ok(put)
     }
@@ -234,6 +241,28 @@ impl Get {
         self.bucket.deadline = deadline;
         self
     }
+
+    async fn fetch(self) -> Result<Fetched, Error> {
+        let Self { bucket, key, r, pr } = self;
+        let key = bucket.key(&key)?;
+        let asked = proto::GetRequest {
+            bucket: bucket.name.clone(),
+            key: key.bytes().clone(),
+            r,
+            pr,
+            ..proto::GetRequest::default()
+        };
+        let seen = bucket.seen(&key);
+        let wanted = calls::ReadRequirement {
+            fits: |read: &Read| covers(&key, &read.context.0, &seen.context),
+            // Else a key whose delete all nodes have forgotten would be shown to this session never again.
+            may_be_behind: seen.may_be_forgotten,
+        };
+        let fetched =
+            calls::get(&bucket.fresh.membership, &key, asked, bucket.end(), wanted).await?;
+        bucket.remember(&key, &fetched.read.context);
+        Ok(fetched)
+    }
 }
 
 impl IntoFuture for Get {
@@ -241,27 +270,7 @@ impl IntoFuture for Get {
     type IntoFuture = RequestFuture<Read>;
 
     fn into_future(self) -> RequestFuture<Read> {
-        Box::pin(async move {
-            let Self { bucket, key, r, pr } = self;
-            let key = bucket.key(&key)?;
-            let asked = proto::GetRequest {
-                bucket: bucket.name.clone(),
-                key: key.bytes().clone(),
-                r,
-                pr,
-                ..proto::GetRequest::default()
-            };
-            let seen = bucket.seen(&key);
-            let wanted = calls::ReadRequirement {
-                fits: |read: &Read| covers(&key, &read.context.0, &seen.context),
-                // Else a key whose delete all nodes have forgotten would be shown to this session never again.
-                may_be_behind: seen.may_be_forgotten,
-            };
-            let read =
-                calls::get(&bucket.fresh.membership, &key, asked, bucket.end(), wanted).await?;
-            bucket.remember(&key, &read.context);
-            Ok(read)
-        })
+        Box::pin(async move { Ok(self.fetch().await?.read) })
     }
 }
 
@@ -409,6 +418,13 @@ pub fn batch<T: Send + 'static>(
     let requests: Vec<_> = requests.into_iter().map(IntoFuture::into_future).collect();
     let results = futures_util::stream::iter(requests).buffered(CLIENT_REQUESTS_PER_NODE_MAX);
     Box::pin(results.collect())
+}
+
+/// The time to live that ends at `expires_at_ms` by this machine's clock.
+fn time_left_ms(expires_at_ms: u64) -> u64 {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let left = Duration::from_millis(expires_at_ms).saturating_sub(now);
+    (left.as_millis() as u64).clamp(1, TTL_MS_MAX)
 }
 
 fn ack_choice(ack: Ack) -> i32 {

@@ -9,7 +9,7 @@ use crate::membership::{Membership, within};
 use crate::nodes::NodeChannel;
 use crate::placement::Target;
 use crate::retry::{Judged, backoff, judge_get, judge_put};
-use crate::value::{Read, Written};
+use crate::value::{Fetched, Read, Written};
 use bytes::Bytes;
 use rand::seq::SliceRandom as _;
 use rejoin_core::causality::context;
@@ -76,7 +76,7 @@ pub async fn get(
     asked: proto::GetRequest,
     deadline: Instant,
     wanted: ReadRequirement<impl Fn(&Read) -> bool>,
-) -> Result<Read, Error> {
+) -> Result<Fetched, Error> {
     let mut behind = None;
     match get_fitting(membership, key, asked, deadline, wanted.fits, &mut behind).await {
         Err(error) if wanted.may_be_behind => behind.ok_or(error),
@@ -93,8 +93,8 @@ async fn get_fitting(
     asked: proto::GetRequest,
     deadline: Instant,
     fits: impl Fn(&Read) -> bool,
-    behind: &mut Option<Read>,
-) -> Result<Read, Error> {
+    behind: &mut Option<Fetched>,
+) -> Result<Fetched, Error> {
     let mut call = Call::of(membership, key, None, deadline).await?;
     let mut last = Error::Unanswered {
         message: "the time was up before a node was asked".to_owned(),
@@ -108,13 +108,13 @@ async fn get_fitting(
             };
             // Half of the time, so that a node that hangs leaves some for the next.
             match send_get(&turn.line, &asked, &target, turn.left / 2).await {
-                Ok((read, ring_hash)) => {
+                Ok((fetched, ring_hash)) => {
                     turn.line.on_answer();
                     membership.on_ring_hash(ring_hash);
-                    if fits(&read) {
-                        return Ok(read);
+                    if fits(&fetched.read) {
+                        return Ok(fetched);
                     }
-                    *behind = Some(read);
+                    *behind = Some(fetched);
                     last = Error::Behind;
                 }
                 Err(status) => last = call.judge(&turn.line, judge_get(&status))?,
@@ -310,10 +310,10 @@ async fn send_get(
     asked: &proto::GetRequest,
     target: &Target,
     timeout: Duration,
-) -> Result<(Read, u64), Status> {
+) -> Result<(Fetched, u64), Status> {
     let reply = within(timeout, line.kv().get(timed(asked.clone(), timeout))).await?;
     let ring_hash = reply.ring_hash;
-    Ok((Read::of(reply, &target.url), ring_hash))
+    Ok((Fetched::new(reply, &target.url), ring_hash))
 }
 
 async fn send_put(

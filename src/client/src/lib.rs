@@ -40,6 +40,7 @@
 pub mod bucket;
 mod calls;
 pub mod cluster;
+mod coverage;
 pub mod error;
 pub mod listing;
 mod membership;

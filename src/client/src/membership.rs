@@ -286,7 +286,7 @@ async fn download(
     Err(refusal.unwrap_or(Error::NoRing { message }))
 }
 
-async fn ring(line: &NodeChannel) -> Result<proto::RingResponse, Status> {
+pub(super) async fn ring(line: &NodeChannel) -> Result<proto::RingResponse, Status> {
     let timeout = Duration::from_millis(CLIENT_RING_TIMEOUT_MS);
     let mut asked = Request::new(proto::RingRequest {});
     asked.set_timeout(timeout);

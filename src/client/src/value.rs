@@ -44,6 +44,14 @@ pub struct Read {
     pub asked: String,
 }
 
+/// A `Read`, and what an update needs besides.
+#[derive(Debug)]
+pub(crate) struct Fetched {
+    pub read: Read,
+    /// When the last of the values expires; `None` if one never does, or there is none.
+    pub expires_at_ms: Option<u64>,
+}
+
 /// The answer to a put or a delete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
@@ -91,8 +99,19 @@ impl From<proto::Value> for Value {
     }
 }
 
+impl Fetched {
+    pub fn new(reply: proto::GetResponse, asked: &str) -> Self {
+        let times = reply.values.iter().map(|value| value.expires_at_ms);
+        let times: Option<Vec<u64>> = times.collect();
+        Self {
+            expires_at_ms: times.and_then(|times| times.into_iter().max()),
+            read: Read::of(reply, asked),
+        }
+    }
+}
+
 impl Read {
-    pub(super) fn of(reply: proto::GetResponse, asked: &str) -> Self {
+    fn of(reply: proto::GetResponse, asked: &str) -> Self {
         let mut values: Vec<Value> = reply.values.into_iter().map(Value::from).collect();
         let found = match values.len() {
             0 => Found::Nothing,

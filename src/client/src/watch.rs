@@ -5,6 +5,7 @@
 //! Invariant: each change of a replica on a followed node is reported at least once, or replaced by `Resync`. A change
 //! is not repeated if all its dots were reported and are still remembered.
 
+use crate::coverage::Coverage;
 use crate::error::Error;
 use crate::membership::{Fresh, Membership, within};
 use crate::placement::RoutingTable;
@@ -88,6 +89,7 @@ struct Follower {
     is_late: bool,
     /// Whether the start of the watch has been reported to the caller.
     has_begun: Arc<AtomicBool>,
+    coverage: Arc<Coverage>,
 }
 
 /// The most recently reported dots.
@@ -169,7 +171,7 @@ impl Watch {
     }
 
     /// The next change. An error ends the watch: the bucket was removed (`BUCKET_REMOVED`) or no node serves it any more,
-    /// the request is at fault, or the client is gone.
+    /// the members' addresses lead to too few of them (`WRONG_NODE`), the request is at fault, or the client is gone.
     pub async fn next(&mut self) -> Result<WatchEvent, Error> {
         loop {
             let heard = match self.early.pop_front() {
@@ -288,6 +290,7 @@ async fn follow_all(
     let mut tasks = JoinSet::new();
     let mut followed: BTreeMap<Arc<str>, AbortHandle> = BTreeMap::new();
     let mut is_late = false;
+    let coverage = Arc::new(Coverage::default());
     loop {
         let members = urls(&rings.borrow_and_update());
         followed.retain(|url, task| {
@@ -307,6 +310,7 @@ async fn follow_all(
                     position: Bytes::new(),
                     is_late,
                     has_begun: Arc::clone(&has_begun),
+                    coverage: Arc::clone(&coverage),
                 };
                 tasks.spawn(follower.run())
             });
@@ -343,6 +347,7 @@ impl Follower {
                 }
                 Err(error) => Some(error),
             };
+            self.coverage.forget(&self.url);
             // A stream that ends without a word belongs to a node that stops: it may be back soon.
             if let Some(error) = failed {
                 let is_final = is_final(&error);
@@ -364,6 +369,9 @@ impl Follower {
         let line = line.map_err(|error| Error::Unanswered {
             message: error.to_string(),
         })?;
+        self.coverage
+            .check(&self.membership, &line, &self.url, &self.bucket)
+            .await?;
         let asked = proto::WatchRequest {
             bucket: self.bucket.clone(),
             position: self.position.clone(),

@@ -11,6 +11,7 @@ import asyncio
 import functools
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from datetime import timedelta
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from rejoin import aio
@@ -103,6 +104,7 @@ class Bucket(_Wrapper[aio.Bucket]):
         change: Callable[[bytes | None], str | bytes],
         *,
         merge: Callable[[list[bytes]], bytes] | None = None,
+        ttl: timedelta | None = None,
         timeout: float | None = None,
     ) -> Written:
         """As `rejoin.aio.Bucket.update`. The functions run on another thread, and may use the client."""
@@ -111,6 +113,7 @@ class Bucket(_Wrapper[aio.Bucket]):
                 key,
                 lambda value: asyncio.to_thread(change, value),
                 merge=None if merge is None else lambda values: asyncio.to_thread(merge, values),
+                ttl=ttl,
                 timeout=timeout,
             )
         )

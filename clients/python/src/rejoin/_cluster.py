@@ -90,6 +90,11 @@ class Cluster:
         if ring_hash not in (0, self._ring.ring_hash):
             self._stale.set()
 
+    def addressed_members(self) -> list[Node]:
+        """The connection of each member whose address is known. Members that share an address share a connection."""
+        members = self._ring.members
+        return [self.members[member.node] for member in members if member.address or member.node in self._addresses]
+
     def candidates(self, route: tuple[str, bytes] | None) -> list[Node]:
         """All nodes in the order in which they are tried: a key's owners by rank, other members, seeds."""
         nodes = random.sample(list(self.members.values()), len(self.members))

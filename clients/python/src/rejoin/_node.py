@@ -39,6 +39,8 @@ _CHANNEL_OPTIONS = (
     # Pings end the watch of a node whose machine is gone.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
+    # In gRPC's core this one bounds the wait for a ping's answer, and its default is a minute.
+    ("grpc.http2.ping_timeout_ms", 5_000),
     ("grpc.http2.max_pings_without_data", 0),
     # A retry policy in DNS must not repeat writes.
     ("grpc.service_config_disable_resolution", 1),

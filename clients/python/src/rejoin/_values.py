@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import time
+from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Literal
@@ -22,12 +23,35 @@ CONDITIONS = {
 
 
 def as_bytes(data: str | bytes) -> bytes:
-    return data.encode() if isinstance(data, str) else data
+    if isinstance(data, str):
+        return data.encode()
+    # Protobuf would take None for no bytes.
+    if not isinstance(data, bytes):
+        raise TypeError(f"a key or a value must be str or bytes, not {type(data).__name__}")
+    return data
 
 
 def as_ttl_ms(ttl: timedelta | None) -> int | None:
     """Rounds up, because 0 would mean that the value never expires."""
-    return None if ttl is None else -(-ttl // timedelta(milliseconds=1))
+    if ttl is None:
+        return None
+    if ttl < timedelta(0):
+        raise ValueError(f"the time to live is negative: {ttl}")
+    return -(-ttl // timedelta(milliseconds=1))
+
+
+def kept_attributes(values: Sequence[kv_pb2.Value]) -> kv_pb2.PutRequest:
+    """What a put needs to keep the first value's content type and metadata, and the latest expiry."""
+    if not values:
+        return kv_pb2.PutRequest()
+    # A `ttl_ms` of 0 keeps the bucket's time to live from applying.
+    kept = kv_pb2.PutRequest(content_type=values[0].content_type, metadata=values[0].metadata, ttl_ms=0)
+    if all(value.HasField("expires_at_ms") for value in values):
+        last = max(values, key=lambda value: value.expires_at_ms)
+        kept.expires_at_ms = last.expires_at_ms
+        # For nodes before 0.2.0, which ignore `expires_at_ms`.
+        kept.ttl_ms = max(1, last.expires_at_ms - max(last.written_at_ms, int(time.time() * 1000)))
+    return kept
 
 
 def _as_time(ms: int) -> datetime:

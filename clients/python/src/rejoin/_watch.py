@@ -14,6 +14,7 @@ from typing import Self
 from grpc.aio import AioRpcError
 
 from rejoin._cluster import REFRESH_S_MIN, Cluster, backoff
+from rejoin._coverage import WRONG_NODE, Coverage
 from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnavailableError, may_try_another_node
 from rejoin._node import Node
 from rejoin._values import Change, Resync
@@ -28,7 +29,8 @@ DOTS_MAX = 64 * 1024
 class Watch:
     """An asynchronous iterator of `Change` and `Resync`. Close it, or use it in `async with`.
 
-    Raises `RefusedError` if the bucket is removed or the caller loses its grant. A node that fails does not end it.
+    Raises `RefusedError` if the bucket is removed, the caller loses its grant, or the members' addresses lead to too
+    few of them (`WRONG_NODE`). A node that fails does not end it.
     """
 
     def __init__(self, cluster: Cluster, bucket: str) -> None:
@@ -41,6 +43,7 @@ class Watch:
         self._openings: dict[Node, asyncio.Future[RejoinError | None]] = {
             node: loop.create_future() for node in cluster.members.values()
         }
+        self._coverage = Coverage(cluster, bucket)
         self._has_begun = False
         self._task = cluster.spawn(self._follow_members)
         self._task.add_done_callback(lambda _: self._wake())
@@ -79,6 +82,9 @@ class Watch:
         try:
             await asyncio.wait(self._openings.values(), timeout=self._cluster.timeout)
             errors = [opening.result() for opening in self._openings.values() if opening.done()]
+            for error in errors:
+                if error is not None and error.reason == WRONG_NODE:
+                    raise error
             if None not in errors:
                 refusals = [error for error in errors if isinstance(error, RefusedError)]
                 raise next(filter(None, refusals or errors), UnavailableError("no node could be followed", "DEADLINE"))
@@ -104,6 +110,7 @@ class Watch:
         while True:
             position = request.position
             error = await self._listen(node, request)
+            self._coverage.forget(node)
             self._on_opening(node, error)
             if not may_try_another_node(error):
                 await self._events.put(error)
@@ -115,6 +122,7 @@ class Watch:
         """Forwards the events of one stream and advances the request's position. Returns why the stream ended."""
         try:
             async with node.connected(self._cluster.timeout):
+                await self._coverage.check(node)
                 stream = node.kv.Watch(request, metadata=node.metadata)
         except RejoinError as error:
             return error

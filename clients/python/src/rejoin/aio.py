@@ -13,14 +13,26 @@ import random
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import timedelta
-from typing import Literal, Self
+from typing import Literal, Self, TypeVar
 
 from rejoin import _batch
 from rejoin._cluster import Cluster
 from rejoin._contexts import CONTEXTS_MAX, Contexts
 from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnavailableError
 from rejoin._node import Node, Security, Tls
-from rejoin._values import ACKS, CONDITIONS, Ack, Condition, Item, Plugin, Read, Written, as_bytes, as_ttl_ms
+from rejoin._values import (
+    ACKS,
+    CONDITIONS,
+    Ack,
+    Condition,
+    Item,
+    Plugin,
+    Read,
+    Written,
+    as_bytes,
+    as_ttl_ms,
+    kept_attributes,
+)
 from rejoin._watch import Watch
 from rejoin.v1 import buckets_pb2, kv_pb2, plugins_pb2
 
@@ -29,6 +41,8 @@ __all__ = ["Bucket", "Client", "Session", "Watch", "connect"]
 # Conditional puts of one update; one more follows without a condition.
 _UPDATE_CONDITIONAL_PUTS = 7
 _UPLOAD_CHUNK_BYTES = 256 * 1024
+
+_T = TypeVar("_T")
 
 
 async def connect(
@@ -150,6 +164,13 @@ def _binding(plugin: Plugin | str | None) -> buckets_pb2.Binding | None:
     return buckets_pb2.Binding(plugin=plugin.digest if isinstance(plugin, Plugin) else plugin)
 
 
+async def _result_of(function: str, result: _T | Awaitable[_T]) -> _T:
+    value = await result if isinstance(result, Awaitable) else result
+    if value is None:
+        raise TypeError(f"`{function}` returned None; it must return the new value")
+    return value
+
+
 class Session:
     """Remembers the contexts of its latest 1,024 keys, so that a put after a get needs no explicit context.
 
@@ -181,14 +202,15 @@ class Bucket:
 
         `r` and `pr` override the bucket's quorums.
         """
-        request = kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), r=r, pr=pr)
+        return Read._of(await self._get(kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), r=r, pr=pr), timeout))
 
+    async def _get(self, request: kv_pb2.GetRequest, timeout: float | None) -> kv_pb2.GetResponse:
         async def send(node: Node, timeout: float) -> kv_pb2.GetResponse:
             return await node.kv.Get(request, timeout=timeout, metadata=node.metadata)
 
         reply = await self._cluster.call(Effect.READ, send, timeout, (self.name, request.key))
         self._on_reply(request.key, reply)
-        return Read._of(reply)
+        return reply
 
     async def put(
         self,
@@ -213,7 +235,9 @@ class Bucket:
         item = Item(key, value, context=context, content_type=content_type, metadata=metadata or {}, ttl=ttl)
         request = self._put_request(item)
         request.MergeFrom(kv_pb2.PutRequest(condition=CONDITIONS[condition], w=w, pw=pw, ack=ACKS[ack]))
+        return await self._put(request, timeout)
 
+    async def _put(self, request: kv_pb2.PutRequest, timeout: float | None) -> Written:
         async def send(node: Node, timeout: float) -> kv_pb2.PutResponse:
             return await node.kv.Put(request, timeout=timeout, metadata=node.metadata)
 
@@ -249,32 +273,38 @@ class Bucket:
         change: Callable[[bytes | None], str | bytes | Awaitable[str | bytes]],
         *,
         merge: Callable[[list[bytes]], bytes | Awaitable[bytes]] | None = None,
+        ttl: timedelta | None = None,
         timeout: float | None = None,
     ) -> Written:
         """Gets the key, and puts what `change` makes of its value, or of None if it has none.
 
         `merge` turns siblings into one value first; without it they raise `SiblingsError`. A bucket with a resolver
         needs none. If another write comes between, the update starts again, so both functions may be called several
-        times. The new value keeps the content type and metadata of the first value read. `timeout` is for each request.
+        times. If one returns None, `TypeError` is raised and nothing is stored.
+
+        The new value keeps the content type and metadata of the first value read. Unless `ttl` is given, it expires
+        when the last of the values read would have. `timeout` is for each request.
         """
+        if not callable(change) or not (merge is None or callable(merge)):
+            raise TypeError("`change` and `merge` must be functions")
+        ttl_ms = as_ttl_ms(ttl)
         conditional_puts = 0
         while True:
-            read = await self.get(key, timeout=timeout)
+            reply = await self._get(kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key)), timeout)
+            read = Read._of(reply)
             if merge is not None and len(read.values) > 1:
-                merged = merge([value.data for value in read.values])
-                changed = change(await merged if isinstance(merged, Awaitable) else merged)
+                current: bytes | None = await _result_of("merge", merge([value.data for value in read.values]))
             else:
-                changed = change(read.value)
+                current = read.value
+            request = self._put_request(Item(key, await _result_of("change", change(current)), context=read.context))
+            request.MergeFrom(kept_attributes(reply.values))
+            if ttl_ms is not None:
+                request.ttl_ms = ttl_ms
+                request.ClearField("expires_at_ms")
+            if conditional_puts < _UPDATE_CONDITIONAL_PUTS:
+                request.condition = kv_pb2.CONDITION_IF_CONTEXT
             try:
-                return await self.put(
-                    key,
-                    await changed if isinstance(changed, Awaitable) else changed,
-                    context=read.context,
-                    content_type=read.values[0].content_type if read.values else "",
-                    metadata=read.values[0].metadata if read.values else None,
-                    condition="if-context" if conditional_puts < _UPDATE_CONDITIONAL_PUTS else None,
-                    timeout=timeout,
-                )
+                return await self._put(request, timeout)
             except RefusedError as error:
                 if error.reason != "CONDITION_FAILED" or conditional_puts == _UPDATE_CONDITIONAL_PUTS:
                     raise

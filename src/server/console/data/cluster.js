@@ -117,13 +117,18 @@ class Cluster {
     });
   }
 
+  /** Rejects unless the contact's address leads to that node. Behind a tunnel or a load balancer it may lead to another. */
+  async identify(contact) {
+    if (contact.base !== HOME) await this.#ask(contact, "Cluster/Status");
+  }
+
   async #ask({ node, base }, method, request) {
     const unreachable = new Problem({ code: "Unreachable", detail: `this browser cannot reach ${node} at ${base}` });
     if (performance.now() < this.#unreachableUntil.get(base)) throw unreachable;
     try {
       const reply = await this.poll(method, request, base);
-      // Through a tunnel, an advertised address can lead to another node.
-      if (reply.node && reply.node !== node) throw unreachable;
+      const answered = reply.node ?? (base === HOME ? node : (await this.poll("Cluster/Status", {}, base)).node);
+      if (answered !== node) throw unreachable;
       return reply;
     } catch (problem) {
       if (problem.code !== "Unreachable" || base === HOME) throw problem;

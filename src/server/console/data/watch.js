@@ -33,6 +33,7 @@ export function watch(method, bucket, signal, { onEvent, onResync, onNodes }) {
   };
 
   async function follow({ node, base }, visible) {
+    await cluster.identify({ node, base });
     for await (const event of stream(method, { bucket, position: positions.get(node) }, { base, signal: visible })) {
       if (hasStarted && (event.resync || !positions.has(node))) onResync();
       positions.set(node, event.position);

@@ -1,6 +1,7 @@
 // The key explorer: the keys of a bucket, and why the selected one reads as it does.
 
 import { call } from "../data/api.js";
+import { keptAttributes } from "../data/attributes.js";
 import { base64OfText, keyOfText, textOfKey } from "../data/bytes.js";
 import { cluster } from "../data/cluster.js";
 import { coalesce } from "../data/schedule.js";
@@ -172,7 +173,7 @@ function keyView(params, signal) {
 function put(bucket, list) {
   const modes = [
     ["blind", "Without a context: concurrent with what is stored"],
-    ["replace", "After a get: replaces what is stored"],
+    ["replace", "After a get: replaces what is stored, and keeps its type, metadata and expiry"],
   ];
   confirm({
     title: `Put a value into ${bucket}`,
@@ -191,8 +192,13 @@ function put(bucket, list) {
     submit: "Put",
     async run({ key, value, mode }) {
       const target = { bucket, key: keyOfText(key) };
-      const { context } = mode === "replace" ? await call("Kv/Get", target) : {};
-      const { coordinator } = await call("Kv/Put", { ...target, context, value: base64OfText(value) });
+      const { context, values = [] } = mode === "replace" ? await call("Kv/Get", target) : {};
+      const { coordinator } = await call("Kv/Put", {
+        ...target,
+        ...keptAttributes(values),
+        context,
+        value: base64OfText(value),
+      });
       list.select(key);
       return `Stored by ${coordinator}.`;
     },

@@ -4,6 +4,7 @@
 // announced, and is not replaced.
 
 import { PLUGIN_TIMEOUT_MS, call } from "../data/api.js";
+import { keptAttributes } from "../data/attributes.js";
 import { base64OfText, keyOfText, textOf } from "../data/bytes.js";
 import { coalesce } from "../data/schedule.js";
 import { announce, confirm, form } from "./actions.js";
@@ -84,7 +85,7 @@ function settled(params) {
 
 function unresolved(target, found, onResolved) {
   const resolving = { ...target, context: found.context };
-  const editor = valueEditor();
+  const editor = valueEditor(found.values);
   const use = (sibling, index) =>
     !sibling.tombstone && button(`Start from ${letterOf(index)}`, () => editor.load(sibling.value));
   const put = form({
@@ -102,10 +103,13 @@ function unresolved(target, found, onResolved) {
   );
 }
 
-/** A text field for the new value. A loaded value keeps its type, metadata and expiry, and its exact bytes until it is edited. */
-function valueEditor() {
+/**
+ * A text field for the new value. A loaded value keeps its type, metadata and expiry, and its exact bytes until it is edited.
+ * A value that is typed from scratch takes them from the `replaced` ones.
+ */
+function valueEditor(replaced) {
   const text = h("textarea", { rows: 6, spellcheck: "false", required: true, oninput: () => (isEdited = true) });
-  let origin = {};
+  let origin;
   let isEdited = true;
   return {
     fields: field("New value", text, "The siblings that it replaces are not kept."),
@@ -121,9 +125,7 @@ function valueEditor() {
     },
     read: () => ({
       value: isEdited ? base64OfText(text.value) : origin.value,
-      content_type: origin.content_type,
-      metadata: origin.metadata,
-      ttl_ms: origin.expires_at_ms && String(Math.max(1, Number(origin.expires_at_ms) - Date.now())),
+      ...keptAttributes(origin ? [origin] : replaced),
     }),
   };
 }

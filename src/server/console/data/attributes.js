@@ -1,0 +1,14 @@
+// What is stored beside a value, carried over to the put that replaces it.
+//
+// Invariant: an expiry is passed as a time, so it does not depend on the browser's clock.
+
+/** The fields of a `PutRequest` that keep the first value's content type and metadata, and the latest expiry. */
+export function keptAttributes(values) {
+  if (values.length === 0) return {};
+  const [{ content_type, metadata }] = values;
+  const last = Math.max(...values.map(({ expires_at_ms }) => Number(expires_at_ms ?? Infinity)));
+  // A time to live of 0 keeps the bucket's from applying.
+  if (last === Infinity) return { content_type, metadata, ttl_ms: "0" };
+  // `ttl_ms` is for a coordinator before 0.2.0, which ignores `expires_at_ms`.
+  return { content_type, metadata, expires_at_ms: String(last), ttl_ms: String(Math.max(1, last - Date.now())) };
+}
