@@ -2,17 +2,18 @@
 
 use super::bytes_of;
 use bytes::Bytes;
-use rejoin_cli::backup::block::{Block, Header};
-use rejoin_cli::backup::file::{FileReader, FileWriter};
+use rejoin_cli::backup::block::{Block, Census, Header};
+use rejoin_cli::backup::file::{FileReader, FileWriter, census_in_tail};
 use rejoin_core::names::Digest;
 use rejoin_core::replica::backup_record::BackupRecord;
 use xxhash_rust::xxh3::xxh3_64;
 
-const MAGIC: &[u8] = b"REJOINBK\x01";
+const MAGIC: &[u8] = b"REJOINBK\x02";
 
 pub fn run(bytes: &[u8]) {
     check(bytes);
     check(&framed(bytes));
+    census_in_tail(&framed(bytes));
 }
 
 /// Reads as far as it goes. What was believed is written again as the same bytes.
@@ -20,7 +21,8 @@ fn check(file: &[u8]) {
     let Ok((mut reader, header)) = FileReader::open(file) else {
         return;
     };
-    let mut copy = FileWriter::begin(Vec::new(), header).expect("memory takes it");
+    let mut copy =
+        FileWriter::begin_in_format(reader.format(), Vec::new(), header).expect("memory takes it");
     loop {
         match reader.block() {
             Ok(None) => {
@@ -83,6 +85,10 @@ pub fn seeds() -> Vec<Vec<u8>> {
         Block::Removed(vec![bytes_of::key("gone")]),
         Block::Records(vec![saved.clone(), saved]),
         Block::Mark(3),
+        Block::Census(Census {
+            values: 4,
+            disks: vec![7, 8],
+        }),
     ];
     let mut writer = FileWriter::begin(Vec::new(), header).expect("memory takes it");
     for block in &blocks {

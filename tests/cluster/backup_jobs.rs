@@ -1,6 +1,6 @@
 //! Backups as a scheduled job makes them: through pipes, under dated names, incremental, with retention.
 //!
-//! Object stores need a server; `tests/object_store/run` checks them.
+//! Object stores are left to `backup_stores` and `tests/object_store/run`.
 
 use super::harness::{Harness, Node, WAIT_MAX, bound, getting, texts};
 use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;

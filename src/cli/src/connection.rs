@@ -6,13 +6,13 @@ use crate::plugin_names::PluginNames;
 use rejoin_client::tls::{Tls, endpoint};
 use rejoin_client::token::{Bearer, BearerToken, Known};
 use rejoin_core::limits::GET_BYTES_MAX;
-use rejoin_wire::proto::v1::ListPluginsRequest;
 use rejoin_wire::proto::v1::backups_client::BackupsClient;
 use rejoin_wire::proto::v1::buckets_client::BucketsClient;
 use rejoin_wire::proto::v1::cluster_client::ClusterClient;
 use rejoin_wire::proto::v1::inbox_client::InboxClient;
 use rejoin_wire::proto::v1::kv_client::KvClient;
 use rejoin_wire::proto::v1::plugins_client::PluginsClient;
+use rejoin_wire::proto::v1::{ListPluginsRequest, RingRequest};
 use std::time::Duration;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
@@ -41,6 +41,26 @@ impl UnreachableNode {
         };
         let (url, cause) = (url.to_owned(), error.into().root_cause().to_string());
         Self { url, cause, fix }
+    }
+}
+
+/// The address of a member leads to another node, as that of a load balancer does.
+#[derive(Debug, thiserror::Error)]
+#[error("the address of {expected} leads to {answered}; give each node its own `advertise_client`")]
+pub struct WrongNode {
+    expected: String,
+    answered: String,
+}
+
+impl WrongNode {
+    pub fn check(expected: &str, answered: &str) -> Result<(), Self> {
+        if expected == answered {
+            return Ok(());
+        }
+        Err(Self {
+            expected: expected.to_owned(),
+            answered: answered.to_owned(),
+        })
     }
 }
 
@@ -106,6 +126,12 @@ impl Connection {
     /// The same connection, on which requests ask for their steps if `trace` is set.
     pub fn with_trace(self, trace: bool) -> Self {
         Self { trace, ..self }
+    }
+
+    /// Fails with [`WrongNode`] unless this connection leads to `node`.
+    pub async fn check_node(&self, node: &str) -> anyhow::Result<()> {
+        let ring = self.cluster().ring(self.request(RingRequest {})).await?;
+        Ok(WrongNode::check(node, &ring.get_ref().node)?)
     }
 
     fn known(&self) -> Known {

@@ -2,7 +2,7 @@
 
 use crate::arguments::Server;
 use crate::arguments::inbox::{ConflictArgs, InboxCommand};
-use crate::connection::Connection;
+use crate::connection::{Connection, WrongNode};
 use crate::output::{BytesView, Format, ValueView};
 use crate::plugin::list::binding;
 use crate::readable::duration;
@@ -112,6 +112,7 @@ async fn watch(
         .await?
         .into_inner();
     let mut events = StreamMap::new();
+    let mut misaddressed = 0;
     for member in ring.members {
         let Ok(connection) =
             Connection::open_at(&url(&member.address, scheme_of(&server.server)), server).await
@@ -119,6 +120,14 @@ async fn watch(
             errln!("{} cannot be reached, and is not watched", member.node);
             continue;
         };
+        match connection.check_node(&member.node).await {
+            Err(error) if error.is::<WrongNode>() => {
+                errln!("{} is not watched: {error}", member.node);
+                misaddressed += 1;
+                continue;
+            }
+            checked => checked?,
+        }
         let request = proto::InboxWatchRequest {
             bucket: bucket.to_owned(),
             ..Default::default()
@@ -127,6 +136,18 @@ async fn watch(
         events.insert(
             member.node,
             stream.map(Some).chain(tokio_stream::once(None)),
+        );
+    }
+    if misaddressed > 0 {
+        let request = connection.request(proto::PreferenceListRequest {
+            bucket: bucket.to_owned(),
+            key: Bytes::from_static(b"any"),
+        });
+        let replicas = connection.cluster().preference_list(request).await?;
+        // With fewer than N, every key has a replica on another member.
+        anyhow::ensure!(
+            misaddressed < replicas.get_ref().n,
+            "the addresses of {misaddressed} members lead to other nodes, so the watch would miss conflicts; give each node its own `advertise_client`"
         );
     }
     errln!("watching the inbox of {bucket}");

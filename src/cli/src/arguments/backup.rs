@@ -50,6 +50,12 @@ pub struct Create {
     /// Afterwards remove this cluster's backups from the folder, except for the newest COUNT and those that they are based on.
     #[arg(long, value_name = "COUNT")]
     pub keep: Option<NonZeroUsize>,
+    /// With --keep: remove old backups even if the cluster seems to have lost data that they hold.
+    #[arg(long, requires = "keep")]
+    pub accept_loss: bool,
+    /// Read this node at another address than the one that it advertises; may be given several times.
+    #[arg(long = "address", value_name = "NODE=HOST:PORT", value_parser = node_and_address)]
+    pub addresses: Vec<(String, String)>,
     /// Only this bucket; may be given several times.
     #[arg(long = "bucket", value_name = "BUCKET")]
     pub buckets: Vec<String>,
@@ -83,6 +89,15 @@ pub struct RestoreArgs {
     /// Replicas of each key in the buckets that are created; their quorums are adjusted [default: as in the backup].
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u8).range(1..=i64::from(N_MAX)))]
     pub n: Option<u8>,
+}
+
+fn node_and_address(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((node, address)) if !node.is_empty() && !address.is_empty() => {
+            Ok((node.to_owned(), address.to_owned()))
+        }
+        _ => Err("give NODE=HOST:PORT".to_owned()),
+    }
 }
 
 /// Within the limits of S3, which the other stores accept too.

@@ -51,6 +51,14 @@ pub struct Totals {
     pub merges: u64,
 }
 
+/// What the cluster held when it was backed up, whether the file is a full backup or an increment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Census {
+    pub values: u64,
+    /// The ids of the data folders that were read, as far as their nodes reported them.
+    pub disks: Vec<u64>,
+}
+
 /// One block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Block {
@@ -67,6 +75,8 @@ pub enum Block {
     Removed(Vec<Key>),
     /// All records of so many partitions stand before it, from the first on.
     Mark(u64),
+    /// From format 2 on, the last block but one.
+    Census(Census),
     End(Totals, Bytes),
 }
 
@@ -81,6 +91,7 @@ impl Block {
             Self::Records(_) => b'R',
             Self::Removed(_) => b'D',
             Self::Mark(_) => b'M',
+            Self::Census(_) => b'S',
             Self::End(..) => b'E',
         }
     }
@@ -110,6 +121,7 @@ impl Block {
                 }
             }
             Self::Mark(partitions) => writer.number(*partitions),
+            Self::Census(census) => census.encode(&mut writer),
             Self::End(totals, digest) => {
                 totals.encode(&mut writer);
                 writer.raw(digest);
@@ -136,6 +148,7 @@ impl Block {
             b'R' => Self::Records(until_end(&mut reader, record)?),
             b'D' => Self::Removed(until_end(&mut reader, key)?),
             b'M' => Self::Mark(reader.number()?),
+            b'S' => Self::Census(Census::decode(&mut reader)?),
             b'E' => Self::End(Totals::decode(&mut reader)?, reader.raw(32)?),
             _ => return Ok(None),
         };
@@ -216,6 +229,25 @@ fn names(reader: &mut Reader, limit: usize) -> Result<Vec<String>, DecodeError> 
         names.push(reader.text("a name", NAME_BYTES_MAX)?);
     }
     Ok(names)
+}
+
+impl Census {
+    fn encode(&self, writer: &mut Writer) {
+        writer.number(self.values);
+        writer.number(self.disks.len() as u64);
+        for disk in &self.disks {
+            writer.fixed(*disk);
+        }
+    }
+
+    fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let values = reader.number()?;
+        let mut disks = Vec::new();
+        for _ in 0..reader.number_max("disks", NODES_KNOWN_MAX)? {
+            disks.push(reader.fixed()?);
+        }
+        Ok(Self { values, disks })
+    }
 }
 
 impl Totals {

@@ -7,7 +7,7 @@
 //! Invariant: a chain yields what a full backup in the place of its last file would have held.
 
 use super::block::{BaseLink, Block, Header};
-use super::file::FileReader;
+use super::file::{BackupFileError, FileReader};
 use super::index::time_in_name;
 use super::location::{BackupFolder, BackupLocation};
 use crate::arguments::backup::CHAIN_FILES_MAX;
@@ -250,8 +250,7 @@ struct ChainFile {
 
 impl ChainFile {
     fn open(name: String, input: Box<dyn Read>) -> anyhow::Result<Self> {
-        let why = format!("{name} is not whole");
-        Self::read_start(name, input).context(why)
+        Self::read_start(name.clone(), input).map_err(|error| blame(&name, error))
     }
 
     fn read_start(name: String, input: Box<dyn Read>) -> anyhow::Result<Self> {
@@ -276,8 +275,7 @@ impl ChainFile {
 
     /// Reads until there is an entry, or the file has ended.
     fn fill(&mut self) -> anyhow::Result<()> {
-        let filled = self.try_fill();
-        filled.with_context(|| format!("{} is not whole", self.name))
+        self.try_fill().map_err(|error| blame(&self.name, error))
     }
 
     fn try_fill(&mut self) -> anyhow::Result<()> {
@@ -297,7 +295,7 @@ impl ChainFile {
                     entries.extend(keys.into_iter().map(|it| FileEntry::Removed(partition, it)));
                 }
                 Block::Mark(done) => self.partition = done,
-                Block::End(..) => {}
+                Block::Census(_) | Block::End(..) => {}
                 Block::Header(_) | Block::Base(_) | Block::Catalog(_) => {
                     anyhow::bail!("it has a second header or list of its buckets")
                 }
@@ -323,5 +321,14 @@ impl ChainFile {
             _ => {}
         }
         Ok(())
+    }
+}
+
+/// Names the file of an error. Only damage makes it "not whole": an operator may discard a backup on that word.
+fn blame(name: &str, error: anyhow::Error) -> anyhow::Error {
+    if error.downcast_ref().is_none_or(BackupFileError::is_damage) {
+        error.context(format!("{name} is not whole"))
+    } else {
+        error.context(name.to_owned())
     }
 }

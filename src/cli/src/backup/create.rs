@@ -5,15 +5,19 @@
 //!
 //! Invariant: what was acknowledged before the backup began is in it, if no node was done without and nothing moved.
 
-use super::block::{Block, Header};
+use super::block::{Block, Census, Header};
 use super::chain::BackupChain;
 use super::file::{FileOffset, FileWriter};
+use super::generations::removed_since;
 use super::increment::{Increment, IncrementCounts, UNREADABLE_BASE};
 use super::index::{BackupName, IndexEntry};
+use super::interrupt::{self, unless_interrupted};
 use super::location::{BackupFolder, BackupLocation};
 use super::part_file::{Checkpoint, PartFile};
+use super::retention;
 use super::sink::{BackupSink, PipeSink};
 use super::sources::{BackupSource, unite_partition};
+use super::survey::{Survey, outline};
 use super::verify::ContentsView;
 use crate::arguments::Server;
 use crate::arguments::backup::Create;
@@ -25,19 +29,27 @@ use crate::readable::size;
 use crate::streams;
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
-use rejoin_client::placement::{scheme_of, url};
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_core::metadata::catalog::Catalog;
-use rejoin_core::names::{BucketName, Digest};
+use rejoin_core::names::{BucketId, Digest};
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_sandbox::library::digest_of;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
+use std::time::Duration;
 use tonic::Request;
 
 pub async fn run(create: Create, server: &Server) -> anyhow::Result<()> {
     let location = BackupLocation::parse(&create.out)?;
     check_location(&location, &create)?;
+    // Only an upload has to be cleaned up. A local file is left to be resumed.
+    if location.is_remote() {
+        interrupt::listen()?;
+    }
+    unless_interrupted(Duration::ZERO, back_up(location, create, server)).await?
+}
+
+async fn back_up(location: BackupLocation, create: Create, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?;
     if create.wait {
         settle(None, &connection, server.format()).await?;
@@ -49,8 +61,11 @@ pub async fn run(create: Create, server: &Server) -> anyhow::Result<()> {
             outline.partitions_moving
         );
     }
-    let catalog = wanted(&outline, &create.buckets)?;
-    let mut sources = open_sources(&outline, &create, server).await?;
+    let Survey {
+        mut sources,
+        catalog,
+        disks,
+    } = Survey::take(&outline, &connection, &create, server).await?;
     let mut header = Header {
         cluster: outline.cluster.clone(),
         version: outline.version.clone(),
@@ -61,7 +76,7 @@ pub async fn run(create: Create, server: &Server) -> anyhow::Result<()> {
         buckets: create.buckets.clone(),
         ring_hash: (!create.while_members_change).then_some(outline.ring_hash),
     };
-    let mut target = Target::open(&location, &create, &mut header, server.format())?;
+    let mut target = Target::open(&location, &create, &mut header, &catalog, server.format())?;
     let created_at_ms = header.created_at_ms;
     let mut run = match target.left.take() {
         Some(left) => Run::resume(target, left, server.format()),
@@ -70,10 +85,17 @@ pub async fn run(create: Create, server: &Server) -> anyhow::Result<()> {
     run.hints(&sources).await?;
     run.copies(&mut sources, outline.partition_count, server.format())
         .await?;
-    check_still(&connection, &outline, create.while_members_change).await?;
-    let mut view = run.end()?;
+    check_still(
+        &connection,
+        &outline,
+        &run.catalog,
+        create.while_members_change,
+    )
+    .await?;
+    let census = run.census(disks);
+    let mut view = run.end(census.clone())?;
     if let BackupLocation::Folder(folder) = &location {
-        let expired = apply_retention(folder, &outline.cluster, created_at_ms, &create);
+        let expired = retention::apply(folder, &outline.cluster, created_at_ms, &census, &create);
         view.expired = expired.with_context(|| format!("after writing {}", view.file))?;
     }
     match location {
@@ -97,14 +119,11 @@ fn check_location(location: &BackupLocation, create: &Create) -> anyhow::Result<
     Ok(())
 }
 
-async fn outline(connection: &Connection) -> anyhow::Result<proto::OutlineResponse> {
-    let request = connection.request(proto::OutlineRequest {});
-    Ok(connection.backups().outline(request).await?.into_inner())
-}
-
+/// Checks what has changed in the cluster while the backup was made.
 async fn check_still(
     connection: &Connection,
     before: &proto::OutlineResponse,
+    catalog: &Catalog,
     may_change: bool,
 ) -> anyhow::Result<()> {
     let after = outline(connection).await?;
@@ -113,47 +132,14 @@ async fn check_still(
         is_still || may_change,
         "the members changed while the backup was made, and a key that moved may be missing; remove what it has written and make another"
     );
+    let mut now = catalog.clone();
+    for rows in std::iter::once(after.catalog).chain(after.removed_buckets) {
+        now.merge(Catalog::decode(rows).context("the list of the buckets")?)?;
+    }
+    for name in removed_since(catalog, &now) {
+        errln!("the bucket {name} was removed during the backup, which may hold a part of it");
+    }
     Ok(())
-}
-
-/// The definitions that go into the backup.
-fn wanted(outline: &proto::OutlineResponse, buckets: &[String]) -> anyhow::Result<Catalog> {
-    let all = Catalog::decode(outline.catalog.clone()).context("the list of the buckets")?;
-    if buckets.is_empty() {
-        return Ok(all);
-    }
-    let names: Result<Vec<BucketName>, _> = buckets.iter().map(|b| BucketName::new(b)).collect();
-    let names = names?;
-    for name in &names {
-        anyhow::ensure!(all.bucket(name).is_some(), "there is no bucket {name}");
-    }
-    Ok(all.of_buckets(&names))
-}
-
-async fn open_sources(
-    outline: &proto::OutlineResponse,
-    create: &Create,
-    server: &Server,
-) -> anyhow::Result<Vec<BackupSource>> {
-    let mut sources = Vec::new();
-    for node in &outline.nodes {
-        if create.without.contains(&node.node) {
-            continue;
-        }
-        let why = || {
-            format!(
-                "{} cannot be reached, and may have what no other node has; start it, or pass --without {}",
-                node.node, node.node
-            )
-        };
-        anyhow::ensure!(!node.address.is_empty(), why());
-        let url = url(&node.address, scheme_of(&server.server));
-        let connection = Connection::open_at(&url, server).await;
-        let connection = connection.with_context(why)?;
-        let buckets = create.buckets.clone();
-        sources.push(BackupSource::new(node.node.clone(), connection, buckets));
-    }
-    Ok(sources)
 }
 
 /// The file that a run writes, and what it builds on.
@@ -169,6 +155,7 @@ impl Target {
         location: &BackupLocation,
         create: &Create,
         header: &mut Header,
+        catalog: &Catalog,
         format: Format,
     ) -> anyhow::Result<Self> {
         let (sink, left): (Box<dyn BackupSink>, _) = match location {
@@ -177,7 +164,7 @@ impl Target {
             BackupLocation::File(BackupFolder::Local(folder), name) => {
                 let file = folder.join(name);
                 let mut part = PartFile::claim(&file, file.clone())?;
-                let left = part.resume(header)?;
+                let left = part.resume(header, catalog)?;
                 (Box::new(part), left)
             }
             BackupLocation::File(folder, name) => {
@@ -253,25 +240,6 @@ fn open_base(
     }
 }
 
-/// Removes what `--keep` does not keep, once the folder lists the new backup with its whole chain.
-fn apply_retention(
-    folder: &BackupFolder,
-    cluster: &str,
-    created_at_ms: u64,
-    create: &Create,
-) -> anyhow::Result<Vec<String>> {
-    let index = folder.index()?;
-    let new = index.get(cluster, created_at_ms);
-    anyhow::ensure!(
-        new.is_some_and(|new| new.chain_length.is_some()),
-        "{folder} does not list it with all its bases; make another, and let only one job write there"
-    );
-    let keep = create.keep.map_or(usize::MAX, usize::from);
-    let expired = index.expired(cluster, keep).into_iter();
-    let remove = |name: String| folder.remove(&name).map(|()| folder.path_of(&name));
-    expired.map(BackupName::to_string).map(remove).collect()
-}
-
 /// A backup on its way.
 struct Run {
     file: String,
@@ -326,9 +294,9 @@ impl Run {
         }
     }
 
-    /// A bucket that was created since is not described, so its keys could not be restored.
+    /// False for a bucket that was created since the backup began, and for a removed one that a node still holds.
     fn describes(&self, record: &BackupRecord) -> bool {
-        self.catalog.bucket(&record.key.bucket().of(0)).is_some()
+        self.catalog.has_bucket(&BucketId::of(&record.key))
     }
 
     async fn hints(&mut self, sources: &[BackupSource]) -> anyhow::Result<()> {
@@ -378,7 +346,20 @@ impl Run {
         }
     }
 
-    fn end(self) -> anyhow::Result<CreateView> {
+    /// Call it after the last partition.
+    fn census(&self, disks: Vec<u64>) -> Census {
+        let unchanged = self
+            .increment
+            .as_ref()
+            .map_or(0, Increment::unchanged_values);
+        Census {
+            values: self.output.place().totals.values + unchanged,
+            disks,
+        }
+    }
+
+    fn end(mut self, census: Census) -> anyhow::Result<CreateView> {
+        self.output.block(&Block::Census(census))?;
         let (sink, place) = self.output.end()?;
         sink.commit()?;
         let counts = self.increment.map(|increment| increment.counts());

@@ -5,7 +5,7 @@
 //!
 //! Invariant: no byte is believed before its block's checksum, and a file without its last block is not whole.
 
-use super::block::{Block, Header, Totals};
+use super::block::{Block, Census, Header, Totals};
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 use rejoin_core::codec::DecodeError;
@@ -16,7 +16,15 @@ use sha2::{Digest as _, Sha256};
 use std::io::{self, Read, Write};
 use xxhash_rust::xxh3::xxh3_64;
 
-const MAGIC: &[u8; 9] = b"REJOINBK\x01";
+/// The format that is written. Any new kind of block, and any change to a payload, needs a new number and a golden file.
+/// Format 1 has two forms: the earlier one has no ring hash in its header, and no blocks `B`, `I` and `D`.
+pub const FORMAT: u8 = 2;
+/// Enough of the end of a file to hold its last two blocks.
+pub const TAIL_BYTES: u64 = 64 * 1024;
+
+/// The format's number follows it.
+const MAGIC: &[u8; 8] = b"REJOINBK";
+const HEADER_OFFSET: usize = MAGIC.len() + 1;
 const FRAME_BYTES: usize = 1 + 4;
 const CHECKSUM_BYTES: usize = 8;
 
@@ -25,8 +33,12 @@ const CHECKSUM_BYTES: usize = 8;
 pub enum BackupFileError {
     #[error("the file cannot be read: {0}")]
     Io(#[from] io::Error),
-    #[error("this is no backup of rejoin, or one of a later format")]
+    #[error("this is no backup of rejoin")]
     NotABackup,
+    #[error(
+        "it has backup format {found}, and this release reads formats up to {FORMAT}; use the release that wrote it, or a later one"
+    )]
+    LaterFormat { found: u8 },
     #[error(
         "the file ends after {at} bytes, in the middle of the backup; it was cut, or not written to its end"
     )]
@@ -49,6 +61,13 @@ pub enum BackupFileError {
     Totals,
     #[error("{found} bytes follow the end of the backup")]
     Trailing { found: u64 },
+}
+
+impl BackupFileError {
+    /// False if the file may be whole, and only cannot be read here and now.
+    pub fn is_damage(&self) -> bool {
+        !matches!(self, Self::Io(_) | Self::LaterFormat { .. })
+    }
 }
 
 /// How far a backup has been written or read.
@@ -83,8 +102,14 @@ pub struct FileWriter<W> {
 impl<W: Write> FileWriter<W> {
     /// Begins a new backup.
     pub fn begin(out: W, header: Header) -> io::Result<Self> {
+        Self::begin_in_format(FORMAT, out, header)
+    }
+
+    /// Begins a copy of a backup that has this format.
+    pub fn begin_in_format(format: u8, out: W, header: Header) -> io::Result<Self> {
         let mut writer = Self::resume(out, FileOffset::default());
         writer.raw(MAGIC)?;
+        writer.raw(&[format])?;
         writer.block(&Block::Header(header))?;
         Ok(writer)
     }
@@ -195,6 +220,7 @@ fn key_bytes(key: &Key) -> usize {
 #[derive(Debug)]
 pub struct FileReader<R> {
     input: R,
+    format: u8,
     place: FileOffset,
     is_over: bool,
 }
@@ -204,14 +230,17 @@ impl<R: Read> FileReader<R> {
     pub fn open(input: R) -> Result<(Self, Header), BackupFileError> {
         let mut reader = Self {
             input,
+            format: FORMAT,
             place: FileOffset::default(),
             is_over: false,
         };
-        let magic = reader.exactly(MAGIC.len())?;
-        if magic != MAGIC {
-            return Err(BackupFileError::NotABackup);
-        }
-        reader.place.pass(&magic);
+        let start = reader.exactly(HEADER_OFFSET)?;
+        reader.format = match start.strip_prefix(MAGIC) {
+            Some(&[format @ 1..=FORMAT]) => format,
+            Some(&[found]) if found > FORMAT => return Err(BackupFileError::LaterFormat { found }),
+            _ => return Err(BackupFileError::NotABackup),
+        };
+        reader.place.pass(&start);
         match reader.block()? {
             Some(Block::Header(header)) => Ok((reader, header)),
             _ => Err(BackupFileError::Order { at: 0 }),
@@ -242,7 +271,7 @@ impl<R: Read> FileReader<R> {
         let Some(block) = block else {
             return Err(BackupFileError::Kind { at, kind });
         };
-        if matches!(block, Block::Header(_)) && at != MAGIC.len() as u64 {
+        if matches!(block, Block::Header(_)) && at != HEADER_OFFSET as u64 {
             return Err(BackupFileError::Order { at });
         }
         if let Block::End(totals, digest) = &block {
@@ -268,6 +297,10 @@ impl<R: Read> FileReader<R> {
         }
     }
 
+    pub fn format(&self) -> u8 {
+        self.format
+    }
+
     /// How far it was read: behind the last block.
     pub fn place(&self) -> &FileOffset {
         &self.place
@@ -287,4 +320,36 @@ impl<R: Read> FileReader<R> {
             }),
         }
     }
+}
+
+/// The census in the last `TAIL_BYTES` of a file; `None` if the file does not end as a backup does.
+///
+/// A file of format 1 has no census, so its own count of values stands in. For an increment that is a lower bound.
+pub fn census_in_tail(tail: &[u8]) -> Option<Census> {
+    let (before, Block::End(totals, _)) = split_last_block(tail)? else {
+        return None;
+    };
+    Some(match split_last_block(before) {
+        Some((_, Block::Census(census))) => census,
+        _ => Census {
+            values: totals.values,
+            disks: Vec::new(),
+        },
+    })
+}
+
+/// Searches backwards for the frame whose length and checksum fit the end of `bytes`.
+fn split_last_block(bytes: &[u8]) -> Option<(&[u8], Block)> {
+    let (framed, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>()?;
+    (0..framed.len()).rev().find_map(|start| {
+        let (before, frame) = framed.split_at(start);
+        let ([kind, length @ ..], payload) = frame.split_first_chunk::<FRAME_BYTES>()?;
+        if u32::from_be_bytes(*length) as usize != payload.len()
+            || xxh3_64(frame).to_be_bytes() != *checksum
+        {
+            return None;
+        }
+        let block = Block::decode(*kind, Bytes::copy_from_slice(payload));
+        Some((before, block.ok()??))
+    })
 }

@@ -32,6 +32,7 @@ pub struct Increment {
     /// The first record of the base that was not compared yet, and its partition.
     head: Option<(u64, BackupRecord)>,
     counts: IncrementCounts,
+    unchanged_values: u64,
 }
 
 impl Increment {
@@ -41,6 +42,7 @@ impl Increment {
             plugins: BTreeSet::new(),
             head: None,
             counts: IncrementCounts::default(),
+            unchanged_values: 0,
         };
         increment.advance()?;
         Ok(increment)
@@ -52,6 +54,11 @@ impl Increment {
 
     pub fn counts(&self) -> IncrementCounts {
         self.counts
+    }
+
+    /// The values in the records that were not written again.
+    pub fn unchanged_values(&self) -> u64 {
+        self.unchanged_values
     }
 
     pub fn has_plugin(&self, digest: Digest) -> bool {
@@ -71,6 +78,7 @@ impl Increment {
             self.advance()?;
             if old == record {
                 self.counts.unchanged += 1;
+                self.unchanged_values += record.object.values().count() as u64;
                 return Ok(());
             }
         }

@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use rejoin_system::files;
 use std::fmt::{self, Display, Formatter};
 use std::fs::File;
-use std::io::{BufReader, ErrorKind, Read};
+use std::io::{BufReader, ErrorKind, Read, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use url::Url;
 
@@ -44,6 +44,13 @@ impl BackupLocation {
             }
             _ => Ok(Self::Folder(BackupFolder::remote(text)?)),
         }
+    }
+
+    pub fn is_remote(&self) -> bool {
+        matches!(
+            self,
+            Self::File(BackupFolder::Remote { .. }, _) | Self::Folder(BackupFolder::Remote { .. })
+        )
     }
 
     fn local(path: &Path) -> anyhow::Result<Self> {
@@ -97,13 +104,25 @@ impl BackupFolder {
     }
 
     pub fn open(&self, name: &str) -> anyhow::Result<Box<dyn Read>> {
+        self.open_tail(name, u64::MAX)
+    }
+
+    /// Reads the last `bytes_max` bytes of a file, or all of a shorter one.
+    pub fn open_tail(&self, name: &str, bytes_max: u64) -> anyhow::Result<Box<dyn Read>> {
         let why = || format!("opening {}", self.path_of(name));
         Ok(match self {
             Self::Local(folder) => {
-                let file = File::open(folder.join(name)).with_context(why)?;
+                let mut file = File::open(folder.join(name)).with_context(why)?;
+                let size = file.metadata().with_context(why)?.len();
+                if size > bytes_max {
+                    file.seek(SeekFrom::Start(size - bytes_max))
+                        .with_context(why)?;
+                }
                 Box::new(BufReader::new(file))
             }
-            Self::Remote { objects, .. } => Box::new(objects.open(name).with_context(why)?),
+            Self::Remote { objects, .. } => {
+                Box::new(objects.open_tail(name, bytes_max).with_context(why)?)
+            }
         })
     }
 

@@ -19,6 +19,7 @@ use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::replica::record::fingerprint;
 use rejoin_sandbox::library::Library;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Differences that are printed.
 const SHOWN_MAX: u64 = 20;
@@ -61,7 +62,8 @@ impl MergeCheck {
         Ok(())
     }
 
-    async fn library_with(&mut self, plugin: Option<Digest>) -> anyhow::Result<&Library> {
+    /// The library, with this plugin of the backup compiled.
+    pub async fn library_with(&mut self, plugin: Option<Digest>) -> anyhow::Result<&Arc<Library>> {
         let offline = match &mut self.offline {
             Some(offline) => offline,
             none => none.insert(OfflineLibrary::open(PLUGIN_BYTES_MAX)?),

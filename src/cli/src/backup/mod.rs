@@ -1,8 +1,8 @@
 //! `rejoin backup`: everything that a cluster stores, in files that can be checked and restored.
 //!
 //! The format is in docs/backup.md. `file` reads and writes it in `block`s, and `chain` reads a full backup and its
-//! increments as one. A `location` is a pipe, a local file or an object store. `sources` unites what the nodes send.
-//! `create`, `verify`, `restore` and `list` are the commands.
+//! increments as one. A `location` is a pipe, a local file or an object store. `survey` contacts the nodes, and
+//! `sources` unites what they send. `create`, `verify`, `restore` and `list` are the commands.
 //!
 //! Invariant: a file under its final name was written to its end; nothing is restored of a backup that is not whole.
 
@@ -10,16 +10,23 @@ pub mod block;
 mod chain;
 mod create;
 pub mod file;
+mod generations;
 mod increment;
 mod index;
+mod interrupt;
+mod laws;
 mod list;
 mod location;
 mod merges;
 mod part_file;
 mod remote;
 mod restore;
+mod retention;
 mod sink;
 pub(super) mod sources;
+mod store_client;
+mod survey;
+mod upload;
 mod verify;
 
 use crate::arguments::Server;

@@ -3,7 +3,8 @@
 //! Invariant: one run at a time writes a `.part` file, which gets its final name when it is synced and replaces no file.
 
 use super::block::{Block, Header};
-use super::file::{FileOffset, FileReader};
+use super::file::{FORMAT, FileOffset, FileReader};
+use super::generations::removed_since;
 use super::sink::BackupSink;
 use anyhow::Context as _;
 use rejoin_core::metadata::catalog::Catalog;
@@ -36,8 +37,14 @@ impl PartFile {
     }
 
     /// Keeps what an interrupted run of the same backup has left, and stands behind it.
-    pub fn resume(&mut self, wanted: &Header) -> anyhow::Result<Option<Checkpoint>> {
-        let left = Checkpoint::read(self.out.get_ref(), &self.part, wanted)?;
+    pub fn resume(
+        &mut self,
+        wanted: &Header,
+        catalog: &Catalog,
+    ) -> anyhow::Result<Option<Checkpoint>> {
+        // What was read of a bucket that has been removed since must not pass for a whole bucket.
+        let left = Checkpoint::read(self.out.get_ref(), &self.part, wanted)?
+            .filter(|left| removed_since(&left.catalog, catalog).next().is_none());
         self.truncate(left.as_ref().map_or(0, |left| left.place.bytes))?;
         Ok(left)
     }
@@ -94,6 +101,9 @@ impl Checkpoint {
             "the members have changed since {} was begun, and a key that moved may be missing; remove it, or pass --while-members-change",
             part.display()
         );
+        if reader.format() != FORMAT {
+            return Ok(None);
+        }
         let mut catalog = None;
         let mut left = None;
         // Whatever cannot be read is where the run was interrupted.

@@ -6,7 +6,8 @@
 //! Invariant: what is told as restored is on the disks of all its owners.
 
 use super::chain::{BackupChain, ChainItem, ChainTip};
-use super::verify::{ContentsView, verify};
+use super::laws::MergeOnPutOff;
+use super::verify::{ContentsView, VerifiedBackup, verify};
 use crate::arguments::Server;
 use crate::arguments::backup::RestoreArgs;
 use crate::connection::Connection;
@@ -14,8 +15,7 @@ use crate::plugin::push;
 use crate::progress::ProgressLine;
 use anyhow::Context as _;
 use bytes::Bytes;
-use rejoin_core::bucket::Properties;
-use rejoin_core::escape::one_line;
+use rejoin_core::bucket::{Policy, Properties};
 use rejoin_core::limits::operations::{BACKUP_PIECE_BYTES, RESTORE_RECORDS_MAX};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest};
@@ -25,6 +25,7 @@ use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tonic::{Code, Request, Status};
+use tonic_types::StatusExt as _;
 
 /// Bytes of the records of one request.
 const BATCH_BYTES: usize = 8 * 1024 * 1024;
@@ -32,6 +33,10 @@ const BATCH_BYTES: usize = 8 * 1024 * 1024;
 const BATCH_TIMEOUT: Duration = Duration::from_secs(60);
 const ATTEMPTS_MAX: u32 = 4;
 const PAUSE: Duration = Duration::from_secs(1);
+/// The reasons with which the law check refuses a plugin altogether: it fails on its own samples, or is not deterministic.
+const PLUGIN_REFUSALS: [&str; 2] = ["P052", "P070"];
+/// The reasons with which it refuses merge on put besides those: a law is broken, or the check could not finish.
+const MERGE_REFUSALS: [&str; 2] = ["UNLAWFUL_RESOLVER", "P071"];
 
 pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> {
     let format = server.format();
@@ -39,6 +44,10 @@ pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> 
     let verified = verify(tip.open()?, None, format).await?;
     let contents = ContentsView::new(&verified.catalog, verified.totals);
     format.note(format_args!("whole: {contents}"));
+    let records_left_out = verified.generations.records_left_out();
+    if records_left_out > 0 {
+        errln!("{records_left_out} records belong to removed buckets, and are left out");
+    }
     let connection = Connection::open(server).await?;
     let mut restore = Restore {
         connection,
@@ -48,14 +57,13 @@ pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> 
         records: 0,
         buckets_created: 0,
         plugins_pushed: 0,
+        refused: BTreeSet::new(),
+        merge_on_put_off: Vec::new(),
+        unbound: Vec::new(),
         n: arguments.n,
     };
     let outcome = restore
-        .chain(
-            tip.open()?,
-            verified.totals.records,
-            ProgressLine::new(format),
-        )
+        .chain(tip.open()?, &verified, ProgressLine::new(format))
         .await;
     let records = restore.records;
     outcome.with_context(|| {
@@ -64,15 +72,22 @@ pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> 
             verified.totals.records
         )
     })?;
-    format.print(&RestoreView::new(&restore));
+    format.print(&RestoreView::new(&restore, records_left_out));
+    anyhow::ensure!(
+        restore.unbound.is_empty(),
+        "all records are restored, but these buckets were created without a plugin that the law check refuses: {}; bind a corrected one with `rejoin bucket set`",
+        restore.unbound.join(", ")
+    );
     Ok(())
 }
 
 views! {
-    struct RestoreView from (restore: &Restore) {
+    struct RestoreView from (restore: &Restore, left_out: u64) {
         records: u64,
         buckets_created: u64,
         plugins_pushed: u64,
+        merge_on_put_off: Vec<MergeOnPutOff>,
+        records_left_out: u64 = left_out,
     } => "restored: {records} records, {buckets_created} buckets and {plugins_pushed} plugins that were missing"
 }
 
@@ -85,6 +100,11 @@ struct Restore {
     records: u64,
     buckets_created: u64,
     plugins_pushed: u64,
+    /// Plugins that the law check has refused.
+    refused: BTreeSet<Digest>,
+    merge_on_put_off: Vec<MergeOnPutOff>,
+    /// Buckets that were created without a refused plugin.
+    unbound: Vec<String>,
     /// Replaces the N of the buckets that are created.
     n: Option<u8>,
 }
@@ -93,9 +113,10 @@ impl Restore {
     async fn chain(
         &mut self,
         mut chain: BackupChain,
-        total: u64,
+        verified: &VerifiedBackup,
         mut progress: ProgressLine,
     ) -> anyhow::Result<()> {
+        let total = verified.totals.records;
         self.there = self.plugins().await?;
         let catalog = chain.catalog().clone();
         let mut item = chain.item()?;
@@ -104,6 +125,10 @@ impl Restore {
             match self.plugin(digest, bytes).await {
                 Err(error) if !bound.any(|bound| bound == digest) => {
                     errln!("left out, since no bucket is bound to it: {error:#}")
+                }
+                Err(error) if refusal(&error, &PLUGIN_REFUSALS).is_some() => {
+                    errln!("left out, since the law check refuses it: {error:#}");
+                    self.refused.insert(digest);
                 }
                 pushed => pushed?,
             }
@@ -114,7 +139,7 @@ impl Restore {
             let (ChainItem::Hint(saved) | ChainItem::Record(_, saved)) = next else {
                 anyhow::bail!("the backup has a plugin among its records");
             };
-            if self.add(&saved) {
+            if verified.generations.is_latest(&saved) && self.add(&saved) {
                 self.send().await?;
                 progress.show(&format!("restored {} of {total} records", self.records));
             }
@@ -143,28 +168,43 @@ impl Restore {
     }
 
     async fn buckets(&mut self, catalog: &Catalog) -> anyhow::Result<()> {
-        for (name, properties) in catalog.buckets() {
-            if let Some((_, incident)) = properties
-                .policy
-                .resolver()
-                .and_then(|resolver| catalog.incident_of(resolver))
-            {
-                errln!(
-                    "{name}: {}; if the bucket is created, it does not merge on put until `rejoin bucket set {name} --merge-on-put true`",
-                    one_line(&incident.finding)
-                );
-            }
-            let mut properties = catalog.restricted(properties);
+        for (name, saved) in catalog.buckets() {
+            let mut properties = catalog.restricted(saved);
+            let is_unbound = unbind(&mut properties, &self.refused);
             if let Some(n) = self.n {
                 set_replicas(&mut properties, n);
             }
-            let created = patiently(async || self.bucket(name, &properties).await).await;
+            let resolver = saved.policy.resolver().filter(|_| saved.merge_on_put);
+            let incident = resolver.and_then(|resolver| catalog.incident_of(resolver));
+            let mut finding = incident.map(|(_, incident)| incident.finding.to_string());
+            let mut created = patiently(async || self.bucket(name, &properties).await).await;
+            // The check may be stronger than the one that the resolver once passed (invariant 10).
+            if let Err(error) = &created
+                && properties.merge_on_put
+                && let Some(message) = refusal(error, &[MERGE_REFUSALS, PLUGIN_REFUSALS].concat())
+            {
+                finding = Some(message);
+                properties.merge_on_put = false;
+                created = patiently(async || self.bucket(name, &properties).await).await;
+            }
             let is_created = created.with_context(|| {
                 format!(
                     "creating the bucket {name}; pass --n, or create it with other properties, and restore again"
                 )
             })?;
-            self.buckets_created += u64::from(is_created);
+            if !is_created {
+                continue;
+            }
+            self.buckets_created += 1;
+            if is_unbound {
+                self.unbound.push(name.to_string());
+            }
+            if let Some(finding) = finding {
+                let bucket = name.to_string();
+                let off = MergeOnPutOff { bucket, finding };
+                errln!("{off}");
+                self.merge_on_put_off.push(off);
+            }
         }
         Ok(())
     }
@@ -255,6 +295,32 @@ async fn patiently<T>(mut ask: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow
             answer => return answer,
         }
     }
+}
+
+/// The node's message, if it refused a request for one of these reasons.
+fn refusal(error: &anyhow::Error, reasons: &[&str]) -> Option<String> {
+    let status: &Status = error.downcast_ref()?;
+    let reason = status.get_details_error_info()?.reason;
+    reasons
+        .contains(&reason.as_str())
+        .then(|| status.message().to_owned())
+}
+
+/// Removes the bindings of these plugins. Returns whether there was one.
+fn unbind(properties: &mut Properties, plugins: &BTreeSet<Digest>) -> bool {
+    let resolver = properties.policy.resolver();
+    let lacks_resolver = resolver.is_some_and(|binding| plugins.contains(&binding.digest));
+    if lacks_resolver {
+        properties.policy = Policy::Siblings;
+        properties.merge_on_put = false;
+    }
+    let validator = properties
+        .validator
+        .take_if(|binding| plugins.contains(&binding.digest));
+    if validator.is_some() {
+        properties.validator_mode = Properties::default().validator_mode;
+    }
+    lacks_resolver || validator.is_some()
 }
 
 fn is_passing(error: &anyhow::Error) -> bool {

@@ -3,21 +3,26 @@
 //! Every node tells its records in the same order, so one record of each is enough to unite them. A stream that breaks
 //! is opened again behind the last record that came.
 //!
-//! Invariant: at most one record of each node is held.
+//! Invariant: at most one record of each node is held, and a hash of each hint of one node.
 
-use crate::connection::Connection;
+use crate::connection::{Connection, WrongNode};
 use anyhow::Context as _;
 use bytes::BytesMut;
 use rejoin_core::limits::operations::SAVED_BYTES_MAX;
 use rejoin_core::names::Key;
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_core::replica::layout::order;
+use rejoin_server::ops::backups::NODE_HEADER;
 use rejoin_wire::proto::v1 as proto;
+use std::collections::HashSet;
 use std::time::Duration;
-use tonic::{Request, Streaming};
+use tonic::Streaming;
+use xxhash_rust::xxh3::xxh3_128;
 
 /// Attempts to go on with a stream before the node is given up.
 const ATTEMPTS_MAX: u32 = 5;
+/// Breaks of one node's stream of hints in all: one for each part of the largest upload.
+const HINT_BREAKS_MAX: u32 = 10_000;
 const PAUSE: Duration = Duration::from_millis(500);
 /// How long a node may be silent. It reads its disk in between, and skips what was not asked for.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -59,21 +64,76 @@ impl BackupSource {
     }
 
     /// What the node keeps in the place of others.
+    ///
+    /// The stream breaks if `take` is slow, because a node closes a connection that is not read. Hints do not say where
+    /// they are stored, so it is read again from its start, and the hints that were taken are skipped.
     pub async fn hints(
         &self,
         mut take: impl FnMut(BackupRecord) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let request = proto::ReadRequest {
-            hints: true,
-            buckets: self.buckets.clone(),
-            ..proto::ReadRequest::default()
-        };
-        let request = Request::new(request);
-        let mut stream = self.connection.backups().read(request).await?.into_inner();
-        while let StreamItem::Record(record) = next(&mut stream).await? {
-            take(record)?;
+        let mut taken = HashSet::new();
+        let mut stream = None;
+        let mut failures = 0;
+        let mut breaks = 0;
+        loop {
+            match self.next_hint(&mut stream).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(record)) => {
+                    if taken.insert(xxh3_128(&record.encode())) {
+                        failures = 0;
+                        take(record)?;
+                    }
+                }
+                Err(error) => {
+                    stream = None;
+                    failures += 1;
+                    breaks += 1;
+                    if failures == ATTEMPTS_MAX || breaks == HINT_BREAKS_MAX {
+                        return Err(error);
+                    }
+                    tokio::time::sleep(PAUSE).await;
+                }
+            }
         }
-        Ok(())
+    }
+
+    async fn next_hint(
+        &self,
+        stream: &mut Option<Streaming<proto::RecordPiece>>,
+    ) -> anyhow::Result<Option<BackupRecord>> {
+        let stream = match stream {
+            Some(stream) => stream,
+            None => {
+                let request = proto::ReadRequest {
+                    hints: true,
+                    buckets: self.buckets.clone(),
+                    ..proto::ReadRequest::default()
+                };
+                stream.insert(self.open(request).await?)
+            }
+        };
+        match next(stream).await? {
+            StreamItem::Record(record) => Ok(Some(record)),
+            StreamItem::End => Ok(None),
+            StreamItem::EndOfPartition(_) => anyhow::bail!("it sent a partition among its hints"),
+        }
+    }
+
+    /// Opens a stream and checks who serves it: the connection may have been made again, to another node.
+    async fn open(
+        &self,
+        request: proto::ReadRequest,
+    ) -> anyhow::Result<Streaming<proto::RecordPiece>> {
+        let mut backups = self.connection.backups();
+        let response = tokio::time::timeout(SILENCE_TIMEOUT, backups.read(request))
+            .await
+            .context("the node is silent")??;
+        match response.metadata().get(NODE_HEADER) {
+            Some(answered) => WrongNode::check(&self.node, answered.to_str()?)?,
+            // Nodes before 0.2.0 do not send the header.
+            None => self.connection.check_node(&self.node).await?,
+        }
+        Ok(response.into_inner())
     }
 
     /// Goes to the first record of a partition, if there is one.
@@ -119,8 +179,7 @@ impl BackupSource {
                     after,
                     buckets: self.buckets.clone(),
                 };
-                let request = Request::new(request);
-                let stream = self.connection.backups().read(request).await?.into_inner();
+                let stream = self.open(request).await?;
                 self.stream.insert(stream)
             }
         };

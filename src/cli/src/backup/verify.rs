@@ -6,6 +6,8 @@
 
 use super::block::{Header, Totals};
 use super::chain::{BackupChain, ChainItem, ChainTip};
+use super::generations::Generations;
+use super::laws::{self, MergeOnPutOff};
 use super::merges::{MergeCheck, MergeCounts};
 use crate::arguments::backup::VerifyArgs;
 use crate::output::{Format, lines};
@@ -25,6 +27,7 @@ pub struct VerifiedBackup {
     pub catalog: Catalog,
     /// What a restore would bring back.
     pub totals: Totals,
+    pub generations: Generations,
     /// The files of its chain, the oldest first.
     pub files: Vec<String>,
     pub bytes: u64,
@@ -34,9 +37,18 @@ pub async fn run(arguments: VerifyArgs, format: Format) -> anyhow::Result<()> {
     let chain = ChainTip::find(&arguments.location)?.open()?;
     let mut check = (!arguments.skip_merges).then(MergeCheck::default);
     let verified = verify(chain, check.as_mut(), format).await?;
+    let merge_on_put_off = match &mut check {
+        Some(check) => laws::check(&verified.catalog, check).await,
+        None => Vec::new(),
+    };
     let merges = check.filter(|_| verified.totals.merges > 0);
     let merges = merges.map(|check| check.counts());
-    format.print(&VerifyView::new(&verified.header, &verified, merges));
+    format.print(&VerifyView::new(
+        &verified.header,
+        &verified,
+        merges,
+        merge_on_put_off,
+    ));
     merges.map_or(Ok(()), |counts| counts.verdict())
 }
 
@@ -47,31 +59,40 @@ pub async fn verify(
     format: Format,
 ) -> anyhow::Result<VerifiedBackup> {
     let mut progress = ProgressLine::new(format);
-    let mut totals = Totals::default();
+    let mut generations = Generations::new(chain.catalog());
+    let mut plugins = 0;
+    let mut records = 0_u64;
     while let Some(item) = chain.item()? {
         match &item {
-            ChainItem::Plugin(..) => totals.plugins += 1,
-            ChainItem::Hint(record) | ChainItem::Record(_, record) => totals.count_record(record),
+            ChainItem::Plugin(..) => plugins += 1,
+            ChainItem::Hint(record) | ChainItem::Record(_, record) => {
+                records += 1;
+                generations.count(record);
+            }
         }
         if let Some(merges) = &mut merges {
             merges.take(item, chain.catalog()).await?;
         }
-        if totals.records.is_multiple_of(PROGRESS_RECORDS) {
+        if records.is_multiple_of(PROGRESS_RECORDS) {
             let read = size(chain.bytes_read());
-            progress.show(&format!("verified {} records, {read}", totals.records));
+            progress.show(&format!("verified {records} records, {read}"));
         }
     }
     Ok(VerifiedBackup {
         header: chain.header().clone(),
         catalog: chain.catalog().clone(),
-        totals,
+        totals: Totals {
+            plugins,
+            ..generations.totals()
+        },
+        generations,
         files: chain.names(),
         bytes: chain.bytes_read(),
     })
 }
 
 views! {
-    pub(super) struct VerifyView from (header: &Header, backup: &VerifiedBackup, merges: Option<MergeCounts>) {
+    pub(super) struct VerifyView from (header: &Header, backup: &VerifiedBackup, merges: Option<MergeCounts>, faulted: Vec<MergeOnPutOff>) {
         cluster: String,
         version: String,
         created_at_ms: u64,
@@ -81,6 +102,9 @@ views! {
         #[serde(flatten)]
         contents: ContentsView = ContentsView::new(&backup.catalog, backup.totals),
         merges_repeated: Option<MergeCounts> = merges,
+        merge_on_put_off: Vec<MergeOnPutOff> = faulted,
+        /// Records of removed buckets, which a restore leaves out.
+        records_left_out: u64 = backup.generations.records_left_out(),
         files: Vec<String> = backup.files.clone(),
         bytes: u64 = backup.bytes,
     }
@@ -113,7 +137,11 @@ impl Display for VerifyView {
                 merges.equal, merges.different, merges.skipped
             )?;
         }
-        Ok(())
+        if self.records_left_out > 0 {
+            let records = count(self.records_left_out, "record");
+            writeln!(f, "a restore leaves out {records} of removed buckets")?;
+        }
+        lines(f, "", &self.merge_on_put_off)
     }
 }
 

@@ -54,6 +54,9 @@ pub async fn run(bench: Bench, server: &Server) -> anyhow::Result<()> {
     let mut properties = bucket::new_properties(bench.properties.clone(), &connection).await?;
     let n_default = u32::from(Properties::default().n).min(addresses.len() as u32);
     let n = u8::try_from(*properties.n.get_or_insert(n_default)).unwrap_or(u8::MAX);
+    if bench.via.is_empty() {
+        Routes::warn_of_wrong_nodes(&ring.members, server).await;
+    }
     let routes = Arc::new(Routes::new(&bench, ring, n, server)?);
     let mut run = BenchRun {
         clients: connect(&workload, &routes, server).await?,

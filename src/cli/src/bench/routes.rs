@@ -7,7 +7,7 @@
 use super::workload::key_bytes;
 use crate::arguments::Server;
 use crate::arguments::bench::{Bench, Coordination};
-use crate::connection::Connection;
+use crate::connection::{Connection, WrongNode};
 use anyhow::Context as _;
 use rejoin_client::placement::{RoutingTable, scheme_of, url};
 use rejoin_core::names::{BucketName, Key};
@@ -46,6 +46,20 @@ impl Routes {
             urls,
             ring: is_client_driven.then_some((table, n)),
         })
+    }
+
+    /// Warns of each member whose address leads to another node: the results are then not those of the whole cluster.
+    pub async fn warn_of_wrong_nodes(members: &[proto::Member], server: &Server) {
+        for member in members {
+            let url = url(&member.address, scheme_of(&server.server));
+            // A node that cannot be reached is reported when the clients connect.
+            if let Ok(connection) = Connection::open_at(&url, server).await
+                && let Err(error) = connection.check_node(&member.node).await
+                && error.is::<WrongNode>()
+            {
+                errln!("warning: {error}");
+            }
+        }
     }
 
     /// The connections of one client: to all nodes, or to the one whose turn it is.

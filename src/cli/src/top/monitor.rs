@@ -4,7 +4,7 @@
 
 use super::activity::NodeActivity;
 use crate::arguments::Server;
-use crate::connection::{Connection, UnreachableNode};
+use crate::connection::{Connection, UnreachableNode, WrongNode};
 use crate::output::Format;
 use crate::plugin_names::PluginNames;
 use futures_util::future::LocalBoxFuture;
@@ -126,7 +126,10 @@ impl<'a> Monitor<'a> {
                 let answer = metrics(node.connection.take(), node.address.clone(), self.server);
                 let node = name.clone();
                 self.requests.push(Box::pin(async move {
-                    let answer = answer.await;
+                    let answer = answer.await.and_then(|(connection, sample)| {
+                        WrongNode::check(&node, &sample.node)?;
+                        Ok((connection, sample))
+                    });
                     Reply::Metrics { node, answer }
                 }));
             }

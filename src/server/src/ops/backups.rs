@@ -17,8 +17,6 @@ use rejoin_core::limits::operations::{
     BACKUP_BUCKETS_MAX, BACKUP_PIECE_BYTES, BACKUP_STREAMS_MAX, RESTORE_RECORDS_MAX,
     RESTORE_WINDOW, RESTORE_WINDOW_BYTES, SAVED_BYTES_MAX,
 };
-use rejoin_core::metadata::catalog::Catalog;
-use rejoin_core::metadata::row::Subject;
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::replica::backup_record::{
     BackupPage, BackupRecord, behind_key, copies_page, hints_page,
@@ -36,6 +34,8 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Request, Response, Status, Streaming};
 
+/// The metadata of a stream of records that names the node, so that a backup can tell who answered.
+pub const NODE_HEADER: &str = "rejoin-node";
 /// How long a client may take between two chunks.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -96,9 +96,11 @@ impl Backups for BackupsService {
             partition_count: u32::from(placement.partitions().count()),
             ring_hash: placement.hash(),
             partitions_moving: placement.unsettled().count() as u32,
-            catalog: definitions(&snapshot.catalog).encode(),
+            catalog: snapshot.catalog.definitions().encode(),
             nodes: nodes.collect(),
             now_ms: node.clock.now().wall_ms,
+            removed_buckets: Some(snapshot.catalog.bucket_removals().encode()),
+            disk: snapshot.disk.0,
         }))
     }
 
@@ -120,7 +122,11 @@ impl Backups for BackupsService {
             let piece = reading.piece().await.transpose()?;
             Some((piece, reading))
         });
-        Ok(Response::new(Box::pin(pieces)))
+        let mut response = Response::<Self::ReadStream>::new(Box::pin(pieces));
+        if let Ok(node) = self.node.id().as_str().parse() {
+            response.metadata_mut().insert(NODE_HEADER, node);
+        }
+        Ok(response)
     }
 
     async fn read_plugin(
@@ -176,16 +182,6 @@ impl Backups for BackupsService {
         let records = records as u64;
         Ok(Response::new(proto::RestoreResponse { records }))
     }
-}
-
-/// The rows of buckets and plugins, without what belongs to this cluster alone.
-fn definitions(catalog: &Catalog) -> Catalog {
-    let buckets = catalog
-        .buckets()
-        .map(|(name, _)| Subject::Bucket(name.clone()));
-    let plugins = catalog.plugins().map(|(digest, _)| Subject::Plugin(digest));
-    let subjects: Vec<Subject> = buckets.chain(plugins).collect();
-    catalog.only(&subjects)
 }
 
 #[allow(clippy::result_large_err)] // Its callers return it as it is.

@@ -23,6 +23,7 @@ use rows::Rows;
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::Xxh3Default;
 
+mod backups;
 mod bounds;
 mod departures;
 mod incidents;
