@@ -1,4 +1,4 @@
-//! The bounds for a full disk: how often a node checks, how long peers remember its report, and how long it waits.
+//! The bounds for a disk that is full, slow, or went backwards.
 //!
 //! The thresholds are in `storage::space`.
 //!
@@ -23,6 +23,16 @@ pub const SYNC_TIMEOUT_MS: u64 = 30_000;
 pub const SYNC_TIMEOUT_MS_MIN: u64 = 5_000;
 /// The longest, for disks that are reached over a network and may be away for minutes.
 pub const SYNC_TIMEOUT_MS_MAX: u64 = 10 * 60 * 1_000;
+/// The most disks in a ledger. Departed disks leave it, so it has about one for each node.
+pub const LEDGER_DISKS_MAX: usize = 2 * super::NODES_KNOWN_MAX;
+/// The least time between two marks of a disk that takes writes. A shorter rollback may go unreported, unless it spans a proof.
+pub const MARK_INTERVAL_MS_MIN: u64 = 2_000;
+/// Each mark goes to all nodes; with this much time for each, a node receives about ten marks a second in a cluster of any size.
+pub const MARK_INTERVAL_MS_PER_NODE: u64 = 100;
+/// How long a stale node waits before it sets its records aside: time to dial all nodes, and to hear of an accepted restore.
+pub const SET_ASIDE_DELAY_MS: u64 = super::FIRST_CONTACT_MS;
+/// The interval between two lines of the log that say what a stale node waits for.
+pub const STALE_REMINDER_MS: u64 = 10_000;
 
 const _: () =
     assert!(SYNC_TIMEOUT_MS_MIN <= SYNC_TIMEOUT_MS && SYNC_TIMEOUT_MS <= SYNC_TIMEOUT_MS_MAX);

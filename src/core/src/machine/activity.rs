@@ -44,4 +44,6 @@ pub struct Activity {
     pub background_merges_failed: u64,
     /// Keys that were not collected because a node did not attest them.
     pub reaps_refused: u64,
+    /// Keys that this node began to attest.
+    pub attestations: u64,
 }

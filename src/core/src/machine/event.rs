@@ -5,7 +5,7 @@ use crate::bucket::BucketTable;
 use crate::bucket::removed::RemovedBuckets;
 use crate::coordinator::request::{GetRequest, PutRequest};
 use crate::coordinator::unmerge::UnmergeRequest;
-use crate::names::{ClientId, NodeId, RequestId};
+use crate::names::{ClientId, Millis, NodeId, RequestId};
 use crate::reconcile::answer::Answer;
 use crate::repair::settings::RepairSettings;
 use crate::replica::backup_record::BackupRecord;
@@ -74,6 +74,8 @@ pub enum Event {
     Settings(RepairSettings),
     /// The disk space level has changed.
     Room(DiskSpace),
+    /// All nodes remember a mark that the disk made at this time, so attestations from before it count.
+    Witnessed(Millis),
     /// The number of inputs queued for this shard.
     Waiting(usize),
     /// Time has passed: `Machine::next_deadline` has come.

@@ -89,6 +89,7 @@ impl<S: Storage> Machine<S> {
             background_merges: merges.merged,
             background_merges_failed: merges.failed,
             reaps_refused: self.reaping().refused,
+            attestations: self.cx.store.attestations_given(),
             hints_pending: hints.count as u64,
             hint_bytes: hints.bytes as u64,
             ..self.cx.activity
@@ -222,6 +223,7 @@ impl Router {
                 self.background.hints.on_peer_up(&node, now);
             }
             Event::Peer { node, .. } => cx.peers.on_disconnected(&cx.view, &node, now),
+            Event::Witnessed(time) => cx.store.attestations().on_witnessed(time),
             Event::Waiting(inputs) => cx.in_flight.set_backlog(inputs),
             Event::Settings(settings) => {
                 cx.configure(settings);

@@ -12,8 +12,10 @@ use crate::limits::{
     CATALOG_BYTES_MAX, CATALOG_MERGED_TIMES, SUSPECTS_MAX, TEXT_BYTES_MAX, TOKEN_BYTES_MAX,
 };
 use crate::metadata::facts::NodeFacts;
+use crate::metadata::ledger::Ledger;
 use crate::names::{JoinToken, NodeId};
 use bytes::Bytes;
+use std::sync::Arc;
 
 const FORMAT: u8 = 1;
 
@@ -42,6 +44,11 @@ pub enum Gossip {
     Question { request_id: u64, hash: u64 },
     /// Confirms that the sender's catalog had the requested hash when this request arrived.
     Agreed { request_id: u64 },
+    /// The marks of disks that the sender has stored; for `rollback`, and only between nodes of `LEDGER_SINCE`.
+    Ledger {
+        ledger: Arc<Ledger>,
+        wants_answer: bool,
+    },
 }
 
 /// What the receiver of rows sends back.
@@ -62,6 +69,7 @@ impl Gossip {
         let body = match self {
             Self::Rows { rows, .. } => rows.len(),
             Self::Digest { suspects, .. } => suspects.len() * 64,
+            Self::Ledger { ledger, .. } => ledger.size_bytes(),
             _ => 0,
         };
         body + 512
@@ -109,6 +117,13 @@ impl Gossip {
                 writer.byte(b'y');
                 writer.fixed(*request_id);
             }
+            Self::Ledger {
+                ledger,
+                wants_answer,
+            } => {
+                writer.byte(if *wants_answer { b'l' } else { b'm' });
+                writer.raw(&ledger.encode());
+            }
             Self::Refused { why } => {
                 writer.byte(b'n');
                 writer.bytes(why.as_bytes());
@@ -148,6 +163,10 @@ impl Gossip {
             },
             b'y' => Self::Agreed {
                 request_id: reader.fixed()?,
+            },
+            kind @ (b'l' | b'm') => Self::Ledger {
+                ledger: Arc::new(Ledger::decode(reader.raw(reader.remaining())?)?),
+                wants_answer: kind == b'l',
             },
             b'n' => Self::Refused {
                 why: reader.text("a reason", TEXT_BYTES_MAX)?,

@@ -11,5 +11,6 @@ pub mod node;
 pub mod opinions;
 pub mod plan;
 pub mod policy;
+pub mod rollback;
 mod rounds;
 pub mod snapshot;

@@ -589,7 +589,7 @@ impl MembershipNode {
                 effects.push(MembershipEffect::Send { to: from, gossip });
             }
             Gossip::Agreed { request_id } if is_known => self.on_agreed(from, request_id),
-            Gossip::Agreed { .. } => {}
+            Gossip::Agreed { .. } | Gossip::Ledger { .. } => {}
         }
         self.note_agreement(effects);
         self.decide_proposals(effects);

@@ -11,6 +11,7 @@ pub mod facts;
 pub mod grade;
 pub mod incident;
 pub mod journal;
+pub mod ledger;
 pub mod overruled;
 pub mod row;
 pub mod versions;

@@ -28,6 +28,10 @@ pub struct Attestations {
     /// The time of the last clock check, while any attestation is valid.
     looked_at: Option<Now>,
     pulse_at: Millis,
+    /// Attestations from this time on do not count yet: the other nodes could not tell an older copy of the disk from this one
+    /// (`membership::rollback`).
+    unwitnessed_from: Millis,
+    given: u64,
 }
 
 impl Default for Attestations {
@@ -37,6 +41,8 @@ impl Default for Attestations {
             change: None,
             looked_at: None,
             pulse_at: Millis(0),
+            unwitnessed_from: Millis(u64::MAX),
+            given: 0,
         }
     }
 }
@@ -75,7 +81,18 @@ impl Attestations {
         }
     }
 
-    /// Attests a key, or continues to. Returns the attestation's age in milliseconds; none if there are too many.
+    /// All nodes remember a mark that this disk made at `time`.
+    pub fn on_witnessed(&mut self, time: Millis) {
+        self.unwitnessed_from = time;
+    }
+
+    /// The number of attestations since the process started.
+    pub fn given(&self) -> u64 {
+        self.given
+    }
+
+    /// Attests a key, or continues to. Returns the attestation's age in milliseconds, which is 0 until it is witnessed; none if
+    /// there are too many.
     pub fn give(&mut self, key: &Key, fingerprint: u128, now: Now) -> Option<u64> {
         let fresh = Attest {
             fingerprint,
@@ -86,11 +103,15 @@ impl Attestations {
             return None;
         }
         let attest = known.filter(|known| known.fingerprint == fingerprint);
+        self.given += u64::from(attest.is_none());
         let attest = attest.unwrap_or(fresh);
         self.standing.insert(key.clone(), attest);
         if self.looked_at.is_none() {
             self.looked_at = Some(now);
             self.pulse_at = now.monotonic.after(ATTESTATION_PULSE_MS);
+        }
+        if attest.since >= self.unwitnessed_from {
+            return Some(0);
         }
         Some(now.monotonic.since(attest.since))
     }
@@ -167,6 +188,17 @@ mod tests {
             attestations.on_time(woken);
             assert_eq!(attestations.give(&key("k"), 7, woken), Some(0));
         }
+    }
+
+    #[test]
+    fn an_attestation_has_no_age_until_a_later_mark_is_witnessed() {
+        let mut attestations = Attestations::default();
+        attestations.give(&key("k"), 7, at(10));
+        attestations.on_witnessed(Millis(10));
+        assert_eq!(attestations.give(&key("k"), 7, at(50)), Some(0));
+        attestations.on_witnessed(Millis(11));
+        assert_eq!(attestations.give(&key("k"), 7, at(50)), Some(40));
+        assert_eq!(attestations.given(), 1);
     }
 
     #[test]

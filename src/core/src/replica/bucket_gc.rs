@@ -34,7 +34,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 Some(bucket_range) if !is_mine(bucket_range.partition) => {
                     after_partition(&bucket_range)
                 }
-                Some(bucket_range) if !self.removed.contains(&bucket_range.bucket) => {
+                Some(bucket_range) if !self.removed().contains(&bucket_range.bucket) => {
                     bucket_range.range.end
                 }
                 Some(bucket_range) => return self.clear(bucket_range).map(Some),
@@ -76,7 +76,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         if records > 0 {
             self.delete(batch)?;
         }
-        keys.iter().for_each(|key| self.attestations.strike(key));
+        keys.iter().for_each(|key| self.attestations().strike(key));
         self.counters.records_cleared += records;
         for (home, bytes) in entries {
             self.hint_index.enter(HintUpdate {

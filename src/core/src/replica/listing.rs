@@ -99,7 +99,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     /// Deletes a record and its merge log entries.
     pub fn forget(&mut self, partition: PartitionId, key: &Key) -> Result<(), StorageError> {
-        self.check_room()?;
+        self.guard().check_room()?;
         let object = self.record(partition, key)?.object;
         let before = self.tree_number(partition, key, &object)?;
         let mut batch = Batch::default();

@@ -24,5 +24,6 @@ mod refusal;
 pub mod steady_clock;
 pub mod storage;
 pub mod store;
+pub mod stored_ledger;
 pub mod tombstone_gc;
 mod write_guard;

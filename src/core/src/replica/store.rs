@@ -16,6 +16,7 @@ use super::record::{Arrival, MergeLogEntry, Provenance, Record};
 pub use super::refusal::{CoordinateError, WriteError};
 use super::steady_clock::SteadyClock;
 use super::storage::{Batch, Storage, StorageError};
+use super::write_guard::WriteGuard;
 use crate::bucket::activation::Retention;
 use crate::bucket::removed::RemovedBuckets;
 use crate::causality::context::Context;
@@ -55,6 +56,19 @@ pub struct MergeInputs {
     pub provenance: Option<Provenance>,
 }
 
+/// What tombstone collection takes out of a record.
+pub(super) struct Removal {
+    pub partition: PartitionId,
+    pub key: Key,
+    pub batch: Batch,
+    /// What the trees count for the key, before and after.
+    pub before: u128,
+    pub after: u128,
+    pub values: usize,
+    /// The actors that are retired; 0 if the whole record goes.
+    pub actors: usize,
+}
+
 /// The state of a key before a write, as trees and watchers see it.
 struct Counted {
     /// By the trees.
@@ -75,16 +89,12 @@ pub struct ReplicaStore<S: ?Sized> {
     /// Updates for the hash trees; the store's owner takes them at every turn.
     pub(super) noted: Vec<TreeUpdate>,
     /// Attested keys, whose writes must be noticed.
-    pub(super) attestations: Attestations,
+    attestations: Attestations,
     /// The merge log retention of the buckets that set one.
     pub(super) retentions: BTreeMap<BucketName, Retention>,
-    /// Buckets of which this node takes no writes any more, by partition: it has given them away.
-    pub(super) frozen: BTreeMap<PartitionId, BTreeSet<BucketName>>,
-    /// Removed buckets, whose writes are refused in every role.
-    pub(super) removed: Arc<RemovedBuckets>,
+    guard: WriteGuard,
     /// Changes not yet taken; the machine takes them after every step.
     changes: Vec<KeyChange>,
-    pub(super) room: DiskSpace,
     pub(super) clock: SteadyClock,
     pub(super) storage: S,
 }
@@ -102,10 +112,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             hint_index: HintIndex::default(),
             noted: Vec::new(),
             attestations: Attestations::default(),
-            frozen: BTreeMap::new(),
-            removed: Arc::default(),
+            guard: WriteGuard::new(),
             retentions: BTreeMap::new(),
-            room: DiskSpace::Ok,
             clock: SteadyClock::default(),
         }
     }
@@ -123,16 +131,29 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     /// Refuses further writes to these buckets in these partitions.
     pub fn freeze(&mut self, frozen: BTreeMap<PartitionId, BTreeSet<BucketName>>) {
-        self.frozen = frozen;
+        self.guard.frozen = frozen;
     }
 
     /// Refuses further writes to these buckets.
     pub fn set_removed(&mut self, removed: Arc<RemovedBuckets>) {
-        self.removed = removed;
+        self.guard.removed = removed;
     }
 
     pub fn removed(&self) -> &RemovedBuckets {
-        &self.removed
+        &self.guard.removed
+    }
+
+    /// Sets the disk space level.
+    pub fn set_room(&mut self, room: DiskSpace) {
+        self.guard.room = room;
+    }
+
+    pub fn room(&self) -> DiskSpace {
+        self.guard.room
+    }
+
+    pub(super) fn guard(&self) -> &WriteGuard {
+        &self.guard
     }
 
     pub fn incarnation(&self) -> Incarnation {
@@ -146,6 +167,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// What this node has attested.
     pub fn attestations(&mut self) -> &mut Attestations {
         &mut self.attestations
+    }
+
+    pub fn attestations_given(&self) -> u64 {
+        self.attestations.given()
     }
 
     /// When the attestations need their next clock check.
@@ -229,7 +254,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         replaced: &[MergeLogEntry],
         arrival: Arrival,
     ) -> Result<bool, WriteError> {
-        self.check_open(place, partition, key)?;
+        self.guard.check_open(place, partition, key)?;
         let mut record = self.record_at(place, partition, key)?;
         self.forget_overtaken_header(&mut record, |actor| incoming.count_of(actor));
         let before = record.clone();
@@ -282,7 +307,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             version,
             merge,
         } = write;
-        self.check_open(place, partition, key)?;
+        self.guard.check_open(place, partition, key)?;
         let counted = self.count(place, (partition, key), &record.object, merge.is_some())?;
         if let ReplicaRole::Hint(_) = place {
             let known = self.known(partition, key)?;
@@ -475,7 +500,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     /// Deletes records that are no longer needed.
     pub(super) fn delete(&mut self, batch: Batch) -> Result<(), StorageError> {
-        self.check_room()?;
+        self.guard.check_room()?;
         if let Err(error) = self.storage.apply(batch) {
             if error.is_in_doubt() {
                 self.actors.retire_all();
@@ -483,6 +508,34 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             return Err(error);
         }
         self.counters.storage_writes += 1;
+        Ok(())
+    }
+
+    /// Applies the removal of attested data, and reports it to the trees and the counters.
+    pub(super) fn remove(&mut self, removal: Removal) -> Result<(), StorageError> {
+        let Removal {
+            partition,
+            key,
+            batch,
+            before,
+            after,
+            values,
+            actors,
+        } = removal;
+        self.attestations.strike(&key);
+        if let Err(error) = self.delete(batch) {
+            self.noted.push(TreeUpdate::Doubtful(partition));
+            return Err(error);
+        }
+        self.noted.push(TreeUpdate::Changed {
+            partition,
+            key,
+            before,
+            after,
+            values,
+        });
+        self.counters.tombstones_reaped += u64::from(actors == 0);
+        self.counters.actors_retired += actors as u64;
         Ok(())
     }
 

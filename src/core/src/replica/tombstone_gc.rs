@@ -6,12 +6,12 @@
 //! Invariant: a record is removed only if it is exactly the object that was attested, and never a version that holds a value
 //! unless its time has passed by the clock of every node.
 
-use super::fingerprint::{TreeUpdate, fingerprint};
+use super::fingerprint::fingerprint;
 use super::layout::{ReplicaRole, hint_key, object_at, object_key, object_range, retained_key};
 use super::listing::behind;
 use super::record::{MergeLogEntry, Record};
 use super::storage::{Batch, Storage, StorageError};
-use super::store::ReplicaStore;
+use super::store::{Removal, ReplicaStore};
 use crate::causality::object::Object;
 use crate::limits::{
     ACTORS_RETIRE_FROM, CLOCK_SKEW_MS_MAX, REAP_BATCH_MAX, SLICE_BYTES, SLICE_CHUNK_ITEMS,
@@ -105,7 +105,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             && bytes < SLICE_BYTES
             && survey.found.len().max(survey.expired.len()) + SLICE_CHUNK_ITEMS <= REAP_BATCH_MAX
         {
-            let items = self.storage.scan(range.clone(), SLICE_CHUNK_ITEMS)?;
+            let items = self.storage().scan(range.clone(), SLICE_CHUNK_ITEMS)?;
             let is_last = items.len() < SLICE_CHUNK_ITEMS;
             for (place, value) in items {
                 seen += 1;
@@ -133,10 +133,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         now: Now,
     ) -> Option<u64> {
         if !self.holds_only(partition, (key, fingerprint), is_primary, now) {
-            self.attestations.strike(key);
+            self.attestations().strike(key);
             return None;
         }
-        self.attestations.give(key, fingerprint, now)
+        self.attestations().give(key, fingerprint, now)
     }
 
     fn holds_only(
@@ -147,14 +147,14 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         now: Now,
     ) -> bool {
         let is_hinted = |home| {
-            let hint = self.storage.get(&hint_key(home, partition, key));
+            let hint = self.storage().get(&hint_key(home, partition, key));
             !matches!(hint, Ok(None)) // An unreadable item may be a hint.
         };
         // A hint of a write in doubt is not counted, and may be there.
-        if wanted == 0 || self.hint_index.possible_homes().iter().any(is_hinted) {
+        if wanted == 0 || self.hint_index().possible_homes().iter().any(is_hinted) {
             return false;
         }
-        let object = match self.storage.get(&object_key(partition, key)) {
+        let object = match self.storage().get(&object_key(partition, key)) {
             Ok(None) => return !is_primary,
             Ok(Some(bytes)) => match Record::decode(bytes) {
                 Ok(record) => record.object,
@@ -223,11 +223,6 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             record.header = record.header.filter(|actor| !gone.contains(actor));
             batch.put(place, record.encode());
         }
-        self.attestations.strike(key);
-        if let Err(error) = self.delete(batch) {
-            self.noted.push(TreeUpdate::Doubtful(partition));
-            return Err(error);
-        }
         // The merge log stays if the record stays.
         let after = match is_whole {
             true => 0,
@@ -235,15 +230,15 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
                 .wrapping_sub(wanted)
                 .wrapping_add(fingerprint(key, &record.object)),
         };
-        self.noted.push(TreeUpdate::Changed {
+        self.remove(Removal {
             partition,
             key: key.clone(),
+            batch,
             before,
             after,
             values: record.object.values().count(),
-        });
-        self.counters.tombstones_reaped += u64::from(is_whole);
-        self.counters.actors_retired += retired as u64;
+            actors: retired,
+        })?;
         Ok(true)
     }
 }

@@ -6,23 +6,34 @@
 
 use super::disk_space::DiskSpace;
 use super::layout::ReplicaRole;
-use super::storage::{Storage, StorageError};
-use super::store::ReplicaStore;
-use crate::names::Key;
+use super::storage::StorageError;
+use crate::bucket::removed::RemovedBuckets;
+use crate::names::{BucketName, Key};
 use crate::ring::partition::PartitionId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-impl<S: Storage + ?Sized> ReplicaStore<S> {
-    /// Sets the disk space level.
-    pub fn set_room(&mut self, room: DiskSpace) {
-        self.room = room;
-    }
+/// The conditions under which a replica store refuses a write.
+#[derive(Debug)]
+pub(super) struct WriteGuard {
+    pub room: DiskSpace,
+    /// Removed buckets, whose writes are refused in every role.
+    pub removed: Arc<RemovedBuckets>,
+    /// Buckets of which this node takes no writes any more, by partition: it has given them away.
+    pub frozen: BTreeMap<PartitionId, BTreeSet<BucketName>>,
+}
 
-    pub fn room(&self) -> DiskSpace {
-        self.room
+impl WriteGuard {
+    pub fn new() -> Self {
+        Self {
+            room: DiskSpace::Ok,
+            removed: Arc::default(),
+            frozen: BTreeMap::new(),
+        }
     }
 
     /// Every writer calls this first: a batch that is refused here is not stored.
-    pub(super) fn check_room(&self) -> Result<(), StorageError> {
+    pub fn check_room(&self) -> Result<(), StorageError> {
         match self.room {
             DiskSpace::Exhausted => Err(StorageError::ReadOnly(
                 "the disk of this node is full; free some space".to_owned(),
@@ -31,7 +42,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         }
     }
 
-    pub(super) fn check_open(
+    pub fn check_open(
         &self,
         place: &ReplicaRole,
         partition: PartitionId,
