@@ -420,6 +420,7 @@ async fn introduced(
         disk: 0,
         process: 0,
         takes_over_ms: 0,
+        ledger: Default::default(),
     };
     let hello = peer_proto::Frame {
         hello: Some(hello),

@@ -356,7 +356,7 @@ impl Trial {
     /// The engine on an image, and what it says of a loss.
     fn open(&self, folder: &Path) -> Result<(Box<dyn Storage>, Option<String>), OpenError> {
         let told = |history| match history {
-            History::Lost { reason, .. } => Some(reason),
+            History::Lost { reason, .. } | History::RolledBack { reason } => Some(reason),
             History::Fresh | History::Continued => None,
         };
         let options = options(Durability::Forgone); // A probe for each image would tell nothing new.

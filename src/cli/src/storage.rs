@@ -6,16 +6,33 @@ use crate::arguments::storage::{EngineChoice, StorageCommand};
 use crate::output::Format;
 use crate::progress::ProgressLine;
 use crate::readable;
+use rejoin_storage::accept::accept_rollback;
 use rejoin_storage::convert::{ConversionProgress, ItemCount, convert};
 use rejoin_storage::marker::EngineName;
-use rejoin_storage::open::EngineOptions;
+use rejoin_storage::open::{EngineOptions, History};
 use std::fmt::{self, Display, Formatter};
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Verified items between two reports of progress.
 const REPORT_ITEMS: u64 = 1024;
 
 pub fn run(command: StorageCommand, format: Format) -> anyhow::Result<()> {
-    let StorageCommand::Convert { data, to } = command;
+    match command {
+        StorageCommand::Convert { data, to } => run_convert(&data, to, format),
+        StorageCommand::AcceptRollback { data } => run_accept(&data, format),
+    }
+}
+
+fn run_accept(data: &Path, format: Format) -> anyhow::Result<()> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now_ms = now.map_or(0, |since| since.as_millis() as u64);
+    let history = accept_rollback(data, &EngineOptions::default(), now_ms)?;
+    format.print(&AcceptanceView::new(history));
+    Ok(())
+}
+
+fn run_convert(data: &Path, to: EngineChoice, format: Format) -> anyhow::Result<()> {
     let engine = match to {
         EngineChoice::Sled => EngineName::Sled,
         EngineChoice::Redb => EngineName::Redb,
@@ -28,10 +45,56 @@ pub fn run(command: StorageCommand, format: Format) -> anyhow::Result<()> {
         }
         ConversionProgress::Verified(_) => {}
     };
-    let count = convert(&data, engine, &EngineOptions::default(), report)?;
+    let count = convert(data, engine, &EngineOptions::default(), report)?;
     drop(line);
     format.print(&ConversionView::new(engine, count));
     Ok(())
+}
+
+#[derive(serde::Serialize)]
+struct AcceptanceView {
+    /// Whether the node keeps its database.
+    kept: bool,
+    /// What is wrong with the database, as far as the folder itself shows it.
+    damage: Option<String>,
+    moved_to: Option<String>,
+}
+
+impl AcceptanceView {
+    fn new(history: History) -> Self {
+        let (kept, damage, moved_to) = match history {
+            History::Fresh | History::Continued => (true, None, None),
+            History::RolledBack { reason } => (true, Some(reason), None),
+            History::Lost {
+                reason,
+                quarantined_to,
+            } => (false, Some(reason), quarantined_to),
+        };
+        Self {
+            kept,
+            damage,
+            moved_to: moved_to.map(|path| path.display().to_string()),
+        }
+    }
+}
+
+impl Display for AcceptanceView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if let Some(damage) = &self.damage {
+            writeln!(f, "the database has lost writes: {damage}")?;
+        }
+        if let Some(path) = &self.moved_to {
+            writeln!(f, "it was moved to {path}")?;
+        }
+        if self.kept {
+            write!(
+                f,
+                "accepted the folder as it is; start this node before any other restored node"
+            )
+        } else {
+            write!(f, "the node starts with an empty database")
+        }
+    }
 }
 
 fn amount(count: ItemCount) -> String {

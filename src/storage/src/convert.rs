@@ -8,10 +8,11 @@
 
 use crate::folder::{self, FolderError};
 use crate::marker::{EngineName, Marker, ParsedMarker};
-use crate::open::{EngineOptions, OnLoss, OpenError};
+use crate::open::{EngineOptions, History, OnLoss, OpenError};
 use crate::redb_engine::RedbStorage;
 use crate::scrub::Scrubbed;
 use crate::sled_engine::SledStorage;
+use crate::witness;
 use bytes::Bytes;
 use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
 use std::fs;
@@ -160,6 +161,9 @@ fn replace(data: &Path) -> Result<(), FolderError> {
     if scratch.join("marker").exists() {
         move_durably(&scratch.join("marker"), &data.join("marker"))?;
     }
+    if scratch.join(witness::FILE).exists() {
+        move_durably(&scratch.join(witness::FILE), &data.join(witness::FILE))?;
+    }
     let path = data.join("marker");
     let marker = fs::read(&path).map_err(folder::at("read", &path))?;
     if let ParsedMarker::Valid(marker) = Marker::read(&marker) {
@@ -187,7 +191,7 @@ fn remove(scratch: &Path) -> Result<(), FolderError> {
     }
 }
 
-fn marker_of(data: &Path) -> Result<Marker, ConvertError> {
+pub(crate) fn marker_of(data: &Path) -> Result<Marker, ConvertError> {
     match fs::read(data.join("marker")).map(|bytes| Marker::read(&bytes)) {
         Ok(ParsedMarker::Valid(marker)) => Ok(marker),
         _ => Err(ConvertError::NoDatabase(data.to_owned())),
@@ -202,20 +206,34 @@ impl ItemCount {
 }
 
 /// An open database of either engine.
-enum AnyEngine {
+pub(crate) enum AnyEngine {
     Sled(SledStorage),
     Redb(RedbStorage),
 }
 
 impl AnyEngine {
     fn open(folder: &Path, name: EngineName, options: &EngineOptions) -> Result<Self, OpenError> {
+        Ok(Self::open_with_history(folder, name, options)?.0)
+    }
+
+    pub(crate) fn open_with_history(
+        folder: &Path,
+        name: EngineName,
+        options: &EngineOptions,
+    ) -> Result<(Self, History), OpenError> {
         Ok(match name {
-            EngineName::Sled => Self::Sled(SledStorage::open(folder, options.clone())?.storage),
-            EngineName::Redb => Self::Redb(RedbStorage::open(folder, options.clone())?.storage),
+            EngineName::Sled => {
+                let opened = SledStorage::open(folder, options.clone())?;
+                (Self::Sled(opened.storage), opened.history)
+            }
+            EngineName::Redb => {
+                let opened = RedbStorage::open(folder, options.clone())?;
+                (Self::Redb(opened.storage), opened.history)
+            }
         })
     }
 
-    fn storage_mut(&mut self) -> &mut dyn Storage {
+    pub(crate) fn storage_mut(&mut self) -> &mut dyn Storage {
         match self {
             Self::Sled(sled) => sled,
             Self::Redb(redb) => redb,
@@ -257,7 +275,7 @@ fn from(start: Bytes) -> Range<Bytes> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::open::{Durability, History};
+    use crate::open::Durability;
 
     fn options() -> EngineOptions {
         EngineOptions {

@@ -1,4 +1,4 @@
-//! What an open engine of any kind holds: its folder, its marker, and its first fault.
+//! What an open engine of any kind holds: its folder, its marker, its witness, and its first fault.
 //!
 //! Does not open anything: `open` does, and hands this over.
 //!
@@ -6,8 +6,9 @@
 //! that contradicts itself is marked, so that the next start puts it aside.
 
 use crate::fault::{Fault, FirstFault, guarded};
-use crate::folder::DataFolder;
+use crate::folder::{DataFolder, FolderError};
 use crate::marker::Marker;
+use crate::witness::Witness;
 use rejoin_core::replica::storage::StorageError;
 use std::path::{Path, PathBuf};
 
@@ -16,16 +17,18 @@ use std::path::{Path, PathBuf};
 pub struct EngineGuard {
     folder: DataFolder,
     marker: Marker,
+    witness: Witness,
     halt: FirstFault,
     durable: bool,
 }
 
 impl EngineGuard {
     /// Takes over a folder whose marker says `marker`.
-    pub fn new(folder: DataFolder, marker: Marker, durable: bool) -> Self {
+    pub(crate) fn new(folder: DataFolder, marker: Marker, witness: Witness, durable: bool) -> Self {
         Self {
             folder,
             marker,
+            witness,
             halt: FirstFault::default(),
             durable,
         }
@@ -34,6 +37,10 @@ impl EngineGuard {
     /// Whether a sync was proved to survive power loss.
     pub fn is_durable(&self) -> bool {
         self.durable
+    }
+
+    pub(crate) fn witness(&self) -> &Witness {
+        &self.witness
     }
 
     /// The data folder.
@@ -65,22 +72,21 @@ impl EngineGuard {
         let condemned = matches!(fault, Fault::Broken(_));
         if self.halt.set(fault) {
             tracing::error!(%error, "the storage engine stopped taking writes");
-            if condemned {
-                self.condemn(&error.to_string());
+            // If even that fails, the engine fails again after the next start.
+            if condemned && let Err(error) = self.condemn(&error.to_string()) {
+                tracing::error!(%error, "the broken database could not be marked as such");
             }
         }
         error
     }
 
-    /// Has the next start put this database aside; if even that fails, the engine fails again then.
-    fn condemn(&self, reason: &str) {
+    /// Has the next start put this database aside.
+    pub fn condemn(&self, reason: &str) -> Result<(), FolderError> {
         let marker = Marker {
             condemned: Some(reason.to_owned()),
             ..self.marker.clone()
         };
-        if let Err(error) = self.folder.mark(&marker) {
-            tracing::error!(%error, "the broken database could not be marked as such");
-        }
+        self.folder.mark(&marker)
     }
 }
 

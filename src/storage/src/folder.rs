@@ -3,6 +3,8 @@
 //! ```text
 //! lock                    held while a process uses the folder; its pid is inside, for people
 //! marker                  see marker.rs
+//! witness                 see witness.rs
+//! discarded-<unix>-<n>    the end of a log that sled could not read; never deleted by us
 //! sled/ or redb/          the engine's own files
 //! quarantine-<unix>-<n>/  a database that was given up; never deleted by us
 //! ```
@@ -16,6 +18,9 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Where an engine puts the end of a log that it cannot read, in its own folder.
+pub const DISCARDED_LOG: &str = "discarded";
 
 /// Why a data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -151,10 +156,31 @@ impl DataFolder {
     /// Moves the engine's files aside, durably, and says where to.
     pub fn quarantine(&self) -> Result<PathBuf, FolderError> {
         let from = self.engine();
-        let to = self.unused_quarantine();
+        let to = self.unused_name("quarantine");
         fs::rename(&from, &to).map_err(at("move aside", &from))?;
         sync(&self.path)?;
         Ok(to)
+    }
+
+    /// Keeps the [`DISCARDED_LOG`] for the operator, if there is one, and says where.
+    pub fn keep_discarded_log(&self) -> Result<Option<PathBuf>, FolderError> {
+        let from = self.engine().join(DISCARDED_LOG);
+        if !from.exists() {
+            return Ok(None);
+        }
+        let to = self.unused_name("discarded");
+        fs::rename(&from, &to).map_err(at("move aside", &from))?;
+        sync(&self.path)?;
+        Ok(Some(to))
+    }
+
+    /// Removes the [`DISCARDED_LOG`], if there is one.
+    pub fn remove_discarded_log(&self) -> Result<(), FolderError> {
+        let path = self.engine().join(DISCARDED_LOG);
+        if !path.exists() {
+            return Ok(());
+        }
+        fs::remove_file(&path).map_err(at("remove", &path))
     }
 
     /// Syncs the folder and the one it stands in, so that its own name survives.
@@ -171,13 +197,13 @@ impl DataFolder {
         }
     }
 
-    fn unused_quarantine(&self) -> PathBuf {
+    fn unused_name(&self, prefix: &str) -> PathBuf {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let seconds = now.map_or(0, |since| since.as_secs());
         (0u32..)
-            .map(|n| self.path.join(format!("quarantine-{seconds}-{n}")))
+            .map(|n| self.path.join(format!("{prefix}-{seconds}-{n}")))
             .find(|path| !path.exists())
-            .unwrap_or_else(|| self.path.join("quarantine"))
+            .unwrap_or_else(|| self.path.join(prefix))
     }
 }
 

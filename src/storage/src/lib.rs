@@ -6,6 +6,7 @@
 //!
 //! Invariant: what comes back from a disk is believed only after its checksum.
 
+pub mod accept;
 pub mod changes;
 pub mod convert;
 pub mod durability;
@@ -21,3 +22,4 @@ pub mod redb_engine;
 pub mod scrub;
 pub mod sled_engine;
 pub mod space;
+pub mod witness;

@@ -1,11 +1,11 @@
 //! Opening a database, and telling a fresh one, one that continues and one that was lost apart.
 //!
-//! An engine may panic on what it finds, and may open empty or older without an error. Two witnesses stand
-//! against it: the marker outside and a record inside name the same generation, and a session number
-//! that grows at each open, inside first. Does not refill what was lost: the caller's peers do.
+//! An engine may panic on what it finds, and may open empty or older without an error. So the database is compared with two
+//! files beside it: the marker names its generation and counts its sessions, and the witness counts its syncs. Each number
+//! grows inside the database first. Does not refill what was lost: the caller's peers do.
 //!
-//! Invariant: a database is `Continued` only if it is the one of the marker and not older than it; what
-//! is given up is moved aside, never deleted.
+//! Invariant: a database is `Continued` only if it is the one of the marker and not older than the marker or the
+//! witness; what is given up is moved aside, never deleted.
 
 use crate::durability::NotDurable;
 use crate::engine_guard::EngineGuard;
@@ -13,6 +13,7 @@ use crate::envelope;
 use crate::fault::{Fault, guarded};
 use crate::folder::{self, DataFolder, FolderError, MarkerState};
 use crate::marker::{EngineName, Marker};
+use crate::witness::{Redundancy, SYNCS_NOTE, Witness, WitnessRecord, open_syncs};
 use rejoin_core::replica::storage::StorageError;
 use rejoin_system::files;
 use rejoin_system::platform;
@@ -51,13 +52,16 @@ pub enum Durability {
     Forgone,
 }
 
-/// What to do with a database that is lost.
+/// What to do with a database that is lost, or went backwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnLoss {
-    /// Put it aside and go on with an empty one.
+    /// Put it aside and go on with an empty one, unless the folder's [`Redundancy`] says otherwise: the only copy is refused,
+    /// and an older database that the peers will check is kept.
     Quarantine,
     /// Change nothing and fail: a person decides.
     Refuse,
+    /// A person has decided: use whatever still opens, and put aside what does not.
+    Accept,
 }
 
 /// An open database, and where it comes from.
@@ -74,6 +78,8 @@ pub enum History {
     Fresh,
     /// This database.
     Continued,
+    /// This database, without some of the writes that it had synced.
+    RolledBack { reason: String },
     /// A database that is gone. This is no fresh node: it must refill from its peers before it counts.
     Lost {
         reason: String,
@@ -91,9 +97,17 @@ pub enum OpenError {
     /// Only with [`OnLoss::Refuse`]; nothing was changed.
     #[error(
         "the database in {} is lost: {reason}; restore the folder, or let this node put it aside and \
-         refill from its peers", folder.display()
+         refill from its peers, or keep what is left with `rejoin storage accept-rollback`", folder.display()
     )]
     Lost { folder: PathBuf, reason: String },
+    /// The database is lost or went backwards, and no other node has its data.
+    #[error(
+        "the database in {folder} has lost acknowledged writes: {reason}. It holds the only copy of some data, so \
+         this node does not start. Restore the folder from a copy, or go on with what is left by running \
+         `rejoin storage accept-rollback --data {folder}`; then `rejoin backup restore` can bring back what a backup has",
+        folder = folder.display()
+    )]
+    OnlyCopy { folder: PathBuf, reason: String },
     /// The disk has no room; nothing is known to be lost, and there may be some later.
     #[error("cannot open the database in {}: no space is left: {reason}; free some", folder.display())]
     Full { folder: PathBuf, reason: String },
@@ -129,6 +143,13 @@ pub struct Settled<D> {
     pub history: History,
 }
 
+/// An open database and the numbers inside it.
+struct Found<D> {
+    database: D,
+    marker: Marker,
+    syncs: u64,
+}
+
 /// Why an engine did not open.
 enum Stop {
     Lost(String),
@@ -139,6 +160,7 @@ enum Stop {
 pub fn open<D: Database>(folder: &Path, options: &EngineOptions) -> Result<Settled<D>, OpenError> {
     let folder = DataFolder::claim(folder, D::NAME)?;
     let found = folder.marker()?;
+    let witness = WitnessRecord::read(folder.path())?;
     if options.durability == Durability::Required {
         if !platform::HAS_DURABLE_WRITES {
             return Err(NotDurable::Platform.into());
@@ -147,9 +169,18 @@ pub fn open<D: Database>(folder: &Path, options: &EngineOptions) -> Result<Settl
     }
     let settled: Settled<D> = match (found, folder.engine().exists()) {
         (MarkerState::Absent, false) => create(folder, options, History::Fresh)?,
-        (MarkerState::Absent | MarkerState::Damaged, true) => proceed(folder, options, None)?,
-        (MarkerState::Valid(marker), true) => proceed(folder, options, Some(marker))?,
-        (_, false) => lose(folder, options, "its files are gone".to_owned())?,
+        (MarkerState::Absent | MarkerState::Damaged, true) => {
+            proceed(folder, options, None, witness)?
+        }
+        (MarkerState::Valid(marker), true) => proceed(folder, options, Some(marker), witness)?,
+        (marker, false) => {
+            let marker = match marker {
+                MarkerState::Valid(marker) => Some(marker),
+                MarkerState::Absent | MarkerState::Damaged => None,
+            };
+            let redundancy = redundancy(marker.as_ref(), witness);
+            lose(folder, options, redundancy, "its files are gone".to_owned())?
+        }
     };
     selftest(&settled.engine_guard, &settled.database)?;
     Ok(settled)
@@ -169,28 +200,84 @@ pub fn selftest<D: Database>(engine_guard: &EngineGuard, database: &D) -> Result
     }
 }
 
-/// Opens what is there, and compares it with the marker.
+/// Opens what is there, and compares it with the marker and the witness.
 fn proceed<D: Database>(
     folder: DataFolder,
     options: &EngineOptions,
     marker: Option<Marker>,
+    witness: Option<WitnessRecord>,
 ) -> Result<Settled<D>, OpenError> {
+    let redundancy = redundancy(marker.as_ref(), witness);
     if let Some(reason) = marker.as_ref().and_then(|marker| marker.condemned.clone()) {
-        return lose(folder, options, reason);
+        return lose(folder, options, redundancy, reason);
     }
-    match start(&folder, options).and_then(|started| believe(&folder, started, marker)) {
-        Ok((database, marker)) => settle(database, folder, options, marker, History::Continued),
-        Err(Stop::Lost(reason)) => lose(folder, options, reason),
-        Err(Stop::Failed(error)) => Err(error),
+    let started = start::<D>(&folder, options);
+    let found = match started.and_then(|database| identify(&folder, database, marker.as_ref())) {
+        Ok(found) => found,
+        Err(Stop::Lost(reason)) => return lose(folder, options, redundancy, reason),
+        Err(Stop::Failed(error)) => return Err(error),
+    };
+    let Some(mut reason) = find_rollback(&found, marker.as_ref(), witness) else {
+        // A power failure tore the end of the log, and none of that was acknowledged as durable.
+        folder.remove_discarded_log()?;
+        return settle(found, folder, options, redundancy, History::Continued);
+    };
+    if let Some(path) = folder.keep_discarded_log()? {
+        reason += &format!(" (the unreadable end of its log is in {})", path.display());
     }
+    match (options.on_loss, redundancy) {
+        (OnLoss::Accept, _) | (OnLoss::Quarantine, Redundancy::CheckedByPeers) => {
+            let history = History::RolledBack { reason };
+            settle(found, folder, options, redundancy, history)
+        }
+        _ => {
+            drop(found);
+            lose(folder, options, redundancy, reason)
+        }
+    }
+}
+
+/// What the witness says of the marker's database. An earlier release may have replaced the database and left the witness.
+fn redundancy(marker: Option<&Marker>, witness: Option<WitnessRecord>) -> Redundancy {
+    witness
+        .filter(|witness| marker.is_none_or(|marker| marker.generation == witness.generation))
+        .map_or_else(Redundancy::default, |witness| witness.redundancy)
+}
+
+/// Describes how the database is older than the files beside it say, if it is.
+fn find_rollback<D>(
+    found: &Found<D>,
+    marker: Option<&Marker>,
+    witness: Option<WitnessRecord>,
+) -> Option<String> {
+    if let Some(marker) = marker.filter(|marker| marker.session > found.marker.session) {
+        return Some(format!(
+            "it went backwards: it ends in session {}, the marker knows session {}",
+            found.marker.session, marker.session
+        ));
+    }
+    let witness = witness.filter(|witness| witness.generation == found.marker.generation)?;
+    (witness.syncs > found.syncs).then(|| {
+        format!(
+            "it went backwards: it ends after sync {}, but sync {} had completed",
+            found.syncs, witness.syncs
+        )
+    })
 }
 
 /// Gives the database up and starts an empty one.
 fn lose<D: Database>(
     folder: DataFolder,
     options: &EngineOptions,
+    redundancy: Redundancy,
     reason: String,
 ) -> Result<Settled<D>, OpenError> {
+    if redundancy == Redundancy::OnlyCopy && options.on_loss != OnLoss::Accept {
+        return Err(OpenError::OnlyCopy {
+            folder: folder.path().to_owned(),
+            reason,
+        });
+    }
     if options.on_loss == OnLoss::Refuse {
         return Err(OpenError::Lost {
             folder: folder.path().to_owned(),
@@ -220,7 +307,12 @@ fn create<D: Database>(
                 session: 0,
                 condemned: None,
             };
-            settle(database, folder, options, marker, history)
+            let found = Found {
+                database,
+                marker,
+                syncs: 0,
+            };
+            settle(found, folder, options, Redundancy::default(), history)
         }
         Err(Stop::Failed(error)) => Err(error),
         Err(Stop::Lost(reason)) => Err(OpenError::Engine {
@@ -234,60 +326,68 @@ fn start<D: Database>(folder: &DataFolder, options: &EngineOptions) -> Result<D,
     guarded(|| D::start(&folder.engine(), options)).map_err(|fault| stop(folder, fault))
 }
 
-/// The marker that the database deserves; a loss if it is not the marker's database, or an older one.
-fn believe<D: Database>(
+/// Reads the numbers inside a database; a loss if it is not the marker's database.
+fn identify<D: Database>(
     folder: &DataFolder,
     database: D,
-    marker: Option<Marker>,
-) -> Result<(D, Marker), Stop> {
-    let record = guarded(|| database.read_note(RECORD)).map_err(|fault| stop(folder, fault))?;
-    let Some((generation, session)) = record.and_then(|stored| read_record(&stored)) else {
+    marker: Option<&Marker>,
+) -> Result<Found<D>, Stop> {
+    let read =
+        |key: &[u8]| guarded(|| database.read_note(key)).map_err(|fault| stop(folder, fault));
+    let Some((generation, session)) = read(RECORD)?.and_then(|stored| read_record(&stored)) else {
         return Err(Stop::Lost(
             "it opened without its generation record: it is empty".to_owned(),
         ));
     };
-    match marker {
-        Some(marker) if marker.generation != generation => Err(Stop::Lost(format!(
+    if let Some(marker) = marker.filter(|marker| marker.generation != generation) {
+        return Err(Stop::Lost(format!(
             "it is of generation {generation:016x}, the marker names {:016x}",
             marker.generation
-        ))),
-        Some(marker) if marker.session > session => Err(Stop::Lost(format!(
-            "it ends in session {session}, the marker knows session {}",
-            marker.session
-        ))),
-        _ => {
-            let found = Marker {
-                engine: D::NAME,
-                generation,
-                session,
-                condemned: None,
-            };
-            Ok((database, found))
-        }
+        )));
     }
+    let syncs = open_syncs(read(SYNCS_NOTE)?.as_deref());
+    let marker = Marker {
+        engine: D::NAME,
+        generation,
+        session,
+        condemned: None,
+    };
+    Ok(Found {
+        database,
+        marker,
+        syncs,
+    })
 }
 
-/// Starts a session: the record inside, durably, then the marker.
+/// Starts a session: the record inside, durably, then the witness and the marker.
 fn settle<D: Database>(
-    database: D,
+    found: Found<D>,
     folder: DataFolder,
     options: &EngineOptions,
-    marker: Marker,
+    redundancy: Redundancy,
     history: History,
 ) -> Result<Settled<D>, OpenError> {
-    let marker = Marker {
-        session: marker.session.saturating_add(1),
-        ..marker
-    };
+    let Found {
+        database,
+        mut marker,
+        syncs,
+    } = found;
+    marker.session = marker.session.saturating_add(1);
     guarded(|| database.write_note(RECORD, &seal_record(&marker)))
         .map_err(|fault| engine_error(&folder, fault))?;
     sync_files(&folder.engine())?;
+    let record = WitnessRecord {
+        generation: marker.generation,
+        syncs,
+        redundancy,
+    };
+    let witness = Witness::create(folder.path(), record)?;
     folder.sync_names()?;
     folder.mark(&marker)?;
     let durable = options.durability == Durability::Required;
     Ok(Settled {
         database,
-        engine_guard: EngineGuard::new(folder, marker, durable),
+        engine_guard: EngineGuard::new(folder, marker, witness, durable),
         history,
     })
 }

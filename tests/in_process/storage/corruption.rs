@@ -20,6 +20,7 @@ use rejoin_testkit::suite;
 use std::collections::BTreeMap;
 use std::fs;
 use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 use tempfile::TempDir;
@@ -281,6 +282,161 @@ fn flipped_bytes_are_harmless_or_noticed<E: Engine>() {
         "damage that hurts nothing proves nothing"
     );
     assert!(bad.is_empty(), "{bad:#?}");
+}
+
+/// The size of a segment of sled's log.
+const SEGMENT_BYTES: usize = 8 * 1024 * 1024;
+
+/// Overwrites keys until so many bytes were written, with a sync after every few. Returns what stands in the end.
+fn churn(
+    storage: &mut impl Storage,
+    bytes: usize,
+    keys: u32,
+    rng: &mut StdRng,
+) -> BTreeMap<Bytes, Bytes> {
+    let mut model = BTreeMap::new();
+    let mut written = 0;
+    while written < bytes {
+        let key = Bytes::from(format!("{:05}", rng.random_range(0..keys)));
+        let mut value = vec![0; rng.random_range(1..bytes / 400)];
+        rng.fill_bytes(&mut value);
+        written += value.len();
+        let value = Bytes::from(value);
+        model.insert(key.clone(), value.clone());
+        let mut batch = Batch::default();
+        batch.put(key, value);
+        storage.apply(batch).expect("applies");
+        if rng.random_bool(0.3) {
+            storage.sync().expect("syncs");
+        }
+    }
+    storage.sync().expect("syncs");
+    model
+}
+
+/// Damages the file as its last process left it, stopped or killed: the engine has not recovered it yet.
+///
+/// Every byte of the file is as likely to be flipped or to be its new end. A trial in four flips a bit at the start of a
+/// segment instead, where sled has a header.
+fn no_synced_write_is_lost_silently<E: Engine>(bytes: usize, keys: u32, trials: u64) {
+    let seed = number_from("REJOIN_SEED").unwrap_or_else(rand::random);
+    let trials = number_from("REJOIN_CORRUPTION_TRIALS").unwrap_or(trials);
+    let (room, mut rng) = (room(), StdRng::seed_from_u64(seed));
+    let [stopped, killed, broken] =
+        ["stopped", "killed", "broken"].map(|name| room.path().join(name));
+    let (mut storage, _) = E::open(&stopped).expect("a new folder opens");
+    let model = churn(&mut storage, bytes, keys, &mut rng);
+    copy(&stopped, &killed);
+    drop(storage);
+    let mut counts: BTreeMap<Outcome, u64> = BTreeMap::new();
+    let mut bad = Vec::new();
+    for sound in [stopped, killed] {
+        copy(&sound, &broken);
+        assert_eq!(
+            outcome::<E>(&broken, &model),
+            Outcome::Harmless,
+            "REJOIN_SEED={seed}"
+        );
+        for trial in 0..trials {
+            fs::remove_dir_all(&broken).expect("removes");
+            copy(&sound, &broken);
+            let path = broken.join(E::FOLDER).join("db");
+            let file = fs::File::options()
+                .read(true)
+                .write(true)
+                .open(path)
+                .expect("opens");
+            let length = file.metadata().expect("is there").len();
+            let mut offset = rng.random_range(0..length);
+            if trial % 4 == 3 {
+                offset = (offset - offset % SEGMENT_BYTES as u64 + offset % 32).min(length - 1);
+            }
+            let what = if trial % 4 == 1 {
+                file.set_len(offset).expect("cuts");
+                "cut"
+            } else {
+                let mut byte = [0];
+                file.read_exact_at(&mut byte, offset).expect("reads");
+                byte[0] ^= 1 << rng.random_range(0..8);
+                file.write_all_at(&byte, offset).expect("writes");
+                "flipped"
+            };
+            let outcome = outcome::<E>(&broken, &model);
+            *counts.entry(outcome).or_default() += 1;
+            if outcome >= Outcome::Refused {
+                bad.push(format!(
+                    "{outcome:?}: {sound:?} {what} at {offset} of {length}"
+                ));
+            }
+        }
+        fs::remove_dir_all(&broken).expect("removes");
+    }
+    println!(
+        "{} of {bytes} bytes, REJOIN_SEED={seed}: {counts:?}",
+        E::FOLDER
+    );
+    assert!(bad.is_empty(), "{bad:#?}");
+    assert!(
+        counts.contains_key(&Outcome::Quarantined),
+        "damage that hurts nothing proves nothing"
+    );
+}
+
+#[test]
+fn sled_loses_no_synced_write_silently_in_one_segment() {
+    no_synced_write_is_lost_silently::<SledStorage>(100_000, 300, suite::size(200));
+}
+
+#[test]
+fn redb_loses_no_synced_write_silently() {
+    no_synced_write_is_lost_silently::<RedbStorage>(1_000_000, 300, suite::size(200));
+}
+
+/// sled skips the rest of a damaged segment that is not among the last, and goes on with the next.
+#[test]
+fn sled_loses_no_synced_write_silently_in_a_growing_log() {
+    no_synced_write_is_lost_silently::<SledStorage>(SEGMENT_BYTES, 5_000, suite::size(60));
+}
+
+#[test]
+#[ignore = "long"]
+fn sled_loses_no_synced_write_silently_in_a_log_that_reuses_segments() {
+    no_synced_write_is_lost_silently::<SledStorage>(4 * SEGMENT_BYTES, 100, 100);
+}
+
+/// A power failure can tear a segment that sled has freed and begun to reuse. That is no loss.
+#[test]
+#[ignore = "long"]
+fn damage_in_a_freed_segment_of_sled_is_harmless() {
+    let room = room();
+    let [sound, broken] = ["sound", "broken"].map(|name| room.path().join(name));
+    let mut rng = StdRng::seed_from_u64(1);
+    let (mut storage, _) = <SledStorage as Engine>::open(&sound).expect("a new folder opens");
+    let mut model = BTreeMap::new();
+    for _ in 0..10 {
+        model.append(&mut churn(&mut storage, SEGMENT_BYTES, 5, &mut rng));
+        copy(&sound, &broken);
+        let path = broken.join("sled/db");
+        let mut bytes = fs::read(&path).expect("reads");
+        // With so few keys, the oldest segment is replaced completely once there are several.
+        let position = |offset: &usize| {
+            let stored = bytes[offset + 4..offset + 12]
+                .try_into()
+                .expect("eight bytes");
+            i64::from_le_bytes(stored) ^ i64::MAX
+        };
+        let segments = (0..bytes.len() - 12).step_by(SEGMENT_BYTES);
+        let oldest = segments.min_by_key(position).expect("a segment");
+        bytes[oldest + 4096..oldest + 8192].fill(7);
+        fs::write(path, bytes).expect("writes");
+        let outcome = outcome::<SledStorage>(&broken, &model);
+        assert!(outcome < Outcome::Refused, "{outcome:?}");
+        if outcome == Outcome::Harmless {
+            return;
+        }
+        fs::remove_dir_all(&broken).expect("removes");
+    }
+    panic!("every damaged segment was taken for a loss");
 }
 
 #[test]

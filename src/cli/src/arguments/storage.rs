@@ -18,6 +18,17 @@ pub enum StorageCommand {
         #[arg(long, value_name = "ENGINE")]
         to: EngineChoice,
     },
+    /// Accept the data folder of a stopped node although it went backwards, or the restore of a whole cluster.
+    ///
+    /// After restoring all nodes from snapshots, run it on one of them, and start that node first: all nodes then forget how far
+    /// each other's disks had come. Writes that no disk has are lost, and keys that were deleted after a snapshot may return.
+    /// A database that does not open is moved aside, and the node starts empty.
+    #[command(example = "rejoin storage accept-rollback --data /var/lib/rejoin")]
+    AcceptRollback {
+        /// The node's data folder.
+        #[arg(long, value_name = "FOLDER")]
+        data: PathBuf,
+    },
 }
 
 /// An engine that keeps files.

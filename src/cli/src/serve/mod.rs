@@ -47,6 +47,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the listener for nodes may take after the streams to them have ended.
 const PEERS_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Why a node starts over after its disk was full.
+const ROOM_AGAIN: &str = "there is room again";
+
 impl Serve {
     /// Asks the kernel to end this process with its parent, if the parent asked for it.
     pub fn follow_parent(&self) -> anyhow::Result<()> {
@@ -169,7 +172,7 @@ async fn run_node(
     }
     systemd.ready(&node).await;
     let end = end_of(&node, &folder, &mut signals).await;
-    if !matches!(end, End::Room) {
+    if !matches!(end, End::Room | End::Failed(NodeFailure::Stale(_))) {
         systemd.stopping().await;
     }
     let stop = Stop {
@@ -216,7 +219,7 @@ impl Stop {
         match end {
             End::Signal | End::Left => {}
             End::Failed(failure) => {
-                if let NodeFailure::Ended(_) = &failure {
+                if let NodeFailure::Ended(_) | NodeFailure::Stale(_) = &failure {
                     // What the other parts have applied shall be on the disk.
                     let stopped = timeout(FAILED_STOP_TIMEOUT, self.running.stop());
                     if stopped.await.is_err() {
@@ -224,10 +227,16 @@ impl Stop {
                     }
                 }
                 drop(timeout(PEERS_TIMEOUT, self.peers.wait()).await);
+                if let NodeFailure::Stale(_) = &failure {
+                    return Err(restart(
+                        "the database is to be put aside",
+                        Some(&self.bound),
+                    ));
+                }
                 // A disk that has failed may never answer again, so nothing else is waited for.
                 anyhow::bail!("the node stopped itself: {}", failure.reason());
             }
-            End::Room => return Err(restart(Some(&self.bound))),
+            End::Room => return Err(restart(ROOM_AGAIN, Some(&self.bound))),
         }
         let stopped = timeout(STOP_TIMEOUT, self.running.stop()).await;
         stopped.context("the node did not stop in time; what was not synced is lost")?;
@@ -285,7 +294,7 @@ async fn outlast(folder: &Path, why: &str, signals: &mut Signals) -> anyhow::Res
             told(reason);
             Ok(())
         }
-        () = wait_for_room(folder, why) => Err(restart(None)),
+        () = wait_for_room(folder, why) => Err(restart(ROOM_AGAIN, None)),
     }
 }
 

@@ -79,14 +79,12 @@ pub async fn wait_for_room(folder: &Path, why: &str) {
 }
 
 /// Puts a new process in the place of this one, with the same arguments. Comes back only with an error.
-pub fn restart(at: Option<&ListenAddresses>) -> anyhow::Error {
-    tracing::info!("there is room again: starting over");
+pub fn restart(why: &str, at: Option<&ListenAddresses>) -> anyhow::Error {
+    tracing::info!("{why}: starting over");
     let mut arguments = std::env::args_os();
     let name = arguments.next();
     let Some(program) = program() else {
-        return anyhow::anyhow!(
-            "there is room again, but the program's file is gone; start the node again"
-        );
+        return anyhow::anyhow!("{why}, but the program's file is gone; start the node again");
     };
     let mut command = Command::new(program);
     command.args(arguments);
@@ -103,7 +101,7 @@ pub fn restart(at: Option<&ListenAddresses>) -> anyhow::Error {
     rejoin_server::telemetry::log::flush();
     let error = command.exec();
     let failed: Result<(), io::Error> = Err(error);
-    match failed.context("starting over after the disk was full") {
+    match failed.context("starting over") {
         Err(error) => error,
         Ok(()) => anyhow::anyhow!("starting over came back"),
     }

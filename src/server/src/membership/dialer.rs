@@ -190,6 +190,7 @@ impl PeerContext {
         if let Hearing::Departed = self.membership.hearing(&peer, process.disk) {
             anyhow::bail!("{peer} has left the cluster with disk {}", process.disk);
         }
+        self.rollback.check(&process)?;
         let mut claim = link.claim(&process, |disk| self.membership.has_departed(&peer, disk))?;
         let (channel, shard_router) = (opened.channel, &self.shard_router);
         let Some(queue) = link.connect(&peer, channel, shard_router, met).await else {
@@ -210,6 +211,7 @@ impl PeerContext {
             () = is_cut(&mut opened.revocation_guard) => "the certificate of the peer is revoked".to_owned(),
             why = self.peers.closed() => why,
             () = claim.displaced() => "another process has taken its name".to_owned(),
+            () = self.rollback.held() => "the disk of this node went backwards".to_owned(),
             why = self.changed(&process, opened.disk) => why,
         };
         tracing::info!(%peer, reason, "disconnected");
@@ -221,7 +223,7 @@ impl PeerContext {
         let connected = connect(&self.transport, endpoint, expected).await?;
         let (first, rest) = mpsc::channel(1);
         let disk = self.membership.snapshot().disk;
-        let outgoing = outgoing(self.identity.hello(disk), rest);
+        let outgoing = outgoing(self.identity.hello(disk, self.rollback.ledger()), rest);
         let mut client = client(connected.channel.clone());
         let mut incoming = client.link(Request::new(outgoing)).await?.into_inner();
         let hello = incoming.message().await?;
@@ -272,6 +274,7 @@ impl PeerContext {
             remote: None,
             shard_router: &self.shard_router,
             membership: &self.membership,
+            rollback: &self.rollback,
             access: &self.access,
         };
         let mut age = FrameAge::new(Instant::now());

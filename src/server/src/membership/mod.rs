@@ -7,6 +7,7 @@ pub mod connector;
 pub mod dialer;
 pub mod handle;
 pub mod reachability;
+pub mod rollback;
 pub mod rpc;
 pub mod streams;
 pub mod suspects;

@@ -5,6 +5,7 @@
 //! how many lines are logged about it.
 
 use super::handle::{Hearing, MembershipHandle};
+use super::rollback::RollbackHandle;
 use crate::admission::authorization::ResponseStream;
 use crate::admission::slots::ConnectionUse;
 use crate::peers::client::{frames, messages};
@@ -14,6 +15,7 @@ use crate::peers::queue::{FrameAge, Queued};
 use crate::runtime::shard_router::ShardRouter;
 use futures_util::{FutureExt as _, StreamExt as _};
 use rejoin_core::machine::message::Message;
+use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::names::NodeId;
 use rejoin_security::access::Access;
 use rejoin_security::connection::ConnectionInfo;
@@ -35,6 +37,7 @@ pub struct PeerContext {
     pub peers: Arc<Peers>,
     pub shard_router: ShardRouter,
     pub membership: Arc<MembershipHandle>,
+    pub rollback: Arc<RollbackHandle>,
     pub transport: Arc<Transport>,
     pub access: Arc<Access>,
 }
@@ -59,6 +62,10 @@ pub async fn accept(
                 .refused_peer(connection.remote, refusal.message());
         })?;
     }
+    context
+        .rollback
+        .check(&peer)
+        .map_err(|held| Status::unavailable(held.to_string()))?;
     let Some(link) = context.peers.meet(&peer.node) else {
         return Err(Status::resource_exhausted("too many nodes are known"));
     };
@@ -73,6 +80,7 @@ pub async fn accept(
         Arc::clone(&context.membership),
     );
     let access = Arc::clone(&context.access);
+    let rollback = Arc::clone(&context.rollback);
     let closed = context.peers.closed();
     let name = format!("a stream of {}", peer.node);
     // Not awaited: the job ends with the stream, which ends with the connection or the node.
@@ -83,6 +91,7 @@ pub async fn accept(
             remote: connection.remote,
             shard_router: &shard_router,
             membership: &membership,
+            rollback: &rollback,
             access: &access,
         };
         let displaced = async move {
@@ -94,12 +103,13 @@ pub async fn accept(
         tokio::select! {
             () = receive(incoming, &replies, reception) => {}
             () = displaced => {}
+            () = rollback.held() => {}
             _ = closed => {}
         }
         link.abandon(&replies);
     }));
     let disk = context.membership.snapshot().disk;
-    let hello = tokio_stream::once(context.identity.hello(disk));
+    let hello = tokio_stream::once(context.identity.hello(disk, context.rollback.ledger()));
     let frames = hello.chain(frames(queue)).map(Ok);
     let (me, peers) = (context.identity.node.clone(), Arc::clone(&context.peers));
     let closed = peers.closed();
@@ -182,6 +192,7 @@ pub struct PeerFilter<'a> {
     pub remote: Option<SocketAddr>,
     pub shard_router: &'a ShardRouter,
     pub membership: &'a MembershipHandle,
+    pub rollback: &'a RollbackHandle,
     pub access: &'a Access,
 }
 
@@ -201,7 +212,15 @@ impl PeerFilter<'_> {
             }
             (Ok(OutgoingMessage::Gossip { gossip, is_full }), _) => {
                 self.link.note_full(is_full);
-                self.membership.hear(peer.clone(), gossip);
+                if let Gossip::Ledger {
+                    ledger,
+                    wants_answer,
+                } = gossip
+                {
+                    self.rollback.hear(self.peer, ledger, wants_answer);
+                } else {
+                    self.membership.hear(peer.clone(), gossip);
+                }
                 None
             }
             (Ok(OutgoingMessage::Message(message)), Hearing::Known) => {

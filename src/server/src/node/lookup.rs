@@ -104,6 +104,7 @@ pub fn check_takes_part(node: &Node) -> Result<(), Status> {
     if node.takes_part() || !node.has_cluster() {
         return Ok(());
     }
+    check_not_held(node)?;
     let snapshot = node.snapshot();
     if !snapshot.placement.has_departed(node.id()) {
         return Err(no_member(node.id()));
@@ -119,6 +120,24 @@ pub fn check_takes_part(node: &Node) -> Result<(), Status> {
     };
     let (code, reason) = (Code::FailedPrecondition, "DEPARTED");
     Err(status::new(code, reason, Some("not-stored"), error))
+}
+
+/// A disk that is older than a tombstone proof may hold deleted keys.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+pub fn check_not_held(node: &Node) -> Result<(), Status> {
+    if !node.rollback.is_held() {
+        return Ok(());
+    }
+    let error = format!(
+        "the disk of {} went backwards, and it serves no keys; ask another member, and see this node's log",
+        node.id()
+    );
+    Err(status::new(
+        Code::Unavailable,
+        "NO_CLUSTER",
+        Some("not-stored"),
+        error,
+    ))
 }
 
 /// A node that waits to join: the members do not answer its replica requests.

@@ -13,6 +13,7 @@ use crate::admission::slots::ListenerSlots;
 use crate::config::Config;
 use crate::membership::handle::MembershipHandle;
 use crate::membership::reachability::Reachability;
+use crate::membership::rollback::RollbackHandle;
 use crate::peers::links::Peers;
 use crate::runtime::change_feed::ChangeFeed;
 use crate::runtime::clock::Clock;
@@ -55,6 +56,7 @@ pub struct NodeState {
     pub clock: Clock,
     pub peers: Arc<Peers>,
     pub membership: Arc<MembershipHandle>,
+    pub rollback: Arc<RollbackHandle>,
     pub store: Store,
     pub feed: Arc<ChangeFeed>,
     pub reachability: Arc<Reachability>,
@@ -129,7 +131,7 @@ impl Node {
     pub fn is_failing(&self) -> bool {
         matches!(
             *self.failed.borrow(),
-            Some(NodeFailure::Disk(_) | NodeFailure::Ended(_))
+            Some(NodeFailure::Disk(_) | NodeFailure::Ended(_) | NodeFailure::Stale(_))
         )
     }
 
@@ -147,7 +149,10 @@ impl Node {
     async fn fails(&self) {
         let mut failed = self.failed.clone();
         let is_final = |told: &Option<NodeFailure>| {
-            matches!(told, Some(NodeFailure::Disk(_) | NodeFailure::Ended(_)))
+            matches!(
+                told,
+                Some(NodeFailure::Disk(_) | NodeFailure::Ended(_) | NodeFailure::Stale(_))
+            )
         };
         if failed.wait_for(is_final).await.is_err() {
             std::future::pending::<()>().await; // It stopped without failing.
@@ -173,7 +178,7 @@ impl Node {
         let snapshot = self.snapshot();
         let up = self.reachability.count(snapshot.placement.members());
         let needed = members_for_quorum(&snapshot);
-        match (takes_part(&snapshot, self.id()), self.is_disk_full()) {
+        match (self.takes_part(), self.is_disk_full()) {
             (false, _) => Readiness::NoCluster,
             (true, _) if !self.has_dialled() => Readiness::Dialling,
             (true, _) if !self.has_news() => Readiness::NoNews,
@@ -185,7 +190,7 @@ impl Node {
 
     /// Whether it is a member, or is joining or leaving while others wait for it. Only then do peers answer its replica requests.
     pub fn takes_part(&self) -> bool {
-        takes_part(&self.snapshot(), self.id())
+        takes_part(&self.snapshot(), self.id()) && !self.rollback.is_held()
     }
 
     /// Whether it knows the buckets: from another node since it started, or from its own disk if no node is reachable. Once true,

@@ -108,6 +108,7 @@ impl Backups for BackupsService {
         &self,
         request: Request<proto::ReadRequest>,
     ) -> Result<Response<Self::ReadStream>, Status> {
+        lookup::check_not_held(&self.node)?;
         let asked = request.into_inner();
         let next = first_place(&self.node, &asked)?;
         let reading = Reading {

@@ -4,11 +4,14 @@
 //!
 //! Invariant: two nodes of different clusters or rings, or without a version in common, do not talk.
 
+use bytes::Bytes;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::Speaks;
+use rejoin_core::metadata::ledger::Ledger;
 use rejoin_core::names::NodeId;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_wire::proto::peer::{Frame, Hello};
+use std::sync::Arc;
 use tonic::Status;
 
 /// The most capabilities that a handshake may name.
@@ -35,11 +38,13 @@ pub struct PeerProcess {
     /// 0 if the handshake has no process id.
     pub process: u64,
     pub takes_over_ms: u64,
+    /// Empty if the handshake has none.
+    pub ledger: Arc<Ledger>,
 }
 
 impl PeerIdentity {
     /// `disk` is the current id of the data folder.
-    pub fn hello(&self, disk: DiskId) -> Frame {
+    pub fn hello(&self, disk: DiskId, ledger: Bytes) -> Frame {
         Frame {
             hello: Some(Hello {
                 cluster: self.cluster.clone(),
@@ -52,6 +57,7 @@ impl PeerIdentity {
                 disk: disk.0,
                 process: self.process,
                 takes_over_ms: self.takes_over_ms,
+                ledger,
             }),
             ..Frame::default()
         }
@@ -76,12 +82,20 @@ impl PeerIdentity {
                 hello.partitions
             )));
         }
+        let ledger = if hello.ledger.is_empty() {
+            Ledger::default()
+        } else {
+            Ledger::decode(hello.ledger).map_err(|error| {
+                Status::invalid_argument(format!("the ledger in the hello {error}"))
+            })?
+        };
         let node = NodeId::new(&hello.node);
         Ok(PeerProcess {
             node: node.map_err(|error| Status::invalid_argument(error.to_string()))?,
             disk: DiskId(hello.disk),
             process: hello.process,
             takes_over_ms: hello.takes_over_ms,
+            ledger: Arc::new(ledger),
         })
     }
 
@@ -144,7 +158,7 @@ mod tests {
     }
 
     fn hello(min: u32, max: u32) -> Hello {
-        let frame = identity(Speaks { min, max }).hello(DiskId(1));
+        let frame = identity(Speaks { min, max }).hello(DiskId(1), Bytes::new());
         frame.hello.expect("a hello")
     }
 

@@ -623,6 +623,7 @@ mod tests {
             disk: DiskId(process),
             process,
             takes_over_ms,
+            ledger: Arc::default(),
         }
     }
 

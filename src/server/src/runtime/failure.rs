@@ -16,6 +16,8 @@ pub enum NodeFailure {
     Disk(String),
     /// A thread or task of the node ended unexpectedly.
     Ended(String),
+    /// The disk went backwards, and its database is marked to be put aside. The node can restart at once.
+    Stale(String),
 }
 
 impl NodeFailure {
@@ -30,16 +32,15 @@ impl NodeFailure {
 
     /// A readable reason, for the log and the peers.
     pub fn reason(&self) -> &str {
-        let (Self::Full(why) | Self::Disk(why) | Self::Ended(why)) = self;
+        let (Self::Full(why) | Self::Disk(why) | Self::Ended(why) | Self::Stale(why)) = self;
         why
     }
 
     /// Publishes the failure. A permanent failure is never replaced.
     pub fn tell(self, failing: &watch::Sender<Option<Self>>) {
         failing.send_if_modified(|told| match (&told, &self) {
-            (Some(Self::Disk(_) | Self::Ended(_)), _) | (Some(Self::Full(_)), Self::Full(_)) => {
-                false
-            }
+            (Some(Self::Disk(_) | Self::Ended(_) | Self::Stale(_)), _)
+            | (Some(Self::Full(_)), Self::Full(_)) => false,
             _ => {
                 *told = Some(self);
                 true

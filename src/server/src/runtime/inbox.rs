@@ -16,7 +16,7 @@ use rejoin_core::coordinator::unmerge::{UnmergeError, UnmergeRequest, Unmerged};
 use rejoin_core::machine::activity::Activity;
 use rejoin_core::machine::message::Message;
 use rejoin_core::membership::opinions::Suspicion;
-use rejoin_core::names::{BucketName, Key, NodeId, RequestId};
+use rejoin_core::names::{BucketName, Key, Millis, NodeId, RequestId};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::repair::backfill::Reported;
 use rejoin_core::repair::hints::HintBacklog;
@@ -142,6 +142,8 @@ pub enum Input {
     /// Pause or resume partition transfers.
     Pause(bool),
     Repairs(oneshot::Sender<Repairs>),
+    /// All nodes remember a mark that the disk made at this time.
+    Witnessed(Millis),
     /// The new level of disk space.
     Room(DiskSpace),
     /// Which peers are down in the shard's opinion, and for how long already.

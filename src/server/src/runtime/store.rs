@@ -3,6 +3,7 @@
 use crate::config::{Config, StorageEngine};
 use bytes::Bytes;
 use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
+use rejoin_storage::folder::FolderError;
 use rejoin_storage::health::Health;
 use rejoin_storage::memory::MemoryStorage;
 use rejoin_storage::open::{Durability, EngineOptions, History, OnLoss, OpenError};
@@ -10,6 +11,7 @@ use rejoin_storage::redb_engine::RedbStorage;
 use rejoin_storage::scrub::Scrubbed;
 use rejoin_storage::sled_engine::SledStorage;
 use rejoin_storage::space::{Space, Watermark};
+use rejoin_storage::witness::Redundancy;
 use rejoin_system::platform;
 use std::ops::Range;
 use std::path::Path;
@@ -24,18 +26,18 @@ pub enum Store {
 
 impl Store {
     /// Opens what the configuration says, and proves that it syncs.
-    pub fn open(config: &Config) -> Result<Self, OpenError> {
+    pub fn open(config: &Config) -> Result<(Self, History), OpenError> {
         match config.storage {
-            StorageEngine::Memory => Ok(Self::Memory(MemoryStorage::new())),
+            StorageEngine::Memory => Ok((Self::Memory(MemoryStorage::new()), History::Fresh)),
             StorageEngine::Sled => {
                 let opened = SledStorage::open(&config.data, options(config))?;
                 tell(&opened.history);
-                Ok(Self::Sled(opened.storage))
+                Ok((Self::Sled(opened.storage), opened.history))
             }
             StorageEngine::Redb => {
                 let opened = RedbStorage::open(&config.data, options(config))?;
                 tell(&opened.history);
-                Ok(Self::Redb(opened.storage))
+                Ok((Self::Redb(opened.storage), opened.history))
             }
         }
     }
@@ -62,6 +64,24 @@ impl Store {
         match self {
             Self::Redb(redb) => redb.when_full(ask),
             Self::Sled(_) | Self::Memory(_) => {} // sled writes by itself, on threads of its own.
+        }
+    }
+
+    /// Records outside the database who else has its data. Blocks for a sync if that has changed.
+    pub fn set_redundancy(&self, redundancy: Redundancy) {
+        match self {
+            Self::Sled(sled) => sled.set_redundancy(redundancy),
+            Self::Redb(redb) => redb.set_redundancy(redundancy),
+            Self::Memory(_) => {}
+        }
+    }
+
+    /// Has the next start put the database aside.
+    pub fn condemn(&self, reason: &str) -> Result<(), FolderError> {
+        match self {
+            Self::Sled(sled) => sled.condemn(reason),
+            Self::Redb(redb) => redb.condemn(reason),
+            Self::Memory(_) => Ok(()),
         }
     }
 
@@ -138,6 +158,10 @@ fn tell(history: &History) {
     match history {
         History::Fresh => tracing::info!("a new database"),
         History::Continued => tracing::info!("an existing database"),
+        History::RolledBack { reason } => tracing::error!(
+            reason,
+            "the database has lost acknowledged writes; the other replicas will repair it"
+        ),
         lost => tracing::error!(
             ?lost,
             "the database was lost and starts empty; the other replicas have its keys"

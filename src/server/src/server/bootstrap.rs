@@ -14,17 +14,20 @@ use crate::runtime::change_feed::ChangeFeed;
 use crate::runtime::clock::Clock;
 use crate::runtime::store::Store;
 use anyhow::Context as _;
+use rejoin_core::membership::rollback::DiskAtStart;
 use rejoin_core::membership::snapshot::NodeIdentity;
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::facts::{NodeFacts, Speaks};
 use rejoin_core::metadata::journal::CatalogJournal;
 use rejoin_core::metadata::row::{Fact, Subject};
+use rejoin_core::replica::stored_ledger::load_ledger;
 use rejoin_core::ring::change::RingChange;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_sandbox::library::{Library, LibrarySettings};
 use rejoin_sandbox::workers::Workers;
 use rejoin_security::access::Access;
 use rejoin_security::transport::Transport;
+use rejoin_storage::open::History;
 use rejoin_system::supervisor::Supervisor;
 use std::sync::Arc;
 
@@ -43,6 +46,9 @@ pub(super) struct Bootstrap {
     pub(super) identity: NodeIdentity,
     pub(super) catalog: (CatalogJournal, Catalog),
     pub(super) store: Store,
+    pub(super) disk_at_start: DiskAtStart,
+    /// The database was lost, or went backwards.
+    pub(super) has_lost_writes: bool,
     pub(super) peers: Arc<Peers>,
     pub(super) guests: Arc<Guests>,
     pub(super) library: Arc<Library>,
@@ -60,10 +66,16 @@ impl Bootstrap {
         supervisor: &Supervisor,
     ) -> anyhow::Result<Self> {
         let me = config.node_id()?;
-        let mut store = Store::open(config)
+        let (mut store, history) = Store::open(config)
             .with_context(|| format!("opening the data folder {}", config.data.display()))?;
         let stored = stored_catalog(&store)?;
         let disk = stored_disk(&mut store, stored.is_some())?;
+        let disk_at_start = match load_ledger(&store).context("reading the ledger")? {
+            _ if matches!(store, Store::Memory(_)) => DiskAtStart::Volatile,
+            Some(ledger) => DiskAtStart::Known(ledger),
+            None if stored.is_some() => DiskAtStart::Unmarked,
+            None => DiskAtStart::New,
+        };
         let catalog = match stored {
             Some(catalog) => catalog,
             None => (CatalogJournal::default(), founding_catalog(config)?),
@@ -97,6 +109,8 @@ impl Bootstrap {
             identity,
             catalog,
             store,
+            disk_at_start,
+            has_lost_writes: matches!(history, History::Lost { .. } | History::RolledBack { .. }),
             peers: Arc::new(Peers::new(me)),
             guests: Arc::new(Guests::new(
                 Arc::new(workers),

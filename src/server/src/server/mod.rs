@@ -20,6 +20,7 @@ use crate::config::Config;
 use crate::conflicts::claims::Claims;
 use crate::membership::connector::meet_everybody;
 use crate::membership::reachability::{OutageLog, Reachability};
+use crate::membership::rollback::{RollbackIo, RollbackTask};
 use crate::membership::streams::PeerContext;
 use crate::membership::suspects::report_suspects;
 use crate::membership::task::MembershipTask;
@@ -147,6 +148,20 @@ impl Services {
             progressed,
         );
         let membership = Arc::new(membership);
+        let watermark = watch::Sender::new(watermark);
+        let rollback_io = RollbackIo {
+            clock,
+            store: bootstrap.store.clone(),
+            peers: Arc::clone(&peers),
+            shards: shard_router.clone(),
+            membership: Arc::clone(&membership),
+            watermark: watermark.subscribe(),
+        };
+        let (rollback_task, rollback) = RollbackTask::open(
+            bootstrap.disk_at_start,
+            bootstrap.has_lost_writes,
+            rollback_io,
+        );
         let plugins = Arc::new(Plugins::new(
             Arc::clone(&bootstrap.library),
             Arc::clone(&bootstrap.peers),
@@ -159,6 +174,7 @@ impl Services {
             clock,
             peers: bootstrap.peers,
             membership,
+            rollback: Arc::new(rollback),
             store: bootstrap.store,
             feed: bootstrap.feed,
             reachability: Arc::new(Reachability::new(Arc::clone(&peers))),
@@ -173,7 +189,7 @@ impl Services {
             closing: watch::Sender::new(false),
             has_dialled: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
-            watermark: watch::Sender::new(watermark),
+            watermark,
         })));
         node.peers.tell_full(node.is_disk_full());
         let (stopping, stop) = watch::channel(false);
@@ -202,6 +218,7 @@ impl Services {
             "steward",
             membership_task.run(failing.clone(), stop.clone()),
         ));
+        drop(supervisor.task("rollback", rollback_task.run(failing.clone(), stop.clone())));
         let watch = watch_disk(Arc::clone(&node), committer.handle(), failing, stop.clone());
         drop(supervisor.service("disk-watch", watch));
         let running = Running {
@@ -283,6 +300,7 @@ fn peer_context(node: &Node) -> PeerContext {
         peers: Arc::clone(&node.peers),
         shard_router: node.shards.clone(),
         membership: Arc::clone(&node.membership),
+        rollback: Arc::clone(&node.rollback),
         transport: Arc::clone(&node.transport),
         access: Arc::clone(&node.access),
     }

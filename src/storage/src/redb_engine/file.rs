@@ -12,6 +12,7 @@ use crate::durability::NotDurable;
 use crate::envelope;
 use crate::marker::EngineName;
 use crate::open::{Database, EngineOptions};
+use crate::witness::{SYNCS_NOTE, seal_syncs};
 use bytes::Bytes;
 use redb::{ReadableDatabase, TableDefinition};
 use std::fs;
@@ -78,9 +79,12 @@ impl RedbFile {
         })
     }
 
-    /// Makes the changes, all or none, and syncs.
-    pub fn write(&self, changes: &Changes) -> Result<(), redb::Error> {
+    /// Makes the changes, all or none, and syncs. `number` counts the syncs, for the witness.
+    pub fn write(&self, changes: &Changes, number: u64) -> Result<(), redb::Error> {
         let transaction = self.database.begin_write()?;
+        transaction
+            .open_table(NOTES)?
+            .insert(SYNCS_NOTE, &seal_syncs(number)[..])?;
         {
             let mut table = transaction.open_table(ITEMS)?;
             for (key, value) in changes {

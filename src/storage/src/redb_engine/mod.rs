@@ -16,9 +16,11 @@ use crate::changes::last_changes;
 use crate::engine_guard::{EngineGuard, corrupt};
 use crate::envelope;
 use crate::fault::Fault;
+use crate::folder::FolderError;
 use crate::health::{EngineCounters, Health};
 use crate::open::{self, EngineOptions, OpenError, Opened};
 use crate::scrub::Scrubbed;
+use crate::witness::Redundancy;
 use buffer::{Buffer, Layered};
 use bytes::Bytes;
 use file::{RedbFile, next};
@@ -94,6 +96,19 @@ impl RedbStorage {
     /// Whether `sync` survives power loss; if not, `durable` buckets must be refused.
     pub fn is_durable(&self) -> bool {
         self.engine.engine_guard.is_durable()
+    }
+
+    /// Records who else has the data. Blocks for a sync if that has changed.
+    pub fn set_redundancy(&self, redundancy: Redundancy) {
+        self.engine
+            .engine_guard
+            .witness()
+            .set_redundancy(redundancy);
+    }
+
+    /// Has the next start put this database aside.
+    pub fn condemn(&self, reason: &str) -> Result<(), FolderError> {
+        self.engine.engine_guard.condemn(reason)
     }
 
     /// The folder of this database, for asking how full its disk is.
@@ -215,7 +230,11 @@ impl Engine {
         let Some(changes) = self.buffered_mut().begin_writing() else {
             return Ok(()); // Every write before was synced.
         };
-        self.engine_guard.call(|| self.file.write(&changes))?;
+        let witness = self.engine_guard.witness();
+        let number = witness.syncs() + 1;
+        self.engine_guard
+            .call(|| self.file.write(&changes, number))?;
+        witness.advance(number);
         self.buffered_mut().written();
         Ok(())
     }

@@ -12,18 +12,23 @@ mod database;
 mod extent;
 mod garbage;
 mod journal;
+mod log_check;
+mod log_format;
 pub(crate) mod probe;
 mod segment_gc;
 mod startup;
 mod stored;
 mod stripes;
+mod sync_counter;
 
 use crate::changes::last_changes;
 use crate::engine_guard::{EngineGuard, corrupt};
 use crate::fault::Fault;
+use crate::folder::FolderError;
 use crate::health::{EngineCounters, Health};
 use crate::open::{self, EngineOptions, OpenError, Opened};
 use crate::scrub::Scrubbed;
+use crate::witness::Redundancy;
 use bytes::Bytes;
 use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
 use startup::Started;
@@ -32,6 +37,7 @@ use std::path::Path;
 use std::sync::Arc;
 use stored::Stored;
 use stripes::Stripes;
+use sync_counter::SyncCounter;
 
 /// Times that a read starts over because its value was replaced under it.
 const READ_ATTEMPTS: usize = 100;
@@ -46,6 +52,7 @@ pub struct SledStorage {
 struct Engine {
     started: Started,
     stripes: Stripes,
+    syncs: SyncCounter,
     counters: EngineCounters,
     engine_guard: EngineGuard,
 }
@@ -59,6 +66,7 @@ impl SledStorage {
         let engine = Engine {
             started: settled.database,
             stripes: Stripes::default(),
+            syncs: SyncCounter::new(settled.engine_guard.witness().syncs()),
             counters: EngineCounters::default(),
             engine_guard: settled.engine_guard,
         };
@@ -78,6 +86,19 @@ impl SledStorage {
     /// Whether `sync` survives power loss; if not, `durable` buckets must be refused.
     pub fn is_durable(&self) -> bool {
         self.engine.engine_guard.is_durable()
+    }
+
+    /// Records who else has the data. Blocks for a sync if that has changed.
+    pub fn set_redundancy(&self, redundancy: Redundancy) {
+        self.engine
+            .engine_guard
+            .witness()
+            .set_redundancy(redundancy);
+    }
+
+    /// Has the next start put this database aside.
+    pub fn condemn(&self, reason: &str) -> Result<(), FolderError> {
+        self.engine.engine_guard.condemn(reason)
     }
 
     /// The folder of this database, for asking how full its disk is.
@@ -187,6 +208,7 @@ impl Engine {
                 ..
             } = &engine.started;
             journal::apply(trees, identities, changes)?;
+            engine.syncs.on_write();
             tidy.after(count)
         })?;
         garbage::after(count, bytes);
@@ -197,13 +219,14 @@ impl Engine {
     /// The flush is the sync: the log write inside sled calls fsync, see `storage::durability`.
     fn sync(&self) -> Result<(), StorageError> {
         self.engine_guard.check()?;
-        self.call(|engine| engine.started.db.flush())?;
+        let number = self.call(|engine| engine.syncs.flush(&engine.started.db))?;
         garbage::collect();
         match database::sync_blobs(&self.engine_guard.engine()) {
             Ok(0) => {}
             Ok(files) => self.counters.stray_blobs(files),
             Err(error) => return Err(self.engine_guard.halted(Fault::System(error.to_string()))),
         }
+        self.engine_guard.witness().advance(number);
         self.counters.synced();
         Ok(())
     }

@@ -6,12 +6,13 @@
 
 use super::database;
 use super::journal::{Identities, RecoveryError, Trees, recover};
+use super::log_check;
 use super::segment_gc::SegmentGc;
 use crate::durability::{self, NotDurable};
 use crate::fault::Fault;
 use crate::folder::FolderError;
 use crate::marker::EngineName;
-use crate::open::{Database, EngineOptions};
+use crate::open::{Database, EngineOptions, OnLoss};
 use std::path::Path;
 
 /// A database that sled opened, and whose journal is finished.
@@ -35,6 +36,16 @@ impl Database for Started {
         if folder.exists() {
             database::remove_half_snapshots(folder).map_err(system)?;
             database::check_settings(folder)?;
+            let hole = log_check::find_hole(folder).map_err(|error| {
+                Fault::of_system(&error, format!("cannot read its log: {error}"))
+            })?;
+            match hole {
+                Some(hole) if options.on_loss == OnLoss::Accept => {
+                    tracing::warn!(hole, "opening the database without the damaged part");
+                }
+                Some(hole) => return Err(Fault::Broken(hole)),
+                None => {}
+            }
         }
         let db = database::open_patiently(&database::config(folder, options.cache_bytes))?;
         let trees = Trees {

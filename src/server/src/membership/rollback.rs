@@ -1,0 +1,285 @@
+//! The task that guards against a disk that went backwards, and its handle for handshakes.
+//!
+//! The core decides (`core::membership::rollback`). The task is apart from the membership task, so that its frequent syncs never
+//! delay gossip or an edit.
+//!
+//! Invariant: other nodes see a ledger only after it is on this node's disk.
+
+use super::handle::MembershipHandle;
+use crate::peers::handshake::PeerProcess;
+use crate::peers::links::Peers;
+use crate::runtime::clock::Clock;
+use crate::runtime::failure::NodeFailure;
+use crate::runtime::inbox::Input;
+use crate::runtime::shard_router::ShardRouter;
+use crate::runtime::store::Store;
+use bytes::Bytes;
+use rejoin_core::membership::rollback::{
+    DiskActivity, DiskAtStart, LEDGER_SINCE, PeerLedger, RollbackEffect, RollbackGuard,
+    has_only_copy, is_trusted,
+};
+use rejoin_core::metadata::ledger::{Ledger, Setback};
+use rejoin_core::names::NodeId;
+use rejoin_core::replica::storage::StorageError;
+use rejoin_core::replica::stored_ledger::store_ledger;
+use rejoin_storage::space::Watermark;
+use rejoin_storage::witness::Redundancy;
+use rejoin_system::supervisor::blocking;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+use tokio::time::MissedTickBehavior;
+
+/// Bounds the syncs that the ledger costs to one per second.
+const TICK: Duration = Duration::from_secs(1);
+/// The most ledgers queued for the task; further ones are dropped, and their senders repeat them.
+const LEDGERS_MAX: usize = 256;
+
+/// What streams and requests ask of the task.
+pub struct RollbackHandle {
+    me: NodeId,
+    membership: Arc<MembershipHandle>,
+    ledgers: mpsc::Sender<PeerLedger>,
+    stored: watch::Receiver<Arc<Ledger>>,
+    held: watch::Receiver<bool>,
+}
+
+/// This node's disk may hold deleted keys, so it must not have a stream.
+#[derive(Debug, thiserror::Error)]
+#[error("the disk of {0} went backwards, and it talks to no other node")]
+pub struct Held(NodeId);
+
+/// The parts of the node that the task uses.
+pub struct RollbackIo {
+    pub clock: Clock,
+    pub store: Store,
+    pub peers: Arc<Peers>,
+    pub shards: ShardRouter,
+    pub membership: Arc<MembershipHandle>,
+    pub watermark: watch::Receiver<Watermark>,
+}
+
+pub struct RollbackTask {
+    guard: RollbackGuard,
+    io: RollbackIo,
+    ledgers: mpsc::Receiver<PeerLedger>,
+    stored: watch::Sender<Arc<Ledger>>,
+    held: watch::Sender<bool>,
+    /// What the witness was last told.
+    redundancy: Option<Redundancy>,
+    needs_repair: bool,
+}
+
+impl RollbackHandle {
+    /// The ledger for this node's handshakes.
+    pub fn ledger(&self) -> Bytes {
+        self.stored.borrow().encode()
+    }
+
+    /// Checks a handshake. It does not wait for the task, so a stale disk never sends a message to a node that knows better.
+    pub fn check(&self, peer: &PeerProcess) -> Result<(), Held> {
+        let is_stale = self.hear(peer, Arc::clone(&peer.ledger), false) == Some(Setback::Proof);
+        if is_stale || self.is_held() {
+            return Err(Held(self.me.clone()));
+        }
+        Ok(())
+    }
+
+    /// Passes the ledger of a peer to the task, and returns what it shows this node's disk to have lost.
+    pub fn hear(
+        &self,
+        peer: &PeerProcess,
+        ledger: Arc<Ledger>,
+        wants_answer: bool,
+    ) -> Option<Setback> {
+        let snapshot = self.membership.snapshot();
+        let peer = PeerLedger {
+            node: peer.node.clone(),
+            disk: peer.disk,
+            ledger,
+            wants_answer,
+        };
+        if !is_trusted(&snapshot, &self.me, &peer) {
+            return None;
+        }
+        let stored = Arc::clone(&self.stored.borrow());
+        let setback = stored.setback(&peer.ledger, &self.me, snapshot.disk);
+        if self.ledgers.try_send(peer).is_err() {
+            tracing::debug!("a ledger was dropped because its task is busy");
+        }
+        setback
+    }
+
+    /// Whether the node must neither talk to other nodes nor serve clients.
+    pub fn is_held(&self) -> bool {
+        *self.held.borrow()
+    }
+
+    /// Resolves when the node is held.
+    pub fn held(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut held = self.held.clone();
+        async move {
+            if held.wait_for(|held| *held).await.is_err() {
+                std::future::pending::<()>().await; // The node is going down.
+            }
+        }
+    }
+}
+
+impl RollbackTask {
+    /// `needs_repair`: the storage has found that it lost writes.
+    pub fn open(disk: DiskAtStart, needs_repair: bool, io: RollbackIo) -> (Self, RollbackHandle) {
+        let me = io.peers.me().clone();
+        let guard = RollbackGuard::new(me.clone(), disk);
+        let (sender, ledgers) = mpsc::channel(LEDGERS_MAX);
+        let stored = watch::Sender::new(Arc::clone(guard.stored()));
+        let held = watch::Sender::new(false);
+        let handle = RollbackHandle {
+            me,
+            membership: Arc::clone(&io.membership),
+            ledgers: sender,
+            stored: stored.subscribe(),
+            held: held.subscribe(),
+        };
+        let task = Self {
+            guard,
+            io,
+            ledgers,
+            stored,
+            held,
+            redundancy: None,
+            needs_repair,
+        };
+        (task, handle)
+    }
+
+    /// Works until it is told to stop, or has reported why the node must.
+    pub async fn run(
+        mut self,
+        failing: watch::Sender<Option<NodeFailure>>,
+        mut stopping: watch::Receiver<bool>,
+    ) {
+        tokio::select! {
+            failure = self.work() => failure.tell(&failing),
+            _ = stopping.wait_for(|stop| *stop) => {}
+        }
+    }
+
+    async fn work(&mut self) -> NodeFailure {
+        let mut ticks = tokio::time::interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut published = self.io.membership.watch();
+        published.mark_changed();
+        loop {
+            let mut effects = Vec::new();
+            tokio::select! {
+                Some(peer) = self.ledgers.recv() => {
+                    let now = self.io.clock.now().monotonic;
+                    self.guard.on_ledger(now, &self.io.membership.snapshot(), &peer, &mut effects);
+                }
+                Ok(()) = published.changed() => self.note_redundancy().await,
+                _ = ticks.tick() => self.tick(&mut effects).await,
+            }
+            for effect in effects {
+                if let Err(failure) = self.carry_out(effect).await {
+                    return failure;
+                }
+            }
+        }
+    }
+
+    async fn tick(&mut self, effects: &mut Vec<RollbackEffect>) {
+        if *self.io.watermark.borrow() >= Watermark::Critical {
+            return;
+        }
+        let mut activity = DiskActivity::default();
+        for shard in self.io.shards.ask_all(Input::Activity).await {
+            activity.writes += shard.copies.storage_writes;
+            activity.attestations += shard.attestations;
+        }
+        let now = self.io.clock.now().monotonic;
+        self.guard
+            .tick(now, &self.io.membership.snapshot(), activity, effects);
+        // An empty node first has to learn the buckets.
+        if self.needs_repair && self.io.membership.has_agreed() {
+            self.needs_repair = false;
+            self.io.shards.tell_all(|| Input::ExchangeNow).await;
+        }
+    }
+
+    async fn note_redundancy(&mut self) {
+        let snapshot = self.io.membership.snapshot();
+        let redundancy = if has_only_copy(&snapshot, self.io.peers.me()) {
+            Redundancy::OnlyCopy
+        } else if snapshot.cluster_version() >= LEDGER_SINCE {
+            Redundancy::CheckedByPeers
+        } else {
+            Redundancy::Unchecked
+        };
+        if self.redundancy.replace(redundancy) != Some(redundancy) {
+            let store = self.io.store.clone();
+            let noting = blocking("writing the witness", move || {
+                store.set_redundancy(redundancy)
+            });
+            if let Err(error) = noting.await {
+                tracing::error!(%error, "the witness was not written");
+            }
+        }
+    }
+
+    async fn carry_out(&mut self, effect: RollbackEffect) -> Result<(), NodeFailure> {
+        match effect {
+            RollbackEffect::Store(ledger) => {
+                self.store(Arc::clone(&ledger))
+                    .await
+                    .map_err(NodeFailure::of)?;
+                self.stored.send_replace(ledger);
+            }
+            RollbackEffect::Send { to, gossip } => self.io.peers.send_gossip(&to, gossip),
+            RollbackEffect::Witnessed(time) => {
+                self.io.shards.tell_all(|| Input::Witnessed(time)).await;
+            }
+            RollbackEffect::Repair(what) => {
+                tracing::error!("{what}");
+                self.needs_repair = true;
+            }
+            RollbackEffect::Hold(what) => {
+                tracing::error!("{what}");
+                self.held.send_replace(true);
+            }
+            RollbackEffect::Release => {
+                tracing::warn!("an operator has accepted the restore, so this node serves again");
+                self.held.send_replace(false);
+                self.needs_repair = true;
+            }
+            RollbackEffect::SetAside(reason) => return Err(self.set_aside(reason).await),
+            RollbackEffect::Refuse(reason) => {
+                self.held.send_replace(true);
+                return Err(NodeFailure::Disk(reason));
+            }
+        }
+        Ok(())
+    }
+
+    async fn store(&mut self, ledger: Arc<Ledger>) -> Result<(), StorageError> {
+        let mut store = self.io.store.clone();
+        let stored = blocking("storing the ledger", move || {
+            store_ledger(&mut store, &ledger)
+        });
+        stored
+            .await
+            .unwrap_or_else(|error| Err(StorageError::Failed(error.to_string())))
+    }
+
+    async fn set_aside(&mut self, reason: String) -> NodeFailure {
+        let store = self.io.store.clone();
+        let condemning = blocking("marking the database", move || {
+            store.condemn(&reason).map(|()| reason)
+        });
+        match condemning.await {
+            Ok(Ok(reason)) => NodeFailure::Stale(reason),
+            Ok(Err(error)) => NodeFailure::Disk(error.to_string()),
+            Err(error) => NodeFailure::Disk(error.to_string()),
+        }
+    }
+}
