@@ -64,6 +64,7 @@ mod repairing;
 mod replacing;
 mod resolving;
 mod returning;
+mod rollback;
 mod scrubbing;
 mod settings;
 mod shared;

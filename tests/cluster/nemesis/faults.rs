@@ -198,6 +198,9 @@ impl Faults {
             Kind::Wipe => {}
             Kind::Restore => {
                 let (place, backup) = (fault.victims[0], self.backup(fault.victims[0]));
+                if fault.rng.is_multiple_of(2) {
+                    self.outlast_tombstones().await;
+                }
                 self.kill(place).await;
                 disk::wipe(&self.harness.cluster.folder(place));
                 disk::copy(&backup, &self.harness.cluster.folder(place));
@@ -527,7 +530,7 @@ impl Faults {
         self.retire_spare_for(gone).await
     }
 
-    /// Clients go on deleting until the members have had the time to reap deletes that a replaced disk has not seen.
+    /// Clients go on deleting until the members have had the time to reap deletes that an older disk has not seen.
     async fn outlast_tombstones(&mut self) {
         let began = Instant::now();
         while began.elapsed() < REAPED_WITHIN {

@@ -6,10 +6,6 @@
 //! Invariant: at most one fault of a window takes copies from a disk (`wipe`, `restore`, `flip`, `replace`), and it takes
 //! them from one node. A store with W = 2 promises to survive the loss of one disk, not of two before the first is
 //! refilled; so the run settles, with a whole round of anti-entropy, between any two windows.
-//!
-//! Invariant: a folder is restored within the horizon of tombstones. No delete that is younger than the copy can have been
-//! reaped by then, so no delete may come back by a restore, and one that does is an honest finding. What is restored
-//! later may resurrect, and is documented so.
 
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -21,8 +17,7 @@ use std::time::Duration;
 pub const NODES: usize = 5;
 /// The one node whose disk is small enough to be filled.
 pub const SMALL_DISK: usize = 4;
-/// Longest time from the copying of a folder to its restoration.
-pub const WINDOW_MAX: Duration = Duration::from_secs(12);
+const WINDOW_MAX: Duration = Duration::from_secs(12);
 const WINDOW_MIN: Duration = Duration::from_secs(3);
 /// Of a window with a long pause: longer than hints wait, connections are kept alive and nodes are trusted.
 const LONG_PAUSE: Duration = Duration::from_secs(30);
@@ -122,7 +117,6 @@ impl Kind {
         let both = |a, b| (self == a && other == b) || (self == b && other == a);
         self.class() == other.class()
             || both(Self::Replace, Self::Join) // There is one spare.
-            || both(Self::LongPause, Self::Restore) // It would come after the horizon of tombstones.
             || (self == Self::KillAll || other == Self::KillAll)
                 && (self.has_victims() && other.has_victims())
     }
@@ -239,7 +233,6 @@ fn fault(kind: Kind, free: &mut Vec<usize>, rng: &mut StdRng) -> Fault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rejoin_core::limits::TOMBSTONE_HORIZON_MS_MIN;
     use std::collections::BTreeSet;
 
     fn schedules() -> impl Iterator<Item = Vec<Window>> {
@@ -306,13 +299,11 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_restored_before_any_delete_since_its_copy_can_be_reaped() {
-        let horizon = Duration::from_millis(TOMBSTONE_HORIZON_MS_MIN);
-        assert!(WINDOW_MAX < horizon);
+    fn only_a_long_pause_makes_a_long_window() {
         for window in schedules().flatten() {
             let has = |kind| window.faults.iter().any(|fault| fault.kind == kind);
             assert!(window.lasts >= WINDOW_MIN);
-            assert!(window.lasts <= WINDOW_MAX || !has(Kind::Restore));
+            assert!(window.lasts <= WINDOW_MAX || has(Kind::LongPause));
             assert_eq!(window.lasts == LONG_PAUSE, has(Kind::LongPause));
         }
     }

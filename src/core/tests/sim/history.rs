@@ -61,6 +61,8 @@ pub enum Check {
     Overfull,
     /// A conflict that stays although its bucket merges on put.
     Conflicted,
+    /// A disk is taken to have gone backwards although it has not, or its node never serves again.
+    Rollback,
 }
 
 #[derive(Debug, Clone)]

@@ -31,6 +31,7 @@ mod quorums;
 mod reaping;
 mod replies;
 mod returning;
+mod rollback;
 mod run;
 #[allow(dead_code, reason = "the testkit itself would bring the whole server")]
 #[path = "../../../testkit/src/suite.rs"]

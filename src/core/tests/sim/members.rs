@@ -21,7 +21,7 @@ use rejoin_core::membership::plan::Wish;
 use rejoin_core::membership::snapshot::{MembershipEffect, NodeIdentity, PartitionStage, Snapshot};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::departure::DiskId;
-use rejoin_core::metadata::facts::NodeFacts;
+use rejoin_core::metadata::facts::{NodeFacts, PROTOCOL_MAX, Speaks};
 use rejoin_core::metadata::journal::{CatalogJournal, StoredItem, WHOLE_KEY};
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::{NodeId, Now};
@@ -54,7 +54,7 @@ pub struct MemberState {
 }
 
 /// The disk failed under the membership node, and with it the node.
-struct DiskFailed;
+pub struct DiskFailed;
 
 impl MemberState {
     /// Whether the process may run.
@@ -71,6 +71,7 @@ impl World {
         let is_past =
             |membership: &MembershipNode| membership.snapshot().placement.has_departed(&node.id);
         node.is_up()
+            && !node.rollback.is_held()
             && membership.is_none_or(|membership| membership.has_cluster() && !is_past(membership))
     }
 
@@ -89,6 +90,11 @@ impl World {
                 peer_address: format!("n{node}:7101"),
                 weight: 1,
                 disk,
+                speaks: if self.setup.plan.guards_disks {
+                    Speaks::upto(PROTOCOL_MAX)
+                } else {
+                    Speaks::default()
+                },
                 ..NodeFacts::default()
             },
             token: Some(Bytes::from_static(TOKEN).into()),
@@ -198,6 +204,7 @@ impl World {
             }
             membership.tick(now, effects);
         });
+        self.tick_guard(node);
         if self.mutant == Mutant::WritesIdly && self.queue.is_at_peace {
             let bytes = Bytes::from_static(b"again");
             drop(self.store(node, vec![(Bytes::from_static(b"m/idle"), Some(bytes))]));
@@ -206,6 +213,13 @@ impl World {
 
     pub fn on_gossip(&mut self, (from, disk): (usize, DiskId), to: usize, encoded: Bytes) {
         let gossip = Gossip::decode(encoded).expect("what was sent can be read");
+        if let Gossip::Ledger {
+            ledger,
+            wants_answer,
+        } = gossip
+        {
+            return self.on_ledger((from, disk), to, ledger, wants_answer);
+        }
         let from = self.nodes[from].id.clone();
         self.trace.note(self.now_ms, &[b'l', to as u8], || {
             format!("n{to} <- {from} {}", shown(&gossip))
@@ -307,7 +321,7 @@ impl World {
     }
 
     /// Applied and synced, and with it whatever was applied before.
-    fn store(&mut self, node: usize, items: Vec<StoredItem>) -> Result<(), DiskFailed> {
+    pub fn store(&mut self, node: usize, items: Vec<StoredItem>) -> Result<(), DiskFailed> {
         let mut batch = Batch::default();
         for (key, value) in items {
             match value {
@@ -339,7 +353,7 @@ impl World {
         self.step(node, Event::Pause(is_paused), None);
     }
 
-    fn post(&mut self, from: usize, to: &NodeId, gossip: &Gossip) {
+    pub fn post(&mut self, from: usize, to: &NodeId, gossip: &Gossip) {
         let Some(to) = self.nodes.iter().position(|node| node.id == *to) else {
             return;
         };
@@ -357,7 +371,7 @@ impl World {
         self.trace.note(self.now_ms, &encoded, || {
             format!("n{from} -> n{to} {}", shown(gossip))
         });
-        let is_up = self.nodes[to].is_up();
+        let is_up = self.can_reach(from, to);
         let Route::Arrives { first, again } = self.network.route(from, to, is_up, &mut self.rng)
         else {
             return;

@@ -67,6 +67,8 @@ pub enum Mutant {
     ForgetsByOneClock,
     /// Comparisons move objects, and not what merges replaced.
     ComparesObjectsAlone,
+    /// Nodes keep no ledger, so a restored disk is taken for the current one.
+    ForgetsDisks,
 }
 
 /// The batch, with one version less in every object that has several.

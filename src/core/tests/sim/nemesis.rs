@@ -125,13 +125,14 @@ impl World {
     }
 
     /// A copy of the disk is made, or takes the place of the disk.
-    fn roll_back(&mut self, node: usize) {
+    pub fn roll_back(&mut self, node: usize) {
         let Some(image) = self.nodes[node].backup.take() else {
             let image = self.nodes[node].disk.borrow().image();
             self.nodes[node].backup = Some(image);
             return;
         };
         self.crash(node);
+        self.nodes[node].rollback.was_restored = true;
         let differing = self.nodes[node].disk.borrow_mut().restore(image);
         self.trace.note(self.now_ms, &[b'r', node as u8], || {
             format!("n{node}'s disk is an older one, {differing:?} differ")

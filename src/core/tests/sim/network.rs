@@ -53,6 +53,10 @@ impl Network {
         self.cuts.insert((from, to));
     }
 
+    pub fn is_cut(&self, from: usize, to: usize) -> bool {
+        self.cuts.contains(&(from, to))
+    }
+
     /// One direction of a link becomes slow.
     pub fn slow_down(&mut self, from: usize, to: usize) {
         self.slow.insert((from, to));

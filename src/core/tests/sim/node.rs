@@ -4,6 +4,7 @@
 
 use super::disk::{Defect, Disk, Handle, Image};
 use super::members::MemberState;
+use super::rollback::RollbackState;
 use rejoin_core::bucket::{Ack, BucketTable};
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;
@@ -55,6 +56,7 @@ pub struct Node {
     pub process: Process,
     pub harm: Harm,
     pub member: MemberState,
+    pub rollback: RollbackState,
     /// What the machine is told of the room on the disk.
     pub room: DiskSpace,
     /// A copy of the disk from some earlier time.
@@ -85,6 +87,7 @@ impl Node {
             process: Process::default(),
             harm: Harm::default(),
             member: MemberState::default(),
+            rollback: RollbackState::default(),
             room: DiskSpace::Ok,
             backup: None,
             clocks,

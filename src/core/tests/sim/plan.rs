@@ -79,6 +79,8 @@ pub struct Plan {
     pub founders: usize,
     /// Nodes come and go, and gossip.
     pub changes_members: bool,
+    /// Nodes remember each other's disks; needs `changes_members`.
+    pub guards_disks: bool,
     pub partitions: u16,
     pub buckets: BucketTable,
     pub keys: Vec<Key>,
@@ -144,6 +146,7 @@ impl Plan {
             clocks: nodes.iter().map(|_| clock(&mut rng)).collect(),
             founders: nodes.len(),
             changes_members: false,
+            guards_disks: false,
             buckets,
             nodes,
             settings: RepairSettings::default(),

@@ -49,7 +49,7 @@ fn plan(seed: u64) -> Plan {
 
 impl World {
     /// The operator deletes every key, knowing all that is stored.
-    fn delete_everything(&mut self) {
+    pub fn ask_to_delete_everything(&mut self) {
         for key in 0..self.setup.plan.keys.len() {
             let name = self.setup.plan.keys[key].clone();
             let mut all = self.copies(key).into_iter();
@@ -70,13 +70,13 @@ impl World {
             };
             self.ask(None, node, wish);
         }
-        self.settle();
     }
 
     /// Deletes every key, and waits until nothing is left of them.
     fn delete_for_good(&mut self) {
         let before = self.history.violations.len();
-        self.delete_everything();
+        self.ask_to_delete_everything();
+        self.settle();
         let end_ms = self.now_ms + REAP_MS;
         while self.now_ms < end_ms && self.found() > 0 {
             self.run_to(self.now_ms + 2_000);

@@ -288,6 +288,7 @@ impl World {
         self.tell_of(node, true);
         self.tell_newcomer(node);
         self.start_membership(node);
+        self.start_guard(node);
     }
 
     /// A node that has started dials the others, and is told of those that are there.
@@ -713,7 +714,7 @@ impl World {
             };
             return self.queue.push(self.now_ms, arrival);
         }
-        let is_up = self.nodes[to].is_up();
+        let is_up = self.can_reach(from, to);
         match self.network.route(from, to, is_up, &mut self.rng) {
             Route::Swallowed => {}
             Route::Refused => {
@@ -747,6 +748,15 @@ impl World {
                 };
                 self.queue.push(self.now_ms + first, arrival);
             }
+        }
+    }
+
+    /// Whether the receiver of a message runs and, where disks are guarded, has a stream with the sender.
+    pub fn can_reach(&mut self, from: usize, to: usize) -> bool {
+        if self.setup.plan.guards_disks {
+            self.has_stream(from, to)
+        } else {
+            self.nodes[to].is_up()
         }
     }
 
