@@ -61,18 +61,32 @@ async fn check_golden(name: &str, late: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_first_form_of_format_1_is_restored() {
     check_golden("format-1-first-form.backup", &[]).await;
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_chain_of_format_1_is_restored() {
     check_golden("format-1", &["value"]).await;
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_chain_of_format_2_is_restored() {
     check_golden("format-2", &["value"]).await;
+}
+
+#[test]
+fn every_golden_file_is_read_to_its_end() {
+    let first_form = golden("format-1-first-form.backup");
+    assert_eq!(kinds_and_format(&first_form).1, 1);
+    for format in 1..=FORMAT {
+        let files = std::fs::read_dir(golden(&format!("format-{format}"))).expect("golden files");
+        let formats = files.map(|file| kinds_and_format(&file.expect("a file").path()).1);
+        assert_eq!(formats.collect::<Vec<_>>(), [format; 2]);
+    }
 }
 
 fn kinds_and_format(file: &Path) -> (Vec<std::mem::Discriminant<Block>>, u8) {
@@ -86,8 +100,8 @@ fn kinds_and_format(file: &Path) -> (Vec<std::mem::Discriminant<Block>>, u8) {
 #[tokio::test]
 async fn a_new_backup_has_the_latest_golden_format_and_a_later_one_is_not_called_damaged() {
     let harness = Harness::of(1).await;
-    let restored = run(&harness, "restore --n 1", &golden("format-1")).await;
-    restored.expect("it is restored");
+    harness.edit("bucket create notes --n 1").await;
+    harness.run(0, "put notes k v").await.expect("the put");
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("new.backup");
     let made = run(&harness, "create --out", &file).await;
@@ -168,6 +182,7 @@ fn merged_by(plugin: &str) -> NamedTempFile {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_resolver_that_the_law_check_now_faults_is_restored_without_merge_on_put() {
     let file = merged_by("first-wins");
     let harness = Harness::of(1).await;

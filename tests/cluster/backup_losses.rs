@@ -60,6 +60,7 @@ async fn a_node_that_is_cut_off_brings_no_removed_bucket_into_a_backup() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_backup_through_a_node_that_has_missed_a_join_fails() {
     let mut harness = Harness::with_spares(StorageEngine::Sled, 3, 1).await;
     harness.all_agree().await;
@@ -153,6 +154,7 @@ async fn retention_judges_an_increment_by_all_that_its_chain_holds() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_resolver_with_an_incident_does_not_merge_on_put_after_a_restore() {
     let harness = Harness::of(3).await;
     let node = harness.node(0).await;

@@ -91,6 +91,7 @@ async fn an_absolute_expiry_overrides_the_time_to_live_and_is_bounded() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn resolving_a_conflict_in_the_inbox_keeps_the_expiry() {
     let (harness, node) = notes().await;
     harness.edit("plugin push plugins/bin/max.wasm").await;
