@@ -225,7 +225,8 @@ async fn a_plugin_that_keeps_failing_rests_and_its_author_reads_why() {
     );
     let asked = connection(&harness, 0, 5_000).await;
     let stats = stats(&asked, "bad").await;
-    assert_eq!((stats[0].calls, stats[0].breaker.as_str()), (5, "open"));
+    // Only that key rests.
+    assert_eq!((stats[0].calls, stats[0].breaker.as_str()), (5, "closed"));
     assert_eq!(
         (stats[0].outcomes["R001"], stats[0].outcomes["R010"]),
         (5, 3)

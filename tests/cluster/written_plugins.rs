@@ -87,7 +87,8 @@ pub fn faulty_under(key: &[u8; 8]) -> Bytes {
     resolver_with("faulty", &body, EXTREME)
 }
 
-fn resolve(body: &str) -> String {
+/// The function `resolve` with these instructions as its body.
+pub fn resolve(body: &str) -> String {
     format!(
         r#"(func (export "cm32p2|rejoin:plugin/resolver@1|resolve")
              (param $key i32) (param $key-length i32) (param $siblings i32) (param $count i32)
@@ -134,7 +135,8 @@ pub fn of_contract(version: &str) -> Bytes {
     )
 }
 
-fn translate(name: &str, functions: &[(&str, &str)]) -> Bytes {
+/// A plugin with these texts in the places of `plugin.wat`.
+pub fn translate(name: &str, functions: &[(&str, &str)]) -> Bytes {
     translated(TEXT, name, functions)
 }
 

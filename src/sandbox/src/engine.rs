@@ -8,7 +8,7 @@
 
 use crate::features::FEATURES;
 use rejoin_core::limits::{
-    GUEST_INSTANCES_MAX, GUEST_MEMORIES_MAX, GUEST_MEMORY_BYTES_MAX, GUEST_STACK_BYTES_MAX,
+    GUEST_INSTANCES_MAX, GUEST_MEMORIES_MAX, GUEST_MEMORY_SCALED_BYTES_MAX, GUEST_STACK_BYTES_MAX,
     GUEST_TABLE_ELEMENTS_MAX, GUEST_TABLES_MAX,
 };
 use rejoin_system::opaque::Opaque;
@@ -129,7 +129,7 @@ fn pool(concurrency: usize) -> PoolingAllocationConfig {
         .max_tables_per_module(GUEST_TABLES_MAX as u32)
         .max_component_instance_size(16 << 20)
         .max_core_instance_size(16 << 20)
-        .max_memory_size(GUEST_MEMORY_BYTES_MAX)
+        .max_memory_size(GUEST_MEMORY_SCALED_BYTES_MAX)
         .table_elements(GUEST_TABLE_ELEMENTS_MAX)
         .total_gc_heaps(0)
         .linear_memory_keep_resident(KEEP_RESIDENT_BYTES)

@@ -20,7 +20,7 @@ use crate::plugin_store::PluginStore;
 use crate::turns::Turns;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
-use rejoin_core::limits::{GUEST_WALL_MS_MAX, PLUGINS_STORED_MAX};
+use rejoin_core::limits::{DESCRIPTION_SAMPLES_MAX, GUEST_WALL_MS_MAX, PLUGINS_STORED_MAX};
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::Question;
@@ -68,6 +68,16 @@ impl LibrarySettings {
     }
 }
 
+/// Where the bytes of a plugin come from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// A new upload, which this node's limits judge.
+    Upload,
+    /// This node's disk, a peer or a backup. The plugin was accepted once, perhaps by another release or under other settings,
+    /// and stays accepted (law 10).
+    Stored,
+}
+
 /// Why a library could not be opened. Nothing was changed on disk.
 #[derive(Debug, thiserror::Error)]
 pub enum LibraryError {
@@ -103,6 +113,7 @@ pub struct Library {
 struct Loaded {
     plugin: Plugin,
     admitted: Admitted,
+    origin: Origin,
 }
 
 /// What guides the law check's search through a plugin. Never stored.
@@ -153,6 +164,15 @@ impl Library {
 
     /// Checks, compiles, loads and keeps a plugin. The same bytes again are welcome and change nothing.
     pub async fn admit(self: &Arc<Self>, bytes: Bytes) -> Result<Admitted, UploadError> {
+        self.admit_from(bytes, Origin::Upload).await
+    }
+
+    /// The same for a plugin of any origin.
+    pub async fn admit_from(
+        self: &Arc<Self>,
+        bytes: Bytes,
+        origin: Origin,
+    ) -> Result<Admitted, UploadError> {
         let digest = name_of(&bytes).await?;
         let is_whole = !self.is_damaged(digest);
         if let Some(loaded) = self.loaded(digest).filter(|_| is_whole) {
@@ -174,7 +194,7 @@ impl Library {
             let limit = PLUGINS_STORED_MAX;
             return Err(UploadError::LibraryFull { limit });
         }
-        let (loaded, native) = self.build(digest, bytes.clone()).await?;
+        let (loaded, native) = self.build(digest, bytes.clone(), origin).await?;
         let library = Arc::clone(self);
         apart(move || library.keep(digest, &bytes, &native)).await?;
         Ok(self.insert(loaded))
@@ -229,9 +249,11 @@ impl Library {
 
     /// A plugin as the component that is compiled: its bytes, or the wrapping of a core module. Blocks.
     pub fn component(&self, digest: Digest) -> Result<Bytes, UploadError> {
-        Ok(inspect(&self.bytes(digest)?, &self.settings.structure)?
-            .into_owned()
-            .into())
+        Ok(
+            inspect(&self.bytes(digest)?, &StructureLimits::for_stored())?
+                .into_owned()
+                .into(),
+        )
     }
 
     /// Instruments a plugin and compiles the copy. Blocks, so it must not be called from an asynchronous task.
@@ -246,7 +268,10 @@ impl Library {
         let runtime = runtime.map_err(|error| UploadError::CompilerBroken {
             message: error.to_string(),
         })?;
-        let native = runtime.block_on(self.compiler.compile(&copy))?;
+        let origin = self
+            .loaded(digest)
+            .map_or(Origin::Stored, |loaded| loaded.origin);
+        let native = runtime.block_on(self.compile(&copy, origin))?;
         // A plugin that has all the memories that it may have leaves none for the trace, on any node.
         let component = artefact::load(&native, &self.engine).ok();
         let mut copy = component
@@ -429,7 +454,7 @@ impl Library {
             return Ok(self.insert(loaded));
         }
         let bytes = self.upload(digest).await?;
-        let (loaded, native) = self.build(digest, bytes).await?;
+        let (loaded, native) = self.build(digest, bytes, Origin::Stored).await?;
         let library = Arc::clone(self);
         apart(move || library.keep_native(digest, &native).map_err(disk)).await?;
         Ok(self.insert(loaded))
@@ -442,7 +467,7 @@ impl Library {
             .ok()?;
         let native = artefact::unseal(&sealed, digest, &self.engine)?;
         let size_bytes = self.plugin_store.wasm_bytes(digest).ok()?;
-        self.load(digest, native, size_bytes).ok()
+        self.load(digest, native, size_bytes, Origin::Stored).ok()
     }
 
     /// Everything from bytes to a plugin that has introduced itself; touches no disk.
@@ -450,14 +475,28 @@ impl Library {
         self: &Arc<Self>,
         digest: Digest,
         bytes: Bytes,
+        origin: Origin,
     ) -> Result<(Loaded, Vec<u8>), UploadError> {
         let size_bytes = bytes.len();
-        let limits = self.settings.structure.clone();
+        let limits = match origin {
+            Origin::Upload => self.settings.structure.clone(),
+            Origin::Stored => StructureLimits::for_stored(),
+        };
         let inspected = move || Ok(inspect(&bytes, &limits)?.into_owned());
         let component = apart(inspected).await?;
-        let native = self.compiler.compile(&component).await?;
+        let native = self.compile(&component, origin).await?;
         let library = Arc::clone(self);
-        apart(move || Ok((library.load(digest, &native, size_bytes)?, native))).await
+        apart(move || Ok((library.load(digest, &native, size_bytes, origin)?, native))).await
+    }
+
+    async fn compile(&self, component: &[u8], origin: Origin) -> Result<Vec<u8>, UploadError> {
+        match origin {
+            Origin::Upload => self.compiler.compile(component).await,
+            Origin::Stored => {
+                let budget = CompileBudget::for_stored();
+                self.compiler.compile_within(component, &budget).await
+            }
+        }
     }
 
     fn load(
@@ -465,11 +504,16 @@ impl Library {
         digest: Digest,
         native: &[u8],
         size_bytes: usize,
+        origin: Origin,
     ) -> Result<Loaded, UploadError> {
         let component = artefact::load(native, &self.engine);
         // Sound native code that does not load wants more instances or tables than the pool has.
         let component = component.map_err(|message| UploadError::CompileRefused { message })?;
         let (plugin, description) = introduce(&self.engine, digest, &component)?;
+        if description.samples_ignored > 0 {
+            let ignored = description.samples_ignored;
+            tracing::warn!(%digest, ignored, "only the first {DESCRIPTION_SAMPLES_MAX} samples of a plugin are used");
+        }
         let admitted = Admitted {
             digest,
             description,
@@ -478,7 +522,11 @@ impl Library {
             native_bytes: native.len(),
             is_upcaster: plugin.upgrade.is_some(),
         };
-        Ok(Loaded { plugin, admitted })
+        Ok(Loaded {
+            plugin,
+            admitted,
+            origin,
+        })
     }
 
     /// The upload last: native code without it is never looked at.

@@ -12,11 +12,11 @@ use crate::inspection::inspect;
 use crate::library::digest_of;
 use crate::upload_error::UploadError;
 use bytes::Bytes;
-use rejoin_core::bucket::Properties;
 use rejoin_core::bucket::binding::Binding;
+use rejoin_core::bucket::{Properties, Scaling};
 use rejoin_core::causality::ancestry::assume_ancestor;
 use rejoin_core::causality::version::Version;
-use rejoin_core::limits::{GUEST_WALL_MS_MAX, PLUGIN_BYTES_MAX};
+use rejoin_core::limits::{FUEL_DEFAULT, FUEL_GRANTED_MAX, GUEST_WALL_MS_MAX};
 use rejoin_core::names::Key;
 use rejoin_core::reconcile::question::canonical;
 use rejoin_core::reconcile::question::{Ask, Question};
@@ -52,12 +52,15 @@ impl LocalResolver {
             .policy
             .resolver()
             .filter(|binding| binding.digest == digest_of(bytes));
-        let binding = binding.ok_or(LocalResolverError::OtherPlugin)?.clone();
-        let engine = GuestEngine::start(1, &Supervisor::of_library())?;
-        let limits = StructureLimits {
-            plugin_bytes: PLUGIN_BYTES_MAX,
-            ..StructureLimits::default()
+        let mut binding = binding.ok_or(LocalResolverError::OtherPlugin)?.clone();
+        // The properties do not say whether the bucket chose its fuel. An amount that can be a default is taken for one, so that
+        // this merges whatever a node merges.
+        binding.scaling = match binding.fuel {
+            FUEL_DEFAULT..=FUEL_GRANTED_MAX => Scaling::FuelAndMemory,
+            _ => Scaling::Memory,
         };
+        let engine = GuestEngine::start(1, &Supervisor::of_library())?;
+        let limits = StructureLimits::for_stored();
         let component = Component::from_binary(engine.wasmtime(), &inspect(bytes, &limits)?);
         let component = component.map_err(|error| UploadError::CompileRefused {
             message: format!("{error:#}"),

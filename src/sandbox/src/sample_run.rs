@@ -22,10 +22,26 @@ pub struct SampleRun {
     pub calls: u32,
 }
 
+/// How a failure enters the hash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FailureForm {
+    /// Its code, which no release changes.
+    Code,
+    /// Its message, which is what nodes before `FAILURE_CODES_SINCE` hash.
+    Text,
+}
+
+/// From this version of the peer protocol on, nodes can compare sample runs by the codes of their failures.
+pub const FAILURE_CODES_SINCE: u32 = 6;
+
 impl Library {
     /// Resolves and validates a plugin's samples, on this thread: each with its own params and with those of the
     /// binding, and two plain values for plugins that have none.
-    pub fn rehearse(&self, binding: &Binding) -> Result<SampleRun, GuestFailure> {
+    pub fn rehearse(
+        &self,
+        binding: &Binding,
+        form: FailureForm,
+    ) -> Result<SampleRun, GuestFailure> {
         let admitted = self.admitted(binding.digest)?;
         let plain = [Version::value("", 0), Version::value("rejoin", 1)];
         let mut cases = vec![(Bytes::new(), plain.to_vec(), binding.params.clone())];
@@ -57,6 +73,7 @@ impl Library {
                 };
                 note(
                     self.turns.share(|| self.answer(&question)).answer,
+                    form,
                     &mut writer,
                 )?;
                 calls += 1;
@@ -89,7 +106,7 @@ fn asks(siblings: Vec<Version>, resolves: bool, validates: bool) -> Vec<Ask> {
     asks
 }
 
-fn note(answer: Answer, writer: &mut Writer) -> Result<(), GuestFailure> {
+fn note(answer: Answer, form: FailureForm, writer: &mut Writer) -> Result<(), GuestFailure> {
     match answer {
         Answer::Resolved { resolution, fuel } => {
             match resolution {
@@ -122,9 +139,79 @@ fn note(answer: Answer, writer: &mut Writer) -> Result<(), GuestFailure> {
         }
         Answer::Failed(failure) if failure.is_deterministic() => {
             writer.byte(b'f');
-            writer.bytes(failure.to_string().as_bytes());
+            match form {
+                FailureForm::Code => writer.bytes(failure.code().as_bytes()),
+                FailureForm::Text => writer.bytes(failure.to_string().as_bytes()),
+            }
         }
         Answer::Failed(failure) => return Err(failure),
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DIGEST: Digest = Digest([0; 32]);
+
+    fn noted(failure: GuestFailure, form: FailureForm) -> Bytes {
+        let mut writer = Writer::default();
+        note(Answer::Failed(failure), form, &mut writer).unwrap();
+        writer.finish()
+    }
+
+    fn trap(message: &str) -> GuestFailure {
+        GuestFailure::Trap {
+            digest: DIGEST,
+            message: message.to_owned(),
+        }
+    }
+
+    fn out_of_fuel() -> GuestFailure {
+        GuestFailure::OutOfFuel {
+            digest: DIGEST,
+            fuel: 7,
+        }
+    }
+
+    #[test]
+    fn code_form_ignores_the_wording_of_a_failure() {
+        let by_code = |failure| noted(failure, FailureForm::Code);
+        assert_eq!(by_code(trap("one way")), by_code(trap("another way")));
+        assert_ne!(by_code(trap("one way")), by_code(out_of_fuel()));
+    }
+
+    /// To reword one of these messages, first give `FailureForm::Text` a copy of it.
+    #[test]
+    fn text_form_is_worded_as_in_earlier_releases() {
+        let bad_answer = GuestFailure::BadAnswer {
+            digest: DIGEST,
+            message: "x".to_owned(),
+        };
+        let released = [
+            (
+                trap("x"),
+                "R001",
+                "trapped: x; its author has to mend it, and can replay this call with the siblings",
+            ),
+            (
+                out_of_fuel(),
+                "R002",
+                "used all of its 7 units of fuel; its author can make it cheaper, its operator can raise the bucket's fuel",
+            ),
+            (
+                bad_answer,
+                "R004",
+                "gave an answer that cannot be used: x; its author has to mend it",
+            ),
+        ];
+        for (failure, code, words) in released {
+            let text = format!("{code} the plugin {DIGEST} {words}");
+            assert!(
+                noted(failure, FailureForm::Text).ends_with(text.as_bytes()),
+                "{text}"
+            );
+        }
+    }
 }

@@ -100,6 +100,10 @@ pub enum UploadError {
         "P042 this node cannot compile plugins: {message}; not the plugin's fault, its operator should look at the log, a retry is safe"
     )]
     CompilerBroken { message: String },
+    #[error(
+        "P043 this node is too busy to prepare the plugin: it did not get enough CPU time within {limit_ms} ms; not the plugin's fault, retry later or at another node"
+    )]
+    Busy { limit_ms: u64 },
     #[error("P050 the plugin was asked to describe itself and failed: {failure}")]
     Describe { failure: GuestFailure },
     #[error("P051 the plugin describes itself badly: {message}; its author has to mend `describe`")]
@@ -153,6 +157,7 @@ impl UploadError {
             Self::CompileBudget { .. } => "P040",
             Self::CompileRefused { .. } => "P041",
             Self::CompilerBroken { .. } => "P042",
+            Self::Busy { .. } => "P043",
             Self::Describe { .. } => "P050",
             Self::Description { .. } => "P051",
             Self::Sample { .. } => "P052",
@@ -169,7 +174,7 @@ impl UploadError {
     pub fn is_hosts_fault(&self) -> bool {
         match self {
             Self::CompilerBroken { .. } | Self::Disk { .. } | Self::Missing { .. } => true,
-            Self::LibraryFull { .. } | Self::LawsUnchecked { .. } => true,
+            Self::LibraryFull { .. } | Self::LawsUnchecked { .. } | Self::Busy { .. } => true,
             Self::Describe { failure } => !failure.is_deterministic(),
             _ => false,
         }

@@ -154,6 +154,7 @@ pub fn of_upload(error: UploadError) -> Status {
         UploadError::CompileBudget { .. } | UploadError::LibraryFull { .. } => {
             Code::ResourceExhausted
         }
+        UploadError::Busy { .. } => Code::Unavailable,
         error if error.is_hosts_fault() => Code::Internal,
         _ => Code::InvalidArgument,
     };

@@ -207,7 +207,6 @@ fn decode_binding(
         return Err(PropertiesDecodeError::Digest { role, found });
     };
     Ok(Binding {
-        digest,
         params: OwnedBytes::copy_of(&binding.params).into(),
         fuel: if binding.fuel == 0 {
             FUEL_DEFAULT
@@ -215,6 +214,7 @@ fn decode_binding(
             binding.fuel
         },
         limits: GuestLimits::default(), // Beside the bindings; `guests` adds them.
+        ..Binding::new(digest)
     })
 }
 

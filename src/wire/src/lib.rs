@@ -21,5 +21,6 @@ pub mod put_error;
 pub mod repair;
 pub mod resolved;
 pub mod unmerge;
+pub mod upload;
 pub mod warning;
 pub mod watch;

@@ -81,13 +81,14 @@ async fn a_bomb_meets_the_limit_of_memory() {
 }
 
 #[tokio::test]
-async fn a_bomb_meets_the_limit_of_wall_clock() {
+async fn compilation_that_meets_the_wall_clock_reports_a_busy_node() {
     let budget = CompileBudget {
         wall_ms: 100,
         ..patient()
     };
     let error = compile(&bomb(12), budget).await.unwrap_err();
-    assert_eq!(budget_of(error), "100 ms of time");
+    assert_eq!(error.code(), "P043", "{error}");
+    assert!(error.is_hosts_fault(), "{error}");
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::verdict::{Verdict, believe};
 use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::replica::record::fingerprint;
-use rejoin_sandbox::library::Library;
+use rejoin_sandbox::library::{Library, Origin};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -69,7 +69,7 @@ impl MergeCheck {
             none => none.insert(OfflineLibrary::open(PLUGIN_BYTES_MAX)?),
         };
         if let Some((digest, bytes)) = plugin.and_then(|it| self.plugins.remove_entry(&it)) {
-            let admitted = offline.library.admit(bytes).await;
+            let admitted = offline.library.admit_from(bytes, Origin::Stored).await;
             admitted.with_context(|| format!("compiling the plugin {digest}"))?;
         }
         Ok(&offline.library)
@@ -118,6 +118,7 @@ fn repeat(
     let Some(mut binding) = binding.filter(|_| siblings.len() > 1).cloned() else {
         return Ok(None);
     };
+    binding.scaling = catalog.scaling_of(&binding);
     binding.limits.wall_ms = GUEST_WALL_MS_MAX;
     let question = Question {
         key: key.clone(),

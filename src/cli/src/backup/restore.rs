@@ -11,7 +11,7 @@ use super::verify::{ContentsView, VerifiedBackup, verify};
 use crate::arguments::Server;
 use crate::arguments::backup::RestoreArgs;
 use crate::connection::Connection;
-use crate::plugin::push;
+use crate::plugin::push_restored;
 use crate::progress::ProgressLine;
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -160,7 +160,8 @@ impl Restore {
 
     async fn plugin(&mut self, digest: Digest, bytes: Bytes) -> anyhow::Result<()> {
         if self.there.insert(digest) {
-            let pushed = patiently(async || push(bytes.clone(), &self.connection).await).await;
+            let pushed =
+                patiently(async || push_restored(bytes.clone(), &self.connection).await).await;
             pushed.with_context(|| format!("uploading the plugin {digest}"))?;
             self.plugins_pushed += 1;
         }

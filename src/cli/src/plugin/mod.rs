@@ -27,7 +27,7 @@ use crate::arguments::plugin::Versions;
 use crate::arguments::{PluginCommand, Server};
 use crate::connection::Connection;
 use crate::output::Format;
-pub use upload::push;
+pub use upload::{push, push_restored};
 
 pub async fn run(command: PluginCommand, server: &Server) -> anyhow::Result<()> {
     let format = server.format();

@@ -17,6 +17,7 @@ use crate::progress::ProgressLine;
 use crate::readable::{amount, duration, size};
 use anyhow::Context as _;
 use bytes::Bytes;
+use rejoin_core::bucket::Scaling;
 use rejoin_core::limits::{PLUGIN_BYTES_DEFAULT, VALUE_BYTES_MAX};
 use rejoin_core::metadata::grade::Grade;
 use rejoin_sandbox::guest::Laws;
@@ -48,12 +49,24 @@ pub async fn run(test: TestPlugin, format: Format) -> anyhow::Result<()> {
     progress.show("checking the laws");
     let laws = tokio::task::block_in_place(|| examine(&offline, &admitted, &test, &params))?;
     drop(progress);
+    let description = &admitted.description;
+    if description.samples_ignored > 0 {
+        errln!(
+            "warning: only the first {} samples are used; {} more are ignored",
+            description.samples.len(),
+            description.samples_ignored
+        );
+    }
     let folder = test.fixtures.clone().unwrap_or(beside);
     if test.fixtures.is_some() {
         anyhow::ensure!(folder.is_dir(), "there is no folder {}", folder.display());
     }
     let fuel = test.fuel.unwrap_or_else(|| laws.fuel_granted());
-    let plugin = binding(admitted.digest, params, Some(fuel));
+    let mut plugin = binding(admitted.digest, params, Some(fuel));
+    plugin.scaling = match test.fuel {
+        None => Scaling::FuelAndMemory,
+        Some(_) => Scaling::Memory,
+    };
     let tried = fixtures::files(&folder)?;
     let tried = tried.iter();
     let tried = tried.map(|file| fixtures::try_file(&offline.library, &plugin, file));

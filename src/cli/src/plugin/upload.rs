@@ -13,11 +13,13 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use proto::push_request::Part;
 use rejoin_core::escape::one_line;
-use rejoin_sandbox::library::digest_of;
+use rejoin_sandbox::library::{Origin, digest_of};
 use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::upload::RESTORED_HEADER;
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use std::time::Duration;
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Request};
 
 /// Bytes of a plugin in one message.
@@ -29,7 +31,15 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Uploads a plugin.
 pub async fn push(bytes: Bytes, connection: &Connection) -> anyhow::Result<proto::PushResponse> {
-    upload(bytes, connection, |_| {}).await
+    upload(bytes, Origin::Upload, connection, |_| {}).await
+}
+
+/// The same for a plugin from a backup, to which the rules for new uploads do not apply.
+pub async fn push_restored(
+    bytes: Bytes,
+    connection: &Connection,
+) -> anyhow::Result<proto::PushResponse> {
+    upload(bytes, Origin::Stored, connection, |_| {}).await
 }
 
 /// Uploads a file, and says on standard error how far it is.
@@ -37,7 +47,7 @@ pub async fn run(file: &Path, connection: &Connection, format: Format) -> anyhow
     let bytes = read(file)?;
     let mut progress = ProgressLine::new(format);
     progress.show("sending the plugin");
-    let pushed = upload(bytes, connection, move |update| {
+    let pushed = upload(bytes, Origin::Upload, connection, move |update| {
         progress.show(&line(update))
     })
     .await?;
@@ -78,14 +88,15 @@ impl Display for PushView {
 
 async fn upload(
     bytes: Bytes,
+    origin: Origin,
     connection: &Connection,
     mut on_progress: impl FnMut(&proto::UploadProgress),
 ) -> anyhow::Result<proto::PushResponse> {
-    let begun = connection.plugins().upload(parts(&bytes)).await;
+    let begun = connection.plugins().upload(parts(&bytes, origin)).await;
     let mut updates = match begun {
         Ok(updates) => updates.into_inner(),
         Err(status) if status.code() == Code::Unimplemented => {
-            let pushed = connection.plugins().push(parts(&bytes)).await;
+            let pushed = connection.plugins().push(parts(&bytes, origin)).await;
             return Ok(pushed?.into_inner());
         }
         Err(status) => return Err(status.into()),
@@ -103,7 +114,10 @@ async fn upload(
     }
 }
 
-fn parts(bytes: &Bytes) -> Request<impl tokio_stream::Stream<Item = proto::PushRequest> + use<>> {
+fn parts(
+    bytes: &Bytes,
+    origin: Origin,
+) -> Request<impl tokio_stream::Stream<Item = proto::PushRequest> + use<>> {
     let start = Part::Start(proto::PushStart {
         size_bytes: bytes.len() as u64,
         sha256: digest_of(bytes).to_string(),
@@ -118,6 +132,11 @@ fn parts(bytes: &Bytes) -> Request<impl tokio_stream::Stream<Item = proto::PushR
         .collect();
     let mut request = Request::new(tokio_stream::iter(parts));
     request.set_timeout(SEND_TIMEOUT);
+    if origin == Origin::Stored {
+        request
+            .metadata_mut()
+            .insert(RESTORED_HEADER, MetadataValue::from_static("true"));
+    }
     request
 }
 

@@ -4,9 +4,10 @@
 //!
 //! Invariant: a binding that was decoded has params within their bound.
 
+use super::allowance::Scaling;
 use super::guests::GuestLimits;
 use crate::codec::{DecodeError, Reader, Writer};
-use crate::limits::{FUEL_DEFAULT, GUEST_WALL_MS, GUEST_WALL_MS_MAX, PARAMS_BYTES_MAX};
+use crate::limits::{FUEL_DEFAULT, PARAMS_BYTES_MAX};
 use crate::names::Digest;
 use crate::owned_bytes::OwnedBytes;
 use bytes::Bytes;
@@ -21,6 +22,8 @@ pub struct Binding {
     pub fuel: u64,
     /// Everything else that bounds a call.
     pub limits: GuestLimits,
+    /// Which of these limits grow with the input.
+    pub scaling: Scaling,
 }
 
 impl Binding {
@@ -31,19 +34,7 @@ impl Binding {
             params: Bytes::new(),
             fuel: FUEL_DEFAULT,
             limits: GuestLimits::default(),
-        }
-    }
-}
-
-impl Binding {
-    /// The wall-clock backstop of a call. Where a bucket does not choose one, more fuel comes with more time.
-    pub fn wall_ms(&self) -> u64 {
-        match self.limits.wall_ms {
-            GUEST_WALL_MS => {
-                let in_proportion = GUEST_WALL_MS.saturating_mul(self.fuel) / FUEL_DEFAULT;
-                in_proportion.clamp(GUEST_WALL_MS, GUEST_WALL_MS_MAX)
-            }
-            chosen => chosen,
+            scaling: Scaling::Off,
         }
     }
 }
@@ -73,6 +64,7 @@ impl Binding {
             params: OwnedBytes::from(reader.bytes("params", PARAMS_BYTES_MAX)?).into(),
             fuel: reader.number()?,
             limits: GuestLimits::default(),
+            scaling: Scaling::Off,
         })
     }
 
@@ -127,25 +119,5 @@ pub(super) fn decode_flag(reader: &mut Reader) -> Result<bool, DecodeError> {
         0 => Ok(false),
         1 => Ok(true),
         _ => Err(DecodeError::Malformed("a flag")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn more_fuel_comes_with_more_time_unless_the_bucket_chooses() {
-        let granted = |fuel, wall_ms| {
-            let mut binding = Binding::new(Digest([1; 32]));
-            binding.fuel = fuel;
-            binding.limits.wall_ms = wall_ms;
-            binding.wall_ms()
-        };
-        assert_eq!(granted(1, GUEST_WALL_MS), GUEST_WALL_MS);
-        assert_eq!(granted(FUEL_DEFAULT, GUEST_WALL_MS), GUEST_WALL_MS);
-        assert_eq!(granted(3 * FUEL_DEFAULT, GUEST_WALL_MS), 3 * GUEST_WALL_MS);
-        assert_eq!(granted(u64::MAX, GUEST_WALL_MS), GUEST_WALL_MS_MAX);
-        assert_eq!(granted(3 * FUEL_DEFAULT, 100), 100);
     }
 }

@@ -14,6 +14,7 @@ pub use guests::{GuestLimitError, GuestLimits, ValidatorMode};
 use std::collections::BTreeMap;
 
 pub mod activation;
+pub mod allowance;
 pub mod binding;
 mod grants;
 mod guests;
@@ -23,6 +24,7 @@ pub mod read_policy;
 pub mod removed;
 pub mod transition;
 
+pub use allowance::{Allowance, Scaling};
 pub use binding::{Binding, Policy};
 
 use activation::{Activation, Retention, RetentionError};

@@ -314,10 +314,14 @@ impl GetCoordinator {
         let Some(binding) = self.properties.policy.resolver() else {
             return deadline;
         };
-        let until = resolve_by(now, deadline, binding);
-        if let Phase::Reconciling { slice, .. } = &mut self.phase {
-            *slice = (now, until);
-        }
+        let Phase::Reconciling {
+            siblings, slice, ..
+        } = &mut self.phase
+        else {
+            return deadline;
+        };
+        let until = resolve_by(now, deadline, binding, siblings);
+        *slice = (now, until);
         until
     }
 

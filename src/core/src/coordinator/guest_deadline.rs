@@ -5,14 +5,20 @@
 //! Invariant: after the guest deadline there is time left for the rest of the request.
 
 use crate::bucket::Binding;
+use crate::causality::version::Version;
 use crate::limits::GUEST_DEADLINE_PARTS;
 use crate::names::Millis;
 use crate::reconcile::answer::GuestFailure;
 
-/// The resolver's deadline: its own time limit, capped by its share of the remaining time.
-pub fn resolve_by(now: Millis, deadline: Millis, binding: &Binding) -> Millis {
+/// The resolver's deadline: its own time limit for these siblings, capped by its share of the remaining time.
+pub fn resolve_by(
+    now: Millis,
+    deadline: Millis,
+    binding: &Binding,
+    siblings: &[Version],
+) -> Millis {
     let part_ms = deadline.since(now) / GUEST_DEADLINE_PARTS;
-    now.after(part_ms.min(binding.wall_ms()))
+    now.after(part_ms.min(binding.allowance(siblings).wall_ms))
 }
 
 /// The validator's deadline. It may queue for longer, because nothing is stored without its verdict.
@@ -37,7 +43,7 @@ mod tests {
     #[test]
     fn a_short_deadline_is_shared_and_a_long_one_is_not_used_up() {
         let binding = Binding::new(Digest([1; 32]));
-        let by = |deadline| resolve_by(Millis(1_000), Millis(deadline), &binding);
+        let by = |deadline| resolve_by(Millis(1_000), Millis(deadline), &binding, &[]);
         assert_eq!(by(1_100), Millis(1_050));
         assert_eq!(by(6_000), Millis(1_000 + GUEST_WALL_MS));
         assert_eq!(by(1_000), Millis(1_000));

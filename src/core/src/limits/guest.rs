@@ -15,15 +15,24 @@ pub const FUEL_TIMES_MOST: u64 = 20;
 pub const FUEL_GRANTED_MAX: u64 = 2_000_000_000;
 /// The most fuel that a bucket may grant.
 pub const FUEL_MAX: u64 = 10_000_000_000;
+/// The input for which a plugin's default fuel is meant. A larger one gets more in proportion, at least 6,100 units a byte. The
+/// shipped JSON plugins were measured to take 70 to 650 units a byte, and 4,800 to sort a shuffled set of numbers.
+pub const GUEST_SMALL_INPUT_BYTES: usize = 8 * 1024;
+/// The most that default fuel grows to: more than a core burns in the longest time that a call may take.
+pub const FUEL_SCALED_MAX: u64 = 20_000_000_000;
 /// Wall-clock backstop of one guest call; it yields an error, never a result (law 7).
 pub const GUEST_WALL_MS: u64 = 250;
-/// Linear memory of a guest.
+/// Linear memory of a guest: the default, and the most that a bucket may choose or a plugin may start with.
 pub const GUEST_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Default memory grows to this multiple of the input. The shipped JSON plugins were measured to take 6 to 35 times their input.
+pub const GUEST_MEMORY_PER_INPUT_BYTE: usize = 64;
+/// The most that default memory grows to, which it does for four values at the size limit.
+pub const GUEST_MEMORY_SCALED_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Tables of a guest, all together; a table of functions is 16 bytes per entry.
 pub const GUEST_TABLE_ELEMENTS_MAX: usize = 10_000;
 /// Core modules instantiated for one call; tools emit three, Python's about twenty.
 pub const GUEST_INSTANCES_MAX: usize = 64;
-/// Linear memories of one call; they share `GUEST_MEMORY_BYTES_MAX`.
+/// Linear memories of one call; they share its memory limit.
 pub const GUEST_MEMORIES_MAX: usize = 4;
 /// Tables of one call; they share `GUEST_TABLE_ELEMENTS_MAX`.
 pub const GUEST_TABLES_MAX: usize = 32;
@@ -69,9 +78,12 @@ pub const GUEST_FUEL_PER_SECOND_DEFAULT: u64 = 1_000_000_000;
 pub const GUEST_FUEL_PER_SECOND_MAX: u64 = 1_000_000_000_000;
 /// Pairs of bucket and plugin of which a node remembers budget and breaker; the idle ones make room.
 pub const GUEST_TENANTS_MAX: usize = 1_024;
-/// Failures in a row, all by the plugin's fault, after which it is not asked for a while.
+/// Failures in a row on one key after which a plugin is not asked about that key for a while. Also the failing keys after which a
+/// plugin that has answered nothing yet rests in the whole bucket.
 pub const BREAKER_FAILURES: u32 = 5;
-/// How long it is not asked.
+/// Failing keys that are remembered per bucket and plugin; the one that failed longest ago makes room.
+pub const BREAKER_KEYS_MAX: usize = 256;
+/// How long a plugin is not asked.
 pub const BREAKER_REST_MS: u64 = 30_000;
 /// Merges that a node remembers.
 pub const MEMO_ENTRIES_MAX: usize = 4_096;

@@ -388,8 +388,8 @@ pub const ARTEFACT_BYTES_MAX: usize = 512 * 1024 * 1024;
 pub const COMPILE_CPU_S: u64 = 10;
 /// Address space of one compilation, whatever its size: Python's 18 MB take less than 640 MiB, the same module wanted 1.3 GiB.
 pub const COMPILE_MEMORY_BYTES: u64 = 1024 * 1024 * 1024;
-/// Wall clock of one compilation, which grows likewise; twice its CPU time, for a busy node.
-pub const COMPILE_WALL_MS: u64 = 20_000;
+/// Wall clock of one compilation, which grows likewise. A node that cannot spare a tenth of a core reports that it is busy.
+pub const COMPILE_WALL_MS: u64 = 100_000;
 /// A resolver may answer with this much more than four times what it was given.
 pub const RESOLVED_SLACK_BYTES: usize = 64 * 1024;
 /// Bytes of a guest's messages (reasons, refusals, panics) that are shown to people.

@@ -4,6 +4,7 @@
 
 use super::gossip::Gossip;
 use super::plan::{ChangePlan, PlanError};
+use crate::bucket::{Binding, BucketTable, Policy, Properties};
 use crate::metadata::catalog::{Catalog, EditError};
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::facts::{NodeFacts, PROTOCOL_MIN, Speaks};
@@ -13,6 +14,9 @@ use crate::ring::partition::Partitions;
 use crate::ring::placement::{Leavers, Placement};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// From this version on, the default fuel and memory of a plugin call grow with its input.
+const SCALING_SINCE: u32 = 6;
 
 /// An action for the shell; actions are performed in order.
 #[derive(Debug, Clone)]
@@ -88,6 +92,35 @@ impl Snapshot {
         let nodes = self.placement.nodes().iter();
         let versions = nodes.map(|node| self.speaks(node).max);
         versions.min().unwrap_or(PROTOCOL_MIN)
+    }
+
+    /// The buckets as shards use them.
+    pub fn bucket_table(&self) -> BucketTable {
+        let mut table = self.catalog.bucket_table();
+        table
+            .values_mut()
+            .for_each(|bucket| self.scale_bucket(bucket));
+        table
+    }
+
+    /// Lets the default limits of a binding grow with the input, once every node does so (law 7).
+    pub fn scale(&self, binding: &mut Binding) {
+        if self.cluster_version() >= SCALING_SINCE {
+            binding.scaling = self.catalog.scaling_of(binding);
+        }
+    }
+
+    /// The same for the resolver, the validator and the shadow of a bucket.
+    pub fn scale_bucket(&self, bucket: &mut Properties) {
+        if let Policy::Resolver(resolver) = &mut bucket.policy {
+            self.scale(resolver);
+        }
+        if let Some(validator) = &mut bucket.validator {
+            self.scale(validator);
+        }
+        if let Some(shadow) = &mut bucket.activation.shadow {
+            self.scale(&mut shadow.binding);
+        }
     }
 
     /// The nodes that the change in progress waits for, and how many partitions wait for each of them.

@@ -75,7 +75,7 @@ pub enum GuestFailure {
         fuel_per_second: u64,
     },
     #[error(
-        "R010 the plugin {digest} has failed too often in this bucket and is not asked for {left_ms} ms; see `rejoin plugin logs`, its author has to mend it"
+        "R010 the plugin {digest} has failed too often on this key or in this bucket, and is not asked for {left_ms} ms; see `rejoin plugin logs`, its author has to mend it"
     )]
     Resting { digest: Digest, left_ms: u64 },
 }

@@ -3,12 +3,14 @@
 //! Invariant: siblings are values in canonical order, so two nodes that hold the same siblings ask the
 //! same question, byte for byte (law 7).
 
-use crate::bucket::{Binding, Policy};
-use crate::bucket::{GuestLimits, check_binding};
+use crate::bucket::allowance::input_bytes;
+use crate::bucket::{Allowance, Binding, GuestLimits, Policy, Scaling, check_binding};
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::codec::{DecodeError, Reader, Writer};
-use crate::limits::{BUCKET_STORED_BYTES_MAX, KEY_BYTES_MAX, SIBLINGS_MAX};
+use crate::limits::{
+    BUCKET_STORED_BYTES_MAX, GUEST_SMALL_INPUT_BYTES, KEY_BYTES_MAX, SIBLINGS_MAX,
+};
 use crate::names::{BucketName, Key};
 use bytes::Bytes;
 
@@ -30,6 +32,23 @@ pub enum Ask {
 }
 
 impl Question {
+    /// What the call may use.
+    pub fn allowance(&self) -> Allowance {
+        self.binding.allowance(self.input())
+    }
+
+    /// Whether the input is so large that it decides what the call costs, more than the plugin does.
+    pub fn is_large(&self) -> bool {
+        input_bytes(self.input()) > GUEST_SMALL_INPUT_BYTES
+    }
+
+    fn input(&self) -> &[Version] {
+        match &self.ask {
+            Ask::Resolve(siblings) => siblings,
+            Ask::Validate(version) => std::slice::from_ref(version),
+        }
+    }
+
     /// Canonical bytes, for the node that audits a merge; `None` for a validator's question.
     pub fn encode(&self) -> Option<Bytes> {
         let Ask::Resolve(siblings) = &self.ask else {
@@ -44,6 +63,7 @@ impl Question {
         siblings
             .iter()
             .for_each(|sibling| sibling.encode(&mut writer));
+        self.binding.scaling.encode_last(&mut writer);
         Some(writer.finish())
     }
 
@@ -61,6 +81,7 @@ impl Question {
         let siblings: Vec<Version> = (0..count)
             .map(|_| Version::decode(&mut reader))
             .collect::<Result<_, _>>()?;
+        binding.scaling = Scaling::decode_last(&mut reader)?;
         reader.finish()?;
         if count < 2
             || siblings.iter().any(Version::is_tombstone)

@@ -1,7 +1,8 @@
 //! Compiles components in a process of its own, so that a bomb takes that process and nothing else.
 //!
 //! The child bounds its own CPU time and address space; the parent bounds its wall clock and output,
-//! runs one at a time and gives it no environment. Does not inspect what it is given.
+//! runs one at a time and gives it no environment. Does not inspect what it is given. Only CPU time and memory count against
+//! a plugin: a child that meets the wall clock first was kept waiting by other work.
 //!
 //! Invariant: what a compilation costs the node is bounded, whatever the component is.
 
@@ -50,6 +51,16 @@ impl CompileBudget {
         }
     }
 
+    /// The budget for a plugin that was accepted before: the most that any release has granted an upload.
+    pub fn for_stored() -> Self {
+        let plain = Self::default();
+        Self {
+            cpu_s: plain.cpu_s * 16,
+            memory_bytes: plain.memory_bytes * 4,
+            wall_ms: plain.wall_ms * 16,
+        }
+    }
+
     /// What compiling so many bytes may cost. A small file gets the plain budget, so that a bomb of some kilobytes costs no
     /// more than ever. Python's 18 MB were measured to take 15 to 20 s of CPU time, and less memory than the plain budget.
     fn of_upload(&self, bytes: usize) -> Self {
@@ -84,9 +95,18 @@ impl Compiler {
 
     /// Turns a component into native code for `engine::tunables` on this machine.
     pub async fn compile(&self, component: &[u8]) -> Result<Vec<u8>, UploadError> {
+        self.compile_within(component, &self.budget).await
+    }
+
+    /// The same within another budget than this compiler's own.
+    pub(crate) async fn compile_within(
+        &self,
+        component: &[u8],
+        budget: &CompileBudget,
+    ) -> Result<Vec<u8>, UploadError> {
         // The semaphore is never closed; if it were, compiling without a turn would still be right.
         let _turn = self.turn.acquire().await.ok();
-        let budget = self.budget.of_upload(component.len());
+        let budget = budget.of_upload(component.len());
         let wall = Duration::from_millis(budget.wall_ms);
         let mut child = self.start(&budget)?;
         match timeout(wall, converse(&mut child, component)).await {
@@ -95,8 +115,9 @@ impl Compiler {
             Err(_) => {
                 // Dropping the child would kill it too, but not wait until it is gone.
                 let _ = child.kill().await;
-                let budget = format!("{} ms of time", budget.wall_ms);
-                Err(UploadError::CompileBudget { budget })
+                Err(UploadError::Busy {
+                    limit_ms: budget.wall_ms,
+                })
             }
         }
     }

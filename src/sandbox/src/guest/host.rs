@@ -9,7 +9,7 @@
 use super::wit_types::Level;
 use rejoin_core::limits::{
     GUEST_INSTANCES_MAX, GUEST_LOG_FUEL, GUEST_LOG_LINE_BYTES_MAX, GUEST_MEMORIES_MAX,
-    GUEST_TABLE_ELEMENTS_MAX, GUEST_TABLES_MAX,
+    GUEST_SLICE_FUEL, GUEST_TABLE_ELEMENTS_MAX, GUEST_TABLES_MAX,
 };
 use wasmtime::component::{Linker, WasmStr};
 use wasmtime::{ResourceLimiter, Result, StoreContextMut, Trap};
@@ -57,6 +57,10 @@ pub(crate) struct Host {
     pub(super) refused: Option<&'static str>,
     /// The machine could not give what the bounds allow: not the guest's doing, nor any node's.
     pub(super) host_trouble: Option<String>,
+    /// How often logging gave the core to other threads.
+    pub(super) pauses: u32,
+    /// The fuel that was left at the latest such pause, or when the guest began to run.
+    pub(super) fuel_at_pause: u64,
     memory_bytes: usize,
     table_elements: usize,
     memory_bytes_max: usize,
@@ -80,7 +84,10 @@ fn emit(mut store: StoreContextMut<Host>, (level, text): (Level, WasmStr)) -> Re
     };
     let price = GUEST_LOG_FUEL + bytes;
     match store.get_fuel()?.checked_sub(price) {
-        Some(rest) => store.set_fuel(rest)?,
+        Some(rest) => {
+            store.set_fuel(rest)?;
+            store.data_mut().pause_if_due(rest);
+        }
         None => {
             store.set_fuel(0)?;
             return Err(Trap::OutOfFuel.into());
@@ -98,6 +105,8 @@ impl Host {
             last_error: None,
             refused: None,
             host_trouble: None,
+            pauses: 0,
+            fuel_at_pause: 0,
             memory_bytes: 0,
             table_elements: 0,
             memory_bytes_max,
@@ -108,6 +117,15 @@ impl Host {
     /// Linear memory, which never shrinks.
     pub(super) fn memory_bytes(&self) -> usize {
         self.memory_bytes
+    }
+
+    /// Setting the fuel starts a new slice in Wasmtime, so a guest that keeps logging never reaches the end of one.
+    fn pause_if_due(&mut self, fuel_left: u64) {
+        if self.fuel_at_pause.saturating_sub(fuel_left) >= GUEST_SLICE_FUEL {
+            self.fuel_at_pause = fuel_left;
+            self.pauses += 1;
+            std::thread::yield_now();
+        }
     }
 
     fn note(&mut self, level: Level, text: String) {

@@ -36,10 +36,9 @@ use host::{Budget, Host, Phase};
 use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{
-    DEADLINE_DEFAULT_MS, DESCRIPTION_BYTES_MAX, DESCRIPTION_SAMPLES_MAX, FUEL_DEFAULT,
-    GUEST_HANDLES_MAX, GUEST_INIT_FUEL, GUEST_INLINE_FUEL, GUEST_INLINE_MEMORY_BYTES,
-    GUEST_LOG_LINES_MAX, GUEST_MEMORY_BYTES_MAX, GUEST_SLICE_FUEL, RESOLVED_SLACK_BYTES,
-    VALUE_BYTES_MAX,
+    DEADLINE_DEFAULT_MS, DESCRIPTION_BYTES_MAX, FUEL_DEFAULT, GUEST_HANDLES_MAX, GUEST_INIT_FUEL,
+    GUEST_INLINE_FUEL, GUEST_INLINE_MEMORY_BYTES, GUEST_LOG_LINES_MAX, GUEST_MEMORY_BYTES_MAX,
+    GUEST_SLICE_FUEL, RESOLVED_SLACK_BYTES, VALUE_BYTES_MAX,
 };
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution, shown};
 use rejoin_core::reconcile::question::{Ask, Question};
@@ -68,6 +67,7 @@ struct Ran<R> {
     fuel: u64,
     start_fuel: u64,
     memory_bytes: usize,
+    pauses: u32,
 }
 
 /// Links a compiled plugin, and asks it what it is.
@@ -136,7 +136,7 @@ impl Caller<'_> {
         let function = self.plugin.resolve.as_ref().ok_or("resolver")?;
         let Binding { params, limits, .. } = &question.binding;
         let output_bytes = output_bytes_max(siblings, limits.output_bytes);
-        let budget = self.granted(&question.binding, output_bytes);
+        let budget = self.granted(question, output_bytes);
         let mut ancestor = common_ancestor(siblings)
             .filter(|_| self.plugin.is_three_way)
             .cloned();
@@ -180,7 +180,7 @@ impl Caller<'_> {
 
     /// Upgrades one value, and reports it as a merge.
     pub(super) fn upgrade(&self, question: &Question, value: &Bytes) -> CallReport {
-        let budget = self.granted(&question.binding, upgraded_bytes_max(value));
+        let budget = self.granted(question, upgraded_bytes_max(value));
         let ran = self.run(&budget, async |store, instance| {
             self.upgrade_in(store, instance, question, value).await
         });
@@ -218,7 +218,7 @@ impl Caller<'_> {
     ) -> Result<CallReport, &'static str> {
         let function = self.plugin.validate.as_ref().ok_or("validator")?;
         let params = &question.binding.params;
-        let budget = self.granted(&question.binding, RESOLVED_SLACK_BYTES);
+        let budget = self.granted(question, RESOLVED_SLACK_BYTES);
         let ran = self.run(&budget, async |store, instance| {
             let validate = instance.get_typed_func::<ValidateGiven, (Result<(), RefusalTaken>,)>(
                 &mut *store,
@@ -250,15 +250,12 @@ impl Caller<'_> {
                 .get_typed_func::<(), (DescriptionTaken,)>(&mut *store, &plugin.describe)?;
             Ok(Ok(describe.call_async(store, ()).await?.0))
         });
-        let (taken, _) = ran
-            .result
-            .map_err(|failure| UploadError::Describe { failure })?;
+        let (taken, _) = ran.result.map_err(|failure| match failure {
+            // Its fuel lasts for a small part of that time.
+            GuestFailure::OutOfTime { limit_ms, .. } => UploadError::Busy { limit_ms },
+            failure => UploadError::Describe { failure },
+        })?;
         let description = Description::from(taken?);
-        if description.samples.len() > DESCRIPTION_SAMPLES_MAX {
-            let found = description.samples.len();
-            let message = format!("it has {found} samples; give at most {DESCRIPTION_SAMPLES_MAX}");
-            return Err(UploadError::Description { message });
-        }
         plugin::check_name(&description.name)?;
         plugin::check_version(&description.version)?;
         Ok(description)
@@ -282,13 +279,13 @@ impl Caller<'_> {
     }
 
     /// What a bucket grants, on this node's clock.
-    fn granted(&self, binding: &Binding, output_bytes: usize) -> Budget {
-        let limits = &binding.limits;
+    fn granted(&self, question: &Question, output_bytes: usize) -> Budget {
+        let allowance = question.allowance();
         let granted = Budget {
-            wall_ms: self.wall_ms.min(binding.wall_ms()),
-            memory_bytes: limits.memory_bytes,
-            log_lines: limits.log_lines,
-            ..self.budget(binding.fuel, output_bytes)
+            wall_ms: self.wall_ms.min(allowance.wall_ms),
+            memory_bytes: allowance.memory_bytes,
+            log_lines: question.binding.limits.log_lines,
+            ..self.budget(allowance.fuel, output_bytes)
         };
         match self.inline {
             None => granted,
@@ -328,13 +325,16 @@ impl Caller<'_> {
         store.set_max_component_handles(GUEST_HANDLES_MAX);
         store.set_epoch_deadline(budget.wall_ms.div_ceil(TICK_MS) + 1);
         let (mut phase, mut start_fuel) = (Phase::Start, budget.start_fuel);
-        let result = self.start(&mut store, start_fuel).and_then(|instance| {
-            phase = Phase::Call;
-            start_fuel -= store.get_fuel()?;
-            store.set_fuel(budget.fuel)?;
-            let taken = in_slices(call(&mut store, &instance))?;
-            Ok((taken, budget.fuel.saturating_sub(store.get_fuel()?)))
-        });
+        let mut pauses = 0;
+        let result = self
+            .start(&mut store, start_fuel, &mut pauses)
+            .and_then(|instance| {
+                phase = Phase::Call;
+                start_fuel -= store.get_fuel()?;
+                refuel(&mut store, budget.fuel)?;
+                let taken = in_slices(call(&mut store, &instance), &mut pauses)?;
+                Ok((taken, budget.fuel.saturating_sub(store.get_fuel()?)))
+            });
         let wall_us = started.elapsed().as_micros() as u64;
         let fuel = match phase {
             Phase::Start => 0,
@@ -357,26 +357,40 @@ impl Caller<'_> {
             fuel,
             start_fuel,
             memory_bytes: host.memory_bytes(),
+            pauses: pauses + host.pauses,
         }
     }
 
     /// Brings an instance up on fuel of its own, so that the call itself has exactly the bucket's.
-    fn start(&self, store: &mut Store<Host>, fuel: u64) -> wasmtime::Result<Instance> {
+    fn start(
+        &self,
+        store: &mut Store<Host>,
+        fuel: u64,
+        pauses: &mut u32,
+    ) -> wasmtime::Result<Instance> {
         store.fuel_async_yield_interval(Some(GUEST_SLICE_FUEL))?;
-        store.set_fuel(fuel)?;
-        in_slices(self.plugin.pre.instantiate_async(store))
+        refuel(store, fuel)?;
+        in_slices(self.plugin.pre.instantiate_async(store), pauses)
     }
+}
+
+fn refuel(store: &mut Store<Host>, fuel: u64) -> wasmtime::Result<()> {
+    store.data_mut().fuel_at_pause = fuel;
+    store.set_fuel(fuel)
 }
 
 /// Runs a guest to its end on this thread. It pauses after each slice of fuel, and waits for nothing else.
 ///
 /// The kernel lets a running thread finish its time slice of some milliseconds. Yielding gives the core to a request much sooner.
-fn in_slices<T>(guest: impl Future<Output = T>) -> T {
+fn in_slices<T>(guest: impl Future<Output = T>, pauses: &mut u32) -> T {
     let mut guest = pin!(guest);
     loop {
         match guest.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(result) => return result,
-            Poll::Pending => std::thread::yield_now(),
+            Poll::Pending => {
+                *pauses += 1;
+                std::thread::yield_now();
+            }
         }
     }
 }
@@ -398,6 +412,7 @@ impl<R> Ran<R> {
             fuel: self.fuel,
             start_fuel: self.start_fuel,
             memory_bytes: self.memory_bytes,
+            pauses: self.pauses,
             source: ReportSource::Call,
         }
     }

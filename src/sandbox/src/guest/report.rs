@@ -7,6 +7,7 @@
 use super::host::GuestLog;
 use super::wit_types::{DescriptionTaken, LawsTaken, SampleTaken};
 use rejoin_core::causality::version::Version;
+use rejoin_core::limits::DESCRIPTION_SAMPLES_MAX;
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 
@@ -23,6 +24,8 @@ pub struct CallReport {
     pub start_fuel: u64,
     /// The most linear memory that it had.
     pub memory_bytes: usize,
+    /// How often it offered its core to other threads.
+    pub pauses: u32,
     pub source: ReportSource,
 }
 
@@ -47,6 +50,7 @@ impl CallReport {
             fuel: 0,
             start_fuel: 0,
             memory_bytes: 0,
+            pauses: 0,
             source: ReportSource::Nowhere,
         }
     }
@@ -68,7 +72,10 @@ pub struct Description {
     pub version: String,
     /// The laws that the author claims; nobody has checked them yet.
     pub laws: Laws,
+    /// The first `DESCRIPTION_SAMPLES_MAX` that it gave.
     pub samples: Vec<Sample>,
+    /// How many more it gave.
+    pub samples_ignored: usize,
     /// It asks for the common ancestor of the siblings, with the extra `three-way`.
     pub is_three_way: bool,
 }
@@ -124,7 +131,13 @@ impl From<DescriptionTaken> for Description {
                 associative: taken.laws.contains(LawsTaken::ASSOCIATIVE),
                 idempotent: taken.laws.contains(LawsTaken::IDEMPOTENT),
             },
-            samples: taken.samples.into_iter().map(sample).collect(),
+            samples_ignored: taken.samples.len().saturating_sub(DESCRIPTION_SAMPLES_MAX),
+            samples: taken
+                .samples
+                .into_iter()
+                .take(DESCRIPTION_SAMPLES_MAX)
+                .map(sample)
+                .collect(),
         }
     }
 }

@@ -9,6 +9,7 @@
 use crate::upload_error::UploadError;
 use rejoin_core::limits::{
     GUEST_INSTANCES_MAX, GUEST_MEMORY_BYTES_MAX, GUEST_TABLE_ELEMENTS_MAX, PLUGIN_BYTES_DEFAULT,
+    PLUGIN_BYTES_MAX,
 };
 use std::ops::Range;
 use wasmparser::{FunctionBody, MemoryType, Operator, Parser, Payload, TableType};
@@ -59,6 +60,23 @@ impl Default for StructureLimits {
 }
 
 impl StructureLimits {
+    /// The limits for a plugin that was accepted before: no release has allowed an upload more, however it was configured.
+    pub fn for_stored() -> Self {
+        const FACTOR: u64 = (PLUGIN_BYTES_MAX / MIB) as u64;
+        let plain = Self::default();
+        Self {
+            plugin_bytes: PLUGIN_BYTES_MAX,
+            functions: plain.functions * FACTOR,
+            function_bytes: plain.function_bytes * FACTOR,
+            locals: plain.locals * FACTOR,
+            nesting: plain.nesting * 8,
+            branch_targets: plain.branch_targets * FACTOR,
+            items: plain.items * FACTOR,
+            data_segments: plain.data_segments * FACTOR,
+            modules: plain.modules,
+        }
+    }
+
     /// What an upload of so many bytes may have. Whoever sends an interpreter sends megabytes, so a small file is held to
     /// small limits whatever large ones may have. JavaScript was measured to have blocks 281 deep in 1.6 MB, Go 296 in 2 MB,
     /// and Python 13,484 functions, one of 426,843 bytes, 781 blocks, 15,849 branch targets and 4,446 exports in 18.4 MB.

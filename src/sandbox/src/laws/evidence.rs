@@ -12,7 +12,7 @@ use super::outcome::{Finding, TrialOutcome};
 use super::report::Counterexample;
 use super::trial::try_law;
 use super::written::{JsonBytes, WrittenSibling};
-use rejoin_core::bucket::{Binding, GuestLimits};
+use rejoin_core::bucket::{Binding, GuestLimits, Scaling};
 use rejoin_core::limits::FUEL_MAX;
 use rejoin_core::names::Digest;
 use serde::{Deserialize, Serialize};
@@ -203,6 +203,7 @@ impl Evidence {
             params: written.params.bytes().map_err(EvidenceError::Form)?,
             fuel: written.fuel.min(FUEL_MAX),
             limits: GuestLimits::default(),
+            scaling: Scaling::Off,
         })
     }
 

@@ -7,7 +7,7 @@
 use super::bounds::CALL_OVERHEAD_FUEL;
 use super::outcome::TrialOutcome;
 use bytes::Bytes;
-use rejoin_core::bucket::{Binding, GuestLimits};
+use rejoin_core::bucket::{Binding, GuestLimits, Scaling};
 use rejoin_core::causality::ancestry::assume_ancestor;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{GUEST_WALL_MS_MAX, KEY_BYTES_MAX};
@@ -263,6 +263,7 @@ impl<'a> Examiner<'a> {
             params: frame.params.clone(),
             fuel: self.candidate.fuel,
             limits: patient(),
+            scaling: Scaling::Off,
         }
     }
 

@@ -6,7 +6,7 @@
 
 use rejoin_core::limits::{BREAKER_FAILURES, BREAKER_REST_MS};
 
-/// The breaker of one plugin in one bucket.
+/// The breaker of one plugin, for one key or for a whole bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Breaker {
     /// Everybody is let through; so many failed in a row.

@@ -26,11 +26,12 @@ impl Name {
             return None;
         }
         let binding = &question.binding;
+        let allowance = question.allowance();
         let mut writer = Writer::with_capacity(bytes + 256);
         writer.raw(&binding.digest.0);
         writer.bytes(&binding.params);
-        writer.number(binding.fuel);
-        writer.number(binding.limits.memory_bytes as u64);
+        writer.number(allowance.fuel);
+        writer.number(allowance.memory_bytes as u64);
         writer.number(binding.limits.output_bytes as u64);
         writer.bytes(question.key.bytes());
         writer.number(siblings.len() as u64);

@@ -9,6 +9,7 @@
 
 mod breaker;
 mod budget;
+mod key_breakers;
 mod memo;
 mod plugin_limits;
 mod queue;
@@ -22,7 +23,7 @@ use crate::library::Library;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use memo::{Memo, Name};
-use plugin_limits::Tenants;
+use plugin_limits::{Lane, Tenants};
 use queue::{FairQueue, Pushed};
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::GuestFailure;
@@ -114,7 +115,7 @@ pub struct WorkersStatus {
 impl Workers {
     /// Starts the threads; at most `waiting_max` questions wait for them.
     ///
-    /// One plugin of one bucket runs on all threads but one, so that the others find one that is free soon.
+    /// One lane runs on all threads but one, so that the others find one that is free soon.
     pub fn start(
         library: Arc<Library>,
         threads: usize,
@@ -236,10 +237,10 @@ impl Shared {
     }
 
     fn push(&self, job: Job) {
-        let tenant = Tenant::of(&job.question);
+        let lane = Lane::of(&job.question);
         let mut state = lock(&self.state);
         let pushed = match state.open {
-            true => state.queue.push(&tenant, job),
+            true => state.queue.push(&lane, job),
             false => Pushed::Full(job),
         };
         drop(state);
@@ -252,7 +253,7 @@ impl Shared {
     }
 
     /// The next job, or none once the queue is closed.
-    async fn pop(&self) -> Option<(Tenant, Job)> {
+    async fn pop(&self) -> Option<(Lane, Job)> {
         loop {
             let mut changed = pin!(self.changed.notified());
             // From here on a change is not slept through, though it comes before the wait.
@@ -278,11 +279,11 @@ impl Shared {
     }
 
     async fn work(&self) {
-        while let Some((tenant, job)) = self.pop().await {
+        while let Some((lane, job)) = self.pop().await {
             let report = self.run(&job).await;
             self.finish(job, report);
-            lock(&self.state).queue.on_done(&tenant);
-            // Another thread may have left this tenant alone because of it.
+            lock(&self.state).queue.on_done(&lane);
+            // Another thread may have left this lane alone because of it.
             self.changed.notify_one();
         }
     }
@@ -309,21 +310,20 @@ impl Shared {
 
     /// After a panic the call runs again on a guest thread, which reports it.
     fn try_inline(&self, question: &Question) -> Option<CallReport> {
-        let tenant = Tenant::of(question);
-        if !lock(&self.tenants).streak(&tenant)?.allows_inline() {
+        let lane = Lane::of(question);
+        if !lock(&self.tenants).streak(&lane)?.allows_inline() {
             return None;
         }
         let answering = AssertUnwindSafe(|| self.answering.answer_inline(question));
         let report = catch_unwind(answering).unwrap_or_default();
         if report.is_none() {
-            lock(&self.tenants).streak(&tenant)?.on_miss();
+            lock(&self.tenants).streak(&lane)?.on_miss();
         }
         report
     }
 
     fn note(&self, question: &Question, number: u64, name: Option<Name>, report: &CallReport) {
-        let (tenant, binding) = (Tenant::of(question), &question.binding);
-        lock(&self.tenants).on_report(self.now_ms(), number, &tenant, binding, report);
+        lock(&self.tenants).on_report(self.now_ms(), number, question, report);
         if let Some(name) = name {
             lock(&self.memo).put(name, &report.answer);
         }

@@ -1,15 +1,15 @@
-//! What a node remembers of each plugin in each bucket: its breaker, what is left of its fuel, and whether its calls are short.
+//! What a node remembers of each plugin in each bucket: its breakers, what is left of its fuel, and whether its calls are short.
 //!
 //! Is told what time it is. Runs nothing and queues nothing.
 //!
-//! Invariant: a bucket's trouble with a plugin is no other bucket's, not even with the same plugin.
+//! Invariant: a bucket's trouble with a plugin is no other bucket's, and a key's trouble is no other key's (law 14).
 
 use super::breaker::Breaker;
 use super::budget::Budget;
+use super::key_breakers::KeyBreakers;
 use super::streak::Streak;
 use crate::guest::CallReport;
-use rejoin_core::bucket::Binding;
-use rejoin_core::limits::GUEST_TENANTS_MAX;
+use rejoin_core::limits::{FUEL_DEFAULT, GUEST_FUEL_PER_SECOND_DEFAULT, GUEST_TENANTS_MAX};
 use rejoin_core::names::{BucketId, Digest};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::{Ask, Question};
@@ -31,11 +31,32 @@ impl Tenant {
     }
 }
 
-#[derive(Debug, Clone, Copy)]
+/// A tenant's calls with small inputs, or those with large ones. They queue apart, so that small keys do not wait for large ones.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Lane {
+    pub tenant: Tenant,
+    pub is_large: bool,
+}
+
+impl Lane {
+    pub fn of(question: &Question) -> Self {
+        Self {
+            tenant: Tenant::of(question),
+            is_large: question.is_large(),
+        }
+    }
+}
+
+#[derive(Debug)]
 struct Known {
+    /// Of the whole bucket: for a plugin that fails on whatever it is given.
     breaker: Breaker,
+    keys: KeyBreakers,
+    /// The plugin works in this bucket, so its failures are caused by the data of single keys.
+    has_answered: bool,
     budget: Budget,
-    streak: Streak,
+    /// Of the small lane and of the large one.
+    streaks: [Streak; 2],
     used_ms: u64,
 }
 
@@ -60,8 +81,10 @@ impl Tenants {
         }
         let known = self.known.entry(tenant).or_insert_with(|| Known {
             breaker: Breaker::default(),
+            keys: KeyBreakers::default(),
+            has_answered: false,
             budget: Budget::full(rate, now_ms),
-            streak: Streak::default(),
+            streaks: Default::default(),
             used_ms: now_ms,
         });
         known.used_ms = now_ms;
@@ -74,7 +97,14 @@ impl Tenants {
             });
         }
         let rests = |left_ms| GuestFailure::Resting { digest, left_ms };
-        known.breaker.admit(now_ms, number).map_err(rests)?;
+        known
+            .keys
+            .admit(&question.key, now_ms, number)
+            .map_err(rests)?;
+        if let Err(left_ms) = known.breaker.admit(now_ms, number) {
+            known.keys.on_nothing(&question.key, now_ms, number);
+            return Err(rests(left_ms));
+        }
         Ok(number)
     }
 
@@ -83,27 +113,41 @@ impl Tenants {
         &mut self,
         now_ms: u64,
         number: u64,
-        tenant: &Tenant,
-        binding: &Binding,
+        question: &Question,
         report: &CallReport,
     ) {
-        let Some(known) = self.known.get_mut(tenant) else {
+        let Lane { tenant, is_large } = Lane::of(question);
+        let Some(known) = self.known.get_mut(&tenant) else {
             return;
         };
-        known.budget.spend(report.fuel);
-        known.streak.on_report(report);
+        known.budget.spend(charge(question, report));
+        known.streaks[usize::from(is_large)].on_report(report);
+        let key = &question.key;
         match &report.answer {
-            Answer::Failed(failure) if is_plugins_fault(failure, binding) => {
-                known.breaker.on_failure(now_ms, number);
+            Answer::Failed(failure) if is_plugins_fault(failure, question) => {
+                let is_new_key = known.keys.on_failure(key, now_ms, number);
+                if is_new_key && !is_large && !known.has_answered {
+                    known.breaker.on_failure(now_ms, number);
+                } else {
+                    known.breaker.on_nothing(now_ms, number);
+                }
             }
-            Answer::Failed(_) => known.breaker.on_nothing(now_ms, number),
-            Answer::Resolved { .. } | Answer::Judged { .. } => known.breaker.on_success(number),
+            Answer::Failed(_) => {
+                known.keys.on_nothing(key, now_ms, number);
+                known.breaker.on_nothing(now_ms, number);
+            }
+            Answer::Resolved { .. } | Answer::Judged { .. } => {
+                known.has_answered = true;
+                known.keys.on_success(key);
+                known.breaker.on_success(number);
+            }
         }
     }
 
-    /// The latest calls of a tenant that was admitted.
-    pub fn streak(&mut self, tenant: &Tenant) -> Option<&mut Streak> {
-        Some(&mut self.known.get_mut(tenant)?.streak)
+    /// The latest calls in a lane of a tenant that was admitted.
+    pub fn streak(&mut self, lane: &Lane) -> Option<&mut Streak> {
+        let known = self.known.get_mut(&lane.tenant)?;
+        Some(&mut known.streaks[usize::from(lane.is_large)])
     }
 
     /// The breaker of each tenant.
@@ -124,23 +168,49 @@ impl Tenants {
     }
 }
 
+/// What a call takes from its bucket's fuel per second.
+///
+/// One call on a large or a failing key can burn several seconds' worth of the default rate, and all other keys would go
+/// unmerged meanwhile. The threads of their lane bound large calls instead, and their breakers failing ones. A rate that the
+/// bucket chose counts everything.
+fn charge(question: &Question, report: &CallReport) -> u64 {
+    if question.binding.limits.fuel_per_second != GUEST_FUEL_PER_SECOND_DEFAULT {
+        report.fuel
+    } else if question.is_large() {
+        0
+    } else if matches!(report.answer, Answer::Failed(_)) {
+        report.fuel.min(FUEL_DEFAULT)
+    } else {
+        report.fuel
+    }
+}
+
 /// Whether asking the plugin again is likely to fail again, on whatever node.
 ///
-/// A clock is a node's own; but a guest that had all of its time, and still had fuel, has at least a part in it.
-fn is_plugins_fault(failure: &GuestFailure, binding: &Binding) -> bool {
-    match failure {
-        GuestFailure::OutOfTime { limit_ms, .. } => *limit_ms >= binding.wall_ms(),
-        failure => failure.is_deterministic(),
-    }
+/// A clock is a node's own; but a guest that had all of its time, and still had fuel, has at least a part in it. A large call
+/// has more fuel than time, and waiting takes some of that time: half of it is enough.
+fn is_plugins_fault(failure: &GuestFailure, question: &Question) -> bool {
+    let GuestFailure::OutOfTime { limit_ms, .. } = failure else {
+        return failure.is_deterministic();
+    };
+    let wall_ms = question.allowance().wall_ms;
+    *limit_ms
+        >= if question.is_large() {
+            wall_ms / 2
+        } else {
+            wall_ms
+        }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use bytes::Bytes;
+    use rejoin_core::bucket::Binding;
     use rejoin_core::causality::version::Version;
     use rejoin_core::limits::{BREAKER_FAILURES, BREAKER_REST_MS};
     use rejoin_core::names::{BucketName, Key};
+    use rejoin_core::reconcile::answer::Resolution;
 
     const DIGEST: Digest = Digest([1; 32]);
 
@@ -164,10 +234,19 @@ mod tests {
         }
     }
 
+    fn answered(fuel: u64) -> CallReport {
+        let resolution = Resolution::Pick(0);
+        CallReport {
+            answer: Answer::Resolved { resolution, fuel },
+            fuel,
+            ..CallReport::failed(GuestFailure::Busy)
+        }
+    }
+
     fn fail(tenants: &mut Tenants, question: &Question, failure: GuestFailure, times: u32) {
         for _ in 0..times {
             let report = CallReport::failed(failure.clone());
-            tenants.on_report(0, 1, &Tenant::of(question), &question.binding, &report);
+            tenants.on_report(0, 1, question, &report);
         }
     }
 
@@ -199,7 +278,7 @@ mod tests {
             fail(&mut tenants, &asked, failure, 2 * BREAKER_FAILURES);
         }
         assert!(tenants.admit(0, &asked).is_ok());
-        let limit_ms = asked.binding.wall_ms();
+        let limit_ms = asked.allowance().wall_ms;
         let digest = DIGEST;
         let endless = GuestFailure::OutOfTime { digest, limit_ms };
         fail(&mut tenants, &asked, endless, BREAKER_FAILURES);
@@ -212,9 +291,7 @@ mod tests {
         let asked = resolving("b");
         tenants.admit(0, &asked).unwrap();
         let fuel_per_second = asked.binding.limits.fuel_per_second;
-        let mut report = CallReport::failed(GuestFailure::Busy);
-        report.fuel = 2 * fuel_per_second;
-        tenants.on_report(0, 1, &Tenant::of(&asked), &asked.binding, &report);
+        tenants.on_report(0, 1, &asked, &answered(2 * fuel_per_second));
         let over = GuestFailure::OverBudget {
             digest: DIGEST,
             fuel_per_second,
@@ -223,6 +300,22 @@ mod tests {
         let validating = question("b", Ask::Validate(Version::value("v", 1)));
         assert!(tenants.admit(0, &validating).is_ok());
         assert!(tenants.admit(1_100, &asked).is_ok());
+    }
+
+    #[test]
+    fn large_call_is_charged_only_to_a_rate_that_the_bucket_chose() {
+        for (rate, is_charged) in [(GUEST_FUEL_PER_SECOND_DEFAULT, false), (1_000_000, true)] {
+            let mut tenants = Tenants::default();
+            let mut small = resolving("b");
+            small.binding.limits.fuel_per_second = rate;
+            let large = Question {
+                ask: Ask::Resolve(vec![Version::value(vec![0; 500_000], 1); 2]),
+                ..small.clone()
+            };
+            tenants.admit(0, &large).unwrap();
+            tenants.on_report(0, 1, &large, &answered(5 * rate));
+            assert_eq!(tenants.admit(0, &small).is_err(), is_charged, "{rate}");
+        }
     }
 
     #[test]

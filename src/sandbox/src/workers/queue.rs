@@ -1,19 +1,19 @@
-//! The questions that wait for a thread, by bucket and plugin, so that one bucket does not take all threads.
+//! The questions that wait for a thread, by lane, so that neither one bucket nor its large values take all threads.
 //!
 //! Takes turns among those who wait. Knows no threads and no time.
 //!
-//! Invariant: whoever has the most waiting gives way first, and no tenant runs on more threads than it may.
+//! Invariant: whoever has the most waiting gives way first, and no lane runs on more threads than it may.
 
-use super::plugin_limits::Tenant;
+use super::plugin_limits::Lane;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 
-/// Questions in the order in which they came, tenant by tenant.
+/// Questions in the order in which they came, lane by lane.
 pub struct FairQueue<J> {
-    waiting: BTreeMap<Tenant, VecDeque<J>>,
-    running: BTreeMap<Tenant, usize>,
+    waiting: BTreeMap<Lane, VecDeque<J>>,
+    running: BTreeMap<Lane, usize>,
     /// Who had the last turn.
-    last: Option<Tenant>,
+    last: Option<Lane>,
     total: usize,
     waiting_max: usize,
     running_max: usize,
@@ -22,13 +22,13 @@ pub struct FairQueue<J> {
 /// What became of a question that was to wait.
 pub enum Pushed<J> {
     In,
-    /// It is in, and this one, the latest of the longest tenant, is out.
+    /// It is in, and this one, the latest of the longest lane, is out.
     Instead(J),
     Full(J),
 }
 
 impl<J> FairQueue<J> {
-    /// At most so many wait, and so many of one tenant run.
+    /// At most so many wait, and so many of one lane run.
     pub fn new(waiting_max: usize, running_max: usize) -> Self {
         Self {
             waiting: BTreeMap::new(),
@@ -40,16 +40,13 @@ impl<J> FairQueue<J> {
         }
     }
 
-    pub fn push(&mut self, tenant: &Tenant, job: J) -> Pushed<J> {
+    pub fn push(&mut self, lane: &Lane, job: J) -> Pushed<J> {
         if self.total < self.waiting_max {
             self.total += 1;
-            self.waiting
-                .entry(tenant.clone())
-                .or_default()
-                .push_back(job);
+            self.waiting.entry(lane.clone()).or_default().push_back(job);
             return Pushed::In;
         }
-        let mine = self.waiting.get(tenant).map_or(0, VecDeque::len);
+        let mine = self.waiting.get(lane).map_or(0, VecDeque::len);
         let longest = self.waiting.values_mut().max_by_key(|jobs| jobs.len());
         let Some(longest) = longest.filter(|jobs| jobs.len() > mine + 1) else {
             return Pushed::Full(job);
@@ -57,46 +54,43 @@ impl<J> FairQueue<J> {
         let Some(out) = longest.pop_back() else {
             return Pushed::Full(job);
         };
-        self.waiting
-            .entry(tenant.clone())
-            .or_default()
-            .push_back(job);
+        self.waiting.entry(lane.clone()).or_default().push_back(job);
         Pushed::Instead(out)
     }
 
     /// The next question that may run. Whoever takes it says `on_done` afterwards.
-    pub fn pop(&mut self) -> Option<(Tenant, J)> {
-        let tenant = self.next_tenant()?.clone();
-        let jobs = self.waiting.get_mut(&tenant)?;
+    pub fn pop(&mut self) -> Option<(Lane, J)> {
+        let lane = self.next_lane()?.clone();
+        let jobs = self.waiting.get_mut(&lane)?;
         let job = jobs.pop_front()?;
         if jobs.is_empty() {
-            self.waiting.remove(&tenant);
+            self.waiting.remove(&lane);
         }
         self.total -= 1;
-        *self.running.entry(tenant.clone()).or_insert(0) += 1;
-        self.last = Some(tenant.clone());
-        Some((tenant, job))
+        *self.running.entry(lane.clone()).or_insert(0) += 1;
+        self.last = Some(lane.clone());
+        Some((lane, job))
     }
 
-    fn next_tenant(&self) -> Option<&Tenant> {
-        let may_run = |tenant: &&Tenant| {
-            let running = self.running.get(*tenant);
+    fn next_lane(&self) -> Option<&Lane> {
+        let may_run = |lane: &&Lane| {
+            let running = self.running.get(*lane);
             running.is_none_or(|running| *running < self.running_max)
         };
         let behind = match &self.last {
             Some(last) => self.waiting.range((Excluded(last), Unbounded)),
-            None => self.waiting.range::<Tenant, _>(..),
+            None => self.waiting.range::<Lane, _>(..),
         };
         let all = behind.chain(self.waiting.iter());
-        all.map(|(tenant, _)| tenant).find(may_run)
+        all.map(|(lane, _)| lane).find(may_run)
     }
 
-    /// A question of this tenant has been answered.
-    pub fn on_done(&mut self, tenant: &Tenant) {
-        if let Some(running) = self.running.get_mut(tenant) {
+    /// A question of this lane has been answered.
+    pub fn on_done(&mut self, lane: &Lane) {
+        if let Some(running) = self.running.get_mut(lane) {
             *running -= 1;
             if *running == 0 {
-                self.running.remove(tenant);
+                self.running.remove(lane);
             }
         }
     }
@@ -116,12 +110,17 @@ impl<J> FairQueue<J> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::workers::Tenant;
     use rejoin_core::names::{BucketId, BucketName, Digest};
 
-    fn tenant(bucket: &str) -> Tenant {
-        Tenant {
+    fn tenant(bucket: &str) -> Lane {
+        let tenant = Tenant {
             bucket: BucketId::new(&BucketName::new(bucket).unwrap(), 0),
             digest: Digest([1; 32]),
+        };
+        Lane {
+            tenant,
+            is_large: false,
         }
     }
 

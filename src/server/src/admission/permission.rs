@@ -111,6 +111,10 @@ impl Permission {
         self.has(|rights| rights.may_somewhere(role))
     }
 
+    pub(crate) fn is_admin(&self) -> bool {
+        self.has(|rights| rights.is_admin)
+    }
+
     fn has(&self, judge: impl FnOnce(&Rights) -> bool) -> bool {
         self.access.judge(&self.caller, judge).unwrap_or(false)
     }

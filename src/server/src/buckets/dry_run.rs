@@ -54,6 +54,7 @@ pub async fn page(
     if is_fuel_open {
         binding.fuel = node.membership.catalog().fuel_for(binding.digest, None);
     }
+    node.snapshot().scale(&mut binding);
     let staged = host.plugins.stage(binding.digest).await;
     staged.map_err(|error| status::missing("NO_SUCH_PLUGIN", format!("{error:#}")))?;
     let partitions = node.snapshot().placement.partitions();

@@ -356,6 +356,7 @@ impl InboxService {
         if given.fuel == 0 {
             binding.fuel = catalog.fuel_for(binding.digest, None);
         }
+        self.node.snapshot().scale(&mut binding);
         self.host
             .checks()
             .check_binding("resolver", &binding)

@@ -445,7 +445,7 @@ impl MembershipTask {
 
     async fn tell_shards(&self) {
         let snapshot = self.membership_node.snapshot();
-        let table = Arc::new(snapshot.catalog.bucket_table());
+        let table = Arc::new(snapshot.bucket_table());
         let removed = Arc::new(snapshot.catalog.removed_buckets());
         let is_paused = snapshot.catalog.policy().paused;
         for inbox in self.shard_router.all() {

@@ -83,7 +83,6 @@ fn bound(
         }
     };
     let binding = |now: Option<&Binding>| Binding {
-        digest,
         params: match (&request.params, now) {
             (Some(params), _) => params.clone(),
             (None, Some(now)) => now.params.clone(),
@@ -94,6 +93,7 @@ fn bound(
             fuel => fuel,
         },
         limits: now.map(|now| now.limits).unwrap_or_default(),
+        ..Binding::new(digest)
     };
     let mut wanted = before.clone();
     if as_resolver {

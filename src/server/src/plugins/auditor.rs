@@ -137,7 +137,7 @@ fn outcome(answer: &Answer) -> Option<proto::AuditResponse> {
         Answer::Failed(failure)
             if failure.is_deterministic() && !failure.to_string().contains("stack exhausted") =>
         {
-            (failure.to_string(), Some(0))
+            (failure.code().to_owned(), Some(0))
         }
         _ => return None,
     };
@@ -150,10 +150,20 @@ fn outcome(answer: &Answer) -> Option<proto::AuditResponse> {
 
 /// `None` if the peer's outcome proves nothing.
 fn agree(mine: &proto::AuditResponse, theirs: &proto::AuditResponse) -> Option<bool> {
+    let is_same_outcome = without_wording(&mine.outcome) == without_wording(&theirs.outcome);
     if mine.release == theirs.release {
-        return Some(mine == theirs);
+        return Some(is_same_outcome && mine.fuel == theirs.fuel);
     }
-    theirs.fuel.map(|_| mine.outcome == theirs.outcome)
+    // Another release may count fuel differently, so running out of it on either side proves nothing.
+    mine.fuel.and(theirs.fuel).map(|_| is_same_outcome)
+}
+
+/// Earlier releases send a failure's whole message, which begins with its code.
+fn without_wording(outcome: &str) -> &str {
+    match outcome.split_once(' ') {
+        Some((code, _)) if code.starts_with('R') => code,
+        _ => outcome,
+    }
 }
 
 /// The evidence, as a fixture of `rejoin plugin test` that expects this node's answer. A third machine can then decide.
@@ -182,6 +192,31 @@ fn fixture(question: &Question, answer: &Answer, name: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn failed(failure: GuestFailure) -> proto::AuditResponse {
+        outcome(&Answer::Failed(failure)).unwrap()
+    }
+
+    #[test]
+    fn failures_are_compared_by_code_in_every_release() {
+        let digest = digest_of(b"plugin");
+        let trap = |message: &str| {
+            let message = message.to_owned();
+            failed(GuestFailure::Trap { digest, message })
+        };
+        let earlier = |outcome: &str| proto::AuditResponse {
+            outcome: outcome.to_owned(),
+            fuel: Some(0),
+            release: "0.1.0".to_owned(),
+        };
+        let mine = trap("one wording");
+        assert_eq!(agree(&mine, &trap("another wording")), Some(true));
+        assert_eq!(agree(&mine, &earlier("R001 it trapped")), Some(true));
+        assert_eq!(agree(&mine, &earlier("R004 a bad answer")), Some(false));
+        assert_eq!(agree(&mine, &earlier("picked 0")), Some(false));
+        let out_of_fuel = failed(GuestFailure::OutOfFuel { digest, fuel: 1 });
+        assert_eq!(agree(&out_of_fuel, &earlier("picked 0")), None);
+    }
 
     #[test]
     fn between_releases_only_the_bytes_are_compared() {

@@ -12,10 +12,12 @@ use rejoin_core::limits::versions::STAGE_TIMEOUT_MS;
 use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::metadata::grade::Action;
 use rejoin_core::names::{BucketId, BucketName};
+use rejoin_core::reconcile::answer::GuestFailure;
 use rejoin_core::replica::layout::{ReplicaRole, keys_range};
 use rejoin_core::replica::record::Record;
 use rejoin_core::replica::storage::{Storage as _, StorageError};
 use rejoin_core::ring::partition::Partitions;
+use rejoin_sandbox::guest::ParamsError;
 use rejoin_sandbox::laws::admission::{LiveSet, Terms};
 use rejoin_sandbox::laws::bounds::LIVE_CASES_MAX;
 use rejoin_sandbox::laws::report::LawReport;
@@ -69,11 +71,22 @@ impl BindingChecks<'_> {
         {
             return Err(status::unlawful(&incident.finding));
         }
+        let resolver = properties.policy.resolver();
+        let facts = resolver.and_then(|resolver| catalog.plugin(resolver.digest));
+        let is_ungraded = facts.is_some_and(|facts| facts.graded.is_none());
         let report = match self.check_resolver(bucket, properties).await {
             Ok(Some(report)) => report,
             Ok(None) => return Ok(()),
             Err(error @ UploadError::LawsUnchecked { .. }) => {
                 return Err(status::unchecked(&error));
+            }
+            // A restored plugin that today's check refuses can still show its merges.
+            Err(error) if is_ungraded && !error.is_hosts_fault() => {
+                if merge_on_put == Some(true) {
+                    return Err(status::unlawful(&error.to_string()));
+                }
+                properties.merge_on_put = false;
+                return Ok(());
             }
             Err(error) => return Err(status::of_upload(error)),
         };
@@ -134,6 +147,10 @@ impl BindingChecks<'_> {
             .in_turn(move |library| library.check_params(binding.digest, &binding.params));
         match asked.await {
             Ok(Ok(())) => Ok(()),
+            // Its fuel lasts for a small part of that time.
+            Ok(Err(ParamsError::Failed(GuestFailure::OutOfTime { limit_ms, .. }))) => {
+                Err(status::of_upload(UploadError::Busy { limit_ms }))
+            }
             Ok(Err(error)) => {
                 let error = format!("the params of the {role} were not accepted: {error}");
                 Err(status::invalid("BAD_PARAMS", error))

@@ -3,7 +3,8 @@
 //! Checks, compiles and runs nothing itself: `sandbox` does. A plugin is known by the digest of its bytes, so
 //! it does not matter which peer they come from.
 //!
-//! Invariant: bytes from a peer pass the same checks as bytes from a client.
+//! Invariant: bytes from a peer are inspected and compiled here like any others, but this node's limits for new uploads do not
+//! apply to them: the cluster has accepted the plugin (law 10).
 
 use super::law_check::LawCheckRunner;
 use crate::admission::authorization::ResponseStream;
@@ -18,7 +19,7 @@ use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_core::limits::versions::UPLOADS_MAX;
 use rejoin_core::metadata::incident::{Incident, IncidentScope};
 use rejoin_core::names::{BucketName, Digest};
-use rejoin_sandbox::library::{Library, name_of};
+use rejoin_sandbox::library::{Library, Origin, name_of};
 use rejoin_sandbox::upload_error::UploadError;
 use rejoin_system::supervisor::{blocking, for_request, until_stopped};
 use rejoin_wire::proto::peer as proto;
@@ -142,7 +143,7 @@ impl Plugins {
 
     async fn fetch_here(&self, digest: Digest) -> anyhow::Result<()> {
         let bytes = self.fetch(digest).await?;
-        self.library.admit(bytes).await?;
+        self.library.admit_from(bytes, Origin::Stored).await?;
         tracing::info!(?digest, "fetched a plugin");
         Ok(())
     }

@@ -30,9 +30,9 @@ impl Plugins for PluginsService {
         request: Request<Streaming<proto::PushRequest>>,
     ) -> Result<Response<proto::PushResponse>, Status> {
         lookup::check_editable(&self.node)?;
-        let author = Arc::clone(&Permission::of(&request)?.caller.name);
-        let bytes = uploads::receive(&self.host, request.into_inner()).await?;
-        let pushed = uploads::push(&self.host, bytes, author).await?;
+        let uploader = uploads::uploader(&request)?;
+        let bytes = uploads::receive(&self.host, request.into_inner(), uploader.origin).await?;
+        let pushed = uploads::push(&self.host, bytes, uploader).await?;
         let digest = pushed.plugin.as_ref().map(|plugin| plugin.digest.clone());
         Ok(about_plugin(digest, pushed))
     }
@@ -44,9 +44,9 @@ impl Plugins for PluginsService {
         request: Request<Streaming<proto::PushRequest>>,
     ) -> Result<Response<Self::UploadStream>, Status> {
         lookup::check_editable(&self.node)?;
-        let author = Arc::clone(&Permission::of(&request)?.caller.name);
-        let bytes = uploads::receive(&self.host, request.into_inner()).await?;
-        uploads::upload(&self.host, bytes, author).map(Response::new)
+        let uploader = uploads::uploader(&request)?;
+        let bytes = uploads::receive(&self.host, request.into_inner(), uploader.origin).await?;
+        uploads::upload(&self.host, bytes, uploader).map(Response::new)
     }
 
     /// A caller that may activate plugins in any bucket sees all plugins; other callers see those of their buckets.

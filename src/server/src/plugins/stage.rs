@@ -9,11 +9,11 @@ use super::distribution::{Plugins, decode_digest};
 use super::host::PluginHost;
 use crate::peers::client::client;
 use bytes::Bytes;
-use rejoin_core::bucket::{Binding, GuestLimits};
+use rejoin_core::bucket::Binding;
 use rejoin_core::limits::FUEL_MAX;
 use rejoin_core::limits::versions::STAGE_TIMEOUT_MS;
 use rejoin_core::names::{Digest, NodeId};
-use rejoin_sandbox::sample_run::SampleRun;
+use rejoin_sandbox::sample_run::{FAILURE_CODES_SINCE, FailureForm, SampleRun};
 use rejoin_wire::proto::peer as proto;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -110,6 +110,11 @@ pub async fn stage_everywhere(host: &PluginHost, binding: &Binding) -> Vec<(Node
     let node = &host.node;
     let connected = node.peers.connected();
     let snapshot = node.snapshot();
+    let form = if snapshot.cluster_version() >= FAILURE_CODES_SINCE {
+        FailureForm::Code
+    } else {
+        FailureForm::Text
+    };
     let members = snapshot.placement.nodes().iter().cloned();
     let staged = members.map(|member| {
         let channel = connected.iter().find(|(node, _)| *node == member);
@@ -118,11 +123,13 @@ pub async fn stage_everywhere(host: &PluginHost, binding: &Binding) -> Vec<(Node
             let limit = Duration::from_millis(STAGE_TIMEOUT_MS);
             let said = match channel {
                 _ if member == *node.id() => {
-                    let rehearsed = host.plugins.rehearse(binding.clone());
+                    let rehearsed = host.plugins.rehearse(binding.clone(), form);
                     tokio::time::timeout(limit, rehearsed).await
                 }
                 None => return (member, Staged::Down),
-                Some(channel) => tokio::time::timeout(limit, stage_at(channel, binding)).await,
+                Some(channel) => {
+                    tokio::time::timeout(limit, stage_at(channel, binding, form)).await
+                }
             };
             let said = match said {
                 Ok(Ok(rehearsal)) => Staged::Ready(rehearsal),
@@ -142,12 +149,16 @@ pub struct RehearseError(pub String);
 
 impl Plugins {
     /// Makes a plugin ready on this node and tries it on its samples, away from the asynchronous threads.
-    pub async fn rehearse(self: &Arc<Self>, binding: Binding) -> Result<SampleRun, RehearseError> {
+    pub async fn rehearse(
+        self: &Arc<Self>,
+        binding: Binding,
+        form: FailureForm,
+    ) -> Result<SampleRun, RehearseError> {
         let staged = self.stage(binding.digest).await;
         staged.map_err(|error| RehearseError(format!("{error:#}")))?;
         let rehearsed = self
             .law_checks()
-            .in_turn(move |library| library.rehearse(&binding));
+            .in_turn(move |library| library.rehearse(&binding, form));
         match rehearsed.await {
             Ok(rehearsed) => rehearsed.map_err(|failure| RehearseError(failure.to_string())),
             Err(error) => Err(RehearseError(error.to_string())),
@@ -155,12 +166,17 @@ impl Plugins {
     }
 }
 
-async fn stage_at(channel: Channel, binding: &Binding) -> Result<SampleRun, RehearseError> {
+async fn stage_at(
+    channel: Channel,
+    binding: &Binding,
+    form: FailureForm,
+) -> Result<SampleRun, RehearseError> {
     let request = proto::StagePluginRequest {
         digest: Bytes::copy_from_slice(&binding.digest.0),
         rehearse: Some(proto::Rehearse {
             params: binding.params.clone(),
             fuel: binding.fuel,
+            failures_by_code: form == FailureForm::Code,
         }),
     };
     let failed = |why: &str| Err(RehearseError(why.to_owned()));
@@ -193,14 +209,22 @@ pub async fn serve_stage(
             Ok(()) => Ok(None),
             Err(error) => Err(format!("{error:#}")),
         },
-        Some(proto::Rehearse { params, fuel }) => {
+        Some(proto::Rehearse {
+            params,
+            fuel,
+            failures_by_code,
+        }) => {
             let binding = Binding {
-                digest,
                 params,
                 fuel: fuel.clamp(1, FUEL_MAX),
-                limits: GuestLimits::default(),
+                ..Binding::new(digest)
             };
-            let rehearsed = plugins.rehearse(binding).await;
+            let form = if failures_by_code {
+                FailureForm::Code
+            } else {
+                FailureForm::Text
+            };
+            let rehearsed = plugins.rehearse(binding, form).await;
             rehearsed.map(Some).map_err(|error| error.to_string())
         }
     };

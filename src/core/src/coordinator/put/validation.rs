@@ -19,7 +19,7 @@ impl PutCoordinator {
     /// A guest was asked; returns its deadline.
     pub fn on_asked(&mut self, now: Millis, question: &Question) -> Millis {
         let until = match &question.ask {
-            Ask::Resolve(_) => resolve_by(now, self.deadline, &question.binding),
+            Ask::Resolve(siblings) => resolve_by(now, self.deadline, &question.binding, siblings),
             Ask::Validate(_) => judge_by(now, self.deadline),
         };
         self.slice = (now, until);
@@ -45,7 +45,8 @@ impl PutCoordinator {
     /// Queues the put behind another put's merge, with the same timeout as for its own merge.
     pub fn on_line(&mut self, now: Millis) {
         if let Some(binding) = self.properties.policy.resolver() {
-            self.slice = (now, resolve_by(now, self.deadline, binding));
+            let own = std::slice::from_ref(&self.request.version);
+            self.slice = (now, resolve_by(now, self.deadline, binding, own));
             self.phase = Phase::InLine;
         }
     }

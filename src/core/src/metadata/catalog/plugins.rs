@@ -5,7 +5,7 @@
 //! Invariant: a plugin that a bucket uses exists, even if a node that did not know of that use removed it.
 
 use super::Catalog;
-use crate::bucket::{Binding, Properties};
+use crate::bucket::{Binding, Properties, Scaling};
 use crate::limits::{FUEL_DEFAULT, PLUGINS_REMOVED_MAX};
 use crate::metadata::row::{Fact, PluginFacts, RemovedPlugin, Subject};
 use crate::names::{BucketName, Digest};
@@ -99,6 +99,16 @@ impl Catalog {
         match before {
             Some(before) if before.fuel != measured(before.digest) => before.fuel,
             _ => measured(digest),
+        }
+    }
+
+    /// Which limits of a binding are defaults, and grow with the input. A binding does not record who chose its fuel: as in
+    /// `fuel_for`, the amount that the plugin was measured to need counts as the default.
+    pub fn scaling_of(&self, binding: &Binding) -> Scaling {
+        if binding.fuel == self.fuel_for(binding.digest, None) {
+            Scaling::FuelAndMemory
+        } else {
+            Scaling::Memory
         }
     }
 

@@ -228,7 +228,7 @@ impl Shadows {
             binding: shadow.clone(),
             ..question.clone()
         };
-        let deadline = Instant::now() + Duration::from_millis(2 * shadow.wall_ms());
+        let deadline = Instant::now() + Duration::from_millis(2 * asked.allowance().wall_ms);
         let answer = workers.ask(asked, Some(deadline)).await.answer;
         self.note(&question, &shadow, |report| {
             report.compare(&question, said, answer, value_bytes_max);

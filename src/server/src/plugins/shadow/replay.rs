@@ -183,10 +183,14 @@ impl Replay {
 
     fn ask(&mut self, key: &Key, set: Vec<Version>) {
         self.sets += 1;
-        let question = |binding: &Binding| Question {
-            key: key.clone(),
-            binding: binding.clone(),
-            ask: Ask::Resolve(set.clone()),
+        let question = |binding: &Binding| {
+            let mut binding = binding.clone();
+            self.snapshot.scale(&mut binding);
+            Question {
+                key: key.clone(),
+                binding,
+                ask: Ask::Resolve(set.clone()),
+            }
         };
         let active = question(&self.active);
         let said = self.by.library.answer(&active).answer;

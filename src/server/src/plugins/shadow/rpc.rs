@@ -69,7 +69,7 @@ async fn tried(
             0 => node.membership.catalog().fuel_for(digest, Some(bound)),
             fuel => fuel,
         },
-        limits: bound.limits,
+        ..bound.clone()
     };
     let percent = match u8::try_from(request.percent) {
         Ok(0) => SHADOW_PERCENT_DEFAULT,

@@ -10,12 +10,13 @@ pub(crate) mod rpc;
 use super::distribution::{Plugins, PushError};
 use crate::peers::client::client;
 use bytes::Bytes;
+use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::limits::versions::{STAGE_TIMEOUT_MS, UPLOAD_STAGE_MS_MAX};
 use rejoin_core::metadata::row::PluginFacts;
 use rejoin_core::names::{Digest, NodeId};
 use rejoin_sandbox::laws::evidence::Evidence;
 use rejoin_sandbox::laws::report::{LawReport, SearchCoverage};
-use rejoin_sandbox::library::{Admitted, name_of};
+use rejoin_sandbox::library::{Admitted, Origin, name_of};
 use rejoin_system::supervisor::for_request;
 use rejoin_wire::proto::peer as proto;
 use std::sync::Arc;
@@ -58,6 +59,13 @@ pub struct UploadProgress {
     pub refusals: Vec<(NodeId, String)>,
 }
 
+/// Who sends a plugin, and from where.
+pub struct Uploader {
+    pub author: Arc<str>,
+    /// `Stored` if an administrator restores it from a backup.
+    pub origin: Origin,
+}
+
 /// An upload that goes on when this is dropped.
 pub struct Upload {
     pub progress: watch::Receiver<UploadProgress>,
@@ -75,13 +83,13 @@ impl Plugins {
     pub fn upload(
         self: &Arc<Self>,
         (bytes, place): (Bytes, OwnedSemaphorePermit),
-        author: Arc<str>,
+        uploader: Uploader,
     ) -> Upload {
         let (told, progress) = watch::channel(UploadProgress::default());
         let plugins = Arc::clone(self);
         let end = for_request("an upload", async move {
             let _place = place;
-            plugins.take_in(bytes, &author, &told).await
+            plugins.take_in(bytes, &uploader, &told).await
         });
         Upload { progress, end }
     }
@@ -90,15 +98,15 @@ impl Plugins {
     async fn take_in(
         &self,
         bytes: Bytes,
-        author: &str,
+        uploader: &Uploader,
         told: &watch::Sender<UploadProgress>,
     ) -> Result<(), PushError> {
         let arriving = self.arriving.read().await;
         let was_here = self.library().has(name_of(&bytes).await?).await?;
-        let admitted = self.library().admit(bytes).await?;
+        let admitted = self.library().admit_from(bytes, uploader.origin).await?;
         let digest = admitted.digest;
         told.send_modify(|progress| progress.phase = Phase::Checking);
-        let accepted = Arc::new(self.accept(&admitted, author, was_here).await?);
+        let accepted = Arc::new(self.accept(&admitted, uploader, was_here).await?);
         drop(arriving); // The catalog names it now.
         told.send_modify(|progress| {
             progress.phase = Phase::Staging;
@@ -112,7 +120,7 @@ impl Plugins {
     async fn accept(
         &self,
         admitted: &Admitted,
-        author: &str,
+        uploader: &Uploader,
         was_here: bool,
     ) -> Result<Accepted, PushError> {
         let digest = admitted.digest;
@@ -134,12 +142,18 @@ impl Plugins {
             }
             return Err(taken);
         }
-        let graded = self.law_checks().check_upload(admitted.clone()).await;
+        let graded = match self.law_checks().check_upload(admitted.clone()).await {
+            Err(error) if uploader.origin == Origin::Stored && !error.is_hosts_fault() => {
+                tracing::warn!(%digest, %error, "a restored plugin fails today's check and gets no grade");
+                Ok(None)
+            }
+            graded => graded.map(Some),
+        };
         if graded.is_err() && known.is_none() {
             self.forget(digest).await?;
         }
         let report = graded?;
-        let facts = facts(admitted, &report);
+        let facts = facts(admitted, report.as_ref());
         {
             let _naming = self.naming.lock().await;
             // Another push may have taken the name during the check.
@@ -148,7 +162,7 @@ impl Plugins {
                 return Err(taken);
             }
             self.membership
-                .add_plugin(digest, facts.clone(), author)
+                .add_plugin(digest, facts.clone(), &uploader.author)
                 .await?;
         }
         // Or at another node, at the same time.
@@ -159,8 +173,12 @@ impl Plugins {
         Ok(Accepted {
             digest,
             facts,
-            evidence: report.failures.iter().map(Evidence::of).collect(),
-            coverage: report.coverage,
+            evidence: report
+                .iter()
+                .flat_map(|report| &report.failures)
+                .map(Evidence::of)
+                .collect(),
+            coverage: report.and_then(|report| report.coverage),
         })
     }
 
@@ -224,7 +242,7 @@ async fn stage_until(channel: Channel, digest: Digest, end: Instant) -> Result<(
     ))
 }
 
-fn facts(admitted: &Admitted, report: &LawReport) -> PluginFacts {
+fn facts(admitted: &Admitted, report: Option<&LawReport>) -> PluginFacts {
     PluginFacts {
         name: admitted.description.name.clone(),
         version: admitted.description.version.clone(),
@@ -232,7 +250,7 @@ fn facts(admitted: &Admitted, report: &LawReport) -> PluginFacts {
         is_resolver: admitted.roles.resolver,
         is_validator: admitted.roles.validator,
         laws: admitted.description.laws.names(),
-        graded: report.graded(),
-        fuel: report.fuel_granted(),
+        graded: report.and_then(LawReport::graded),
+        fuel: report.map_or(FUEL_DEFAULT, LawReport::fuel_granted),
     }
 }

@@ -4,26 +4,29 @@
 //!
 //! Invariant: an incomplete upload leaves nothing behind.
 
-use super::{Phase, Upload, UploadProgress};
+use super::{Phase, Upload, UploadProgress, Uploader};
+use crate::admission::permission::Permission;
 use crate::node::Node;
 use crate::plugins::distribution::PushError;
 use crate::plugins::host::PluginHost;
 use crate::status;
 use bytes::{Bytes, BytesMut};
+use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_core::metadata::row::PluginFacts;
 use rejoin_core::names::Digest;
-use rejoin_sandbox::library::name_of;
+use rejoin_sandbox::library::{Origin, name_of};
 use rejoin_sandbox::upload_error::UploadError;
 use rejoin_system::running_time::timeout;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::push_request::Part;
+use rejoin_wire::upload::RESTORED_HEADER;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinError;
 use tokio_stream::Stream;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
 /// How long a client may take between two chunks.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,16 +43,30 @@ pub type Received = (Bytes, OwnedSemaphorePermit);
 /// The progress stream of `Upload`.
 pub type UploadEvents = Pin<Box<dyn Stream<Item = Result<proto::UploadProgress, Status>> + Send>>;
 
+/// Who sends a request. Only an administrator, who may restore backups, can say that a plugin comes from one.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+pub fn uploader<T>(request: &Request<T>) -> Result<Uploader, Status> {
+    let permission = Permission::of(request)?;
+    let is_restored = request.metadata().contains_key(RESTORED_HEADER);
+    let origin = if is_restored && permission.is_admin() {
+        Origin::Stored
+    } else {
+        Origin::Upload
+    };
+    let author = Arc::clone(&permission.caller.name);
+    Ok(Uploader { author, origin })
+}
+
 /// Processes a plugin and streams the progress.
 #[allow(clippy::result_large_err)] // Its caller returns it as it is.
 pub fn upload(
     host: &PluginHost,
     received: Received,
-    author: Arc<str>,
+    uploader: Uploader,
 ) -> Result<UploadEvents, Status> {
     let node = &host.node;
     check_room(node)?;
-    let upload = host.plugins.upload(received, author);
+    let upload = host.plugins.upload(received, uploader);
     let told = (Arc::clone(node), upload);
     let told = futures_util::stream::unfold(Some(told), |told| async move {
         let (node, mut upload) = told?;
@@ -71,11 +88,11 @@ pub fn upload(
 pub async fn push(
     host: &PluginHost,
     received: Received,
-    author: Arc<str>,
+    uploader: Uploader,
 ) -> Result<proto::PushResponse, Status> {
     let node = &host.node;
     check_room(node)?;
-    let Upload { progress, end } = host.plugins.upload(received, author);
+    let Upload { progress, end } = host.plugins.upload(received, uploader);
     if let Ok(ended) = tokio::time::timeout(PUSH_PATIENCE, end).await {
         finished(ended)?;
     }
@@ -156,10 +173,14 @@ fn last(node: &Node, progress: &UploadProgress) -> proto::UploadProgress {
 pub async fn receive(
     host: &PluginHost,
     parts: Streaming<proto::PushRequest>,
+    origin: Origin,
 ) -> Result<Received, Status> {
-    let node = &host.node;
+    let limit = match origin {
+        Origin::Upload => host.node.config.plugin_bytes_max,
+        Origin::Stored => PLUGIN_BYTES_MAX,
+    };
     let place = host.plugins.place()?;
-    let received = tokio::time::timeout(RECEIVE_TIMEOUT, receive_parts(node, parts)).await;
+    let received = tokio::time::timeout(RECEIVE_TIMEOUT, receive_parts(parts, limit)).await;
     match received {
         Ok(received) => Ok((received?, place)),
         Err(_) => {
@@ -173,14 +194,13 @@ pub async fn receive(
 }
 
 async fn receive_parts(
-    node: &Node,
     mut parts: Streaming<proto::PushRequest>,
+    limit: usize,
 ) -> Result<Bytes, Status> {
     let Some(Part::Start(start)) = next(&mut parts).await? else {
         let error = "the first message has to be `start`, with the size of what follows";
         return Err(status::invalid("NO_START", error));
     };
-    let limit = node.config.plugin_bytes_max;
     if start.size_bytes > limit as u64 {
         let found = usize::try_from(start.size_bytes).unwrap_or(usize::MAX);
         return Err(status::of_upload(UploadError::TooLarge { found, limit }));
