@@ -9,7 +9,8 @@ use super::gossip::{Gossip, Reply};
 use super::opinions::{Opinions, Suspicion};
 use super::plan::{ChangePlan, PlanError, Requester, Wish, electorate, plan};
 use super::snapshot::{
-    CommitError, MembershipEffect, NodeIdentity, PartitionStage, ProposalId, Snapshot, placement_of,
+    CommitError, MembershipEffect, NodeIdentity, PartitionStage, ProposalId, Snapshot, TooEarly,
+    placement_of,
 };
 use crate::bucket::transition::TransitionReport;
 use crate::limits::{
@@ -27,6 +28,9 @@ use crate::ring::partition::PartitionId;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// From this version of the peer protocol on, nodes answer [`Gossip::Question`].
+const CONFIRMS_SINCE: u32 = 5;
 
 /// The membership state machine of one node.
 #[derive(Debug)]
@@ -344,16 +348,38 @@ impl MembershipNode {
                     let (wish, expected) = (&proposal.wish, proposal.expected);
                     self.commit_asked(wish, expected, asked, effects)
                 }
-                false => Err(CommitError::Minority {
-                    agreeing,
-                    needed: all.len() / 2 + 1,
-                    of: all.len(),
-                }),
+                false => Err(self.why_no_majority(&all, &proposal.agreeing)),
             };
             effects.push(MembershipEffect::Decided {
                 id: proposal.id,
                 outcome: outcome.map(Box::new),
             });
+        }
+    }
+
+    /// A node of an earlier release never confirms, so its silence is no sign of a partition and no reason to use force.
+    fn why_no_majority(&self, all: &BTreeSet<NodeId>, agreeing: &BTreeSet<NodeId>) -> CommitError {
+        let needed = all.len() / 2 + 1;
+        let lacking: Vec<NodeId> = all
+            .difference(agreeing)
+            .filter(|node| {
+                let facts = self.snapshot.catalog.node(node);
+                facts.is_some_and(|facts| facts.speaks.max < CONFIRMS_SINCE)
+            })
+            .cloned()
+            .collect();
+        let agreeing = all.intersection(agreeing).count();
+        if agreeing + lacking.len() >= needed {
+            return CommitError::TooEarly(TooEarly {
+                what: "a change of the members",
+                needed: CONFIRMS_SINCE,
+                lacking,
+            });
+        }
+        CommitError::Minority {
+            agreeing,
+            needed,
+            of: all.len(),
         }
     }
 

@@ -236,6 +236,9 @@ pub enum CommitError {
         needed: usize,
         of: usize,
     },
+    /// The nodes that are missing for a majority cannot confirm a change.
+    #[error(transparent)]
+    TooEarly(TooEarly),
     #[error("{0} changes of the members wait for a majority already; try again in a moment")]
     Busy(usize),
 }

@@ -17,7 +17,9 @@ use rejoin_core::membership::snapshot::{
 };
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::metadata::departure::DiskId;
-use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts};
+use rejoin_core::metadata::facts::{
+    MembershipPolicy, NodeFacts, PROTOCOL_MAX, PROTOCOL_MIN, Speaks,
+};
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::{NodeId, Now};
 use rejoin_core::ring::change::{ChangeProgress, RingChange};
@@ -58,6 +60,8 @@ struct Town {
     decided: BTreeMap<(NodeId, ProposalId), Result<u64, CommitError>>,
     /// What the data folders are called; those that are not here have no name.
     names_of_disks: BTreeMap<NodeId, DiskId>,
+    /// The highest protocol version of the nodes that run an earlier release.
+    protocols: BTreeMap<NodeId, u32>,
 }
 
 impl Town {
@@ -71,6 +75,7 @@ impl Town {
             drains: true,
             decided: BTreeMap::new(),
             names_of_disks: BTreeMap::new(),
+            protocols: BTreeMap::new(),
         };
         for place in 0..founders {
             let disk = DiskId(place as u64 + 1);
@@ -103,6 +108,10 @@ impl Town {
                 peer_address: format!("127.0.0.1:{}", 7101 + place),
                 weight: 1,
                 disk: self.names_of_disks.get(&id).copied().unwrap_or_default(),
+                speaks: Speaks {
+                    min: PROTOCOL_MIN,
+                    max: self.protocols.get(&id).copied().unwrap_or(PROTOCOL_MAX),
+                },
                 ..NodeFacts::default()
             },
             token: token.map(|token| Bytes::from_static(token).into()),
@@ -116,6 +125,16 @@ impl Town {
             .expect("in bounds");
         self.memberships.insert(id.clone(), membership);
         self.carry_out(&id, effects);
+    }
+
+    /// Restarts nodes with this as their highest protocol version, and lets the others hear of it.
+    fn restart_speaking(&mut self, places: &[usize], protocol: u32) {
+        for &place in places {
+            self.protocols.insert(node(place), protocol);
+            let catalog = Catalog::clone(&self.memberships[&node(place)].snapshot().catalog);
+            self.start(place, catalog, Some(TOKEN));
+        }
+        self.run(5_000);
     }
 
     /// A node without a catalog that knows one seed.
@@ -837,6 +856,54 @@ fn a_node_that_hears_late_how_far_an_interrupted_change_came_takes_back_what_it_
         refuted.primaries(partition, 3),
         begun.primaries(partition, 3)
     );
+}
+
+#[test]
+fn pause_is_where_protocol_4_reads_it_and_outlasts_the_upgrade() {
+    let paused = |paused| MembershipPolicy {
+        paused,
+        ..MembershipPolicy::default()
+    };
+    // What a node of protocol 4 reads, and what this release reads.
+    let read = |town: &Town| {
+        let catalog = &town.memberships[&node(1)].snapshot().catalog;
+        let old = catalog.fact(&Subject::Policy) == Some(&Fact::Policy(paused(true)));
+        (old, catalog.policy().paused)
+    };
+    for was_paused_before in [false, true] {
+        let mut town = Town::of(5, 3);
+        town.run(5_000);
+        if was_paused_before {
+            town.set_policy(0, paused(true));
+            town.run(5_000);
+        }
+        town.restart_speaking(&[1, 2], 4);
+        for wanted in [true, false, true] {
+            town.set_policy(0, paused(wanted));
+            town.run(5_000);
+            assert_eq!(read(&town), (wanted, wanted));
+        }
+        town.restart_speaking(&[1, 2], PROTOCOL_MAX);
+        assert!(read(&town).1);
+        town.set_policy(0, paused(false));
+        town.run(5_000);
+        assert!(!read(&town).1);
+    }
+}
+
+#[test]
+fn change_that_lacks_the_votes_of_old_nodes_names_them_and_does_not_advise_force() {
+    let mut town = Town::of(11, 3);
+    town.run(5_000);
+    town.restart_speaking(&[1, 2], 4);
+    // To the question for a majority, such nodes are silent.
+    town.cut(&[0], &[1, 2]);
+    let refused = town.propose(0, &Wish::Leave(node(2)), false);
+    let Err(CommitError::TooEarly(error)) = refused else {
+        panic!("{refused:?}");
+    };
+    assert_eq!(error.lacking, [node(1), node(2)]);
+    assert!(!error.to_string().contains("force"), "{error}");
 }
 
 #[test]

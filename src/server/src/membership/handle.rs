@@ -528,6 +528,9 @@ impl From<MembershipError> for Status {
             MembershipError::Commit(CommitError::Minority { .. }) => {
                 (Code::FailedPrecondition, "MINORITY", "not-stored")
             }
+            MembershipError::Commit(CommitError::TooEarly(_)) => {
+                (Code::FailedPrecondition, "CLUSTER_VERSION", "not-stored")
+            }
             MembershipError::Commit(CommitError::Busy(_)) => {
                 (Code::ResourceExhausted, "CHANGES", "not-stored")
             }
