@@ -251,6 +251,7 @@ async fn start_rejoin(folder: &Path, port: u16, ack: proto::Ack) -> Result<Local
             ack: ack.into(),
             ..proto::Properties::default()
         }),
+        ..Default::default()
     };
     BucketsClient::new(connect(port).await?)
         .create(request)

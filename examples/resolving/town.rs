@@ -101,6 +101,7 @@ impl Town {
         let asked = node.request(proto::CreateBucketRequest {
             bucket: bucket.to_owned(),
             properties: Some(properties),
+            ..Default::default()
         });
         node.buckets().create(asked).await?;
         Ok(())

@@ -59,6 +59,7 @@ mod probes;
 mod processes;
 mod quorums;
 mod reaping;
+mod released;
 mod removed_plugins;
 mod removing;
 mod repairing;

@@ -175,8 +175,8 @@ async fn a_wrong_configuration_is_refused_with_its_fix_and_makes_no_folder() {
         ),
         (
             client,
-            "suspect_ms = 1500",
-            &["`suspect_ms` has a new name", "`suspect = \"1500ms\"`"],
+            "hedge_after_ms = 15",
+            &["no setting `hedge_after_ms`", "`hedge_after = \"15ms\"`"],
         ),
         (
             client,

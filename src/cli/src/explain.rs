@@ -33,6 +33,8 @@ views! {
     struct ReplicaView from (replica: &proto::ReplicaView, names: &PluginNames) {
         node: String,
         role: &'static str = role(replica),
+        // The deprecated name of `role`.
+        seat: &'static str = role(replica),
         unreached: String,
         object_hash: String = hex64(replica.object_hash),
         actors: u32,

@@ -34,8 +34,7 @@ pub mod tokens;
 mod top;
 pub mod watch;
 
-use arguments::{Arguments, Command};
-use clap::Parser as _;
+use arguments::{Arguments, Command, deprecated};
 use failure::{CommandEffect, FailureView};
 use output::Format;
 use rejoin_sandbox::compiler::child;
@@ -54,7 +53,7 @@ pub fn main() -> ExitCode {
     if words.next().as_deref() == Some(child::SUBCOMMAND) {
         return child::main(words);
     }
-    let arguments = Arguments::parse();
+    let arguments = deprecated::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let effect = CommandEffect::of(&arguments.command);
     let format = match arguments.command {
         Command::Serve(_) => Format::Text, // Its standard error is its log.

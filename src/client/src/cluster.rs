@@ -147,6 +147,7 @@ impl Client {
         let asked = proto::CreateBucketRequest {
             bucket: name.into(),
             properties: Some(properties),
+            ..Default::default()
         };
         let send = |line: Arc<NodeChannel>, left| {
             let asked = timed(asked.clone(), left);

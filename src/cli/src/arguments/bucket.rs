@@ -22,6 +22,9 @@ pub struct CreateBucket {
     pub bucket: String,
     #[command(flatten)]
     pub properties: BucketProperties,
+    /// Set by the deprecated `--replace`.
+    #[arg(skip)]
+    pub replace: bool,
 }
 
 #[derive(Debug, Args)]
@@ -143,7 +146,7 @@ impl GuestLimit {
         }
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (name, value) = name_and_value(text)?;
         let count = || value.parse().map_err(|_| "give a whole number".to_owned());
         match name.as_str() {

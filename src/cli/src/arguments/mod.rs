@@ -6,6 +6,7 @@ pub mod bench;
 pub mod bucket;
 pub mod certificate;
 pub mod cluster;
+pub mod deprecated;
 pub mod dev;
 pub mod global;
 pub mod help;

@@ -231,6 +231,7 @@ impl Restore {
         let request = proto::CreateBucketRequest {
             bucket: name.as_str().to_owned(),
             properties: Some(wanted),
+            ..Default::default()
         };
         let mut request = Request::new(request);
         request.set_timeout(BATCH_TIMEOUT); // It may have a plugin compiled.

@@ -55,10 +55,19 @@ async fn create(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
-    let CreateBucket { bucket, properties } = create;
+    let CreateBucket {
+        bucket,
+        properties,
+        replace,
+    } = create;
     let has_resolver = properties.resolver.is_some();
     let properties = Some(new_properties(properties, connection).await?);
-    let request = proto::CreateBucketRequest { bucket, properties };
+    #[allow(deprecated)]
+    let request = proto::CreateBucketRequest {
+        bucket,
+        properties,
+        replace,
+    };
     let mut buckets = connection.buckets();
     let reply = if has_resolver {
         let reply = buckets.create(connection.binding_request(request));

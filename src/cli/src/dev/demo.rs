@@ -134,6 +134,7 @@ async fn create_bucket(node: &Connection, plugin: &proto::Plugin) -> anyhow::Res
     let request = node.request(proto::CreateBucketRequest {
         bucket: BUCKET.to_owned(),
         properties: Some(properties.clone()),
+        ..Default::default()
     });
     let nodes_reached = match node.buckets().create(request).await {
         // Of an earlier demo in the same folder.

@@ -93,6 +93,9 @@ pub async fn run(serve: Serve, global: &Server) -> anyhow::Result<()> {
     let (config, format) = (serve.load(global)?, global.format());
     if serve.check {
         NodeSecrets::load(&config)?;
+        for warning in &config.warnings {
+            errln!("warning: {warning}");
+        }
         format.print(&ConfigView(config));
         return Ok(());
     }
@@ -101,6 +104,9 @@ pub async fn run(serve: Serve, global: &Server) -> anyhow::Result<()> {
         LogFormat::Json => log::install_json(),
     };
     installed.context("starting the thread of the log")?;
+    for warning in &config.warnings {
+        tracing::warn!("{warning}");
+    }
     let secrets = NodeSecrets::load(&config)?;
     let monitoring = Monitoring::new(&config, &secrets);
     let listener = match config.metrics {

@@ -54,8 +54,11 @@ impl RequestScope for proto::CreateBucketRequest {
     }
 
     fn detail(&self) -> Option<String> {
-        let bound = bound(self.properties.as_ref()?);
-        (!bound.is_empty()).then_some(bound)
+        let bound = self.properties.as_ref().map(bound).unwrap_or_default();
+        #[allow(deprecated)]
+        let replace = if self.replace { "replace " } else { "" };
+        let detail = format!("{replace}{bound}").trim_end().to_owned();
+        (!detail.is_empty()).then_some(detail)
     }
 }
 

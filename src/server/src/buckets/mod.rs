@@ -7,12 +7,14 @@ mod dry_run;
 use crate::admission::deadline::timeout_ms;
 use crate::admission::permission::Permission;
 use crate::kv::listing;
+use crate::membership::handle::MembershipError;
 use crate::node::lookup::{bucket_name, known_bucket};
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
 use crate::status;
 use rejoin_core::bucket::{Binding, Policy, Properties};
 use rejoin_core::metadata::catalog::Catalog;
+use rejoin_core::names::BucketName;
 use rejoin_wire::activation::encode_bucket_at;
 use rejoin_wire::bucket as wire;
 use rejoin_wire::bucket_update::update;
@@ -20,6 +22,9 @@ use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::buckets_server::Buckets;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
+
+/// Copies of one program that start together all create their bucket with `replace`, so losing that race is no error.
+const REPLACE_ATTEMPTS_MAX: usize = 4;
 
 /// Creates, changes, describes and removes buckets.
 pub struct BucketsService {
@@ -45,8 +50,14 @@ impl Buckets for BucketsService {
             .checks()
             .check_laws(&name, merge_on_put, &mut properties)
             .await?;
-        let created = self.node.membership.create_bucket(&name, properties).await;
-        let (properties, nodes_reached) = created?;
+        #[allow(deprecated)]
+        let may_replace = request.replace;
+        let (properties, nodes_reached) = if may_replace {
+            self.create_or_replace(&name, properties).await?
+        } else {
+            let created = self.node.membership.create_bucket(&name, properties);
+            created.await?
+        };
         let nodes_reached = nodes_reached as u32;
         Ok(Response::new(proto::CreateBucketResponse {
             bucket: Some(encode_bucket_at(&self.node.snapshot(), &name, &properties)),
@@ -161,6 +172,37 @@ impl Buckets for BucketsService {
 }
 
 impl BucketsService {
+    /// Gives a bucket these properties, whether it exists or not. Returns them, and how many nodes have them now.
+    async fn create_or_replace(
+        &self,
+        name: &BucketName,
+        wanted: Properties,
+    ) -> Result<(Properties, usize), Status> {
+        let membership = &self.node.membership;
+        let mut attempts = 1;
+        loop {
+            let before = membership.catalog().bucket(name).cloned();
+            let edited = match before {
+                None => membership.create_bucket(name, wanted.clone()).await,
+                Some(before) => {
+                    if wanted.n != before.n {
+                        self.check_size(&wanted)?;
+                    }
+                    let after = wanted.clone().after(&before);
+                    membership.edit_bucket(name, &before, after).await
+                }
+            };
+            match edited {
+                Err(
+                    MembershipError::Exists(_)
+                    | MembershipError::NoSuchBucket(_)
+                    | MembershipError::Overtaken(_),
+                ) if attempts < REPLACE_ATTEMPTS_MAX => attempts += 1,
+                edited => return Ok(edited?),
+            }
+        }
+    }
+
     /// Checks what an update changes. The rest was checked when it was set, and the cluster may have another size
     /// now.
     async fn check_change(&self, before: &Properties, wanted: &Properties) -> Result<(), Status> {

@@ -19,8 +19,15 @@ pub enum ConfigError {
         field: &'static str,
         variable: String,
     },
-    #[error("`{former}` has a new name and takes a unit; write `{now}`")]
-    Renamed { former: String, now: String },
+    #[error("there is no setting `{found}`: the unit goes into the value; write `{fix}`")]
+    UnitInName { found: String, fix: String },
+    #[error("`{name}` is {found:?}; give a whole number of milliseconds")]
+    NoMilliseconds { name: String, found: String },
+    #[error("both `{field}` and its deprecated name `{former}` are given; remove `{former}`")]
+    BothNames {
+        former: &'static str,
+        field: &'static str,
+    },
     #[error("{variable} is not UTF-8 text")]
     NotText { variable: String },
     #[error(

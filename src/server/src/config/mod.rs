@@ -6,6 +6,7 @@
 //! certificates listens on loopback only, unless its network is declared private. A token file that other users may read is not used.
 
 mod defaults;
+mod deprecated;
 mod error;
 mod quantities;
 mod sources;
@@ -199,6 +200,9 @@ pub struct Config {
     /// Certificates, for clients and between nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsConfig>,
+    /// Not a setting: one line for each deprecated name that the sources used.
+    #[serde(skip)]
+    pub warnings: Vec<String>,
 }
 
 impl Config {
@@ -254,6 +258,7 @@ impl Config {
             plain_text: None,
             tls: None,
             access: AccessConfig::default(),
+            warnings: Vec::new(),
         }
     }
 
@@ -277,7 +282,12 @@ impl Config {
         file: Option<&Path>,
         flags: Vec<(&str, config::Value)>,
     ) -> Result<Self, ConfigError> {
-        let config: Self = sources::merge(&Self::fields(), file, flags)?.try_deserialize()?;
+        let mut warnings = Vec::new();
+        let merged = sources::merge(&Self::fields(), file, flags, &mut warnings)?;
+        let config = Self {
+            warnings,
+            ..merged.try_deserialize()?
+        };
         config.check()?;
         Ok(config)
     }

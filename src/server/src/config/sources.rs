@@ -5,8 +5,9 @@
 //! Invariant: every field has a variable, because the names come from the types. Other `REJOIN_...` variables are ignored: they
 //! belong to the client commands.
 
+use super::deprecated::{RENAMED, Renamed, rename_keys, with_unit};
 use super::error::ConfigError;
-use config::{Map, Value};
+use config::{Map, Source, Value};
 use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Error as _, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
@@ -22,10 +23,24 @@ pub fn merge(
     fields: &[String],
     file: Option<&Path>,
     flags: Vec<(&str, Value)>,
+    warnings: &mut Vec<String>,
 ) -> Result<config::Config, ConfigError> {
     let mut builder = config::Config::builder();
     if let Some(file) = file {
-        builder = builder.add_source(config::File::from(file).format(config::FileFormat::Toml));
+        let file = config::File::from(file).format(config::FileFormat::Toml);
+        let mut values = file.collect()?;
+        rename_keys(&mut values, warnings)?;
+        builder = builder.add_source(FileValues(values));
+    }
+    // An environment that serves two releases may have both names. The current one is set later, and wins.
+    for Renamed { former, field } in RENAMED {
+        if let Some(text) = read_variable(former)? {
+            let name = variable(former);
+            let duration = with_unit(&name, text.into())?;
+            let current = variable(field);
+            warnings.push(format!("{name} is deprecated; set {current}={duration}"));
+            builder = builder.set_override(field, duration)?;
+        }
     }
     for field in fields {
         if let Some(text) = read_variable(field)? {
@@ -37,7 +52,7 @@ pub fn merge(
     }
     let merged = builder.build()?;
     for field in fields {
-        refuse_former_name(field, &merged)?;
+        refuse_unit_in_name(field, &merged)?;
     }
     for field in REQUIRED {
         if merged.get::<Value>(field).is_err() {
@@ -46,6 +61,20 @@ pub fn merge(
         }
     }
     Ok(merged)
+}
+
+/// The contents of a file that has been read.
+#[derive(Debug, Clone)]
+struct FileValues(Map<String, Value>);
+
+impl Source for FileValues {
+    fn clone_into_box(&self) -> Box<dyn Source + Send + Sync> {
+        Box::new(self.clone())
+    }
+
+    fn collect(&self) -> Result<Map<String, Value>, config::ConfigError> {
+        Ok(self.0.clone())
+    }
 }
 
 /// The environment variable of a field.
@@ -93,19 +122,22 @@ fn pairs(field: &str, text: &str) -> Result<Vec<(String, String)>, ConfigError> 
     items(text).map(pair).collect()
 }
 
-/// Durations were numbers, named like `suspect_ms`. A variable of such a name would silently do nothing.
-fn refuse_former_name(field: &str, merged: &config::Config) -> Result<(), ConfigError> {
-    let former = format!("{field}_ms");
-    if let Some(ms) = read_variable(&former)? {
-        return Err(ConfigError::Renamed {
-            former: variable(&former),
-            now: format!("{}={ms}ms", variable(field)),
+/// Refuses a name that is modelled on the deprecated ones, such as `sync_timeout_ms`. As a variable it would silently do nothing.
+fn refuse_unit_in_name(field: &str, merged: &config::Config) -> Result<(), ConfigError> {
+    let found = format!("{field}_ms");
+    if RENAMED.iter().any(|renamed| renamed.former == found) {
+        return Ok(());
+    }
+    if let Some(ms) = read_variable(&found)? {
+        return Err(ConfigError::UnitInName {
+            found: variable(&found),
+            fix: format!("{}={ms}ms", variable(field)),
         });
     }
-    match merged.get_string(&former) {
-        Ok(ms) => Err(ConfigError::Renamed {
-            former,
-            now: format!("{field} = \"{ms}ms\""),
+    match merged.get_string(&found) {
+        Ok(ms) => Err(ConfigError::UnitInName {
+            found,
+            fix: format!("{field} = \"{ms}ms\""),
         }),
         Err(_) => Ok(()),
     }

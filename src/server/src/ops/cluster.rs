@@ -2,7 +2,7 @@
 //!
 //! `membership::rpc` has the methods that show and change the members.
 
-use super::counters::counters;
+use super::counters::{by_name, counters};
 use super::explain::{encode_retained, explain};
 use super::metrics::collect;
 use super::repairs;
@@ -60,7 +60,7 @@ impl Cluster for ClusterService {
         let snapshot = node.snapshot();
         let doubted = node.shards.ask_all(Input::Doubted).await;
         let suspected: BTreeSet<NodeId> = doubted.into_iter().flatten().collect();
-        let counters = counters(&self.host).await.into_iter();
+        let counters = counters(&self.host).await;
         let links = node.peers.all();
         let reached = links
             .iter()
@@ -85,9 +85,7 @@ impl Cluster for ClusterService {
             metadata_hash: snapshot.hash,
             storage: node.store.name().to_owned(),
             durable_available: node.store.is_durable(),
-            counters: counters
-                .map(|(metric, value)| (metric.key(), value))
-                .collect(),
+            counters: by_name(counters),
             departed: match snapshot.departed(node.id()) {
                 Some(departure) => departure.to_string(),
                 None => String::new(),
@@ -176,8 +174,14 @@ impl Cluster for ClusterService {
         request: Request<proto::SetPolicyRequest>,
     ) -> Result<Response<proto::SetPolicyResponse>, Status> {
         let policy = membership::set_policy(&self.observer(), request.into_inner()).await;
-        let policy = Some(policy?);
-        Ok(Response::new(proto::SetPolicyResponse { policy }))
+        let policy = policy?;
+        #[allow(deprecated)]
+        let reply = proto::SetPolicyResponse {
+            replace_after_ms: policy.replace_after_ms,
+            paused: policy.paused,
+            policy: Some(policy),
+        };
+        Ok(Response::new(reply))
     }
 
     async fn anti_entropy(

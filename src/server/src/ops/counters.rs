@@ -6,7 +6,9 @@ use crate::plugins::host::PluginHost;
 use crate::runtime::inbox::Input;
 use crate::telemetry::metrics::definitions as metric;
 use crate::telemetry::metrics::definitions::Metric;
+use crate::telemetry::metrics::deprecated::STAND_INS;
 use rejoin_core::machine::activity::Activity;
+use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 type Count = fn(&Activity) -> u64;
@@ -89,4 +91,16 @@ pub async fn counters(host: &PluginHost) -> Vec<(&'static Metric, u64)> {
         (&metric::EDITS_OVERRULED, node.membership.edits_overruled()),
     ];
     sums.chain(others).collect()
+}
+
+/// The counters as `Cluster.Status` names them.
+pub fn by_name(counters: Vec<(&'static Metric, u64)>) -> HashMap<String, u64> {
+    let mut named: HashMap<String, u64> = counters
+        .into_iter()
+        .map(|(metric, value)| (metric.key(), value))
+        .collect();
+    if let Some(&fallbacks) = named.get(&metric::FALLBACKS.key()) {
+        named.insert(STAND_INS.key(), fallbacks);
+    }
+    named
 }

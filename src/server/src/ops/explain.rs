@@ -74,6 +74,7 @@ pub async fn explain(
     })
 }
 
+#[allow(deprecated)] // `seat`
 async fn view(node: &Node, role: proto::ReplicaRole, id: &NodeId, key: &Key) -> proto::ReplicaView {
     let inspected = match id == node.id() {
         true => {
@@ -97,6 +98,7 @@ async fn view(node: &Node, role: proto::ReplicaRole, id: &NodeId, key: &Key) -> 
     proto::ReplicaView {
         node: id.as_str().to_owned(),
         role: role.into(),
+        seat: role.into(),
         unreached,
         siblings: siblings(&inspected.object),
         object_hash: xxh3_64(&inspected.object.encode()),

@@ -5,6 +5,7 @@
 pub mod backups;
 pub mod cluster;
 mod counters;
+pub mod deprecated_metrics;
 pub mod explain;
 mod files;
 pub mod metrics;

@@ -55,3 +55,8 @@ pub fn ready(node: Option<&Node>) -> ProbeAnswer {
     };
     Err(why.to_owned())
 }
+
+/// The deprecated `/healthz`: readiness, with the word that its users expect.
+pub fn serving(node: Option<&Node>) -> ProbeAnswer {
+    ready(node).map(|_| "serving")
+}

@@ -10,7 +10,7 @@ use super::secrets::NodeSecrets;
 use crate::admission::connection_limit::{LimitedListener, TimedConnection};
 use crate::config::Config;
 use crate::node::Node;
-use crate::ops::{metrics, probes};
+use crate::ops::{deprecated_metrics, metrics, probes};
 use crate::plugins::host::PluginHost;
 use axum::Router;
 use axum::extract::State;
@@ -84,6 +84,7 @@ impl Monitoring {
             .route("/livez", probe(probes::live))
             .route("/startupz", probe(probes::started))
             .route("/readyz", probe(probes::ready))
+            .route("/healthz", probe(probes::serving))
             .route("/metrics", get(scrape))
             .with_state(Arc::clone(&self));
         let mut listener = LimitedListener::new(listener);
@@ -160,7 +161,11 @@ async fn scrape(State(pages): State<Arc<Monitoring>>, headers: HeaderMap) -> Res
     let Some(host) = pages.host.get() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, probes::OPENING);
     };
-    match metrics::collect(host).await.map(|page| page.finish()) {
+    let page = metrics::collect(host).await.map(|mut page| {
+        deprecated_metrics::append(&mut page, &host.measured_guests());
+        page.finish()
+    });
+    match page {
         Ok(Ok(page)) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], page).into_response(),
         Ok(Err(error)) => text(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
         Err(error) => text(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),

@@ -125,6 +125,18 @@ pub struct Measured {
     pub meter: TenantMeter,
 }
 
+impl Measured {
+    /// Its bucket, plugin and role.
+    pub fn labels(&self) -> [Label; 3] {
+        let tenant = self.tenant.as_ref();
+        [
+            Label::bucket(tenant.map(|tenant| tenant.bucket.stored())),
+            Label::plugin(tenant.map(|tenant| tenant.digest)),
+            Label::role(self.role),
+        ]
+    }
+}
+
 /// All guest measurements.
 #[derive(Debug, Default)]
 pub struct Meter {
@@ -163,23 +175,15 @@ impl Meter {
 
 /// Appends the guest measurements and the workers' status. Entries without labels of their own come last.
 pub fn write(page: &mut Page, measured: &[Measured], status: &WorkersStatus) {
-    let labels = |one: &Measured| {
-        let tenant = one.tenant.as_ref();
-        [
-            Label::bucket(tenant.map(|tenant| tenant.bucket.stored())),
-            Label::plugin(tenant.map(|tenant| tenant.digest)),
-            Label::role(one.role),
-        ]
-    };
     let questions = measured.iter().flat_map(|one| {
         let outcomes = one.meter.outcomes.iter();
         outcomes.map(move |(outcome, count)| {
-            let [bucket, plugin, role] = labels(one);
+            let [bucket, plugin, role] = one.labels();
             ([bucket, plugin, role, Label::answer(outcome)], *count)
         })
     });
     page.samples(&GUEST_QUESTIONS, questions);
-    let all = || measured.iter().map(|one| (labels(one), &one.meter));
+    let all = || measured.iter().map(|one| (one.labels(), &one.meter));
     page.samples(
         &GUEST_REMEMBERED,
         all().map(|(of, meter)| (of, meter.remembered)),

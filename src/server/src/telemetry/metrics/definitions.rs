@@ -2,7 +2,7 @@
 //!
 //! The pages for Prometheus, the names in `Cluster.Status` and `docs/metrics.md` are all made from here. Counts nothing.
 //!
-//! Invariant: a metric that is not defined here is on no page.
+//! Invariant: a metric that is defined neither here nor in `deprecated` is on no page.
 
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Unit;

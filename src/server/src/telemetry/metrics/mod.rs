@@ -5,6 +5,7 @@
 //! Invariant: no bucket, plugin or client makes the labels grow beyond their bounds.
 
 pub mod definitions;
+pub mod deprecated;
 pub mod histogram;
 pub mod label;
 pub mod page;

@@ -27,7 +27,7 @@ pub struct MetricFamily {
 }
 
 /// The value of one sample.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub enum Observed {
     Number(u64),
     Fraction(f64),
@@ -75,6 +75,18 @@ impl Page {
             metric,
             samples.map(|(of, spread)| (of, Observed::Spread(spread))),
         );
+    }
+
+    /// Repeats the samples of a metric under another definition with the same labels.
+    pub fn alias(&mut self, metric: &Metric, alias: &'static Metric) {
+        assert_eq!(metric.labels, alias.labels, "{}", alias.name);
+        let found = self.0.iter().find(|of| std::ptr::eq(of.metric, metric));
+        if let Some(samples) = found.map(|family| family.samples.clone()) {
+            self.0.push(MetricFamily {
+                metric: alias,
+                samples,
+            });
+        }
     }
 
     pub fn append(&mut self, other: Self) {
