@@ -1,0 +1,313 @@
+"""What a release stored opens whole: data folders, configuration files, backups and the contexts of clients.
+
+usage: golden.py BINARY [ARCHIVE...]     checks the binary against these archives, or all in tests/golden
+       golden.py --write COMMIT BINARY   makes the archives of a release with its binary; never replaces one
+
+An archive holds the files of a stopped cluster, and the release's own answers about them. A later release must give
+the same answers; it may add fields.
+
+Invariant: each node is first read alone, so that repair hides nothing.
+"""
+
+import argparse
+import json
+import re
+import shutil
+import subprocess
+import sys
+import tarfile
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from nodes import ROOT, CheckError, Cluster, Node, duration_flag, execute, require, takes_durations, until
+
+GOLDEN = ROOT / "tests/golden"
+ENGINES = ("redb", "sled")
+# The fourth node has left.
+MEMBERS = 3
+DAY_MS = 86_400_000
+# Longer than what either engine stores in one piece.
+LARGE = "0123456789abcdef" * 12_800
+CART = '{"items":{"milk":1}}'
+KEYS = {
+    "notes": ["plain", "siblings", "deleted", "large", "expired", "held", "schlüssel", "hinted"],
+    "latest": ["word"],
+    "merged": ["score"],
+    "viewed": ["score"],
+    "paused": ["score"],
+    "carts": ["anna"],
+    "reused": ["before", "after"],
+    "tuned": ["lasting"],
+}
+# Fields that describe a process, a moment or a text for people, and not what is stored.
+VOLATILE = {"finding", "is_ready"}
+
+
+def fill(cluster: Cluster, commit: str) -> dict[str, str]:
+    """Stores one of each kind of record. Returns the contexts that a client holds."""
+    first, second, third, fourth = cluster.nodes
+    is_first_release = not takes_durations(first.command)
+    wall = "wall_ms=2000" if is_first_release else "wall=2s"
+
+    def edit(line: str) -> None:
+        first.lines(line)
+        cluster.settle()
+
+    def push(name: str) -> None:
+        words = ["git", "show", f"{commit}:plugins/bin/{name}.wasm"]
+        (cluster.folder / "plugin.wasm").write_bytes(subprocess.check_output(words, cwd=ROOT))
+        edit("plugin push plugin.wasm")
+
+    def put(line: str, node: Node = first, stdin: str = "") -> str:
+        return str(node.ask(f"put {line} --w 3", stdin=stdin)["context"])
+
+    first.lines(f"cluster leave n4 --commit {first.ask('cluster leave n4')['plan']}")
+    until("n4 has left", lambda: {"node": "n4", "role": "past"} in roles(first))
+    fourth.kill()
+    edit("cluster policy --paused true --auto-join false")
+    for name in ("max", "last-writer", "cart-validator"):
+        push(name)
+    if not is_first_release:
+        push("pn-counter")
+        edit("plugin remove pn-counter")
+
+    resolver = f"--resolver max --resolver-limit {wall}"
+    retain = duration_flag(first.command, "retain", 30 * DAY_MS)
+    for line in (
+        "notes",
+        "latest --last-write-wins",
+        f"merged {resolver} --merge-on-put true --retain-merges 8 {retain}",
+        f"viewed --resolver last-writer --resolver-limit {wall} --merge-on-put false",
+        f"paused {resolver} --merge-on-put false",
+        f"carts --validator cart-validator --validator-limit {wall}",
+        "reused",
+        "removed",
+        "tuned --r 1 --w 3 --pr 1 --pw 2 --ack buffered --dw 1 --value-bytes-max 5000 --value-bytes-warn 4000"
+        + ("" if is_first_release else " --ancestors 2"),
+    ):
+        edit(f"bucket create {line}")
+    edit("plugin activate viewed max --merge-on-put false")
+    edit("plugin shadow viewed last-writer --percent 10")
+    edit("plugin pause paused")
+    put("reused before old")
+    put("removed key old")
+    edit("bucket remove reused --force")
+    edit("bucket remove removed --force")
+    edit("bucket create reused")
+    put("reused after new")
+
+    if not is_first_release:
+        (cluster.folder / "backup").mkdir()
+        first.lines("backup create --out backup --incremental")
+    put("notes plain milk --content-type text/plain --meta colour=red")
+    put("notes siblings left")
+    put("notes siblings right", second)
+    first.lines(f"delete notes deleted --w 3 --context {put('notes deleted soon')}")
+    put("notes large -", stdin=LARGE)
+    put(f"notes expired soon {duration_flag(first.command, 'ttl', 1)}")
+    put("notes schlüssel wert")
+    put("notes held seen")
+    contexts = {"get": first.ask("get notes held --r 3")["context"], "put": put("notes held written", second)}
+    put("notes held unseen", third)
+    for value in ("3", "20", "7"):
+        for bucket in ("merged", "viewed", "paused"):
+            put(f"{bucket} score {value}")
+    put("latest word first")
+    put("latest word last")
+    put(f"carts anna {CART}")
+    draft = put("tuned lasting draft")
+    put(f"tuned lasting final --context {draft} {duration_flag(first.command, 'ttl', 3650 * DAY_MS)}")
+    first.lines("backup create --out backup" + ("" if is_first_release else " --incremental"))
+
+    third.kill()
+    until("two nodes take a write", lambda: first.lines("put notes hinted missed --replace"))
+    until("a hint is kept", lambda: hints(first) + hints(second))
+    first.stop()
+    second.kill()
+    return contexts
+
+
+def roles(node: Node) -> list[dict[str, str]]:
+    return [{"node": each["node"], "role": each["role"]} for each in node.ask("cluster members")["nodes"]]
+
+
+def hints(node: Node) -> int:
+    return sum(home["count"] for home in node.ask("cluster hints")["homes"])
+
+
+def stable(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {name: stable(inner) for name, inner in value.items() if name not in VOLATILE}
+    return [stable(inner) for inner in value] if isinstance(value, list) else value
+
+
+def read_alone(node: Node) -> dict[str, Any]:
+    lines = ["bucket list", "plugin list", "plugin history viewed", "plugin history paused"]
+    lines += [f"cluster record {bucket} {key}" for bucket, keys in KEYS.items() for key in keys]
+    answers = {line: stable(node.lines(line)) for line in lines}
+    members = [each["node"] for each in roles(node) if each["role"] == "member"]
+    return answers | {"members": members, "policy": node.ask("cluster members")["policy"], "hints": hints(node)}
+
+
+def values(node: Node, bucket: str, key: str) -> list[str]:
+    done = node.run(f"get {bucket} {key} --r 3")
+    require(done.stdout, f"get {bucket} {key}: {done.stderr}")
+    return sorted(value["value"] for value in json.loads(done.stdout)["values"])
+
+
+def require_values(node: Node, *, is_restored: bool) -> None:
+    """What `fill` wrote, as clients read it. `tuned/lasting` is missing because it expires some day."""
+    expected = {
+        ("notes", "plain"): ["milk"],
+        ("notes", "siblings"): ["left", "right"],
+        ("notes", "deleted"): [],
+        ("notes", "large"): [LARGE],
+        ("notes", "expired"): [],
+        ("notes", "held"): ["seen", "unseen", "written"],
+        ("notes", "schlüssel"): ["wert"],
+        ("notes", "hinted"): [] if is_restored else ["missed"],
+        ("latest", "word"): ["last"],
+        ("merged", "score"): ["20"],
+        ("viewed", "score"): ["20"],
+        ("carts", "anna"): [CART],
+        ("reused", "before"): [],
+        ("reused", "after"): ["new"],
+    }
+    if not is_restored:
+        expected["paused", "score"] = ["20", "3", "7"]
+    for (bucket, key), wanted in expected.items():
+        found = values(node, bucket, key)
+        require(found == wanted, f"{bucket}/{key} is {str(found)[:200]}, not {str(wanted)[:200]}")
+
+
+def reopen(archive: Path, folder: Path, binary: Path) -> Cluster:
+    """Unpacks an archive. Of its configuration files, only the addresses are changed."""
+    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", archive, "--directory", folder], check=True)
+    cluster = Cluster(folder, MEMBERS + 1, binary)
+    now = [address for node in cluster.nodes for address in (node.client, node.peer, node.metrics)]
+    moved = dict(zip(json.loads((folder / "addresses.json").read_text()), now, strict=True))
+    # The catalog has the old addresses, and no node is still at one from which the others could learn the new ones.
+    routes = "".join(f'{node.name} = "{node.peer}"\n' for node in cluster.nodes)
+    for node in cluster.nodes:
+        config = re.sub(r"127[\d.]+:\d+", lambda found: moved[found[0]], node.config.read_text())
+        node.config.write_text(f"{config}\n[routes]\n{routes}")
+    return cluster
+
+
+def read_each_alone(cluster: Cluster, binary: Path) -> dict[str, Any]:
+    answers = {}
+    for node in cluster.nodes[:MEMBERS]:
+        node.start(binary)
+        node.wait_until_up()
+        answers[node.name] = read_alone(node)
+        node.stop()
+    return answers
+
+
+def differences(expected: Any, found: Any, path: str) -> Iterator[str]:
+    if isinstance(expected, dict) and isinstance(found, dict):
+        for name, inner in expected.items():
+            yield from differences(inner, found.get(name, "missing"), f"{path} / {name}")
+    elif isinstance(expected, list) and isinstance(found, list) and len(expected) == len(found):
+        for index, pair in enumerate(zip(expected, found, strict=True)):
+            yield from differences(pair[0], pair[1], f"{path} / {index}")
+    elif expected != found:
+        yield f"{path}: was {str(expected)[:200]}, is {str(found)[:200]}"
+
+
+def check(archive: Path, binary: Path) -> None:
+    with tempfile.TemporaryDirectory(prefix="rejoin-golden-") as name:
+        folder = Path(name)
+        with reopen(archive, folder, binary) as cluster:
+            expected = json.loads((folder / "answers.json").read_text())
+            changed = list(differences(expected, read_each_alone(cluster, binary), archive.name))
+            require(not changed, "\n".join(changed))
+
+            cluster.start(binary, MEMBERS)
+            first, _, third, _ = cluster.nodes
+            until("the hint is delivered", lambda: third.ask("cluster record notes hinted")["siblings"])
+            require_values(third, is_restored=False)
+            contexts = json.loads((folder / "contexts.json").read_text())
+            for kind, wanted in (
+                ("get", ["after-get", "unseen", "written"]),
+                ("put", ["after-get", "after-put", "unseen"]),
+            ):
+                third.lines(f"put notes held after-{kind} --w 3 --context {contexts[kind]}")
+                require(values(first, "notes", "held") == wanted, f"the context of a {kind} replaces what it saw")
+            require(first.ask("put merged score 15 --w 3")["merged"]["value"] == "20", "a put is merged")
+            require("not-json" in first.run("put carts anna nonsense").stderr, "the validator refuses")
+            first.lines("token check access.toml")
+
+        with Cluster(folder / "restored", MEMBERS, binary) as cluster:
+            cluster.configure(binary, archive.name.partition(".")[0])
+            cluster.start(binary)
+            cluster.nodes[0].lines("backup verify ../backup")
+            cluster.nodes[0].lines("backup restore ../backup")
+            cluster.settle()
+            require_values(cluster.nodes[1], is_restored=True)
+
+
+def write(archive: Path, binary: Path) -> None:
+    with tempfile.TemporaryDirectory(prefix="rejoin-golden-") as name:
+        folder, copy, packed = Path(name) / "written", Path(name) / "copy", Path(name) / archive.name
+        with Cluster(folder, MEMBERS + 1, binary) as cluster:
+            cluster.configure(binary, archive.name.partition(".")[0])
+            cluster.start(binary)
+            contexts = fill(cluster, archive.parent.name)
+        token = json.loads(execute(binary, "--json", "token", "new", "operator").stdout)
+        (folder / "access.toml").write_text(
+            f'[callers.operator]\nadmin = true\ntokens = [{{ sha256 = "{token["sha256"]}" }}]\n'
+        )
+        (folder / "access.toml").chmod(0o600)
+        (folder / "contexts.json").write_text(json.dumps(contexts))
+        addresses = [address for node in cluster.nodes for address in (node.client, node.peer, node.metrics)]
+        (folder / "addresses.json").write_text(json.dumps(addresses))
+        pack(folder, packed)
+        # The answers come from a copy, so that the archive has the folders as the stop or the kill left them.
+        copy.mkdir()
+        with reopen(packed, copy, binary) as cluster:
+            (folder / "answers.json").write_text(json.dumps(read_each_alone(cluster, binary), indent=1))
+        pack(folder, packed)
+        archive.parent.mkdir(exist_ok=True)
+        shutil.copy(packed, archive)
+
+
+def pack(folder: Path, archive: Path) -> None:
+    def wanted(file: tarfile.TarInfo) -> tarfile.TarInfo | None:
+        """Leaves out the past member's data, logs, and the native code that a node compiles again."""
+        is_left_out = re.fullmatch(r"\./(n4|n\d\.log|n\d/plugins/native|plugin\.wasm)", file.name)
+        file.uid, file.gid, file.uname, file.gname = 0, 0, "", ""
+        return None if is_left_out else file
+
+    with tarfile.open(archive, "w:xz") as tar:
+        tar.add(folder, ".", filter=wanted)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("--write", metavar="COMMIT")
+    parser.add_argument("binary", type=Path)
+    parser.add_argument("archives", type=Path, nargs="*")
+    arguments = parser.parse_args()
+    binary = arguments.binary.resolve()
+
+    if arguments.write:
+        for archive in (GOLDEN / arguments.write / f"{engine}.tar.xz" for engine in ENGINES):
+            if not archive.exists():
+                write(archive, binary)
+                print(f"wrote {archive}", flush=True)
+        return
+    archives = arguments.archives or sorted(GOLDEN.glob("*/*.tar.xz"))
+    require(archives, f"{GOLDEN} has no archives")
+    for archive in archives:
+        check(archive, binary)
+        print(f"{archive.parent.name}/{archive.name} opens whole", flush=True)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except CheckError as error:
+        sys.exit(str(error))

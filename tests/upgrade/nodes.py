@@ -1,0 +1,216 @@
+"""Runs the binary of any release: as a command, and as the nodes of a cluster on loopback.
+
+Invariant: no node outlives its `Cluster`, or this process.
+"""
+
+import contextlib
+import dataclasses
+import functools
+import json
+import os
+import random
+import socket
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+ROOT = Path(__file__).resolve().parents[2]
+# Generous, for busy machines: it only keeps a failure from hanging.
+WAIT_SECONDS_MAX = 120
+# Each poll starts processes, so a long wait polls less often.
+POLL_SECONDS_MIN = 0.05
+POLL_SECONDS_MAX = 1.0
+
+
+class CheckError(Exception):
+    """A command failed, or a claim does not hold."""
+
+
+def require(holds: object, claim: str) -> None:
+    if not holds:
+        raise CheckError(claim)
+
+
+def until(claim: str, holds: Callable[[], object]) -> None:
+    """Waits until `holds` returns something true. A command that fails in it is tried again."""
+    end = time.monotonic() + WAIT_SECONDS_MAX
+    pause = POLL_SECONDS_MIN
+    while True:
+        why = ""
+        try:
+            if holds():
+                return
+        except CheckError as error:
+            why = f": {error}"
+        require(time.monotonic() < end, f"after {WAIT_SECONDS_MAX} s still not: {claim}{why}")
+        time.sleep(pause)
+        pause = min(pause * 1.3, POLL_SECONDS_MAX)
+
+
+def environment(more: Mapping[str, str] | None = None) -> dict[str, str]:
+    """This process's variables without the user's own settings."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("REJOIN_")} | dict(more or {})
+
+
+def execute(
+    binary: Path, *words: str, cwd: Path | None = None, variables: Mapping[str, str] | None = None, stdin: str = ""
+) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        [binary, *words],
+        cwd=cwd,
+        env=environment(variables),
+        input=stdin,
+        capture_output=True,
+        text=True,
+        timeout=WAIT_SECONDS_MAX,
+        check=False,
+    )
+
+
+@functools.cache
+def takes_durations(binary: Path) -> bool:
+    """The first release has numbers of milliseconds where the later ones have durations."""
+    return "--ttl-ms" not in execute(binary, "put", "--help").stdout
+
+
+def duration_flag(binary: Path, name: str, milliseconds: int) -> str:
+    return f"--{name}={milliseconds}ms" if takes_durations(binary) else f"--{name}-ms={milliseconds}"
+
+
+def free_addresses(count: int) -> list[str]:
+    """Outgoing connections take their ports on 127.0.0.1, so on another address a stopped node keeps its own."""
+    host = "127." + ".".join(str(random.randint(1, 254)) for _ in range(3))
+    with contextlib.ExitStack() as stack:
+        sockets = [stack.enter_context(socket.create_server((host, 0))) for _ in range(count)]
+        return [f"{host}:{each.getsockname()[1]}" for each in sockets]
+
+
+@dataclasses.dataclass
+class Node:
+    name: str
+    folder: Path
+    client: str
+    peer: str
+    metrics: str
+    # The release whose command line talks to the node.
+    command: Path
+    process: subprocess.Popen[bytes] | None = None
+
+    @property
+    def config(self) -> Path:
+        return self.folder / f"{self.name}.toml"
+
+    @property
+    def log(self) -> Path:
+        return self.folder / f"{self.name}.log"
+
+    def start(self, binary: Path) -> None:
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(
+                [binary, "serve", "--with-parent", "--config", self.config],
+                cwd=self.folder,
+                env=environment(),
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+            )
+
+    def wait_until_up(self) -> None:
+        def has_answered_or_ended() -> bool:
+            return self.process is None or self.process.poll() is not None or bool(self.ask("cluster status"))
+
+        until(f"{self.name} answers", has_answered_or_ended)
+        require(self.process and self.process.poll() is None, f"{self.name} did not start")
+
+    def stop(self) -> None:
+        if self.process:
+            self.process.terminate()
+            status = self.process.wait(WAIT_SECONDS_MAX)
+            self.process = None
+            require(status == 0, f"{self.name} stopped with status {status}")
+
+    def kill(self) -> None:
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+            self.process = None
+
+    def run(self, line: str, *more: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+        """Runs a command line, split at spaces, against this node."""
+        options = ["--json", "--server", f"http://{self.client}", duration_flag(self.command, "timeout", 30_000)]
+        return execute(self.command, *options, *line.split(), *more, cwd=self.folder, stdin=stdin)
+
+    def lines(self, line: str, *more: str, stdin: str = "") -> list[Any]:
+        done = self.run(line, *more, stdin=stdin)
+        require(done.returncode == 0, f"`{line}` at {self.name} exits {done.returncode}: {done.stderr.strip()}")
+        return [json.loads(printed) for printed in done.stdout.splitlines()]
+
+    def ask(self, line: str, *more: str, stdin: str = "") -> Any:
+        """The last line that a command prints."""
+        return self.lines(line, *more, stdin=stdin)[-1]
+
+
+class Cluster:
+    """Nodes `n1`, `n2`, ... in one folder."""
+
+    def __init__(self, folder: Path, size: int, command: Path) -> None:
+        folder.mkdir(exist_ok=True)
+        addresses = free_addresses(3 * size)
+        self.folder = folder
+        self.nodes = [
+            Node(
+                f"n{index + 1}", folder, addresses[index], addresses[size + index], addresses[2 * size + index], command
+            )
+            for index in range(size)
+        ]
+
+    def __enter__(self) -> "Cluster":
+        return self
+
+    def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
+        for node in self.nodes:
+            node.kill()
+            if error and node.log.exists():
+                print(f"--- {node.name} logged:", *node.log.read_text(errors="replace").splitlines()[-20:], sep="\n")
+
+    def configure(self, binary: Path, engine: str) -> None:
+        """Writes the configuration files in the syntax of this binary's release."""
+        # Without reaping, what the merge log and the tombstones hold stays, however old it is.
+        times = {"probe": 250, "hint_retry": 500, "foreground_p99": 3000, "reap_interval": 0}
+        form = '{} = "{}ms"\n' if takes_durations(binary) else "{}_ms = {}\n"
+        settings = "".join(form.format(name, ms) for name, ms in times.items())
+        members = "".join(f'\n[[members]]\nnode = "{node.name}"\npeer = "{node.peer}"\n' for node in self.nodes)
+        for node in self.nodes:
+            node.config.write_text(
+                f'node = "{node.name}"\ndata = "{node.name}"\nstorage = "{engine}"\ninsecure = true\n'
+                f'client = "{node.client}"\npeer = "{node.peer}"\nmetrics = "{node.metrics}"\n'
+                f"partitions = 8\nshards = 1\n{settings}{members}"
+            )
+
+    def running(self) -> Iterator[Node]:
+        return (node for node in self.nodes if node.process)
+
+    def start(self, binary: Path, count: int | None = None) -> None:
+        for node in self.nodes[:count]:
+            node.start(binary)
+        for node in self.running():
+            node.wait_until_up()
+        self.settle()
+
+    def settle(self) -> None:
+        """Waits until the running nodes reach each other, know the same, and have compiled their plugins."""
+
+        def is_settled() -> bool:
+            statuses = [node.ask("cluster status") for node in self.running()]
+            names = {status["node"] for status in statuses}
+            for status in statuses:
+                peers = [peer for peer in status["peers"] if peer["is_connected"] and not peer.get("is_suspected")]
+                if names - {peer["node"] for peer in peers} != {status["node"]}:
+                    return False
+            if len({(status["ring_hash"], status["metadata_hash"]) for status in statuses}) != 1:
+                return False
+            return all(plugin["is_ready"] for node in self.running() for plugin in node.lines("plugin list"))
+
+        until("the nodes are connected and agree", is_settled)

@@ -1,0 +1,152 @@
+"""Upgrades a cluster node by node while the old release's command line writes to it.
+
+usage: rolling.py OLD_BINARY NEW_BINARY ENGINE
+
+The nodes keep their configuration files. While both releases are in the cluster, the pause and a change of the members
+are checked too.
+
+Invariant: every acknowledged write is read back, at once from another node, and at the end from all replicas.
+"""
+
+import argparse
+import itertools
+import json
+import shutil
+import sys
+import tempfile
+import threading
+from pathlib import Path
+
+from nodes import ROOT, CheckError, Cluster, Node, require, takes_durations, until
+
+# Each stage of the upgrade lasts until this many more keys are acknowledged.
+WRITES_PER_STAGE = 15
+# From this version of the peer protocol on, a node confirms changes of the members.
+CONFIRMS_SINCE = 5
+
+
+class Writer(threading.Thread):
+    """Writes through each node in turn. A request may fail while its node restarts, but must never read too little."""
+
+    def __init__(self, nodes: list[Node]) -> None:
+        super().__init__(daemon=True)
+        self.nodes = nodes
+        self.keys: list[str] = []
+        self.highest = 0
+        self.faults: list[str] = []
+        self.is_done = threading.Event()
+
+    def run(self) -> None:
+        for number in itertools.count(1):
+            if self.is_done.is_set():
+                return
+            writer, reader = (self.nodes[index % len(self.nodes)] for index in (number, number + 1))
+            key = f"key-{number}"
+            # A blind put, so that nodes of both releases merge what the others stored.
+            if writer.run(f"put scores highest {number}").returncode == 0:
+                self.highest = number
+            if writer.run(f"put notes {key} {key}").returncode == 0:
+                self.keys.append(key)
+                read = reader.run(f"get notes {key}").stdout
+                if read and texts(read) != [key]:
+                    self.faults.append(f"{key} was acknowledged by {writer.name}, and {reader.name} read {read}")
+
+    def wait_for_writes(self) -> None:
+        wanted = len(self.keys) + WRITES_PER_STAGE
+        until(f"{wanted} keys are acknowledged", lambda: len(self.keys) >= wanted)
+
+
+def texts(printed: str) -> list[str]:
+    return [value["value"] for value in json.loads(printed or "{}").get("values", [])]
+
+
+def check_pause(cluster: Cluster, at: Node, *, is_paused: bool) -> None:
+    at.lines(f"cluster policy --paused {str(is_paused).lower()}")
+    cluster.settle()
+    require_pause(cluster, is_paused=is_paused)
+
+
+def require_pause(cluster: Cluster, *, is_paused: bool) -> None:
+    found = [node.ask("cluster members")["policy"]["paused"] for node in cluster.nodes]
+    require(set(found) == {is_paused}, f"paused should be {is_paused} on all nodes, and is {found}")
+
+
+def check_change(cluster: Cluster) -> None:
+    """Changes the members at the only upgraded node."""
+    node = cluster.nodes[0]
+    line = "cluster resize n1 --weight 2"
+    can_confirm = node.ask("cluster members")["cluster_version"] >= CONFIRMS_SINCE
+    done = node.run(f"{line} --commit {node.ask(line)['plan']}")
+    if can_confirm:
+        require(done.returncode == 0, f"the change is refused: {done.stderr}")
+        until("the change is over", lambda: node.ask("cluster members")["partitions_moving"] == 0)
+    else:
+        require("upgrade them first" in done.stderr and "force" not in done.stderr, f"the change says: {done.stderr}")
+
+
+def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
+    first, _, last = cluster.nodes
+    cluster.configure(old, engine)
+    cluster.start(old)
+    shutil.copy(ROOT / "plugins/bin/max.wasm", cluster.folder)
+    first.lines("plugin push max.wasm")
+    cluster.settle()
+    wall = "wall=2s" if takes_durations(old) else "wall_ms=2000"
+    first.lines(f"bucket create scores --resolver max --merge-on-put true --resolver-limit {wall}")
+    # Strict quorums overlap, so a read that misses an acknowledged write is a fault.
+    first.lines("bucket create notes --pr 2 --pw 2")
+    cluster.settle()
+    version_before = first.ask("cluster members")["cluster_version"]
+
+    writer = Writer(cluster.nodes)
+    writer.start()
+    try:
+        writer.wait_for_writes()
+        for node in cluster.nodes:
+            node.stop()
+            writer.wait_for_writes()
+            node.start(new)
+            node.wait_until_up()
+            cluster.settle()
+            writer.wait_for_writes()
+            if node is first:
+                for at, is_paused in ((first, True), (last, False), (last, True), (first, False)):
+                    check_pause(cluster, at, is_paused=is_paused)
+                check_change(cluster)
+                check_pause(cluster, last, is_paused=True)
+    finally:
+        writer.is_done.set()
+        writer.join()
+
+    require(not writer.faults, "\n".join(writer.faults))
+    require_pause(cluster, is_paused=True)
+    members = first.ask("cluster members")
+    spoken = {node["protocol"][-1] for node in members["nodes"]}
+    require(spoken == {members["cluster_version"]}, f"the cluster does not use the latest protocol: {members}")
+    lost = [key for key in writer.keys if texts(last.run(f"get notes {key} --r 3").stdout) != [key]]
+    require(not lost, f"acknowledged, and lost: {lost}")
+    highest = texts(last.run("get scores highest --r 3").stdout)
+    require(len(highest) == 1 and int(highest[0]) >= writer.highest, f"{writer.highest} was merged into {highest}")
+    for node in cluster.nodes:
+        node.stop()
+    print(
+        f"{engine}: from protocol {version_before} to {members['cluster_version']}, {len(writer.keys)} keys, none lost"
+    )
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("old", type=Path)
+    parser.add_argument("new", type=Path)
+    parser.add_argument("engine", choices=["redb", "sled"])
+    arguments = parser.parse_args()
+    old, new = arguments.old.resolve(), arguments.new.resolve()
+    with tempfile.TemporaryDirectory(prefix="rejoin-upgrade-") as folder, Cluster(Path(folder), 3, old) as cluster:
+        upgrade(cluster, old, new, arguments.engine)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except CheckError as error:
+        sys.exit(str(error))
