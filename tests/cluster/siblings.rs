@@ -145,7 +145,7 @@ async fn a_context_of_another_key_is_refused_and_nothing_is_stored() {
 async fn a_deleted_key_is_not_found_but_has_a_context_and_can_be_written_again() {
     let (harness, nodes) = notes().await;
     let never = nodes[0].get("notes", "never").await;
-    assert!(never.values.is_empty() && never.context.is_empty());
+    assert!(never.values.is_empty() && !never.context.is_empty());
     let stored = nodes[0].put("notes", "key", "old").await;
     let deleted = nodes[1].delete("notes", "key", &stored.context).await;
     assert_eq!(deleted.siblings, 0);

@@ -201,6 +201,10 @@ pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         .await?
         .with_trace(delete.write.trace);
     let context = match &delete.context {
+        // Usually an unset shell variable. The node would take it for a delete of every value.
+        Some(context) if context.trim().is_empty() => anyhow::bail!(
+            "--context is empty; pass the context of a get, or omit it to delete the current values"
+        ),
         Some(context) => decode_context(context)?,
         None => current_context(&connection, &delete.bucket, &delete.key).await?,
     };

@@ -124,7 +124,7 @@ pub fn encode_get(key: &Key, reply: GetReply, with_siblings: bool) -> proto::Get
             .filter(|_| values.len() > 1)
             .cloned(),
         values: reply.versions.into_iter().map(encode_value).collect(),
-        context: encode_context(&reply.context, key),
+        context: reply.context.encode(key),
         resolved: Some(encode_resolved(reply.resolved)),
         siblings: siblings
             .into_iter()
@@ -139,7 +139,7 @@ pub fn encode_get(key: &Key, reply: GetReply, with_siblings: bool) -> proto::Get
 /// The reply to a put of `key`.
 pub fn encode_put(key: &Key, reply: PutReply) -> proto::PutResponse {
     proto::PutResponse {
-        context: encode_context(&reply.context, key),
+        context: reply.context.encode(key),
         siblings: u32::try_from(reply.siblings).unwrap_or(u32::MAX),
         merged: reply.merged.map(encode_value),
         resolved: Some(encode_resolved(reply.resolved)),
@@ -194,14 +194,6 @@ pub fn encode_value(version: Version) -> proto::Value {
         metadata: version.metadata.into_iter().collect(),
         written_at_ms: version.written_at_ms,
         expires_at_ms: version.expires_at_ms,
-    }
-}
-
-/// A context that covers nothing is no bytes, so that clients can tell.
-fn encode_context(context: &Context, key: &Key) -> Bytes {
-    match context.is_empty() {
-        true => Bytes::new(),
-        false => context.encode(key),
     }
 }
 

@@ -43,7 +43,8 @@ pub enum ContextError {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Context {
     clock: BTreeMap<Actor, u64>,
-    /// The node that answered the read fastest: the best coordinator of the write that follows (5).
+    /// The node that answered the read fastest: the best coordinator of the write that follows (5). Every reply names one, which
+    /// tells a reply that covers nothing from no context at all.
     pub fastest: Option<NodeId>,
     /// Its holder has made a write since, which a clock cannot cover without covering a sibling. The holder's next value may build
     /// on that write, so the clock does not name its ancestor. Set only in buckets that retain ancestors.
@@ -59,9 +60,14 @@ impl Context {
         }
     }
 
-    /// Covers nothing: a blind write.
+    /// Whether it covers no version.
     pub fn is_empty(&self) -> bool {
         self.clock.is_empty()
+    }
+
+    /// Whether the client sent no context. A client that was shown nothing has an empty context, which is not absent.
+    pub fn is_absent(&self) -> bool {
+        self.clock.is_empty() && self.fastest.is_none()
     }
 
     /// How many writes of `actor` are covered.
@@ -103,7 +109,7 @@ impl Context {
         sealed.finish()
     }
 
-    /// Reads a client's context of `key`. No bytes mean that the client has seen nothing.
+    /// Reads a client's context of `key`. No bytes are an absent context.
     pub fn decode(bytes: Bytes, key: &Key) -> Result<Self, ContextError> {
         if bytes.is_empty() {
             return Ok(Self::default());

@@ -143,9 +143,7 @@ fn add(headers: &mut HeaderMap, name: &'static str, text: &str) {
 fn add_context(headers: &mut HeaderMap, context: &[u8]) {
     let context = encode_token(context);
     add(headers, CONTEXT, &context);
-    if !context.is_empty() {
-        add(headers, "etag", &format!("\"{context}\""));
-    }
+    add(headers, "etag", &format!("\"{context}\""));
 }
 
 fn encode_metadata(metadata: &HashMap<String, String>) -> String {
@@ -185,9 +183,11 @@ fn text_of<'a>(headers: &'a HeaderMap, name: &str) -> Result<&'a str, Status> {
 fn causality(headers: &HeaderMap) -> Result<(Bytes, proto::Condition), Status> {
     let [context, if_match, if_none_match] =
         [CONTEXT, "if-match", "if-none-match"].map(|name| text_of(headers, name));
+    // An empty If-Match is still a condition: it matches no stored version.
+    let has_if_match = headers.contains_key(header::IF_MATCH);
     let (context, condition) = match (context?, if_match?, if_none_match?) {
-        (context, "", "") => (context, proto::Condition::Unspecified),
-        ("", "", "*") => ("", proto::Condition::IfAbsent),
+        (context, "", "") if !has_if_match => (context, proto::Condition::Unspecified),
+        ("", "", "*") if !has_if_match => ("", proto::Condition::IfAbsent),
         ("", tag, "") if tag != "*" => (tag.trim_matches('"'), proto::Condition::IfContext),
         _ => {
             let error = "send one of Rejoin-Context, If-Match with the ETag of a get, and `If-None-Match: *`";
@@ -306,10 +306,8 @@ pub async fn delete(
     asked: HeaderMap,
 ) -> Result<Response, Problem> {
     let (context, condition) = causality(&asked)?;
-    // Without a context the delete would be blind, which is not what a condition asks for.
-    if condition != proto::Condition::Unspecified && context.is_empty() {
-        let error = "a delete takes no condition but If-Match with the ETag of a get";
-        return Err(status::invalid("BAD_CONDITION", error).into());
+    if context.is_empty() {
+        check_blind_delete(&asked, condition)?;
     }
     let request = proto::DeleteRequest {
         bucket,
@@ -328,6 +326,24 @@ pub async fn delete(
         siblings: deleted.siblings,
     };
     Ok((headers, json::respond(JSON, &deleted)).into_response())
+}
+
+/// A delete without a context removes every value, which is not what the sender of a condition or of an empty header asks for.
+fn check_blind_delete(headers: &HeaderMap, condition: proto::Condition) -> Result<(), Status> {
+    let if_match = headers.get(header::IF_MATCH);
+    if if_match.is_some_and(HeaderValue::is_empty) {
+        let error = "nothing was deleted: If-Match is empty; send the ETag of a get";
+        return Err(status::condition_failed(error, []));
+    }
+    if condition != proto::Condition::Unspecified {
+        let error = "a delete takes no condition but If-Match with the ETag of a get";
+        return Err(status::invalid("BAD_CONDITION", error));
+    }
+    if headers.contains_key(CONTEXT) {
+        let error = "Rejoin-Context is empty; send the context of a get, or omit the header to delete every value";
+        return Err(status::invalid("BAD_CONTEXT", error));
+    }
+    Ok(())
 }
 
 #[derive(Deserialize, IntoParams)]
