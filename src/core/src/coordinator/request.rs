@@ -271,3 +271,10 @@ pub enum PutError {
     )]
     Unheard { cause: UnknownCause, reason: String },
 }
+
+impl PutError {
+    /// The deadline passed before anything was stored.
+    pub fn too_late() -> Self {
+        Self::NotStored("the deadline passed".to_owned())
+    }
+}

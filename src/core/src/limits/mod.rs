@@ -173,6 +173,23 @@ pub const IN_FLIGHT_MAX: usize = 16 * 1024;
 pub const IN_FLIGHT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes of messages that a shard makes before they are handed on: a turn of many reads may make many large replies.
 pub const SHARD_TURN_BYTES: usize = 8 * 1024 * 1024;
+/// How long a shard takes inputs before the connections on its thread get their turn. A turn of small requests is shorter.
+pub const SHARD_TURN_MS: u64 = 10;
+/// From this size of a key's object on, its puts take turns with other work. A put then costs about as much as a whole turn.
+pub const HEAVY_OBJECT_BYTES: usize = 4 * 1024 * 1024;
+/// How long a key counts as heavy after a put has read its large object: longer than that put takes.
+pub const HEAVY_KEY_MS: u64 = 5_000;
+/// The interval at which a listener checks that the request threads run.
+pub const PAUSE_CHECK_MS: u64 = 50;
+/// A longer gap between two such checks is a pause, which counts against the deadlines of the writes that waited through it.
+pub const PAUSE_MS_MIN: u64 = 2 * PAUSE_CHECK_MS;
+/// How long a shard waits for a read that may depend on a sync: far longer than a healthy sync, and too short for peers to give the
+/// node up.
+pub const SYNC_READ_WAIT_MS: u64 = 500;
+/// The same while an earlier read still waits for that sync: enough for a read that does not depend on it.
+pub const STALLED_READ_WAIT_MS: u64 = 10;
+/// Reads that may wait for a sync, each on a thread of its own; further reads of the disk fail at once.
+pub const STALLED_READS_MAX: usize = 64;
 
 /// Inputs that may wait for a shard; beyond it clients get `RESOURCE_EXHAUSTED` and coordinators turn to other nodes. A
 /// shard takes some ten thousand a second.

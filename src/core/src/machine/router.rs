@@ -181,6 +181,7 @@ impl Router {
     fn step(&mut self, cx: &mut ShardContext, event: Event, effects: &mut Vec<Effect>) {
         let now = cx.now.monotonic;
         cx.store.on_time(cx.now);
+        cx.in_flight.begin_step();
         self.background.rounds.arm(now);
         // The settings say which partitions, and so which hints, are this shard's.
         if !matches!(event, Event::Settings(_)) {
@@ -275,6 +276,7 @@ impl Router {
             self.background.hints.on_timer(cx, id);
             self.background.take_notices(cx);
         }
+        self.requests.on_tick(cx);
         let detected = cx.peers.detector.on_time(now);
         for to in detected.probes {
             let request_id = cx.in_flight.next_id();
@@ -306,6 +308,7 @@ impl Router {
     fn next_deadline(&self, cx: &ShardContext) -> Option<Millis> {
         let deadlines = [
             cx.in_flight.next_deadline(),
+            self.requests.has_deferred(cx).then_some(cx.now.monotonic),
             cx.peers.next_deadline(),
             cx.store.wakes_at(),
             self.background.next_deadline(cx),

@@ -204,6 +204,11 @@ impl PutCoordinator {
         PutStep::ReadLocal
     }
 
+    /// Whether the put waits for `on_local`.
+    pub fn is_reading_local(&self) -> bool {
+        self.phase == Phase::ReadingLocal
+    }
+
     /// With the local object in hand: store as it is, or merge first.
     pub fn on_local(&mut self, local: &Object) -> PutStep {
         if self.is_background() {
@@ -226,9 +231,10 @@ impl PutCoordinator {
 
     /// A delete without a context deletes what this node holds; a concurrent write survives it.
     fn delete_context(&self, local: &Object) -> Context {
-        match self.request.context.is_empty() {
-            true => local.context(),
-            false => self.request.context.clone(),
+        if self.request.context.is_absent() {
+            local.context()
+        } else {
+            self.request.context.clone()
         }
     }
 
@@ -376,7 +382,7 @@ impl PutCoordinator {
                 PutStep::Fail(self.unknown(UnknownCause::Deadline, reason))
             }
             Phase::Done => PutStep::Wait,
-            _ => self.fail(PutError::NotStored("the deadline passed".to_owned())),
+            _ => self.fail(PutError::too_late()),
         }
     }
 

@@ -53,6 +53,7 @@ pub struct RequestTable {
     timers: BTreeSet<(Millis, RequestId)>,
     held_bytes: usize,
     held_bytes_max: usize,
+    step_bytes: usize,
     /// Requests that hold memory although their clients are answered. They can be cut short.
     answered: BTreeSet<RequestId>,
     queue: BTreeMap<RequestId, QueuedRequest>,
@@ -71,6 +72,7 @@ impl RequestTable {
             timers: BTreeSet::new(),
             held_bytes: 0,
             held_bytes_max: IN_FLIGHT_BYTES_MAX,
+            step_bytes: 0,
             answered: BTreeSet::new(),
             queue: BTreeMap::new(),
             backlog: 0,
@@ -184,9 +186,19 @@ impl RequestTable {
     /// Sets the bytes that a request holds.
     pub fn hold(&mut self, id: RequestId, bytes: usize) {
         if let Some(request) = self.open.get_mut(&id) {
-            self.held_bytes += bytes;
-            self.held_bytes -= request.held_bytes.replace(bytes).unwrap_or(0);
+            let before = request.held_bytes.replace(bytes).unwrap_or(0);
+            self.held_bytes = self.held_bytes + bytes - before;
+            self.step_bytes += bytes.saturating_sub(before);
         }
+    }
+
+    pub fn begin_step(&mut self) {
+        self.step_bytes = 0;
+    }
+
+    /// The bytes that requests have taken since `begin_step`, whether or not they still hold them.
+    pub fn step_bytes(&self) -> usize {
+        self.step_bytes
     }
 
     pub fn on_answered(&mut self, id: RequestId) {

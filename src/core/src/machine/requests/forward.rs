@@ -3,6 +3,7 @@
 //! Invariant: one node coordinates a put, once. The next node is tried only after a definite refusal.
 
 use crate::coordinator::forward::{Forward, ForwardStep, Pass};
+use crate::coordinator::request::PutError;
 use crate::limits::FORWARDS_REMEMBERED_MAX;
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
@@ -52,6 +53,9 @@ impl Forwards {
         }
         let outcome = match step {
             ForwardStep::Wait => return None,
+            ForwardStep::Send(_) if cx.now.monotonic >= forward.deadline => {
+                Err(PutError::too_late())
+            }
             ForwardStep::Send(Pass { to, is_fallback }) => {
                 let now = cx.now.monotonic;
                 cx.peers.load.on_passed(to.clone(), request_id, now);

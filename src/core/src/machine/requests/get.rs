@@ -121,7 +121,11 @@ impl Gets {
         match step {
             GetStep::Wait => {}
             GetStep::Reconcile(question) => cx.ask_guest(id, *question, get.on_asked(now)),
-            GetStep::Answer(reply) => {
+            GetStep::Answer(mut reply) => {
+                // No replica is the fastest if all have handed the key over. The context must still not look absent.
+                if reply.context.is_absent() {
+                    reply.context.fastest = Some(cx.view.me().clone());
+                }
                 let outcome = Ok(reply);
                 cx.outbox.push(Effect::ReplyGet { client, outcome });
                 cx.in_flight.set_timer(id, now.after(READ_REPAIR_WINDOW_MS));
@@ -194,6 +198,9 @@ fn admit(
     if let Some(limit) = cx.in_flight.overload() {
         return Err(GetError::Overloaded { limit });
     }
+    if cx.now.monotonic >= deadline {
+        return Err(GetError::NoAnswer);
+    }
     let GetRequest { key, r, pr } = request;
     let Some(properties) = cx.view.properties(&key) else {
         return Err(GetError::NoSuchBucket(key.bucket().clone()));
@@ -219,7 +226,9 @@ fn admit(
         // Hashed, so that no pattern of requests keeps a key from one of its replicas.
         let turn = xxh3_64(&number.to_le_bytes());
         if !turn.is_multiple_of(UNHEDGED_ONE_IN) {
-            get.hedge(now.after(after_ms), cx.view.me(), (turn >> 32) as usize);
+            // The replicas that are held back need time to answer too.
+            let until = now.after(after_ms.min(deadline.since(now) / 2));
+            get.hedge(until, cx.view.me(), (turn >> 32) as usize);
         }
     }
     Ok(get)

@@ -6,6 +6,7 @@
 
 mod forward;
 mod get;
+mod heavy_keys;
 mod list;
 mod merge_queue;
 mod put;
@@ -20,6 +21,7 @@ use super::event::Event;
 use super::message::{Message, ReplicaFailure};
 use crate::coordinator::put::PutStep;
 use crate::coordinator::request::{GetError, PutError};
+use crate::limits::SHARD_TURN_BYTES;
 use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::reconcile::answer::Answer;
 use get::Gets;
@@ -132,6 +134,16 @@ impl ClientRequests {
         }
     }
 
+    /// Whether a request was put off so that other inputs get their turn. The next tick takes it up.
+    pub fn has_deferred(&self, cx: &ShardContext) -> bool {
+        self.puts.has_heavy_put(cx)
+            || (cx.in_flight.has_memory() && cx.in_flight.first_queued().is_some())
+    }
+
+    pub fn on_tick(&mut self, cx: &mut ShardContext) {
+        self.puts.run_heavy_put(cx);
+    }
+
     /// A peer is down: no request waits for it any longer.
     pub fn on_peer_down(&mut self, cx: &mut ShardContext, peer: &NodeId) {
         let waiting = self
@@ -181,11 +193,14 @@ impl ClientRequests {
     /// Starts the first queued request, or frees memory by cutting an answered one short. Returns whether it did either.
     pub fn advance_queue(&mut self, cx: &mut ShardContext) -> bool {
         if cx.in_flight.has_memory() {
+            // Requests that end within this step free their memory at once, so memory alone does not bound the step.
+            if cx.in_flight.step_bytes() >= SHARD_TURN_BYTES {
+                return false;
+            }
             let first = cx.in_flight.first_queued();
             let Some((request, deadline)) = first.and_then(|id| cx.in_flight.dequeue(id)) else {
                 return false;
             };
-            let deadline = deadline.max(cx.now.monotonic);
             self.submit(cx, request, deadline);
         } else {
             let Some(id) = cx.in_flight.next_answered() else {

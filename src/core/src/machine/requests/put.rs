@@ -6,6 +6,7 @@
 //! that moment.
 
 use super::forward::{ForwardDedup, Forwards};
+use super::heavy_keys::HeavyKeys;
 use super::merge_queue::MergeQueue;
 use super::put_plan::PutPlan;
 use crate::coordinator::forward::{Forward, Resort};
@@ -34,6 +35,7 @@ type PutOutcome = Result<Box<PutReply>, PutError>;
 pub struct Puts {
     open: BTreeMap<RequestId, Box<PutCoordinator>>,
     merge_queue: MergeQueue,
+    heavy_keys: HeavyKeys,
     forwards: Forwards,
     dedup: ForwardDedup,
 }
@@ -150,6 +152,25 @@ impl Puts {
         self.step(cx, id, |put| put.on_timer(now));
     }
 
+    /// Whether a put to a heavy key waits for nothing but the next tick.
+    pub fn has_heavy_put(&self, cx: &ShardContext) -> bool {
+        cx.in_flight.has_memory()
+            && self
+                .heavy_keys
+                .has_next(|key| !self.merge_queue.is_merging(key))
+    }
+
+    /// Lets one put to a heavy key go on.
+    pub fn run_heavy_put(&mut self, cx: &mut ShardContext) {
+        if cx.in_flight.has_memory()
+            && let Some(id) = self
+                .heavy_keys
+                .take_next(|key| !self.merge_queue.is_merging(key))
+        {
+            self.step(cx, id, |_| PutStep::ReadLocal);
+        }
+    }
+
     pub fn waiting_for(&self, peer: &NodeId) -> impl Iterator<Item = RequestId> {
         self.open
             .iter()
@@ -201,6 +222,8 @@ impl Puts {
         deadline: Millis,
     ) {
         match route {
+            // Stamped now, it would count as newer than the writes that were acknowledged while it waited.
+            Ok(_) if cx.now.monotonic >= deadline => reply(cx, origin, Err(PutError::too_late())),
             Ok(route) => {
                 let id = self.open(cx, origin, request, route, deadline);
                 self.step(cx, id, PutCoordinator::begin);
@@ -247,12 +270,18 @@ impl Puts {
                     Ok(PutStep::Wait)
                 }
                 PutStep::ReadLocal
+                    if put.is_reading_local()
+                        && !self.heavy_keys.enter(&put.request.key, id, now) =>
+                {
+                    Ok(PutStep::Wait)
+                }
+                PutStep::ReadLocal
                     if put.may_merge() && !self.merge_queue.enter(&put.request.key, id) =>
                 {
                     put.on_line(now);
                     Ok(PutStep::Wait)
                 }
-                PutStep::ReadLocal => read_local(cx, put, &mut record),
+                PutStep::ReadLocal => read_local(cx, put, &mut record, &mut self.heavy_keys),
                 PutStep::Store(write) => store(cx, id, put, *write, record.take()),
                 PutStep::Answer(reply) => Ok(answer(cx, id, put, Ok(reply))),
                 PutStep::Fail(error) => Ok(answer(cx, id, put, Err(error))),
@@ -317,7 +346,10 @@ impl Puts {
     }
 
     fn close(&mut self, cx: &mut ShardContext, id: RequestId) -> Option<Box<PutCoordinator>> {
-        self.open.remove(&id).inspect(|_| cx.in_flight.close(id))
+        let put = self.open.remove(&id)?;
+        cx.in_flight.close(id);
+        self.heavy_keys.leave(&put.request.key, id);
+        Some(put)
     }
 }
 
@@ -326,6 +358,7 @@ fn read_local(
     cx: &mut ShardContext,
     put: &mut PutCoordinator,
     record: &mut Option<Record>,
+    heavy_keys: &mut HeavyKeys,
 ) -> Result<PutStep, StorageError> {
     let key = &put.request.key;
     let partition = cx.view.partition_of(key);
@@ -333,6 +366,7 @@ fn read_local(
         ReplicaRole::Home => &record.insert(cx.store.record(partition, key)?).object,
         ReplicaRole::Hint(_) => &cx.store.known(partition, key)?,
     };
+    heavy_keys.on_read(key, object.size_bytes(), cx.now.monotonic);
     Ok(put.on_local(object))
 }
 
@@ -345,6 +379,9 @@ fn store(
     record: Option<Record>,
 ) -> Result<PutStep, StorageError> {
     let refuse = |why| Ok(PutStep::Fail(PutError::NotStored(why)));
+    if cx.now.monotonic >= put.deadline {
+        return Ok(PutStep::Fail(PutError::too_late()));
+    }
     let shortage = reroute(cx, put)?;
     let (key, role) = (&put.request.key, put.place());
     if *role != ReplicaRole::Home && cx.view.has_left() {

@@ -1,8 +1,10 @@
 //! A hedged get asks R replicas, and the others only if it has a reason (decision 0047).
 
 use super::cluster::{Cluster, key, node};
+use rejoin_core::coordinator::request::GetRequest;
+use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
-use rejoin_core::names::{Key, NodeId};
+use rejoin_core::names::{ClientId, Key, NodeId};
 use rejoin_core::repair::settings::RepairSettings;
 
 const HEDGE_MS: u64 = 5;
@@ -81,6 +83,30 @@ fn a_silent_replica_costs_the_delay_and_nothing_once_it_is_suspected() {
         get(&mut cluster, "a", &key);
         assert!(matches!(cluster.got, Some(Ok(_))));
     }
+}
+
+#[test]
+fn a_get_whose_deadline_is_shorter_than_the_delay_survives_a_silent_replica() {
+    let (mut cluster, key) = cluster(2);
+    cluster.silent.insert(node("b"));
+    let is_held_up = (0..20).any(|client| {
+        cluster.got = None;
+        let event = Event::Get {
+            client: ClientId(1_000 + client),
+            request: GetRequest {
+                key: key.clone(),
+                r: None,
+                pr: None,
+            },
+            timeout_ms: HEDGE_MS - 1,
+        };
+        cluster.step(&node("a"), event);
+        cluster.deliver();
+        cluster.got.is_none()
+    });
+    assert!(is_held_up);
+    cluster.run(HEDGE_MS);
+    assert!(matches!(cluster.got, Some(Ok(_))), "{:?}", cluster.got);
 }
 
 #[test]
