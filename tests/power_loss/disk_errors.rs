@@ -5,10 +5,11 @@
 //!
 //! Invariant: what was acknowledged before is there after a restart.
 
-use crate::harness::{Node, getting, putting, rejoin_binary, texts, until};
+use crate::harness::{Node, error_info, getting, putting, rejoin_binary, texts, until};
 use crate::tracer::{Call, End, Order, Witness, follow};
 use anyhow::{Context, Result, ensure};
 use nix::errno::Errno;
+use nix::sys::ptrace;
 use rejoin_wire::proto::v1 as proto;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
 const PWRITE: u64 = 18;
+const PAUSE: u64 = 34;
 const FSYNC: u64 = 74;
 const FDATASYNC: u64 = 75;
 
@@ -27,6 +29,9 @@ struct Fault {
     armed: AtomicBool,
     failed: AtomicBool,
     calls_after: AtomicU64,
+    /// The calls never return, instead of failing.
+    hangs: bool,
+    hung: AtomicBool,
 }
 
 struct Saboteur {
@@ -50,6 +55,13 @@ impl Witness for Saboteur {
             return Ok(Order::Proceed);
         }
         if self.kinds.contains(&call.number) && self.fault.armed.load(Ordering::SeqCst) {
+            if self.fault.hangs {
+                let mut registers = ptrace::getregs(call.thread)?;
+                registers.orig_rax = PAUSE;
+                ptrace::setregs(call.thread, registers)?;
+                self.fault.hung.store(true, Ordering::SeqCst);
+                return Ok(Order::Proceed);
+            }
             self.fault.failed.store(true, Ordering::SeqCst);
             return Ok(Order::FailWith(Errno::EIO));
         }
@@ -78,7 +90,7 @@ impl Followed {
     ) -> Result<Self> {
         let configuration = format!(
             "node = \"n1\"\ndata = \"{}\"\nstorage = \"{engine}\"\nclient = \"127.0.0.1:0\"\n\
-             peer = \"127.0.0.1:0\"\ninsecure = true\n[[members]]\nnode = \"n1\"\npeer = \"127.0.0.1:1\"\n",
+             peer = \"127.0.0.1:0\"\ninsecure = true\nsync_timeout = \"5m\"\n[[members]]\nnode = \"n1\"\npeer = \"127.0.0.1:1\"\n",
             folder.join("data").display()
         );
         fs::write(folder.join("n1.toml"), configuration)?;
@@ -221,4 +233,70 @@ async fn a_sled_node_whose_write_fails_acknowledges_nothing_more_and_ends() -> R
 #[tokio::test]
 async fn a_redb_node_whose_write_fails_acknowledges_nothing_more_and_ends() -> Result<()> {
     ends_and_keeps_its_word("redb", &[PWRITE]).await
+}
+
+/// The value of a get, or `None` if the node said in time that it cannot read it.
+async fn get_unless_unreadable(client: &Node, key: &str) -> Result<Option<Vec<String>>> {
+    match client.try_get(getting("ledger", key)).await {
+        Ok(found) => Ok(Some(texts(&found))),
+        Err(status) => {
+            ensure!(status.code() == tonic::Code::Unavailable, "{key}: {status}");
+            Ok(None)
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_sled_node_whose_sync_hangs_goes_on_answering() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let fault = Arc::new(Fault {
+        hangs: true,
+        ..Fault::default()
+    });
+    let path = folder.path().canonicalize()?;
+    let node = Followed::start(&path, "sled", &[FSYNC, FDATASYNC], &fault, 1)?;
+    let client = node.client().await?;
+    let properties = proto::Properties {
+        n: Some(1),
+        r: Some(1),
+        w: Some(1),
+        ack: proto::Ack::Buffered.into(),
+        ..proto::Properties::default()
+    };
+    client.create("ledger", properties).await;
+    // Pages of such values are larger than their share of the cache, so sled evicts them at once.
+    let value = |number: u32| format!("{number:08}").repeat(1_000);
+    for number in 0..300 {
+        let put = putting("ledger", &format!("old {number}"), &value(number));
+        client.try_put(put).await?;
+    }
+    client.try_put(durably(0)).await?;
+
+    fault.armed.store(true, Ordering::SeqCst);
+    let (mut stored, mut read) = (0, 0);
+    for number in 0..900 {
+        let (key, old) = (format!("new {number}"), number % 300);
+        match client
+            .try_put(putting("ledger", &key, &value(number)))
+            .await
+        {
+            Ok(_) => {
+                let found = get_unless_unreadable(&client, &key).await?;
+                ensure!(found == Some(vec![value(number)]), "{key} is not shown");
+                stored += u32::from(fault.hung.load(Ordering::SeqCst));
+            }
+            Err(status) => {
+                ensure!(status.code() == tonic::Code::Unavailable, "{key}: {status}");
+                ensure!(error_info(&status).1["outcome"] == "not-stored", "{status}");
+            }
+        }
+        if let Some(found) = get_unless_unreadable(&client, &format!("old {old}")).await? {
+            ensure!(found == [value(old)], "old {old} has changed");
+            read += u32::from(fault.hung.load(Ordering::SeqCst));
+        }
+    }
+    println!("while the sync hung: {stored} puts, {read} gets of older keys");
+    ensure!(stored > 0 && read > 0);
+    Ok(())
 }

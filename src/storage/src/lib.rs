@@ -7,6 +7,7 @@
 //! Invariant: what comes back from a disk is believed only after its checksum.
 
 pub mod accept;
+mod buffer;
 pub mod changes;
 pub mod convert;
 pub mod durability;

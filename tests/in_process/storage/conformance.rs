@@ -29,6 +29,13 @@ fn sled(folder: &Path) -> SledStorage {
     opened.expect("the folder is free").storage
 }
 
+/// As a shard has it: batches wait in memory for the next sync.
+fn sled_of_a_shard(folder: &Path) -> SledStorage {
+    let storage = sled(folder);
+    storage.when_full(|| {});
+    storage.for_shard()
+}
+
 fn redb(folder: &Path) -> RedbStorage {
     let opened = RedbStorage::open(folder, buffered());
     opened.expect("the folder is free").storage
@@ -39,6 +46,7 @@ fn on_every_engine(claim: impl Fn(&mut dyn Storage)) {
     claim(&mut MemoryStorage::new());
     let folder = tempfile::tempdir().expect("a temporary folder");
     claim(&mut sled(&folder.path().join("sled")));
+    claim(&mut sled_of_a_shard(&folder.path().join("shard")));
     claim(&mut redb(&folder.path().join("redb")));
 }
 
@@ -242,6 +250,15 @@ proptest! {
         check(&steps, sled(folder.path()), |storage| {
             drop(storage);
             sled(folder.path())
+        });
+    }
+
+    #[test]
+    fn sled_with_its_buffer_is_a_map_over_reopenings(steps in proptest::collection::vec(step(), 1..40)) {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        check(&steps, sled_of_a_shard(folder.path()), |storage| {
+            drop(storage);
+            sled_of_a_shard(folder.path())
         });
     }
 

@@ -63,7 +63,24 @@ impl Store {
     pub fn when_full(&self, ask: impl Fn() + Send + Sync + 'static) {
         match self {
             Self::Redb(redb) => redb.when_full(ask),
-            Self::Sled(_) | Self::Memory(_) => {} // sled writes by itself, on threads of its own.
+            Self::Sled(sled) => sled.when_full(ask),
+            Self::Memory(_) => {}
+        }
+    }
+
+    /// A handle whose reads do not wait for a slow sync.
+    pub fn for_shard(&self) -> Self {
+        match self {
+            Self::Sled(sled) => Self::Sled(sled.for_shard()),
+            Self::Redb(_) | Self::Memory(_) => self.clone(),
+        }
+    }
+
+    /// A number that grows while a sync of several steps gets on.
+    pub fn sync_progress(&self) -> u64 {
+        match self {
+            Self::Sled(sled) => sled.batches_written(),
+            Self::Redb(_) | Self::Memory(_) => 0,
         }
     }
 

@@ -330,8 +330,12 @@ fn start_shards(
         let (inbox, queue) = mpsc::channel(INBOX_MAX);
         let incarnation = Incarnation(rand::random());
         let me = bootstrap.peers.me().clone();
-        let mut machine =
-            Machine::new(me, incarnation, bootstrap.store.clone(), Arc::clone(&alone));
+        let mut machine = Machine::new(
+            me,
+            incarnation,
+            bootstrap.store.for_shard(),
+            Arc::clone(&alone),
+        );
         let share = ShardShare {
             shard: number as u16,
             shards: config.shards() as u16,

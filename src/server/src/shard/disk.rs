@@ -65,7 +65,10 @@ pub async fn watch_disk(
             () = tokio::time::sleep(look_interval(&node)) => {}
             _ = stop.wait_for(|stop| *stop) => return,
         }
-        let under_way = committing.sync_under_way();
+        // Both numbers only grow, so their sum names one step of one sync.
+        let under_way = committing
+            .sync_under_way()
+            .map(|sync| sync + node.store.sync_progress());
         if syncs.look(under_way, Instant::now(), LOOKED_EVERY) >= sync_timeout {
             let ms = sync_timeout.as_millis();
             NodeFailure::Disk(format!("a sync of the disk has taken {ms} ms")).tell(&failing);

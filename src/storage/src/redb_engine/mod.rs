@@ -9,9 +9,9 @@
 //!
 //! Invariant: after a fault of redb no write is acknowledged until the database is opened again.
 
-mod buffer;
 mod file;
 
+use crate::buffer::{self, Buffer, Layered, Syncer};
 use crate::changes::last_changes;
 use crate::engine_guard::{EngineGuard, corrupt};
 use crate::envelope;
@@ -21,15 +21,13 @@ use crate::health::{EngineCounters, Health};
 use crate::open::{self, EngineOptions, OpenError, Opened};
 use crate::scrub::Scrubbed;
 use crate::witness::Redundancy;
-use buffer::{Buffer, Layered};
 use bytes::Bytes;
 use file::{RedbFile, next};
 use rejoin_core::limits::{STORAGE_BUFFER_BYTES, STORAGE_BUFFER_BYTES_MAX};
 use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
-use std::fmt;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// A handle to an open database; cheap to clone.
 #[derive(Debug, Clone)]
@@ -47,18 +45,6 @@ struct Engine {
     syncer: Syncer,
     counters: EngineCounters,
     engine_guard: EngineGuard,
-}
-
-/// Who syncs when he is asked to.
-#[derive(Default)]
-struct Syncer(OnceLock<Box<dyn Fn() + Send + Sync>>);
-
-impl fmt::Debug for Syncer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Syncer")
-            .field(&self.0.get().is_some())
-            .finish()
-    }
 }
 
 impl RedbStorage {

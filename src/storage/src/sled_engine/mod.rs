@@ -4,7 +4,10 @@
 //! one. What sled alone does not give is made here: values in chunks (`extent`), batches that are atomic
 //! without syncing each (`journal`), and, with `storage::durability`, a sync that is one.
 //!
-//! Does not decide when to sync, nor how full the disk may be.
+//! sled waits for a sync before it reads back a page that it has evicted, also in the middle of a write. So in a node, batches wait
+//! in memory (`pending`) for the thread that syncs, and during a sync the shards read through other threads (`readers`).
+//!
+//! Does not decide when to sync, nor how full the disk may be: a full buffer asks for a sync.
 //!
 //! Invariant: after a fault of sled no write is acknowledged until the database is opened again.
 
@@ -14,14 +17,17 @@ mod garbage;
 mod journal;
 mod log_check;
 mod log_format;
+mod pending;
 pub(crate) mod probe;
+mod readers;
 mod segment_gc;
 mod startup;
 mod stored;
 mod stripes;
 mod sync_counter;
 
-use crate::changes::last_changes;
+use crate::buffer::{BufferedWrite, Syncer};
+use crate::changes::{Changes, last_changes};
 use crate::engine_guard::{EngineGuard, corrupt};
 use crate::fault::Fault;
 use crate::folder::FolderError;
@@ -30,22 +36,37 @@ use crate::open::{self, EngineOptions, OpenError, Opened};
 use crate::scrub::Scrubbed;
 use crate::witness::Redundancy;
 use bytes::Bytes;
+use pending::Pending;
+use readers::Readers;
+use rejoin_core::limits::STORAGE_BUFFER_BYTES_MAX;
 use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
 use startup::Started;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
 use stored::Stored;
 use stripes::Stripes;
 use sync_counter::SyncCounter;
 
 /// Times that a read starts over because its value was replaced under it.
 const READ_ATTEMPTS: usize = 100;
+/// The weight of waiting batches at which a sync is asked for: about a thousand small writes, which delay a durable one little.
+const SYNC_WEIGHT: usize = 4 * 1024 * 1024;
+/// Above this weight, writers are slowed down until the running sync ends. They fill the buffer faster than sled empties it, so
+/// each sync would otherwise take longer than the one before.
+const BEHIND_WEIGHT: usize = 4 * SYNC_WEIGHT;
+/// The rate that they are slowed down to, which is well below sled's.
+const BEHIND_WEIGHT_PER_SECOND: f64 = 8e6;
+/// The longest delay of one batch: connections share the writer's thread.
+const BEHIND_DELAY_MAX: Duration = Duration::from_millis(50);
 
 /// A handle to an open database; cheap to clone.
 #[derive(Debug, Clone)]
 pub struct SledStorage {
     engine: Arc<Engine>,
+    is_for_shard: bool,
 }
 
 #[derive(Debug)]
@@ -53,6 +74,13 @@ struct Engine {
     started: Started,
     stripes: Stripes,
     syncs: SyncCounter,
+    /// Held to look or to add, never while the disk works.
+    pending: RwLock<Pending>,
+    /// Held for a whole sync.
+    turn: Mutex<()>,
+    syncer: Syncer,
+    readers: Readers,
+    batches_written: AtomicU64,
     counters: EngineCounters,
     engine_guard: EngineGuard,
 }
@@ -67,15 +95,39 @@ impl SledStorage {
             started: settled.database,
             stripes: Stripes::default(),
             syncs: SyncCounter::new(settled.engine_guard.witness().syncs()),
+            pending: RwLock::default(),
+            turn: Mutex::default(),
+            syncer: Syncer::default(),
+            readers: Readers::default(),
+            batches_written: AtomicU64::new(0),
             counters: EngineCounters::default(),
             engine_guard: settled.engine_guard,
         };
         Ok(Opened {
             storage: Self {
                 engine: Arc::new(engine),
+                is_for_shard: false,
             },
             history: settled.history,
         })
+    }
+
+    /// From now on batches wait in memory for the next sync, and a full buffer calls `ask` for one. Only the first call counts.
+    pub fn when_full(&self, ask: impl Fn() + Send + Sync + 'static) {
+        drop(self.engine.syncer.0.set(Box::new(ask)));
+    }
+
+    /// A handle whose reads fail rather than wait for a slow sync.
+    pub fn for_shard(&self) -> Self {
+        Self {
+            engine: Arc::clone(&self.engine),
+            is_for_shard: true,
+        }
+    }
+
+    /// The batches that sled has taken. One sync may wait for the disk many times; while this grows, it does not hang.
+    pub fn batches_written(&self) -> u64 {
+        self.engine.batches_written.load(Relaxed)
     }
 
     /// What this engine has counted.
@@ -122,7 +174,7 @@ impl SledStorage {
         }
         let mut rest = self.engine.started.trees.items.range(range);
         while let Some((key, _)) = self.engine.call(|_| rest.next().transpose())? {
-            let is_good = match self.get(&key) {
+            let is_good = match self.engine.get(&key) {
                 Err(StorageError::Corrupt(_)) => false,
                 found => found.map(|_| true)?,
             };
@@ -141,47 +193,36 @@ impl SledStorage {
 
 impl Storage for SledStorage {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        for _ in 0..READ_ATTEMPTS {
-            let Some(stored) = self
-                .engine
-                .call(|engine| engine.started.trees.items.get(key))?
-            else {
-                return Ok(None);
-            };
-            if let Some(read) = self.engine.value(key, &stored)? {
-                return read
-                    .map(Some)
-                    .inspect_err(|_| self.engine.counters.corrupt_item());
-            }
+        let pending = self.engine.pending();
+        if let Some(newest) = pending.buffer().get(key) {
+            return Ok(newest);
         }
-        Err(StorageError::Failed(format!(
-            "a value was replaced {READ_ATTEMPTS} times while it was read; this node is overloaded"
-        )))
+        let is_guarded = self.is_for_shard && pending.may_block_reads();
+        drop(pending);
+        if !is_guarded {
+            return self.engine.get(key);
+        }
+        let engine = Arc::clone(&self.engine);
+        let key = key.to_vec();
+        self.engine.readers.run(move || engine.get(&key))
     }
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
-        let mut items = Vec::new();
-        if range.is_empty() {
-            return Ok(items);
+        if range.is_empty() || items_max == 0 {
+            return Ok(Vec::new());
         }
-        let mut rest = self.engine.started.trees.items.range(range);
-        while items.len() < items_max {
-            let Some((key, stored)) = self.engine.call(|_| rest.next().transpose())? else {
-                break;
-            };
-            let value = match self.engine.value(&key, &stored)? {
-                Some(read) => read
-                    .map(Some)
-                    .inspect_err(|_| self.engine.counters.corrupt_item()),
-                None => self.get(&key),
-            };
-            match value {
-                Ok(Some(value)) => items.push((Bytes::copy_from_slice(&key), value)),
-                Ok(None) | Err(StorageError::Corrupt(_)) => {}
-                Err(error) => return Err(error),
-            }
+        // The buffer is read first: what leaves it is in sled by then.
+        let pending = self.engine.pending();
+        let buffered = pending.buffer().range(&range, items_max);
+        let is_guarded = self.is_for_shard && pending.may_block_reads();
+        drop(pending);
+        if !is_guarded {
+            return self.engine.scan(range, buffered, items_max);
         }
-        Ok(items)
+        let engine = Arc::clone(&self.engine);
+        self.engine
+            .readers
+            .run(move || engine.scan(range, buffered, items_max))
     }
 
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
@@ -194,9 +235,101 @@ impl Storage for SledStorage {
 }
 
 impl Engine {
+    fn pending(&self) -> RwLockReadGuard<'_, Pending> {
+        self.pending.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn pending_mut(&self) -> RwLockWriteGuard<'_, Pending> {
+        self.pending.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// What sled has under a key.
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        for _ in 0..READ_ATTEMPTS {
+            let Some(stored) = self.call(|engine| engine.started.trees.items.get(key))? else {
+                return Ok(None);
+            };
+            if let Some(read) = self.value(key, &stored)? {
+                return read.map(Some).inspect_err(|_| self.counters.corrupt_item());
+            }
+        }
+        Err(StorageError::Failed(format!(
+            "a value was replaced {READ_ATTEMPTS} times while it was read; this node is overloaded"
+        )))
+    }
+
+    /// What sled has in a range, under the buffered changes of that range.
+    fn scan(
+        &self,
+        range: Range<Bytes>,
+        buffered: Vec<BufferedWrite>,
+        items_max: usize,
+    ) -> Result<Vec<Item>, StorageError> {
+        let mut items = Vec::new();
+        let mut buffered = buffered.into_iter().peekable();
+        let mut rest = self.started.trees.items.range(range);
+        while items.len() < items_max {
+            let next = self.call(|_| rest.next().transpose())?;
+            let mut is_covered = false;
+            while let Some((key, value)) = buffered
+                .next_if(|(key, _)| next.as_ref().is_none_or(|(next, _)| key[..] <= next[..]))
+            {
+                is_covered = next.as_ref().is_some_and(|(next, _)| key[..] == next[..]);
+                items.extend(value.map(|value| (key, value)));
+            }
+            let Some((key, stored)) = next else {
+                break;
+            };
+            if is_covered || items.len() >= items_max {
+                continue;
+            }
+            let value = match self.value(&key, &stored)? {
+                Some(read) => read.map(Some).inspect_err(|_| self.counters.corrupt_item()),
+                None => self.get(&key),
+            };
+            match value {
+                Ok(Some(value)) => items.push((Bytes::copy_from_slice(&key), value)),
+                Ok(None) | Err(StorageError::Corrupt(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        items.truncate(items_max);
+        Ok(items)
+    }
+
     fn apply(&self, batch: Batch) -> Result<(), StorageError> {
         self.engine_guard.check()?;
         let changes = last_changes(batch);
+        match self.syncer.0.get() {
+            Some(ask_for_sync) => self.buffer(changes, ask_for_sync)?,
+            None => self.write(changes)?,
+        }
+        self.counters.applied();
+        Ok(())
+    }
+
+    fn buffer(&self, changes: Changes, ask_for_sync: impl Fn()) -> Result<(), StorageError> {
+        let added = pending::weight(&changes);
+        let mut pending = self.pending_mut();
+        pending.add(changes);
+        let (bytes, weight) = (pending.bytes(), pending.weight());
+        let is_behind = pending.is_syncing() && weight > BEHIND_WEIGHT;
+        drop(pending);
+        if bytes > STORAGE_BUFFER_BYTES_MAX {
+            return self.sync();
+        }
+        if weight > SYNC_WEIGHT {
+            ask_for_sync();
+        }
+        if is_behind {
+            let delay = Duration::from_secs_f64(added as f64 / BEHIND_WEIGHT_PER_SECOND);
+            std::thread::sleep(delay.min(BEHIND_DELAY_MAX));
+        }
+        Ok(())
+    }
+
+    /// Hands one batch to sled.
+    fn write(&self, changes: Changes) -> Result<(), StorageError> {
         let _held = self.stripes.hold(changes.keys());
         let count = changes.len();
         let bytes = changes.values().flatten().map(Bytes::len).sum();
@@ -212,14 +345,20 @@ impl Engine {
             tidy.after(count)
         })?;
         garbage::after(count, bytes);
-        self.counters.applied();
+        self.batches_written.fetch_add(1, Relaxed);
         Ok(())
     }
 
     /// The flush is the sync: the log write inside sled calls fsync, see `storage::durability`.
     fn sync(&self) -> Result<(), StorageError> {
+        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         self.engine_guard.check()?;
+        let batches = self.pending_mut().begin_sync();
+        batches
+            .into_iter()
+            .try_for_each(|batch| self.write(batch))?;
         let number = self.call(|engine| engine.syncs.flush(&engine.started.db))?;
+        self.pending_mut().end_sync();
         garbage::collect();
         match database::sync_blobs(&self.engine_guard.engine()) {
             Ok(0) => {}
@@ -254,6 +393,17 @@ impl Engine {
     /// Runs sled; a fault halts the engine for good.
     fn call<T>(&self, call: impl FnOnce(&Self) -> sled::Result<T>) -> Result<T, StorageError> {
         self.engine_guard.call(|| call(self))
+    }
+}
+
+impl Drop for Engine {
+    /// Writes what waits, as sled does with its own buffers. A caller that needs to know whether it worked has synced.
+    fn drop(&mut self) {
+        if self.pending().bytes() > 0
+            && let Err(error) = self.sync()
+        {
+            tracing::error!(%error, "the last writes did not reach the disk");
+        }
     }
 }
 

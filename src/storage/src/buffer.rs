@@ -1,9 +1,9 @@
-//! What was applied and not yet written to redb's file.
+//! What was applied and not yet written to an engine's file.
 //!
-//! redb has one writer at a time, and it syncs while it commits; a shard that had to wait for it would
-//! wait for the disk. So batches gather here, and the next sync writes all of them as one transaction.
+//! A shard that wrote to an engine itself would wait for the disk: redb has one writer at a time, which syncs while it commits,
+//! and sled syncs before it reads back a page that it has written. So batches gather here, and the next sync writes them.
 //!
-//! Knows nothing of redb.
+//! Knows nothing of either engine.
 //!
 //! Invariant: what is being written stays visible here until it can be read there, and newer changes
 //! cover older ones.
@@ -13,9 +13,10 @@ use bytes::Bytes;
 use rejoin_core::owned_bytes::ALLOCATION_BYTES;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::iter::Peekable;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// A change of one key; `None` deletes.
 pub type BufferedWrite = (Bytes, Option<Bytes>);
@@ -26,6 +27,18 @@ pub struct Buffer {
     waiting: Changes,
     waiting_bytes: usize,
     writing: Arc<Changes>,
+}
+
+/// The callback by which a full buffer asks for a sync.
+#[derive(Default)]
+pub struct Syncer(pub OnceLock<Box<dyn Fn() + Send + Sync>>);
+
+impl fmt::Debug for Syncer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Syncer")
+            .field(&self.0.get().is_some())
+            .finish()
+    }
 }
 
 impl Buffer {
@@ -122,7 +135,7 @@ fn within<'a>(
 }
 
 /// What an entry takes in memory; small ones weigh little beside what holds them.
-fn bytes_of(key: &Bytes, value: Option<&Bytes>) -> usize {
+pub fn bytes_of(key: &Bytes, value: Option<&Bytes>) -> usize {
     let value = value.map_or(0, |value| value.len() + ALLOCATION_BYTES);
     size_of::<BufferedWrite>() + key.len() + ALLOCATION_BYTES + value
 }
