@@ -317,6 +317,7 @@ impl ShellCluster {
                 let input = Input::Get {
                     request,
                     timeout_ms: TIMEOUT_MS,
+                    since: Instant::now(),
                     reply,
                     trace: None,
                 };
@@ -348,6 +349,7 @@ impl ShellCluster {
                 let input = Input::Put {
                     request: Box::new(request),
                     timeout_ms: TIMEOUT_MS,
+                    since: Instant::now(),
                     reply,
                     trace: None,
                 };

@@ -6,8 +6,10 @@
 //! Invariant: a connection holds one of the listener's slots before any of its bytes are read; a connection that is passed on has
 //! begun to speak HTTP, and carries only a name that its certificate proves.
 
+use super::accept_queue::{AcceptQueue, NewConnection};
 use super::budget::ListenerBudget;
 use super::connection::{FIRST_WORDS_BYTES, OpenedConnection, PREFACE, ServedConnection};
+use super::pauses::PauseWatch;
 use super::slots::{ConnectionSlot, ConnectionSlots};
 use rejoin_core::limits::transport::OPENING_TIMEOUT_MS;
 use rejoin_security::access::Access;
@@ -145,9 +147,11 @@ pub fn incoming(
     slots: Arc<ConnectionSlots>,
     acceptor: Acceptor,
     unread: Arc<ListenerBudget>,
+    pauses: Arc<PauseWatch>,
 ) -> impl Stream<Item = io::Result<ServedConnection>> {
     let opening = Opening {
-        listener,
+        queue: AcceptQueue::new(listener, &pauses),
+        pauses,
         acceptor,
         unread,
         slots,
@@ -161,7 +165,8 @@ pub fn incoming(
 
 /// A listener and its connections that are not ready yet, which are dropped with it.
 struct Opening {
-    listener: TcpListener,
+    queue: AcceptQueue,
+    pauses: Arc<PauseWatch>,
     acceptor: Acceptor,
     unread: Arc<ListenerBudget>,
     slots: Arc<ConnectionSlots>,
@@ -170,20 +175,16 @@ struct Opening {
     tasks: JoinSet<Option<ServedConnection>>,
 }
 
-/// A newly accepted connection.
-struct NewConnection {
-    stream: TcpStream,
-    remote: SocketAddr,
-    at: Instant,
-}
-
 impl Opening {
     async fn next(&mut self) -> ServedConnection {
         loop {
             tokio::select! {
-                arrived = arrive(&self.listener, &self.slots, &mut self.waiting) => match arrived {
+                arrived = arrive(&mut self.queue, &self.slots, &mut self.waiting) => match arrived {
                     Ok((arrival, Some(slot))) => self.open(arrival, slot),
-                    Ok((arrival, None)) => self.acceptor.refused(arrival.remote, &Refusal::Full),
+                    Ok((arrival, None)) => {
+                        self.queue.on_placed(&arrival);
+                        self.acceptor.refused(arrival.remote, &Refusal::Full);
+                    }
                     Err(error) => {
                         tracing::warn!(%error, "a connection was not accepted");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -203,6 +204,11 @@ impl Opening {
         reason = "the accept loop joins these tasks, and ends with them"
     )]
     fn open(&mut self, arrival: NewConnection, slot: ConnectionSlot) {
+        let waited_ms = self.queue.on_placed(&arrival);
+        let delay = self.pauses.watch(match self.acceptor {
+            Acceptor::Clients(..) => waited_ms,
+            Acceptor::Peers(..) => 0, // A peer sends no request before its handshake is answered.
+        });
         let NewConnection { stream, remote, .. } = arrival;
         let (acceptor, unread) = (self.acceptor.clone(), Arc::clone(&self.unread));
         self.tasks.spawn(async move {
@@ -218,7 +224,7 @@ impl Opening {
             if acceptor.knows(&opened.info) {
                 slot.connection().note_known();
             }
-            Some(opened.holding(slot, unread.open()))
+            Some(opened.holding(slot, unread.open(), delay))
         });
     }
 }
@@ -226,14 +232,12 @@ impl Opening {
 /// The next connection and its slot; none if all slots are busy for too long. Cancel-safe: the accepted connection is kept in
 /// `waiting` meanwhile.
 async fn arrive(
-    listener: &TcpListener,
+    queue: &mut AcceptQueue,
     slots: &Arc<ConnectionSlots>,
     waiting: &mut Option<NewConnection>,
 ) -> io::Result<(NewConnection, Option<ConnectionSlot>)> {
     if waiting.is_none() {
-        let (stream, remote) = listener.accept().await?;
-        let at = Instant::now();
-        *waiting = Some(NewConnection { stream, remote, at });
+        *waiting = Some(queue.accept().await?);
     }
     let came_at = waiting
         .as_ref()
@@ -370,6 +374,7 @@ mod tests {
             slots,
             acceptor,
             ListenerBudgets::default().clients,
+            PauseWatch::new(),
         ));
         let mut silent = Vec::new();
         let dialled = async {
@@ -443,6 +448,7 @@ mod tests {
             slots,
             acceptor,
             ListenerBudgets::default().clients,
+            PauseWatch::new(),
         ));
         let anna = clients.for_client("anna", 1).expect("issued");
         let trusting = Tls::trusting(ca.clone()).expect("an authority");

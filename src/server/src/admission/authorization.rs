@@ -6,8 +6,10 @@
 //! Invariant: nothing of a service runs before its request is admitted.
 
 use super::audit_hook::{Record, about_plugin};
+use super::deadline::check_write;
 use super::permission::Permission;
 use super::request_scope::RequestScope;
+use super::rules::only_reads;
 #[cfg(feature = "otlp")]
 use crate::telemetry::otlp::spans::{RequestSpan, SpanSubject};
 use futures_util::stream::BoxStream;
@@ -55,13 +57,26 @@ where
 {
     permission.admit(request.get_ref())?;
     let Some(line) = permission.line(request.get_ref()) else {
+        check_in_time(permission, &request)?;
         return serve(request).await;
     };
     let record = permission.begin(line).await?;
-    let outcome = serve(request).await;
+    // After the audit line, which may have waited for the disk.
+    let outcome = match check_in_time(permission, &request) {
+        Ok(()) => serve(request).await,
+        Err(late) => Err(late),
+    };
     let line = record.last_line(&outcome);
     record.end(line).await;
     outcome
+}
+
+/// A change that starts after its deadline could undo what its client has done since.
+fn check_in_time<Q>(permission: &Permission, request: &Request<Q>) -> Result<(), Status> {
+    if permission.rule.is_some_and(|rule| only_reads(rule.path)) {
+        return Ok(());
+    }
+    check_write(request)
 }
 
 /// The same for a streaming response: the stream ends when the caller loses the required rights.
@@ -117,7 +132,11 @@ where
         None => None,
         Some(line) => Some(permission.begin(line).await?),
     };
-    let events = match serve(request).await {
+    let outcome = match check_in_time(permission, &request) {
+        Ok(()) => serve(request).await,
+        Err(late) => Err(late),
+    };
+    let events = match outcome {
         Ok(response) => Box::pin(response.into_inner()) as ResponseStream<_>,
         Err(refused) => {
             let outcome: Result<Response<()>, Status> = Err(refused.clone());

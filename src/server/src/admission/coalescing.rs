@@ -33,6 +33,10 @@ impl<S: AsyncWrite + Unpin> Coalescing<S> {
         }
     }
 
+    pub fn get_ref(&self) -> &S {
+        &self.stream
+    }
+
     fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.held.is_empty() {
             match ready!(Pin::new(&mut self.stream).poll_write(cx, &self.held))? {

@@ -8,6 +8,7 @@
 use super::budget::ConnectionBudget;
 use super::budget::stall_timeout::StallTimeout;
 use super::coalescing::Coalescing;
+use super::pauses::SocketDelay;
 use super::slots::{ConnectionSlot, ConnectionUse};
 use rejoin_core::limits::transport::REQUESTS_PER_CONNECTION_MAX;
 use rejoin_security::connection::ConnectionInfo;
@@ -42,7 +43,12 @@ pub struct OpenedConnection {
 }
 
 impl OpenedConnection {
-    pub fn holding(self, slot: ConnectionSlot, account: Arc<ConnectionBudget>) -> ServedConnection {
+    pub fn holding(
+        self,
+        slot: ConnectionSlot,
+        account: Arc<ConnectionBudget>,
+        delay: Arc<SocketDelay>,
+    ) -> ServedConnection {
         ServedConnection {
             stream: Coalescing::new(self.stream),
             first_words: self.first_words,
@@ -52,6 +58,7 @@ impl OpenedConnection {
             revocation_guard: self.revocation_guard,
             places: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX)),
             slot,
+            delay,
         }
     }
 }
@@ -69,9 +76,17 @@ pub struct ServedConnection {
     /// One permit for each request in flight.
     places: Arc<Semaphore>,
     slot: ConnectionSlot,
+    delay: Arc<SocketDelay>,
 }
 
 impl ServedConnection {
+    fn socket(&self) -> &TcpStream {
+        match self.stream.get_ref() {
+            Either::Left(plain) => plain,
+            Either::Right(tls) => tls.get_ref().0,
+        }
+    }
+
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if self.slot.poll_end(cx).is_ready() {
             return Err(io::ErrorKind::ConnectionAborted.into()); // Another connection has its slot.
@@ -91,6 +106,7 @@ pub struct Arrived {
     /// Held by its requests until their answers begin.
     pub places: Arc<Semaphore>,
     pub connection: Arc<ConnectionUse>,
+    pub delay: Arc<SocketDelay>,
 }
 
 impl Connected for ServedConnection {
@@ -102,6 +118,7 @@ impl Connected for ServedConnection {
             account: Arc::clone(self.stall_timeout.account()),
             places: Arc::clone(&self.places),
             connection: Arc::clone(self.slot.connection()),
+            delay: Arc::clone(&self.delay),
         }
     }
 }
@@ -119,13 +136,21 @@ impl AsyncRead for ServedConnection {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         self.check(cx)?;
+        self.delay.before_read(cx.waker(), self.socket());
         if self.replayed == self.first_words.len() {
-            return Pin::new(&mut self.stream).poll_read(cx, buffer);
+            let filled = buffer.filled().len();
+            let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
+            match buffer.filled().len() - filled {
+                0 => self.delay.after_empty_read(self.socket()),
+                bytes => self.delay.after_read(bytes, self.socket()),
+            }
+            return read;
         }
         let rest = &self.first_words[self.replayed..];
         let taken = rest.len().min(buffer.remaining());
         buffer.put_slice(&rest[..taken]);
         self.replayed += taken;
+        self.delay.after_read(0, self.socket());
         Poll::Ready(Ok(()))
     }
 }

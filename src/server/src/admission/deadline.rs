@@ -1,9 +1,14 @@
 //! The deadline of a request, from the header that gRPC clients send.
 //!
+//! A write is also charged the pauses that it may have waited through before it was read (`pauses`). A read is not: answering it
+//! late harms nobody, whereas the charge is an upper bound, and could refuse a read that has only just arrived.
+//!
 //! Invariant: a request has between 1 ms and `DEADLINE_MAX_MS`, whatever its client asked for; the stream of a
 //! batch may have longer, each of its requests may not.
 
-use crate::status::invalid;
+use super::pauses::Arrival;
+use crate::status::{self, invalid};
+use rejoin_core::coordinator::request::PutError;
 use rejoin_core::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS};
 use std::time::{Duration, Instant};
 use tonic::metadata::MetadataMap;
@@ -27,6 +32,16 @@ pub fn timeout_ms(metadata: &MetadataMap) -> Result<u64, Status> {
     };
     let asked_ms = asked_ms.min(DEADLINE_MAX_MS);
     Ok(asked_ms.saturating_sub(RETURN_MS.min(asked_ms / 2)).max(1))
+}
+
+/// Refuses a request that changes something if its deadline may have passed while it waited.
+pub fn check_write<T>(request: &Request<T>) -> Result<(), Status> {
+    if Deadline::of_write(request)?.instant() > Instant::now() {
+        return Ok(());
+    }
+    // Not `DEADLINE`: the client may still be waiting, and should then retry.
+    let why = "the deadline passed while the request waited at this node";
+    Err(status::of_put(PutError::NotStored(why.to_owned())))
 }
 
 /// The timeout that the client asks for; a stream may have any timeout.
@@ -67,12 +82,41 @@ fn parse_us(text: &str) -> Option<u64> {
 }
 
 /// The end of a request that takes several steps.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Deadline(Instant);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Deadline(Instant);
 
 impl Deadline {
     pub fn of<T>(request: &tonic::Request<T>) -> Result<Self, Status> {
         timeout_ms(request.metadata()).map(Self::after)
+    }
+
+    /// The deadline of a request that changes something, counted from its arrival.
+    pub fn of_write<T>(request: &Request<T>) -> Result<Self, Status> {
+        let Self(latest) = Self::of(request)?;
+        let Some(arrival) = request.extensions().get::<Arrival>() else {
+            return Ok(Self(latest));
+        };
+        Ok(match asked_ms(request.metadata())? {
+            Some(asked_ms) => {
+                let own_ms = asked_ms - RETURN_MS.min(asked_ms / 2);
+                Self(latest.min(arrival.earliest() + Duration::from_millis(own_ms)))
+            }
+            // A client that has set no deadline may take long to send its value.
+            None => Self(latest).less(arrival.paused()),
+        })
+    }
+
+    pub fn at(instant: Instant) -> Self {
+        Self(instant)
+    }
+
+    /// The same deadline for a request that has already waited.
+    pub fn less(self, waited: Duration) -> Self {
+        Self(self.0.checked_sub(waited).unwrap_or_else(Instant::now))
+    }
+
+    pub fn instant(self) -> Instant {
+        self.0
     }
 
     pub fn after(ms: u64) -> Self {

@@ -7,6 +7,7 @@
 //! Invariant: a request that is refused here has changed nothing. No service is served without authorization, and the audit line
 //! of an administrator's action is on the disk before the action begins.
 
+mod accept_queue;
 pub(crate) mod acceptor;
 pub(crate) mod audit_hook;
 pub mod authentication;
@@ -16,6 +17,7 @@ mod coalescing;
 pub(crate) mod connection;
 pub(crate) mod connection_limit;
 pub mod deadline;
+pub mod pauses;
 pub mod permission;
 pub(crate) mod request_limit;
 pub mod request_scope;

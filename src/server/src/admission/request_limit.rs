@@ -129,6 +129,7 @@ fn reasoned(response: http::Response<Body>) -> http::Response<Body> {
 mod tests {
     use super::*;
     use crate::admission::budget::{BudgetBounds, ListenerBudget};
+    use crate::admission::pauses::PauseWatch;
     use crate::admission::slots::ConnectionUse;
     use rejoin_core::limits::transport::REQUESTS_PER_CONNECTION_MAX;
     use rejoin_security::connection::ConnectionInfo;
@@ -199,6 +200,7 @@ mod tests {
             account: ListenerBudget::new("tests", BudgetBounds::CLIENTS).open(),
             places: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX)),
             connection: Arc::new(ConnectionUse::begun(Instant::now())),
+            delay: PauseWatch::new().watch(0),
         };
         let stuck =
             service_fn(|_: http::Request<()>| std::future::pending::<HttpResult<Infallible>>());

@@ -175,7 +175,11 @@ impl Inbox for InboxService {
         &self,
         request: Request<proto::InboxResolveRequest>,
     ) -> Result<Response<proto::InboxResolveResponse>, Status> {
-        let (node, deadline, request) = (&self.node, Deadline::of(&request)?, request.into_inner());
+        let (node, deadline, request) = (
+            &self.node,
+            Deadline::of_write(&request)?,
+            request.into_inner(),
+        );
         let (name, properties) = lookup::known_bucket(node, &request.bucket)?;
         let key = decode_key(&request.bucket, request.key).map_err(status::of_request)?;
         let binding = self.resolver(&request.resolver.unwrap_or_default()).await?;
@@ -219,7 +223,7 @@ impl Inbox for InboxService {
                 ttl,
             };
             node.shards
-                .put(put, deadline.left_ms())
+                .put(put, deadline.instant())
                 .await
                 .map_err(|error| lookup::of_put(node, error))?;
         }

@@ -7,12 +7,13 @@
 //! its own deadline, or when its client sends nothing more.
 
 use crate::admission::budget::{ConnectionBudget, Reservation, of_unread};
-use crate::admission::deadline::RETURN_MS;
+use crate::admission::deadline::{Deadline, RETURN_MS};
+use crate::admission::pauses::{Arrival, DelayedMessages};
 use crate::status;
 use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, unfold};
 use prost::Message;
-use rejoin_core::limits::transport::{BATCH_ITEMS_FIRST, BATCH_WINDOW_BYTES};
+use rejoin_core::limits::transport::{BATCH_ITEMS_FIRST, BATCH_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use rejoin_core::limits::{BATCH_IDLE_MS, BATCH_ITEMS_MAX, DEADLINE_DEFAULT_MS};
 use rejoin_wire::proto::v1::ItemError;
 use std::future::Future;
@@ -31,7 +32,9 @@ pub struct BatchItem<Q> {
     /// Its index in the stream, from 0.
     pub index: u64,
     pub request: Q,
-    pub timeout_ms: u64,
+    pub deadline: Deadline,
+    /// The deadline less the pauses that it may have waited through; see `admission::deadline`.
+    pub write_deadline: Deadline,
 }
 
 /// How replies are counted against the budget.
@@ -66,7 +69,7 @@ impl<P: Message> Scale<P> {
 }
 
 struct Batch<Q, P, A> {
-    requests: Streaming<Q>,
+    requests: DelayedMessages<Q>,
     answer: A,
     scale: Arc<Scale<P>>,
     under_way: JoinSet<PendingReply<P>>,
@@ -77,6 +80,8 @@ struct Batch<Q, P, A> {
     taken: u64,
     /// The deadline of the whole call, if its client has set one.
     until: Option<Instant>,
+    /// The same, counted from the earliest time at which the call may have arrived.
+    writes_until: Option<std::time::Instant>,
     stage: BatchState,
     _place: OwnedSemaphorePermit,
 }
@@ -93,6 +98,7 @@ enum BatchState {
 /// Answers the requests of a batch that holds one of the node's batch permits.
 pub fn answer_all<Q, P, F>(
     requests: Streaming<Q>,
+    arrival: &Arrival,
     place: OwnedSemaphorePermit,
     call_ms: Option<u64>,
     scale: Scale<P>,
@@ -104,7 +110,7 @@ where
     F: Future<Output = P> + Send + 'static,
 {
     let batch = Batch {
-        requests,
+        requests: arrival.messages(requests, STREAM_WINDOW_BYTES),
         answer,
         scale: Arc::new(scale),
         under_way: JoinSet::new(),
@@ -112,6 +118,7 @@ where
         largest_request: 0,
         taken: 0,
         until: call_ms.map(|ms| Instant::now() + Duration::from_millis(ms)),
+        writes_until: call_ms.map(|ms| arrival.earliest() + Duration::from_millis(ms)),
         stage: BatchState::Open,
         _place: place,
     };
@@ -140,10 +147,10 @@ where
             let waits_until = self.waits_until();
             tokio::select! {
                 Some(made) = self.under_way.join_next() => return Some(self.give(made)),
-                request = self.requests.message(), if is_open && has_room => match request {
-                    Ok(Some(request)) => self.take(request),
-                    Ok(None) => self.stage = BatchState::Closing(None),
-                    Err(status) => {
+                request = self.requests.next(), if is_open && has_room => match request {
+                    Some(Ok((request, paused))) => self.take(request, paused),
+                    None => self.stage = BatchState::Closing(None),
+                    Some(Err(status)) => {
                         let status = status::of_bare(&status).unwrap_or(status);
                         self.stage = BatchState::Closing(Some(status));
                     }
@@ -157,15 +164,17 @@ where
         clippy::disallowed_methods,
         reason = "the stream joins these tasks, and reports a panic to its client"
     )]
-    fn take(&mut self, request: Q) {
-        let left = self.until.map_or(u64::MAX, |until| {
-            let left = until.saturating_duration_since(Instant::now());
-            (left.as_millis() as u64).saturating_sub(RETURN_MS)
-        });
+    fn take(&mut self, request: Q, paused: Duration) {
+        let own = Deadline::after(DEADLINE_DEFAULT_MS);
+        let within = |deadline: Deadline, call: Option<std::time::Instant>| match call {
+            Some(until) => deadline.min(Deadline::at(until).less(Duration::from_millis(RETURN_MS))),
+            None => deadline,
+        };
         let item = BatchItem {
             index: self.taken,
             request,
-            timeout_ms: left.clamp(1, DEADLINE_DEFAULT_MS),
+            deadline: within(own, self.until.map(Instant::into_std)),
+            write_deadline: within(own.less(paused), self.writes_until),
         };
         let (index, scale) = (self.taken, Arc::clone(&self.scale));
         let bytes = item.request.encoded_len();

@@ -5,6 +5,7 @@
 //!
 //! Invariant: a condition that was not checked, for whatever reason, stores nothing.
 
+use crate::admission::deadline::Deadline;
 use crate::node::{Node, lookup};
 use crate::status;
 use rejoin_core::causality::context::Context;
@@ -12,35 +13,31 @@ use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{GetReply, GetRequest, PutRequest};
 use rejoin_wire::key_value::Condition;
-use std::time::Instant;
 use tonic::Status;
 
 /// Dots that an error names; a key can have many more siblings.
 const DOTS_SHOWN_MAX: usize = 8;
 
-/// Checks the condition of a put. Returns the context to put with, and the milliseconds that are left.
+/// Checks the condition of a put. Returns the context to put with.
 pub async fn check(
     node: &Node,
     request: &PutRequest,
     condition: Condition,
-    timeout_ms: u64,
-) -> Result<(Context, u64), Status> {
-    let begun = Instant::now();
+    deadline: Deadline,
+) -> Result<Context, Status> {
     let get = GetRequest {
         key: request.key.clone(),
         r: None,
         pr: None,
     };
-    let found = node.shards.get(get, timeout_ms).await;
+    let found = node.shards.get(get, deadline.left_ms()).await;
     let found = found.map_err(|error| lookup::of_condition(node, error))?;
-    let context = judge(
+    judge(
         condition,
         &request.context,
         *found,
         node.clock.now().wall_ms,
-    )?;
-    let taken_ms = begun.elapsed().as_millis() as u64;
-    Ok((context, timeout_ms.saturating_sub(taken_ms).max(1)))
+    )
 }
 
 #[allow(clippy::result_large_err)] // Its caller returns it as it is.

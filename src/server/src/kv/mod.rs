@@ -10,6 +10,7 @@ pub mod watch;
 
 use crate::admission::budget::{ConnectionBudget, of_unread};
 use crate::admission::deadline::{Deadline, asked_ms, timeout_ms};
+use crate::admission::pauses::Arrival;
 use crate::admission::permission::{Permission, each, each_put};
 use crate::admission::request_trace::traced;
 use crate::node::{Node, lookup};
@@ -69,11 +70,11 @@ impl Kv for KvService {
         &self,
         request: Request<proto::PutRequest>,
     ) -> Result<Response<proto::PutResponse>, Status> {
-        let timeout_ms = timeout_ms(request.metadata())?;
+        let deadline = Deadline::of_write(&request)?;
         let permission = Permission::of(&request)?;
         let (metadata, _, asked) = request.into_parts();
         let bucket = asked.bucket.clone();
-        let response = traced("put", &metadata, self.put_one(asked, timeout_ms)).await?;
+        let response = traced("put", &metadata, self.put_one(asked, deadline)).await?;
         Ok(response.map(|reply| permission.veiled(&bucket, reply)))
     }
 
@@ -91,9 +92,9 @@ impl Kv for KvService {
         &self,
         request: Request<proto::DeleteRequest>,
     ) -> Result<Response<proto::DeleteResponse>, Status> {
-        let timeout_ms = timeout_ms(request.metadata())?;
+        let deadline = Deadline::of_write(&request)?;
         let (metadata, _, asked) = request.into_parts();
-        traced("delete", &metadata, self.delete_one(asked, timeout_ms)).await
+        traced("delete", &metadata, self.delete_one(asked, deadline)).await
     }
 
     type WatchStream = WatchEvents;
@@ -133,7 +134,7 @@ impl Kv for KvService {
             let (service, index) = (service.clone(), item.index);
             let permission = permission.clone();
             async move {
-                let serve = |asked| service.get_one(asked, item.timeout_ms);
+                let serve = |asked| service.get_one(asked, item.deadline.left_ms());
                 let outcome = match each(&permission, item.request, serve).await {
                     Ok(response) => Outcome::Response(response),
                     Err(status) => Outcome::Error(status::of_item(&status)),
@@ -156,7 +157,7 @@ impl Kv for KvService {
             let (service, index) = (service.clone(), item.index);
             let permission = permission.clone();
             async move {
-                let serve = |asked| service.put_one(asked, item.timeout_ms);
+                let serve = |asked| service.put_one(asked, item.write_deadline);
                 let outcome = match each_put(&permission, item.request, serve).await {
                     Ok(response) => Outcome::Response(response),
                     Err(status) => Outcome::Error(status::of_item(&status)),
@@ -201,9 +202,18 @@ impl KvService {
             turned_away,
         };
         let call_ms = asked_ms(request.metadata())?;
+        let arrival = request.extensions().get::<Arrival>().cloned();
+        let arrival = arrival.ok_or_else(status::uncounted)?;
         let place = Arc::clone(&self.batches).try_acquire_owned();
         let place = place.map_err(|_| status::too_many_batches())?;
-        let replies = answer_all(request.into_inner(), place, call_ms, scale, answer);
+        let replies = answer_all(
+            request.into_inner(),
+            &arrival,
+            place,
+            call_ms,
+            scale,
+            answer,
+        );
         Ok(Response::new(replies))
     }
 
@@ -238,10 +248,10 @@ impl KvService {
     async fn put_one(
         &self,
         request: proto::PutRequest,
-        timeout_ms: u64,
+        deadline: Deadline,
     ) -> Result<proto::PutResponse, Status> {
         let begun = RequestTimer::new(&request.bucket, Operation::Put);
-        let outcome = self.try_put(request, timeout_ms).await;
+        let outcome = self.try_put(request, deadline).await;
         begun.end(&self.node, &outcome);
         outcome
     }
@@ -249,17 +259,16 @@ impl KvService {
     async fn try_put(
         &self,
         request: proto::PutRequest,
-        mut timeout_ms: u64,
+        deadline: Deadline,
     ) -> Result<proto::PutResponse, Status> {
         self.check_cluster()?;
         let condition = wire::decode_condition(request.condition).map_err(status::of_request)?;
         let mut request = wire::decode_put(request).map_err(status::of_request)?;
         if let Some(condition) = condition {
-            let checked = condition::check(&self.node, &request, condition, timeout_ms);
-            (request.context, timeout_ms) = checked.await?;
+            request.context = condition::check(&self.node, &request, condition, deadline).await?;
         }
         let key = request.key.clone();
-        let reply = self.store(request, timeout_ms).await?;
+        let reply = self.store(request, deadline).await?;
         Ok(proto::PutResponse {
             ring_hash: self.node.snapshot().placement.hash(),
             ..wire::encode_put(&key, reply)
@@ -269,10 +278,10 @@ impl KvService {
     async fn delete_one(
         &self,
         request: proto::DeleteRequest,
-        timeout_ms: u64,
+        deadline: Deadline,
     ) -> Result<proto::DeleteResponse, Status> {
         let begun = RequestTimer::new(&request.bucket, Operation::Delete);
-        let outcome = self.try_delete(request, timeout_ms).await;
+        let outcome = self.try_delete(request, deadline).await;
         begun.end(&self.node, &outcome);
         outcome
     }
@@ -280,12 +289,12 @@ impl KvService {
     async fn try_delete(
         &self,
         request: proto::DeleteRequest,
-        timeout_ms: u64,
+        deadline: Deadline,
     ) -> Result<proto::DeleteResponse, Status> {
         self.check_cluster()?;
         let request = wire::decode_delete(request).map_err(status::of_request)?;
         let key = request.key.clone();
-        let reply = self.store(request, timeout_ms).await?;
+        let reply = self.store(request, deadline).await?;
         Ok(proto::DeleteResponse {
             ring_hash: self.node.snapshot().placement.hash(),
             ..wire::encode_delete(&key, reply)
@@ -301,13 +310,13 @@ impl KvService {
         }
     }
 
-    async fn store(&self, request: PutRequest, timeout_ms: u64) -> Result<PutReply, Status> {
+    async fn store(&self, request: PutRequest, deadline: Deadline) -> Result<PutReply, Status> {
         let is_durable = request.ack == Some(Ack::Durable) || request.dw.is_some_and(|dw| dw > 0);
         if is_durable && !self.node.store.is_durable() {
             let error = "this node keeps its data in memory, or does not run on Linux, and cannot acknowledge durably; ask for `buffered`, and for no dw";
             return Err(status::invalid("NOT_DURABLE", error));
         }
-        let reply = self.node.shards.put(request, timeout_ms).await;
+        let reply = self.node.shards.put(request, deadline.instant()).await;
         let reply = reply.map_err(|error| lookup::of_put(&self.node, error))?;
         Ok(*reply)
     }

@@ -7,13 +7,16 @@
 use super::handle::{Hearing, MembershipHandle};
 use super::rollback::RollbackHandle;
 use crate::admission::authorization::ResponseStream;
+use crate::admission::pauses::{Arrival, DelayedMessages};
 use crate::admission::slots::ConnectionUse;
 use crate::peers::client::{frames, messages};
 use crate::peers::handshake::{PeerIdentity, PeerProcess, check_named};
 use crate::peers::links::{NameClaim, OutgoingMessage, PeerLink, Peers};
 use crate::peers::queue::{FrameAge, Queued};
 use crate::runtime::shard_router::ShardRouter;
+use crate::status;
 use futures_util::{FutureExt as _, StreamExt as _};
+use rejoin_core::limits::transport::PEER_STREAM_WINDOW_BYTES;
 use rejoin_core::machine::message::Message;
 use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::names::NodeId;
@@ -50,6 +53,8 @@ pub async fn accept(
 ) -> Result<Response<ResponseStream<proto::Frame>>, Status> {
     let connection = connection(&request);
     let used = request.extensions().get::<Arc<ConnectionUse>>().cloned();
+    let arrival = request.extensions().get::<Arrival>().cloned();
+    let arrival = arrival.ok_or_else(status::uncounted)?;
     let mut incoming = request.into_inner();
     let first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message())
         .await
@@ -74,6 +79,7 @@ pub async fn accept(
     if let (Some(used), Hearing::Known) = (used, hearing) {
         used.note_known();
     }
+    let incoming = arrival.messages(incoming, PEER_STREAM_WINDOW_BYTES);
     let (replies, queue) = link.accept();
     let (shard_router, membership) = (
         context.shard_router.clone(),
@@ -166,13 +172,14 @@ fn connection<T>(request: &Request<T>) -> ConnectionInfo {
 
 /// Receives the messages of a stream that a peer dialled, until it ends.
 async fn receive(
-    mut incoming: Streaming<proto::Frame>,
+    mut incoming: DelayedMessages<proto::Frame>,
     replies: &mpsc::Sender<Queued<OutgoingMessage>>,
     reception: PeerFilter<'_>,
 ) {
     let mut age = FrameAge::new(Instant::now());
-    while let Ok(Some(frame)) = incoming.message().await {
-        let since = age.read(Instant::now(), frame.waited_ms);
+    while let Some(Ok((frame, paused))) = incoming.next().await {
+        let waited_ms = frame.waited_ms.saturating_add(paused.as_millis() as u64);
+        let since = age.read(Instant::now(), waited_ms);
         reception.link.on_spoken(replies);
         for received in messages(frame) {
             if let Some(refusal) = reception.take(received, since).await {

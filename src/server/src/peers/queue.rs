@@ -2,7 +2,7 @@
 //!
 //! The tombstone horizon depends on a bound on that age: a request sent before all replicas had a tombstone must not be served
 //! after the tombstone is removed. The clocks of two nodes are not compared; each node adds the time that the message waited there:
-//! in the sender's queue, while the receiver was busy, and in the shard's inbox.
+//! in the sender's queue, while the receiver was busy or paused, and in the shard's inbox.
 //!
 //! Invariant: a request that has waited for longer than `MESSAGE_LIFE_MS_MAX` is not served, and its sender is told. The bytes of a
 //! message are released once, when it leaves the queue or is dropped with it.
@@ -55,7 +55,7 @@ impl FrameAge {
         }
     }
 
-    /// Records a frame whose envelopes waited `waited_ms` at their sender; returns since when they have been in flight.
+    /// Records a frame whose envelopes waited `waited_ms` at their sender and in the socket; returns since when they have been in flight.
     pub fn read(&mut self, now: Instant, waited_ms: u64) -> Instant {
         let behind = self.idle_since.saturating_duration_since(self.busy_since);
         self.busy_since = now;

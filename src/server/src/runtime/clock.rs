@@ -63,6 +63,14 @@ impl Clock {
         }
     }
 
+    /// What is left of a timeout that began at `since`. System time does not count on a test's clock.
+    pub fn left_ms(&self, timeout_ms: u64, since: Instant) -> u64 {
+        match self.source {
+            Source::System(_) => timeout_ms.saturating_sub(since.elapsed().as_millis() as u64),
+            Source::Virtual(_) => timeout_ms,
+        }
+    }
+
     /// Resolves when `now` tells `at` or later.
     pub async fn sleep_until(&self, at: Millis) {
         match self.source {

@@ -77,12 +77,16 @@ pub enum Input {
     Get {
         request: GetRequest,
         timeout_ms: u64,
+        /// When the timeout began.
+        since: Instant,
         reply: oneshot::Sender<GetOutcome>,
         trace: Option<Arc<Trace>>,
     },
     Put {
         request: Box<PutRequest>,
         timeout_ms: u64,
+        /// When the timeout began.
+        since: Instant,
         reply: oneshot::Sender<PutOutcome>,
         trace: Option<Arc<Trace>>,
     },

@@ -71,6 +71,7 @@ impl ShardRouter {
         let input = Input::Get {
             request,
             timeout_ms,
+            since: Instant::now(),
             reply,
             trace: Trace::current(),
         };
@@ -86,12 +87,16 @@ impl ShardRouter {
     }
 
     /// A put or delete, coordinated or forwarded by the shard of its key.
-    pub async fn put(&self, request: PutRequest, timeout_ms: u64) -> PutOutcome {
+    pub async fn put(&self, request: PutRequest, deadline: Instant) -> PutOutcome {
+        let since = Instant::now();
+        let timeout = deadline.saturating_duration_since(since);
+        let timeout_ms = timeout.as_micros().div_ceil(1_000) as u64;
         let (reply, outcome) = oneshot::channel();
         let inbox = self.of_key(&request.key);
         let input = Input::Put {
             request: Box::new(request),
             timeout_ms,
+            since,
             reply,
             trace: Trace::current(),
         };

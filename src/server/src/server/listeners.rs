@@ -12,6 +12,7 @@ use crate::admission::authentication::AuthenticationLayer;
 use crate::admission::authorization::Guarded;
 use crate::admission::budget::layer::BudgetLayer;
 use crate::admission::deadline::intercept;
+use crate::admission::pauses::PauseWatch;
 use crate::admission::request_limit::RequestLimitLayer;
 use crate::admission::rules::services;
 use crate::admission::shutdown::ShutdownLayer;
@@ -121,7 +122,8 @@ pub async fn serve_clients(
     let authentication = AuthenticationLayer::new(Arc::clone(&node.access));
     let unread = Arc::clone(&node.unread.clients);
     let slots = Arc::clone(&node.slots.clients);
-    let connections = incoming(listener, slots, acceptor, unread);
+    let pauses = PauseWatch::new();
+    let connections = incoming(listener, slots, acceptor, unread, Arc::clone(&pauses));
     let cluster = ClusterServer::new(Guarded(ClusterService {
         node: Arc::clone(node),
         host: Arc::clone(host),
@@ -152,6 +154,7 @@ pub async fn serve_clients(
     tokio::select! {
         served = serving => Ok(served?),
         never = joining => match never {},
+        never = pauses.run() => match never {},
     }
 }
 
@@ -253,13 +256,16 @@ pub async fn serve_peers(
     .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
     let unread = Arc::clone(&node.unread.peers);
     let slots = Arc::clone(&node.slots.peers);
-    let connections = incoming(listener, slots, acceptor, unread);
-    for_peers()
+    let pauses = PauseWatch::new();
+    let connections = incoming(listener, slots, acceptor, unread, Arc::clone(&pauses));
+    let serving = for_peers()
         .layer(BudgetLayer)
         .add_service(peer)
-        .serve_with_incoming_shutdown(connections, stop)
-        .await?;
-    Ok(())
+        .serve_with_incoming_shutdown(connections, stop);
+    tokio::select! {
+        served = serving => Ok(served?),
+        never = pauses.run() => match never {},
+    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! Reads of the disk happen here, in microseconds as a rule; syncs, peers and guests elsewhere.
 //!
 //! Invariant: a shard never waits for another task, so no sender waits on its inbox for ever. It yields after each slice of
-//! background work, because connections share its thread.
+//! background work and after each long turn, because connections share its thread.
 
 pub mod commit;
 pub mod disk;
@@ -22,11 +22,12 @@ use crate::runtime::store::Store;
 use crate::telemetry::traces::Traced;
 use commit::{Committing, Release};
 use futures_util::future::BoxFuture;
-use rejoin_core::limits::{SHARD_TURN_BYTES, SHARD_WAITING_MAX};
+use rejoin_core::limits::{SHARD_TURN_BYTES, SHARD_TURN_MS, SHARD_WAITING_MAX};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
+use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
-use rejoin_core::names::{ClientId, Millis, RequestId};
+use rejoin_core::names::{ClientId, Millis, Now, RequestId};
 use rejoin_core::reconcile::question::Question;
 use rejoin_system::supervisor::Supervisor;
 use std::collections::{HashMap, VecDeque};
@@ -64,6 +65,8 @@ pub struct Shard {
     effects: Vec<Effect>,
     /// Bytes of the messages in them.
     effect_bytes: usize,
+    /// When the step began that made the first of them.
+    effects_since: Millis,
     /// How long the queue was when the machine was told of it.
     waiting: usize,
 }
@@ -99,6 +102,7 @@ impl Shard {
             undelivered: VecDeque::new(),
             effects: Vec::new(),
             effect_bytes: 0,
+            effects_since: Millis(0),
             waiting: 0,
         }
     }
@@ -136,13 +140,17 @@ impl Shard {
             },
         };
         let (mut taken, mut end) = (0, TurnEnd::Done);
+        let ends_at_ms = self.clock.uptime_ms() + SHARD_TURN_MS;
         loop {
             match next {
                 None | Some(Input::Stop) => return TurnEnd::Last,
                 Some(input) => self.take(input),
             }
             taken += 1;
-            if taken == TURN_MAX || self.effect_bytes >= SHARD_TURN_BYTES {
+            if taken == TURN_MAX
+                || self.effect_bytes >= SHARD_TURN_BYTES
+                || self.clock.uptime_ms() >= ends_at_ms
+            {
                 end = TurnEnd::Long;
                 break;
             }
@@ -183,10 +191,16 @@ impl Shard {
     }
 
     fn step(&mut self, event: Event) {
+        self.step_at(self.clock.now(), event);
+    }
+
+    fn step_at(&mut self, now: Now, event: Event) {
         self.traced.on_event(&event);
         let before = self.effects.len();
-        self.machine
-            .step(self.clock.now(), event, &mut self.effects);
+        if before == 0 {
+            self.effects_since = now.monotonic;
+        }
+        self.machine.step(now, event, &mut self.effects);
         self.traced.on_effects(&self.effects[before..]);
         let sent = self.effects[before..].iter().map(|effect| match effect {
             Effect::Send { message, .. } => message.size_bytes(),
@@ -195,11 +209,20 @@ impl Shard {
         self.effect_bytes += sent.sum::<usize>();
     }
 
+    /// Adds an effect that the machine did not make.
+    fn emit(&mut self, now: Now, effect: Effect) {
+        if self.effects.is_empty() {
+            self.effects_since = now.monotonic;
+        }
+        self.effects.push(effect);
+    }
+
     fn take(&mut self, input: Input) {
         match input {
             Input::Get {
                 request,
                 timeout_ms,
+                since,
                 reply,
                 trace,
             } => {
@@ -209,23 +232,27 @@ impl Shard {
                 self.step(Event::Get {
                     client,
                     request,
-                    timeout_ms,
+                    timeout_ms: self.clock.left_ms(timeout_ms, since),
                 });
             }
             Input::Put {
                 request,
                 timeout_ms,
+                since,
                 reply,
                 trace,
             } => {
                 let client = self.clients.next();
                 self.traced.begin(client, trace);
                 self.clients.puts.insert(client, reply);
-                self.step(Event::Put {
+                // The put is stamped with `now`. Read after the timeout, it could lie beyond a pause that the timeout has missed.
+                let now = self.clock.now();
+                let event = Event::Put {
                     client,
                     request,
-                    timeout_ms,
-                });
+                    timeout_ms: self.clock.left_ms(timeout_ms, since),
+                };
+                self.step_at(now, event);
             }
             Input::List {
                 key_range,
@@ -271,13 +298,19 @@ impl Shard {
             }
             Input::Message {
                 from,
-                message,
+                mut message,
                 since,
                 room: _held,
-            } => match refused(&message, since.elapsed()) {
-                Some(message) => self.effects.push(Effect::Send { to: from, message }),
-                None => self.step(Event::Message { from, message }),
-            },
+            } => {
+                let now = self.clock.now(); // First, as for a put.
+                if let Message::Forward { timeout_ms, .. } = &mut message {
+                    *timeout_ms = self.clock.left_ms(*timeout_ms, since);
+                }
+                match refused(&message, since.elapsed()) {
+                    Some(message) => self.emit(now, Effect::Send { to: from, message }),
+                    None => self.step_at(now, Event::Message { from, message }),
+                }
+            }
             Input::Answered { request_id, answer } => {
                 self.step(Event::Answered { request_id, answer })
             }
@@ -331,7 +364,11 @@ impl Shard {
 
     fn apply(&mut self, effect: Effect, releases: &mut Vec<Release>) {
         match effect {
-            Effect::Send { to, message } => {
+            Effect::Send { to, mut message } => {
+                if let Message::Forward { timeout_ms, .. } = &mut message {
+                    let waited_ms = Millis(self.clock.uptime_ms()).since(self.effects_since);
+                    *timeout_ms = timeout_ms.saturating_sub(waited_ms);
+                }
                 if let Err(Some(message)) = self.io.peers.send(&to, message) {
                     let (from, message) = (to, *message);
                     self.undelivered.push_back(Event::Message { from, message });

@@ -3,7 +3,7 @@
 //! A request is refused before any work is done for it. A read-only request that was admitted along with too many others may also
 //! be refused after its response is built; a write always gets its outcome. Decodes no message.
 //!
-//! Invariant: a request proceeds only with its connection budget and its `ConnectionInfo` in its extensions.
+//! Invariant: a request proceeds only with its connection budget, its `Arrival` and its `ConnectionInfo` in its extensions.
 
 use super::chunked_body::ChunkedBody;
 use super::request_body::{RequestBody, RequestReservation};
@@ -59,12 +59,14 @@ where
             info,
             account,
             connection,
+            delay,
             ..
         }) = request.extensions_mut().remove()
         else {
             return Box::pin(async { Ok(status::uncounted().into_http()) });
         };
         request.extensions_mut().insert(info);
+        request.extensions_mut().insert(delay.arrival());
         let open = connection.begin();
         request.extensions_mut().insert(connection); // For identifying the caller.
         let under_way = match account.begin() {
