@@ -79,7 +79,7 @@ impl World {
             .on_acknowledged(attempt, reply.dot, &reply.context, &told);
         let key = pending.key;
         let token = Token::new(&reply.context, &self.setup.plan.keys[key], seen);
-        if let Some(client) = pending.client.filter(|_| !reply.context.is_empty()) {
+        if let Some(client) = pending.client {
             self.clients.all[client].remember(key, token);
         }
     }

@@ -891,7 +891,7 @@ impl World {
                 let least = self.setup.plan.least.get(name.bucket()).copied();
                 let (least_w, least_pw) = least.unwrap_or((properties.w, properties.pw));
                 let (w_meant, ack_meant) = (w.unwrap_or(least_w), ack.unwrap_or(properties.ack));
-                let sweeps = delete && context.is_empty();
+                let sweeps = delete && context.is_absent();
                 let meant = Meant {
                     w: usize::from(w_meant),
                     pw: usize::from(pw.unwrap_or(least_pw)),
