@@ -5,9 +5,8 @@
 //! Invariant: fuel and memory follow from the binding and the input alone, so they are the same on every node (law 7). A change
 //! of these formulas, or of `Version::size_bytes`, needs a new cluster version.
 
-use super::Binding;
+use super::binding::{Binding, Scaling};
 use crate::causality::version::Version;
-use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{
     FUEL_DEFAULT, FUEL_SCALED_MAX, GUEST_MEMORY_BYTES_MAX, GUEST_MEMORY_PER_INPUT_BYTE,
     GUEST_MEMORY_SCALED_BYTES_MAX, GUEST_SMALL_INPUT_BYTES, GUEST_WALL_MS, GUEST_WALL_MS_MAX,
@@ -20,18 +19,6 @@ pub struct Allowance {
     pub memory_bytes: usize,
     /// A backstop on this node's clock. Where a bucket does not choose one, more fuel comes with more time.
     pub wall_ms: u64,
-}
-
-/// Which limits of a binding grow with the input. Derived on each node, and never stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Scaling {
-    /// None: the binding is as it is stored, or some node of the cluster does not scale.
-    #[default]
-    Off,
-    /// The bucket chose its fuel. Memory grows unless the bucket chose that too.
-    Memory,
-    /// Fuel grows. So does memory, unless the bucket chose it.
-    FuelAndMemory,
 }
 
 impl Binding {
@@ -57,28 +44,6 @@ impl Binding {
             fuel,
             memory_bytes,
             wall_ms,
-        }
-    }
-}
-
-impl Scaling {
-    /// Writes nothing for `Off`, which is all that earlier releases read.
-    pub(crate) fn encode_last(self, writer: &mut Writer) {
-        match self {
-            Self::Off => {}
-            Self::Memory => writer.byte(1),
-            Self::FuelAndMemory => writer.byte(2),
-        }
-    }
-
-    pub(crate) fn decode_last(reader: &mut Reader) -> Result<Self, DecodeError> {
-        if reader.remaining() == 0 {
-            return Ok(Self::Off);
-        }
-        match reader.byte()? {
-            1 => Ok(Self::Memory),
-            2 => Ok(Self::FuelAndMemory),
-            _ => Err(DecodeError::Malformed("the scaling of a plugin's limits")),
         }
     }
 }

@@ -4,7 +4,6 @@
 //!
 //! Invariant: a binding that was decoded has params within their bound.
 
-use super::allowance::Scaling;
 use super::guests::GuestLimits;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{FUEL_DEFAULT, PARAMS_BYTES_MAX};
@@ -35,6 +34,40 @@ impl Binding {
             fuel: FUEL_DEFAULT,
             limits: GuestLimits::default(),
             scaling: Scaling::Off,
+        }
+    }
+}
+
+/// Which limits of a binding grow with the input. Derived on each node, and never stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Scaling {
+    /// None: the binding is as it is stored, or some node of the cluster does not scale.
+    #[default]
+    Off,
+    /// The bucket chose its fuel. Memory grows unless the bucket chose that too.
+    Memory,
+    /// Fuel grows. So does memory, unless the bucket chose it.
+    FuelAndMemory,
+}
+
+impl Scaling {
+    /// Writes nothing for `Off`, which is all that earlier releases read.
+    pub(crate) fn encode_last(self, writer: &mut Writer) {
+        match self {
+            Self::Off => {}
+            Self::Memory => writer.byte(1),
+            Self::FuelAndMemory => writer.byte(2),
+        }
+    }
+
+    pub(crate) fn decode_last(reader: &mut Reader) -> Result<Self, DecodeError> {
+        if reader.remaining() == 0 {
+            return Ok(Self::Off);
+        }
+        match reader.byte()? {
+            1 => Ok(Self::Memory),
+            2 => Ok(Self::FuelAndMemory),
+            _ => Err(DecodeError::Malformed("the scaling of a plugin's limits")),
         }
     }
 }

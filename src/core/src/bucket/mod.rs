@@ -24,8 +24,8 @@ pub mod read_policy;
 pub mod removed;
 pub mod transition;
 
-pub use allowance::{Allowance, Scaling};
-pub use binding::{Binding, Policy};
+pub use allowance::Allowance;
+pub use binding::{Binding, Policy, Scaling};
 
 use activation::{Activation, Retention, RetentionError};
 use binding::decode_flag;
