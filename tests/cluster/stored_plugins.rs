@@ -1,5 +1,6 @@
 //! Plugins that a cluster or a backup already has are exempt from the rules for new uploads.
 
+use super::access::callers::{Kind, SecuredNode};
 use super::harness::{
     Harness, bound, error_info, getting, most_time, putting, rejoin_binary, texts, until,
 };
@@ -105,4 +106,17 @@ async fn restored_resolver_that_fails_the_upload_check_is_kept_without_a_grade()
     let plugin = restored.expect("it is kept").plugin.expect("a description");
     assert_eq!(plugin.law_check, None);
     harness.end().await;
+}
+
+#[tokio::test]
+async fn only_an_administrator_can_say_that_a_plugin_is_restored() {
+    let secured = SecuredNode::open(&[("REJOIN_PLUGIN_BYTES_MAX", "100")]).await;
+    let author = secured.node(Kind::Author).await;
+    let refused = push_restored(validator(), &author.connection).await;
+    let refused = format!("{:#}", refused.unwrap_err());
+    assert!(refused.contains("P002"), "{refused}");
+    let admin = secured.node(Kind::Admin).await;
+    let restored = push_restored(validator(), &admin.connection).await;
+    restored.expect("the limit does not apply");
+    secured.end().await;
 }
