@@ -204,9 +204,10 @@ async fn a_resolver_that_the_law_check_now_faults_is_restored_without_merge_on_p
 async fn the_records_of_a_resolver_that_the_law_check_now_refuses_are_restored() {
     let file = merged_by("trap-on-sample");
     let harness = Harness::of(1).await;
-    let error = run(&harness, "restore --n 1", file.path()).await;
-    let error = error.expect_err("the bucket lacks its resolver");
-    assert!(error.contains("all records are restored"), "{error}");
+    for command in ["restore --n 1", "verify"] {
+        let report = run(&harness, command, file.path()).await.expect(command);
+        assert_eq!(report["merge_on_put_off"][0]["bucket"], "notes", "{report}");
+    }
     let node = harness.node(0).await;
     assert_eq!(texts(&get(&node, "notes", "k").await), ["7"]);
     harness.end().await;

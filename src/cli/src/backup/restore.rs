@@ -15,7 +15,7 @@ use crate::plugin::push_restored;
 use crate::progress::ProgressLine;
 use anyhow::Context as _;
 use bytes::Bytes;
-use rejoin_core::bucket::{Policy, Properties};
+use rejoin_core::bucket::Properties;
 use rejoin_core::limits::operations::{BACKUP_PIECE_BYTES, RESTORE_RECORDS_MAX};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest};
@@ -33,10 +33,9 @@ const BATCH_BYTES: usize = 8 * 1024 * 1024;
 const BATCH_TIMEOUT: Duration = Duration::from_secs(60);
 const ATTEMPTS_MAX: u32 = 4;
 const PAUSE: Duration = Duration::from_secs(1);
-/// The reasons with which the law check refuses a plugin altogether: it fails on its own samples, or is not deterministic.
-const PLUGIN_REFUSALS: [&str; 2] = ["P052", "P070"];
-/// The reasons with which it refuses merge on put besides those: a law is broken, or the check could not finish.
-const MERGE_REFUSALS: [&str; 2] = ["UNLAWFUL_RESOLVER", "P071"];
+/// The reasons with which a node refuses merge on put: the resolver breaks a law, fails on its own samples or is not
+/// deterministic, or the check could not finish.
+const LAW_CHECK_REASONS: [&str; 4] = ["UNLAWFUL_RESOLVER", "P052", "P070", "P071"];
 
 pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> {
     let format = server.format();
@@ -57,9 +56,7 @@ pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> 
         records: 0,
         buckets_created: 0,
         plugins_pushed: 0,
-        refused: BTreeSet::new(),
         merge_on_put_off: Vec::new(),
-        unbound: Vec::new(),
         n: arguments.n,
     };
     let outcome = restore
@@ -73,11 +70,6 @@ pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> 
         )
     })?;
     format.print(&RestoreView::new(&restore, records_left_out));
-    anyhow::ensure!(
-        restore.unbound.is_empty(),
-        "all records are restored, but these buckets were created without a plugin that the law check refuses: {}; bind a corrected one with `rejoin bucket set`",
-        restore.unbound.join(", ")
-    );
     Ok(())
 }
 
@@ -100,11 +92,7 @@ struct Restore {
     records: u64,
     buckets_created: u64,
     plugins_pushed: u64,
-    /// Plugins that the law check has refused.
-    refused: BTreeSet<Digest>,
     merge_on_put_off: Vec<MergeOnPutOff>,
-    /// Buckets that were created without a refused plugin.
-    unbound: Vec<String>,
     /// Replaces the N of the buckets that are created.
     n: Option<u8>,
 }
@@ -125,10 +113,6 @@ impl Restore {
             match self.plugin(digest, bytes).await {
                 Err(error) if !bound.any(|bound| bound == digest) => {
                     errln!("left out, since no bucket is bound to it: {error:#}")
-                }
-                Err(error) if refusal(&error, &PLUGIN_REFUSALS).is_some() => {
-                    errln!("left out, since the law check refuses it: {error:#}");
-                    self.refused.insert(digest);
                 }
                 pushed => pushed?,
             }
@@ -171,7 +155,6 @@ impl Restore {
     async fn buckets(&mut self, catalog: &Catalog) -> anyhow::Result<()> {
         for (name, saved) in catalog.buckets() {
             let mut properties = catalog.restricted(saved);
-            let is_unbound = unbind(&mut properties, &self.refused);
             if let Some(n) = self.n {
                 set_replicas(&mut properties, n);
             }
@@ -182,7 +165,7 @@ impl Restore {
             // The check may be stronger than the one that the resolver once passed (invariant 10).
             if let Err(error) = &created
                 && properties.merge_on_put
-                && let Some(message) = refusal(error, &[MERGE_REFUSALS, PLUGIN_REFUSALS].concat())
+                && let Some(message) = law_check_refusal(error)
             {
                 finding = Some(message);
                 properties.merge_on_put = false;
@@ -197,9 +180,6 @@ impl Restore {
                 continue;
             }
             self.buckets_created += 1;
-            if is_unbound {
-                self.unbound.push(name.to_string());
-            }
             if let Some(finding) = finding {
                 let bucket = name.to_string();
                 let off = MergeOnPutOff { bucket, finding };
@@ -299,30 +279,13 @@ async fn patiently<T>(mut ask: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow
     }
 }
 
-/// The node's message, if it refused a request for one of these reasons.
-fn refusal(error: &anyhow::Error, reasons: &[&str]) -> Option<String> {
+/// The node's message, if its law check refused a request.
+fn law_check_refusal(error: &anyhow::Error) -> Option<String> {
     let status: &Status = error.downcast_ref()?;
     let reason = status.get_details_error_info()?.reason;
-    reasons
+    LAW_CHECK_REASONS
         .contains(&reason.as_str())
         .then(|| status.message().to_owned())
-}
-
-/// Removes the bindings of these plugins. Returns whether there was one.
-fn unbind(properties: &mut Properties, plugins: &BTreeSet<Digest>) -> bool {
-    let resolver = properties.policy.resolver();
-    let lacks_resolver = resolver.is_some_and(|binding| plugins.contains(&binding.digest));
-    if lacks_resolver {
-        properties.policy = Policy::Siblings;
-        properties.merge_on_put = false;
-    }
-    let validator = properties
-        .validator
-        .take_if(|binding| plugins.contains(&binding.digest));
-    if validator.is_some() {
-        properties.validator_mode = Properties::default().validator_mode;
-    }
-    lacks_resolver || validator.is_some()
 }
 
 fn is_passing(error: &anyhow::Error) -> bool {
