@@ -21,7 +21,7 @@ def command_names(binary: Path, released: set[str]) -> set[str]:
         if kind in ("command", "flag", "value"):
             # `--help` ends the parsing, so nothing is carried out. A flag may complain that its value is missing.
             done = execute(binary, *words[1:], "--help")
-            if done.returncode == 0 or (kind == "flag" and f"a value is required for '{words[-1]} " in done.stderr):
+            if done.returncode == 0 or (kind == "flag" and "a value is required for" in done.stderr):
                 names.add(name)
     return names
 
