@@ -1,6 +1,6 @@
 //! A disk that went backwards is noticed, and brings no deleted key back (invariants 1 and 9).
 
-use super::harness::{Harness, Node, WAIT_MAX, rejoin_binary, until};
+use super::harness::{Harness, Node, WAIT_MAX, putting, until};
 use bytes::Bytes;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::ledger::{Ledger, Mark};
@@ -14,10 +14,7 @@ use rejoin_wire::proto::v1 as proto;
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::Command;
 use tokio::time::timeout;
 
 const KEYS: usize = 50;
@@ -38,17 +35,18 @@ async fn with_bucket(storage: StorageEngine, nodes: usize) -> Harness {
     harness
 }
 
+/// A put with the bucket's own W. Returns its context.
+async fn put(node: &Node, bucket: &str, number: usize) -> Bytes {
+    let request = putting(bucket, &key(number), &value(number));
+    node.try_put(request).await.expect("the put").context
+}
+
 /// Puts these keys, and waits until all nodes have them.
 async fn fill(harness: &Harness, numbers: Range<usize>) -> Vec<Bytes> {
     let nodes = harness.nodes().await;
     let mut contexts = Vec::new();
     for number in numbers.clone() {
-        contexts.push(
-            nodes[0]
-                .put("notes", &key(number), &value(number))
-                .await
-                .context,
-        );
+        contexts.push(put(&nodes[0], "notes", number).await);
     }
     for node in &nodes {
         has_records(node, numbers.clone()).await;
@@ -280,7 +278,7 @@ async fn neither_lost_buffered_writes_nor_a_missing_witness_are_a_rollback() {
         for has_witness in [true, false] {
             let node = harness.node(0).await;
             for number in 0..KEYS {
-                node.put("cache", &key(number), "value").await;
+                put(&node, "cache", number).await;
             }
             harness.kill(0).await;
             if !has_witness {
@@ -371,54 +369,29 @@ async fn an_older_folder_brings_no_key_back_and_its_records_can_be_read() {
     put_back(&mut harness, 2, &older).await;
     is_set_aside(&mut harness, KEYS).await;
 
-    // The way of the manual: a second process of n3 on a copy of what was set aside.
+    // As the manual says: n3 runs for a while on a copy of what was set aside.
     let aside = tempfile::tempdir().expect("a folder");
     let quarantined = entries_named(&harness.cluster.folder(2), "quarantine-");
     copy(&quarantined[0], &aside.path().join("sled"));
-    let mut reader = Command::new(rejoin_binary())
-        .args([
-            "--json",
-            "serve",
-            "--client",
-            "127.0.0.1:0",
-            "--peer",
-            "127.0.0.1:0",
-        ])
-        .arg("--config")
-        .arg(harness.cluster.config_file(2))
-        .arg("--data")
-        .arg(aside.path())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()
-        .expect("it starts");
-    let mut lines = BufReader::new(reader.stdout.take().expect("piped")).lines();
-    let ready = timeout(WAIT_MAX, lines.next_line())
-        .await
-        .expect("it gets ready");
-    let ready: serde_json::Value =
-        serde_json::from_str(&ready.expect("reads").expect("a line")).expect("JSON");
-    let url = format!("http://{}", ready["client"].as_str().expect("an address"));
-    let node = Node::at(&url).await;
+    let current = snapshot(&harness, 2).await;
+    put_back(&mut harness, 2, &aside).await;
+    harness.restart(2).await;
+    let node = harness.node(2).await;
     until("it hears that its disk has departed", async || {
         !node.status().await.departed.is_empty()
     })
     .await;
     let file = aside.path().join("aside.backup").display().to_string();
-    let created = Command::new(rejoin_binary())
-        .args(["--server", &url, "backup", "create", "--out", &file])
-        .output();
-    let created = created.await.expect("it runs");
-    assert!(created.status.success(), "{created:?}");
+    let create = format!("backup create --out {file}");
+    harness.run(2, &create).await.expect("it backs up");
+    put_back(&mut harness, 2, &current).await;
+    harness.restart(2).await;
+    harness.all_connected().await;
     let member = harness.node(0).await;
     assert_eq!(records(&member, 0..KEYS).await, 0);
-    harness
-        .run(0, &format!("backup restore {file}"))
-        .await
-        .expect("it restores");
+    let restore = format!("backup restore {file}");
+    harness.run(0, &restore).await.expect("it restores");
     has_records(&member, 0..KEYS).await;
-    reader.kill().await.expect("it ends");
     harness.end().await;
 }
 

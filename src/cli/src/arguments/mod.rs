@@ -134,7 +134,7 @@ pub enum Command {
     /// Create tokens for callers, and check an access file.
     #[command(subcommand, offline())]
     Token(TokenCommand),
-    /// Convert the data folder of a stopped node.
+    /// Convert or recover the data folder of a stopped node.
     #[command(subcommand, offline())]
     Storage(storage::StorageCommand),
     /// Print the script with which a shell completes commands and options.

@@ -316,7 +316,10 @@ impl RollbackGuard {
         }
         // A node with another disk has started empty since, and may not have been refilled yet.
         if let State::Stale { newer, .. } = &mut self.state
-            && snapshot.catalog.disk(&peer.node) == peer.disk
+            && snapshot
+                .catalog
+                .node(&peer.node)
+                .is_none_or(|known| known.disk == peer.disk)
         {
             newer.insert(peer.node.clone());
         }

@@ -47,7 +47,7 @@ pub struct RollbackHandle {
 /// This node's disk may hold deleted keys, so it must not have a stream.
 #[derive(Debug, thiserror::Error)]
 #[error("the disk of {0} went backwards, and it talks to no other node")]
-pub struct Held(NodeId);
+pub struct StaleDisk(NodeId);
 
 /// The parts of the node that the task uses.
 pub struct RollbackIo {
@@ -77,10 +77,10 @@ impl RollbackHandle {
     }
 
     /// Checks a handshake. It does not wait for the task, so a stale disk never sends a message to a node that knows better.
-    pub fn check(&self, peer: &PeerProcess) -> Result<(), Held> {
+    pub fn check(&self, peer: &PeerProcess) -> Result<(), StaleDisk> {
         let is_stale = self.hear(peer, Arc::clone(&peer.ledger), false) == Some(Setback::Proof);
         if is_stale || self.is_held() {
-            return Err(Held(self.me.clone()));
+            return Err(StaleDisk(self.me.clone()));
         }
         Ok(())
     }

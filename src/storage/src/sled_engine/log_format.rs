@@ -35,7 +35,7 @@ pub enum MessageKind {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Message {
+pub struct LogMessage {
     pub kind: MessageKind,
     /// The number of the segment that it was written for. A reused segment still holds messages of its earlier use.
     pub segment: u64,
@@ -62,7 +62,7 @@ impl SegmentHeader {
 
 /// All intact messages in the bytes of a segment, also those behind damage. Messages that name a segment above `segment_max`
 /// are not considered, which saves most checksums while it searches.
-pub fn messages(bytes: &[u8], segment_max: u64) -> impl Iterator<Item = Message> {
+pub fn messages(bytes: &[u8], segment_max: u64) -> impl Iterator<Item = LogMessage> {
     let mut offset = SEGMENT_HEADER_BYTES;
     std::iter::from_fn(move || {
         while offset < bytes.len() && offset <= LAST_MESSAGE_OFFSET {
@@ -82,7 +82,7 @@ pub fn messages(bytes: &[u8], segment_max: u64) -> impl Iterator<Item = Message>
     })
 }
 
-fn message_at(bytes: &[u8], start: usize, segment_max: u64) -> Option<Message> {
+fn message_at(bytes: &[u8], start: usize, segment_max: u64) -> Option<LogMessage> {
     let (crc, header) = bytes[start..].split_first_chunk::<CRC_BYTES>()?;
     let (&tag, mut rest) = header.split_first()?;
     if !(1..=11).contains(&tag) {
@@ -95,7 +95,7 @@ fn message_at(bytes: &[u8], start: usize, segment_max: u64) -> Option<Message> {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(rest.get(..length)?);
     hasher.update(header);
-    (!hasher.finalize() == u32::from_le_bytes(*crc)).then(|| Message {
+    (!hasher.finalize() == u32::from_le_bytes(*crc)).then(|| LogMessage {
         kind: match tag {
             2 => MessageKind::Cap,
             4..=9 => MessageKind::Replace(page),
