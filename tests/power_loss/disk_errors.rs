@@ -265,7 +265,6 @@ async fn a_sled_node_whose_sync_hangs_goes_on_answering() -> Result<()> {
         ..proto::Properties::default()
     };
     client.create("ledger", properties).await;
-    // Pages of such values are larger than their share of the cache, so sled evicts them at once.
     let value = |number: u32| format!("{number:08}").repeat(1_000);
     for number in 0..300 {
         let put = putting("ledger", &format!("old {number}"), &value(number));
@@ -275,15 +274,17 @@ async fn a_sled_node_whose_sync_hangs_goes_on_answering() -> Result<()> {
 
     fault.armed.store(true, Ordering::SeqCst);
     let (mut stored, mut read) = (0, 0);
-    for number in 0..900 {
-        let (key, old) = (format!("new {number}"), number % 300);
+    // Together they exceed the cache, so sled evicts pages that are not synced.
+    let large = |number: u32| value(number).repeat(25);
+    for number in 0..200 {
+        let (key, old) = (format!("new {number}"), number);
         match client
-            .try_put(putting("ledger", &key, &value(number)))
+            .try_put(putting("ledger", &key, &large(number)))
             .await
         {
             Ok(_) => {
                 let found = get_unless_unreadable(&client, &key).await?;
-                ensure!(found == Some(vec![value(number)]), "{key} is not shown");
+                ensure!(found == Some(vec![large(number)]), "{key} is not shown");
                 stored += u32::from(fault.hung.load(Ordering::SeqCst));
             }
             Err(status) => {
