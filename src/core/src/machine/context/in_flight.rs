@@ -196,7 +196,12 @@ impl RequestTable {
         self.step_bytes = 0;
     }
 
-    /// The bytes that requests have taken since `begin_step`, whether or not they still hold them.
+    /// Counts bytes that a request has read and may never hold, because it can still be refused.
+    pub fn on_read(&mut self, bytes: usize) {
+        self.step_bytes += bytes;
+    }
+
+    /// The bytes that requests have read or taken since `begin_step`, whether or not they still hold them.
     pub fn step_bytes(&self) -> usize {
         self.step_bytes
     }

@@ -30,11 +30,6 @@ impl MergeQueue {
         true
     }
 
-    /// Whether a put has the turn under this key.
-    pub fn is_merging(&self, key: &Key) -> bool {
-        self.waiting.contains_key(key)
-    }
-
     /// Ends a put's turn, if it has it. Returns the put whose turn it is now.
     pub fn leave(&mut self, id: RequestId) -> Option<RequestId> {
         let key = self.merging.remove(&id)?;

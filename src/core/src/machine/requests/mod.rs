@@ -141,7 +141,7 @@ impl ClientRequests {
     }
 
     pub fn on_tick(&mut self, cx: &mut ShardContext) {
-        self.puts.run_heavy_put(cx);
+        self.puts.run_heavy_puts(cx);
     }
 
     /// A peer is down: no request waits for it any longer.

@@ -14,7 +14,7 @@ use crate::coordinator::put::{PutCoordinator, PutOrigin, PutRoute, PutStep};
 use crate::coordinator::replica_slot::ReplicaRequest;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
 use crate::coordinator::unmerge::Unmerged;
-use crate::limits::{CONVERGE_TIMEOUT_MS, PUT_STRAGGLERS_MS, TRANSITION_HOLD_MS};
+use crate::limits::{CONVERGE_TIMEOUT_MS, PUT_STRAGGLERS_MS, SHARD_TURN_BYTES, TRANSITION_HOLD_MS};
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::context::outbox::Notice;
@@ -154,18 +154,14 @@ impl Puts {
 
     /// Whether a put to a heavy key waits for nothing but the next tick.
     pub fn has_heavy_put(&self, cx: &ShardContext) -> bool {
-        cx.in_flight.has_memory()
-            && self
-                .heavy_keys
-                .has_next(|key| !self.merge_queue.is_merging(key))
+        cx.in_flight.has_memory() && self.heavy_keys.has_next()
     }
 
-    /// Lets one put to a heavy key go on.
-    pub fn run_heavy_put(&mut self, cx: &mut ShardContext) {
-        if cx.in_flight.has_memory()
-            && let Some(id) = self
-                .heavy_keys
-                .take_next(|key| !self.merge_queue.is_merging(key))
+    /// Lets puts to heavy keys go on, as many as one step may.
+    pub fn run_heavy_puts(&mut self, cx: &mut ShardContext) {
+        while cx.in_flight.has_memory()
+            && cx.in_flight.step_bytes() < SHARD_TURN_BYTES
+            && let Some(id) = self.heavy_keys.take_next()
         {
             self.step(cx, id, |_| PutStep::ReadLocal);
         }
@@ -281,7 +277,7 @@ impl Puts {
                     put.on_line(now);
                     Ok(PutStep::Wait)
                 }
-                PutStep::ReadLocal => read_local(cx, put, &mut record, &mut self.heavy_keys),
+                PutStep::ReadLocal => read_local(cx, id, put, &mut record, &mut self.heavy_keys),
                 PutStep::Store(write) => store(cx, id, put, *write, record.take()),
                 PutStep::Answer(reply) => Ok(answer(cx, id, put, Ok(reply))),
                 PutStep::Fail(error) => Ok(answer(cx, id, put, Err(error))),
@@ -356,6 +352,7 @@ impl Puts {
 /// Shows the put what this node has of its key. A primary's record is left in `record`, so that it is not read again.
 fn read_local(
     cx: &mut ShardContext,
+    id: RequestId,
     put: &mut PutCoordinator,
     record: &mut Option<Record>,
     heavy_keys: &mut HeavyKeys,
@@ -366,7 +363,9 @@ fn read_local(
         ReplicaRole::Home => &record.insert(cx.store.record(partition, key)?).object,
         ReplicaRole::Hint(_) => &cx.store.known(partition, key)?,
     };
-    heavy_keys.on_read(key, object.size_bytes(), cx.now.monotonic);
+    let bytes = object.size_bytes();
+    heavy_keys.on_read(key, id, bytes, cx.now.monotonic);
+    cx.in_flight.on_read(bytes);
     Ok(put.on_local(object))
 }
 

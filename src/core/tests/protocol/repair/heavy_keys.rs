@@ -24,7 +24,7 @@ fn cluster() -> (Cluster, Key) {
 }
 
 #[test]
-fn another_key_does_not_wait_for_the_burst_and_each_tick_stores_one_put_of_it() {
+fn another_key_does_not_wait_for_the_burst_whose_puts_run_one_at_a_time() {
     let (mut cluster, heavy) = cluster();
     for _ in 0..BURST {
         cluster.begin_put("a", &heavy, "1");
@@ -35,7 +35,9 @@ fn another_key_does_not_wait_for_the_burst_and_each_tick_stores_one_put_of_it() 
 
     for stored in 2..=BURST {
         cluster.sent.clear();
-        cluster.step(&node("a"), Event::Tick);
+        for _ in 0..3 {
+            cluster.step(&node("a"), Event::Tick);
+        }
         cluster.deliver();
         let values = cluster.object(&node("a"), &heavy).values().count();
         assert_eq!(values, SIBLINGS + stored);
@@ -58,4 +60,16 @@ fn puts_that_wait_beyond_their_deadline_are_not_stored_and_the_key_stays_writabl
     assert!(cluster.put("a", &heavy, "2"));
     let values = cluster.object(&node("a"), &heavy).values().count();
     assert_eq!(values, SIBLINGS + 2);
+}
+
+#[test]
+fn the_line_empties_in_one_tick_once_the_siblings_are_replaced() {
+    let (mut cluster, heavy) = cluster();
+    cluster.put_over("a", &heavy, "merged");
+    for _ in 0..BURST {
+        cluster.begin_put("a", &heavy, "1");
+    }
+    cluster.step(&node("a"), Event::Tick);
+    cluster.deliver();
+    assert_eq!(cluster.acknowledged, BURST as u64 + 1);
 }
