@@ -53,9 +53,15 @@ impl Workdir {
     async fn row(&mut self, mistake: &str, server: &str, arguments: &[&str]) {
         let (_, said) = self.rejoin(server, arguments).await;
         // A slow check shows its progress first.
+        let progress = [
+            "checking the resolver",
+            "sending the plugin",
+            "the node compiles",
+            "the node checks",
+        ];
         let mut lines = said
             .lines()
-            .filter(|line| !line.starts_with("checking the resolver"));
+            .filter(|line| !progress.iter().any(|start| line.starts_with(start)));
         let line = lines.next().unwrap_or("nothing was said");
         let line = without_digests(line);
         assert!(

@@ -3,7 +3,7 @@
 //! `tests/golden/VERSION/ENGINE` holds what the three nodes of a cluster of that release left behind, stopped in the
 //! middle of things: siblings, a delete, a merge on put with what it replaced, hints for a node that was down, buckets of
 //! every policy, a removed one, and a plugin. Folders are never changed; each release adds its own, with
-//! `REJOIN_GOLDEN=write cargo test --test cluster golden::`, which does nothing where the folder is there.
+//! `REJOIN_GOLDEN=write cargo test-long golden::`, which does nothing where the folder is there.
 //!
 //! Invariant: no test but the one that was asked to writes into `tests/golden`.
 
@@ -254,21 +254,25 @@ async fn check_engine(storage: StorageEngine, engine: &str) {
     let folders = golden(engine);
     assert!(!folders.is_empty(), "no release left a folder of {engine}");
     for kept in folders {
-        println!("{}", kept.display());
-        let folder = Reopened::folder();
-        for place in 1..=NODES {
-            let packed = std::fs::read(kept.join(format!("n{place}.folder")));
-            unpack(
-                &packed.expect("a node"),
-                &folder.path().join(format!("n{place}")),
-            );
-        }
-        let mut reopened = Reopened::start(folder, storage).await;
-        find_all(&reopened.nodes().await).await;
-        goes_on(&reopened.nodes().await).await;
-        reopened.restart().await;
-        has_gone_on(&reopened.nodes().await).await;
+        check_folder(&kept, storage).await;
     }
+}
+
+async fn check_folder(kept: &Path, storage: StorageEngine) {
+    println!("{}", kept.display());
+    let folder = Reopened::folder();
+    for place in 1..=NODES {
+        let packed = std::fs::read(kept.join(format!("n{place}.folder")));
+        unpack(
+            &packed.expect("a node"),
+            &folder.path().join(format!("n{place}")),
+        );
+    }
+    let mut reopened = Reopened::start(folder, storage).await;
+    find_all(&reopened.nodes().await).await;
+    goes_on(&reopened.nodes().await).await;
+    reopened.restart().await;
+    has_gone_on(&reopened.nodes().await).await;
 }
 
 #[tokio::test]
@@ -281,27 +285,32 @@ async fn everything_in_the_redb_folders_of_past_releases_is_found_and_gone_on_wi
     check_engine(StorageEngine::Redb, "redb").await;
 }
 
-/// Of this release, and only if it was asked to. A folder that is there is left as it is.
+/// With `REJOIN_GOLDEN=write` they become this release's golden folders, unless it has some.
 #[tokio::test]
-async fn a_folder_is_written_only_on_purpose_and_only_once() {
-    if std::env::var("REJOIN_GOLDEN").as_deref() != Ok("write") {
-        return;
-    }
+#[ignore = "long"]
+async fn folders_of_this_release_pass_the_checks_of_golden_ones() {
+    let scratch = Reopened::folder();
+    let root = if std::env::var("REJOIN_GOLDEN").as_deref() == Ok("write") {
+        Path::new(GOLDEN).join(env!("CARGO_PKG_VERSION"))
+    } else {
+        scratch.path().to_owned()
+    };
     for (storage, engine) in ENGINES {
-        let kept = Path::new(GOLDEN)
-            .join(env!("CARGO_PKG_VERSION"))
-            .join(engine);
-        if kept.exists() {
-            println!("{} is there and stays as it is", kept.display());
-            continue;
+        let kept = root.join(engine);
+        if !kept.exists() {
+            write_folder(&kept, storage).await;
         }
-        let mut reopened = Reopened::start(Reopened::folder(), storage).await;
-        write_all(&mut reopened).await;
-        std::fs::create_dir_all(&kept).expect("a folder");
-        for place in 1..=NODES {
-            let packed = pack(&reopened.folder.path().join(format!("n{place}")));
-            std::fs::write(kept.join(format!("n{place}.folder")), packed).expect("written");
-        }
+        check_folder(&kept, storage).await;
+    }
+}
+
+async fn write_folder(kept: &Path, storage: StorageEngine) {
+    let mut reopened = Reopened::start(Reopened::folder(), storage).await;
+    write_all(&mut reopened).await;
+    std::fs::create_dir_all(kept).expect("a folder");
+    for place in 1..=NODES {
+        let packed = pack(&reopened.folder.path().join(format!("n{place}")));
+        std::fs::write(kept.join(format!("n{place}.folder")), packed).expect("written");
     }
 }
 
