@@ -17,7 +17,7 @@ use super::part_file::{Checkpoint, PartFile};
 use super::retention;
 use super::sink::{BackupSink, PipeSink};
 use super::sources::{BackupSource, unite_partition};
-use super::survey::{Survey, outline};
+use super::survey::{MemberSurvey, outline};
 use super::verify::ContentsView;
 use crate::arguments::Server;
 use crate::arguments::backup::Create;
@@ -61,11 +61,11 @@ async fn back_up(location: BackupLocation, create: Create, server: &Server) -> a
             outline.partitions_moving
         );
     }
-    let Survey {
+    let MemberSurvey {
         mut sources,
         catalog,
         disks,
-    } = Survey::take(&outline, &connection, &create, server).await?;
+    } = MemberSurvey::take(&outline, &connection, &create, server).await?;
     let mut header = Header {
         cluster: outline.cluster.clone(),
         version: outline.version.clone(),

@@ -13,7 +13,7 @@ static IS_INTERRUPTED: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::S
 
 #[derive(Debug, thiserror::Error)]
 #[error("interrupted by a signal")]
-pub struct Interrupted;
+pub struct StopSignal;
 
 /// Catches both signals from now on.
 #[expect(clippy::disallowed_methods, reason = "a command has no supervisor")]
@@ -35,7 +35,7 @@ pub fn listen() -> io::Result<()> {
 pub async fn unless_interrupted<T>(
     grace: Duration,
     work: impl Future<Output = T>,
-) -> Result<T, Interrupted> {
+) -> Result<T, StopSignal> {
     let mut receiver = IS_INTERRUPTED.subscribe();
     let interrupted = async {
         // The sender is static, so this cannot fail.
@@ -45,6 +45,6 @@ pub async fn unless_interrupted<T>(
     tokio::select! {
         biased;
         result = work => Ok(result),
-        () = interrupted => Err(Interrupted),
+        () = interrupted => Err(StopSignal),
     }
 }

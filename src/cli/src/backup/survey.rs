@@ -26,7 +26,7 @@ const RING_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const DISK_ID_MIN: u64 = 2;
 
 /// The members of a cluster, ready to be read.
-pub struct Survey {
+pub struct MemberSurvey {
     pub sources: Vec<BackupSource>,
     /// The definitions that go into the backup.
     pub catalog: Catalog,
@@ -34,7 +34,7 @@ pub struct Survey {
     pub disks: Vec<u64>,
 }
 
-impl Survey {
+impl MemberSurvey {
     /// `entry` is the outline of the node that the command line names, and `connection` leads to that node.
     pub async fn take(
         entry: &proto::OutlineResponse,
