@@ -130,10 +130,10 @@ fn with_aws_ca_bundle(options: ClientOptions) -> anyhow::Result<ClientOptions> {
 
 /// Whether the request failed in a way that may pass by itself.
 fn is_outage(error: &object_store::Error) -> bool {
-    use HttpErrorKind::{Connect, Request, StopSignal, Timeout};
+    use HttpErrorKind::{Connect, Interrupted, Request, Timeout};
     let is_transport = anyhow::Chain::new(error)
         .filter_map(|cause| cause.downcast_ref::<HttpError>())
-        .any(|cause| matches!(cause.kind(), Connect | StopSignal | Request | Timeout));
+        .any(|cause| matches!(cause.kind(), Connect | Interrupted | Request | Timeout));
     // The library exposes the status only in its message.
     let message = error.to_string();
     let status = message.split_once("status code: ").map(|(_, rest)| rest);
