@@ -2,7 +2,11 @@
 //
 // Invariant: an expiry is passed as a time, so it does not depend on the browser's clock.
 
-/** The fields of a `PutRequest` that keep the first value's content type and metadata, and the latest expiry. */
+/**
+ * The fields of a `PutRequest` that keep the first value's content type and metadata, and the latest expiry.
+ *
+ * @param {{ content_type: string, metadata: Record<string, string>, expires_at_ms?: string }[]} values
+ */
 export function keptAttributes(values) {
   if (values.length === 0) return {};
   const [{ content_type, metadata }] = values;

@@ -19,6 +19,11 @@ if sys.version_info >= (3, 11):
 else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
+if sys.version_info >= (3, 13):
+    from warnings import deprecated as _deprecated
+else:
+    from typing_extensions import deprecated as _deprecated
+
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class _Policy:
@@ -331,8 +336,19 @@ class CreateBucketRequest(_message.Message):
 
     BUCKET_FIELD_NUMBER: _builtins.int
     PROPERTIES_FIELD_NUMBER: _builtins.int
+    REPLACE_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     """1 to 64 lower-case letters, digits, `-`, `_` and `.`."""
+    @_builtins.property
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def replace(self) -> _builtins.bool:
+        """Deprecated: use `Update`. If the bucket exists, replaces all its properties instead of failing."""
+
+    @replace.setter
+    @_deprecated("""This field has been marked as deprecated using proto field options.""")
+    def replace(self, value: _builtins.bool) -> None:
+        """Deprecated: use `Update`. If the bucket exists, replaces all its properties instead of failing."""
+
     @_builtins.property
     def properties(self) -> Global___Properties: ...
     def __init__(
@@ -340,10 +356,11 @@ class CreateBucketRequest(_message.Message):
         *,
         bucket: _builtins.str = ...,
         properties: Global___Properties | None = ...,
+        replace: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["properties", b"properties"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "properties", b"properties"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "properties", b"properties", "replace", b"replace"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

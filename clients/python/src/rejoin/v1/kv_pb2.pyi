@@ -24,6 +24,11 @@ if sys.version_info >= (3, 11):
 else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
+if sys.version_info >= (3, 13):
+    from warnings import deprecated as _deprecated
+else:
+    from typing_extensions import deprecated as _deprecated
+
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class _Resolution:
@@ -284,7 +289,7 @@ class GetResponse(_message.Message):
     RING_HASH_FIELD_NUMBER: _builtins.int
     ANCESTOR_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """For the put or delete that follows. Opaque. Present even if nothing was found but a delete."""
+    """For the put or delete that follows. Opaque. Never empty, even if nothing was found."""
     replicas_answered: _builtins.int
     primaries_answered: _builtins.int
     """How many of the replicas that answered are primaries."""
@@ -365,7 +370,7 @@ class PutRequest(_message.Message):
     key: _builtins.bytes
     value: _builtins.bytes
     context: _builtins.bytes
-    """The context of the previous get or put, unchanged. Empty: the client has seen nothing."""
+    """The context of the previous get or put, unchanged. Empty: the put replaces nothing."""
     content_type: _builtins.str
     w: _builtins.int
     """Acknowledgements to wait for, in place of the bucket's W."""
@@ -451,8 +456,8 @@ class PutResponse(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     DURABLE_ANSWERED_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """Covers this write and what the client had seen, never siblings that it has not seen: while those remain it may
-    be empty, and a put that passes it leaves them. See `siblings`.
+    """Covers this write and what the client had seen, never siblings that it has not seen: a put or delete that
+    passes it leaves them. Never empty, even if it covers nothing. See `siblings`.
     """
     siblings: _builtins.int
     """Live versions under the key now; above 1, the write has siblings."""
@@ -558,6 +563,7 @@ class DeleteRequest(_message.Message):
     bucket: _builtins.str
     key: _builtins.bytes
     context: _builtins.bytes
+    """The context of the previous get or put, unchanged. Empty: delete every version that the coordinating replica holds."""
     w: _builtins.int
     ack: Global___Ack.ValueType
     pw: _builtins.int
@@ -754,6 +760,70 @@ class BatchPutResponse(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType_outcome) -> _WhichOneofReturnType_outcome | None: ...
 
 Global___BatchPutResponse: _TypeAlias = BatchPutResponse  # noqa: Y015
+
+@_deprecated("""This message has been marked as deprecated using proto message options.""")
+@_typing.final
+class BatchGetReply(_message.Message):
+    """Deprecated: use `BatchGetResponse`, which has the same encoding."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INDEX_FIELD_NUMBER: _builtins.int
+    RESPONSE_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    index: _builtins.int
+    @_builtins.property
+    def response(self) -> Global___GetResponse: ...
+    @_builtins.property
+    def error(self) -> Global___ItemError: ...
+    def __init__(
+        self,
+        *,
+        index: _builtins.int = ...,
+        response: Global___GetResponse | None = ...,
+        error: Global___ItemError | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "outcome", b"outcome", "response", b"response"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "index", b"index", "outcome", b"outcome", "response", b"response"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "error"]  # noqa: Y015
+    _WhichOneofArgType_outcome: _TypeAlias = _typing.Literal["outcome", b"outcome"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_outcome) -> _WhichOneofReturnType_outcome | None: ...
+
+Global___BatchGetReply: _TypeAlias = BatchGetReply  # noqa: Y015
+
+@_deprecated("""This message has been marked as deprecated using proto message options.""")
+@_typing.final
+class BatchPutReply(_message.Message):
+    """Deprecated: use `BatchPutResponse`, which has the same encoding."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INDEX_FIELD_NUMBER: _builtins.int
+    RESPONSE_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    index: _builtins.int
+    @_builtins.property
+    def response(self) -> Global___PutResponse: ...
+    @_builtins.property
+    def error(self) -> Global___ItemError: ...
+    def __init__(
+        self,
+        *,
+        index: _builtins.int = ...,
+        response: Global___PutResponse | None = ...,
+        error: Global___ItemError | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "outcome", b"outcome", "response", b"response"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "index", b"index", "outcome", b"outcome", "response", b"response"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "error"]  # noqa: Y015
+    _WhichOneofArgType_outcome: _TypeAlias = _typing.Literal["outcome", b"outcome"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_outcome) -> _WhichOneofReturnType_outcome | None: ...
+
+Global___BatchPutReply: _TypeAlias = BatchPutReply  # noqa: Y015
 
 @_typing.final
 class ItemError(_message.Message):

@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file rejoin/v1/kv.proto.
  */
 export const file_rejoin_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSJuCgpHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDgoBchgDIAEoDUgAiAEBEhUKDXdpdGhfc2libGluZ3MYBCABKAgSDwoCcHIYBSABKA1IAYgBAUIECgJfckIFCgNfcHIi1AEKBVZhbHVlEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIwCghtZXRhZGF0YRgDIAMoCzIeLnJlam9pbi52MS5WYWx1ZS5NZXRhZGF0YUVudHJ5EhUKDXdyaXR0ZW5fYXRfbXMYBCABKAQSGgoNZXhwaXJlc19hdF9tcxgFIAEoBEgAiAEBGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIQCg5fZXhwaXJlc19hdF9tcyJdCgdTaWJsaW5nEgsKA2RvdBgBIAEoCRIfCgV2YWx1ZRgCIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIRCgl0b21ic3RvbmUYAyABKAgSEQoJbWVyZ2VkX2J5GAQgASgJImMKCFJlc29sdmVkEikKCnJlc29sdXRpb24YASABKA4yFS5yZWpvaW4udjEuUmVzb2x1dGlvbhIOCgZwbHVnaW4YAiABKAkSDAoEZnVlbBgDIAEoBBIOCgZyZWFzb24YBCABKAki+wEKC0dldFJlc3BvbnNlEiAKBnZhbHVlcxgBIAMoCzIQLnJlam9pbi52MS5WYWx1ZRIPCgdjb250ZXh0GAIgASgMEiUKCHJlc29sdmVkGAMgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEiQKCHNpYmxpbmdzGAQgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSGQoRcmVwbGljYXNfYW5zd2VyZWQYBSABKA0SGgoScHJpbWFyaWVzX2Fuc3dlcmVkGAYgASgNEhEKCXJpbmdfaGFzaBgUIAEoBhIVCghhbmNlc3RvchgVIAEoDEgAiAEBQgsKCV9hbmNlc3RvciKhAwoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEjUKCG1ldGFkYXRhGAYgAygLMiMucmVqb2luLnYxLlB1dFJlcXVlc3QuTWV0YWRhdGFFbnRyeRIOCgF3GAcgASgNSACIAQESGwoDYWNrGAggASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgJIAEoDUgBiAEBEhMKBnR0bF9tcxgKIAEoBEgCiAEBEicKCWNvbmRpdGlvbhgLIAEoDjIULnJlam9pbi52MS5Db25kaXRpb24SDwoCZHcYFCABKA1IA4gBARIaCg1leHBpcmVzX2F0X21zGBUgASgESASIAQEaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgQKAl93QgUKA19wd0IJCgdfdHRsX21zQgUKA19kd0IQCg5fZXhwaXJlc19hdF9tcyKRAgoLUHV0UmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIZChFyZXBsaWNhc19hbnN3ZXJlZBgEIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBSABKA0SEwoLY29vcmRpbmF0b3IYBiABKAkSCwoDZG90GAcgASgJEiAKBm1lcmdlZBgIIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIRCglyaW5nX2hhc2gYFCABKAYSEAoId2FybmluZ3MYCSADKAkSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDSKVAQoPUHJldmlld1Jlc3BvbnNlEhUKDWlzX2NvbmN1cnJlbnQYASABKAgSEAoIc2libGluZ3MYAiABKA0SJQoIcmVzb2x2ZWQYAyABKAsyEy5yZWpvaW4udjEuUmVzb2x2ZWQSIAoGbWVyZ2VkGAQgASgLMhAucmVqb2luLnYxLlZhbHVlEhAKCHdhcm5pbmdzGAUgAygJIqABCg1EZWxldGVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDwoHY29udGV4dBgDIAEoDBIOCgF3GAQgASgNSACIAQESGwoDYWNrGAUgASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgGIAEoDUgBiAEBEg8KAmR3GBQgASgNSAKIAQFCBAoCX3dCBQoDX3B3QgUKA19kdyK5AQoORGVsZXRlUmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIZChFyZXBsaWNhc19hbnN3ZXJlZBgDIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBCABKA0SEwoLY29vcmRpbmF0b3IYBSABKAkSCwoDZG90GAYgASgJEhEKCXJpbmdfaGFzaBgUIAEoBhIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNImsKD0xpc3RLZXlzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEhYKCXBhZ2Vfc2l6ZRgDIAEoDUgAiAEBEhIKCnBhZ2VfdG9rZW4YBCABKAxCDAoKX3BhZ2Vfc2l6ZSI5ChBMaXN0S2V5c1Jlc3BvbnNlEgwKBGtleXMYASADKAwSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgMIn8KEEJhdGNoR2V0UmVzcG9uc2USDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuR2V0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIAEIJCgdvdXRjb21lIn8KEEJhdGNoUHV0UmVzcG9uc2USDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuUHV0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIAEIJCgdvdXRjb21lIksKCUl0ZW1FcnJvchIMCgRjb2RlGAEgASgFEg8KB21lc3NhZ2UYAiABKAkSDgoGcmVhc29uGAMgASgJEg8KB291dGNvbWUYBCABKAkiMAoMV2F0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDCKdAQoNV2F0Y2hSZXNwb25zZRIQCghwb3NpdGlvbhgBIAEoDBIlCgdyZWFjaGVkGAIgASgLMhIucmVqb2luLnYxLlJlYWNoZWRIABIlCgdjaGFuZ2VkGAMgASgLMhIucmVqb2luLnYxLkNoYW5nZWRIABIjCgZyZXN5bmMYBCABKAsyES5yZWpvaW4udjEuUmVzeW5jSABCBwoFZXZlbnQiCQoHUmVhY2hlZCJ1CgdDaGFuZ2VkEgsKA2tleRgBIAEoDBIMCgRkb3RzGAIgAygJEhAKCHN0YW5kaW5nGAMgASgNEg8KB2lzX2xpdmUYBCABKAgSGgoNbGl2ZV91bnRpbF9tcxgFIAEoBEgAiAEBQhAKDl9saXZlX3VudGlsX21zIggKBlJlc3luYypvCgpSZXNvbHV0aW9uEhoKFlJFU09MVVRJT05fVU5TUEVDSUZJRUQQABIVChFSRVNPTFVUSU9OX1NJTkdMRRABEhUKEVJFU09MVVRJT05fTUVSR0VEEAISFwoTUkVTT0xVVElPTl9TSUJMSU5HUxADKj0KA0FjaxITCg9BQ0tfVU5TUEVDSUZJRUQQABIQCgxBQ0tfQlVGRkVSRUQQARIPCgtBQ0tfRFVSQUJMRRACKlkKCUNvbmRpdGlvbhIZChVDT05ESVRJT05fVU5TUEVDSUZJRUQQABIXChNDT05ESVRJT05fSUZfQUJTRU5UEAESGAoUQ09ORElUSU9OX0lGX0NPTlRFWFQQAjK7BAoCS3YSPAoDR2V0EhUucmVqb2luLnYxLkdldFJlcXVlc3QaFi5yZWpvaW4udjEuR2V0UmVzcG9uc2UiBurgGAIYARI8CgNQdXQSFS5yZWpvaW4udjEuUHV0UmVxdWVzdBoWLnJlam9pbi52MS5QdXRSZXNwb25zZSIG6uAYAhgCEkcKB1ByZXZpZXcSFS5yZWpvaW4udjEuUHV0UmVxdWVzdBoaLnJlam9pbi52MS5QcmV2aWV3UmVzcG9uc2UiCergGAUyAQIYARJFCgZEZWxldGUSGC5yZWpvaW4udjEuRGVsZXRlUmVxdWVzdBoZLnJlam9pbi52MS5EZWxldGVSZXNwb25zZSIG6uAYAhgCEksKCExpc3RLZXlzEhoucmVqb2luLnYxLkxpc3RLZXlzUmVxdWVzdBobLnJlam9pbi52MS5MaXN0S2V5c1Jlc3BvbnNlIgbq4BgCGAESSgoIQmF0Y2hHZXQSFS5yZWpvaW4udjEuR2V0UmVxdWVzdBobLnJlam9pbi52MS5CYXRjaEdldFJlc3BvbnNlIgbq4BgCGAEoATABEkoKCEJhdGNoUHV0EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaGy5yZWpvaW4udjEuQmF0Y2hQdXRSZXNwb25zZSIG6uAYAhgCKAEwARJECgVXYXRjaBIXLnJlam9pbi52MS5XYXRjaFJlcXVlc3QaGC5yZWpvaW4udjEuV2F0Y2hSZXNwb25zZSIG6uAYAhgBMAFiBnByb3RvMw", [file_rejoin_v1_access]);
+  fileDesc("ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSJuCgpHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDgoBchgDIAEoDUgAiAEBEhUKDXdpdGhfc2libGluZ3MYBCABKAgSDwoCcHIYBSABKA1IAYgBAUIECgJfckIFCgNfcHIi1AEKBVZhbHVlEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIwCghtZXRhZGF0YRgDIAMoCzIeLnJlam9pbi52MS5WYWx1ZS5NZXRhZGF0YUVudHJ5EhUKDXdyaXR0ZW5fYXRfbXMYBCABKAQSGgoNZXhwaXJlc19hdF9tcxgFIAEoBEgAiAEBGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIQCg5fZXhwaXJlc19hdF9tcyJdCgdTaWJsaW5nEgsKA2RvdBgBIAEoCRIfCgV2YWx1ZRgCIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIRCgl0b21ic3RvbmUYAyABKAgSEQoJbWVyZ2VkX2J5GAQgASgJImMKCFJlc29sdmVkEikKCnJlc29sdXRpb24YASABKA4yFS5yZWpvaW4udjEuUmVzb2x1dGlvbhIOCgZwbHVnaW4YAiABKAkSDAoEZnVlbBgDIAEoBBIOCgZyZWFzb24YBCABKAki+wEKC0dldFJlc3BvbnNlEiAKBnZhbHVlcxgBIAMoCzIQLnJlam9pbi52MS5WYWx1ZRIPCgdjb250ZXh0GAIgASgMEiUKCHJlc29sdmVkGAMgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEiQKCHNpYmxpbmdzGAQgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSGQoRcmVwbGljYXNfYW5zd2VyZWQYBSABKA0SGgoScHJpbWFyaWVzX2Fuc3dlcmVkGAYgASgNEhEKCXJpbmdfaGFzaBgUIAEoBhIVCghhbmNlc3RvchgVIAEoDEgAiAEBQgsKCV9hbmNlc3RvciKhAwoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEjUKCG1ldGFkYXRhGAYgAygLMiMucmVqb2luLnYxLlB1dFJlcXVlc3QuTWV0YWRhdGFFbnRyeRIOCgF3GAcgASgNSACIAQESGwoDYWNrGAggASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgJIAEoDUgBiAEBEhMKBnR0bF9tcxgKIAEoBEgCiAEBEicKCWNvbmRpdGlvbhgLIAEoDjIULnJlam9pbi52MS5Db25kaXRpb24SDwoCZHcYFCABKA1IA4gBARIaCg1leHBpcmVzX2F0X21zGBUgASgESASIAQEaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgQKAl93QgUKA19wd0IJCgdfdHRsX21zQgUKA19kd0IQCg5fZXhwaXJlc19hdF9tcyKRAgoLUHV0UmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIZChFyZXBsaWNhc19hbnN3ZXJlZBgEIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBSABKA0SEwoLY29vcmRpbmF0b3IYBiABKAkSCwoDZG90GAcgASgJEiAKBm1lcmdlZBgIIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIRCglyaW5nX2hhc2gYFCABKAYSEAoId2FybmluZ3MYCSADKAkSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDSKVAQoPUHJldmlld1Jlc3BvbnNlEhUKDWlzX2NvbmN1cnJlbnQYASABKAgSEAoIc2libGluZ3MYAiABKA0SJQoIcmVzb2x2ZWQYAyABKAsyEy5yZWpvaW4udjEuUmVzb2x2ZWQSIAoGbWVyZ2VkGAQgASgLMhAucmVqb2luLnYxLlZhbHVlEhAKCHdhcm5pbmdzGAUgAygJIqABCg1EZWxldGVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDwoHY29udGV4dBgDIAEoDBIOCgF3GAQgASgNSACIAQESGwoDYWNrGAUgASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgGIAEoDUgBiAEBEg8KAmR3GBQgASgNSAKIAQFCBAoCX3dCBQoDX3B3QgUKA19kdyK5AQoORGVsZXRlUmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIZChFyZXBsaWNhc19hbnN3ZXJlZBgDIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBCABKA0SEwoLY29vcmRpbmF0b3IYBSABKAkSCwoDZG90GAYgASgJEhEKCXJpbmdfaGFzaBgUIAEoBhIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNImsKD0xpc3RLZXlzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEhYKCXBhZ2Vfc2l6ZRgDIAEoDUgAiAEBEhIKCnBhZ2VfdG9rZW4YBCABKAxCDAoKX3BhZ2Vfc2l6ZSI5ChBMaXN0S2V5c1Jlc3BvbnNlEgwKBGtleXMYASADKAwSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgMIn8KEEJhdGNoR2V0UmVzcG9uc2USDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuR2V0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIAEIJCgdvdXRjb21lIn8KEEJhdGNoUHV0UmVzcG9uc2USDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuUHV0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIAEIJCgdvdXRjb21lIoABCg1CYXRjaEdldFJlcGx5Eg0KBWluZGV4GAEgASgEEioKCHJlc3BvbnNlGAIgASgLMhYucmVqb2luLnYxLkdldFJlc3BvbnNlSAASJQoFZXJyb3IYAyABKAsyFC5yZWpvaW4udjEuSXRlbUVycm9ySAA6AhgBQgkKB291dGNvbWUigAEKDUJhdGNoUHV0UmVwbHkSDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuUHV0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIADoCGAFCCQoHb3V0Y29tZSJLCglJdGVtRXJyb3ISDAoEY29kZRgBIAEoBRIPCgdtZXNzYWdlGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIPCgdvdXRjb21lGAQgASgJIjAKDFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSEAoIcG9zaXRpb24YAiABKAwinQEKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAwSJQoHcmVhY2hlZBgCIAEoCzISLnJlam9pbi52MS5SZWFjaGVkSAASJQoHY2hhbmdlZBgDIAEoCzISLnJlam9pbi52MS5DaGFuZ2VkSAASIwoGcmVzeW5jGAQgASgLMhEucmVqb2luLnYxLlJlc3luY0gAQgcKBWV2ZW50IgkKB1JlYWNoZWQidQoHQ2hhbmdlZBILCgNrZXkYASABKAwSDAoEZG90cxgCIAMoCRIQCghzdGFuZGluZxgDIAEoDRIPCgdpc19saXZlGAQgASgIEhoKDWxpdmVfdW50aWxfbXMYBSABKARIAIgBAUIQCg5fbGl2ZV91bnRpbF9tcyIICgZSZXN5bmMqbwoKUmVzb2x1dGlvbhIaChZSRVNPTFVUSU9OX1VOU1BFQ0lGSUVEEAASFQoRUkVTT0xVVElPTl9TSU5HTEUQARIVChFSRVNPTFVUSU9OX01FUkdFRBACEhcKE1JFU09MVVRJT05fU0lCTElOR1MQAyo9CgNBY2sSEwoPQUNLX1VOU1BFQ0lGSUVEEAASEAoMQUNLX0JVRkZFUkVEEAESDwoLQUNLX0RVUkFCTEUQAipZCglDb25kaXRpb24SGQoVQ09ORElUSU9OX1VOU1BFQ0lGSUVEEAASFwoTQ09ORElUSU9OX0lGX0FCU0VOVBABEhgKFENPTkRJVElPTl9JRl9DT05URVhUEAIyuwQKAkt2EjwKA0dldBIVLnJlam9pbi52MS5HZXRSZXF1ZXN0GhYucmVqb2luLnYxLkdldFJlc3BvbnNlIgbq4BgCGAESPAoDUHV0EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaFi5yZWpvaW4udjEuUHV0UmVzcG9uc2UiBurgGAIYAhJHCgdQcmV2aWV3EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaGi5yZWpvaW4udjEuUHJldmlld1Jlc3BvbnNlIgnq4BgFMgECGAESRQoGRGVsZXRlEhgucmVqb2luLnYxLkRlbGV0ZVJlcXVlc3QaGS5yZWpvaW4udjEuRGVsZXRlUmVzcG9uc2UiBurgGAIYAhJLCghMaXN0S2V5cxIaLnJlam9pbi52MS5MaXN0S2V5c1JlcXVlc3QaGy5yZWpvaW4udjEuTGlzdEtleXNSZXNwb25zZSIG6uAYAhgBEkoKCEJhdGNoR2V0EhUucmVqb2luLnYxLkdldFJlcXVlc3QaGy5yZWpvaW4udjEuQmF0Y2hHZXRSZXNwb25zZSIG6uAYAhgBKAEwARJKCghCYXRjaFB1dBIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhsucmVqb2luLnYxLkJhdGNoUHV0UmVzcG9uc2UiBurgGAIYAigBMAESRAoFV2F0Y2gSFy5yZWpvaW4udjEuV2F0Y2hSZXF1ZXN0GhgucmVqb2luLnYxLldhdGNoUmVzcG9uc2UiBurgGAIYATABYgZwcm90bzM", [file_rejoin_v1_access]);
 
 /**
  * @generated from message rejoin.v1.GetRequest
@@ -197,7 +197,7 @@ export type GetResponse = Message<"rejoin.v1.GetResponse"> & {
   values: Value[];
 
   /**
-   * For the put or delete that follows. Opaque. Present even if nothing was found but a delete.
+   * For the put or delete that follows. Opaque. Never empty, even if nothing was found.
    *
    * @generated from field: bytes context = 2;
    */
@@ -269,7 +269,7 @@ export type PutRequest = Message<"rejoin.v1.PutRequest"> & {
   value: Uint8Array;
 
   /**
-   * The context of the previous get or put, unchanged. Empty: the client has seen nothing.
+   * The context of the previous get or put, unchanged. Empty: the put replaces nothing.
    *
    * @generated from field: bytes context = 4;
    */
@@ -350,8 +350,8 @@ export const PutRequestSchema: GenMessage<PutRequest> = /*@__PURE__*/
  */
 export type PutResponse = Message<"rejoin.v1.PutResponse"> & {
   /**
-   * Covers this write and what the client had seen, never siblings that it has not seen: while those remain it may
-   * be empty, and a put that passes it leaves them. See `siblings`.
+   * Covers this write and what the client had seen, never siblings that it has not seen: a put or delete that
+   * passes it leaves them. Never empty, even if it covers nothing. See `siblings`.
    *
    * @generated from field: bytes context = 1;
    */
@@ -492,6 +492,8 @@ export type DeleteRequest = Message<"rejoin.v1.DeleteRequest"> & {
   key: Uint8Array;
 
   /**
+   * The context of the previous get or put, unchanged. Empty: delete every version that the coordinating replica holds.
+   *
    * @generated from field: bytes context = 3;
    */
   context: Uint8Array;
@@ -721,6 +723,84 @@ export const BatchPutResponseSchema: GenMessage<BatchPutResponse> = /*@__PURE__*
   messageDesc(file_rejoin_v1_kv, 13);
 
 /**
+ * Deprecated: use `BatchGetResponse`, which has the same encoding.
+ *
+ * @generated from message rejoin.v1.BatchGetReply
+ * @deprecated
+ */
+export type BatchGetReply = Message<"rejoin.v1.BatchGetReply"> & {
+  /**
+   * @generated from field: uint64 index = 1;
+   */
+  index: bigint;
+
+  /**
+   * @generated from oneof rejoin.v1.BatchGetReply.outcome
+   * @deprecated
+   */
+  outcome: {
+    /**
+     * @generated from field: rejoin.v1.GetResponse response = 2;
+     */
+    value: GetResponse;
+    case: "response";
+  } | {
+    /**
+     * @generated from field: rejoin.v1.ItemError error = 3;
+     */
+    value: ItemError;
+    case: "error";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message rejoin.v1.BatchGetReply.
+ * Use `create(BatchGetReplySchema)` to create a new message.
+ * @deprecated
+ */
+export const BatchGetReplySchema: GenMessage<BatchGetReply> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_kv, 14);
+
+/**
+ * Deprecated: use `BatchPutResponse`, which has the same encoding.
+ *
+ * @generated from message rejoin.v1.BatchPutReply
+ * @deprecated
+ */
+export type BatchPutReply = Message<"rejoin.v1.BatchPutReply"> & {
+  /**
+   * @generated from field: uint64 index = 1;
+   */
+  index: bigint;
+
+  /**
+   * @generated from oneof rejoin.v1.BatchPutReply.outcome
+   * @deprecated
+   */
+  outcome: {
+    /**
+     * @generated from field: rejoin.v1.PutResponse response = 2;
+     */
+    value: PutResponse;
+    case: "response";
+  } | {
+    /**
+     * @generated from field: rejoin.v1.ItemError error = 3;
+     */
+    value: ItemError;
+    case: "error";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message rejoin.v1.BatchPutReply.
+ * Use `create(BatchPutReplySchema)` to create a new message.
+ * @deprecated
+ */
+export const BatchPutReplySchema: GenMessage<BatchPutReply> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_kv, 15);
+
+/**
  * The status that the request alone would have ended with.
  *
  * @generated from message rejoin.v1.ItemError
@@ -758,7 +838,7 @@ export type ItemError = Message<"rejoin.v1.ItemError"> & {
  * Use `create(ItemErrorSchema)` to create a new message.
  */
 export const ItemErrorSchema: GenMessage<ItemError> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 14);
+  messageDesc(file_rejoin_v1_kv, 16);
 
 /**
  * @generated from message rejoin.v1.WatchRequest
@@ -783,7 +863,7 @@ export type WatchRequest = Message<"rejoin.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 15);
+  messageDesc(file_rejoin_v1_kv, 17);
 
 /**
  * @generated from message rejoin.v1.WatchResponse
@@ -825,7 +905,7 @@ export type WatchResponse = Message<"rejoin.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 16);
+  messageDesc(file_rejoin_v1_kv, 18);
 
 /**
  * All changes of this bucket up to the position have been sent. The first event of a stream, and one from time to time while only
@@ -841,7 +921,7 @@ export type Reached = Message<"rejoin.v1.Reached"> & {
  * Use `create(ReachedSchema)` to create a new message.
  */
 export const ReachedSchema: GenMessage<Reached> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 17);
+  messageDesc(file_rejoin_v1_kv, 19);
 
 /**
  * This node's copy of a key changed.
@@ -889,7 +969,7 @@ export type Changed = Message<"rejoin.v1.Changed"> & {
  * Use `create(ChangedSchema)` to create a new message.
  */
 export const ChangedSchema: GenMessage<Changed> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 18);
+  messageDesc(file_rejoin_v1_kv, 20);
 
 /**
  * Unknown changes were missed: list the keys. Later changes are reported.
@@ -904,7 +984,7 @@ export type Resync = Message<"rejoin.v1.Resync"> & {
  * Use `create(ResyncSchema)` to create a new message.
  */
 export const ResyncSchema: GenMessage<Resync> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 19);
+  messageDesc(file_rejoin_v1_kv, 21);
 
 /**
  * How the result was produced.
