@@ -9,8 +9,10 @@ use crate::readable::count;
 use crate::streams;
 use anyhow::Context as _;
 use bytes::Bytes;
+use rejoin_core::causality::context::Context;
 use rejoin_core::escape::{escape, one_line, printable_bytes};
 use rejoin_core::limits::{PAGE_KEYS_MAX, VALUE_BYTES_MAX};
+use rejoin_wire::key_value::decode_key;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
 use std::io::Read as _;
@@ -113,11 +115,20 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
     for sibling in &view.siblings {
         format.note(format_args!("stored: {sibling}"));
     }
-    note_context(&view.context, format);
+    // Scripts expect nothing but the error on standard error when a key has never existed.
+    if view.found || covers_versions(&get, &reply.context) {
+        note_context(&view.context, format);
+    }
     match view.found {
         true => Ok(()),
         false => Err(FailureKind::NotFound.error(format!("{name} is not found"))),
     }
+}
+
+fn covers_versions(get: &GetArgs, context: &Bytes) -> bool {
+    decode_key(&get.bucket, get.key.clone()).is_ok_and(|key| {
+        Context::decode(context.clone(), &key).is_ok_and(|context| !context.is_empty())
+    })
 }
 
 /// The only value of a key: its bytes, or safe text on a terminal.
