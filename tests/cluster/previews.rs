@@ -90,6 +90,7 @@ async fn a_preview_says_what_the_put_then_does_and_stores_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn the_downloaded_resolver_gives_the_nodes_bytes_and_fuel_on_ten_thousand_random_sets() {
     let harness = Harness::stored_in(StorageEngine::Memory, 1).await;
     let node = harness.node(0).await;

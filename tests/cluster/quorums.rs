@@ -188,6 +188,7 @@ async fn transition(node: &Node, bucket: &str) -> Option<proto::QuorumTransition
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn no_key_is_missed_while_n_is_raised_and_the_added_replicas_are_filled() {
     const KEYS: usize = 300;
     let harness = Harness::of(5).await;

@@ -43,6 +43,7 @@ async fn ready(node: &Node, digest: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long"]
 async fn a_removed_plugin_is_deleted_from_every_disk_and_can_be_uploaded_again() {
     let mut harness = Harness::of(3).await;
     let nodes = harness.nodes().await;

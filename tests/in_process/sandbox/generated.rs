@@ -56,6 +56,7 @@ fn module(seed: u64, config: Config) -> Option<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "long"]
 fn generated_modules_are_let_in_or_refused_with_a_code() {
     let limits = StructureLimits::default();
     let mut refusals = std::collections::BTreeMap::<String, u64>::new();

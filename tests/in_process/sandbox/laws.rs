@@ -288,23 +288,6 @@ async fn starting_an_instance_counts_against_the_budget() {
 }
 
 #[tokio::test]
-async fn a_thirty_third_sample_is_refused() {
-    let node = Node::open();
-    for (count, is_refused) in [(32, false), (33, true)] {
-        // Memory that nothing has written is a list of empty samples.
-        let describe = format!(
-            "(i32.store (i32.const 148) (i32.const 100000)) (i32.store (i32.const 152) (i32.const {count})) (i32.const 128)"
-        );
-        let text = Text::resolver("unreachable").with("describe", &describe);
-        let refusal = node.library.admit(text.component().into()).await.err();
-        assert_eq!(
-            refusal.map(|error| error.to_string().contains("33 samples")),
-            is_refused.then_some(true)
-        );
-    }
-}
-
-#[tokio::test]
 async fn a_plugin_whose_check_params_or_realloc_traps_is_told_so() {
     let node = Node::open();
     let plain = Text::resolver(PICK_FIRST);

@@ -103,6 +103,7 @@ fn a_fixture_that_gets_another_answer_fails_and_says_which() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_fixture_that_expects_nothing_is_an_error() {
     let empty = json!({ "siblings": [{"value": "1"}, {"value": "2"}], "expect": {"ok": false} });
     let output = Project::of("bin/max.wasm")

@@ -389,13 +389,26 @@ fn forget_snapshots(folder: &Path) {
 
 #[test]
 fn a_panic_of_sled_at_open_is_a_loss() {
-    let folder = folder();
-    fill(folder.path());
-    forget_snapshots(folder.path());
-    break_values(folder.path());
-    match open(folder.path()).history {
-        History::Lost { reason, .. } => assert!(reason.contains("panicked"), "{reason}"),
-        other => panic!("{other:?} is not a loss"),
+    // The check of the log finds this damage first, unless an operator has accepted it.
+    for (on_loss, cause) in [
+        (OnLoss::Quarantine, "log is damaged"),
+        (OnLoss::Accept, "panicked"),
+    ] {
+        let folder = folder();
+        fill(folder.path());
+        forget_snapshots(folder.path());
+        break_values(folder.path());
+        let options = EngineOptions {
+            on_loss,
+            ..buffered()
+        };
+        match SledStorage::open(folder.path(), options)
+            .expect("opens")
+            .history
+        {
+            History::Lost { reason, .. } => assert!(reason.contains(cause), "{reason}"),
+            other => panic!("{other:?} is not a loss"),
+        }
     }
 }
 
