@@ -41,10 +41,12 @@ pub fn hide_range_sync() -> io::Result<()> {
     seccompiler::apply_filter_all_threads(&filter).map_err(io::Error::other)
 }
 
-/// Takes new files, sockets and programs from the calling thread for good: they answer EPERM. Open pipes keep working.
+/// Takes new files, sockets and programs from this process for good: they answer EPERM. Open pipes keep working.
+///
+/// The filter covers all threads, because the allocator has started one of its own.
 pub fn confine() -> io::Result<()> {
     let filter = refusing(CONFINED_CALLS, Errno::PERM).map_err(io::Error::other)?;
-    seccompiler::apply_filter(&filter).map_err(io::Error::other)
+    seccompiler::apply_filter_all_threads(&filter).map_err(io::Error::other)
 }
 
 /// A filter that allows everything but these calls. An empty list of rules matches whatever the arguments are.
@@ -124,17 +126,24 @@ mod tests {
         assert_eq!(number("Name:\tx\nVmRSS:\t  52 kB\n", "VmRSS:"), Some(52));
     }
 
-    /// The filter holds for the calling thread, so the test's own thread keeps its rights.
+    /// The filter holds for a whole process, so the test runs itself again as a child.
     #[test]
     fn a_confined_thread_opens_neither_files_nor_sockets() {
-        let confined = std::thread::spawn(|| {
-            let confined = confine().is_ok();
-            let file = fs::File::open("/").map_err(|error| error.kind());
-            let socket = std::net::TcpStream::connect("127.0.0.1:9").map_err(|error| error.kind());
-            (confined, file.err(), socket.err())
-        });
-        let (confined, file, socket) = confined.join().unwrap();
-        assert_eq!(confined, file == Some(io::ErrorKind::PermissionDenied));
-        assert_eq!(confined, socket == Some(io::ErrorKind::PermissionDenied));
+        const CHILD: &str = "REJOIN_TEST_CONFINED";
+        if std::env::var_os(CHILD).is_none() {
+            let child = std::process::Command::new(std::env::current_exe().unwrap())
+                .args(["a_confined_thread_opens", "--test-threads=1"])
+                .env(CHILD, "1")
+                .output()
+                .unwrap();
+            let printed = String::from_utf8_lossy(&child.stdout);
+            return assert!(printed.contains("ok. 1 passed"), "{printed}");
+        }
+        // Another thread than this one installs it.
+        std::thread::spawn(confine).join().unwrap().unwrap();
+        let file = fs::File::open("/").unwrap_err();
+        let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap_err();
+        assert_eq!(file.kind(), io::ErrorKind::PermissionDenied);
+        assert_eq!(socket.kind(), io::ErrorKind::PermissionDenied);
     }
 }
