@@ -131,8 +131,8 @@ func notNil(value []byte, err error) ([]byte, error) {
 	return value, err
 }
 
-// Keys yields the keys with a prefix, in no order, and ends after an error. A listing is no snapshot, and reads the
-// whole bucket. The client's timeout applies to each page.
+// Keys yields the keys with a prefix, in no order, and ends after an error. A listing is not a snapshot, and reads
+// every record with the prefix. The client's timeout applies to each page.
 func (b *Bucket) Keys(ctx context.Context, prefix string, options ...KeysOption) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		request := &rejoinpb.ListKeysRequest{Bucket: b.name, Prefix: []byte(prefix)}

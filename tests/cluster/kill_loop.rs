@@ -2,7 +2,7 @@
 //!
 //! Writers put growing numbers under their keys while nodes are killed at seeded moments and started again;
 //! after every restart each key must show a number that is at least the last one acknowledged. Emulates no
-//! power loss: `tests/power_loss/main.rs` and `docs/decisions/0003-durable-sled.md` are about that.
+//! power loss: `tests/power_loss/main.rs` and `docs/design.md#durability-on-sled` are about that.
 //!
 //! Nodes are also stopped in turn, all killed at once, and killed while a member joins and leaves.
 //!

@@ -2,7 +2,7 @@
 //! one is bounded by bytes, not by requests.
 //!
 //! Sizes are for a busy machine; `REJOIN_MEMORY_PUTS` and `REJOIN_MEMORY_KEYS` make the loads larger, as
-//! `docs/reliability.md` has them.
+//! `docs/performance.md` has them.
 //!
 //! Invariant: what is asserted is the anonymous memory of a process, as the kernel counts it.
 

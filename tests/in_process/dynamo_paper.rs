@@ -1,16 +1,13 @@
-//! The Dynamo paper as a table of contents: one test for each mechanism, named by section and by the number that
-//! the project's reading of it gives it.
+//! The Dynamo paper as a table of contents: one test for each mechanism, named by its section.
 //!
 //! | Section | Where, if not here |
 //! |---|---|
-//! | 4.7 replica synchronisation (D22) | `src/core/tests/protocol/repair/mod.rs` |
-//! | 4.8.1, 4.8.2 membership, gossip, seeds (D23 to D25) | `src/core/tests/protocol/membership.rs` |
-//! | 4.9 adding and removing nodes (D27) | `src/core/tests/protocol/repair/moving.rs`, on processes `tests/cluster/members.rs` |
-//! | 6.2 load and the three strategies (D36 to D39), 6.6 scale (D46) | `tests/in_process/scale.rs` |
-//! | 6.4 client-driven coordination (D42) | `tests/cluster/client.rs` |
-//! | 6.5 background against foreground (D44) | `src/core/tests/protocol/repair/moving.rs` |
-//!
-//! `docs/scoreboard.md` has the whole list, and a test that every name in it exists.
+//! | 4.7 replica synchronisation | `src/core/tests/protocol/repair/mod.rs` |
+//! | 4.8.1, 4.8.2 membership, gossip, seeds | `src/core/tests/protocol/membership.rs` |
+//! | 4.9 adding and removing nodes | `src/core/tests/protocol/repair/moving.rs`, on processes `tests/cluster/members.rs` |
+//! | 6.2 load and the three strategies, 6.6 scale | `tests/in_process/scale.rs` |
+//! | 6.4 client-driven coordination | `tests/cluster/client.rs` |
+//! | 6.5 background against foreground | `src/core/tests/protocol/repair/moving.rs` |
 //!
 //! Invariant: a test that carries a section proves what that section says, on the real machines.
 

@@ -1,4 +1,4 @@
-//! fjall 3 behind the `Storage` trait, only to compare it with our engines; see `docs/decisions/0013-two-engines.md`.
+//! fjall 3 behind the `Storage` trait, only to compare it with our engines; see `docs/design.md#storage-engines`.
 //!
 //! Has fjall's default settings, and neither our envelope nor our marker. Built with the feature `compare-fjall`.
 

@@ -177,7 +177,7 @@ fn redb_survives_a_second_failure_while_it_recovers() -> Result<()> {
     )
 }
 
-/// For the comparison in decision 0013; no node uses fjall.
+/// For the comparison in `docs/design.md#storage-engines`; no node uses fjall.
 #[cfg(feature = "compare-fjall")]
 #[test]
 fn fjall_loses_nothing_under_any_workload() -> Result<()> {

@@ -177,7 +177,7 @@ export class Bucket<T> {
     }
   }
 
-  /** Lists the keys, in no order, a page at a time. A key that is not UTF-8 comes as bytes. Reads the whole bucket. */
+  /** Lists the keys, in no order, a page at a time. A key that is not UTF-8 comes as bytes. Reads all under the prefix. */
   async *keys({ prefix = "", pageSize, ...options }: KeysOptions = {}): AsyncGenerator<Key, void> {
     let pageToken: Uint8Array | undefined;
     do {

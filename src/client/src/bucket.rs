@@ -163,7 +163,7 @@ impl Bucket {
         Ok(put)
     }
 
-    /// The keys with a prefix, in no order. A listing is no snapshot, and reads the whole bucket.
+    /// The keys with a prefix, in no order. A listing is not a snapshot, and reads every record with the prefix.
     pub fn keys(&self, prefix: impl AsRef<[u8]>) -> KeyListing {
         let asked = proto::ListKeysRequest {
             bucket: self.name.clone(),

@@ -1,7 +1,7 @@
 //! The one configuration under which guests are compiled and run, and the clock that interrupts them.
 //!
 //! Decides which WebAssembly proposals exist for guests and how instances are allocated; runs nothing
-//! itself. `docs/decisions/0004-sandbox.md` says why each is so.
+//! itself. `docs/design.md#the-sandbox` says why each is so.
 //!
 //! Invariant: the compiler's child process and the node use the same `tunables`, so native code made by
 //! one loads in the other; and two nodes of a release give the same fuel and bytes (law 7).
@@ -28,8 +28,8 @@ use xxhash_rust::xxh3::Xxh3;
 pub const TICK_MS: u64 = 10;
 
 /// What a slot of the pool keeps in memory after a call; Wasmtime overwrites it and gives the rest back to the kernel.
-/// `pagemap_scan` stays off: it overwrites only pages that are present at that moment. With it, a plugin was once seen to find
-/// what an earlier call had left; that the scan was the cause is likely and not shown.
+/// `pagemap_scan` stays off: it overwrites only pages that are present at that moment. It is the likely, though unproven,
+/// cause of a call seeing what an earlier call had left.
 const KEEP_RESIDENT_BYTES: usize = 256 * 1024;
 
 /// An upload has one memory for each module. A second one is used by the adapters that Wasmtime emits between the parts of a

@@ -3,7 +3,7 @@
 //! On Linux sled believes `sync_file_range`, which neither writes metadata nor empties the disk's cache;
 //! power loss then loses acknowledged writes (law 8). It syncs the file properly when the kernel answers
 //! ENOSYS to that call, so a seccomp filter makes the kernel answer so, for this process and its
-//! children. On other systems nothing is promised. See `docs/decisions/0003-durable-sled.md`.
+//! children. On other systems nothing is promised. See `docs/design.md#durability-on-sled`.
 //!
 //! Does not sync anything itself: that happens inside sled's log write.
 //!

@@ -313,7 +313,7 @@ class Bucket:
     async def keys(
         self, prefix: str | bytes = b"", *, page_size: int | None = None, timeout: float | None = None
     ) -> AsyncIterator[bytes]:
-        """The keys with this prefix, in no order. Not a snapshot, and reads the whole bucket. `timeout` is per page."""
+        """The keys with this prefix, in no order. Not a snapshot; reads all their records. `timeout` is per page."""
         request = kv_pb2.ListKeysRequest(bucket=self.name, prefix=as_bytes(prefix), page_size=page_size)
 
         async def send(node: Node, timeout: float) -> kv_pb2.ListKeysResponse:

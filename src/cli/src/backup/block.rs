@@ -1,6 +1,6 @@
 //! The blocks of a backup: what stands between their frames.
 //!
-//! Knows nothing of files and checksums. The format is described in docs/backup.md.
+//! Knows nothing of files and checksums. The format is described in docs/formats.md.
 //!
 //! Invariant: a block that was written is read as it was meant; any bytes decode to a block or an error.
 

@@ -1,7 +1,7 @@
 //! The format of a backup: a magic number, then blocks, each with its length and its checksum, the last of which counts
 //! all and carries the digest of everything before it.
 //!
-//! Knows nothing of clusters. The format is described in docs/backup.md.
+//! Knows nothing of clusters. The format is described in docs/formats.md.
 //!
 //! Invariant: no byte is believed before its block's checksum, and a file without its last block is not whole.
 

@@ -1,6 +1,6 @@
 //! `rejoin backup`: everything that a cluster stores, in files that can be checked and restored.
 //!
-//! The format is in docs/backup.md. `file` reads and writes it in `block`s, and `chain` reads a full backup and its
+//! The format is in docs/formats.md. `file` reads and writes it in `block`s, and `chain` reads a full backup and its
 //! increments as one. A `location` is a pipe, a local file or an object store. `survey` contacts the nodes, and
 //! `sources` unites what they send. `create`, `verify`, `restore` and `list` are the commands.
 //!

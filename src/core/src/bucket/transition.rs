@@ -2,7 +2,7 @@
 //!
 //! Not in the paper, whose (N, R, W) are chosen once (4.5, 6). An edit of these settings is a change of owners: added replicas
 //! hold nothing yet, removed replicas may hold what the others lack. Until every node has said that it has everything, reads ask
-//! enough replicas to overlap each acknowledged write (decision 0028). Copies nothing.
+//! enough replicas to overlap each acknowledged write (`docs/design.md#changing-n-r-or-w`). Copies nothing.
 //!
 //! Invariant: each write that was acknowledged before is on `written` or more of the first `replicas` nodes of the
 //! preference list of its key, also while the members change.

@@ -1,4 +1,4 @@
-//! Finds the ancestors of a write and the common ancestor of siblings, for three-way merges (decision 0035).
+//! Finds the ancestors of a write and the common ancestor of siblings, for three-way merges (`docs/design.md#ancestors`).
 //!
 //! Not in the paper, whose carts bring deleted items back (4.4). Data for resolvers: `Object::sync` never looks at it.
 //!

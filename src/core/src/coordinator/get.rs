@@ -3,7 +3,7 @@
 //! Dynamo 4.5, 4.6 and 5 (the state machine of a read, read repair). Stores nothing but what a replica lacks.
 //!
 //! A hedged get asks only R replicas at first. It asks the others as soon as one is late, fails, or shows that repair may be needed
-//! (decision 0047).
+//! (`docs/design.md#reads`).
 //!
 //! Invariant: the resolved value goes to the client alone (law 6); a replica is sent stored versions only.
 

@@ -2,7 +2,7 @@
 //!
 //! A plan is a pure function of the catalog, so it can be reviewed before it is committed, on any node. Commits nothing. A plan
 //! over partitions that move names the change that it interrupts: progress of that change counts even if the planner had not seen
-//! it (decision 0020).
+//! it (`docs/design.md#membership-changes`).
 //!
 //! Invariant: one change at a time. While partitions move, only a change that helps them to end is planned:
 //! to cancel, or to give up a node that will not come back.

@@ -1,4 +1,4 @@
-//! What running a resolver has shown against it, and what its buckets may still do with it (law 15, decision 0034).
+//! What running a resolver has shown against it, and what its buckets may still do with it (law 15, `docs/design.md#incidents`).
 //!
 //! Not in the paper. An incident has a row of its own, so no concurrent edit of a bucket, and no rollback, takes it back. It holds
 //! no keys and no values: those stay in the evidence file of the node that reported it.

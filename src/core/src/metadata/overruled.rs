@@ -1,8 +1,8 @@
 //! Overruled membership changes, and which of their nodes may still hold the only copy of some data.
 //!
-//! Two sides of a network partition may each change the members, and one of the changes wins (decision 0008). A node of the
+//! Two sides of a network partition may each change the members, and one of the changes wins (`docs/design.md#membership-changes`). A node of the
 //! losing change, still a member or not, may hold writes that only its side acknowledged: it hands them over before anything is
-//! called settled (law 13, decision 0020). Says nothing of nodes that have left by a change that came to its end.
+//! called settled (law 13, `docs/design.md#membership-changes`). Says nothing of nodes that have left by a change that came to its end.
 //!
 //! Invariant: merging is commutative, associative and idempotent; what is handed over stays so.
 

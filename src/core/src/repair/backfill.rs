@@ -1,4 +1,4 @@
-//! Copies data to this node after N, R or W of a bucket changed, and reports the progress (Dynamo 4.7; decision 0028).
+//! Copies data to this node after N, R or W of a bucket changed, and reports the progress (Dynamo 4.7; `docs/design.md#changing-n-r-or-w`).
 //!
 //! First the node reports that it uses the new settings, once nothing that it coordinated under earlier ones is in flight. When
 //! all nodes have reported that, all earlier acknowledged writes are on disks that can be queried, and this node fetches what it

@@ -2,7 +2,7 @@
 //!
 //! The leaves of a tree say how many keys differ, but a leaf's keys lie all over the partition. A range is one slice of the build,
 //! so the ranges grow in number with the data, and each is contiguous on disk. Two nodes need not have the same ranges: the sum
-//! up to any key is that of whole ranges, and of a few records that the caller reads. See decision 0048.
+//! up to any key is that of whole ranges, and of a few records that the caller reads. See `docs/design.md#anti-entropy`.
 //!
 //! Invariant: a range's sum is that of the records between its ends, whatever the order of the writes.
 

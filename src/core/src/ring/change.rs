@@ -3,7 +3,7 @@
 //! Dynamo 4.8.1, 4.9 (explicit joins and leaves), 6.2 (strategy 3: a change needs coordination). One change is in progress at a
 //! time. Holds no progress: every node reports its own in a `ChangeProgress`. A change that is committed while partitions still
 //! move names the change that it interrupts, so that where a partition is follows from what all nodes have reported of that one,
-//! and not from what the committer had heard (decision 0020).
+//! and not from what the committer had heard (`docs/design.md#membership-changes`).
 //!
 //! Invariant: owners are identified by name, so that a change means the same on a node that has never seen the one before.
 

@@ -6,7 +6,7 @@
 //! reached.
 //!
 //! A change that interrupts another one begins, in each partition, with the owners that any node has seen there. Until it is
-//! certain that no node has seen later ones, the partition is undecided: it is served, and nothing of it moves (decision 0020).
+//! certain that no node has seen later ones, the partition is undecided: it is served, and nothing of it moves (`docs/design.md#membership-changes`).
 //!
 //! Invariant: the primaries of a partition are distinct nodes at every moment of a change, and each write that W of them
 //! acknowledged is on W of the primaries after it.

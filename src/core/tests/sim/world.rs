@@ -128,7 +128,7 @@ pub struct World {
     /// No catalog reaches it, and its own reaches nobody.
     pub deaf: Option<usize>,
     /// Two changes were committed apart, with as many majorities behind each.
-    /// Reads may miss what the loser has moved until it is handed back (decision 0020).
+    /// Reads may miss what the loser has moved until it is handed back (`docs/design.md#membership-changes`).
     pub has_rival_changes: bool,
     pub rng: ChaCha8Rng,
     pub now_ms: u64,

@@ -1,6 +1,6 @@
 // The layout that the inbox and the key explorer share: a bucket, a live list of its keys, and the selected key beside it.
 //
-// Selecting a key changes the address but keeps the page, because a listing reads every record of the bucket.
+// Selecting a key changes the address but keeps the page, because a listing can read every record of the bucket.
 
 import { cluster } from "../data/cluster.js";
 import { h, patch } from "./dom.js";

@@ -1,7 +1,7 @@
 //! The HTTP API, gRPC-Web and the console, on the client listener beside gRPC.
 //!
 //! Translates each request into a gRPC call of this node (`call`), and its answer back. Has no rule, role or limit of its own
-//! about keys, and knows no service but by its messages. See `docs/decisions/0037-http.md`.
+//! about keys, and knows no service but by its messages. See `docs/design.md#the-http-gateway`.
 //!
 //! Invariant: whatever an HTTP request reads or changes, it does through the admission layers that a gRPC request passes.
 

@@ -1,6 +1,6 @@
 //! Loads and reloads the node's certificates, and presents them to the peers that it dials.
 //!
-//! `security` defines the certificates; `peer_server` and `handshake` decide which peers are accepted.
+//! `security` defines the certificates; `server::peer_service` and `handshake` decide which peers are accepted.
 //!
 //! Invariant: a change of the files breaks no connection that is open.
 

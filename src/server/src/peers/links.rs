@@ -3,7 +3,7 @@
 //! Links are added from the membership and stay for the life of the process: a late answer may still be in flight.
 //!
 //! A request goes out on the stream that this node dialled, a reply on the stream on which its request
-//! came. Connects nothing itself: `peer_client` and `peer_server` do.
+//! came. Connects nothing itself: `membership::dialer` and `server::peer_service` do.
 //!
 //! A node name belongs to one process at a time: the first to connect keeps it until its last stream has ended, unless an
 //! operator has started another in its place.

@@ -1,7 +1,7 @@
 //! The threads on which requests run: client connections, peer streams and shards, all as tasks of one runtime.
 //!
 //! A request passes from task to task several times on each node, and only a change of thread costs a wake-up
-//! (`docs/decisions/0044-request-threads.md`).
+//! (`docs/design.md#threads`).
 //!
 //! Invariant: nothing that has to notice a hung disk runs here, because a shard reads the disk on these threads. Signals, probes
 //! and the watch on the disk stay on the runtime of the caller.

@@ -1,7 +1,7 @@
 //! The listeners of a node, each with every limit set.
 //!
 //! Clients, peers and metrics have separate listeners: a flood on one does not take the connections of another. See
-//! `docs/decisions/0005-listeners.md` and `0026-windows.md` for the numbers. `acceptor` opens the connections.
+//! `docs/design.md#listeners` for the reasons. `acceptor` opens the connections.
 //!
 //! Invariant: each listener bounds its connections, streams, headers, messages, unread bytes and waiting.
 

@@ -2,7 +2,7 @@
 //!
 //! Dynamo 4.9 and 5. All handles share one database. What redb alone does not give is made here: batches
 //! that do not sync each (`buffer`), an envelope around every item, errors that stay (`storage::engine_guard`).
-//! See `docs/decisions/0013-two-engines.md` for whom it is.
+//! See `docs/design.md#storage-engines` for when to choose it.
 //!
 //! Does not decide when to sync: a buffer that is full asks for it, and is written at once only where nobody can be asked, or when
 //! the disk is too far behind.

@@ -131,7 +131,7 @@ pub enum PutOrigin {
 }
 
 impl PutCoordinator {
-    /// A put that this node, one of the quorum tracker, coordinates between now and its deadline.
+    /// A put that this node coordinates between now and its deadline.
     pub fn start(
         origin: PutOrigin,
         request: PutRequest,

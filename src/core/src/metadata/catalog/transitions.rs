@@ -1,4 +1,4 @@
-//! Buckets whose N, R or W changed: the start, progress reports and end of their transitions (decision 0028).
+//! Buckets whose N, R or W changed: the start, progress reports and end of their transitions (`docs/design.md#changing-n-r-or-w`).
 //!
 //! Invariant: a transition ends only when all participating nodes report completion under the same membership change.
 

@@ -1,4 +1,4 @@
-//! Few differences in a large partition are found by bisecting its key ranges, without listing it (decision 0048).
+//! Few differences in a large partition are found by bisecting its key ranges, without listing it (`docs/design.md#anti-entropy`).
 
 use super::cluster::{Cluster, key, node};
 use super::filled;

@@ -1,4 +1,4 @@
-//! A hedged get asks R replicas, and the others only if it has a reason (decision 0047).
+//! A hedged get asks R replicas, and the others only if it has a reason (`docs/design.md#reads`).
 
 use super::cluster::{Cluster, key, node};
 use rejoin_core::coordinator::request::GetRequest;

@@ -1,5 +1,5 @@
 //! Changes of the members that are committed over partitions that still move, by somebody who has not heard how far they
-//! are (decision 0020).
+//! are (`docs/design.md#membership-changes`).
 //!
 //! Plays the catalogs: what every node has said reaches all of them. `src/core/tests/protocol/membership.rs` plays those, and no data.
 //!

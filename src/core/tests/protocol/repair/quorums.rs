@@ -1,4 +1,4 @@
-//! Buckets that get another N, R or W while they hold data (decision 0028).
+//! Buckets that get another N, R or W while they hold data (`docs/design.md#changing-n-r-or-w`).
 //!
 //! Invariant: a key that was acknowledged is found through every node at every moment, and is on exactly N disks in the end.
 
