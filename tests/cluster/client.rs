@@ -106,7 +106,7 @@ fn fastest(key: &str, context: &OpaqueContext) -> Option<String> {
 }
 
 #[tokio::test]
-async fn s6_4_d42_requests_go_straight_to_a_node_that_keeps_the_key() {
+async fn s6_4_requests_go_straight_to_a_node_that_keeps_the_key() {
     // A get need not see a put that a fallback has taken for a slow replica.
     let settings = [("REJOIN_FALLBACK_AFTER", "5s")];
     let (harness, nodes) = notes_with(5, proto::Properties::default(), &settings).await;
@@ -363,7 +363,7 @@ async fn a_session_that_cannot_be_shown_its_write_says_so() {
 }
 
 #[tokio::test]
-async fn s6_4_d42_a_stale_ring_is_refreshed_when_a_reply_shows_another() {
+async fn s6_4_a_stale_ring_is_refreshed_when_a_reply_shows_another() {
     let (harness, nodes) = notes(4, proto::Properties::default()).await;
     let (mut links, mut known) = (Vec::new(), BTreeMap::new());
     let names: Vec<String> = harness.cluster.names().map(str::to_owned).collect();

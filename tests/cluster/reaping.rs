@@ -43,7 +43,7 @@ async fn records(nodes: &[Node]) -> usize {
 
 #[tokio::test]
 #[ignore = "long"]
-async fn f81_deleted_keys_leave_all_disks_after_a_killed_node_is_back_and_not_before() {
+async fn deleted_keys_leave_all_disks_after_a_killed_node_is_back_and_not_before() {
     let mut harness = Harness::of(4).await;
     let nodes = harness.nodes().await;
     nodes[0].create("notes", proto::Properties::default()).await;

@@ -83,7 +83,7 @@ fn loads(ring: &Ring) -> BTreeMap<NodeId, usize> {
 }
 
 #[test]
-fn s4_1_d10_get_returns_all_conflicting_versions_with_one_context() {
+fn s4_1_get_returns_all_conflicting_versions_with_one_context() {
     let steps = steps(&[
         "cluster nodes=a,b,c w=1",
         "put via=a key=cart value=milk",
@@ -94,14 +94,14 @@ fn s4_1_d10_get_returns_all_conflicting_versions_with_one_context() {
 }
 
 #[test]
-fn s4_1_d11_the_md5_of_the_key_is_its_place_on_the_ring() {
+fn s4_1_the_md5_of_the_key_is_its_place_on_the_ring() {
     use md5::{Digest, Md5};
     let digest: [u8; 16] = Md5::digest(b"carts\0cart").into();
     assert_eq!(Token::of(&key("cart")), Token(u128::from_be_bytes(digest)));
 }
 
 #[test]
-fn s4_2_d12_the_load_of_a_failed_node_spreads_over_the_others_and_follows_weight() {
+fn s4_2_the_load_of_a_failed_node_spreads_over_the_others_and_follows_weight() {
     let before = loads(&ring((0..8).map(|number| member(number, 1))));
     let after = loads(&ring((1..8).map(|number| member(number, 1))));
     let lost = before[&member(0, 1).id];
@@ -116,7 +116,7 @@ fn s4_2_d12_the_load_of_a_failed_node_spreads_over_the_others_and_follows_weight
 }
 
 #[test]
-fn s4_2_d12_a_node_that_joins_takes_its_share_from_everyone() {
+fn s4_2_a_node_that_joins_takes_its_share_from_everyone() {
     let before = ring((0..8).map(|number| member(number, 1)));
     let after = ring((0..9).map(|number| member(number, 1)));
     let mut givers = BTreeSet::new();
@@ -132,7 +132,7 @@ fn s4_2_d12_a_node_that_joins_takes_its_share_from_everyone() {
 }
 
 #[test]
-fn s4_3_d13_the_preference_list_names_distinct_nodes_and_more_than_n_of_them() {
+fn s4_3_the_preference_list_names_distinct_nodes_and_more_than_n_of_them() {
     let ring = ring((0..7).map(|number| member(number, 1)));
     for partition in ring.partitions().all() {
         let list: Vec<_> = ring.preference_list(partition).collect();
@@ -144,7 +144,7 @@ fn s4_3_d13_the_preference_list_names_distinct_nodes_and_more_than_n_of_them() {
 }
 
 #[test]
-fn s4_4_d14_concurrent_additions_to_a_cart_are_never_lost() {
+fn s4_4_concurrent_additions_to_a_cart_are_never_lost() {
     let steps = steps(&[
         "cluster nodes=a,b,c w=1 r=3",
         "put via=a key=cart value=milk as=alice",
@@ -161,7 +161,7 @@ fn s4_4_d14_concurrent_additions_to_a_cart_are_never_lost() {
 
 /// The figure of 4.4: D1 and D2 by Sx, D3 by Sy and D4 by Sz from D2, D5 by Sx from both.
 #[test]
-fn s4_4_d15_a_context_of_several_versions_collapses_the_branches() {
+fn s4_4_a_context_of_several_versions_collapses_the_branches() {
     let steps = steps(&[
         "cluster nodes=x,y,z w=1 r=3",
         "put via=x key=k value=d1 as=one",
@@ -180,7 +180,7 @@ fn s4_4_d15_a_context_of_several_versions_collapses_the_branches() {
 }
 
 #[test]
-fn s4_4_d16_no_pair_of_a_clock_is_dropped_however_many_there_are() {
+fn s4_4_no_pair_of_a_clock_is_dropped_however_many_there_are() {
     let mut object = Object::default();
     for incarnation in 0..1_000 {
         let incarnation = Incarnation(incarnation);
@@ -199,7 +199,7 @@ fn s4_4_d16_no_pair_of_a_clock_is_dropped_however_many_there_are() {
 }
 
 #[test]
-fn s4_5_d17_any_node_takes_a_request_and_one_outside_the_top_n_passes_the_put_on() {
+fn s4_5_any_node_takes_a_request_and_one_outside_the_top_n_passes_the_put_on() {
     let steps = steps(&[
         "cluster nodes=a,b,c,d,e n=2 w=2 r=2",
         "put via=a key=k value=one\nput via=b key=k value=two\nput via=c key=k value=three",
@@ -220,7 +220,7 @@ fn s4_5_d17_any_node_takes_a_request_and_one_outside_the_top_n_passes_the_put_on
 }
 
 #[test]
-fn s4_5_d18_a_put_succeeds_after_w_and_a_get_after_r_answers() {
+fn s4_5_a_put_succeeds_after_w_and_a_get_after_r_answers() {
     let steps = steps(&[
         "cluster nodes=a,b,c n=3 r=2 w=2",
         "lose a>c\nput via=a key=k value=one",
@@ -235,7 +235,7 @@ fn s4_5_d18_a_put_succeeds_after_w_and_a_get_after_r_answers() {
 }
 
 #[test]
-fn s4_5_d18_the_reconciled_versions_are_written_back() {
+fn s4_5_the_reconciled_versions_are_written_back() {
     let steps = steps(&[
         "cluster nodes=a,b,c n=3 r=3 w=1",
         "cut a-b a-c b-c\nput via=a key=k value=one",
@@ -249,7 +249,7 @@ fn s4_5_d18_the_reconciled_versions_are_written_back() {
 }
 
 #[test]
-fn s4_6_d19_the_first_n_healthy_nodes_of_the_preference_list_take_part() {
+fn s4_6_the_first_n_healthy_nodes_of_the_preference_list_take_part() {
     let steps = steps(&[
         "cluster nodes=a,b,c,d,e n=3 r=2 w=2",
         "cut a-c a-e b-c b-e d-c d-e\nput via=a key=k value=one",
@@ -266,7 +266,7 @@ fn s4_6_d19_the_first_n_healthy_nodes_of_the_preference_list_take_part() {
 }
 
 #[test]
-fn s4_6_d20_hints_name_their_owner_are_handed_over_when_it_is_back_and_are_deleted_then() {
+fn s4_6_hints_name_their_owner_are_handed_over_when_it_is_back_and_are_deleted_then() {
     let steps = steps(&[
         "cluster nodes=a,b,c,d n=3 r=2 w=2",
         "cut a-c b-c d-c\nput via=a key=k value=one",
@@ -283,7 +283,7 @@ fn s4_6_d20_hints_name_their_owner_are_handed_over_when_it_is_back_and_are_delet
 }
 
 #[test]
-fn s4_6_d20_with_w_of_one_a_write_fails_only_if_no_node_at_all_can_be_reached() {
+fn s4_6_with_w_of_one_a_write_fails_only_if_no_node_at_all_can_be_reached() {
     let steps = steps(&[
         "cluster nodes=a,b,c,d,e n=3 r=1 w=1",
         "cut b-a b-c b-d b-e\nput via=b key=k value=one",
@@ -297,7 +297,7 @@ fn s4_6_d20_with_w_of_one_a_write_fails_only_if_no_node_at_all_can_be_reached() 
 }
 
 #[test]
-fn s4_6_d21_copies_and_their_fallbacks_are_spread_over_data_centres() {
+fn s4_6_copies_and_their_fallbacks_are_spread_over_data_centres() {
     let members = (0..9).map(|number| Member {
         zone: format!("dc-{}", number % 3),
         ..member(number, 1)
@@ -314,7 +314,7 @@ fn s4_6_d21_copies_and_their_fallbacks_are_spread_over_data_centres() {
 }
 
 #[test]
-fn s4_8_d26_failure_is_detected_by_traffic_and_each_node_has_its_own_opinion() {
+fn s4_8_failure_is_detected_by_traffic_and_each_node_has_its_own_opinion() {
     let steps = steps(&[
         "cluster nodes=a,b,c n=3 r=2 w=2",
         "cut a-b\nadvance ms=60000\nopinions",
@@ -372,7 +372,7 @@ impl Storage for Log {
 }
 
 #[test]
-fn s5_d28_every_engine_gives_the_same_transcript() {
+fn s5_every_engine_gives_the_same_transcript() {
     let script = script(&[
         "cluster nodes=a,b,c policy=resolver merge-on-put",
         "put via=a key=k value=one as=alice",
@@ -407,7 +407,7 @@ fn volatile() -> EngineOptions {
 }
 
 #[test]
-fn s5_d29_each_request_has_its_own_machine_and_one_does_not_wait_for_another() {
+fn s5_each_request_has_its_own_machine_and_one_does_not_wait_for_another() {
     let steps = steps(&[
         "cluster nodes=a,b,c policy=resolver w=1 r=2",
         "cut a-b\nput via=a key=cart value=milk\nput via=b key=cart value=tea",
@@ -421,7 +421,7 @@ fn s5_d29_each_request_has_its_own_machine_and_one_does_not_wait_for_another() {
 }
 
 #[test]
-fn s5_d30_a_stale_replica_that_answers_late_is_repaired() {
+fn s5_a_stale_replica_that_answers_late_is_repaired() {
     let steps = steps(&[
         "cluster nodes=a,b,c n=3 r=2 w=2",
         "lose a>c\nput via=a key=k value=one",
@@ -435,7 +435,7 @@ fn s5_d30_a_stale_replica_that_answers_late_is_repaired() {
 }
 
 #[test]
-fn s5_d31_the_node_that_answered_the_read_fastest_coordinates_the_write() {
+fn s5_the_node_that_answered_the_read_fastest_coordinates_the_write() {
     for (slow, fast) in [
         ("d>a d>b", "d -> c"),
         ("d>a d>c", "d -> b"),

@@ -235,7 +235,7 @@ async fn the_same_question_costs_the_same_fuel_on_every_node() {
 
 #[tokio::test]
 #[ignore = "long"]
-async fn f18_every_committed_resolver_is_lawful_on_its_own_samples() {
+async fn every_committed_resolver_is_lawful_on_its_own_samples() {
     let node = Node::open();
     for name in RESOLVERS {
         let plugin = node.admit(name).await;
@@ -290,7 +290,7 @@ fn check_laws(siblings: &[Version], merge: impl Fn(&[Version]) -> Version) {
 }
 
 #[tokio::test]
-async fn f18_sets_counters_and_documents_merge_in_the_sandbox() {
+async fn sets_counters_and_documents_merge_in_the_sandbox() {
     let node = Node::open();
     let cases = [
         (

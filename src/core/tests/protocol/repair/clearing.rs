@@ -39,7 +39,7 @@ fn compare_all(cluster: &mut Cluster) {
 }
 
 #[test]
-fn f3_a_removed_bucket_goes_from_every_disk_and_the_others_stay() {
+fn a_removed_bucket_goes_from_every_disk_and_the_others_stay() {
     let keys = keys(400);
     let mut cluster = filled(silent(), &keys);
     cluster.remove_notes(false);
@@ -64,7 +64,7 @@ fn f3_a_removed_bucket_goes_from_every_disk_and_the_others_stay() {
 }
 
 #[test]
-fn f3_a_node_that_was_away_gives_nothing_back_and_clears_its_own_disk_when_it_hears() {
+fn a_node_that_was_away_gives_nothing_back_and_clears_its_own_disk_when_it_hears() {
     let keys = notes(60);
     let mut cluster = filled(silent(), &keys);
     cluster.machines.remove(&node("d"));
@@ -85,7 +85,7 @@ fn f3_a_node_that_was_away_gives_nothing_back_and_clears_its_own_disk_when_it_he
 }
 
 #[test]
-fn f3_hints_of_a_removed_bucket_go_too_and_are_not_counted_any_more() {
+fn hints_of_a_removed_bucket_go_too_and_are_not_counted_any_more() {
     let keys = notes(60);
     let mut cluster = filled(silent(), &[]);
     cluster.machines.remove(&node("d"));
@@ -113,7 +113,7 @@ fn f3_hints_of_a_removed_bucket_go_too_and_are_not_counted_any_more() {
 }
 
 #[test]
-fn f3_a_bucket_that_is_created_again_is_empty_whoever_still_has_the_old_records() {
+fn a_bucket_that_is_created_again_is_empty_whoever_still_has_the_old_records() {
     let keys = notes(60);
     let mut cluster = filled(silent(), &keys);
     cluster.machines.remove(&node("d"));
@@ -152,7 +152,7 @@ fn f3_a_bucket_that_is_created_again_is_empty_whoever_still_has_the_old_records(
 }
 
 #[test]
-fn f3_clearing_begins_anew_after_a_restart_in_the_middle_of_it() {
+fn clearing_begins_anew_after_a_restart_in_the_middle_of_it() {
     let keys = notes(2_000);
     let mut cluster = filled(silent(), &keys);
     cluster.remove_notes(false);

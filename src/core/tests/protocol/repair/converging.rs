@@ -135,7 +135,7 @@ fn check_rest(cluster: &mut Cluster) {
 }
 
 #[test]
-fn u17_cold_conflicts_go_without_a_read_and_nothing_is_written_after() {
+fn cold_conflicts_go_without_a_read_and_nothing_is_written_after() {
     let count = std::env::var("REJOIN_CONFLICTS").map_or(CONFLICTS_DEFAULT, |text| {
         text.parse().expect("REJOIN_CONFLICTS is a number")
     });
@@ -171,7 +171,7 @@ fn u17_cold_conflicts_go_without_a_read_and_nothing_is_written_after() {
 }
 
 #[test]
-fn u17_a_process_that_starts_finds_the_conflicts_that_are_stored() {
+fn a_process_that_starts_finds_the_conflicts_that_are_stored() {
     let keys = keys(20);
     let mut cluster = torn(&["a", "b", "c"], &keys);
     cluster.rule(buckets(merging));
@@ -194,7 +194,7 @@ fn parted(cluster: &Cluster, alone: &str) -> BTreeSet<(NodeId, NodeId)> {
 }
 
 #[test]
-fn u2_two_owners_that_merge_the_same_at_once_breed_no_merge() {
+fn two_owners_that_merge_the_same_at_once_breed_no_merge() {
     let keys = keys(60);
     let mut cluster = torn(&["a", "b", "c"], &keys);
     cluster.cut = parted(&cluster, "a");
@@ -228,7 +228,7 @@ fn u2_two_owners_that_merge_the_same_at_once_breed_no_merge() {
 }
 
 #[test]
-fn u17_a_client_that_writes_meanwhile_keeps_its_value_and_meets_no_new_sibling() {
+fn a_client_that_writes_meanwhile_keeps_its_value_and_meets_no_new_sibling() {
     let keys = keys(1);
     let mut cluster = torn(&["a", "b", "c"], &keys);
     cluster.guest = None; // The guest is slow.
@@ -246,7 +246,7 @@ fn u17_a_client_that_writes_meanwhile_keeps_its_value_and_meets_no_new_sibling()
 }
 
 #[test]
-fn u17_a_resolver_that_fails_costs_ever_fewer_questions_and_no_write() {
+fn a_resolver_that_fails_costs_ever_fewer_questions_and_no_write() {
     let keys = keys(3);
     let mut cluster = torn(&["a", "b", "c"], &keys);
     cluster.guest = Some(traps);
@@ -260,7 +260,7 @@ fn u17_a_resolver_that_fails_costs_ever_fewer_questions_and_no_write() {
 }
 
 #[test]
-fn u18_sixty_four_blind_writers_of_one_key_leave_as_many_values_as_coordinators() {
+fn sixty_four_blind_writers_of_one_key_leave_as_many_values_as_coordinators() {
     let key = key("notes", "storm");
     let mut cluster = Cluster::with(&["a", "b", "c"], 8, settings());
     cluster.guest = Some(union);

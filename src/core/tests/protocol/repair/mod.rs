@@ -64,7 +64,7 @@ fn moved(cluster: &Cluster) -> usize {
 }
 
 #[test]
-fn s4_7_d22_replicas_that_diverged_become_equal_without_being_read() {
+fn s4_7_replicas_that_diverged_become_equal_without_being_read() {
     let keys = keys(60);
     let mut cluster = filled(&["a", "b", "c", "d"], 4, &keys);
     for key in &keys[..20] {
@@ -84,7 +84,7 @@ fn s4_7_d22_replicas_that_diverged_become_equal_without_being_read() {
 }
 
 #[test]
-fn s4_7_d22_a_wiped_replica_gets_everything_back_by_its_own_round() {
+fn s4_7_a_wiped_replica_gets_everything_back_by_its_own_round() {
     let keys = keys(700);
     let mut cluster = filled(&["a", "b", "c"], 2, &keys);
     cluster.wipe("b");
@@ -105,7 +105,7 @@ fn a_first_round_over_some_hundred_keys_waits_for_no_tree() {
 }
 
 #[test]
-fn s4_7_d22_only_keys_that_differ_move() {
+fn s4_7_only_keys_that_differ_move() {
     let keys = keys(500);
     let mut cluster = filled(&["a", "b", "c"], 1, &keys);
     let first = cluster.put_to_one(&keys[7], "second");
@@ -117,7 +117,7 @@ fn s4_7_d22_only_keys_that_differ_move() {
 }
 
 #[test]
-fn f61_comparing_equal_replicas_costs_two_small_messages_and_writes_nothing() {
+fn comparing_equal_replicas_costs_two_small_messages_and_writes_nothing() {
     let keys = keys(100);
     let mut cluster = filled(&["a", "b", "c"], 1, &keys);
     cluster.step(&node("a"), Event::ExchangeNow);

@@ -31,7 +31,7 @@ fn given(cluster: &Cluster) -> usize {
 }
 
 #[test]
-fn s4_9_d27_a_node_that_joins_is_given_its_partitions_and_the_givers_keep_nothing() {
+fn s4_9_a_node_that_joins_is_given_its_partitions_and_the_givers_keep_nothing() {
     let keys = keys(300);
     let mut cluster = filled(&["a", "b", "c", "d"], 16, &keys);
     cluster.start("e");
@@ -77,7 +77,7 @@ fn an_heir_that_has_not_heard_of_the_change_confirms_no_transfer() {
 }
 
 #[test]
-fn s4_9_d27_a_node_that_leaves_gives_away_all_it_has() {
+fn s4_9_a_node_that_leaves_gives_away_all_it_has() {
     let keys = keys(200);
     let mut cluster = filled(&["a", "b", "c", "d", "e"], 16, &keys);
     cluster.change(&["a", "b", "c", "d"], &[]);
@@ -87,7 +87,7 @@ fn s4_9_d27_a_node_that_leaves_gives_away_all_it_has() {
 }
 
 #[test]
-fn s4_9_d27_what_a_dead_node_held_is_taken_from_those_that_are_left() {
+fn s4_9_what_a_dead_node_held_is_taken_from_those_that_are_left() {
     let keys = keys(200);
     let mut cluster = filled(&["a", "b", "c", "d", "e"], 16, &keys);
     cluster.machines.remove(&node("e"));
@@ -97,7 +97,7 @@ fn s4_9_d27_what_a_dead_node_held_is_taken_from_those_that_are_left() {
 }
 
 #[test]
-fn f75_released_is_told_once_and_after_copied_by_everybody_who_moves_something() {
+fn released_is_told_once_and_after_copied_by_everybody_who_moves_something() {
     let keys = keys(100);
     let mut cluster = filled(&["a", "b", "c", "d"], 8, &keys);
     cluster.start("e");
@@ -125,7 +125,7 @@ fn f75_released_is_told_once_and_after_copied_by_everybody_who_moves_something()
 }
 
 #[test]
-fn f75_a_giver_that_releases_takes_no_writes_at_once_and_nothing_is_lost() {
+fn a_giver_that_releases_takes_no_writes_at_once_and_nothing_is_lost() {
     let keys = keys(60);
     let mut cluster = filled(&["a", "b", "c", "d"], 4, &keys);
     cluster.start("e");
@@ -182,7 +182,7 @@ fn f75_a_giver_that_releases_takes_no_writes_at_once_and_nothing_is_lost() {
 }
 
 #[test]
-fn f75_a_transfer_goes_on_after_a_restart_and_moves_only_what_is_missing() {
+fn a_transfer_goes_on_after_a_restart_and_moves_only_what_is_missing() {
     let keys = keys(2_000);
     let mut cluster = filled(&["a", "b", "c"], 4, &keys);
     cluster.start("d");
@@ -209,7 +209,7 @@ fn f75_a_transfer_goes_on_after_a_restart_and_moves_only_what_is_missing() {
 }
 
 #[test]
-fn f75_a_new_change_cancels_the_old_one() {
+fn a_new_change_cancels_the_old_one() {
     let keys = keys(200);
     let mut cluster = filled(&["a", "b", "c", "d"], 8, &keys);
     cluster.start("e");
@@ -225,7 +225,7 @@ fn f75_a_new_change_cancels_the_old_one() {
 }
 
 #[test]
-fn f75_the_stop_button_stops_transfers_and_lets_them_go_on() {
+fn the_stop_button_stops_transfers_and_lets_them_go_on() {
     let keys = keys(3_000);
     let mut cluster = filled(&["a", "b", "c", "d"], 4, &keys);
     cluster.start("e");
@@ -248,7 +248,7 @@ fn f75_the_stop_button_stops_transfers_and_lets_them_go_on() {
 }
 
 #[test]
-fn f75_a_shard_has_a_bounded_number_of_transfers_at_a_time_and_tells_how_far_they_are() {
+fn a_shard_has_a_bounded_number_of_transfers_at_a_time_and_tells_how_far_they_are() {
     let keys = keys(400);
     let mut cluster = filled(&["a", "b", "c", "d"], 32, &keys);
     cluster.start("e");
@@ -369,7 +369,7 @@ fn s6_5_hints_are_delivered_more_slowly_while_there_are_clients() {
 }
 
 #[test]
-fn s6_5_d44_hints_give_way_to_clients_that_wait() {
+fn s6_5_hints_give_way_to_clients_that_wait() {
     let settings = RepairSettings {
         anti_entropy_interval_ms: 0,
         reap_interval_ms: 0,
@@ -442,7 +442,7 @@ fn handed_over_after_ms(slow_seconds: usize) -> u64 {
 }
 
 #[test]
-fn s6_5_d44_hints_move_in_a_cluster_that_nobody_asks_any_more_though_it_was_slow_before() {
+fn s6_5_hints_move_in_a_cluster_that_nobody_asks_any_more_though_it_was_slow_before() {
     let (never, before) = (handed_over_after_ms(0), handed_over_after_ms(2));
     assert!(
         before <= never + 20_000,
@@ -456,7 +456,7 @@ fn s6_5_d44_hints_move_in_a_cluster_that_nobody_asks_any_more_though_it_was_slow
 }
 
 #[test]
-fn s6_5_d44_transfers_give_way_to_clients_that_wait() {
+fn s6_5_transfers_give_way_to_clients_that_wait() {
     let keys = keys(300);
     let rate = |cluster: &Cluster| cluster.machines[&node("a")].activity().background_rate;
     let mut cluster = filled(&["a", "b", "c"], 1, &keys);
@@ -499,7 +499,7 @@ fn s6_5_d44_transfers_give_way_to_clients_that_wait() {
 }
 
 #[test]
-fn f75_a_node_that_does_not_know_its_buckets_yet_says_nothing_of_its_transfers() {
+fn a_node_that_does_not_know_its_buckets_yet_says_nothing_of_its_transfers() {
     let keys = keys(80);
     let mut cluster = filled(&["a", "b", "c"], 4, &keys);
     cluster.is_mute = true;

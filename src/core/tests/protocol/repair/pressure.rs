@@ -43,7 +43,7 @@ fn wait(cluster: &mut Cluster, names: &[NodeId], waiting: usize) {
 }
 
 #[test]
-fn f65_puts_go_round_a_node_that_does_not_answer_and_come_back_when_it_does() {
+fn puts_go_round_a_node_that_does_not_answer_and_come_back_when_it_does() {
     let (mut cluster, key, primaries) = cluster();
     cluster.silent.insert(primaries[0].clone());
     assert!(!cluster.put("a", &key, "into the void"));
@@ -59,7 +59,7 @@ fn f65_puts_go_round_a_node_that_does_not_answer_and_come_back_when_it_does() {
 }
 
 #[test]
-fn f65_a_replica_that_is_overloaded_is_asked_last_and_gets_what_it_missed() {
+fn a_replica_that_is_overloaded_is_asked_last_and_gets_what_it_missed() {
     let (mut cluster, key, primaries) = cluster();
     wait(&mut cluster, &primaries[..1], SHARD_WAITING_MAX);
     assert!(cluster.put("a", &key, "first"));
@@ -87,7 +87,7 @@ fn a_replica_that_has_not_heard_of_the_bucket_yet_is_gone_round() {
 }
 
 #[test]
-fn f65_where_everybody_is_overloaded_requests_end_soon_and_nothing_is_stored() {
+fn where_everybody_is_overloaded_requests_end_soon_and_nothing_is_stored() {
     let (mut cluster, key, primaries) = cluster();
     let others: Vec<NodeId> = NODES[1..].iter().map(|name| node(name)).collect();
     cluster.put("a", &key, "before");
@@ -132,7 +132,7 @@ fn list(cluster: &mut Cluster, via: &str, key: &Key) {
 }
 
 #[test]
-fn f65_a_listing_goes_round_who_is_overloaded_and_where_all_are_it_ends_soon() {
+fn a_listing_goes_round_who_is_overloaded_and_where_all_are_it_ends_soon() {
     let (mut cluster, key, primaries) = cluster();
     assert!(cluster.put("a", &key, "milk"));
     cluster.run(5_000);

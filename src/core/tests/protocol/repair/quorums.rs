@@ -51,7 +51,7 @@ fn check_found(cluster: &mut Cluster, keys: &[Key]) {
 }
 
 #[test]
-fn f4_added_replicas_are_not_believed_before_they_are_filled() {
+fn added_replicas_are_not_believed_before_they_are_filled() {
     for before in [(1, 1, 1), (2, 1, 2)] {
         let keys = keys(100);
         let mut cluster = filled(before, &keys);
@@ -70,7 +70,7 @@ fn f4_added_replicas_are_not_believed_before_they_are_filled() {
 }
 
 #[test]
-fn f4_what_a_node_writes_by_the_old_settings_is_copied_too() {
+fn what_a_node_writes_by_the_old_settings_is_copied_too() {
     let keys = keys(60);
     let mut cluster = filled((1, 1, 1), &keys[..30]);
     cluster.deaf.insert(node("e"));
@@ -88,7 +88,7 @@ fn f4_what_a_node_writes_by_the_old_settings_is_copied_too() {
 }
 
 #[test]
-fn f4_n_is_raised_twice_while_a_replica_is_away_and_comes_back_without_its_disk() {
+fn n_is_raised_twice_while_a_replica_is_away_and_comes_back_without_its_disk() {
     let keys = keys(80);
     let mut cluster = filled((3, 2, 2), &keys);
     cluster.wipe("d");
@@ -108,7 +108,7 @@ fn f4_n_is_raised_twice_while_a_replica_is_away_and_comes_back_without_its_disk(
 }
 
 #[test]
-fn f4_replicas_that_are_given_up_hand_over_what_they_alone_hold() {
+fn replicas_that_are_given_up_hand_over_what_they_alone_hold() {
     let keys = keys(80);
     let mut cluster = filled((3, 2, 2), &keys[..40]);
     for key in &keys[40..] {
@@ -133,7 +133,7 @@ fn f4_replicas_that_are_given_up_hand_over_what_they_alone_hold() {
 }
 
 #[test]
-fn f4_quorums_that_did_not_overlap_and_now_do_are_filled_first() {
+fn quorums_that_did_not_overlap_and_now_do_are_filled_first() {
     let keys = keys(40);
     let mut cluster = filled((3, 1, 1), &[]);
     for key in &keys {
@@ -147,7 +147,7 @@ fn f4_quorums_that_did_not_overlap_and_now_do_are_filled_first() {
 }
 
 #[test]
-fn f4_members_change_while_replicas_are_being_added() {
+fn members_change_while_replicas_are_being_added() {
     let keys = keys(100);
     let mut cluster = filled((1, 1, 1), &keys);
     cluster.start("f");
@@ -165,7 +165,7 @@ fn f4_members_change_while_replicas_are_being_added() {
 }
 
 #[test]
-fn f4_a_replica_that_is_being_given_up_counts_for_w_and_not_for_pw() {
+fn a_replica_that_is_being_given_up_counts_for_w_and_not_for_pw() {
     for (pw, acknowledged) in [(0, 1), (1, 0)] {
         let mut cluster = filled((3, 2, 2), &[]);
         let key = key("notes", "list");

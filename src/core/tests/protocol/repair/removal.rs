@@ -44,7 +44,7 @@ fn arrive(cluster: &mut Cluster, to: &str, key: &Key, object: &Object) {
 }
 
 #[test]
-fn f81_tombstones_go_from_every_disk_and_values_stay() {
+fn tombstones_go_from_every_disk_and_values_stay() {
     let mut cluster = Cluster::of(&["a", "b", "c", "d"], 4);
     let keys: Vec<Key> = (0..100).map(|n| key("notes", &format!("k{n}"))).collect();
     for key in &keys {
@@ -70,7 +70,7 @@ fn f81_tombstones_go_from_every_disk_and_values_stay() {
 }
 
 #[test]
-fn f81_a_node_that_is_away_keeps_every_tombstone_and_walks_go_on_by_themselves() {
+fn a_node_that_is_away_keeps_every_tombstone_and_walks_go_on_by_themselves() {
     let settings = RepairSettings {
         anti_entropy_interval_ms: 5_000,
         reap_interval_ms: 10_000,
@@ -97,7 +97,7 @@ fn f81_a_node_that_is_away_keeps_every_tombstone_and_walks_go_on_by_themselves()
 }
 
 #[test]
-fn f81_a_key_is_written_between_the_rounds_and_stays() {
+fn a_key_is_written_between_the_rounds_and_stays() {
     let mut cluster = Cluster::of(&["a", "b", "c"], 1);
     let key = key("notes", "k");
     cluster.put("a", &key, "milk");
@@ -118,7 +118,7 @@ fn f81_a_key_is_written_between_the_rounds_and_stays() {
 }
 
 #[test]
-fn f23_a_tombstone_that_comes_late_never_covers_the_key_that_was_written_anew() {
+fn a_tombstone_that_comes_late_never_covers_the_key_that_was_written_anew() {
     let mut cluster = Cluster::of(&["a", "b", "c"], 1);
     let key = key("notes", "k");
     cluster.put("a", &key, "milk");
@@ -135,7 +135,7 @@ fn f23_a_tombstone_that_comes_late_never_covers_the_key_that_was_written_anew() 
 }
 
 #[test]
-fn f22_actors_of_whom_nothing_stands_are_retired_and_the_values_stay() {
+fn actors_of_whom_nothing_stands_are_retired_and_the_values_stay() {
     let mut cluster = Cluster::of(&["a", "b", "c"], 1);
     let key = key("notes", "k");
     let mut object = Object::default();

@@ -135,7 +135,7 @@ fn write(copies: &mut ReplicaStore<Memory>, other: &mut ReplicaStore<Memory>, ac
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
     #[test]
-    fn s4_7_d22_a_tree_kept_with_the_writes_equals_one_built_anew(
+    fn s4_7_a_tree_kept_with_the_writes_equals_one_built_anew(
         before in proptest::collection::vec(act(), 0..700),
         after in proptest::collection::vec(act(), 0..200),
     ) {
