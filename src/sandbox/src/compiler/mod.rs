@@ -130,6 +130,8 @@ impl Compiler {
             .arg(budget.memory_bytes.to_string())
             .env_clear()
             .current_dir("/")
+            // The allocator's background thread would count against the limit on address space.
+            .env("_RJEM_MALLOC_CONF", "background_thread:false")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
