@@ -96,6 +96,7 @@ class Node:
     metrics: str
     # The release whose command line talks to the node.
     command: Path
+    binary: Path | None = None
     process: subprocess.Popen[bytes] | None = None
 
     @property
@@ -107,6 +108,7 @@ class Node:
         return self.folder / f"{self.name}.log"
 
     def start(self, binary: Path) -> None:
+        self.binary = binary
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 [binary, "serve", "--with-parent", "--config", self.config],
@@ -209,7 +211,11 @@ class Cluster:
                 peers = [peer for peer in status["peers"] if peer["is_connected"] and not peer.get("is_suspected")]
                 if names - {peer["node"] for peer in peers} != {status["node"]}:
                     return False
-            if len({(status["ring_hash"], status["metadata_hash"]) for status in statuses}) != 1:
+            if len({status["metadata_hash"] for status in statuses}) != 1:
+                return False
+            # Releases compute the ring's hash differently, so each binary may have one of its own.
+            rings = {(node.binary, status["ring_hash"]) for node, status in zip(self.running(), statuses, strict=True)}
+            if len(rings) != len({binary for binary, _ in rings}):
                 return False
             return all(plugin["is_ready"] for node in self.running() for plugin in node.lines("plugin list"))
 

@@ -9,6 +9,7 @@ Invariant: every acknowledged write is read back, at once from another node, and
 """
 
 import argparse
+import dataclasses
 import itertools
 import json
 import shutil
@@ -17,7 +18,7 @@ import tempfile
 import threading
 from pathlib import Path
 
-from nodes import ROOT, CheckError, Cluster, Node, require, takes_durations, until
+from nodes import ROOT, CheckError, Cluster, Node, execute, require, takes_durations, until
 
 # Each stage of the upgrade lasts until this many more keys are acknowledged.
 WRITES_PER_STAGE = 15
@@ -61,7 +62,8 @@ def texts(printed: str) -> list[str]:
 
 
 def check_pause(cluster: Cluster, at: Node, *, is_paused: bool) -> None:
-    at.lines(f"cluster policy --paused {str(is_paused).lower()}")
+    # The releases contradict each other in this reply, so each node is asked by its own command line.
+    dataclasses.replace(at, command=at.binary or at.command).lines(f"cluster policy --paused {str(is_paused).lower()}")
     cluster.settle()
     require_pause(cluster, is_paused=is_paused)
 
@@ -69,6 +71,13 @@ def check_pause(cluster: Cluster, at: Node, *, is_paused: bool) -> None:
 def require_pause(cluster: Cluster, *, is_paused: bool) -> None:
     found = [node.ask("cluster members")["policy"]["paused"] for node in cluster.nodes]
     require(set(found) == {is_paused}, f"paused should be {is_paused} on all nodes, and is {found}")
+
+
+def check_backup(cluster: Cluster, new: Path) -> None:
+    """Today's command backs up a cluster of both releases."""
+    server = f"http://{cluster.nodes[0].client}"
+    done = execute(new, "--server", server, "backup", "create", "--out", "mixed.backup", cwd=cluster.folder)
+    require(done.returncode == 0, f"the backup of a mixed cluster fails: {done.stderr}")
 
 
 def check_change(cluster: Cluster) -> None:
@@ -110,6 +119,7 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
             cluster.settle()
             writer.wait_for_writes()
             if node is first:
+                check_backup(cluster, new)
                 for at, is_paused in ((first, True), (last, False), (last, True), (first, False)):
                     check_pause(cluster, at, is_paused=is_paused)
                 check_change(cluster)

@@ -130,7 +130,7 @@ async fn outline_of(
             outline.cluster
         );
         WrongNode::check(node, &outline.node)?;
-        if outline.ring_hash == entry.ring_hash || create.while_members_change {
+        if have_same_ring(&outline, entry) || create.while_members_change {
             return Ok(outline);
         }
         tokio::time::sleep(RING_POLL_INTERVAL).await;
@@ -139,6 +139,18 @@ async fn outline_of(
         "it disagrees with {} about the members, so the backup might miss some; compare `rejoin cluster members` on both",
         entry.node
     )
+}
+
+/// The first release computes another hash of the same ring, so beside a node before 0.2.0 the members are compared.
+fn have_same_ring(one: &proto::OutlineResponse, other: &proto::OutlineResponse) -> bool {
+    let has_old_node = one.removed_buckets.is_none() || other.removed_buckets.is_none();
+    let have_same_nodes = one
+        .nodes
+        .iter()
+        .map(|it| &it.node)
+        .eq(other.nodes.iter().map(|it| &it.node));
+    one.ring_hash == other.ring_hash
+        || (has_old_node && have_same_nodes && one.partitions_moving == other.partitions_moving)
 }
 
 /// The buckets as they will be once all nodes have heard from each other, with their plugins.
