@@ -207,6 +207,9 @@ def read_each_alone(cluster: Cluster, binary: Path) -> dict[str, Any]:
 
 
 def differences(expected: Any, found: Any, path: str) -> Iterator[str]:
+    if path.endswith("plugin list"):
+        # The releases list plugins in different orders.
+        expected, found = (sorted(plugins, key=lambda plugin: plugin["digest"]) for plugins in (expected, found))
     if isinstance(expected, dict) and isinstance(found, dict):
         for name, inner in expected.items():
             yield from differences(inner, found.get(name, "missing"), f"{path} / {name}")
