@@ -184,6 +184,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         r: Some(2),
         pr: Some(1),
         with_siblings: true,
+        raw: false,
     };
     let list = proto::ListKeysRequest {
         bucket: carts(),
@@ -197,6 +198,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
             counts: vec![(7, 3)],
         }
         .encode(),
+        ..proto::WatchRequest::default()
     };
     let create = proto::CreateBucketRequest {
         bucket: carts(),

@@ -545,6 +545,7 @@ async fn watching(node: &Node, position: &Bytes) -> Streaming<proto::WatchRespon
     let asked = proto::WatchRequest {
         bucket: "notes".to_owned(),
         position: position.clone(),
+        ..proto::WatchRequest::default()
     };
     let stream = node.connection.kv().watch(asked).await;
     stream.expect("a stream").into_inner()
@@ -632,6 +633,7 @@ async fn a_watcher_that_comes_back_is_told_what_it_missed_or_to_list() {
     let asked = proto::WatchRequest {
         bucket: "notes".to_owned(),
         position: Bytes::from_static(b"nonsense"),
+        ..proto::WatchRequest::default()
     };
     let refused = nodes[1].connection.kv().watch(asked).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
@@ -722,6 +724,7 @@ async fn a_watch_ends_with_its_bucket_and_does_not_go_on_in_the_next_one_of_the_
     let asked = |position: &Bytes| proto::WatchRequest {
         bucket: "notes".to_owned(),
         position: position.clone(),
+        ..proto::WatchRequest::default()
     };
     let late = nodes[0].connection.kv().watch(asked(&position)).await;
     assert_eq!(error_info(&late.unwrap_err()).0, "BUCKET_REMOVED");

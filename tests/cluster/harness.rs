@@ -301,9 +301,8 @@ pub fn getting(bucket: &str, key: &str) -> proto::GetRequest {
     proto::GetRequest {
         bucket: bucket.to_owned(),
         key: key.to_owned().into(),
-        r: None,
-        pr: None,
         with_siblings: true,
+        ..proto::GetRequest::default()
     }
 }
 

@@ -92,6 +92,7 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
         r: get.r,
         pr: get.pr,
         with_siblings: get.siblings,
+        raw: get.raw,
     };
     let reply = connection.kv().get(connection.request(request)).await;
     let reply = connection.shown(reply)?;
@@ -171,8 +172,8 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         dw: put.write.dw,
         ack: ack_choice(put.write.ack).into(),
         ttl_ms: put.ttl_ms,
-        expires_at_ms: None,
         condition: condition.into(),
+        ..proto::PutRequest::default()
     };
     let format = server.format();
     if put.dry_run {
@@ -227,6 +228,7 @@ pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         pw: delete.write.pw,
         dw: delete.write.dw,
         ack: ack_choice(delete.write.ack).into(),
+        ..proto::DeleteRequest::default()
     };
     let reply = connection.kv().delete(connection.request(request)).await;
     let (view, format) = (DeleteView::new(&connection.shown(reply)?), server.format());

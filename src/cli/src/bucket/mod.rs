@@ -273,6 +273,7 @@ async fn properties(
         retain_ms: create.retain_ms,
         retain_bytes: create.retain_bytes,
         ancestors: create.ancestors,
+        ..proto::Properties::default()
     })
 }
 

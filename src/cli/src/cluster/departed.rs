@@ -83,9 +83,8 @@ async fn is_missing(record: &BackupRecord, member: Option<&Connection>) -> anyho
     let request = member.request(proto::GetRequest {
         bucket: key.bucket().to_string(),
         key: key.bytes().clone(),
-        r: None,
-        pr: None,
         with_siblings: true,
+        ..proto::GetRequest::default()
     });
     let found = match member.kv().get(request).await {
         Ok(found) => found.into_inner(),

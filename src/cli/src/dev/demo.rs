@@ -181,8 +181,8 @@ async fn get(node: &Connection, r: u32) -> anyhow::Result<proto::GetResponse> {
         bucket: BUCKET.to_owned(),
         key: KEY.into(),
         r: Some(r),
-        pr: None,
         with_siblings: true,
+        ..proto::GetRequest::default()
     };
     Ok(node.kv().get(node.request(request)).await?.into_inner())
 }
