@@ -24,15 +24,20 @@ pub struct Allowance {
 impl Binding {
     /// The limits of a call with these versions as its input.
     pub fn allowance(&self, input: &[Version]) -> Allowance {
-        let bytes = input_bytes(input);
+        self.allowance_for(input_bytes(input), 1)
+    }
+
+    /// The limits of so many steps in one instance, on an input of this size. Each step has an equal share of the fuel.
+    pub fn allowance_for(&self, bytes: usize, steps: usize) -> Allowance {
         let mut fuel = self.fuel;
         if self.scaling == Scaling::FuelAndMemory {
             let scaled = fuel.saturating_mul(bytes as u64) / GUEST_SMALL_INPUT_BYTES as u64;
             fuel = fuel.max(scaled.min(FUEL_SCALED_MAX));
         }
+        fuel = fuel.saturating_mul(steps as u64);
         let mut memory_bytes = self.limits.memory_bytes;
         if self.scaling != Scaling::Off && memory_bytes == GUEST_MEMORY_BYTES_MAX {
-            let scaled = bytes.saturating_mul(GUEST_MEMORY_PER_INPUT_BYTE);
+            let scaled = bytes.saturating_mul(GUEST_MEMORY_PER_INPUT_BYTE.max(4 * steps));
             memory_bytes = scaled.clamp(memory_bytes, GUEST_MEMORY_SCALED_BYTES_MAX);
         }
         let mut wall_ms = self.limits.wall_ms;

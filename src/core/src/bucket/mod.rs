@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 pub mod activation;
 pub mod allowance;
 pub mod binding;
+pub mod fixed;
 mod grants;
 mod guests;
 pub mod history;
@@ -26,6 +27,7 @@ pub mod transition;
 
 pub use allowance::Allowance;
 pub use binding::{Binding, Policy, Scaling};
+pub use fixed::DataType;
 
 use activation::{Activation, Retention, RetentionError};
 use binding::decode_flag;
@@ -78,6 +80,8 @@ pub struct Properties {
     pub activation: Box<Activation>,
     /// The transition from earlier N, R or W. The catalog starts it on an edit; the caller does not set it.
     pub transition: Option<Box<Transition>>,
+    /// The data type of its values; none: they are opaque. Fixed when the bucket is created.
+    pub data_type: Option<DataType>,
 }
 
 impl Default for Properties {
@@ -103,6 +107,7 @@ impl Default for Properties {
             activation: Box::default(),
             transition: None,
             ancestors: 0,
+            data_type: None,
         }
     }
 }
@@ -146,6 +151,10 @@ pub enum PropertiesError {
     NobodyToWarn,
     #[error("merge-on-put needs a policy that merges; bind a resolver or choose last-write-wins")]
     NothingToMerge,
+    #[error(
+        "the bucket has the type `{0}`, so that plugin must stay its resolver; for another policy, create another bucket"
+    )]
+    TypeWithoutPlugin(String),
     #[error(transparent)]
     Retention(#[from] RetentionError),
 }
@@ -188,6 +197,7 @@ impl Properties {
         {
             return Err(PropertiesError::TimeToLive { found });
         }
+        self.check_type()?;
         if self.merge_on_put && self.policy == Policy::Siblings {
             return Err(PropertiesError::NothingToMerge);
         }
@@ -336,6 +346,7 @@ impl Properties {
             },
             transition: None,
             ancestors: 0,
+            data_type: None,
         };
         if tag & TAG_GRANTS != 0 {
             properties.grant(Granted::decode(reader)?);

@@ -21,7 +21,7 @@ pub fn resolve_by(
     now.after(part_ms.min(binding.allowance(siblings).wall_ms))
 }
 
-/// The validator's deadline. It may queue for longer, because nothing is stored without its verdict.
+/// The deadline of a validator or a data type. It may queue for longer, because nothing is stored without its answer.
 pub fn judge_by(now: Millis, deadline: Millis) -> Millis {
     now.after(deadline.since(now) / GUEST_DEADLINE_PARTS)
 }

@@ -38,3 +38,10 @@ pub const CLAIM_OWNER_BYTES_MAX: usize = 64;
 pub const CLAIM_MS_DEFAULT: u64 = 300_000;
 /// The longest lease that can be asked for; it can be renewed.
 pub const CLAIM_MS_MAX: u64 = 3_600_000;
+
+/// Operations that one instance of a data type applies; it spreads the cost of a store over a hot key's queue.
+pub const UPDATES_PER_CALL_MAX: usize = 64;
+/// The size of the state times the number of operations in one call, so that a batch ends long before its time limit.
+pub const UPDATE_BATCH_BYTES: usize = 256 * 1024;
+/// Typical operations of a data type that the law check uses.
+pub const TYPICAL_OPERATIONS_MAX: usize = 32;

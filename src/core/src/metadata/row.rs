@@ -364,8 +364,11 @@ impl Fact {
     fn encode(&self, writer: &mut Writer) {
         match self {
             Self::Bucket(properties) => {
-                writer.byte(b'b');
+                writer.byte(if properties.has_fixed() { b'f' } else { b'b' });
                 properties.encode(writer);
+                if properties.has_fixed() {
+                    properties.encode_fixed(writer);
+                }
                 properties.encode_more(writer);
             }
             Self::Removed { generation } => {
@@ -459,6 +462,11 @@ impl Fact {
     fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
         match reader.byte()? {
             b'b' => Ok(Self::Bucket(Properties::decode(reader)?)),
+            b'f' => {
+                let mut properties = Properties::decode(reader)?;
+                properties.decode_fixed(reader)?;
+                Ok(Self::Bucket(properties))
+            }
             b'r' => Ok(Self::Removed {
                 generation: reader.number()?,
             }),

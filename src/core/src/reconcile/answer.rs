@@ -3,6 +3,7 @@
 //! Invariant: an outcome that depends on a clock or on this node's load says so (`is_deterministic`), and
 //! is never stored or compared (law 7).
 
+use super::update::{StateView, TypeRefusal, UpdateOutcome};
 use crate::limits::GUEST_TEXT_BYTES_MAX;
 use crate::names::Digest;
 use bytes::Bytes;
@@ -27,9 +28,43 @@ pub enum Judgement {
 /// What came back for a question.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    Resolved { resolution: Resolution, fuel: u64 },
-    Judged { judgement: Judgement, fuel: u64 },
+    Resolved {
+        resolution: Resolution,
+        fuel: u64,
+    },
+    Judged {
+        judgement: Judgement,
+        fuel: u64,
+    },
+    /// If the siblings cannot be resolved or the state cannot be shown, the answer is `Failed` instead.
+    Applied {
+        /// The siblings merged with all accepted operations; none if there were neither.
+        state: Option<Bytes>,
+        /// Of `state`; none exactly if that is none.
+        view: Option<StateView>,
+        /// One for each operation, in their order.
+        outcomes: Vec<UpdateOutcome>,
+        fuel: u64,
+    },
+    /// A refusal means that the bytes are not a state of this type.
+    Viewed {
+        view: Result<StateView, TypeRefusal>,
+        fuel: u64,
+    },
     Failed(GuestFailure),
+}
+
+impl Answer {
+    /// The fuel of a call that did not fail.
+    pub fn fuel(&self) -> Option<u64> {
+        match self {
+            Self::Resolved { fuel, .. }
+            | Self::Judged { fuel, .. }
+            | Self::Applied { fuel, .. }
+            | Self::Viewed { fuel, .. } => Some(*fuel),
+            Self::Failed(_) => None,
+        }
+    }
 }
 
 /// Why a guest gave no usable answer. The siblings stay; the message goes to the caller.

@@ -7,4 +7,5 @@
 
 pub mod answer;
 pub mod question;
+pub mod update;
 pub mod verdict;

@@ -1,8 +1,9 @@
-//! What a guest is asked: to resolve siblings, or to validate one new version.
+//! What a guest is asked: to resolve siblings, to validate one new version, or to update or show a data type's state.
 //!
 //! Invariant: siblings are values in canonical order, so two nodes that hold the same siblings ask the
 //! same question, byte for byte (law 7).
 
+use super::update::Update;
 use crate::bucket::allowance::input_bytes;
 use crate::bucket::{Allowance, Binding, GuestLimits, Policy, Scaling, check_binding};
 use crate::causality::object::Object;
@@ -29,27 +30,54 @@ pub enum Ask {
     Resolve(Vec<Version>),
     /// A value that a client writes, or that a resolver merged.
     Validate(Version),
+    /// In one instance: resolve the siblings to one state, apply each operation and resolve its delta into the state, then
+    /// show the state. The state may grow to `limits.output_bytes` of the binding.
+    Apply {
+        /// The live values in canonical order; possibly none.
+        siblings: Vec<Version>,
+        /// At most `updates_per_call`. With none, the answer has the resolved state and its view.
+        operations: Vec<Update>,
+    },
+    /// What a reader sees of a state. Also tells whether these bytes are a state at all.
+    View(Bytes),
 }
 
 impl Question {
     /// What the call may use.
     pub fn allowance(&self) -> Allowance {
-        self.binding.allowance(self.input())
+        self.binding.allowance_for(self.input_bytes(), self.steps())
+    }
+
+    /// The parts of the call that each have their own fuel, so that one operation cannot use up another's.
+    pub fn steps(&self) -> usize {
+        match &self.ask {
+            // Resolving the siblings and showing the state are steps too.
+            Ask::Apply { operations, .. } => operations.len() + 2,
+            Ask::Resolve(_) | Ask::Validate(_) | Ask::View(_) => 1,
+        }
     }
 
     /// Whether the input is so large that it decides what the call costs, more than the plugin does.
     pub fn is_large(&self) -> bool {
-        input_bytes(self.input()) > GUEST_SMALL_INPUT_BYTES
+        self.input_bytes() > GUEST_SMALL_INPUT_BYTES
     }
 
-    fn input(&self) -> &[Version] {
+    fn input_bytes(&self) -> usize {
         match &self.ask {
-            Ask::Resolve(siblings) => siblings,
-            Ask::Validate(version) => std::slice::from_ref(version),
+            Ask::Resolve(siblings) => input_bytes(siblings),
+            Ask::Validate(version) => version.size_bytes(),
+            Ask::Apply {
+                siblings,
+                operations,
+            } => {
+                let sizes = operations.iter().map(|update| update.operation.len());
+                input_bytes(siblings) + sizes.sum::<usize>()
+            }
+            Ask::View(state) => state.len(),
         }
     }
 
-    /// Canonical bytes, for the node that audits a merge; `None` for a validator's question.
+    /// Canonical bytes, for the node that audits a merge; `None` for any question but a merge.
     pub fn encode(&self) -> Option<Bytes> {
         let Ask::Resolve(siblings) = &self.ask else {
             return None;

@@ -55,6 +55,9 @@ pub fn believe(
     let (resolution, fuel) = match answer {
         Answer::Resolved { resolution, fuel } => (resolution, fuel),
         Answer::Judged { .. } => return bad("it judged instead of resolving".to_owned()),
+        Answer::Applied { .. } | Answer::Viewed { .. } => {
+            return bad("it answered as a data type instead of resolving".to_owned());
+        }
         Answer::Failed(failure) => {
             let reason = failure.to_string();
             return Verdict::Siblings { reason };

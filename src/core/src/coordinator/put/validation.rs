@@ -20,7 +20,7 @@ impl PutCoordinator {
     pub fn on_asked(&mut self, now: Millis, question: &Question) -> Millis {
         let until = match &question.ask {
             Ask::Resolve(siblings) => resolve_by(now, self.deadline, &question.binding, siblings),
-            Ask::Validate(_) => judge_by(now, self.deadline),
+            Ask::Validate(_) | Ask::Apply { .. } | Ask::View(_) => judge_by(now, self.deadline),
         };
         self.slice = (now, until);
         until
@@ -147,8 +147,8 @@ fn refusal(answer: Answer) -> Result<(), PutError> {
             message: shown(&message),
         }),
         Answer::Failed(failure) => Err(PutError::Unvalidated(failure.to_string())),
-        Answer::Resolved { .. } => Err(PutError::Unvalidated(
-            "a resolver answered instead".to_owned(),
-        )),
+        Answer::Resolved { .. } | Answer::Applied { .. } | Answer::Viewed { .. } => Err(
+            PutError::Unvalidated("a resolver answered instead".to_owned()),
+        ),
     }
 }

@@ -1,0 +1,79 @@
+//! The properties that are fixed when a bucket is created, and their encoding.
+//!
+//! A release that does not know them would misread the bucket's keys. So a row that has one gets a tag of its own
+//! (`metadata::row`), which such a release keeps and passes on without seeing a bucket in it.
+//!
+//! Invariant: a bucket without these properties is encoded as in earlier releases.
+
+use super::{Properties, PropertiesError};
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::limits::PLUGIN_NAME_BYTES_MAX;
+
+/// The cluster version from which a bucket may have a type.
+pub const DATA_TYPES_SINCE: u32 = 6;
+
+/// The data type of a bucket. The bucket's resolver is the plugin that defines it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DataType {
+    /// The name of that plugin.
+    pub name: String,
+    /// Whether each operation has its request id as actor, so that any retry counts once.
+    pub is_exact: bool,
+}
+
+const TYPED: u8 = 1;
+const EXACT: u8 = 2;
+const KNOWN: u8 = TYPED | EXACT;
+
+impl Properties {
+    /// Whether the bucket has a type with exact operations.
+    pub fn is_exact(&self) -> bool {
+        self.data_type
+            .as_ref()
+            .is_some_and(|data_type| data_type.is_exact)
+    }
+
+    /// Whether any of the fixed properties is set.
+    pub fn has_fixed(&self) -> bool {
+        self.fixed_flags() != 0
+    }
+
+    pub fn encode_fixed(&self, writer: &mut Writer) {
+        writer.byte(self.fixed_flags());
+        if let Some(data_type) = &self.data_type {
+            writer.bytes(data_type.name.as_bytes());
+        }
+    }
+
+    /// Fails with `Unknown` for a property of a later release.
+    pub fn decode_fixed(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
+        let flags = reader.byte()?;
+        if flags & !KNOWN != 0 {
+            return Err(DecodeError::Unknown("bucket property"));
+        }
+        if flags & TYPED != 0 {
+            self.data_type = Some(DataType {
+                name: reader.text("a bucket's type", PLUGIN_NAME_BYTES_MAX)?,
+                is_exact: flags & EXACT != 0,
+            });
+        }
+        if flags == 0 || flags != self.fixed_flags() || self.check().is_err() {
+            return Err(DecodeError::Malformed("a bucket's fixed properties"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_type(&self) -> Result<(), PropertiesError> {
+        match &self.data_type {
+            Some(data_type) if self.policy.resolver().is_none() => {
+                Err(PropertiesError::TypeWithoutPlugin(data_type.name.clone()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn fixed_flags(&self) -> u8 {
+        let bit = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
+        bit(self.data_type.is_some(), TYPED) | bit(self.is_exact(), EXACT)
+    }
+}
