@@ -1,8 +1,8 @@
-"""Holds docs/errors.md to the code.
+"""Holds docs/errors.md to the places where the server builds its errors.
 
-A reason is a string of capitals in the server's sources, outside of tests. The page must have a row for each, and no other row.
-Where the gRPC code or the outcome stands next to the reason in the source, the row must name it too. Codes that are chosen
-elsewhere, and the meanings, are not checked.
+The tables of reasons are generated from src/server/src/reason.rs by the test `error_reference`. This checks the rest: every
+reason is sent somewhere, and every numbered code has a row. Where the gRPC code or the outcome stands next to a reason in the
+source, the reason's row must name it too. Codes that are chosen elsewhere, and the meanings, are not checked.
 """
 
 import re
@@ -11,22 +11,22 @@ from pages import REPOSITORY
 
 PAGE = "docs/errors.md"
 STATUS = REPOSITORY / "src/server/src/status.rs"
-SOURCES = [
-    *sorted((REPOSITORY / "src/server/src").rglob("*.rs")),
+REASONS = REPOSITORY / "src/server/src/reason.rs"
+SERVER = sorted((REPOSITORY / "src/server/src").rglob("*.rs"))
+# Error types of other crates that name their own reasons.
+NAMING = [
     REPOSITORY / "src/security/src/caller.rs",
     REPOSITORY / "src/sandbox/src/upload_error.rs",
     REPOSITORY / "src/core/src/reconcile/answer.rs",
 ]
-# Strings of capitals that are not reasons: an outcome in the audit log, HTTP methods, and names of variables and signals.
-OTHER = re.compile(r"ABANDONED|GET|HEAD|PUT|POST|DELETE|OPTIONS|(REJOIN|CARGO|RUST|OTEL|NOTIFY)_\w*|OUT_DIR|SIG[A-Z]+")
 
-REASON = re.compile(
+USE = re.compile(
     r"""(?: Code::(?P<code>\w+),\s* | \b(?P<constructor>\w+)\(\s* )?
-        "(?P<reason>[A-Z][A-Z_]{2,}|[PR]\d{3})"
-        (?: ,\s*(?:Some\()?"(?P<outcome>not-stored|unknown)" )?""",
+        \bReason::(?P<variant>[A-Z][a-z]\w*)
+        (?: ,\s*(?:Some\()?Outcome::(?P<outcome>\w+) )?""",
     re.VERBOSE,
 )
-CONSTRUCTOR = re.compile(r'fn (\w+)\(reason: &str[^{]*\{\s*new\(Code::(\w+), reason, Some\("([\w-]+)"\)')
+CONSTRUCTOR = re.compile(r"fn (\w+)\(reason: Reason[^{]*\{\s*new\(\s*Code::(\w+),\s*reason,\s*Some\(Outcome::(\w+)\)")
 
 
 def without_tests(path):
@@ -34,16 +34,22 @@ def without_tests(path):
     return "" if is_test else re.split(r"#\[cfg\(test\)\]\nmod \w+ \{", path.read_text())[0]
 
 
+def separated(name, separator):
+    return re.sub(r"(?<=.)([A-Z])", separator + r"\1", name or "")
+
+
 def in_code():
     """For each reason, the codes and outcomes that are written next to it."""
     constructors = {name: (code, outcome) for name, code, outcome in CONSTRUCTOR.findall(STATUS.read_text())}
-    reasons = {}
-    for path in SOURCES:
-        for found in REASON.finditer(without_tests(path)):
-            if not OTHER.fullmatch(found["reason"]):
-                code, outcome = constructors.get(found["constructor"], (found["code"], found["outcome"]))
-                code = code and re.sub(r"(?<=.)([A-Z])", r"_\1", code).upper()
-                reasons.setdefault(found["reason"], set()).update(filter(None, (code, outcome)))
+    names = dict(re.findall(r'^ +(\w+) = "(\w+)", \[', REASONS.read_text(), re.MULTILINE))
+    reasons = {
+        name: set() for path in NAMING for name in re.findall(r'"([A-Z][A-Z_]{2,}|[PR]\d{3})"', without_tests(path))
+    }
+    for path in SERVER:
+        for found in USE.finditer(without_tests(path)):
+            code, outcome = constructors.get(found["constructor"], (found["code"], found["outcome"]))
+            words = (separated(code, "_").upper(), separated(outcome, "-").lower())
+            reasons.setdefault(names[found["variant"]], set()).update(filter(None, words))
     return reasons
 
 
@@ -57,7 +63,7 @@ def differences():
     code, page = in_code(), on_page()
     for reason in sorted(code.keys() | page.keys()):
         if reason not in page:
-            yield f"{PAGE} has no row for {reason}; if that is not a reason, add it to OTHER in docs/site/errors.py"
+            yield f"{PAGE} has no row for {reason}"
         elif reason not in code:
             yield f"{PAGE} has a row for {reason}, which the server never sends"
         elif lacking := code[reason] - page[reason]:

@@ -19,6 +19,7 @@ pub mod node;
 pub mod ops;
 pub mod peers;
 pub mod plugins;
+pub mod reason;
 pub mod runtime;
 pub mod server;
 pub mod shard;

@@ -5,6 +5,7 @@
 //!
 //! Invariant: a status without `outcome: unknown` means that nothing was stored.
 
+use crate::reason::{Outcome, Reason};
 use rejoin_core::coordinator::request::{GetError, PutError, UnknownCause};
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::escape::escape;
@@ -28,12 +29,22 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 const DOMAIN: &str = "rejoin";
 
 /// A status with its reason, and for a write its outcome.
-pub(crate) fn new(code: Code, reason: &str, outcome: Option<&str>, error: impl ToString) -> Status {
+pub(crate) fn new(
+    code: Code,
+    reason: Reason,
+    outcome: Option<Outcome>,
+    error: impl ToString,
+) -> Status {
+    named(code, reason.as_str(), outcome, error)
+}
+
+/// The same for an error type that has its own numbered codes.
+fn named(code: Code, name: &str, outcome: Option<Outcome>, error: impl ToString) -> Status {
     let metadata: HashMap<String, String> = outcome
-        .map(|outcome| ("outcome".to_owned(), outcome.to_owned()))
+        .map(|outcome| ("outcome".to_owned(), outcome.as_str().to_owned()))
         .into_iter()
         .collect();
-    let details = ErrorDetails::with_error_info(reason, DOMAIN, metadata);
+    let details = ErrorDetails::with_error_info(name, DOMAIN, metadata);
     Status::with_error_details(code, shortened(error.to_string()), details)
 }
 
@@ -48,40 +59,45 @@ fn shortened(mut message: String) -> String {
 }
 
 /// An invalid request; a retry cannot succeed.
-pub fn invalid(reason: &str, error: impl ToString) -> Status {
-    new(Code::InvalidArgument, reason, Some("not-stored"), error)
+pub fn invalid(reason: Reason, error: impl ToString) -> Status {
+    new(
+        Code::InvalidArgument,
+        reason,
+        Some(Outcome::NotStored),
+        error,
+    )
 }
 
 /// The requested item does not exist.
-pub fn missing(reason: &str, error: impl ToString) -> Status {
-    new(Code::NotFound, reason, Some("not-stored"), error)
+pub fn missing(reason: Reason, error: impl ToString) -> Status {
+    new(Code::NotFound, reason, Some(Outcome::NotStored), error)
 }
 
 pub fn of_request(error: RequestDecodeError) -> Status {
     let reason = match &error {
-        RequestDecodeError::Name(_) => "BAD_NAME",
-        RequestDecodeError::Version(_) => "BAD_VALUE",
-        RequestDecodeError::Context(_) => "BAD_CONTEXT",
-        RequestDecodeError::Number(PropertiesDecodeError::Choice { .. }) => "BAD_ACK",
-        RequestDecodeError::Number(_) => "BAD_QUORUM",
-        RequestDecodeError::Ttl(_) => "BAD_TTL",
-        RequestDecodeError::Condition { .. } => "BAD_CONDITION",
+        RequestDecodeError::Name(_) => Reason::BadName,
+        RequestDecodeError::Version(_) => Reason::BadValue,
+        RequestDecodeError::Context(_) => Reason::BadContext,
+        RequestDecodeError::Number(PropertiesDecodeError::Choice { .. }) => Reason::BadAck,
+        RequestDecodeError::Number(_) => Reason::BadQuorum,
+        RequestDecodeError::Ttl(_) => Reason::BadTtl,
+        RequestDecodeError::Condition { .. } => Reason::BadCondition,
     };
     invalid(reason, error)
 }
 
 pub fn of_page(error: PageDecodeError) -> Status {
     let reason = match &error {
-        PageDecodeError::Name(_) => "BAD_NAME",
-        PageDecodeError::Prefix { .. } => "BAD_PREFIX",
-        PageDecodeError::Size { .. } => "BAD_PAGE_SIZE",
-        PageDecodeError::Token(_) => "BAD_PAGE_TOKEN",
+        PageDecodeError::Name(_) => Reason::BadName,
+        PageDecodeError::Prefix { .. } => Reason::BadPrefix,
+        PageDecodeError::Size { .. } => Reason::BadPageSize,
+        PageDecodeError::Token(_) => Reason::BadPageToken,
     };
     invalid(reason, error)
 }
 
 pub fn of_properties(error: PropertiesDecodeError) -> Status {
-    invalid("BAD_PROPERTIES", error)
+    invalid(Reason::BadProperties, error)
 }
 
 pub fn of_get(error: GetError) -> Status {
@@ -90,18 +106,20 @@ pub fn of_get(error: GetError) -> Status {
 
 /// The get before a conditional put failed, so nothing was put.
 pub fn of_condition(error: GetError) -> Status {
-    of_read(error, Some("not-stored"))
+    of_read(error, Some(Outcome::NotStored))
 }
 
-fn of_read(error: GetError, outcome: Option<&str>) -> Status {
+fn of_read(error: GetError, outcome: Option<Outcome>) -> Status {
     let (code, reason) = match &error {
-        GetError::NoSuchBucket(_) => (Code::NotFound, "NO_SUCH_BUCKET"),
-        GetError::Quorum(_) => (Code::InvalidArgument, "BAD_QUORUM"),
-        GetError::TooFewReplicas { .. } => (Code::Unavailable, "TOO_FEW_REPLICAS"),
-        GetError::TooFewPrimaries { .. } => (Code::Unavailable, "TOO_FEW_PRIMARIES"),
-        GetError::Deadline { .. } | GetError::NoAnswer => (Code::DeadlineExceeded, "DEADLINE"),
-        GetError::Overloaded { .. } => (Code::ResourceExhausted, "OVERLOADED"),
-        GetError::Stopping => (Code::Unavailable, "STOPPING"),
+        GetError::NoSuchBucket(_) => (Code::NotFound, Reason::NoSuchBucket),
+        GetError::Quorum(_) => (Code::InvalidArgument, Reason::BadQuorum),
+        GetError::TooFewReplicas { .. } => (Code::Unavailable, Reason::TooFewReplicas),
+        GetError::TooFewPrimaries { .. } => (Code::Unavailable, Reason::TooFewPrimaries),
+        GetError::Deadline { .. } | GetError::NoAnswer => {
+            (Code::DeadlineExceeded, Reason::Deadline)
+        }
+        GetError::Overloaded { .. } => (Code::ResourceExhausted, Reason::Overloaded),
+        GetError::Stopping => (Code::Unavailable, Reason::Stopping),
     };
     new(code, reason, outcome, error)
 }
@@ -109,33 +127,59 @@ fn of_read(error: GetError, outcome: Option<&str>) -> Status {
 /// A failed restore; some owners may have stored the record.
 pub fn of_restore(error: RestoreError) -> Status {
     let (code, reason, outcome) = match &error {
-        RestoreError::NoSuchBucket(_) => (Code::NotFound, "NO_SUCH_BUCKET", "not-stored"),
-        RestoreError::Overloaded => (Code::ResourceExhausted, "OVERLOADED", "not-stored"),
-        RestoreError::Unreachable { .. } => (Code::Unavailable, "NOT_RESTORED", "not-stored"),
-        RestoreError::Refused { .. } => (Code::Unavailable, "NOT_RESTORED", "unknown"),
-        RestoreError::Stopping { .. } => (Code::Unavailable, "STOPPING", "unknown"),
-        RestoreError::Silent { .. } => (Code::DeadlineExceeded, "NOT_RESTORED", "unknown"),
+        RestoreError::NoSuchBucket(_) => (Code::NotFound, Reason::NoSuchBucket, Outcome::NotStored),
+        RestoreError::Overloaded => (
+            Code::ResourceExhausted,
+            Reason::Overloaded,
+            Outcome::NotStored,
+        ),
+        RestoreError::Unreachable { .. } => {
+            (Code::Unavailable, Reason::NotRestored, Outcome::NotStored)
+        }
+        RestoreError::Refused { .. } => (Code::Unavailable, Reason::NotRestored, Outcome::Unknown),
+        RestoreError::Stopping { .. } => (Code::Unavailable, Reason::Stopping, Outcome::Unknown),
+        RestoreError::Silent { .. } => (
+            Code::DeadlineExceeded,
+            Reason::NotRestored,
+            Outcome::Unknown,
+        ),
     };
     new(code, reason, Some(outcome), error)
 }
 
 pub fn of_put(error: PutError) -> Status {
     let (code, reason, outcome) = match &error {
-        PutError::NoSuchBucket(_) => (Code::NotFound, "NO_SUCH_BUCKET", "not-stored"),
-        PutError::Quorum(_) => (Code::InvalidArgument, "BAD_QUORUM", "not-stored"),
-        PutError::Version(_) => (Code::InvalidArgument, "BAD_VALUE", "not-stored"),
+        PutError::NoSuchBucket(_) => (Code::NotFound, Reason::NoSuchBucket, Outcome::NotStored),
+        PutError::Quorum(_) => (Code::InvalidArgument, Reason::BadQuorum, Outcome::NotStored),
+        PutError::Version(_) => (Code::InvalidArgument, Reason::BadValue, Outcome::NotStored),
         PutError::Refused { .. } => (
             Code::FailedPrecondition,
-            "REFUSED_BY_VALIDATOR",
-            "not-stored",
+            Reason::RefusedByValidator,
+            Outcome::NotStored,
         ),
-        PutError::Unvalidated(_) => (Code::FailedPrecondition, "VALIDATOR_FAILED", "not-stored"),
-        PutError::TooLarge(_) => (Code::ResourceExhausted, "OBJECT_TOO_LARGE", "not-stored"),
-        PutError::DiskFull(_) => (Code::ResourceExhausted, "DISK_FULL", "not-stored"),
-        PutError::NotStored(_) => (Code::Unavailable, "NOT_STORED", "not-stored"),
-        PutError::Overloaded { .. } => (Code::ResourceExhausted, "OVERLOADED", "not-stored"),
+        PutError::Unvalidated(_) => (
+            Code::FailedPrecondition,
+            Reason::ValidatorFailed,
+            Outcome::NotStored,
+        ),
+        PutError::TooLarge(_) => (
+            Code::ResourceExhausted,
+            Reason::ObjectTooLarge,
+            Outcome::NotStored,
+        ),
+        PutError::DiskFull(_) => (
+            Code::ResourceExhausted,
+            Reason::DiskFull,
+            Outcome::NotStored,
+        ),
+        PutError::NotStored(_) => (Code::Unavailable, Reason::NotStored, Outcome::NotStored),
+        PutError::Overloaded { .. } => (
+            Code::ResourceExhausted,
+            Reason::Overloaded,
+            Outcome::NotStored,
+        ),
         PutError::Unknown { cause, .. } | PutError::Unheard { cause, .. } => {
-            (of_cause(*cause), "OUTCOME_UNKNOWN", "unknown")
+            (of_cause(*cause), Reason::OutcomeUnknown, Outcome::Unknown)
         }
     };
     new(code, reason, Some(outcome), error)
@@ -158,7 +202,7 @@ pub fn of_upload(error: UploadError) -> Status {
         error if error.is_hosts_fault() => Code::Internal,
         _ => Code::InvalidArgument,
     };
-    new(code, error.code(), Some("not-stored"), &error)
+    named(code, error.code(), Some(Outcome::NotStored), &error)
 }
 
 /// A binding whose law check did not finish. With very much fuel, a resolver that loops meets the clock on every attempt.
@@ -166,7 +210,7 @@ pub fn unchecked(error: &UploadError) -> Status {
     let text = format!(
         "{error}. If this repeats, grant less fuel, or bind it with merge-on-put off, which needs no check"
     );
-    new(Code::Internal, error.code(), Some("not-stored"), text)
+    named(Code::Internal, error.code(), Some(Outcome::NotStored), text)
 }
 
 /// A resolver that may not decide what is stored.
@@ -176,19 +220,24 @@ pub fn unlawful(finding: &str) -> Status {
     );
     new(
         Code::FailedPrecondition,
-        "UNLAWFUL_RESOLVER",
-        Some("not-stored"),
+        Reason::UnlawfulResolver,
+        Some(Outcome::NotStored),
         error,
     )
 }
 
 pub fn of_storage(error: StorageError) -> Status {
-    new(Code::Internal, "STORAGE", None, error)
+    new(Code::Internal, Reason::Storage, None, error)
 }
 
 /// A limit on the number of items is reached.
-pub fn too_many(reason: &str, error: impl ToString) -> Status {
-    new(Code::ResourceExhausted, reason, Some("not-stored"), error)
+pub fn too_many(reason: Reason, error: impl ToString) -> Status {
+    new(
+        Code::ResourceExhausted,
+        reason,
+        Some(Outcome::NotStored),
+        error,
+    )
 }
 
 /// The condition of a put does not hold; `found` is machine-readable detail beside the outcome.
@@ -198,8 +247,8 @@ pub fn condition_failed<const FACTS: usize>(
 ) -> Status {
     let facts = found.map(|(name, value)| (name.to_owned(), value));
     let mut metadata = HashMap::from(facts);
-    metadata.insert("outcome".to_owned(), "not-stored".to_owned());
-    let details = ErrorDetails::with_error_info("CONDITION_FAILED", DOMAIN, metadata);
+    metadata.insert("outcome".to_owned(), Outcome::NotStored.as_str().to_owned());
+    let details = ErrorDetails::with_error_info(Reason::ConditionFailed.as_str(), DOMAIN, metadata);
     Status::with_error_details(Code::FailedPrecondition, error.to_string(), details)
 }
 
@@ -209,15 +258,15 @@ pub fn not_empty(bucket: &BucketName, key: &[u8]) -> Status {
     let error = format!(
         "bucket {bucket} still holds keys, e.g. `{key}`; delete them, or pass `force` to remove it with all of them"
     );
-    let (code, reason) = (Code::FailedPrecondition, "BUCKET_NOT_EMPTY");
-    new(code, reason, Some("not-stored"), error)
+    let (code, reason) = (Code::FailedPrecondition, Reason::BucketNotEmpty);
+    new(code, reason, Some(Outcome::NotStored), error)
 }
 
 /// A batch whose deadline passed with `unanswered` requests still in flight.
 pub fn batch_timeout(unanswered: usize) -> Status {
     let error = format!("the batch's deadline passed; {}", not_answered(unanswered));
     let outcome = Some(outcome_of_rest(unanswered));
-    new(Code::DeadlineExceeded, "DEADLINE", outcome, error)
+    new(Code::DeadlineExceeded, Reason::Deadline, outcome, error)
 }
 
 /// A batch whose client sends nothing, with `unanswered` requests still in flight.
@@ -227,17 +276,17 @@ pub fn batch_idle(unanswered: usize) -> Status {
         not_answered(unanswered)
     );
     let outcome = Some(outcome_of_rest(unanswered));
-    new(Code::Cancelled, "BATCH_IDLE", outcome, error)
+    new(Code::Cancelled, Reason::BatchIdle, outcome, error)
 }
 
 fn not_answered(count: usize) -> String {
     format!("{count} requests were taken up and not answered, and what they put may be stored")
 }
 
-fn outcome_of_rest(unanswered: usize) -> &'static str {
+fn outcome_of_rest(unanswered: usize) -> Outcome {
     match unanswered {
-        0 => "not-stored",
-        _ => "unknown",
+        0 => Outcome::NotStored,
+        _ => Outcome::Unknown,
     }
 }
 
@@ -248,8 +297,8 @@ pub fn too_many_batches() -> Status {
     );
     new(
         Code::ResourceExhausted,
-        "OVERLOADED",
-        Some("not-stored"),
+        Reason::Overloaded,
+        Some(Outcome::NotStored),
         error,
     )
 }
@@ -259,7 +308,7 @@ pub fn too_many_requests() -> Status {
     let error = format!(
         "this connection has {REQUESTS_PER_CONNECTION_MAX} requests under way, as the settings of HTTP/2 told it; wait for one of them, or open another connection"
     );
-    too_many("OVERLOADED", error)
+    too_many(Reason::Overloaded, error)
 }
 
 /// The listener timed out a request. For a write, the status does not claim that nothing was stored.
@@ -268,26 +317,26 @@ pub fn too_slow(stall_timeout: Duration, only_reads: bool) -> Status {
         "no answer was made within {} s; what was asked for may still be done",
         stall_timeout.as_secs()
     );
-    expired(error, (!only_reads).then_some("unknown"))
+    expired(error, (!only_reads).then_some(Outcome::Unknown))
 }
 
 /// A deadline that has passed.
-pub fn expired(error: impl ToString, outcome: Option<&str>) -> Status {
-    new(Code::DeadlineExceeded, "DEADLINE", outcome, error)
+pub fn expired(error: impl ToString, outcome: Option<Outcome>) -> Status {
+    new(Code::DeadlineExceeded, Reason::Deadline, outcome, error)
 }
 
 /// Adds a reason to the gRPC library's status for an unreadable message; `None` for other statuses. Such a message was not
 /// processed. Malformed bytes are the sender's fault, and a retry cannot succeed.
 pub fn of_bare(bare: &Status) -> Option<Status> {
     let (code, reason) = match bare.code() {
-        Code::OutOfRange => (Code::OutOfRange, "MESSAGE_TOO_LARGE"),
-        Code::Internal => (Code::InvalidArgument, "BAD_MESSAGE"),
+        Code::OutOfRange => (Code::OutOfRange, Reason::MessageTooLarge),
+        Code::Internal => (Code::InvalidArgument, Reason::BadMessage),
         // No service has the path, and the libraries report only the code.
         Code::Unimplemented if bare.message().is_empty() => return Some(no_such_method()),
-        Code::Unimplemented => (Code::Unimplemented, "NOT_SUPPORTED"),
+        Code::Unimplemented => (Code::Unimplemented, Reason::NotSupported),
         _ => return None,
     };
-    let outcome = Some("not-stored");
+    let outcome = Some(Outcome::NotStored);
     let mut reasoned = new(code, reason, outcome, bare.message());
     for (name, value) in bare.metadata().as_ref() {
         reasoned.metadata_mut().as_mut().append(name, value.clone());
@@ -300,11 +349,16 @@ pub fn of_restored_part(bare: &Status) -> Status {
     match bare.code() {
         Code::Internal => new(
             Code::InvalidArgument,
-            "BAD_MESSAGE",
-            Some("unknown"),
+            Reason::BadMessage,
+            Some(Outcome::Unknown),
             bare.message(),
         ),
-        code => new(code, "NOT_RESTORED", Some("unknown"), bare.message()),
+        code => new(
+            code,
+            Reason::NotRestored,
+            Some(Outcome::Unknown),
+            bare.message(),
+        ),
     }
 }
 
@@ -327,49 +381,64 @@ pub fn of_item(status: &Status) -> ItemError {
 pub fn of_too_early(error: TooEarly) -> Status {
     new(
         Code::FailedPrecondition,
-        "CLUSTER_VERSION",
-        Some("not-stored"),
+        Reason::ClusterVersion,
+        Some(Outcome::NotStored),
         error,
     )
 }
 
 /// A request stream that the stopping node ends; the requests that it accepted have been answered.
-pub fn stopping(outcome: &str) -> Status {
+pub fn stopping(outcome: Outcome) -> Status {
     let error = "this node is stopping and takes nothing more; go on at another node";
-    new(Code::Unavailable, "STOPPING", Some(outcome), error)
+    new(Code::Unavailable, Reason::Stopping, Some(outcome), error)
 }
 
 /// A node that knows no cluster knows no buckets.
 pub fn no_cluster() -> Status {
     let error = "this node has not found its cluster yet; look at its seeds and its join token, or ask a member";
-    new(Code::Unavailable, "NO_CLUSTER", Some("not-stored"), error)
+    new(
+        Code::Unavailable,
+        Reason::NoCluster,
+        Some(Outcome::NotStored),
+        error,
+    )
 }
 
 /// The node cannot collect its metrics now.
 pub fn no_metrics(error: impl ToString) -> Status {
-    new(Code::Unavailable, "NO_METRICS", None, error.to_string())
+    new(
+        Code::Unavailable,
+        Reason::NoMetrics,
+        None,
+        error.to_string(),
+    )
 }
 
 /// A bucket that the cluster does not have.
 pub fn no_such_bucket(name: &BucketName) -> Status {
     let error = format!("there is no bucket {name}; create it with `rejoin bucket create {name}`");
-    missing("NO_SUCH_BUCKET", error)
+    missing(Reason::NoSuchBucket, error)
 }
 
 /// A failure of this node that has no type of its own, before it did anything.
 pub fn internal(error: String) -> Status {
-    new(Code::Internal, "NODE", Some("not-stored"), error)
+    new(
+        Code::Internal,
+        Reason::Node,
+        Some(Outcome::NotStored),
+        error,
+    )
 }
 
 /// The same in the middle of an operation, which may have taken effect.
 pub fn broken(error: impl ToString) -> Status {
-    new(Code::Internal, "NODE", Some("unknown"), error)
+    new(Code::Internal, Reason::Node, Some(Outcome::Unknown), error)
 }
 
 /// An HTTP request that is not gRPC.
 pub fn not_grpc() -> Status {
     let error = "this path is a gRPC method: POST with the content type application/grpc; for JSON see /v1/openapi.json";
-    invalid("NOT_GRPC", error)
+    invalid(Reason::NotGrpc, error)
 }
 
 /// A request that came without the budget of its connection.
@@ -382,34 +451,44 @@ pub fn body_too_large(what: &str, bytes_max: usize) -> Status {
     let error = format!("{what} has more than {bytes_max} bytes; send less");
     new(
         Code::OutOfRange,
-        "MESSAGE_TOO_LARGE",
-        Some("not-stored"),
+        Reason::MessageTooLarge,
+        Some(Outcome::NotStored),
         error,
     )
 }
 
 /// A request that is refused whoever sends it.
-pub fn forbidden(reason: &str, error: impl ToString) -> Status {
-    new(Code::PermissionDenied, reason, Some("not-stored"), error)
+pub fn forbidden(reason: Reason, error: impl ToString) -> Status {
+    new(
+        Code::PermissionDenied,
+        reason,
+        Some(Outcome::NotStored),
+        error,
+    )
 }
 
 /// A path that no service of this listener has.
 pub fn no_such_method() -> Status {
     let error = "this node has no such method on this port; its services are listed by reflection, e.g. `grpcurl -plaintext HOST:PORT list`";
-    let outcome = Some("not-stored");
-    new(Code::Unimplemented, "NO_SUCH_METHOD", outcome, error)
+    let outcome = Some(Outcome::NotStored);
+    new(Code::Unimplemented, Reason::NoSuchMethod, outcome, error)
 }
 
 /// A method without an access rule.
 pub fn no_rule() -> Status {
     let error = "this request has no rule that says who may send it, so nobody may";
-    let outcome = Some("not-stored");
-    new(Code::PermissionDenied, "NO_RULE", outcome, error)
+    let outcome = Some(Outcome::NotStored);
+    new(Code::PermissionDenied, Reason::NoRule, outcome, error)
 }
 
 /// An operation that the current state of the cluster does not allow.
-pub fn not_now(reason: &str, error: impl ToString) -> Status {
-    new(Code::FailedPrecondition, reason, Some("not-stored"), error)
+pub fn not_now(reason: Reason, error: impl ToString) -> Status {
+    new(
+        Code::FailedPrecondition,
+        reason,
+        Some(Outcome::NotStored),
+        error,
+    )
 }
 
 /// A caller that is unknown, or lacks the role; `role` and `bucket` are machine-readable details.
@@ -419,7 +498,7 @@ pub fn of_refusal(refusal: &AccessRefusal) -> Status {
         false => Code::PermissionDenied,
     };
     let facts = [
-        ("outcome", Some("not-stored")),
+        ("outcome", Some(Outcome::NotStored.as_str())),
         ("role", refusal.role()),
         ("bucket", refusal.bucket()),
     ];
@@ -435,5 +514,10 @@ pub fn of_audit(error: AuditError) -> Status {
     let error = format!(
         "nothing was done, because the audit log of this node cannot be written: {error}; make room where it lies, or ask another node"
     );
-    new(Code::Unavailable, "AUDIT", Some("not-stored"), error)
+    new(
+        Code::Unavailable,
+        Reason::Audit,
+        Some(Outcome::NotStored),
+        error,
+    )
 }

@@ -59,6 +59,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 ///
 /// The slices above `node` share two things: all of them call or check plugins, and `buckets` and `conflicts` list keys as `kv` does.
 const SERVER: &[&[&str]] = &[
+    &["reason"],
     &["config", "status", "telemetry"],
     &["admission", "runtime"],
     &["peers"],

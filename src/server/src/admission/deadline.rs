@@ -7,6 +7,7 @@
 //! batch may have longer, each of its requests may not.
 
 use super::pauses::Arrival;
+use crate::reason::Reason;
 use crate::status::{self, invalid};
 use rejoin_core::coordinator::request::PutError;
 use rejoin_core::limits::{DEADLINE_DEFAULT_MS, DEADLINE_MAX_MS};
@@ -53,11 +54,11 @@ pub fn asked_ms(metadata: &MetadataMap) -> Result<Option<u64>, Status> {
     let text = header.to_str().unwrap_or_default();
     let Some(asked_us) = parse_us(text) else {
         let error = format!("the deadline {text:?} is not one; gRPC writes it as `5S` or `250m`");
-        return Err(invalid("BAD_DEADLINE", error));
+        return Err(invalid(Reason::BadDeadline, error));
     };
     if asked_us == 0 {
         let error = format!("the deadline is 0; give 1 ms to {DEADLINE_MAX_MS} ms, or none");
-        return Err(invalid("BAD_DEADLINE", error));
+        return Err(invalid(Reason::BadDeadline, error));
     }
     Ok(Some(asked_us.div_ceil(1000)))
 }

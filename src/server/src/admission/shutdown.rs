@@ -6,6 +6,7 @@
 //!
 //! Invariant: a body passes on every byte that arrived before its end, and changes none.
 
+use crate::reason::Outcome;
 use crate::status;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -69,11 +70,11 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let path = request.uri().path();
         let outcome = match path.ends_with("/Restore") {
-            true => "unknown", // Applies to earlier records; a repeated restore finds them done.
-            false => "not-stored",
+            true => Outcome::Unknown, // Applies to earlier records; a repeated restore finds them done.
+            false => Outcome::NotStored,
         };
         let is_cut = CUT.contains(&path);
-        let cut = is_cut.then(|| ending(self.stopping.clone(), "unknown", Ends::AtOnce));
+        let cut = is_cut.then(|| ending(self.stopping.clone(), Outcome::Unknown, Ends::AtOnce));
         let ends = ending(self.stopping.clone(), outcome, Ends::WhenItWaits);
         let answering = self.inner.call(request.map(ends));
         Box::pin(async move {
@@ -89,7 +90,7 @@ where
 /// Wraps a body so that it ends with the node.
 fn ending(
     mut stopping: watch::Receiver<bool>,
-    outcome: &'static str,
+    outcome: Outcome,
     ends: Ends,
 ) -> impl FnOnce(Body) -> Body {
     move |body| {
@@ -115,7 +116,7 @@ enum Ends {
 /// A request or response body that ends when the node stops.
 struct ClosingBody {
     body: Body,
-    outcome: &'static str,
+    outcome: Outcome,
     ends: Ends,
     stopped: Fuse<BoxFuture<'static, ()>>,
 }

@@ -7,6 +7,7 @@
 use crate::kv::listing;
 use crate::node::lookup;
 use crate::plugins::host::PluginHost;
+use crate::reason::{Outcome, Reason};
 use crate::status;
 use bytes::Bytes;
 use rejoin_core::bucket::Binding;
@@ -43,7 +44,7 @@ pub async fn page(
     lookup::known_bucket(node, &asked.bucket)?;
     let Ok(turn) = Arc::clone(&host.guests.dry_run).try_lock_owned() else {
         let error = "this node makes a dry run already; retry after a pause, or at another node";
-        return Err(status::too_many("DRY_RUN", error));
+        return Err(status::too_many(Reason::DryRun, error));
     };
     let turn = Arc::new(turn);
     let until = Instant::now() + Duration::from_millis(timeout_ms);
@@ -56,7 +57,7 @@ pub async fn page(
     }
     node.snapshot().scale(&mut binding);
     let staged = host.plugins.stage(binding.digest).await;
-    staged.map_err(|error| status::missing("NO_SUCH_PLUGIN", format!("{error:#}")))?;
+    staged.map_err(|error| status::missing(Reason::NoSuchPlugin, format!("{error:#}")))?;
     let partitions = node.snapshot().placement.partitions();
     let listed = proto::ListKeysRequest {
         bucket: asked.bucket,
@@ -72,11 +73,11 @@ pub async fn page(
     };
     for key in page.keys {
         let key = Key::new(listed.bucket.clone(), key);
-        let key = key.map_err(|error| status::invalid("BAD_NAME", error))?;
+        let key = key.map_err(|error| status::invalid(Reason::BadName, error))?;
         let Some(left) = until.checked_duration_since(Instant::now()) else {
             let error =
                 "the deadline passed before all keys of the page were judged; ask for fewer";
-            return Err(status::expired(error, Some("not-stored")));
+            return Err(status::expired(error, Some(Outcome::NotStored)));
         };
         let word = judge(host, &binding, key, left, &turn).await?;
         response.keys_judged += 1;

@@ -11,6 +11,7 @@ use crate::membership::handle::MembershipError;
 use crate::node::lookup::{bucket_name, known_bucket};
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
+use crate::reason::Reason;
 use crate::status;
 use rejoin_core::bucket::{Binding, Policy, Properties};
 use rejoin_core::metadata::catalog::Catalog;
@@ -239,7 +240,7 @@ impl BucketsService {
             "n is {}, but the cluster has {nodes} nodes; give 1 to {nodes}",
             properties.n
         );
-        Err(status::invalid("BAD_PROPERTIES", error))
+        Err(status::invalid(Reason::BadProperties, error))
     }
 }
 

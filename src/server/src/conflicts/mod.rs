@@ -12,6 +12,7 @@ use crate::kv::watch::watch;
 use crate::node::{Node, lookup};
 use crate::peers::client::client;
 use crate::plugins::host::PluginHost;
+use crate::reason::Reason;
 use crate::status;
 use bytes::Bytes;
 use claims::Claims;
@@ -126,7 +127,7 @@ impl Inbox for InboxService {
         let lease_ms = lease_ms.unwrap_or(CLAIM_MS_DEFAULT);
         if !(1..=CLAIM_OWNER_BYTES_MAX).contains(&owner.len()) || lease_ms > CLAIM_MS_MAX {
             return Err(status::invalid(
-                "BAD_CLAIM",
+                Reason::BadClaim,
                 format!(
                     "give an owner of 1 to {CLAIM_OWNER_BYTES_MAX} bytes, and a lease of at most {CLAIM_MS_MAX} ms"
                 ),
@@ -147,19 +148,19 @@ impl Inbox for InboxService {
         };
         let Some(lease) = self.lease(&entry.key, request, deadline).await else {
             return Err(status::not_now(
-                "NO_PRIMARY",
+                Reason::NoPrimary,
                 "the primary that holds the claims of this key did not answer; retry",
             ));
         };
         match lease.owner.as_str() {
             "" if lease_ms > 0 => Err(status::too_many(
-                "TOO_MANY_CLAIMS",
+                Reason::TooManyClaims,
                 format!(
                     "a node holds {CLAIMS_MAX} claims; retry when some have ended, and ask for shorter leases"
                 ),
             )),
             other if other != owner && !other.is_empty() => Err(status::not_now(
-                "CLAIMED",
+                Reason::Claimed,
                 format!(
                     "{other:?} has claimed this conflict for another {} ms; take another one, or wait",
                     lease.left_ms
@@ -200,7 +201,7 @@ impl Inbox for InboxService {
             },
             Verdict::Siblings { reason } => {
                 return Err(status::not_now(
-                    "UNRESOLVED",
+                    Reason::Unresolved,
                     format!("this resolver keeps the siblings too: {reason}"),
                 ));
             }
@@ -355,7 +356,7 @@ impl InboxService {
             .incident(binding.digest, IncidentScope::Quarantine)
             .is_some()
         {
-            return Err(status::not_now("QUARANTINED", QUARANTINED));
+            return Err(status::not_now(Reason::Quarantined, QUARANTINED));
         }
         if given.fuel == 0 {
             binding.fuel = catalog.fuel_for(binding.digest, None);
@@ -381,7 +382,7 @@ impl InboxEntry {
 
 fn no_conflict() -> Status {
     status::not_now(
-        "NO_CONFLICT",
+        Reason::NoConflict,
         "this key has no unresolved siblings; see `rejoin inbox list`",
     )
 }

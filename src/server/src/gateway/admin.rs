@@ -10,6 +10,7 @@ use super::json::{self, JSON};
 use super::problem::Problem;
 use super::rpc::{self, MessageJson};
 use super::target::{Addressed, QueryString};
+use crate::reason::Reason;
 use crate::status;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -121,7 +122,7 @@ fn digest_of<'a>(reference: &str, plugins: &'a [proto::PluginStatus]) -> Result<
         let error = format!(
             "there is no plugin {reference:?}; GET /v1/plugins lists them, and POST /v1/plugins uploads one"
         );
-        status::missing("NO_SUCH_PLUGIN", error)
+        status::missing(Reason::NoSuchPlugin, error)
     })
 }
 
@@ -170,7 +171,7 @@ pub async fn list_plugins(call: GrpcCall) -> Result<Response, Problem> {
 pub async fn push_plugin(call: GrpcCall, body: Body) -> Result<Response, Problem> {
     let Some(size_bytes) = http_body::Body::size_hint(&body).exact() else {
         let error = "send the plugin with a Content-Length, as `curl --data-binary @FILE` does";
-        return Err(status::invalid("LENGTH_REQUIRED", error).into());
+        return Err(status::invalid(Reason::LengthRequired, error).into());
     };
     let start = Part::Start(proto::PushStart {
         size_bytes,

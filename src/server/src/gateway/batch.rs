@@ -8,6 +8,7 @@ use super::json::{self, AckJson, GetJson, PutJson, ack_number, decode_bytes, dec
 use super::problem::Problem;
 use super::streams::{self, FailureJson};
 use super::target::Addressed;
+use crate::reason::Reason;
 use crate::status;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -126,7 +127,7 @@ fn put_request(bucket: &str, line: PutLine) -> Result<proto::PutRequest, Status>
         bucket: bucket.to_owned(),
         key: required("key", line.key, line.key_base64)?,
         value: required("value", line.value, line.value_base64)?,
-        context: decode_token(line.context, "BAD_CONTEXT")?,
+        context: decode_token(line.context, Reason::BadContext)?,
         content_type: line.content_type,
         metadata: line.metadata,
         ttl_ms: line.ttl_ms,
@@ -140,7 +141,12 @@ fn put_request(bucket: &str, line: PutLine) -> Result<proto::PutRequest, Status>
 }
 
 fn required(name: &str, text: Option<String>, base64: Option<String>) -> Result<Bytes, Status> {
-    let missing = || status::invalid("BAD_BYTES", format!("give `{name}` or `{name}_base64`"));
+    let missing = || {
+        status::invalid(
+            Reason::BadBytes,
+            format!("give `{name}` or `{name}_base64`"),
+        )
+    };
     decode_bytes(name, text, base64)?.ok_or_else(missing)
 }
 

@@ -5,6 +5,7 @@
 //! Invariant: buffered bytes are copies, are bounded, and count against the connection's budget for arriving requests.
 
 use crate::admission::budget::{ConnectionBudget, Reservation, of_arrival};
+use crate::reason::Reason;
 use crate::status;
 use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
@@ -108,7 +109,7 @@ impl BodyReader {
 
 /// A body that did not arrive whole.
 pub fn broken(error: axum::Error) -> Status {
-    status::invalid("BAD_MESSAGE", format!("the body broke off: {error}"))
+    status::invalid(Reason::BadMessage, format!("the body broke off: {error}"))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //!
 //! Invariant: no byte is lost or changed in either direction.
 
+use crate::reason::Reason;
 use crate::status;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
@@ -36,7 +37,7 @@ pub fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, Status> {
 
 pub fn bad_json(error: serde_json::Error) -> Status {
     let error = format!("the JSON does not fit this request: {error}; see /v1/openapi.json");
-    status::invalid("BAD_JSON", error)
+    status::invalid(Reason::BadJson, error)
 }
 
 /// Whether the header `Accept` names a media type.
@@ -53,7 +54,7 @@ pub fn encode_token(token: &[u8]) -> String {
 }
 
 /// The reverse; `reason` is that of the status if the text is no token.
-pub fn decode_token(text: impl AsRef<[u8]>, reason: &str) -> Result<Bytes, Status> {
+pub fn decode_token(text: impl AsRef<[u8]>, reason: Reason) -> Result<Bytes, Status> {
     let error =
         "this is not what the node sent; pass it back unchanged, as base64url without padding";
     let token = URL_SAFE_NO_PAD.decode(text);
@@ -73,7 +74,7 @@ pub fn decode_bytes(
         (None, Some(Err(error))) => format!("`{name}_base64` is not base64: {error}"),
         (Some(_), Some(_)) => format!("give `{name}` or `{name}_base64`, not both"),
     };
-    Err(status::invalid("BAD_BYTES", error))
+    Err(status::invalid(Reason::BadBytes, error))
 }
 
 /// Bytes as text or else as base64. Control characters count as binary: JSON would write six bytes for each.

@@ -10,6 +10,7 @@ use super::json::{
 };
 use super::problem::Problem;
 use super::target::{Addressed, QueryString};
+use crate::reason::Reason;
 use crate::status;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -77,7 +78,7 @@ pub async fn get(
     add_context(&mut headers, &got.context);
     if got.values.is_empty() {
         let error = format!("the key `{}` has no value", escape(&key));
-        return Err(Problem::from(status::missing("NO_SUCH_KEY", error)).with(headers));
+        return Err(Problem::from(status::missing(Reason::NoSuchKey, error)).with(headers));
     }
     let resolved = ResolvedJson::from(got.resolved.clone());
     add(&mut headers, "rejoin-resolution", resolved.resolution);
@@ -169,13 +170,13 @@ fn decode_metadata(headers: &HeaderMap) -> Result<HashMap<String, String>, Statu
     let entries = text_of(headers, METADATA)?.split_terminator('&').map(entry);
     let error = "write Rejoin-Metadata as `name=value&name=value`, each percent-encoded UTF-8";
     let metadata = entries.collect::<Option<_>>();
-    metadata.ok_or_else(|| status::invalid("BAD_HEADER", error))
+    metadata.ok_or_else(|| status::invalid(Reason::BadHeader, error))
 }
 
 /// The text of a header; empty if the request lacks it.
 fn text_of<'a>(headers: &'a HeaderMap, name: &str) -> Result<&'a str, Status> {
     let bytes = headers.get(name).map(HeaderValue::as_bytes);
-    let error = |_| status::invalid("BAD_HEADER", format!("the header {name} is not UTF-8"));
+    let error = |_| status::invalid(Reason::BadHeader, format!("the header {name} is not UTF-8"));
     str::from_utf8(bytes.unwrap_or_default()).map_err(error)
 }
 
@@ -191,10 +192,10 @@ fn causality(headers: &HeaderMap) -> Result<(Bytes, proto::Condition), Status> {
         ("", tag, "") if tag != "*" => (tag.trim_matches('"'), proto::Condition::IfContext),
         _ => {
             let error = "send one of Rejoin-Context, If-Match with the ETag of a get, and `If-None-Match: *`";
-            return Err(status::invalid("BAD_CONDITION", error));
+            return Err(status::invalid(Reason::BadCondition, error));
         }
     };
-    Ok((decode_token(context, "BAD_CONTEXT")?, condition))
+    Ok((decode_token(context, Reason::BadContext)?, condition))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -236,7 +237,7 @@ pub async fn put(
 ) -> Result<Response, Problem> {
     let (context, condition) = causality(&asked)?;
     let ttl = query.ttl.as_deref().map(parse_duration).transpose();
-    let ttl = ttl.map_err(|error| status::invalid("BAD_TTL", error))?;
+    let ttl = ttl.map_err(|error| status::invalid(Reason::BadTtl, error))?;
     // Rounded up: 0 would mean for ever.
     let ttl_ms =
         ttl.map(|ttl| u64::try_from(ttl.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX));
@@ -337,11 +338,11 @@ fn check_blind_delete(headers: &HeaderMap, condition: proto::Condition) -> Resul
     }
     if condition != proto::Condition::Unspecified {
         let error = "a delete takes no condition but If-Match with the ETag of a get";
-        return Err(status::invalid("BAD_CONDITION", error));
+        return Err(status::invalid(Reason::BadCondition, error));
     }
     if headers.contains_key(CONTEXT) {
         let error = "Rejoin-Context is empty; send the context of a get, or omit the header to delete every value";
-        return Err(status::invalid("BAD_CONTEXT", error));
+        return Err(status::invalid(Reason::BadContext, error));
     }
     Ok(())
 }
@@ -383,7 +384,7 @@ pub async fn list(
         bucket,
         prefix: decode_bytes("prefix", query.prefix, query.prefix_base64)?.unwrap_or_default(),
         page_size: query.page_size,
-        page_token: decode_token(query.page_token.unwrap_or_default(), "BAD_PAGE_TOKEN")?,
+        page_token: decode_token(query.page_token.unwrap_or_default(), Reason::BadPageToken)?,
     };
     let answered: Answered<proto::ListKeysResponse> = call.ask("Kv/ListKeys", request).await?;
     let keys = answered.content.keys.iter();

@@ -2,6 +2,7 @@
 //!
 //! Invariant: only listed headers pass, so an HTTP client cannot set what a service trusts.
 
+use crate::reason::Reason;
 use crate::status;
 use http::header::{self, HeaderMap, HeaderValue};
 use rejoin_system::units::parse_duration;
@@ -46,7 +47,7 @@ fn only(headers: &HeaderMap, names: &[&str]) -> HeaderMap {
 
 fn grpc_timeout(timeout: &HeaderValue) -> Result<HeaderValue, Status> {
     let timeout = parse_duration(&String::from_utf8_lossy(timeout.as_bytes()));
-    let timeout = timeout.map_err(|error| status::invalid("BAD_DEADLINE", error))?;
+    let timeout = timeout.map_err(|error| status::invalid(Reason::BadDeadline, error))?;
     let header = format!("{}m", timeout.as_millis().min(TIMEOUT_MS_MAX));
     Ok(header.parse().expect("digits and a letter"))
 }

@@ -7,6 +7,7 @@
 
 use super::problem::Problem;
 use crate::node::Node;
+use crate::reason::Reason;
 use crate::status;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -55,14 +56,14 @@ fn check(node: &Node, request: &Request) -> Result<(), Status> {
         let error = format!(
             "this node has no tokens, so it does not answer under the name {host:?}; use its address, or add the origin to `cors_origins`"
         );
-        return Err(status::forbidden("FOREIGN_HOST", error));
+        return Err(status::forbidden(Reason::ForeignHost, error));
     }
     if let Some(origin) = text(header::ORIGIN)
         && !is_allowed(node, &origin, &host)
     {
         let error =
             format!("pages of {origin:?} may not use this node; add the origin to `cors_origins`");
-        return Err(status::forbidden("FOREIGN_ORIGIN", error));
+        return Err(status::forbidden(Reason::ForeignOrigin, error));
     }
     Ok(())
 }

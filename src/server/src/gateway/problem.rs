@@ -3,6 +3,7 @@
 //! Invariant: reason, outcome and text are those that a gRPC client gets for the same request.
 
 use super::metadata::passed_out;
+use crate::reason::Reason;
 use crate::status;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
@@ -88,13 +89,13 @@ impl IntoResponse for Problem {
 }
 
 fn http_status(code: Code, reason: &str) -> StatusCode {
-    match (code, reason) {
-        (_, "CONDITION_FAILED") => StatusCode::PRECONDITION_FAILED,
-        (_, "REFUSED_BY_VALIDATOR") => StatusCode::UNPROCESSABLE_ENTITY,
-        (_, "DISK_FULL") => StatusCode::INSUFFICIENT_STORAGE,
-        (_, "OBJECT_TOO_LARGE") => StatusCode::CONFLICT,
-        (_, "WRONG_HTTP_METHOD") => StatusCode::METHOD_NOT_ALLOWED,
-        (_, "LENGTH_REQUIRED") => StatusCode::LENGTH_REQUIRED,
+    match (code, Reason::from_name(reason)) {
+        (_, Some(Reason::ConditionFailed)) => StatusCode::PRECONDITION_FAILED,
+        (_, Some(Reason::RefusedByValidator)) => StatusCode::UNPROCESSABLE_ENTITY,
+        (_, Some(Reason::DiskFull)) => StatusCode::INSUFFICIENT_STORAGE,
+        (_, Some(Reason::ObjectTooLarge)) => StatusCode::CONFLICT,
+        (_, Some(Reason::WrongHttpMethod)) => StatusCode::METHOD_NOT_ALLOWED,
+        (_, Some(Reason::LengthRequired)) => StatusCode::LENGTH_REQUIRED,
         (Code::InvalidArgument, _) => StatusCode::BAD_REQUEST,
         (Code::Unauthenticated, _) => StatusCode::UNAUTHORIZED,
         (Code::PermissionDenied, _) => StatusCode::FORBIDDEN,
@@ -113,11 +114,11 @@ fn http_status(code: Code, reason: &str) -> StatusCode {
 
 pub fn no_such_path() -> Problem {
     let error = "this node has no such path; /v1/openapi.json describes its API, and /console/ is its console";
-    status::missing("NO_SUCH_PATH", error).into()
+    status::missing(Reason::NoSuchPath, error).into()
 }
 
 pub fn wrong_method() -> Problem {
     let error =
         "this path does not take that HTTP method; the header Allow lists those that it takes";
-    status::invalid("WRONG_HTTP_METHOD", error).into()
+    status::invalid(Reason::WrongHttpMethod, error).into()
 }

@@ -9,6 +9,7 @@ use super::call::{Answered, GrpcCall, last};
 use super::json::{self, JSON};
 use super::problem::Problem;
 use super::streams::{self, EVENT_STREAM};
+use crate::reason::Reason;
 use crate::status;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -92,7 +93,7 @@ pub async fn call(
     let wanted = uri.path().strip_prefix(PREFIX).unwrap_or_default();
     let Some((name, method)) = methods().find(|(name, _)| name == wanted) else {
         let error = "no such method takes one JSON message; /v1/openapi.json lists those that do";
-        return Err(status::missing("NO_SUCH_METHOD", error).into());
+        return Err(status::missing(Reason::NoSuchMethod, error).into());
     };
     let (body, input) = (BodyReader::new(body, call.account()), method.input());
     let request = stream::once(async { parse(input, &body.whole(JSON_BYTES_MAX).await?) });

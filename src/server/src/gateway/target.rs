@@ -3,6 +3,7 @@
 //! Invariant: a key is the percent-decoded bytes of the rest of its path, whether they are text or not.
 
 use super::problem::Problem;
+use crate::reason::Reason;
 use crate::status;
 use axum::extract::{FromRequestParts, Query};
 use bytes::Bytes;
@@ -40,7 +41,7 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for QueryString<T> {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
         match Query::try_from_uri(&parts.uri) {
             Ok(Query(query)) => Ok(Self(query)),
-            Err(error) => Err(status::invalid("BAD_QUERY", error.body_text()).into()),
+            Err(error) => Err(status::invalid(Reason::BadQuery, error.body_text()).into()),
         }
     }
 }

@@ -7,6 +7,7 @@ use super::json::{KeyJson, decode_token, encode_token};
 use super::problem::Problem;
 use super::streams;
 use super::target::Addressed;
+use crate::reason::Reason;
 use axum::response::sse::Event;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::{StreamExt as _, stream};
@@ -38,7 +39,7 @@ pub async fn watch(
     asked: HeaderMap,
 ) -> Result<Response, Problem> {
     let position = asked.get("last-event-id").map(HeaderValue::as_bytes);
-    let position = decode_token(position.unwrap_or_default(), "BAD_POSITION")?;
+    let position = decode_token(position.unwrap_or_default(), Reason::BadPosition)?;
     let request = stream::iter([Ok(proto::WatchRequest { bucket, position })]);
     let Answered { headers, content } = call.open("Kv/Watch", request).await?;
     let events = content.map(|message| decoded(message?).map(event));

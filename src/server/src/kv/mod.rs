@@ -15,9 +15,10 @@ use crate::admission::permission::{Permission, each, each_put};
 use crate::admission::request_trace::traced;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
+use crate::reason::Reason;
 use crate::status;
 use crate::telemetry::Instruments;
-use crate::telemetry::metrics::label::{Operation, Outcome};
+use crate::telemetry::metrics::label::{Operation, RequestOutcome};
 use batch::{BatchItem, Replies, Scale, answer_all};
 use prost::Message;
 use rejoin_core::bucket::Ack;
@@ -314,7 +315,7 @@ impl KvService {
         let is_durable = request.ack == Some(Ack::Durable) || request.dw.is_some_and(|dw| dw > 0);
         if is_durable && !self.node.store.is_durable() {
             let error = "this node keeps its data in memory, or does not run on Linux, and cannot acknowledge durably; ask for `buffered`, and for no dw";
-            return Err(status::invalid("NOT_DURABLE", error));
+            return Err(status::invalid(Reason::NotDurable, error));
         }
         let reply = self.node.shards.put(request, deadline.instant()).await;
         let reply = reply.map_err(|error| lookup::of_put(&self.node, error))?;
@@ -354,13 +355,15 @@ impl RequestTimer {
     }
 }
 
-fn outcome(code: Option<Code>) -> Outcome {
+fn outcome(code: Option<Code>) -> RequestOutcome {
     match code {
-        None | Some(Code::Ok) => Outcome::Ok,
-        Some(Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition) => Outcome::Refused,
-        Some(Code::Unavailable) => Outcome::Unavailable,
-        Some(Code::ResourceExhausted) => Outcome::Overloaded,
-        Some(Code::DeadlineExceeded) => Outcome::Deadline,
-        Some(_) => Outcome::Failed,
+        None | Some(Code::Ok) => RequestOutcome::Ok,
+        Some(Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition) => {
+            RequestOutcome::Refused
+        }
+        Some(Code::Unavailable) => RequestOutcome::Unavailable,
+        Some(Code::ResourceExhausted) => RequestOutcome::Overloaded,
+        Some(Code::DeadlineExceeded) => RequestOutcome::Deadline,
+        Some(_) => RequestOutcome::Failed,
     }
 }

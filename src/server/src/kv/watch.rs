@@ -7,6 +7,7 @@
 
 use crate::node::Node;
 use crate::node::lookup::known_bucket;
+use crate::reason::Reason;
 use crate::runtime::change_feed::watcher::Watcher;
 use crate::runtime::clock::Clock;
 use crate::status;
@@ -38,7 +39,7 @@ struct Subscription {
 #[allow(clippy::result_large_err)] // Its caller returns it as it is.
 pub fn watch(node: &Node, asked: proto::WatchRequest) -> Result<WatchEvents, Status> {
     let position = Position::decode(asked.position);
-    let position = position.map_err(|error| status::invalid("BAD_POSITION", error))?;
+    let position = position.map_err(|error| status::invalid(Reason::BadPosition, error))?;
     let snapshots = node.membership.watch(); // Before the bucket is looked at, so that no change of it is missed.
     let (name, properties) = known_bucket(node, &asked.bucket)?;
     let reading = ReadPolicy::of(&node.membership.catalog().restricted(&properties));
@@ -48,7 +49,7 @@ pub fn watch(node: &Node, asked: proto::WatchRequest) -> Result<WatchEvents, Sta
     }
     let Some(watcher) = node.feed.watch(&name, reading, position.as_ref()) else {
         let error = format!("{WATCHERS_MAX} watch this node already; end some of them");
-        return Err(status::too_many("TOO_MANY_WATCHERS", error));
+        return Err(status::too_many(Reason::TooManyWatchers, error));
     };
     let subscription = Subscription {
         bucket: BucketId::new(&name, reading.generation),
@@ -105,5 +106,5 @@ fn removed(name: &BucketName) -> Status {
     let error = format!(
         "the bucket {name} that was watched has been removed; watch without a position to follow a new one of this name"
     );
-    status::missing("BUCKET_REMOVED", error)
+    status::missing(Reason::BucketRemoved, error)
 }

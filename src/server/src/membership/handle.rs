@@ -6,6 +6,7 @@
 //! Invariant: state is published only after it is on this node's disk.
 
 use crate::peers::links::Peers;
+use crate::reason::{Outcome, Reason};
 use crate::status;
 use rejoin_core::bucket::Properties;
 use rejoin_core::limits::PLUGINS_MAX;
@@ -509,37 +510,61 @@ impl MembershipHandle {
 impl From<MembershipError> for Status {
     fn from(error: MembershipError) -> Self {
         let (code, reason, outcome) = match &error {
-            MembershipError::Exists(_) => (Code::AlreadyExists, "BUCKET_EXISTS", "not-stored"),
-            MembershipError::NoSuchBucket(_) => (Code::NotFound, "NO_SUCH_BUCKET", "not-stored"),
-            MembershipError::NoSuchPlugin(_) => (Code::NotFound, "NO_SUCH_PLUGIN", "not-stored"),
-            MembershipError::PluginInUse { .. } => {
-                (Code::FailedPrecondition, "PLUGIN_IN_USE", "not-stored")
+            MembershipError::Exists(_) => (
+                Code::AlreadyExists,
+                Reason::BucketExists,
+                Outcome::NotStored,
+            ),
+            MembershipError::NoSuchBucket(_) => {
+                (Code::NotFound, Reason::NoSuchBucket, Outcome::NotStored)
             }
-            MembershipError::Edit(_) | MembershipError::Commit(CommitError::Edit(_)) => {
-                (Code::ResourceExhausted, "METADATA_FULL", "not-stored")
+            MembershipError::NoSuchPlugin(_) => {
+                (Code::NotFound, Reason::NoSuchPlugin, Outcome::NotStored)
             }
-            MembershipError::Storage(_) => (Code::Internal, "STORAGE", "unknown"),
-            MembershipError::Plan(_) | MembershipError::Commit(CommitError::Plan(_)) => {
-                (Code::FailedPrecondition, "NO_SUCH_CHANGE", "not-stored")
-            }
-            MembershipError::Commit(CommitError::Outsider(_)) => {
-                (Code::FailedPrecondition, "NOT_A_MEMBER", "not-stored")
-            }
-            MembershipError::Commit(CommitError::Minority { .. }) => {
-                (Code::FailedPrecondition, "MINORITY", "not-stored")
-            }
-            MembershipError::Commit(CommitError::TooEarly(_)) => {
-                (Code::FailedPrecondition, "CLUSTER_VERSION", "not-stored")
-            }
+            MembershipError::PluginInUse { .. } => (
+                Code::FailedPrecondition,
+                Reason::PluginInUse,
+                Outcome::NotStored,
+            ),
+            MembershipError::Edit(_) | MembershipError::Commit(CommitError::Edit(_)) => (
+                Code::ResourceExhausted,
+                Reason::MetadataFull,
+                Outcome::NotStored,
+            ),
+            MembershipError::Storage(_) => (Code::Internal, Reason::Storage, Outcome::Unknown),
+            MembershipError::Plan(_) | MembershipError::Commit(CommitError::Plan(_)) => (
+                Code::FailedPrecondition,
+                Reason::NoSuchChange,
+                Outcome::NotStored,
+            ),
+            MembershipError::Commit(CommitError::Outsider(_)) => (
+                Code::FailedPrecondition,
+                Reason::NotAMember,
+                Outcome::NotStored,
+            ),
+            MembershipError::Commit(CommitError::Minority { .. }) => (
+                Code::FailedPrecondition,
+                Reason::Minority,
+                Outcome::NotStored,
+            ),
+            MembershipError::Commit(CommitError::TooEarly(_)) => (
+                Code::FailedPrecondition,
+                Reason::ClusterVersion,
+                Outcome::NotStored,
+            ),
             MembershipError::Commit(CommitError::Busy(_)) => {
-                (Code::ResourceExhausted, "CHANGES", "not-stored")
+                (Code::ResourceExhausted, Reason::Changes, Outcome::NotStored)
             }
             MembershipError::Commit(CommitError::Overtaken { .. })
-            | MembershipError::Overtaken(_) => (Code::Aborted, "OVERTAKEN", "not-stored"),
-            MembershipError::Policy(_) => (Code::InvalidArgument, "BAD_POLICY", "not-stored"),
-            MembershipError::Superseded(_) => (Code::Aborted, "OVERTAKEN", "unknown"),
-            MembershipError::Stopped => (Code::Unavailable, "STOPPING", "not-stored"),
-            MembershipError::Unanswered => (Code::Unavailable, "STOPPING", "unknown"),
+            | MembershipError::Overtaken(_) => {
+                (Code::Aborted, Reason::Overtaken, Outcome::NotStored)
+            }
+            MembershipError::Policy(_) => {
+                (Code::InvalidArgument, Reason::BadPolicy, Outcome::NotStored)
+            }
+            MembershipError::Superseded(_) => (Code::Aborted, Reason::Overtaken, Outcome::Unknown),
+            MembershipError::Stopped => (Code::Unavailable, Reason::Stopping, Outcome::NotStored),
+            MembershipError::Unanswered => (Code::Unavailable, Reason::Stopping, Outcome::Unknown),
         };
         status::new(code, reason, Some(outcome), error)
     }

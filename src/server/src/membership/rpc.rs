@@ -2,6 +2,7 @@
 
 use super::handle::{MembershipHandle, Suspected};
 use crate::peers::links::{PeerLink, Peers};
+use crate::reason::Reason;
 use crate::runtime::clock::Clock;
 use crate::status;
 use proto::change_request::Wish as Asks;
@@ -191,7 +192,7 @@ fn decode_wish(wish: Option<Asks>) -> Result<Wish, Status> {
         }),
         Some(Asks::Resize(to)) if to.weight.is_none() && to.zone.is_none() => {
             let error = format!("{} stays as it is; set a weight or a zone", to.node);
-            Err(status::invalid("NO_WISH", error))
+            Err(status::invalid(Reason::NoWish, error))
         }
         Some(Asks::Resize(to)) => Ok(Wish::Resize {
             node: decode_node(&to.node)?,
@@ -203,13 +204,13 @@ fn decode_wish(wish: Option<Asks>) -> Result<Wish, Status> {
         Some(Asks::Cancel(true)) => Ok(Wish::Cancel),
         Some(Asks::Cancel(false)) | None => {
             let error = "the request names no change; set one of join, leave, remove, replace, resize or cancel";
-            Err(status::invalid("NO_WISH", error))
+            Err(status::invalid(Reason::NoWish, error))
         }
     }
 }
 
 fn decode_node(name: &str) -> Result<NodeId, Status> {
-    NodeId::new(name).map_err(|error| status::invalid("BAD_NAME", error))
+    NodeId::new(name).map_err(|error| status::invalid(Reason::BadName, error))
 }
 
 fn encode_plan(plan: &ChangePlan, what: String, is_committed: bool) -> proto::ChangeResponse {

@@ -6,6 +6,7 @@
 //! Invariant: a node says `NO_SUCH_BUCKET` only if it has a cluster and has heard from another member since it started.
 
 use super::Node;
+use crate::reason::{Outcome, Reason};
 use crate::status;
 use rejoin_core::bucket::{Ack, Properties};
 use rejoin_core::coordinator::request::{GetError, GetReply, GetRequest, PutError};
@@ -95,7 +96,7 @@ pub fn of_restore(node: &Node, error: RestoreError) -> Status {
 /// A name as clients give it.
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn bucket_name(name: &str) -> Result<BucketName, Status> {
-    BucketName::new(name).map_err(|error| status::invalid("BAD_NAME", error))
+    BucketName::new(name).map_err(|error| status::invalid(Reason::BadName, error))
 }
 
 /// A node that has left the cluster cannot reach other replicas, and its own records may have been deleted since.
@@ -118,8 +119,8 @@ pub fn check_takes_part(node: &Node) -> Result<(), Status> {
             "{me} left the cluster and serves no keys before it has joined again (`rejoin cluster join {me}`); ask a member"
         ),
     };
-    let (code, reason) = (Code::FailedPrecondition, "DEPARTED");
-    Err(status::new(code, reason, Some("not-stored"), error))
+    let (code, reason) = (Code::FailedPrecondition, Reason::Departed);
+    Err(status::new(code, reason, Some(Outcome::NotStored), error))
 }
 
 /// A disk that is older than a tombstone proof may hold deleted keys.
@@ -134,8 +135,8 @@ pub fn check_not_held(node: &Node) -> Result<(), Status> {
     );
     Err(status::new(
         Code::Unavailable,
-        "NO_CLUSTER",
-        Some("not-stored"),
+        Reason::NoCluster,
+        Some(Outcome::NotStored),
         error,
     ))
 }
@@ -145,7 +146,12 @@ fn no_member(me: &NodeId) -> Status {
     let error = format!(
         "{me} is no member of its cluster yet and serves no keys; ask a member, or let it join with `rejoin cluster join {me}`"
     );
-    status::new(Code::Unavailable, "NO_CLUSTER", Some("not-stored"), error)
+    status::new(
+        Code::Unavailable,
+        Reason::NoCluster,
+        Some(Outcome::NotStored),
+        error,
+    )
 }
 
 /// A node may report a missing bucket only after it has learned the buckets from other nodes. A shard may have answered just
@@ -163,7 +169,12 @@ fn check_heard(node: &Node, bucket: &BucketName) -> Result<(), Status> {
 /// A node that has just started may lack what the others know.
 fn no_news() -> Status {
     let error = "this node does not know the bucket, and has not heard from another member since it started; try again, or ask another node";
-    status::new(Code::Unavailable, "NO_NEWS", Some("not-stored"), error)
+    status::new(
+        Code::Unavailable,
+        Reason::NoNews,
+        Some(Outcome::NotStored),
+        error,
+    )
 }
 
 /// An edit on a node without a cluster would reach no other node, and would be lost when the node finds its cluster.
@@ -174,8 +185,8 @@ pub fn check_editable(node: &Node) -> Result<(), Status> {
         return Ok(());
     }
     let error = "this node belongs to no cluster yet, so it creates no buckets and takes no plugins; wait until it has joined (look at its seeds and its join token), or ask a member";
-    let (code, reason) = (Code::FailedPrecondition, "NO_CLUSTER");
-    Err(status::new(code, reason, Some("not-stored"), error))
+    let (code, reason) = (Code::FailedPrecondition, Reason::NoCluster);
+    Err(status::new(code, reason, Some(Outcome::NotStored), error))
 }
 
 /// A node that keeps its data in memory, or does not run on Linux, cannot acknowledge durably.
@@ -189,7 +200,7 @@ pub fn check_durability(node: &Node, properties: &Properties) -> Result<(), Stat
         return Ok(());
     }
     let error = "this node keeps its data in memory, or does not run on Linux; choose `ack` buffered, and no dw";
-    Err(status::invalid("NOT_DURABLE", error))
+    Err(status::invalid(Reason::NotDurable, error))
 }
 
 /// An earlier release could read neither the bucket nor its versions.

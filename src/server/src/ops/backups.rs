@@ -7,6 +7,7 @@
 use crate::admission::authorization::ResponseStream;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
+use crate::reason::{Outcome, Reason};
 use crate::runtime::inbox::RestoreOutcome;
 use crate::status;
 use bytes::{Bytes, BytesMut};
@@ -59,7 +60,7 @@ impl BackupsService {
             let error = format!(
                 "this node serves {BACKUP_STREAMS_MAX} backups and restores already; retry when one has ended"
             );
-            status::too_many("TOO_MANY_BACKUPS", error)
+            status::too_many(Reason::TooManyBackups, error)
         })
     }
 }
@@ -137,12 +138,12 @@ impl Backups for BackupsService {
         let asked = request.into_inner().digest;
         let Some(digest) = Digest::parse(&asked) else {
             let error = "the digest has to be 64 hexadecimal digits";
-            return Err(status::invalid("BAD_DIGEST", error));
+            return Err(status::invalid(Reason::BadDigest, error));
         };
         let bytes = self.host.plugins.library().upload(digest);
         let bytes = bytes
             .await
-            .map_err(|error| status::missing("NO_SUCH_PLUGIN", error))?;
+            .map_err(|error| status::missing(Reason::NoSuchPlugin, error))?;
         let chunks = (0..bytes.len()).step_by(BACKUP_PIECE_BYTES).map(move |at| {
             let chunk = bytes.slice(at..bytes.len().min(at + BACKUP_PIECE_BYTES));
             Ok(proto::ReadPluginResponse { chunk })
@@ -163,7 +164,7 @@ impl Backups for BackupsService {
             records += 1;
             if records > RESTORE_RECORDS_MAX {
                 let error = format!("send at most {RESTORE_RECORDS_MAX} records in one request");
-                return Err(status::invalid("TOO_MANY_RECORDS", error));
+                return Err(status::invalid(Reason::TooManyRecords, error));
             }
             while window.is_full() {
                 window.next(&self.node).await?;
@@ -189,11 +190,11 @@ impl Backups for BackupsService {
 fn bucket_names(names: &[String]) -> Result<BTreeSet<BucketName>, Status> {
     if names.len() > BACKUP_BUCKETS_MAX {
         let error = format!("name at most {BACKUP_BUCKETS_MAX} buckets, or none for all");
-        return Err(status::invalid("TOO_MANY_BUCKETS", error));
+        return Err(status::invalid(Reason::TooManyBuckets, error));
     }
     let names = names.iter().map(|name| BucketName::new(name));
     let names: Result<_, _> = names.collect();
-    names.map_err(|error| status::invalid("BAD_NAME", error))
+    names.map_err(|error| status::invalid(Reason::BadName, error))
 }
 
 /// What is read next.
@@ -212,14 +213,14 @@ fn first_place(node: &Node, asked: &proto::ReadRequest) -> Result<Place, Status>
     if asked.partition >= u32::from(count) {
         let found = asked.partition;
         let error = format!("there is no partition {found}, the ring has {count}");
-        return Err(status::invalid("BAD_PARTITION", error));
+        return Err(status::invalid(Reason::BadPartition, error));
     }
     let partition = PartitionId(asked.partition as u16);
     let from = match &asked.after {
         Some(after) => {
             let bucket = BucketName::stored(&after.bucket);
             let key = bucket.and_then(|bucket| Key::new(bucket, after.key.clone()));
-            let key = key.map_err(|error| status::invalid("BAD_NAME", error))?;
+            let key = key.map_err(|error| status::invalid(Reason::BadName, error))?;
             Some(behind_key(partition, &key))
         }
         None => None,
@@ -363,7 +364,7 @@ async fn next_record(
     loop {
         let Ok(piece) = timeout(PIECE_TIMEOUT, pieces.message()).await else {
             let error = "no piece of a record came for 10 s; restore again";
-            return Err(status::expired(error, Some("unknown")));
+            return Err(status::expired(error, Some(Outcome::Unknown)));
         };
         let piece = piece.map_err(|error| {
             // Records before it may be stored by now.
@@ -372,19 +373,22 @@ async fn next_record(
         let Some(piece) = piece else {
             return match bytes.is_empty() {
                 true => Ok(None),
-                false => Err(status::invalid("TRUNCATED", "the stream ends in a record")),
+                false => Err(status::invalid(
+                    Reason::Truncated,
+                    "the stream ends in a record",
+                )),
             };
         };
         if bytes.len() + piece.bytes.len() > SAVED_BYTES_MAX {
             let error = format!("a record has more than {SAVED_BYTES_MAX} bytes");
-            return Err(status::invalid("BAD_RECORD", error));
+            return Err(status::invalid(Reason::BadRecord, error));
         }
         bytes.extend_from_slice(&piece.bytes);
         if !piece.more {
             let length = bytes.len();
             let saved = BackupRecord::decode(bytes.freeze());
             let saved = saved.map_err(|error| {
-                status::invalid("BAD_RECORD", format!("a record of the backup {error}"))
+                status::invalid(Reason::BadRecord, format!("a record of the backup {error}"))
             })?;
             return Ok(Some((saved, length)));
         }

@@ -9,6 +9,7 @@ use super::host::PluginHost;
 use super::stage::{StageError, Staged, judge, stage_everywhere};
 use crate::node::lookup::known_bucket;
 use crate::node::{Node, lookup};
+use crate::reason::Reason;
 use crate::status;
 use rejoin_core::bucket::{Binding, Policy, Properties};
 use rejoin_core::metadata::incident::Incident;
@@ -41,8 +42,8 @@ pub async fn activate(
     let staged = stage_everywhere(host, &binding).await;
     let verdict = judge(&staged, &without);
     verdict.map_err(|error| match &error {
-        StageError::Late(_) => status::not_now("STAGING", error),
-        _ => status::not_now("NOT_STAGED", error),
+        StageError::Late(_) => status::not_now(Reason::Staging, error),
+        _ => status::not_now(Reason::NotStaged, error),
     })?;
     let (after, nodes_reached) = match request.dry_run {
         true => (before.clone(), 0),
@@ -79,7 +80,7 @@ fn bound(
         Ok(Role::Both) => (true, true),
         Err(_) => {
             let error = "give the role 1 (resolver), 2 (validator), 3 (both), or none";
-            return Err(status::invalid("BAD_ROLE", error));
+            return Err(status::invalid(Reason::BadRole, error));
         }
     };
     let binding = |now: Option<&Binding>| Binding {
@@ -108,7 +109,7 @@ fn bound(
     }
     wanted.merge_on_put = request.merge_on_put.unwrap_or(wanted.merge_on_put);
     let checked = wanted.check();
-    checked.map_err(|error| status::invalid("BAD_PROPERTIES", error))?;
+    checked.map_err(|error| status::invalid(Reason::BadProperties, error))?;
     Ok(wanted)
 }
 
@@ -119,7 +120,7 @@ pub async fn rollback(
 ) -> Result<proto::RollbackResponse, Status> {
     let (name, before) = known_bucket(node, &request.bucket)?;
     let back = before.rolled_back(request.to_epoch);
-    let back = back.map_err(|error| status::not_now("NO_WAY_BACK", error))?;
+    let back = back.map_err(|error| status::not_now(Reason::NoWayBack, error))?;
     let (after, nodes_reached) = edit(node, &name, &before, back).await?;
     Ok(proto::RollbackResponse {
         bucket: Some(encode_bucket_at(&node.snapshot(), &name, &after)),
@@ -136,7 +137,7 @@ pub async fn pause(
     let (name, before) = known_bucket(node, &request.bucket)?;
     if before.policy.resolver().is_none() {
         let error = format!("{name} has no resolver that could be paused");
-        return Err(status::not_now("NO_RESOLVER", error));
+        return Err(status::not_now(Reason::NoResolver, error));
     }
     let mut after = before.clone();
     after.activation.is_paused = request.is_paused;
@@ -154,9 +155,9 @@ pub async fn release(node: &Node, plugin: &str) -> Result<proto::ReleaseResponse
     let catalog = node.membership.catalog();
     let digest = catalog
         .find_plugin(plugin)
-        .map_err(|error| status::missing("NO_SUCH_PLUGIN", error))?;
+        .map_err(|error| status::missing(Reason::NoSuchPlugin, error))?;
     let mut nodes_reached = Err(status::not_now(
-        "NO_INCIDENT",
+        Reason::NoIncident,
         "this plugin has no incident; see `rejoin bucket list`",
     ));
     for (scope, incident) in Vec::from_iter(catalog.incidents(digest)) {
@@ -196,14 +197,14 @@ pub async fn edit(
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub fn find(node: &Node, wanted: &str) -> Result<Digest, Status> {
     let found = node.membership.catalog().find_newest(wanted);
-    found.map_err(|error| status::missing("NO_SUCH_PLUGIN", error))
+    found.map_err(|error| status::missing(Reason::NoSuchPlugin, error))
 }
 
 #[allow(clippy::result_large_err)] // Its caller returns it as it is.
 fn members(names: &[String]) -> Result<BTreeSet<NodeId>, Status> {
     let members = names.iter().map(|name| NodeId::new(name));
     let members: Result<_, _> = members.collect();
-    members.map_err(|error| status::invalid("BAD_NAME", error))
+    members.map_err(|error| status::invalid(Reason::BadName, error))
 }
 
 fn encode_staged((node, said): (NodeId, Staged)) -> proto::StagedMember {

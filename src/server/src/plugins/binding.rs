@@ -4,6 +4,7 @@
 
 use super::distribution::Plugins;
 use crate::node::{Node, lookup};
+use crate::reason::Reason;
 use crate::runtime::store::Store;
 use crate::status;
 use bytes::Bytes;
@@ -105,7 +106,7 @@ impl BindingChecks<'_> {
         let catalog = self.node.membership.catalog();
         let Some(facts) = catalog.plugin(digest) else {
             let error = format!("there is no plugin {digest}; upload it with `rejoin plugin push`");
-            return Err(status::missing("NO_SUCH_PLUGIN", error));
+            return Err(status::missing(Reason::NoSuchPlugin, error));
         };
         let fits = if role == "resolver" {
             facts.is_resolver
@@ -117,13 +118,13 @@ impl BindingChecks<'_> {
                 "the plugin {} exports no {role}; the operator has to bind one that does",
                 facts.name
             );
-            return Err(status::invalid("WRONG_ROLE", error));
+            return Err(status::invalid(Reason::WrongRole, error));
         }
         let limit = Duration::from_millis(STAGE_TIMEOUT_MS);
         let stage = tokio::time::timeout(limit, self.plugins.stage(digest)).await;
         let Ok(stage) = stage else {
             let error = "this node is still compiling the plugin, which goes on; try again";
-            return Err(status::not_now("STAGING", error));
+            return Err(status::not_now(Reason::Staging, error));
         };
         stage.map_err(|error| status::internal(format!("{error:#}")))?;
         // An earlier release would merge without upgrading, and get other bytes (law 7).
@@ -153,7 +154,7 @@ impl BindingChecks<'_> {
             }
             Ok(Err(error)) => {
                 let error = format!("the params of the {role} were not accepted: {error}");
-                Err(status::invalid("BAD_PARAMS", error))
+                Err(status::invalid(Reason::BadParams, error))
             }
             Err(error) => Err(status::internal(error.to_string())),
         }

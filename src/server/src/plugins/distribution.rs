@@ -11,6 +11,7 @@ use crate::admission::authorization::ResponseStream;
 use crate::membership::handle::MembershipHandle;
 use crate::peers::client::client;
 use crate::peers::links::Peers;
+use crate::reason::{Outcome, Reason};
 use crate::status;
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
@@ -274,10 +275,13 @@ impl From<PushError> for Status {
         match error {
             PushError::Upload(error) => status::of_upload(error),
             PushError::Registry(error) => error.into(),
-            PushError::TooMany => status::too_many("UPLOADS", error),
-            PushError::Taken { .. } => {
-                status::new(Code::AlreadyExists, "P063", Some("not-stored"), error)
-            }
+            PushError::TooMany => status::too_many(Reason::Uploads, error),
+            PushError::Taken { .. } => status::new(
+                Code::AlreadyExists,
+                Reason::PluginVersionTaken,
+                Some(Outcome::NotStored),
+                error,
+            ),
         }
     }
 }

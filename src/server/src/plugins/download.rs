@@ -4,6 +4,7 @@
 
 use super::host::PluginHost;
 use crate::node::lookup;
+use crate::reason::Reason;
 use crate::status;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -39,7 +40,7 @@ pub async fn download(
     let Some(digest) = Digest::parse(&request.digest).filter(|digest| needs(&properties, *digest))
     else {
         return Err(status::missing(
-            "NO_SUCH_PLUGIN",
+            Reason::NoSuchPlugin,
             format!(
                 "{name} uses no plugin with this digest; see `rejoin --json bucket describe {name}`"
             ),
@@ -47,7 +48,7 @@ pub async fn download(
     };
     let permit = DOWNLOADS.try_acquire().map_err(|_| {
         status::too_many(
-            "DOWNLOADS",
+            Reason::Downloads,
             format!("this node is sending {UPLOADS_MAX} plugins; retry, or ask another node"),
         )
     })?;

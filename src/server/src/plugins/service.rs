@@ -9,6 +9,7 @@ use super::{activation, download, unmerge};
 use crate::admission::audit_hook::about_plugin;
 use crate::admission::permission::Permission;
 use crate::node::{Node, lookup};
+use crate::reason::Reason;
 use crate::status;
 use rejoin_core::metadata::incident::IncidentScope;
 use rejoin_security::roles::Role;
@@ -91,7 +92,7 @@ impl Plugins for PluginsService {
         let catalog = self.node.membership.catalog();
         let digest = catalog
             .find_plugin(&request.into_inner().plugin)
-            .map_err(|error| status::missing("NO_SUCH_PLUGIN", error))?;
+            .map_err(|error| status::missing(Reason::NoSuchPlugin, error))?;
         let removed = self.node.membership.remove_plugin(digest).await;
         let nodes_reached = removed? as u32;
         let removed = proto::RemovePluginResponse {

@@ -4,7 +4,7 @@
 //!
 //! Invariant: every slow request is counted, and an overloaded node logs only a few lines a second.
 
-use super::metrics::label::{Label, Operation, Outcome};
+use super::metrics::label::{Label, Operation, RequestOutcome};
 use super::request_span;
 use rejoin_core::names::BucketId;
 use rejoin_security::rate_limit::RateLimit;
@@ -37,7 +37,7 @@ impl SlowRequests {
         &self,
         bucket: Option<&BucketId>,
         operation: Operation,
-        outcome: Outcome,
+        outcome: RequestOutcome,
         taken: Duration,
     ) {
         if self.threshold.is_zero() || taken < self.threshold {

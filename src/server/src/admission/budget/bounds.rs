@@ -4,6 +4,7 @@
 //!
 //! Invariant: a connection that has read everything may have a full load of requests under way.
 
+use crate::reason::Reason;
 use crate::status::too_many;
 use rejoin_core::limits::transport::{
     ARRIVING_BYTES_MAX, ARRIVING_NODE_BYTES, ARRIVING_NODE_BYTES_MAX, PEER_ARRIVING_BYTES_MAX,
@@ -83,7 +84,7 @@ pub enum Unread {
 
 /// The client has too many unread responses.
 pub fn of_unread(why: Unread) -> Status {
-    too_many("UNREAD_ANSWERS", why)
+    too_many(Reason::UnreadAnswers, why)
 }
 
 /// One connection, or all together, exceed the request budget. The request was not processed.
@@ -96,5 +97,5 @@ pub fn of_arrival(why: Unread) -> Status {
             "the connections of this node have requests of {unread} bytes under way, and {max} are the most, of which this one has its share; retry after a pause, or at another node"
         ),
     };
-    too_many("OVERLOADED", error)
+    too_many(Reason::Overloaded, error)
 }

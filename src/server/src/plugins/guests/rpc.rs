@@ -4,6 +4,7 @@
 
 use super::meter::{TenantMeter, is_of};
 use crate::plugins::host::PluginHost;
+use crate::reason::Reason;
 use crate::status;
 use rejoin_core::limits::PLUGIN_LOG_LINES_MAX;
 use rejoin_core::names::{BucketId, BucketName, Digest};
@@ -23,7 +24,7 @@ pub fn stats(
         "" => None,
         name => {
             let name = BucketName::new(name);
-            let name = name.map_err(|error| status::invalid("BAD_NAME", error))?;
+            let name = name.map_err(|error| status::invalid(Reason::BadName, error))?;
             let id = node.membership.catalog().bucket_id(&name);
             // Statistics of a removed bucket are not shown, whatever its generation.
             Some(id.unwrap_or_else(|| BucketId::new(&name, 0)))
@@ -117,6 +118,6 @@ pub(super) fn digest(digits: &str) -> Result<Digest, Status> {
     Digest::parse(digits).ok_or_else(|| {
         let error =
             format!("{digits:?} is no plugin; give the 64 hexadecimal digits of its digest");
-        status::invalid("BAD_DIGEST", error)
+        status::invalid(Reason::BadDigest, error)
     })
 }

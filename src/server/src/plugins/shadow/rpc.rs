@@ -11,6 +11,7 @@ use crate::peers::client::client;
 use crate::plugins::activation::{edit, find};
 use crate::plugins::guests::meter::percentile;
 use crate::plugins::host::PluginHost;
+use crate::reason::Reason;
 use crate::status;
 use bytes::Bytes;
 use rejoin_core::bucket::activation::Shadow;
@@ -59,7 +60,7 @@ async fn tried(
     let node = &host.node;
     let Some(bound) = before.policy.resolver() else {
         let error = format!("{name} has no resolver to compare with; activate one first");
-        return Err(status::not_now("NO_RESOLVER", error));
+        return Err(status::not_now(Reason::NoResolver, error));
     };
     let digest = find(node, &request.plugin)?;
     let binding = Binding {
@@ -76,7 +77,7 @@ async fn tried(
         Ok(percent @ 1..=100) => percent,
         _ => {
             let error = format!("{} of a hundred; give 1 to 100", request.percent);
-            return Err(status::invalid("BAD_SHARE", error));
+            return Err(status::invalid(Reason::BadShare, error));
         }
     };
     let as_if = Properties {
@@ -85,7 +86,7 @@ async fn tried(
         ..before.clone()
     };
     let checked = as_if.check();
-    checked.map_err(|error| status::invalid("BAD_PROPERTIES", error))?;
+    checked.map_err(|error| status::invalid(Reason::BadProperties, error))?;
     let checks = host.checks();
     checks.check(&as_if).await?;
     Ok(Shadow { binding, percent })
@@ -122,7 +123,7 @@ pub async fn report(
             let replayer = host.replayer();
             let mine = replayer.replay(name.clone(), wall_ms);
             let (theirs, mine) = tokio::join!(theirs, mine);
-            let mine = mine.map_err(|error| status::not_now("NO_REPLAY", error))?;
+            let mine = mine.map_err(|error| status::not_now(Reason::NoReplay, error))?;
             (theirs, Some(encode_replayed(mine)))
         }
         false => {

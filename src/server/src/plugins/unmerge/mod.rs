@@ -9,6 +9,7 @@ pub mod step;
 
 use crate::node::Node;
 use crate::node::lookup::{known_bucket, properties_of};
+use crate::reason::Reason;
 use crate::status;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use rejoin_core::bucket::Policy;
@@ -50,25 +51,25 @@ pub fn unmerge(node: &Arc<Node>, request: proto::UnmergeRequest) -> Result<Steps
         "" => None,
         wanted => {
             let found = node.membership.catalog().find_merger(wanted);
-            Some(found.map_err(|error| status::missing("NO_SUCH_PLUGIN", error))?)
+            Some(found.map_err(|error| status::missing(Reason::NoSuchPlugin, error))?)
         }
     };
     if by.is_some() && by == properties.policy.resolver().map(|bound| bound.digest) {
         let error = "this plugin is bound now; go back with `rejoin plugin rollback` before its merges are undone";
-        return Err(status::not_now("STILL_BOUND", error));
+        return Err(status::not_now(Reason::StillBound, error));
     }
     if properties.policy == Policy::Siblings && !request.dry_run {
         let error = format!(
             "{name} has no resolver that the inputs could be put through; activate a good one first"
         );
-        return Err(status::not_now("NO_RESOLVER", error));
+        return Err(status::not_now(Reason::NoResolver, error));
     }
     let blame = properties.blame(request.from_epoch, by);
     if blame.digests.is_empty() {
         let error = format!(
             "nothing that merged was bound to {name} before what is bound now; name the epoch or the plugin, see `rejoin plugin history {name}`"
         );
-        return Err(status::not_now("NOBODY_TO_BLAME", error));
+        return Err(status::not_now(Reason::NobodyToBlame, error));
     }
     let (partition, after) = decode_token(request.token)?;
     let walk = PartitionWalk {
@@ -137,7 +138,7 @@ impl PartitionWalk {
         let primaries: Vec<NodeId> = list.primaries.into_iter().filter(is_there).collect();
         match primaries.is_empty() {
             true => Err(status::not_now(
-                "NO_PRIMARY",
+                Reason::NoPrimary,
                 format!(
                     "no primary of partition {} can be reached; go on later from where this ended",
                     self.partition
@@ -159,8 +160,9 @@ impl PartitionWalk {
                 self.after.clone(),
             );
             let listed = step::list_own_at(&self.node, primary, asked).await;
-            let listed = listed
-                .map_err(|error| status::not_now("NO_PRIMARY", format!("{primary}: {error}")))?;
+            let listed = listed.map_err(|error| {
+                status::not_now(Reason::NoPrimary, format!("{primary}: {error}"))
+            })?;
             if let Some(last) = listed.keys.last().filter(|_| listed.more) {
                 end = end.into_iter().chain([last.key.clone()]).min();
             }
@@ -268,7 +270,7 @@ fn decode_token(token: Bytes) -> Result<(u16, Bytes), Status> {
             Ok((u16::from_be_bytes([*high, *low]), token.slice(2..)))
         }
         _ => Err(status::invalid(
-            "BAD_TOKEN",
+            Reason::BadToken,
             "the token is none that was given out; begin again without one",
         )),
     }

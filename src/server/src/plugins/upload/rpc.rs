@@ -9,6 +9,7 @@ use crate::admission::permission::Permission;
 use crate::node::Node;
 use crate::plugins::distribution::PushError;
 use crate::plugins::host::PluginHost;
+use crate::reason::{Outcome, Reason};
 use crate::status;
 use bytes::{Bytes, BytesMut};
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
@@ -100,7 +101,7 @@ pub async fn push(
         Some(pushed) => Ok(pushed),
         None => {
             let error = "the plugin is still being compiled or checked, which goes on; push it again to wait for it, or use `Upload`";
-            Err(status::expired(error, Some("unknown")))
+            Err(status::expired(error, Some(Outcome::Unknown)))
         }
     }
 }
@@ -109,7 +110,7 @@ pub async fn push(
 fn check_room(node: &Node) -> Result<(), Status> {
     let error = "the disk of this node is nearly full; free some space, or upload at another node";
     match node.is_disk_full() {
-        true => Err(status::too_many("DISK_FULL", error)),
+        true => Err(status::too_many(Reason::DiskFull, error)),
         false => Ok(()),
     }
 }
@@ -188,7 +189,7 @@ pub async fn receive(
                 "the upload took more than {} s to arrive; nothing was stored, push again over a faster connection",
                 RECEIVE_TIMEOUT.as_secs()
             );
-            Err(status::expired(error, Some("not-stored")))
+            Err(status::expired(error, Some(Outcome::NotStored)))
         }
     }
 }
@@ -199,7 +200,7 @@ async fn receive_parts(
 ) -> Result<Bytes, Status> {
     let Some(Part::Start(start)) = next(&mut parts).await? else {
         let error = "the first message has to be `start`, with the size of what follows";
-        return Err(status::invalid("NO_START", error));
+        return Err(status::invalid(Reason::NoStart, error));
     };
     if start.size_bytes > limit as u64 {
         let found = usize::try_from(start.size_bytes).unwrap_or(usize::MAX);
@@ -209,13 +210,13 @@ async fn receive_parts(
     while let Some(part) = next(&mut parts).await? {
         let Part::Chunk(chunk) = part else {
             return Err(status::invalid(
-                "TWO_STARTS",
+                Reason::TwoStarts,
                 "`start` came twice; send it once",
             ));
         };
         if (bytes.len() + chunk.len()) as u64 > start.size_bytes {
             let error = format!("more than the announced {} bytes came", start.size_bytes);
-            return Err(status::invalid("TOO_MANY_BYTES", error));
+            return Err(status::invalid(Reason::TooManyBytes, error));
         }
         bytes.extend_from_slice(&chunk);
     }
@@ -226,13 +227,13 @@ async fn next(parts: &mut Streaming<proto::PushRequest>) -> Result<Option<Part>,
     let waited = timeout(CHUNK_TIMEOUT, parts.message()).await;
     let Ok(message) = waited else {
         let error = "no part of the upload came for 10 s; nothing was stored, push again";
-        return Err(status::expired(error, Some("not-stored")));
+        return Err(status::expired(error, Some(Outcome::NotStored)));
     };
     match message.map_err(|bare| status::of_bare(&bare).unwrap_or(bare))? {
         None => Ok(None),
         Some(proto::PushRequest { part: Some(part) }) => Ok(Some(part)),
         Some(_) => Err(status::invalid(
-            "EMPTY_PART",
+            Reason::EmptyPart,
             "a message has neither `start` nor `chunk`",
         )),
     }
@@ -242,7 +243,7 @@ async fn check_complete(start: &proto::PushStart, bytes: Bytes) -> Result<Bytes,
     let (found, announced) = (bytes.len() as u64, start.size_bytes);
     if found < announced {
         let error = format!("the upload ended after {found} of {announced} bytes; push it again");
-        return Err(status::invalid("TRUNCATED", error));
+        return Err(status::invalid(Reason::Truncated, error));
     }
     if start.sha256.is_empty() {
         return Ok(bytes);
@@ -254,7 +255,7 @@ async fn check_complete(start: &proto::PushStart, bytes: Bytes) -> Result<Bytes,
         _ => {
             let error =
                 format!("the bytes that came have the SHA-256 {found}, not the announced one");
-            Err(status::invalid("WRONG_DIGEST", error))
+            Err(status::invalid(Reason::WrongDigest, error))
         }
     }
 }

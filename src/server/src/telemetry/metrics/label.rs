@@ -21,7 +21,7 @@ pub enum Operation {
 
 /// How a request ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outcome {
+pub enum RequestOutcome {
     Ok,
     /// The request was at fault, or a validator refused it.
     Refused,
@@ -38,13 +38,13 @@ pub enum Outcome {
 /// All of them, in their order.
 pub const OPERATIONS: [Operation; 3] = [Operation::Get, Operation::Put, Operation::Delete];
 /// All of them, in their order.
-pub const OUTCOMES: [Outcome; 6] = [
-    Outcome::Ok,
-    Outcome::Refused,
-    Outcome::Unavailable,
-    Outcome::Overloaded,
-    Outcome::Deadline,
-    Outcome::Failed,
+pub const OUTCOMES: [RequestOutcome; 6] = [
+    RequestOutcome::Ok,
+    RequestOutcome::Refused,
+    RequestOutcome::Unavailable,
+    RequestOutcome::Overloaded,
+    RequestOutcome::Deadline,
+    RequestOutcome::Failed,
 ];
 
 /// A label and its value.
@@ -81,14 +81,14 @@ impl Label {
     }
 
     /// How a client's request ended.
-    pub fn outcome(outcome: Outcome) -> Self {
+    pub fn outcome(outcome: RequestOutcome) -> Self {
         let outcome = match outcome {
-            Outcome::Ok => "ok",
-            Outcome::Refused => "refused",
-            Outcome::Unavailable => "unavailable",
-            Outcome::Overloaded => "overloaded",
-            Outcome::Deadline => "deadline",
-            Outcome::Failed => "failed",
+            RequestOutcome::Ok => "ok",
+            RequestOutcome::Refused => "refused",
+            RequestOutcome::Unavailable => "unavailable",
+            RequestOutcome::Overloaded => "overloaded",
+            RequestOutcome::Deadline => "deadline",
+            RequestOutcome::Failed => "failed",
         };
         Self::new("outcome", outcome)
     }

@@ -5,7 +5,7 @@
 
 use super::definitions::REQUEST_DURATION;
 use super::histogram::{Histogram, LATENCY, SharedHistogram};
-use super::label::{Label, OPERATIONS, OUTCOMES, Operation, Outcome};
+use super::label::{Label, OPERATIONS, OUTCOMES, Operation, RequestOutcome};
 use super::page::Page;
 use rejoin_core::limits::METRIC_BUCKETS_MAX;
 use rejoin_core::names::BucketId;
@@ -56,7 +56,7 @@ impl Requests {
         &self,
         bucket: Option<&BucketId>,
         operation: Operation,
-        outcome: Outcome,
+        outcome: RequestOutcome,
         taken: Duration,
     ) {
         let row = bucket.and_then(|bucket| self.row(bucket));
@@ -127,7 +127,7 @@ impl Row {
     }
 
     /// The histograms that have observations.
-    fn read(&self) -> impl Iterator<Item = (Operation, Outcome, Histogram)> {
+    fn read(&self) -> impl Iterator<Item = (Operation, RequestOutcome, Histogram)> {
         let kinds = OPERATIONS.into_iter();
         let kinds = kinds.flat_map(|operation| OUTCOMES.map(|outcome| (operation, outcome)));
         let spreads = kinds.zip(&self.spreads);
@@ -151,7 +151,7 @@ mod tests {
 
     fn got(requests: &Requests, bucket: Option<&BucketId>) {
         let taken = Duration::from_micros(300);
-        requests.on_request(bucket, Operation::Get, Outcome::Ok, taken);
+        requests.on_request(bucket, Operation::Get, RequestOutcome::Ok, taken);
     }
 
     fn counts(requests: &Requests, is_there: impl Fn(&BucketId) -> bool) -> Vec<String> {

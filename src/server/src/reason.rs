@@ -1,0 +1,226 @@
+//! The reasons and outcomes that errors carry for programs, with the text of their reference.
+//!
+//! A new reason is one line in `reasons!`; `REJOIN_BLESS=1 cargo test --test in_process error_reference` then updates
+//! docs/errors.md. Refused uploads and failed plugin calls have numbered codes, which their own error types assign.
+//!
+//! Invariant: the name of a released reason never changes.
+
+use tonic::Code;
+
+/// What a failed request did to the stored data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// The request changed nothing, so a retry is safe.
+    NotStored,
+    /// The write may have been stored.
+    Unknown,
+}
+
+impl Outcome {
+    /// The value on the wire.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::NotStored => "not-stored",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+/// What the reference says about a reason.
+#[derive(Debug, Clone, Copy)]
+pub struct ReasonEntry {
+    /// The heading under which it is listed.
+    pub section: &'static str,
+    /// The gRPC codes that it is sent with.
+    pub codes: &'static [Code],
+    /// The outcomes that it is sent with.
+    pub outcomes: &'static [Outcome],
+    pub meaning: &'static str,
+    /// What the caller should do.
+    pub advice: &'static str,
+}
+
+macro_rules! reasons {
+    ($($section:literal {
+        $($variant:ident = $name:literal, [$($code:ident),+], [$($outcome:ident),*], $meaning:literal, $advice:literal;)+
+    })+) => {
+        /// Why a request failed.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Reason {
+            $($(#[doc = $meaning] $variant,)+)+
+        }
+
+        impl Reason {
+            /// Every reason, in the order of the reference.
+            pub const ALL: &[Self] = &[$($(Self::$variant,)+)+];
+
+            /// The value on the wire.
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $($(Self::$variant => $name,)+)+
+                }
+            }
+
+            pub const fn entry(self) -> ReasonEntry {
+                match self {
+                    $($(Self::$variant => ReasonEntry {
+                        section: $section,
+                        codes: &[$(Code::$code),+],
+                        outcomes: &[$(Outcome::$outcome),*],
+                        meaning: $meaning,
+                        advice: $advice,
+                    },)+)+
+                }
+            }
+        }
+    };
+}
+
+// Variant = "NAME", [gRPC codes], [outcomes], "Meaning.", "What to do.";
+reasons! {
+    "Availability and load" {
+        OutcomeUnknown = "OUTCOME_UNKNOWN", [Unavailable, DeadlineExceeded], [Unknown], "The write began, but too few replicas acknowledged it in time.", "Get the key, and write again if your value is missing.";
+        NotStored = "NOT_STORED", [Unavailable], [NotStored], "The write could not begin, usually because too few replicas are reachable, or because its deadline passed while it waited at the node.", "Retry, or lower `w` or `pw`.";
+        TooFewReplicas = "TOO_FEW_REPLICAS", [Unavailable], [NotStored], "Fewer than R replicas answered a read.", "Retry, or lower `r`.";
+        TooFewPrimaries = "TOO_FEW_PRIMARIES", [Unavailable], [NotStored], "Fewer than PR primaries answered a read.", "Retry, or lower `pr`.";
+        FirstPrimaryUnreachable = "FIRST_PRIMARY_UNREACHABLE", [Unavailable], [NotStored], "The write requires the key's first primary, which is unreachable.", "Retry when it is back, or let another node coordinate.";
+        Deadline = "DEADLINE", [DeadlineExceeded], [NotStored, Unknown], "The deadline passed.", "Allow more time. Retry according to the outcome.";
+        Overloaded = "OVERLOADED", [ResourceExhausted], [NotStored], "The node, the connection or the replicas have too many requests.", "Retry after a pause, or at another node.";
+        UnreadAnswers = "UNREAD_ANSWERS", [ResourceExhausted], [NotStored], "Too many responses are [waiting to be read](security.md#resource-limits).", "Read the pending responses, then retry.";
+        DiskFull = "DISK_FULL", [ResourceExhausted], [NotStored], "The nodes that could take the write have no disk space.", "Free space, or add nodes.";
+        Stopping = "STOPPING", [Unavailable], [NotStored, Unknown], "The node is shutting down.", "Use another node.";
+        NoNews = "NO_NEWS", [Unavailable], [NotStored], "The node does not know the bucket, and has not heard from a member since it started.", "Retry, or use another node.";
+        NoMetrics = "NO_METRICS", [Unavailable], [], "The node is stopping, or a shard did not report its metrics in time.", "Retry.";
+        NoCluster = "NO_CLUSTER", [Unavailable, FailedPrecondition], [NotStored], "The node has not joined a cluster yet, or [its disk went backwards](operations.md#when-a-disk-goes-backwards).", "Use a member. Check the node's seeds and join token.";
+        Departed = "DEPARTED", [FailedPrecondition], [NotStored], "The node has left the cluster.", "Use a member.";
+        Storage = "STORAGE", [Internal], [Unknown], "The node could not read or write its disk.", "Use another node, and read this node's log.";
+        Node = "NODE", [Internal], [NotStored, Unknown], "An internal failure of the node.", "Read its log, and report the bug.";
+    }
+    "Keys and values" {
+        ConditionFailed = "CONDITION_FAILED", [FailedPrecondition], [NotStored], "The condition of a put does not hold. The metadata has `live` and `dots`.", "Get the key, and decide again.";
+        RefusedByValidator = "REFUSED_BY_VALIDATOR", [FailedPrecondition], [NotStored], "The bucket's validator refused the value.", "Fix the value; the message has the validator's code.";
+        ValidatorFailed = "VALIDATOR_FAILED", [FailedPrecondition], [NotStored], "The validator could not be run.", "See [failed plugin calls](#failed-plugin-calls).";
+        OperationRefused = "OPERATION_REFUSED", [InvalidArgument], [NotStored], "The bucket's type refused the operation.", "Fix the operation; the message has the plugin's code and text.";
+        BucketNotTyped = "BUCKET_NOT_TYPED", [FailedPrecondition], [NotStored], "An operation was sent to a bucket that has no type.", "Use a put, or a bucket created with `--type`.";
+        InvalidState = "INVALID_STATE", [InvalidArgument], [NotStored], "The value of a put is not a state of the bucket's type.", "Apply an operation, or put a state that a raw get returned.";
+        RequestIdReused = "REQUEST_ID_REUSED", [InvalidArgument], [NotStored], "The request id was already used for a different write to this key.", "Use a new id for each write, and repeat it only in retries.";
+        KeyFull = "KEY_FULL", [ResourceExhausted], [NotStored], "The key of an exact bucket has reached its limit of operations.", "Continue under another key.";
+        ObjectTooLarge = "OBJECT_TOO_LARGE", [ResourceExhausted], [NotStored], "The key's siblings would exceed their limit, 48 MiB in total.", "Get the key, and put one value with its context.";
+        BadName = "BAD_NAME", [InvalidArgument], [NotStored], "A bucket name, node name or key is empty, too long or malformed.", "Fix the name.";
+        BadValue = "BAD_VALUE", [InvalidArgument], [NotStored], "The value, its content type or its metadata exceeds a limit.", "Send less.";
+        BadContext = "BAD_CONTEXT", [InvalidArgument], [NotStored], "The context is damaged, belongs to another key, or is an empty header of a delete.", "Pass the context of this key unchanged.";
+        BadQuorum = "BAD_QUORUM", [InvalidArgument], [NotStored], "`r`, `w`, `pr`, `pw` or `dw` is out of range.", "Stay within the bucket's N.";
+        BadAck = "BAD_ACK", [InvalidArgument], [NotStored], "`ack` has an unknown value.", "Use durable or buffered.";
+        NotDurable = "NOT_DURABLE", [InvalidArgument], [NotStored], "The node keeps its data in memory only, or does not run on Linux.", "Ask for buffered, without `dw`.";
+        BadTtl = "BAD_TTL", [InvalidArgument], [NotStored], "The time to live is over ten years.", "Shorten it, or use 0 for no expiry.";
+        BadCondition = "BAD_CONDITION", [InvalidArgument], [NotStored], "The condition has an unknown value.", "Use if-absent or if-context.";
+        BadPrefix = "BAD_PREFIX", [InvalidArgument], [NotStored], "The prefix of a listing is longer than a key can be.", "Shorten it.";
+        BadPageSize = "BAD_PAGE_SIZE", [InvalidArgument], [NotStored], "The page size is out of range.", "Use 1 to 1,000.";
+        BadPageToken = "BAD_PAGE_TOKEN", [InvalidArgument], [NotStored], "The page token is damaged, or belongs to another listing.", "Start again without a token.";
+        BatchIdle = "BATCH_IDLE", [Cancelled], [NotStored, Unknown], "A batch received no request for 30 s.", "Open a new batch.";
+        BadPosition = "BAD_POSITION", [InvalidArgument], [NotStored], "The position of a watch is malformed.", "Watch without one, and list the keys.";
+        TooManyWatchers = "TOO_MANY_WATCHERS", [ResourceExhausted], [NotStored], "The node has reached its limit of watchers.", "Close watches that you do not need.";
+    }
+    "Buckets" {
+        NoSuchBucket = "NO_SUCH_BUCKET", [NotFound], [NotStored], "The bucket does not exist.", "`rejoin bucket create`.";
+        BucketExists = "BUCKET_EXISTS", [AlreadyExists], [NotStored], "The bucket exists already.", "Change it with `rejoin bucket set`.";
+        BucketNotEmpty = "BUCKET_NOT_EMPTY", [FailedPrecondition], [NotStored], "The bucket to remove still has keys.", "Delete them, or force the removal.";
+        BucketRemoved = "BUCKET_REMOVED", [NotFound], [NotStored], "The watched bucket was removed.", "Stop, or start a new watch without a position.";
+        BadProperties = "BAD_PROPERTIES", [InvalidArgument], [NotStored], "The bucket's settings are invalid, or do not fit the cluster.", "Fix the setting that the message names.";
+        Overtaken = "OVERTAKEN", [Aborted], [NotStored, Unknown], "Another edit of the same bucket or of the members came first, or won.", "Look at the current state, and retry.";
+        MetadataFull = "METADATA_FULL", [ResourceExhausted], [NotStored], "The catalog has reached its limit of buckets, plugins, nodes or bytes.", "Remove unused plugins; reuse the name of a removed bucket.";
+    }
+    "Authentication and access" {
+        NoCredential = "NO_CREDENTIAL", [Unauthenticated], [NotStored], "The request has no token and no client certificate.", "Send [one of them](security.md#tokens-and-roles).";
+        UnknownToken = "UNKNOWN_TOKEN", [Unauthenticated], [NotStored], "The token is not in this node's access file.", "Check the token, and that all nodes have the same file.";
+        ExpiredToken = "EXPIRED_TOKEN", [Unauthenticated], [NotStored], "The token has expired.", "Get a new one.";
+        SeveralTokens = "SEVERAL_TOKENS", [Unauthenticated], [NotStored], "The request has more than one `authorization` header.", "Send one.";
+        UnknownCertificate = "UNKNOWN_CERTIFICATE", [Unauthenticated], [NotStored], "The certificate's name is not in the access file.", "Add the caller.";
+        NotPermitted = "NOT_PERMITTED", [PermissionDenied], [NotStored], "The caller lacks a role. The metadata has `role` and `bucket`.", "Add the grant.";
+        NoRule = "NO_RULE", [PermissionDenied], [NotStored], "The method has no access rule, so nobody may call it.", "Check the method's name.";
+        Audit = "AUDIT", [Unavailable], [NotStored], "The request must be audited, and the audit log cannot be written.", "Free space for the log, or use another node.";
+    }
+    "Transport" {
+        MessageTooLarge = "MESSAGE_TOO_LARGE", [OutOfRange], [NotStored], "A request message exceeds 2 MiB, or an HTTP body its limit.", "Send less, or use smaller chunks.";
+        BadMessage = "BAD_MESSAGE", [InvalidArgument], [NotStored, Unknown], "The bytes are not a message of this method.", "Regenerate the client from the current protos.";
+        BadDeadline = "BAD_DEADLINE", [InvalidArgument], [NotStored], "`grpc-timeout` is malformed or 0.", "Give at least 1 ms, or none.";
+        NotSupported = "NOT_SUPPORTED", [Unimplemented], [NotStored], "The request uses an unsupported feature, such as a compression.", "Turn it off.";
+        NoSuchMethod = "NO_SUCH_METHOD", [Unimplemented, NotFound], [NotStored], "This port has no such method. The code is `NOT_FOUND` over HTTP.", "Check the path, the port and the node's release.";
+        NotGrpc = "NOT_GRPC", [InvalidArgument], [NotStored], "The path is a gRPC method, but the HTTP method or content type is not that of gRPC.", "Use POST with `application/grpc`, or the HTTP API.";
+    }
+    "HTTP" {
+        NoSuchKey = "NO_SUCH_KEY", [NotFound], [NotStored], "The key has no value. Over gRPC this is an empty reply, not an error.", "Use the response's context for a put.";
+        NoSuchPath = "NO_SUCH_PATH", [NotFound], [NotStored], "The node has no such path.", "See `/v1/openapi.json`.";
+        WrongHttpMethod = "WRONG_HTTP_METHOD", [InvalidArgument], [NotStored], "The path does not take this method.", "Use one from the header `Allow`.";
+        BadJson = "BAD_JSON", [InvalidArgument], [NotStored], "The JSON does not fit the request.", "Fix the field that the message names.";
+        BadBytes = "BAD_BYTES", [InvalidArgument], [NotStored], "A key or value is missing, is given twice, or is not valid base64.", "Give either `key` or `key_base64`; the same for `value`.";
+        BadQuery = "BAD_QUERY", [InvalidArgument], [NotStored], "A query parameter is unknown or malformed.", "Fix the parameter.";
+        BadHeader = "BAD_HEADER", [InvalidArgument], [NotStored], "A header is malformed.", "Fix the header that the message names.";
+        LengthRequired = "LENGTH_REQUIRED", [InvalidArgument], [NotStored], "An upload has no `Content-Length`.", "Send the file with its length.";
+        ForeignOrigin = "FOREIGN_ORIGIN", [PermissionDenied], [NotStored], "The request comes from a web page that is not allowed.", "Add its origin to [`cors_origins`](http.md#browsers).";
+        ForeignHost = "FOREIGN_HOST", [PermissionDenied], [NotStored], "A node without TLS and tokens was addressed by an unknown host name.", "Use its address, or add the origin to `cors_origins`.";
+    }
+    "The conflict inbox" {
+        NoConflict = "NO_CONFLICT", [FailedPrecondition], [NotStored], "The key has no unresolved siblings.", "Nothing: it was resolved meanwhile.";
+        Unresolved = "UNRESOLVED", [FailedPrecondition], [NotStored], "The chosen resolver also kept the siblings.", "Try another, or put a value yourself.";
+        Claimed = "CLAIMED", [FailedPrecondition], [NotStored], "Another worker has claimed this conflict.", "Take another, or wait for the lease to end.";
+        BadClaim = "BAD_CLAIM", [InvalidArgument], [NotStored], "The owner or the lease is out of range.", "The message gives the limits.";
+        TooManyClaims = "TOO_MANY_CLAIMS", [ResourceExhausted], [NotStored], "The node has reached its limit of claims.", "Retry later, with shorter leases.";
+        NoPrimary = "NO_PRIMARY", [FailedPrecondition], [NotStored], "A primary that is needed for a claim or an unmerge did not answer.", "Retry when it is back.";
+        Quarantined = "QUARANTINED", [FailedPrecondition], [NotStored], "The plugin [failed an audit](conflicts.md#when-a-resolver-goes-wrong-in-production).", "Repair the node, then `rejoin plugin release`.";
+    }
+    "Managing plugins" {
+        NoSuchPlugin = "NO_SUCH_PLUGIN", [NotFound], [NotStored], "No plugin matches the name or digest, or this node lacks its bytes.", "See `rejoin plugin list`; push it.";
+        UnlawfulResolver = "UNLAWFUL_RESOLVER", [FailedPrecondition], [NotStored], "The resolver broke a law, so it may not merge on put.", "Fix it, or bind it with merge on put off.";
+        WrongRole = "WRONG_ROLE", [InvalidArgument], [NotStored], "The plugin does not export the role that it is to be bound in.", "Bind one that does.";
+        BadRole = "BAD_ROLE", [InvalidArgument], [NotStored], "The role has an unknown value.", "Use resolver, validator or both.";
+        BadParams = "BAD_PARAMS", [InvalidArgument], [NotStored], "The plugin's `check-params` refused the params.", "Fix the params.";
+        BadDigest = "BAD_DIGEST", [InvalidArgument], [NotStored], "The digest is malformed.", "Give 64 hexadecimal digits.";
+        Staging = "STAGING", [FailedPrecondition], [NotStored], "A node is still compiling the plugin.", "Retry.";
+        NotStaged = "NOT_STAGED", [FailedPrecondition], [NotStored], "A member lacks the plugin, or members disagree on its results.", "Fix the node that the message names, or use `--without`.";
+        PluginInUse = "PLUGIN_IN_USE", [FailedPrecondition], [NotStored], "A bucket binds the plugin, shadows it, or can roll back to it.", "The message names the bucket and the fix.";
+        NoWayBack = "NO_WAY_BACK", [FailedPrecondition], [NotStored], "There is no such earlier binding to roll back to.", "See `rejoin plugin history`.";
+        NoResolver = "NO_RESOLVER", [FailedPrecondition], [NotStored], "The operation needs a resolver, and the bucket has none.", "Activate one.";
+        StillBound = "STILL_BOUND", [FailedPrecondition], [NotStored], "The plugin whose merges are to be undone is still bound.", "`rejoin plugin rollback` first.";
+        NobodyToBlame = "NOBODY_TO_BLAME", [FailedPrecondition], [NotStored], "No earlier binding merged anything that could be undone.", "Name a plugin or an epoch with `--from`.";
+        BadToken = "BAD_TOKEN", [InvalidArgument], [NotStored], "The token for resuming an unmerge is invalid.", "Start again without it.";
+        NoIncident = "NO_INCIDENT", [FailedPrecondition], [NotStored], "The plugin to release has no incident.", "Nothing.";
+        BadShare = "BAD_SHARE", [InvalidArgument], [NotStored], "The percentage of a shadow run is out of range.", "Use 1 to 100.";
+        NoReplay = "NO_REPLAY", [FailedPrecondition], [NotStored], "The bucket has no shadow resolver, or the replay is busy or ended early.", "Set one with `rejoin plugin shadow`, or retry.";
+        DryRun = "DRY_RUN", [ResourceExhausted], [NotStored], "Another dry run is in progress on this node.", "Retry, or use another node.";
+        Uploads = "UPLOADS", [ResourceExhausted], [NotStored], "The node has too many uploads in progress.", "Retry, or use another node.";
+        Downloads = "DOWNLOADS", [ResourceExhausted], [NotStored], "The node has too many downloads in progress.", "Retry, or use another node.";
+        NoStart = "NO_START", [InvalidArgument], [NotStored], "The first message of an upload is not `start`.", "Send `start` first.";
+        TwoStarts = "TWO_STARTS", [InvalidArgument], [NotStored], "An upload has two `start` messages.", "Send one.";
+        EmptyPart = "EMPTY_PART", [InvalidArgument], [NotStored], "A message of an upload has neither `start` nor `chunk`.", "Set one of them.";
+        TooManyBytes = "TOO_MANY_BYTES", [InvalidArgument], [NotStored], "An upload is longer than it announced.", "Announce the right size.";
+        Truncated = "TRUNCATED", [InvalidArgument], [NotStored], "An upload or a record of a restore ended early.", "Send it again.";
+        WrongDigest = "WRONG_DIGEST", [InvalidArgument], [NotStored], "The uploaded bytes do not have the announced SHA-256.", "Push again.";
+        PluginVersionTaken = "P063", [AlreadyExists], [NotStored], "Other bytes already have the uploaded plugin's name and version.", "Raise the version.";
+    }
+    "Members and backups" {
+        NoSuchChange = "NO_SUCH_CHANGE", [FailedPrecondition], [NotStored], "The membership change is not possible now.", "The message says why; see `rejoin cluster members`.";
+        NoWish = "NO_WISH", [InvalidArgument], [NotStored], "The request names no membership change.", "Name one.";
+        NotAMember = "NOT_A_MEMBER", [FailedPrecondition], [NotStored], "A node that is not a member was asked to change the members.", "Use a member.";
+        Minority = "MINORITY", [FailedPrecondition], [NotStored], "No majority of the members confirmed the change.", "Bring them back. `--force` works without them, but deleted keys can return.";
+        Changes = "CHANGES", [ResourceExhausted], [NotStored], "Too many changes are waiting for a majority.", "Retry in a moment.";
+        BadPolicy = "BAD_POLICY", [InvalidArgument], [NotStored], "The membership policy is invalid.", "Fix the setting that the message names.";
+        ClusterVersion = "CLUSTER_VERSION", [FailedPrecondition], [NotStored], "Some nodes run a release without this feature.", "[Upgrade](upgrading.md) them.";
+        NotRestored = "NOT_RESTORED", [Unavailable, DeadlineExceeded], [NotStored, Unknown], "A record did not reach all of its owners.", "Restore again when they are reachable.";
+        BadRecord = "BAD_RECORD", [InvalidArgument], [NotStored], "A record of a backup is damaged.", "`rejoin backup verify`.";
+        BadPartition = "BAD_PARTITION", [InvalidArgument], [NotStored], "The ring has no such partition.", "The message gives the number of partitions.";
+        TooManyBackups = "TOO_MANY_BACKUPS", [ResourceExhausted], [NotStored], "The node serves too many backups and restores.", "Retry when one has ended.";
+        TooManyBuckets = "TOO_MANY_BUCKETS", [InvalidArgument], [NotStored], "A backup request names too many buckets.", "Name fewer, or none for all.";
+        TooManyRecords = "TOO_MANY_RECORDS", [InvalidArgument], [NotStored], "A restore request has too many records.", "Send fewer at a time.";
+    }
+}
+
+impl Reason {
+    /// The reason with this value on the wire.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL
+            .iter()
+            .copied()
+            .find(|reason| reason.as_str() == name)
+    }
+}
