@@ -14,4 +14,5 @@ pub mod opaque;
 pub mod platform;
 pub mod running_time;
 pub mod supervisor;
+pub mod text;
 pub mod units;
