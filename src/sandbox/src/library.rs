@@ -13,7 +13,7 @@ use crate::compiler::{CompileBudget, Compiler};
 use crate::engine::{EngineError, GuestEngine};
 use crate::guest::Plugin;
 use crate::guest::introduce;
-use crate::guest::{CallReport, Caller, ParamsError};
+use crate::guest::{CallReport, Caller, ParamsError, TypeCall, TypeCaller, UpdateDelta};
 use crate::inspection::{StructureLimits, inspect};
 use crate::instrument::{CodeMap, instrument};
 use crate::plugin_store::PluginStore;
@@ -24,6 +24,7 @@ use rejoin_core::limits::{DESCRIPTION_SAMPLES_MAX, GUEST_WALL_MS_MAX, PLUGINS_ST
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::Question;
+use rejoin_core::reconcile::update::{TypeRefusal, Update};
 use rejoin_system::supervisor::{Supervisor, blocking};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -245,6 +246,33 @@ impl Library {
             .map_or_else(CallReport::failed, |loaded| {
                 self.caller(&loaded.plugin).upgrade(question, value)
             })
+    }
+
+    /// Calls a data type's `apply` alone, under the key and binding of a question, on this thread. For the view, ask `Ask::View`.
+    pub fn delta(
+        &self,
+        question: &Question,
+        state: Option<&Bytes>,
+        update: &Update,
+    ) -> TypeCall<Result<UpdateDelta, TypeRefusal>> {
+        self.call_type(question, |caller| caller.delta(state, update))
+    }
+
+    /// The typical operations of a data type, under the binding of a question, on this thread.
+    pub fn operations(&self, question: &Question) -> TypeCall<Vec<Bytes>> {
+        self.call_type(question, |caller| caller.operations())
+    }
+
+    fn call_type<R>(
+        &self,
+        question: &Question,
+        call: impl FnOnce(&TypeCaller) -> TypeCall<R>,
+    ) -> TypeCall<R> {
+        let called = self.ready(question.binding.digest).and_then(|loaded| {
+            let caller = self.caller(&loaded.plugin);
+            TypeCaller::new(&caller, question).map(|caller| call(&caller))
+        });
+        called.unwrap_or_else(TypeCall::failed)
     }
 
     /// A plugin as the component that is compiled: its bytes, or the wrapping of a core module. Blocks.
@@ -521,6 +549,7 @@ impl Library {
             size_bytes,
             native_bytes: native.len(),
             is_upcaster: plugin.upgrade.is_some(),
+            is_updater: plugin.updater.is_some(),
         };
         Ok(Loaded {
             plugin,

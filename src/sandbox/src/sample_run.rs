@@ -137,6 +137,8 @@ fn note(answer: Answer, form: FailureForm, writer: &mut Writer) -> Result<(), Gu
             }
             writer.number(fuel);
         }
+        // Samples are only resolved and validated.
+        Answer::Applied { fuel, .. } | Answer::Viewed { fuel, .. } => writer.number(fuel),
         Answer::Failed(failure) if failure.is_deterministic() => {
             writer.byte(b'f');
             match form {

@@ -582,6 +582,10 @@ fn answer(mood: &str, question: &Question) -> Answer {
             judgement: Judgement::Accepted,
             fuel: 1,
         },
+        (_, Ask::Apply { .. } | Ask::View(_)) => Answer::Failed(GuestFailure::WrongRole {
+            digest,
+            role: "updater",
+        }),
         (_, Ask::Resolve(siblings)) => {
             let values = siblings.iter().filter_map(Version::bytes);
             let words: Vec<_> = values.map(|bytes| String::from_utf8_lossy(bytes)).collect();

@@ -71,6 +71,15 @@ impl Names {
         match &question.ask {
             Ask::Resolve(siblings) => format!("the resolver about {}", self.versions(siblings)),
             Ask::Validate(value) => format!("the validator about {}", version(value)),
+            Ask::Apply {
+                siblings,
+                operations,
+            } => format!(
+                "the type to apply {} operations to {}",
+                operations.len(),
+                self.versions(siblings)
+            ),
+            Ask::View(_) => "the type for a view".to_owned(),
         }
     }
 

@@ -82,10 +82,7 @@ pub fn try_file(library: &Library, plugin: &Binding, file: &Path) -> anyhow::Res
     let name = fixture.name.clone().unwrap_or_else(|| stem.into_owned());
     let (question, listed) = question(&fixture, plugin).with_context(context)?;
     let answer = library.answer(&question).answer;
-    let fuel = match &answer {
-        Answer::Resolved { fuel, .. } | Answer::Judged { fuel, .. } => Some(*fuel),
-        Answer::Failed(_) => None,
-    };
+    let fuel = answer.fuel();
     let failure = compare(&fixture.expect, &question, &listed, &answer).with_context(context)?;
     Ok(FixtureResult {
         name,
@@ -193,6 +190,7 @@ fn wanted(expect: &Expect) -> String {
 fn got(question: &Question, answer: &Answer) -> String {
     match answer {
         Answer::Failed(failure) => failure.to_string(),
+        Answer::Applied { .. } | Answer::Viewed { .. } => "a data type's answer".to_owned(),
         Answer::Judged { judgement, .. } => match judgement {
             Judgement::Accepted => "acceptance".to_owned(),
             Judgement::Refused { code, message } => format!("a refusal, {code}: {message}"),

@@ -45,3 +45,6 @@ pub const UPDATES_PER_CALL_MAX: usize = 64;
 pub const UPDATE_BATCH_BYTES: usize = 256 * 1024;
 /// Typical operations of a data type that the law check uses.
 pub const TYPICAL_OPERATIONS_MAX: usize = 32;
+/// What a data type may hand over at a time. It is above the limit of a value so that a key whose siblings are too large together
+/// can still be read and shrunk, and below the 4 MiB that gRPC clients accept by default.
+pub const TYPE_OUTPUT_BYTES_MAX: usize = 3 * 1024 * 1024;

@@ -9,11 +9,15 @@ use crate::bucket::{Allowance, Binding, GuestLimits, Policy, Scaling, check_bind
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::limits::resolving::UPDATES_PER_CALL_MAX;
 use crate::limits::{
     BUCKET_STORED_BYTES_MAX, GUEST_SMALL_INPUT_BYTES, KEY_BYTES_MAX, SIBLINGS_MAX,
 };
 use crate::names::{BucketName, Key};
 use bytes::Bytes;
+
+/// Stands where a merge has its scaling, and is none of its values, so that an earlier release refuses the question.
+const OPERATIONS_FOLLOW: u8 = b'o';
 
 /// One question to one guest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,7 +66,8 @@ impl Question {
         self.input_bytes() > GUEST_SMALL_INPUT_BYTES
     }
 
-    fn input_bytes(&self) -> usize {
+    /// The size of what the guest is given, without the key and the params.
+    pub fn input_bytes(&self) -> usize {
         match &self.ask {
             Ask::Resolve(siblings) => input_bytes(siblings),
             Ask::Validate(version) => version.size_bytes(),
@@ -77,9 +82,9 @@ impl Question {
         }
     }
 
-    /// Canonical bytes, for the node that audits a merge; `None` for any question but a merge.
+    /// Canonical bytes, for the node that audits a merge; `None` for any question but a merge or operations.
     pub fn encode(&self) -> Option<Bytes> {
-        let Ask::Resolve(siblings) = &self.ask else {
+        let (Ask::Resolve(siblings) | Ask::Apply { siblings, .. }) = &self.ask else {
             return None;
         };
         let mut writer = Writer::default();
@@ -91,6 +96,13 @@ impl Question {
         siblings
             .iter()
             .for_each(|sibling| sibling.encode(&mut writer));
+        if let Ask::Apply { operations, .. } = &self.ask {
+            writer.byte(OPERATIONS_FOLLOW);
+            writer.number(operations.len() as u64);
+            operations
+                .iter()
+                .for_each(|update| update.encode(&mut writer));
+        }
         self.binding.scaling.encode_last(&mut writer);
         Some(writer.finish())
     }
@@ -109,19 +121,29 @@ impl Question {
         let siblings: Vec<Version> = (0..count)
             .map(|_| Version::decode(&mut reader))
             .collect::<Result<_, _>>()?;
+        let mut operations = None;
+        if reader.rest().first() == Some(&OPERATIONS_FOLLOW) {
+            reader.byte()?;
+            let count = reader.number_max("operations", UPDATES_PER_CALL_MAX)?;
+            let updates = (0..count).map(|_| Update::decode(&mut reader));
+            operations = Some(updates.collect::<Result<Vec<_>, _>>()?);
+        }
         binding.scaling = Scaling::decode_last(&mut reader)?;
         reader.finish()?;
-        if count < 2
+        if (count < 2 && operations.is_none())
             || siblings.iter().any(Version::is_tombstone)
             || check_binding("resolver", &binding).is_err()
         {
             return Err(malformed());
         }
-        Ok(Self {
-            key,
-            binding,
-            ask: Ask::Resolve(siblings),
-        })
+        let ask = match operations {
+            Some(operations) => Ask::Apply {
+                siblings,
+                operations,
+            },
+            None => Ask::Resolve(siblings),
+        };
+        Ok(Self { key, binding, ask })
     }
 }
 

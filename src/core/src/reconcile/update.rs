@@ -7,6 +7,8 @@
 use super::answer::GuestFailure;
 use crate::bucket::allowance::input_bytes;
 use crate::causality::version::Version;
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::limits::VALUE_BYTES_MAX;
 use crate::limits::resolving::{UPDATE_BATCH_BYTES, UPDATES_PER_CALL_MAX};
 use bytes::Bytes;
 
@@ -15,6 +17,26 @@ use bytes::Bytes;
 pub struct Update {
     pub operation: Bytes,
     pub by: UpdateWriter,
+}
+
+impl Update {
+    pub(super) fn encode(&self, writer: &mut Writer) {
+        writer.bytes(&self.operation);
+        writer.bytes(self.by.actor.as_bytes());
+        writer.number(self.by.counter);
+        writer.number(self.by.now_ms);
+    }
+
+    pub(super) fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(Self {
+            operation: reader.bytes("an operation", VALUE_BYTES_MAX)?,
+            by: UpdateWriter {
+                actor: reader.text("an operation's actor", VALUE_BYTES_MAX)?,
+                counter: reader.number()?,
+                now_ms: reader.number()?,
+            },
+        })
+    }
 }
 
 /// Who applies an operation. The pair of `actor` and `counter` names one operation for ever.

@@ -10,10 +10,13 @@ mod failure;
 mod host;
 mod plugin;
 mod report;
+mod updater;
 mod wit_types;
 
 pub use host::{GuestLog, LogLine};
 pub use report::{CallReport, Description, Laws, ParamsError, ReportSource, Sample};
+pub(crate) use updater::TypeCaller;
+pub use updater::{TypeCall, UpdateDelta};
 pub use wit_types::Level;
 
 pub(crate) use plugin::Plugin;
@@ -33,7 +36,6 @@ use crate::engine::{GuestEngine, Slot, TICK_MS};
 use crate::instrument::TRACE_FUNCTION;
 use crate::upload_error::UploadError;
 use host::{Budget, Host, Phase};
-use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{
     DEADLINE_DEFAULT_MS, DESCRIPTION_BYTES_MAX, FUEL_DEFAULT, GUEST_HANDLES_MAX, GUEST_INIT_FUEL,
@@ -47,7 +49,7 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 use wasmtime::Store;
-use wasmtime::component::Instance;
+use wasmtime::component::{ComponentExportIndex, Instance};
 use wit_types::judgement;
 
 /// Asks one plugin, on this thread.
@@ -67,6 +69,7 @@ struct Ran<R> {
     fuel: u64,
     start_fuel: u64,
     memory_bytes: usize,
+    was_refused_memory: bool,
     pauses: u32,
 }
 
@@ -95,6 +98,16 @@ impl Caller<'_> {
         let answered = match &question.ask {
             Ask::Resolve(siblings) => self.resolve(question, siblings),
             Ask::Validate(incoming) => self.validate(question, incoming),
+            Ask::Apply {
+                siblings,
+                operations,
+            } => Ok(
+                TypeCaller::new(self, question).map_or_else(CallReport::failed, |caller| {
+                    caller.apply_all(siblings, operations)
+                }),
+            ),
+            Ask::View(state) => Ok(TypeCaller::new(self, question)
+                .map_or_else(CallReport::failed, |caller| caller.view(state))),
         };
         let digest = self.plugin.digest;
         answered.unwrap_or_else(|role| CallReport::failed(GuestFailure::WrongRole { digest, role }))
@@ -134,48 +147,62 @@ impl Caller<'_> {
         then: impl AsyncFnOnce(&mut Store<Host>, &Instance, ResolutionTaken) -> wasmtime::Result<R>,
     ) -> Result<Ran<R>, &'static str> {
         let function = self.plugin.resolve.as_ref().ok_or("resolver")?;
-        let Binding { params, limits, .. } = &question.binding;
-        let output_bytes = output_bytes_max(siblings, limits.output_bytes);
+        let output_bytes = output_bytes_max(siblings, question.binding.limits.output_bytes);
         let budget = self.granted(question, output_bytes);
+        Ok(self.run(&budget, async |store, instance| {
+            let taken = self
+                .resolve_in(store, instance, function, question, siblings)
+                .await?;
+            then(store, instance, taken).await
+        }))
+    }
+
+    async fn resolve_in(
+        &self,
+        store: &mut Store<Host>,
+        instance: &Instance,
+        function: &ComponentExportIndex,
+        question: &Question,
+        siblings: &[Version],
+    ) -> wasmtime::Result<ResolutionTaken> {
         let mut ancestor = common_ancestor(siblings)
             .filter(|_| self.plugin.is_three_way)
             .cloned();
-        let ran = self.run(&budget, async |store, instance| {
-            let mut siblings = Cow::Borrowed(siblings);
-            if self.plugin.upgrade.is_some() {
-                let values = siblings
+        let mut siblings = Cow::Borrowed(siblings);
+        if self.plugin.upgrade.is_some() {
+            let output_bytes = store.hostcall_fuel();
+            let values =
+                siblings
                     .to_mut()
                     .iter_mut()
                     .filter_map(|sibling| match &mut sibling.content {
                         Content::Value(value) => Some(value),
                         Content::Tombstone => None,
                     });
-                for value in values.chain(&mut ancestor) {
-                    *value = self.upgrade_in(store, instance, question, value).await?;
-                }
-                siblings.to_mut().sort();
-                store.set_hostcall_fuel(output_bytes);
+            for value in values.chain(&mut ancestor) {
+                *value = self.upgrade_in(store, instance, question, value).await?;
             }
-            let resolve = instance
-                .get_typed_func::<ResolveGiven, (ResolutionTaken,)>(&mut *store, function)?;
-            let given: Vec<SiblingGiven> = siblings.iter().map(SiblingGiven::of).collect();
-            let extra = ancestor.as_ref().map(ExtraGiven::ancestor);
-            let given = (
-                &question.key.bytes()[..],
-                &given[..],
-                extra.as_slice(),
-                &params[..],
-            );
-            let (mut taken,) = resolve.call_async(&mut *store, given).await?;
-            // The caller has only the siblings as they were before the upgrade.
-            if let (ResolutionTaken::Pick(index), Cow::Owned(upgraded)) = (&taken, &siblings)
-                && let Some(value) = upgraded.get(*index as usize).and_then(Version::bytes)
-            {
-                taken = ResolutionTaken::Merged(value.to_vec());
-            }
-            then(store, instance, taken).await
-        });
-        Ok(ran)
+            siblings.to_mut().sort();
+            store.set_hostcall_fuel(output_bytes);
+        }
+        let resolve =
+            instance.get_typed_func::<ResolveGiven, (ResolutionTaken,)>(&mut *store, function)?;
+        let given: Vec<SiblingGiven> = siblings.iter().map(SiblingGiven::of).collect();
+        let extra = ancestor.as_ref().map(ExtraGiven::ancestor);
+        let given = (
+            &question.key.bytes()[..],
+            &given[..],
+            extra.as_slice(),
+            &question.binding.params[..],
+        );
+        let (taken,) = resolve.call_async(&mut *store, given).await?;
+        // The caller has only the siblings as they were before the upgrade.
+        if let (ResolutionTaken::Pick(index), Cow::Owned(upgraded)) = (&taken, &siblings)
+            && let Some(value) = upgraded.get(*index as usize).and_then(Version::bytes)
+        {
+            return Ok(ResolutionTaken::Merged(value.to_vec()));
+        }
+        Ok(taken)
     }
 
     /// Upgrades one value, and reports it as a merge.
@@ -278,14 +305,14 @@ impl Caller<'_> {
         })
     }
 
-    /// What a bucket grants, on this node's clock.
+    /// What a bucket grants to one step of a call, on this node's clock.
     fn granted(&self, question: &Question, output_bytes: usize) -> Budget {
         let allowance = question.allowance();
         let granted = Budget {
             wall_ms: self.wall_ms.min(allowance.wall_ms),
             memory_bytes: allowance.memory_bytes,
             log_lines: question.binding.limits.log_lines,
-            ..self.budget(allowance.fuel, output_bytes)
+            ..self.budget(allowance.fuel / question.steps() as u64, output_bytes)
         };
         match self.inline {
             None => granted,
@@ -357,6 +384,7 @@ impl Caller<'_> {
             fuel,
             start_fuel,
             memory_bytes: host.memory_bytes(),
+            was_refused_memory: host.refused.is_some(),
             pauses: pauses + host.pauses,
         }
     }
@@ -401,6 +429,20 @@ fn upgraded_bytes_max(value: &Bytes) -> usize {
 }
 
 impl<R> Ran<R> {
+    /// Adds this instance's costs and log to those of a call that may need several instances.
+    fn add_to(self, report: &mut CallReport, log_lines_max: usize) -> Result<R, GuestFailure> {
+        report.log.lines.extend(self.log.lines);
+        report.log.dropped +=
+            self.log.dropped + report.log.lines.len().saturating_sub(log_lines_max) as u64;
+        report.log.lines.truncate(log_lines_max);
+        report.wall_us += self.wall_us;
+        report.fuel += self.fuel;
+        report.start_fuel += self.start_fuel;
+        report.memory_bytes = report.memory_bytes.max(self.memory_bytes);
+        report.pauses += self.pauses;
+        self.result.map(|(result, _)| result)
+    }
+
     fn report(self, answer: impl FnOnce(R, u64) -> Answer) -> CallReport {
         CallReport {
             answer: match self.result {

@@ -6,8 +6,10 @@
 
 use super::host::{self, Host};
 use super::report::Description;
+use super::updater::UpdaterExports;
 use super::wit_types::{
-    DescriptionTaken, RefusalTaken, ResolutionTaken, ResolveGiven, ValidateGiven,
+    ApplyGiven, ApplyTaken, DescriptionTaken, RefusalTaken, ResolutionTaken, ResolveGiven,
+    ValidateGiven, ViewGiven, ViewTaken,
 };
 use crate::engine::GuestEngine;
 use crate::guest::wit_types::UpgradeGiven;
@@ -32,6 +34,8 @@ pub struct Admitted {
     pub native_bytes: usize,
     /// It upgrades siblings before it resolves them.
     pub is_upcaster: bool,
+    /// It defines a data type: operations and a view.
+    pub is_updater: bool,
 }
 
 /// What a plugin can be asked to do.
@@ -50,6 +54,7 @@ pub(crate) struct Plugin {
     pub(super) resolve: Option<ComponentExportIndex>,
     pub(super) validate: Option<ComponentExportIndex>,
     pub(crate) upgrade: Option<ComponentExportIndex>,
+    pub(crate) updater: Option<UpdaterExports>,
     /// From its description. Other plugins get no ancestor, because their laws were not checked with one.
     pub(crate) is_three_way: bool,
 }
@@ -71,14 +76,35 @@ impl Plugin {
             let interface = component.get_export_index(None, &interface)?;
             component.get_export_index(Some(&interface), function)
         };
+        let updater = ["apply", "view", "operations"].map(|name| find("updater/updater", name));
+        let resolve = find("plugin/resolver", "resolve");
+        let updater = match updater {
+            [None, None, None] => None,
+            [Some(apply), Some(view), Some(operations)] if resolve.is_some() => {
+                Some(UpdaterExports {
+                    apply,
+                    view,
+                    operations,
+                })
+            }
+            _ => {
+                return Err(UploadError::WrongShape {
+                    function: "updater",
+                    message:
+                        "a data type must export `apply`, `view` and `operations`, and a resolver"
+                            .to_owned(),
+                });
+            }
+        };
         Ok(Self {
             digest,
             pre: Opaque::new(pre),
             describe: find("plugin/about", "describe").ok_or(UploadError::NoAbout)?,
             check_params: find("plugin/about", "check-params").ok_or(UploadError::NoAbout)?,
-            resolve: find("plugin/resolver", "resolve"),
+            resolve,
             validate: find("plugin/validator", "validate"),
             upgrade: find("upcaster/upcaster", "upgrade"),
+            updater,
             is_three_way: false,
         })
     }
@@ -106,6 +132,11 @@ impl Plugin {
         }
         if let Some(upgrade) = &self.upgrade {
             at = shape::<UpgradeGiven, (Vec<u8>,)>(at, upgrade, "upcaster.upgrade")?;
+        }
+        if let Some(updater) = &self.updater {
+            at = shape::<ApplyGiven, ApplyTaken>(at, &updater.apply, "updater.apply")?;
+            at = shape::<ViewGiven, ViewTaken>(at, &updater.view, "updater.view")?;
+            at = shape::<(&[u8],), (Vec<Vec<u8>>,)>(at, &updater.operations, "updater.operations")?;
         }
         if let Some(validate) = &self.validate {
             shape::<ValidateGiven, Judged>(at, validate, "validator.validate")?;

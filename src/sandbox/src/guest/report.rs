@@ -55,6 +55,14 @@ impl CallReport {
         }
     }
 
+    /// A call whose instances have yet to run; they add their costs to it.
+    pub(super) fn not_started() -> Self {
+        Self {
+            source: ReportSource::Call,
+            ..Self::failed(GuestFailure::Busy)
+        }
+    }
+
     /// What was answered to the same question before.
     pub fn remembered(answer: Answer) -> Self {
         Self {

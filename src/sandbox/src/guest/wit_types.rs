@@ -1,4 +1,4 @@
-//! The records and variants of `wit/v1`, as they are handed to a guest and taken from it.
+//! The records and variants of `wit/`, as they are handed to a guest and taken from it.
 //!
 //! Only shapes and translations to and from the core's types; calls nothing.
 //!
@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 use rejoin_core::reconcile::answer::{Judgement, Resolution, shown};
+use rejoin_core::reconcile::update::{TypeRefusal, UpdateWriter};
 use std::collections::BTreeMap;
 use wasmtime::component::{ComponentType, Lift, Lower, flags};
 
@@ -100,6 +101,64 @@ impl From<ResolutionTaken> for Resolution {
 pub(crate) struct RefusalTaken {
     code: String,
     message: String,
+}
+
+impl From<RefusalTaken> for TypeRefusal {
+    fn from(taken: RefusalTaken) -> Self {
+        Self {
+            code: shown(&taken.code),
+            message: shown(&taken.message),
+        }
+    }
+}
+
+#[derive(ComponentType, Lower)]
+#[component(record)]
+pub(crate) struct WriterGiven<'a> {
+    actor: &'a str,
+    counter: u64,
+    #[component(name = "now-ms")]
+    now_ms: u64,
+}
+
+impl<'a> From<&'a UpdateWriter> for WriterGiven<'a> {
+    fn from(writer: &'a UpdateWriter) -> Self {
+        Self {
+            actor: &writer.actor,
+            counter: writer.counter,
+            now_ms: writer.now_ms,
+        }
+    }
+}
+
+/// `updater.apply`: key, state, operation, writer, params.
+pub(crate) type ApplyGiven<'a> = (
+    &'a [u8],
+    Option<&'a [u8]>,
+    &'a [u8],
+    WriterGiven<'a>,
+    &'a [u8],
+);
+pub(crate) type ApplyTaken = (Result<AppliedTaken, RefusalTaken>,);
+
+#[derive(ComponentType, Lift)]
+#[component(record)]
+pub(crate) struct AppliedTaken {
+    pub(super) delta: Vec<u8>,
+    #[component(name = "needs-latest")]
+    pub(super) needs_latest: bool,
+}
+
+/// `updater.view`: key, state, params.
+pub(crate) type ViewGiven<'a> = (&'a [u8], &'a [u8], &'a [u8]);
+pub(crate) type ViewTaken = (Result<ShownTaken, RefusalTaken>,);
+
+#[derive(ComponentType, Lift)]
+#[component(record)]
+pub(crate) struct ShownTaken {
+    pub(super) value: Vec<u8>,
+    #[component(name = "content-type")]
+    pub(super) content_type: String,
 }
 
 pub(super) fn judgement(taken: Result<(), RefusalTaken>) -> Judgement {

@@ -14,6 +14,7 @@ use wit_parser::Resolve;
 
 const CONTRACT: &str = include_str!("../../../../wit/v1/plugin.wit");
 const UPCASTER: &str = include_str!("../../../../wit/upcaster-v1/plugin.wit");
+const UPDATER: &str = include_str!("../../../../wit/updater-v1/plugin.wit");
 /// The contract's mangled names, and those that wit-bindgen's Rust emits today.
 const MANGLED: [&str; 2] = ["cm32p2|rejoin:plugin/", "rejoin:plugin/"];
 
@@ -24,6 +25,9 @@ pub(super) fn wrap(module: &[u8]) -> Result<Vec<u8>, UploadError> {
     let mut worlds = vec![(CONTRACT, world(&exports)?)];
     if exports.iter().any(|name| name.contains("rejoin:upcaster/")) {
         worlds.push((UPCASTER, "upcaster-plugin"));
+    }
+    if exports.iter().any(|name| name.contains("rejoin:updater/")) {
+        worlds.push((UPDATER, "updater-plugin"));
     }
     let plain = without_world(module)?;
     // The encoder is a build tool and was not written for hostile input; what it asserts must not

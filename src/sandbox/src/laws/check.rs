@@ -290,7 +290,7 @@ mod tests {
                     answer @ Answer::Resolved { fuel, .. } => (answer, fuel),
                     answer => (answer, 0),
                 },
-                Ask::Validate(_) => panic!("nothing is validated here"),
+                _ => panic!("only merges are asked for here"),
             }
         }
     }

@@ -195,7 +195,10 @@ impl<'a> Examiner<'a> {
         let ask = Ask::Resolve(given);
         let answer = self.ask(frame, binding.clone(), ask)?;
         let fuel = match &answer {
-            Answer::Resolved { fuel, .. } | Answer::Judged { fuel, .. } => *fuel,
+            Answer::Resolved { fuel, .. }
+            | Answer::Judged { fuel, .. }
+            | Answer::Applied { fuel, .. }
+            | Answer::Viewed { fuel, .. } => *fuel,
             Answer::Failed(failure) => return Ok(TrialOutcome::Failed(failure.to_string())),
         };
         let keeps = matches!(
@@ -252,7 +255,7 @@ impl<'a> Examiner<'a> {
                 Ok(TrialOutcome::Priced(Box::new(outcome), fuel))
             }
             Answer::Failed(failure) => Ok(TrialOutcome::Failed(failure.to_string())),
-            Answer::Resolved { .. } => Ok(TrialOutcome::Refused("it resolved".to_owned())),
+            _ => Ok(TrialOutcome::Refused("it resolved".to_owned())),
         }
     }
 
@@ -283,7 +286,7 @@ impl<'a> Examiner<'a> {
                 return Err(CheckAbort::Host(failure.clone()));
             }
             Answer::Failed(failure) => self.has_met_a_limit |= is_limit(failure),
-            Answer::Resolved { fuel, .. } | Answer::Judged { fuel, .. } => self.fuels.push(*fuel),
+            answer => self.fuels.extend(answer.fuel()),
         }
         self.fuel_left = self.fuel_left.saturating_sub(cost);
         Ok(answer)

@@ -1,33 +1,43 @@
-//! What resolvers made of siblings before: the same question has the same answer, on every node and for ever (law 7).
+//! Earlier merges and views: the same question has the same answer, on every node and for ever (law 7).
 //!
 //! Only answers are kept, no failure. Dropped when it is full, the least used first; a restart forgets it.
 //!
 //! Invariant: the name of a merge covers everything that its answer can depend on, so an answer needs no date.
 
+use rejoin_core::bucket::allowance::input_bytes;
 use rejoin_core::codec::Writer;
 use rejoin_core::limits::{MEMO_BYTES_MAX, MEMO_ENTRIES_MAX, MEMO_QUESTION_BYTES_MAX};
 use rejoin_core::reconcile::answer::{Answer, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::update::StateView;
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, HashMap};
 
-/// The name of a merge.
+/// The name of a merge or a view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Name([u8; 32]);
 
 impl Name {
-    /// None for what is not remembered: a validator's question, or one that is too long to be worth it.
+    /// None for what is not remembered: a validation, an operation, or a question that is too long to be worth it.
     pub fn of(question: &Question) -> Option<Self> {
-        let Ask::Resolve(siblings) = &question.ask else {
-            return None;
+        let (kind, siblings, state) = match &question.ask {
+            Ask::Resolve(siblings) => (b'r', &siblings[..], &[][..]),
+            Ask::View(state) => (b'v', &[][..], &state[..]),
+            Ask::Apply {
+                siblings,
+                operations,
+            } if operations.is_empty() => (b'a', &siblings[..], &[][..]),
+            Ask::Apply { .. } | Ask::Validate(_) => return None,
         };
-        let bytes: usize = siblings.iter().map(|sibling| sibling.size_bytes()).sum();
+        let bytes = input_bytes(siblings) + state.len();
         if bytes > MEMO_QUESTION_BYTES_MAX {
             return None;
         }
         let binding = &question.binding;
         let allowance = question.allowance();
         let mut writer = Writer::with_capacity(bytes + 256);
+        writer.byte(kind);
+        writer.bytes(state);
         writer.raw(&binding.digest.0);
         writer.bytes(&binding.params);
         writer.number(allowance.fuel);
@@ -64,9 +74,9 @@ impl Memo {
 
     /// Keeps an answer, if it is one.
     pub fn put(&mut self, name: Name, answer: &Answer) {
-        let Answer::Resolved { .. } = answer else {
+        if let Answer::Failed(_) = answer {
             return; // A failure may be this node's own; the breaker deals with the others.
-        };
+        }
         if self.answers.contains_key(&name) {
             return;
         }
@@ -97,9 +107,20 @@ fn size_bytes(answer: &Answer) -> usize {
             Resolution::KeepSiblings(reason) => reason.len(),
             Resolution::Deleted | Resolution::Pick(_) => 0,
         },
+        Answer::Applied { state, view, .. } => {
+            state.as_ref().map_or(0, |state| state.len()) + view.as_ref().map_or(0, view_bytes)
+        }
+        Answer::Viewed { view: Ok(view), .. } => view_bytes(view),
+        Answer::Viewed {
+            view: Err(refusal), ..
+        } => refusal.code.len() + refusal.message.len(),
         Answer::Judged { .. } | Answer::Failed(_) => 0,
     };
     text + size_of::<Answer>() + 2 * size_of::<Name>()
+}
+
+fn view_bytes(view: &StateView) -> usize {
+    view.value.len() + view.content_type.len()
 }
 
 #[cfg(test)]

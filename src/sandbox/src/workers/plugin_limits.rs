@@ -88,9 +88,16 @@ impl Tenants {
             used_ms: now_ms,
         });
         known.used_ms = now_ms;
-        // A validator without fuel would close its bucket: it waits for its turn instead.
-        let is_resolver = matches!(question.ask, Ask::Resolve(_));
-        if !known.budget.admit(rate, now_ms) && is_resolver {
+        // A validator or a data type without fuel would close its bucket: it waits for its turn instead. Operations are refused only
+        // at a rate that the bucket chose.
+        let is_limited = match &question.ask {
+            Ask::Resolve(_) => true,
+            Ask::Apply { operations, .. } => {
+                !operations.is_empty() && rate != GUEST_FUEL_PER_SECOND_DEFAULT
+            }
+            Ask::Validate(_) | Ask::View(_) => false,
+        };
+        if !known.budget.admit(rate, now_ms) && is_limited {
             return Err(GuestFailure::OverBudget {
                 digest,
                 fuel_per_second: rate,
@@ -136,7 +143,10 @@ impl Tenants {
                 known.keys.on_nothing(key, now_ms, number);
                 known.breaker.on_nothing(now_ms, number);
             }
-            Answer::Resolved { .. } | Answer::Judged { .. } => {
+            Answer::Resolved { .. }
+            | Answer::Judged { .. }
+            | Answer::Applied { .. }
+            | Answer::Viewed { .. } => {
                 known.has_answered = true;
                 known.keys.on_success(key);
                 known.breaker.on_success(number);

@@ -139,7 +139,7 @@ async fn refusal(
             Judgement::Refused { code, message } => Some((named(&code), shown(&message))),
         },
         Ok(Answer::Failed(failure)) => Some((String::new(), failure.to_string())),
-        Ok(Answer::Resolved { .. }) => Some((String::new(), "it resolved instead".to_owned())),
+        Ok(_) => Some((String::new(), "it did not validate".to_owned())),
         Err(error) => Some((String::new(), error.to_string())),
     }
 }

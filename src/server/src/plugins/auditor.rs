@@ -1,4 +1,4 @@
-//! Audits merges: has another node make a sample of them again, and quarantines a plugin whose bytes or fuel differ (law 7).
+//! Audits merges and operations: has another node make a sample of them again, and quarantines a plugin whose bytes or fuel differ (law 7).
 //!
 //! Runs after the client has its answer. Cannot tell which of the two nodes is wrong.
 //!
@@ -10,12 +10,14 @@ use crate::peers::client::client;
 use bytes::Bytes;
 use rand::seq::SliceRandom as _;
 use rejoin_core::causality::ancestry::common_ancestor;
+use rejoin_core::causality::version::Version;
 use rejoin_core::limits::DEADLINE_DEFAULT_MS;
 use rejoin_core::metadata::grade::Grade;
 use rejoin_core::metadata::incident::{Incident, IncidentScope};
 use rejoin_core::names::{BucketId, BucketName, Key, NodeId};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution, shown};
 use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::update::{Update, UpdateOutcome};
 use rejoin_sandbox::laws::written::{JsonBytes, WrittenSibling};
 use rejoin_sandbox::library::digest_of;
 use rejoin_sandbox::workers::Workers;
@@ -132,6 +134,24 @@ fn outcome(answer: &Answer) -> Option<proto::AuditResponse> {
             };
             (result, Some(*fuel))
         }
+        Answer::Applied {
+            state,
+            view,
+            outcomes,
+            fuel,
+        } => {
+            // Whether an operation traps can depend on the processor, as below.
+            let letters = outcomes.iter().map(|outcome| match outcome {
+                UpdateOutcome::Accepted { .. } => Some('a'),
+                UpdateOutcome::Refused(_) => Some('r'),
+                UpdateOutcome::Full { .. } => Some('f'),
+                UpdateOutcome::Failed(_) => None,
+            });
+            let letters: String = letters.collect::<Option<_>>()?;
+            let state = digest_of(state.as_deref().unwrap_or_default());
+            let view = digest_of(view.as_ref().map_or(&[][..], |view| &view.value[..]));
+            (format!("applied {letters} {state} {view}"), Some(*fuel))
+        }
         Answer::Failed(GuestFailure::OutOfFuel { .. }) => ("out of fuel".to_owned(), None),
         // How deep a guest can recurse depends on the processor.
         Answer::Failed(failure)
@@ -168,6 +188,13 @@ fn without_wording(outcome: &str) -> &str {
 
 /// The evidence, as a fixture of `rejoin plugin test` that expects this node's answer. A third machine can then decide.
 fn fixture(question: &Question, answer: &Answer, name: &str) -> Option<String> {
+    if let Ask::Apply {
+        siblings,
+        operations,
+    } = &question.ask
+    {
+        return Some(operations_evidence(question, siblings, operations, name));
+    }
     let (Ask::Resolve(siblings), Answer::Resolved { resolution, .. }) = (&question.ask, answer)
     else {
         return None;
@@ -187,6 +214,31 @@ fn fixture(question: &Question, answer: &Answer, name: &str) -> Option<String> {
         "expect": expect,
     });
     Some(format!("{fixture:#}\n"))
+}
+
+/// The input of a batch of operations; `name` has both nodes' outcomes.
+fn operations_evidence(
+    question: &Question,
+    siblings: &[Version],
+    operations: &[Update],
+    name: &str,
+) -> String {
+    let operations = operations.iter().map(|update| {
+        json!({
+            "operation": JsonBytes::of(&update.operation),
+            "actor": update.by.actor,
+            "counter": update.by.counter,
+            "now_ms": update.by.now_ms,
+        })
+    });
+    let evidence = json!({
+        "name": name,
+        "key": JsonBytes::of(question.key.bytes()),
+        "params": JsonBytes::of(&question.binding.params),
+        "siblings": Vec::from_iter(siblings.iter().map(WrittenSibling::of)),
+        "operations": Vec::from_iter(operations),
+    });
+    format!("{evidence:#}\n")
 }
 
 #[cfg(test)]

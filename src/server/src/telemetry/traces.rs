@@ -237,6 +237,11 @@ fn judged(answer: &Answer) -> String {
     match answer {
         Answer::Resolved { fuel, .. } => format!("the plugin resolved with {fuel} units of fuel"),
         Answer::Judged { fuel, .. } => format!("the plugin judged with {fuel} units of fuel"),
+        Answer::Applied { outcomes, fuel, .. } => format!(
+            "the plugin applied {} operations with {fuel} units of fuel",
+            outcomes.len()
+        ),
+        Answer::Viewed { fuel, .. } => format!("the plugin made a view with {fuel} units of fuel"),
         Answer::Failed(failure) => format!("the plugin gave no answer: {failure}"),
     }
 }

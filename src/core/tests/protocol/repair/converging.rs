@@ -70,6 +70,7 @@ fn union(question: &Question) -> Answer {
             judgement: Judgement::Accepted,
             fuel: 1,
         },
+        Ask::Apply { .. } | Ask::View(_) => panic!("the bucket has no type"),
     }
 }
 

@@ -15,6 +15,7 @@ use crate::telemetry::metrics::page::Page;
 use rejoin_core::limits::{METER_WINDOW, METRIC_TENANTS_MAX};
 use rejoin_core::names::{BucketId, BucketName, Digest};
 use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
+use rejoin_core::reconcile::update::UpdateOutcome;
 use rejoin_sandbox::guest::{CallReport, ReportSource};
 use rejoin_sandbox::workers::{Breaker, Tenant, WorkersStatus};
 use std::collections::{BTreeMap, VecDeque};
@@ -24,7 +25,7 @@ use std::collections::{BTreeMap, VecDeque};
 pub struct TenantMeter {
     /// Calls answered from the memo.
     pub remembered: u64,
-    /// How calls ended: `merged`, `deleted`, `picked`, `kept`, `accepted`, `refused`, or the code of a failure.
+    /// How calls ended: `merged`, `deleted`, `picked`, `kept`, `accepted`, `applied`, `viewed`, `refused`, or the code of a failure.
     pub outcomes: BTreeMap<&'static str, u64>,
     /// The fuel used by each guest that ran.
     pub fuel: Histogram,
@@ -111,8 +112,28 @@ fn outcome(answer: &Answer) -> &'static str {
             Judgement::Accepted => "accepted",
             Judgement::Refused { .. } => "refused",
         },
+        Answer::Applied { outcomes, .. } => applied(outcomes),
+        Answer::Viewed { view: Ok(_), .. } => "viewed",
+        Answer::Viewed { view: Err(_), .. } => "refused",
         Answer::Failed(failure) => failure.code(),
     }
+}
+
+/// A batch counts as its first failure, so that a plugin that traps on some operations shows among the failures.
+fn applied(outcomes: &[UpdateOutcome]) -> &'static str {
+    let mut name = if outcomes.is_empty() {
+        "viewed"
+    } else {
+        "refused"
+    };
+    for outcome in outcomes {
+        match outcome {
+            UpdateOutcome::Failed(failure) => return failure.code(),
+            UpdateOutcome::Accepted { .. } => name = "applied",
+            UpdateOutcome::Refused(_) | UpdateOutcome::Full { .. } => {}
+        }
+    }
+    name
 }
 
 /// The measurements of a plugin in one role.
@@ -120,7 +141,7 @@ fn outcome(answer: &Answer) -> &'static str {
 pub struct Measured {
     /// The plugin and its bucket; `None` for all those beyond the label limit.
     pub tenant: Option<Tenant>,
-    /// `resolver` or `validator`.
+    /// `resolver`, `validator` or `updater`.
     pub role: &'static str,
     pub meter: TenantMeter,
 }

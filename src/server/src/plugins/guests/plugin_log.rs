@@ -7,6 +7,7 @@
 use rejoin_core::limits::{PLUGIN_LOG_LINES_MAX, PLUGIN_LOGS_MAX};
 use rejoin_core::names::{BucketName, Digest};
 use rejoin_core::reconcile::answer::Answer;
+use rejoin_core::reconcile::update::UpdateOutcome;
 use rejoin_sandbox::guest::{CallReport, Level, ReportSource};
 use rejoin_sandbox::workers::Tenant;
 use std::collections::{BTreeMap, VecDeque};
@@ -44,7 +45,11 @@ impl PluginLog {
         });
         let failed = match &report.answer {
             Answer::Failed(failure) => Some((None, failure.to_string())),
-            Answer::Resolved { .. } | Answer::Judged { .. } => None,
+            Answer::Applied { outcomes, .. } => outcomes.iter().find_map(|outcome| match outcome {
+                UpdateOutcome::Failed(failure) => Some((None, failure.to_string())),
+                _ => None,
+            }),
+            Answer::Resolved { .. } | Answer::Judged { .. } | Answer::Viewed { .. } => None,
         };
         for (level, text) in logged.chain(dropped).chain(failed) {
             let bucket = tenant.bucket.name();

@@ -1,9 +1,8 @@
-//! Picks resolver calls of live traffic for the law monitor and for audits.
+//! Picks merges and operations of live traffic for the law monitor and for audits.
 //!
 //! Invariant: a call never waits here; what does not fit into the bounded queues is not sampled.
 
 use bytes::Bytes;
-use rejoin_core::causality::version::Version;
 use rejoin_core::limits::resolving::{AUDIT_BYTES_MAX, AUDITS_WAITING_MAX, MONITORED_KEYS_MAX};
 use rejoin_core::names::Key;
 use rejoin_core::reconcile::answer::Answer;
@@ -44,27 +43,28 @@ impl Sampler {
         }
     }
 
-    /// Resolver calls so far.
+    /// Calls that merged or applied operations so far.
     pub(crate) fn calls(&self) -> u64 {
         self.calls.load(Relaxed)
     }
 
     /// Counts a call. Returns its encoding if it is to be audited.
     pub(super) fn on_question(&self, question: &Question) -> Option<Bytes> {
-        let Ask::Resolve(siblings) = &question.ask else {
+        if !matches!(question.ask, Ask::Resolve(_) | Ask::Apply { .. }) {
             return None;
-        };
+        }
         let is_due = (self.calls.fetch_add(1, Relaxed) + 1).is_multiple_of(self.audit_one_in);
-        let fits = || siblings.iter().map(Version::size_bytes).sum::<usize>() <= AUDIT_BYTES_MAX;
-        (is_due && fits()).then(|| question.encode())?
+        (is_due && question.input_bytes() <= AUDIT_BYTES_MAX).then(|| question.encode())?
     }
 
     pub(super) fn on_answer(&self, key: Key, audited: Option<Bytes>, answer: &Answer) {
         if let Answer::Resolved { .. } = answer {
             self.keys.offer(key);
-            if let Some(question) = audited {
-                self.audits.offer((question, answer.clone()));
-            }
+        }
+        if let (Some(question), Answer::Resolved { .. } | Answer::Applied { .. }) =
+            (audited, answer)
+        {
+            self.audits.offer((question, answer.clone()));
         }
     }
 }

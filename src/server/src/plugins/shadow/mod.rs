@@ -17,6 +17,7 @@ use rejoin_core::limits::versions::{
 use rejoin_core::names::{BucketId, BucketName};
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::update::UpdateOutcome;
 use rejoin_core::reconcile::verdict::{Verdict, believe};
 use rejoin_sandbox::library::digest_of;
 use rejoin_sandbox::workers::Workers;
@@ -103,9 +104,6 @@ impl ShadowReport {
         shadow: Answer,
         value_bytes_max: usize,
     ) {
-        let Ask::Resolve(siblings) = &question.ask else {
-            return;
-        };
         match (active, shadow) {
             // A failure that depends on this node's load is not a comparable result.
             (Answer::Failed(failure), _) | (_, Answer::Failed(failure))
@@ -117,9 +115,19 @@ impl ShadowReport {
                 self.failed += 1;
                 self.last_failure = failure.to_string();
             }
+            (_, Answer::Applied { outcomes, .. })
+                if outcomes.iter().any(|outcome| failure_of(outcome).is_some()) =>
+            {
+                self.failed += 1;
+                self.last_failure = outcomes.iter().filter_map(failure_of).take(1).collect();
+            }
             (active, shadow) => {
-                let active = believe(active, &question.binding, siblings, value_bytes_max);
-                let shadow = believe(shadow, &self.binding, siblings, value_bytes_max);
+                let verdict = |answer, binding| match &question.ask {
+                    Ask::Resolve(siblings) => believe(answer, binding, siblings, value_bytes_max),
+                    _ => viewed(answer),
+                };
+                let active = verdict(active, &question.binding);
+                let shadow = verdict(shadow, &self.binding);
                 self.note(question.key.bytes(), &active, &shadow);
             }
         }
@@ -151,6 +159,26 @@ impl Readings {
         if self.fuel.len() > SHADOW_READINGS_MAX {
             self.fuel.pop_front();
         }
+    }
+}
+
+fn failure_of(outcome: &UpdateOutcome) -> Option<String> {
+    match outcome {
+        UpdateOutcome::Failed(failure) => Some(failure.to_string()),
+        _ => None,
+    }
+}
+
+/// Operations are compared by the view that they leave, because two versions of a type may lay out their states differently.
+fn viewed(answer: Answer) -> Verdict {
+    match answer {
+        Answer::Applied { view, fuel, .. } => Verdict::One {
+            version: view.map_or(Version::tombstone(0), |view| Version::value(view.value, 0)),
+            fuel,
+        },
+        _ => Verdict::Siblings {
+            reason: String::new(),
+        },
     }
 }
 
@@ -188,14 +216,20 @@ impl Shadows {
 
     /// Decides whether to call the shadow too, for the percentage of resolver calls that the bucket sets.
     pub fn sample(&self, question: &Question) -> Option<ShadowCall> {
-        let Ask::Resolve(_) = &question.ask else {
+        if !matches!(question.ask, Ask::Resolve(_) | Ask::Apply { .. }) {
             return None;
-        };
+        }
         let mut state = self.lock();
         let properties = state.buckets.get(question.key.bucket())?;
         let Shadow { binding, percent } = properties.activation.shadow.clone()?;
         let value_bytes_max = properties.value_bytes_max;
-        if properties.policy.resolver() != Some(&question.binding) {
+        let bound = properties.policy.resolver()?;
+        let mut used = question.binding.clone();
+        if let Ask::Apply { .. } = question.ask {
+            // The coordinator lowers this limit to the bucket's limit of a value.
+            used.limits.output_bytes = bound.limits.output_bytes;
+        }
+        if *bound != used {
             return None; // The call began before the bucket changed.
         }
         let asked = state
@@ -224,10 +258,13 @@ impl Shadows {
         if workers.status().waiting > 0 {
             return self.note(&question, &shadow, |report| report.dropped += 1);
         }
-        let asked = Question {
+        let mut asked = Question {
             binding: shadow.clone(),
             ..question.clone()
         };
+        if let Ask::Apply { .. } = asked.ask {
+            asked.binding.limits.output_bytes = shadow.limits.output_bytes.min(value_bytes_max);
+        }
         let deadline = Instant::now() + Duration::from_millis(2 * asked.allowance().wall_ms);
         let answer = workers.ask(asked, Some(deadline)).await.answer;
         self.note(&question, &shadow, |report| {

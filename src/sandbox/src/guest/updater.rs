@@ -1,0 +1,374 @@
+//! The calls of a data type: `apply`, `view` and `operations` of `wit/updater-v1`.
+//!
+//! A batch of operations shares one instance, and each step of it has its own fuel. A trap ends an instance, so the rest of the
+//! batch goes on in a new one, from the state before the operation that failed.
+//!
+//! Invariant: an operation that is refused or fails changes neither the state nor another operation's outcome.
+
+use super::host::{Budget, Host};
+use super::wit_types::{
+    ApplyGiven, ApplyTaken, ResolutionTaken, ViewGiven, ViewTaken, WriterGiven,
+};
+use super::{CallReport, Caller, Ran, refuel};
+use bytes::Bytes;
+use rejoin_core::causality::version::Version;
+use rejoin_core::limits::resolving::{TYPE_OUTPUT_BYTES_MAX, TYPICAL_OPERATIONS_MAX};
+use rejoin_core::limits::{CONTENT_TYPE_BYTES_MAX, DESCRIPTION_BYTES_MAX, GUEST_INLINE_FUEL};
+use rejoin_core::reconcile::answer::{Answer, GuestFailure};
+use rejoin_core::reconcile::question::{Question, canonical};
+use rejoin_core::reconcile::update::{StateView, TypeRefusal, Update, UpdateOutcome};
+use wasmtime::Store;
+use wasmtime::component::{ComponentExportIndex, Instance};
+
+/// What `apply` made of an operation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UpdateDelta {
+    pub delta: Bytes,
+    pub needs_latest: bool,
+}
+
+/// The result of one function of a data type, with its cost.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TypeCall<R> {
+    pub result: Result<R, GuestFailure>,
+    /// Fuel of the call, also of one that failed.
+    pub fuel: u64,
+    /// Fuel of starting the instance.
+    pub start_fuel: u64,
+    pub memory_bytes: usize,
+}
+
+/// The functions of a plugin that defines a data type.
+pub(crate) struct UpdaterExports {
+    pub(super) apply: ComponentExportIndex,
+    pub(super) view: ComponentExportIndex,
+    pub(super) operations: ComponentExportIndex,
+}
+
+impl<R> TypeCall<R> {
+    /// A call that was not made.
+    pub(crate) fn failed(failure: GuestFailure) -> Self {
+        Self {
+            result: Err(failure),
+            fuel: 0,
+            start_fuel: 0,
+            memory_bytes: 0,
+        }
+    }
+}
+
+impl<R> From<Ran<R>> for TypeCall<R> {
+    fn from(ran: Ran<R>) -> Self {
+        Self {
+            result: ran.result.map(|(result, _)| result),
+            fuel: ran.fuel,
+            start_fuel: ran.start_fuel,
+            memory_bytes: ran.memory_bytes,
+        }
+    }
+}
+
+/// Calls the data type of one plugin, under the key and the binding of one question.
+pub(crate) struct TypeCaller<'a> {
+    caller: &'a Caller<'a>,
+    question: &'a Question,
+    resolve: &'a ComponentExportIndex,
+    exports: &'a UpdaterExports,
+    /// Of one step.
+    budget: Budget,
+}
+
+/// How far a batch has come. It outlives the instances that work on it.
+#[derive(Default)]
+struct Batch {
+    is_resolved: bool,
+    state: Option<Version>,
+    outcomes: Vec<UpdateOutcome>,
+    /// Fuel of the finished steps in the current instance.
+    fuel: u64,
+}
+
+impl<'a> TypeCaller<'a> {
+    pub(crate) fn new(
+        caller: &'a Caller<'a>,
+        question: &'a Question,
+    ) -> Result<Self, GuestFailure> {
+        let plugin = caller.plugin;
+        let (Some(resolve), Some(exports)) = (&plugin.resolve, &plugin.updater) else {
+            return Err(GuestFailure::WrongRole {
+                digest: plugin.digest,
+                role: "updater",
+            });
+        };
+        Ok(Self {
+            caller,
+            question,
+            resolve,
+            exports,
+            budget: caller.granted(question, TYPE_OUTPUT_BYTES_MAX),
+        })
+    }
+
+    /// Answers `Ask::Apply`.
+    pub(super) fn apply_all(mut self, siblings: &[Version], updates: &[Update]) -> CallReport {
+        let limit_ms = self.budget.wall_ms;
+        let mut batch = Batch::default();
+        let mut report = CallReport::not_started();
+        loop {
+            let first = batch.outcomes.len();
+            let ran = self.caller.run(&self.budget, async |store, instance| {
+                self.advance(store, instance, &mut batch, siblings, updates)
+                    .await
+            });
+            report.fuel += std::mem::take(&mut batch.fuel);
+            let was_out_of_memory = ran.was_refused_memory;
+            let failure = match ran.add_to(&mut report, self.budget.log_lines) {
+                Ok(view) => {
+                    report.answer = Answer::Applied {
+                        state: batch.state.and_then(|state| state.bytes().cloned()),
+                        view,
+                        outcomes: batch.outcomes,
+                        fuel: report.fuel,
+                    };
+                    return report;
+                }
+                Err(failure) => failure,
+            };
+            let can_go_on =
+                batch.is_resolved && self.caller.inline.is_none() && failure.is_deterministic();
+            // Earlier operations may have used up the memory, so such a step gets a fresh instance before it counts as failed.
+            let is_retried = was_out_of_memory && batch.outcomes.len() > first;
+            if !can_go_on || (!is_retried && batch.outcomes.len() == updates.len()) {
+                report.answer = Answer::Failed(failure);
+                return report;
+            }
+            if !is_retried {
+                batch.outcomes.push(UpdateOutcome::Failed(failure));
+            }
+            self.budget.wall_ms = limit_ms.saturating_sub(report.wall_us / 1_000);
+            if self.budget.wall_ms == 0 {
+                let digest = self.caller.plugin.digest;
+                report.answer = Answer::Failed(GuestFailure::OutOfTime { digest, limit_ms });
+                return report;
+            }
+        }
+    }
+
+    /// Answers `Ask::View`.
+    pub(super) fn view(&self, state: &Bytes) -> CallReport {
+        let ran = self.caller.run(&self.budget, async |store, instance| {
+            let state = self.upgrade_in(store, instance, state).await?;
+            self.view_in(store, instance, &state).await
+        });
+        ran.report(|view, fuel| Answer::Viewed { view, fuel })
+    }
+
+    /// Calls `apply` alone.
+    pub(crate) fn delta(
+        &self,
+        state: Option<&Bytes>,
+        update: &Update,
+    ) -> TypeCall<Result<UpdateDelta, TypeRefusal>> {
+        let ran = self.caller.run(&self.budget, async |store, instance| {
+            self.delta_in(store, instance, state, update).await
+        });
+        ran.into()
+    }
+
+    /// The first `TYPICAL_OPERATIONS_MAX` operations that the plugin calls typical.
+    pub(crate) fn operations(&self) -> TypeCall<Vec<Bytes>> {
+        let ran = self.caller.run(&self.budget, async |store, instance| {
+            store.set_hostcall_fuel(DESCRIPTION_BYTES_MAX);
+            let function = instance.get_typed_func::<(&[u8],), (Vec<Vec<u8>>,)>(
+                &mut *store,
+                &self.exports.operations,
+            )?;
+            let (operations,) = function
+                .call_async(store, (&self.question.binding.params[..],))
+                .await?;
+            Ok(operations
+                .into_iter()
+                .take(TYPICAL_OPERATIONS_MAX)
+                .map(Bytes::from)
+                .collect::<Vec<_>>())
+        });
+        ran.into()
+    }
+
+    /// Takes the steps of a batch that are left, and returns the view.
+    async fn advance(
+        &self,
+        store: &mut Store<Host>,
+        instance: &Instance,
+        batch: &mut Batch,
+        siblings: &[Version],
+        updates: &[Update],
+    ) -> wasmtime::Result<Option<StateView>> {
+        if !batch.is_resolved {
+            batch.state = self.resolve_in(store, instance, siblings).await?;
+            batch.is_resolved = true;
+            self.next_step(store, batch)?;
+        }
+        for update in &updates[batch.outcomes.len()..] {
+            let outcome = self
+                .apply_in(store, instance, &mut batch.state, update)
+                .await?;
+            batch.outcomes.push(outcome);
+            self.next_step(store, batch)?;
+        }
+        let Some(state) = batch.state.as_ref().and_then(Version::bytes) else {
+            return Ok(None);
+        };
+        match self.view_in(store, instance, state).await? {
+            Ok(view) => Ok(Some(view)),
+            Err(refusal) => wasmtime::bail!("`view` refuses the key's state ({refusal})"),
+        }
+    }
+
+    fn next_step(&self, store: &mut Store<Host>, batch: &mut Batch) -> wasmtime::Result<()> {
+        batch.fuel += self.budget.fuel.saturating_sub(store.get_fuel()?);
+        if self.caller.inline.is_some() && batch.fuel >= GUEST_INLINE_FUEL {
+            wasmtime::bail!("the batch is too long for an inline call");
+        }
+        refuel(store, self.budget.fuel)
+    }
+
+    /// Replaces the state only if the operation is accepted.
+    async fn apply_in(
+        &self,
+        store: &mut Store<Host>,
+        instance: &Instance,
+        state: &mut Option<Version>,
+        update: &Update,
+    ) -> wasmtime::Result<UpdateOutcome> {
+        let before = state.as_ref().and_then(Version::bytes);
+        let made = match self.delta_in(store, instance, before, update).await? {
+            Ok(made) => made,
+            Err(refusal) => return Ok(UpdateOutcome::Refused(refusal)),
+        };
+        let delta = Version::value(made.delta, update.by.now_ms);
+        let both = canonical(state.iter().cloned().chain([delta]).collect());
+        let after = self.resolve_in(store, instance, &both).await?;
+        let bytes = after
+            .as_ref()
+            .and_then(Version::bytes)
+            .map_or(0, Bytes::len);
+        let limit = self.question.binding.limits.output_bytes;
+        if bytes > limit {
+            return Ok(UpdateOutcome::Full { bytes, limit });
+        }
+        *state = after;
+        Ok(UpdateOutcome::Accepted {
+            needs_latest: made.needs_latest,
+        })
+    }
+
+    /// The one state that these values stand for; none if there are none.
+    async fn resolve_in(
+        &self,
+        store: &mut Store<Host>,
+        instance: &Instance,
+        values: &[Version],
+    ) -> wasmtime::Result<Option<Version>> {
+        let Some(written_at_ms) = values.iter().map(|value| value.written_at_ms).max() else {
+            return Ok(None);
+        };
+        let taken = match values {
+            [_] => ResolutionTaken::Pick(0),
+            _ => {
+                store.set_hostcall_fuel(TYPE_OUTPUT_BYTES_MAX);
+                self.caller
+                    .resolve_in(store, instance, self.resolve, self.question, values)
+                    .await?
+            }
+        };
+        let state = match taken {
+            ResolutionTaken::Merged(state) => Bytes::from(state),
+            ResolutionTaken::Pick(index) => {
+                let Some(picked) = values.get(index as usize).and_then(Version::bytes) else {
+                    wasmtime::bail!("it picked {index} of {} siblings", values.len());
+                };
+                self.upgrade_in(store, instance, picked).await?
+            }
+            ResolutionTaken::Deleted => {
+                wasmtime::bail!("a data type must merge its states, but it deleted them")
+            }
+            ResolutionTaken::KeepSiblings(reason) => {
+                wasmtime::bail!("a data type must merge its states, but it kept them ({reason})")
+            }
+        };
+        Ok(Some(Version::value(state, written_at_ms)))
+    }
+
+    async fn upgrade_in(
+        &self,
+        store: &mut Store<Host>,
+        instance: &Instance,
+        state: &Bytes,
+    ) -> wasmtime::Result<Bytes> {
+        self.caller
+            .upgrade_in(store, instance, self.question, state)
+            .await
+    }
+
+    async fn delta_in(
+        &self,
+        store: &mut Store<Host>,
+        instance: &Instance,
+        state: Option<&Bytes>,
+        update: &Update,
+    ) -> wasmtime::Result<Result<UpdateDelta, TypeRefusal>> {
+        store.set_hostcall_fuel(TYPE_OUTPUT_BYTES_MAX);
+        let function =
+            instance.get_typed_func::<ApplyGiven, ApplyTaken>(&mut *store, &self.exports.apply)?;
+        let given = (
+            &self.question.key.bytes()[..],
+            state.map(|state| &state[..]),
+            &update.operation[..],
+            WriterGiven::from(&update.by),
+            &self.question.binding.params[..],
+        );
+        let (taken,) = function.call_async(store, given).await?;
+        Ok(match taken {
+            Ok(applied) => Ok(UpdateDelta {
+                delta: applied.delta.into(),
+                needs_latest: applied.needs_latest,
+            }),
+            Err(refusal) => Err(refusal.into()),
+        })
+    }
+
+    async fn view_in(
+        &self,
+        store: &mut Store<Host>,
+        instance: &Instance,
+        state: &Bytes,
+    ) -> wasmtime::Result<Result<StateView, TypeRefusal>> {
+        store.set_hostcall_fuel(TYPE_OUTPUT_BYTES_MAX);
+        let function =
+            instance.get_typed_func::<ViewGiven, ViewTaken>(&mut *store, &self.exports.view)?;
+        let given = (
+            &self.question.key.bytes()[..],
+            &state[..],
+            &self.question.binding.params[..],
+        );
+        let shown = match function.call_async(store, given).await?.0 {
+            Ok(shown) => shown,
+            Err(refusal) => return Ok(Err(refusal.into())),
+        };
+        // The content type becomes an HTTP header.
+        let is_printable = shown
+            .content_type
+            .bytes()
+            .all(|byte| (b' '..=b'~').contains(&byte));
+        if shown.content_type.len() > CONTENT_TYPE_BYTES_MAX || !is_printable {
+            wasmtime::bail!(
+                "the content type of a view must be at most {CONTENT_TYPE_BYTES_MAX} bytes of printable ASCII"
+            );
+        }
+        Ok(Ok(StateView {
+            value: shown.value.into(),
+            content_type: shown.content_type,
+        }))
+    }
+}
