@@ -4,27 +4,26 @@
 //!
 //! Invariant: a request that is never awaited sends nothing.
 
-use crate::calls::{self, Write};
+use crate::calls::{self, WriteRoute, timed};
+use crate::descriptions::{Description, Descriptions};
 use crate::error::Error;
 use crate::listing::KeyListing;
-use crate::membership::Fresh;
+use crate::membership::{Fresh, within};
+use crate::nodes::NodeChannel;
 use crate::resolver::{ResolverModule, download};
 use crate::session_contexts::{Seen, SessionContexts, covers};
-use crate::value::{Fetched, OpaqueContext, Read, Value, Written};
+use crate::value::{Fetched, OpaqueContext, Read, Written};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use rejoin_core::bucket::Ack;
-use rejoin_core::limits::{CLIENT_REQUESTS_PER_NODE_MAX, DEADLINE_MAX_MS, TTL_MS_MAX};
+use rejoin_core::limits::{CLIENT_REQUESTS_PER_NODE_MAX, DEADLINE_MAX_MS};
 use rejoin_core::names::{BucketName, Key};
 use rejoin_wire::proto::v1 as proto;
 use std::future::IntoFuture;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
-
-/// Conditional puts of one update; one more follows without a condition, so that an update ends under any contention.
-const UPDATE_CONDITIONAL_PUTS: u32 = 7;
+use std::time::{Duration, Instant};
 
 /// The future result of a request.
 pub type RequestFuture<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
@@ -34,6 +33,7 @@ pub type RequestFuture<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send
 pub struct Bucket {
     pub(super) name: String,
     pub(super) fresh: Arc<Fresh>,
+    pub(super) descriptions: Arc<Descriptions>,
     pub(super) deadline: Duration,
     /// The session's contexts, if there is a session. The lock is never held over an await.
     pub(super) remembered: Option<Arc<Mutex<SessionContexts>>>,
@@ -47,6 +47,7 @@ pub struct Get {
     key: Bytes,
     r: Option<u32>,
     pr: Option<u32>,
+    is_raw: bool,
 }
 
 /// A put request; await it to send it.
@@ -54,7 +55,7 @@ pub struct Get {
 #[must_use = "a put is sent when it is awaited"]
 pub struct Put {
     bucket: Bucket,
-    asked: proto::PutRequest,
+    pub(super) asked: proto::PutRequest,
     context: Option<OpaqueContext>,
 }
 
@@ -75,11 +76,12 @@ impl Bucket {
             key: Bytes::copy_from_slice(key.as_ref()),
             r: None,
             pr: None,
+            is_raw: false,
         }
     }
 
     /// Stores a value. It replaces the versions that the context covers; without a context it becomes a sibling. In a
-    /// session, the default context is the key's latest.
+    /// session, the default context is the key's latest, and a bucket that has a type is refused with `BUCKET_IS_TYPED`.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Put {
         Put {
             bucket: self.clone(),
@@ -106,63 +108,6 @@ impl Bucket {
         }
     }
 
-    /// Gets the key, and puts what `change` makes of its values: none, one, or siblings that `change` has to merge.
-    ///
-    /// If another write comes between, the update starts again, so `change` may be called several times; its error ends the
-    /// update. The new value keeps the content type and metadata of the first value read, and expires when the last of the
-    /// values read would have.
-    ///
-    /// ```no_run
-    /// # async fn example(notes: rejoin_client::Bucket) -> Result<(), rejoin_client::Error> {
-    /// use std::collections::BTreeSet;
-    ///
-    /// // A set of bytes: the union of all siblings, and one more.
-    /// let insert = |values: &[rejoin_client::Value]| {
-    ///     let seen = values.iter().flat_map(|value| value.bytes.iter().copied());
-    ///     let set: BTreeSet<u8> = seen.chain([b'x']).collect();
-    ///     Ok::<_, rejoin_client::Error>(Vec::from_iter(set))
-    /// };
-    /// notes.update("letters", insert).await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub async fn update<V: Into<Bytes>, E: From<Error>>(
-        &self,
-        key: impl AsRef<[u8]>,
-        mut change: impl FnMut(&[Value]) -> Result<V, E>,
-    ) -> Result<Written, E> {
-        for _ in 0..UPDATE_CONDITIONAL_PUTS {
-            let put = self.changed(key.as_ref(), &mut change).await?;
-            match put.condition(proto::Condition::IfContext).await {
-                Err(Error::Refused { reason, .. }) if reason == "CONDITION_FAILED" => {}
-                outcome => return Ok(outcome?),
-            }
-        }
-        let put = self.changed(key.as_ref(), &mut change).await?;
-        Ok(put.await?)
-    }
-
-    /// The put that replaces the key's current values by what `change` makes of them.
-    async fn changed<V: Into<Bytes>, E: From<Error>>(
-        &self,
-        key: &[u8],
-        change: &mut impl FnMut(&[Value]) -> Result<V, E>,
-    ) -> Result<Put, E> {
-        let Fetched {
-            read: Read { found, context, .. },
-            expires_at_ms,
-        } = self.get(key).fetch().await?;
-        let mut put = self.put(key, change(found.values())?).context(context);
-        if let Some(first) = found.values().first() {
-            put.asked.content_type.clone_from(&first.content_type);
-            put.asked.metadata.extend(first.metadata.clone());
-            put.asked.expires_at_ms = expires_at_ms;
-            // Zero keeps the bucket's time to live from applying. Any other number is for nodes before 0.2.0.
-            put.asked.ttl_ms = Some(expires_at_ms.map_or(0, time_left_ms));
-        }
-        Ok(put)
-    }
-
     /// The keys with a prefix, in no order. A listing is not a snapshot, and reads every record with the prefix.
     pub fn keys(&self, prefix: impl AsRef<[u8]>) -> KeyListing {
         let asked = proto::ListKeysRequest {
@@ -182,7 +127,7 @@ impl Bucket {
         .await
     }
 
-    fn key(&self, key: &Bytes) -> Result<Key, Error> {
+    pub(super) fn key(&self, key: &Bytes) -> Result<Key, Error> {
         let refused = |error: rejoin_core::names::NameError| Error::Refused {
             reason: "BAD_NAME".to_owned(),
             message: error.to_string(),
@@ -191,7 +136,7 @@ impl Bucket {
         Key::new(bucket, key.clone()).map_err(refused)
     }
 
-    fn end(&self) -> Instant {
+    pub(super) fn end(&self) -> Instant {
         Instant::now() + self.deadline.min(Duration::from_millis(DEADLINE_MAX_MS))
     }
 
@@ -206,7 +151,7 @@ impl Bucket {
             .unwrap_or_default()
     }
 
-    fn remember(&self, key: &Key, context: &OpaqueContext) {
+    pub(super) fn remember(&self, key: &Key, context: &OpaqueContext) {
         if let Some(mut remembered) = self.remembered() {
             remembered.put(key, context.0.clone(), Instant::now());
         }
@@ -216,10 +161,46 @@ impl Bucket {
         context.map_or_else(|| self.seen(key).context, |context| context.0)
     }
 
-    async fn write(&self, key: &Key, write: Write, end: Instant) -> Result<Written, Error> {
-        let written = calls::put(&self.fresh.membership, key, &write, end).await?;
-        self.remember(key, &written.context);
-        Ok(written)
+    pub(super) async fn description(&self, end: Instant) -> Description {
+        self.descriptions
+            .get(&self.fresh.membership, &self.name, end)
+            .await
+    }
+
+    /// Asks again before it says yes: the remembered description may be that of an earlier bucket of this name.
+    pub(super) async fn is_typed(&self, end: Instant) -> bool {
+        let membership = &self.fresh.membership;
+        self.description(end).await.is_typed
+            && self
+                .descriptions
+                .fetch(membership, &self.name, end)
+                .await
+                .is_typed
+    }
+
+    pub(super) fn typed_refusal(&self) -> Error {
+        Error::Refused {
+            reason: "BUCKET_IS_TYPED".to_owned(),
+            message: format!(
+                "the bucket {} has a type, and a view cannot be put back; change its keys with `apply`",
+                self.name
+            ),
+        }
+    }
+
+    async fn route(
+        &self,
+        key: &Key,
+        context: &Bytes,
+        is_ordered: bool,
+        end: Instant,
+    ) -> WriteRoute {
+        let placed = self.description(end).await.placed_as(key);
+        if is_ordered {
+            WriteRoute::Ordered(placed)
+        } else {
+            WriteRoute::Replica(placed, calls::fastest(key, context))
+        }
     }
 }
 
@@ -242,14 +223,28 @@ impl Get {
         self
     }
 
-    async fn fetch(self) -> Result<Fetched, Error> {
-        let Self { bucket, key, r, pr } = self;
+    /// In a bucket that has a type: the stored state instead of its view.
+    pub fn raw(mut self) -> Self {
+        self.is_raw = true;
+        self
+    }
+
+    pub(super) async fn fetch(self) -> Result<Fetched, Error> {
+        let Self {
+            bucket,
+            key,
+            r,
+            pr,
+            is_raw,
+        } = self;
+        let end = bucket.end();
         let key = bucket.key(&key)?;
         let asked = proto::GetRequest {
             bucket: bucket.name.clone(),
             key: key.bytes().clone(),
             r,
             pr,
+            raw: is_raw,
             ..proto::GetRequest::default()
         };
         let seen = bucket.seen(&key);
@@ -258,8 +253,11 @@ impl Get {
             // Else a key whose delete all nodes have forgotten would be shown to this session never again.
             may_be_behind: seen.may_be_forgotten,
         };
-        let fetched =
-            calls::get(&bucket.fresh.membership, &key, asked, bucket.end(), wanted).await?;
+        let placed = bucket.description(end).await.placed_as(&key);
+        let fetched = calls::get(&bucket.fresh.membership, &placed, asked, end, wanted).await?;
+        if fetched.is_view {
+            bucket.descriptions.on_view(&bucket.name);
+        }
         bucket.remember(&key, &fetched.read.context);
         Ok(fetched)
     }
@@ -301,15 +299,20 @@ impl Put {
 
     /// The value's time to live; overrides the bucket's. Zero means that the value never expires.
     pub fn ttl(mut self, ttl: Duration) -> Self {
-        let ttl_ms = ttl.as_nanos().div_ceil(1_000_000);
-        self.asked.ttl_ms = Some(u64::try_from(ttl_ms).unwrap_or(u64::MAX));
+        self.asked.ttl_ms = Some(ttl_ms(ttl));
         self
     }
 
-    /// Refuses the put with `CONDITION_FAILED` unless the condition holds. This is no compare-and-swap: two concurrent puts
-    /// may both succeed, as siblings.
+    /// Refuses the put with `CONDITION_FAILED` unless the condition holds. Of concurrent conditional writes one wins while the
+    /// key's primaries are up; during a failure several may, as siblings.
     pub fn condition(mut self, condition: proto::Condition) -> Self {
         self.asked.condition = condition.into();
+        self
+    }
+
+    /// Fails with `FIRST_PRIMARY_UNREACHABLE`, and stores nothing, unless the key's first primary coordinates the write.
+    pub fn require_first_primary(mut self) -> Self {
+        self.asked.require_first_primary = true;
         self
     }
 
@@ -345,7 +348,23 @@ impl IntoFuture for Put {
             } = self;
             let key = bucket.key(&asked.key)?;
             asked.context = bucket.passed(&key, context);
-            bucket.write(&key, Write::Put(asked), bucket.end()).await
+            let end = bucket.end();
+            if bucket.remembered.is_some() && bucket.is_typed(end).await {
+                return Err(bucket.typed_refusal());
+            }
+            let is_ordered =
+                asked.require_first_primary || asked.condition() != proto::Condition::Unspecified;
+            let route = bucket.route(&key, &asked.context, is_ordered, end).await;
+            let send = |line: Arc<NodeChannel>, left: Duration| {
+                let request = timed(asked.clone(), left);
+                async move { within(left, line.kv().put(request)).await }
+            };
+            let membership = &bucket.fresh.membership;
+            let (reply, target) = calls::write(membership, &route, end, send).await?;
+            calls::on_written(membership, &target, &reply.coordinator, reply.ring_hash);
+            let written = Written::of_put(reply, &target.url);
+            bucket.remember(&key, &written.context);
+            Ok(written)
         })
     }
 }
@@ -366,6 +385,18 @@ impl Delete {
     /// How many of the acknowledgements must come from the key's primaries; overrides the bucket's PW.
     pub fn pw(mut self, pw: u8) -> Self {
         self.asked.pw = Some(u32::from(pw));
+        self
+    }
+
+    /// Refuses the delete with `CONDITION_FAILED` unless the condition holds: `IfContext` or `IfPresent`.
+    pub fn condition(mut self, condition: proto::Condition) -> Self {
+        self.asked.condition = condition.into();
+        self
+    }
+
+    /// As [`Put::require_first_primary`].
+    pub fn require_first_primary(mut self) -> Self {
+        self.asked.require_first_primary = true;
         self
     }
 
@@ -395,7 +426,20 @@ impl IntoFuture for Delete {
             } = self;
             let key = bucket.key(&asked.key)?;
             asked.context = bucket.passed(&key, context);
-            bucket.write(&key, Write::Delete(asked), bucket.end()).await
+            let end = bucket.end();
+            let is_ordered =
+                asked.require_first_primary || asked.condition() != proto::Condition::Unspecified;
+            let route = bucket.route(&key, &asked.context, is_ordered, end).await;
+            let send = |line: Arc<NodeChannel>, left: Duration| {
+                let request = timed(asked.clone(), left);
+                async move { within(left, line.kv().delete(request)).await }
+            };
+            let membership = &bucket.fresh.membership;
+            let (reply, target) = calls::write(membership, &route, end, send).await?;
+            calls::on_written(membership, &target, &reply.coordinator, reply.ring_hash);
+            let written = Written::of_delete(reply, &target.url);
+            bucket.remember(&key, &written.context);
+            Ok(written)
         })
     }
 }
@@ -420,14 +464,12 @@ pub fn batch<T: Send + 'static>(
     Box::pin(results.collect())
 }
 
-/// The time to live that ends at `expires_at_ms` by this machine's clock.
-fn time_left_ms(expires_at_ms: u64) -> u64 {
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let left = Duration::from_millis(expires_at_ms).saturating_sub(now);
-    (left.as_millis() as u64).clamp(1, TTL_MS_MAX)
+/// Rounds up, because zero would mean that the value never expires.
+pub(super) fn ttl_ms(ttl: Duration) -> u64 {
+    u64::try_from(ttl.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-fn ack_choice(ack: Ack) -> i32 {
+pub(super) fn ack_choice(ack: Ack) -> i32 {
     match ack {
         Ack::Buffered => proto::Ack::Buffered.into(),
         Ack::Durable => proto::Ack::Durable.into(),

@@ -9,7 +9,7 @@ use crate::membership::{Membership, within};
 use crate::nodes::NodeChannel;
 use crate::placement::Target;
 use crate::retry::{Judged, backoff, judge_get, judge_put};
-use crate::value::{Fetched, Read, Written};
+use crate::value::{Fetched, Read};
 use bytes::Bytes;
 use rand::seq::SliceRandom as _;
 use rejoin_core::causality::context;
@@ -21,11 +21,13 @@ use std::time::{Duration, Instant};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::{Request, Status};
 
-/// A put or a delete.
+/// Where a write goes first. The key is the one by which the ring places it.
 #[derive(Debug, Clone)]
-pub enum Write {
-    Put(proto::PutRequest),
-    Delete(proto::DeleteRequest),
+pub enum WriteRoute {
+    /// To the first primary, which orders the key's operations and conditional writes.
+    Ordered(Key),
+    /// To any replica, starting with the one that answered the preceding get fastest.
+    Replica(Key, Option<NodeId>),
 }
 
 /// One request and its attempts.
@@ -43,6 +45,8 @@ struct Replicas<'a> {
     /// N of the key's bucket: the number of owners that store the key.
     n: u8,
     fastest: Option<NodeId>,
+    /// The primaries are tried by rank.
+    is_ordered: bool,
 }
 
 /// A permit to send one request to one node.
@@ -126,15 +130,21 @@ async fn get_fitting(
     Err(last)
 }
 
-/// Sends a put to a replica of the key, starting with the node that its context names as the fastest.
-pub async fn put(
+/// Sends a write to one node after another, as long as it is certain that nothing was stored. Returns who answered.
+pub async fn write<T, Sent: Future<Output = Result<T, Status>>>(
     membership: &Membership,
-    key: &Key,
-    write: &Write,
+    route: &WriteRoute,
     deadline: Instant,
-) -> Result<Written, Error> {
-    let fastest = fastest(key, write.context());
+    send: impl Fn(Arc<NodeChannel>, Duration) -> Sent,
+) -> Result<(T, Target), Error> {
+    let (key, fastest) = match route {
+        WriteRoute::Ordered(key) => (key, None),
+        WriteRoute::Replica(key, fastest) => (key, fastest.clone()),
+    };
     let mut call = Call::of(membership, key, fastest, deadline).await?;
+    if let Some(replicas) = &mut call.replicas {
+        replicas.is_ordered = matches!(route, WriteRoute::Ordered(_));
+    }
     let mut last = Error::NotStored {
         reason: "DEADLINE".to_owned(),
         message: "the time was up before a node was asked".to_owned(),
@@ -146,17 +156,10 @@ pub async fn put(
                 Err(NoTurn::Skip) => continue,
                 Err(NoTurn::Over) => return Err(last),
             };
-            match send_put(&turn.line, write, &target, turn.left).await {
-                Ok((written, ring_hash)) => {
+            match send(Arc::clone(&turn.line), turn.left).await {
+                Ok(reply) => {
                     turn.line.on_answer();
-                    membership.on_ring_hash(ring_hash);
-                    if target
-                        .node
-                        .is_some_and(|node| node.as_str() != written.coordinator)
-                    {
-                        membership.suspect(); // It had to be passed on.
-                    }
-                    return Ok(written);
+                    return Ok((reply, target));
                 }
                 Err(status) => last = call.judge(&turn.line, judge_put(&target.url, &status))?,
             }
@@ -165,6 +168,32 @@ pub async fn put(
         }
     }
     Err(last)
+}
+
+/// Refreshes the ring if the reply to a write shows that it may be stale.
+pub fn on_written(membership: &Membership, asked: &Target, coordinator: &str, ring_hash: u64) {
+    membership.on_ring_hash(ring_hash);
+    if asked
+        .node
+        .as_ref()
+        .is_some_and(|node| node.as_str() != coordinator)
+    {
+        membership.suspect(); // It had to be passed on.
+    }
+}
+
+/// Sends a read that any node can serve, to the replicas of `key` first.
+pub async fn read_near<T, Sent: Future<Output = Result<T, Status>>>(
+    membership: &Membership,
+    key: Option<&Key>,
+    deadline: Instant,
+    send: impl Fn(Arc<NodeChannel>, Duration) -> Sent,
+) -> Result<T, Error> {
+    let call = match key {
+        Some(key) => Call::of(membership, key, None, deadline).await?,
+        None => Call::anywhere(membership, deadline),
+    };
+    try_each(call, |_, status| judge_get(status), send).await
 }
 
 /// Sends a request that is about no key to one node after another, as long as `judge` allows.
@@ -176,12 +205,14 @@ pub async fn any_node<T, Sent: Future<Output = Result<T, Status>>>(
     judge: fn(&str, &Status) -> Judged,
     send: impl Fn(Arc<NodeChannel>, Duration) -> Sent,
 ) -> Result<T, Error> {
-    let mut call = Call {
-        membership,
-        replicas: None,
-        deadline,
-        attempts: 0,
-    };
+    try_each(Call::anywhere(membership, deadline), judge, send).await
+}
+
+async fn try_each<T, Sent: Future<Output = Result<T, Status>>>(
+    mut call: Call<'_>,
+    judge: fn(&str, &Status) -> Judged,
+    send: impl Fn(Arc<NodeChannel>, Duration) -> Sent,
+) -> Result<T, Error> {
     let mut last = Error::Unanswered {
         message: "the time was up before a node was asked".to_owned(),
     };
@@ -212,6 +243,15 @@ pub async fn any_node<T, Sent: Future<Output = Result<T, Status>>>(
 }
 
 impl<'a> Call<'a> {
+    fn anywhere(membership: &'a Membership, deadline: Instant) -> Self {
+        Self {
+            membership,
+            replicas: None,
+            deadline,
+            attempts: 0,
+        }
+    }
+
     async fn of(
         membership: &'a Membership,
         key: &'a Key,
@@ -221,7 +261,12 @@ impl<'a> Call<'a> {
         let n = membership.replicas(key, deadline).await?;
         Ok(Self {
             membership,
-            replicas: Some(Replicas { key, n, fastest }),
+            replicas: Some(Replicas {
+                key,
+                n,
+                fastest,
+                is_ordered: false,
+            }),
             deadline,
             attempts: 0,
         })
@@ -239,7 +284,14 @@ impl<'a> Call<'a> {
         let nodes = &self.membership.nodes;
         let turn = rand::random::<u32>() as usize;
         let placement = self.membership.placement();
-        if let Some(Replicas { key, n, fastest }) = &self.replicas {
+        if let Some(Replicas {
+            key,
+            n,
+            fastest,
+            is_ordered,
+        }) = &self.replicas
+        {
+            let turn = if *is_ordered { 0 } else { turn };
             let is_avoided = |url: &str| nodes.is_avoided(url);
             return placement.candidates(key, *n, fastest.as_ref(), turn, is_avoided);
         }
@@ -290,17 +342,8 @@ impl<'a> Call<'a> {
     }
 }
 
-impl Write {
-    fn context(&self) -> &Bytes {
-        match self {
-            Self::Put(put) => &put.context,
-            Self::Delete(delete) => &delete.context,
-        }
-    }
-}
-
 /// The node that answered the preceding get fastest (Dynamo 5). An invalid context is left for the node to refuse.
-fn fastest(key: &Key, bytes: &Bytes) -> Option<NodeId> {
+pub fn fastest(key: &Key, bytes: &Bytes) -> Option<NodeId> {
     let context = context::Context::decode(bytes.clone(), key);
     context.ok().and_then(|context| context.fastest)
 }
@@ -314,27 +357,6 @@ async fn send_get(
     let reply = within(timeout, line.kv().get(timed(asked.clone(), timeout))).await?;
     let ring_hash = reply.ring_hash;
     Ok((Fetched::new(reply, &target.url), ring_hash))
-}
-
-async fn send_put(
-    line: &NodeChannel,
-    write: &Write,
-    target: &Target,
-    timeout: Duration,
-) -> Result<(Written, u64), Status> {
-    match write {
-        Write::Put(put) => {
-            let reply = within(timeout, line.kv().put(timed(put.clone(), timeout))).await?;
-            let ring_hash = reply.ring_hash;
-            Ok((Written::of_put(reply, &target.url), ring_hash))
-        }
-        Write::Delete(delete) => {
-            let asked = timed(delete.clone(), timeout);
-            let reply = within(timeout, line.kv().delete(asked)).await?;
-            let ring_hash = reply.ring_hash;
-            Ok((Written::of_delete(reply, &target.url), ring_hash))
-        }
-    }
 }
 
 /// The request, with the header that tells the node its deadline.

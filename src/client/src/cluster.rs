@@ -4,6 +4,7 @@
 
 use crate::bucket::Bucket;
 use crate::calls::{any_node, timed};
+use crate::descriptions::Descriptions;
 use crate::error::Error;
 use crate::membership::{Fresh, within};
 use crate::nodes::NodeChannel;
@@ -12,6 +13,7 @@ use crate::retry::judge_put;
 use crate::session_contexts::SessionContexts;
 use crate::tls::Tls;
 use crate::token::BearerToken;
+use crate::types::{CartHandle, CounterHandle, ExtremeHandle, MapHandle, SetHandle, TypedHandle};
 use crate::upload;
 use crate::watch::Watch;
 use bytes::Bytes;
@@ -54,6 +56,7 @@ impl Default for Options {
 #[derive(Debug, Clone)]
 pub struct Client {
     fresh: Arc<Fresh>,
+    descriptions: Arc<Descriptions>,
     deadline: Duration,
 }
 
@@ -111,6 +114,7 @@ impl Client {
         let fresh = Fresh::start(seeds, addresses, refresh_interval, (tls, token)).await?;
         Ok(Self {
             fresh: Arc::new(fresh),
+            descriptions: Arc::default(),
             deadline,
         })
     }
@@ -120,9 +124,40 @@ impl Client {
         Bucket {
             name: name.into(),
             fresh: Arc::clone(&self.fresh),
+            descriptions: Arc::clone(&self.descriptions),
             deadline: self.deadline,
             remembered: None,
         }
+    }
+
+    /// A handle to a bucket of the type `counter`.
+    pub fn counter(&self, bucket: impl Into<String>) -> CounterHandle {
+        TypedHandle::new(self.bucket(bucket))
+    }
+
+    /// A handle to a bucket of the type `set`.
+    pub fn set(&self, bucket: impl Into<String>) -> SetHandle {
+        TypedHandle::new(self.bucket(bucket))
+    }
+
+    /// A handle to a bucket of the type `map`.
+    pub fn map(&self, bucket: impl Into<String>) -> MapHandle {
+        TypedHandle::new(self.bucket(bucket))
+    }
+
+    /// A handle to a bucket of the type `cart`.
+    pub fn cart(&self, bucket: impl Into<String>) -> CartHandle {
+        TypedHandle::new(self.bucket(bucket))
+    }
+
+    /// A handle to a bucket of the type `max`.
+    pub fn max(&self, bucket: impl Into<String>) -> ExtremeHandle {
+        TypedHandle::new(self.bucket(bucket))
+    }
+
+    /// A handle to a bucket of the type `min`.
+    pub fn min(&self, bucket: impl Into<String>) -> ExtremeHandle {
+        TypedHandle::new(self.bucket(bucket))
     }
 
     /// A session that has seen nothing yet.
@@ -135,7 +170,21 @@ impl Client {
 
     /// The changes of a bucket at all nodes, from now on.
     pub async fn watch(&self, bucket: impl Into<String>) -> Result<Watch, Error> {
-        Watch::start(Arc::clone(&self.fresh), bucket.into()).await
+        self.watch_prefix(bucket, b"").await
+    }
+
+    /// Like `watch`, for the keys that begin with `prefix`.
+    pub async fn watch_prefix(
+        &self,
+        bucket: impl Into<String>,
+        prefix: impl AsRef<[u8]>,
+    ) -> Result<Watch, Error> {
+        let request = proto::WatchRequest {
+            bucket: bucket.into(),
+            prefix: Bytes::copy_from_slice(prefix.as_ref()),
+            ..proto::WatchRequest::default()
+        };
+        Watch::start(Arc::clone(&self.fresh), request).await
     }
 
     /// Creates a bucket. An existing one is never changed: the request is refused with `BUCKET_EXISTS`.
@@ -156,6 +205,19 @@ impl Client {
         let end = Instant::now() + self.deadline.min(Duration::from_millis(DEADLINE_MAX_MS));
         any_node(&self.fresh.membership, end, judge_put, send).await?;
         Ok(())
+    }
+
+    /// Creates a bucket of a data type, such as `counter`. For `exact` and other properties, use `create_bucket`.
+    pub async fn create_typed_bucket(
+        &self,
+        name: impl Into<String>,
+        data_type: impl Into<String>,
+    ) -> Result<(), Error> {
+        let properties = proto::Properties {
+            r#type: data_type.into(),
+            ..proto::Properties::default()
+        };
+        self.create_bucket(name, properties).await
     }
 
     /// Uploads a resolver or validator, and waits while the nodes compile and check it. Safe to repeat.

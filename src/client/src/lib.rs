@@ -23,6 +23,8 @@
 //! |---|---|
 //! | connect with TLS or a token | [`Client::with_options`] |
 //! | have contexts passed for you, and read your own writes | [`Client::session`] |
+//! | count, or change a set, a map or a cart | [`Client::counter`] and its neighbours, [`Bucket::apply`] |
+//! | read keys in order, with their values | [`Bucket::scan`] |
 //! | get, merge, change and put | [`Bucket::update`] |
 //! | send many requests | [`batch`] |
 //! | list keys, or follow their changes | [`Bucket::keys`], [`Client::watch`] |
@@ -37,10 +39,12 @@
     allow(clippy::disallowed_methods, reason = "tests start their own threads")
 )]
 
+mod apply;
 pub mod bucket;
 mod calls;
 pub mod cluster;
 mod coverage;
+mod descriptions;
 pub mod error;
 pub mod listing;
 mod membership;
@@ -48,13 +52,17 @@ mod nodes;
 pub mod placement;
 pub mod resolver;
 pub mod retry;
+mod scan;
 mod session_contexts;
 pub mod tls;
 pub mod token;
+mod types;
+mod update;
 mod upload;
 pub mod value;
 pub mod watch;
 
+pub use apply::{AppliedView, Apply, FailedApply};
 pub use bucket::{Bucket, Delete, Get, Put, batch};
 pub use cluster::{Client, Options, Session};
 pub use error::Error;
@@ -62,8 +70,13 @@ pub use listing::KeyListing;
 pub use rejoin_core::bucket::Ack;
 /// The messages of the gRPC interface, some of which the client takes and returns.
 pub use rejoin_wire::proto::v1 as proto;
+pub use scan::{KeyEntry, KeyScan};
 pub use tls::{Tls, TlsFiles};
 pub use token::BearerToken;
+pub use types::{
+    CartHandle, CartItems, CounterHandle, ExtremeHandle, MapHandle, SetHandle, TypedHandle,
+};
+pub use update::{UpdateOptions, UpdateResult};
 pub use value::{Found, OpaqueContext, Read, Value, Written};
 pub use watch::{Watch, WatchEvent};
 

@@ -2,8 +2,8 @@
 //!
 //! Knows addresses only. Connects when something is to be sent.
 //!
-//! Invariant: each address has one connection, with a bounded number of requests. A failed node is tried last until its
-//! backoff ends, but is never excluded.
+//! Invariant: each address has one connection for requests, of which it takes a bounded number. Watches never use that one. A
+//! failed node is tried last until its backoff ends, but is never excluded.
 
 use crate::tls::{AddressError, Tls, endpoint};
 use crate::token::{Bearer, BearerToken, Known};
@@ -16,9 +16,9 @@ use rejoin_wire::proto::v1::cluster_client::ClusterClient;
 use rejoin_wire::proto::v1::kv_client::KvClient;
 use rejoin_wire::proto::v1::plugins_client::PluginsClient;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A node that does not even answer pings counts as down.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -36,6 +36,15 @@ pub struct Nodes {
 struct Lines {
     tls: Option<Tls>,
     open: BTreeMap<Arc<str>, Arc<NodeChannel>>,
+    /// The connections of watches. Each closes with its last watch.
+    watching: Vec<(Arc<str>, Weak<NodeChannel>)>,
+}
+
+/// Room for one stream on a connection that carries only watches.
+#[derive(Debug)]
+pub(crate) struct WatchSlot {
+    pub line: Arc<NodeChannel>,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// The connection to one address.
@@ -62,7 +71,7 @@ impl Nodes {
             bearer: Bearer::of(token),
             lines: Mutex::new(Lines {
                 tls,
-                open: BTreeMap::new(),
+                ..Lines::default()
             }),
         }
     }
@@ -79,6 +88,7 @@ impl Nodes {
                 let mut lines = self.lines();
                 lines.tls = Some(tls);
                 lines.open.clear();
+                lines.watching.clear();
                 tracing::info!("new certificates are used for new connections");
             }
             Err(error) => {
@@ -102,6 +112,24 @@ impl Nodes {
         Ok(line)
     }
 
+    /// A node limits the streams of a connection, so watches that shared one with requests could block them.
+    pub(crate) fn watch_slot(&self, url: &Arc<str>) -> Result<WatchSlot, AddressError> {
+        let mut lines = self.lines();
+        lines.watching.retain(|(_, line)| line.strong_count() > 0);
+        let shared = lines.watching.iter().filter(|(address, _)| address == url);
+        if let Some(slot) = shared
+            .filter_map(|(_, line)| line.upgrade())
+            .find_map(WatchSlot::take)
+        {
+            return Ok(slot);
+        }
+        let line = Arc::new(NodeChannel::open(url, lines.tls.as_ref(), &self.bearer)?);
+        lines
+            .watching
+            .push((Arc::clone(url), Arc::downgrade(&line)));
+        Ok(WatchSlot::take(line).expect("a new connection has room"))
+    }
+
     /// Whether `url` has failed recently.
     pub fn is_avoided(&self, url: &str) -> bool {
         self.lines()
@@ -113,6 +141,16 @@ impl Nodes {
     /// Closes the channels to all other addresses, once their requests have finished.
     pub fn keep(&self, is_kept: impl Fn(&str) -> bool) {
         self.lines().open.retain(|url, _| is_kept(url));
+    }
+}
+
+impl WatchSlot {
+    fn take(line: Arc<NodeChannel>) -> Option<Self> {
+        let permit = Arc::clone(&line.places).try_acquire_owned().ok()?;
+        Some(Self {
+            line,
+            _permit: permit,
+        })
     }
 }
 

@@ -148,13 +148,15 @@ pub fn judge_put(node: &str, status: &Status) -> Judged {
     let reason = words.reason;
     let may_go_on = matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
         || TRANSIENT_REASONS.contains(&reason.as_str());
+    // The caller has asked to hear of it, not to wait for that node.
+    let is_final = reason == "FIRST_PRIMARY_UNREACHABLE";
     let error = match may_go_on {
         true => Error::NotStored { reason, message },
         false => Error::Refused { reason, message },
     };
     Judged {
         error,
-        may_go_on: may_go_on || is_unknown_there,
+        may_go_on: (may_go_on && !is_final) || is_unknown_there,
         is_node_unwell: false,
     }
 }

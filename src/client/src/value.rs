@@ -48,6 +48,8 @@ pub struct Read {
 #[derive(Debug)]
 pub(crate) struct Fetched {
     pub read: Read,
+    /// The value is the view of a data type, which cannot be put back.
+    pub is_view: bool,
     /// When the last of the values expires; `None` if one never does, or there is none.
     pub expires_at_ms: Option<u64>,
 }
@@ -70,6 +72,18 @@ pub struct Written {
 }
 
 impl Found {
+    pub(crate) fn new(values: Vec<proto::Value>, resolved: Option<proto::Resolved>) -> Self {
+        let mut values: Vec<Value> = values.into_iter().map(Value::from).collect();
+        match values.len() {
+            0 => Self::Nothing,
+            1 => Self::One(values.remove(0)),
+            _ => Self::Siblings {
+                values,
+                reason: resolved.unwrap_or_default().reason,
+            },
+        }
+    }
+
     /// The value, if there is exactly one.
     pub fn one(&self) -> Option<&Value> {
         match self {
@@ -105,6 +119,7 @@ impl Fetched {
         let times: Option<Vec<u64>> = times.collect();
         Self {
             expires_at_ms: times.and_then(|times| times.into_iter().max()),
+            is_view: reply.is_view,
             read: Read::of(reply, asked),
         }
     }
@@ -112,17 +127,8 @@ impl Fetched {
 
 impl Read {
     fn of(reply: proto::GetResponse, asked: &str) -> Self {
-        let mut values: Vec<Value> = reply.values.into_iter().map(Value::from).collect();
-        let found = match values.len() {
-            0 => Found::Nothing,
-            1 => Found::One(values.remove(0)),
-            _ => Found::Siblings {
-                values,
-                reason: reply.resolved.unwrap_or_default().reason,
-            },
-        };
         Self {
-            found,
+            found: Found::new(reply.values, reply.resolved),
             context: OpaqueContext(reply.context),
             replicas_answered: reply.replicas_answered,
             asked: asked.to_owned(),

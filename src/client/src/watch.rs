@@ -8,6 +8,7 @@
 use crate::coverage::Coverage;
 use crate::error::Error;
 use crate::membership::{Fresh, Membership, within};
+use crate::nodes::WatchSlot;
 use crate::placement::RoutingTable;
 use crate::retry::{NO_SUCH_BUCKET, backoff, judge_get};
 use bytes::Bytes;
@@ -80,7 +81,7 @@ enum Heard {
 /// One node that is followed.
 struct Follower {
     membership: Arc<Membership>,
-    bucket: String,
+    request: proto::WatchRequest,
     url: Arc<str>,
     heard: mpsc::Sender<Heard>,
     /// The position of the last event; none before the first.
@@ -106,7 +107,10 @@ impl Watch {
         clippy::disallowed_methods,
         reason = "runs in the user's program, which has no supervisor"
     )]
-    pub(super) async fn start(fresh: Arc<Fresh>, bucket: String) -> Result<Self, Error> {
+    pub(super) async fn start(
+        fresh: Arc<Fresh>,
+        request: proto::WatchRequest,
+    ) -> Result<Self, Error> {
         let (sender, mut heard) = mpsc::channel(CLIENT_EVENTS_MAX);
         let membership = Arc::clone(&fresh.membership);
         let mut pending = urls(&membership.placement());
@@ -115,7 +119,7 @@ impl Watch {
         let has_begun = Arc::new(AtomicBool::new(false));
         following.spawn(follow_all(
             membership,
-            bucket,
+            request,
             sender,
             Arc::clone(&has_begun),
         ));
@@ -282,7 +286,7 @@ fn urls(placement: &RoutingTable) -> BTreeSet<Arc<str>> {
 )]
 async fn follow_all(
     membership: Arc<Membership>,
-    bucket: String,
+    request: proto::WatchRequest,
     heard: mpsc::Sender<Heard>,
     has_begun: Arc<AtomicBool>,
 ) {
@@ -304,7 +308,7 @@ async fn follow_all(
             followed.entry(Arc::clone(&url)).or_insert_with(|| {
                 let follower = Follower {
                     membership: Arc::clone(&membership),
-                    bucket: bucket.clone(),
+                    request: request.clone(),
                     url,
                     heard: heard.clone(),
                     position: Bytes::new(),
@@ -329,7 +333,7 @@ impl Follower {
         let mut failures = 0;
         loop {
             let failed = match self.open().await {
-                Ok(stream) => {
+                Ok((stream, _slot)) => {
                     failures = 0;
                     // The watcher did not wait for this node: it has been told of nothing until now.
                     if self.position.is_empty() && self.has_begun.load(Ordering::SeqCst) {
@@ -364,22 +368,27 @@ impl Follower {
         }
     }
 
-    async fn open(&mut self) -> Result<Streaming<proto::WatchResponse>, Error> {
-        let line = self.membership.nodes.line(&self.url);
-        let line = line.map_err(|error| Error::Unanswered {
+    async fn open(&mut self) -> Result<(Streaming<proto::WatchResponse>, WatchSlot), Error> {
+        let slot = self.membership.nodes.watch_slot(&self.url);
+        let slot = slot.map_err(|error| Error::Unanswered {
             message: error.to_string(),
         })?;
         self.coverage
-            .check(&self.membership, &line, &self.url, &self.bucket)
+            .check(
+                &self.membership,
+                &slot.line,
+                &self.url,
+                &self.request.bucket,
+            )
             .await?;
         let asked = proto::WatchRequest {
-            bucket: self.bucket.clone(),
             position: self.position.clone(),
+            ..self.request.clone()
         };
         let timeout = Duration::from_millis(CLIENT_RING_TIMEOUT_MS);
-        let mut kv = line.kv();
+        let mut kv = slot.line.kv();
         let opened = within(timeout, kv.watch(asked)).await;
-        opened.map_err(|status| failure(&status))
+        Ok((opened.map_err(|status| failure(&status))?, slot))
     }
 
     /// Forwards the node's events. None: the watcher is gone, or the node ended the stream.
@@ -393,6 +402,11 @@ impl Follower {
                     };
                     if std::mem::take(&mut self.is_late) {
                         told = Told::Resync(proto::Resync {});
+                    }
+                    // Nodes before 0.2.0 ignore the prefix.
+                    if matches!(&told, Told::Changed(changed) if !changed.key.starts_with(&self.request.prefix))
+                    {
+                        continue;
                     }
                     let told = Heard::Told(Arc::clone(&self.url), told);
                     self.heard.send(told).await.ok()?;
@@ -479,7 +493,11 @@ mod tests {
         let silent = listener.local_addr().expect("an address").to_string();
         let fresh = Arc::new(Fresh::knowing(ring_of(&silent)));
         let membership = Arc::clone(&fresh.membership);
-        let watching = tokio::spawn(Watch::start(fresh, "notes".to_owned()));
+        let request = proto::WatchRequest {
+            bucket: "notes".to_owned(),
+            ..proto::WatchRequest::default()
+        };
+        let watching = tokio::spawn(Watch::start(fresh, request));
         let (_connection, _) = listener.accept().await.expect("it is asked");
         membership.knows(ring_of("127.0.0.1:1"));
         let watching = tokio::time::timeout(10 * START_TIMEOUT, watching).await;

@@ -1,0 +1,215 @@
+//! Operations on the keys of a bucket that has a type.
+//!
+//! Invariant: an operation whose outcome is unknown is sent again only in an `exact` bucket. Elsewhere the next coordinator may
+//! not have its receipt, and would apply it a second time.
+
+use crate::bucket::{Bucket, ack_choice, ttl_ms};
+use crate::calls::{self, WriteRoute, timed};
+use crate::error::Error;
+use crate::membership::within;
+use crate::nodes::NodeChannel;
+use crate::retry::backoff;
+use crate::value::OpaqueContext;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use rejoin_core::bucket::Ack;
+use rejoin_core::limits::CLIENT_ATTEMPTS_MAX;
+use rejoin_wire::proto::v1 as proto;
+use std::future::IntoFuture;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// An operation; await it to send it. `V` is the form in which its answer has the view.
+#[derive(Debug)]
+#[must_use = "an operation is sent when it is awaited"]
+pub struct Apply<V = Bytes> {
+    bucket: Bucket,
+    request: proto::ApplyRequest,
+    decode: fn(Bytes) -> Option<V>,
+}
+
+/// The answer to an operation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AppliedView<V = Bytes> {
+    /// Includes the operation, and perhaps later ones. None if the caller may not read, or the view is no `V`.
+    pub view: Option<V>,
+    /// For a delete of what the view shows.
+    pub context: OpaqueContext,
+    /// The request id was known, and nothing new was written.
+    pub is_replayed: bool,
+    /// The node that applied the operation.
+    pub coordinator: String,
+    /// The address that was asked.
+    pub asked: String,
+}
+
+/// Why an operation has no result.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{error}")]
+#[non_exhaustive]
+pub struct FailedApply {
+    pub error: Error,
+    /// After an unknown outcome, pass it to [`Apply::request_id`] to try again. That counts once in an `exact` bucket, and
+    /// elsewhere only if the coordinator still has the receipt of the first attempt.
+    pub request_id: Bytes,
+}
+
+impl From<FailedApply> for Error {
+    fn from(failed: FailedApply) -> Self {
+        failed.error
+    }
+}
+
+impl Bucket {
+    /// Applies an operation in the format of the bucket's type, such as `{"increment": 1}`. It needs no context, and loses no
+    /// concurrent operation.
+    pub fn apply(&self, key: impl AsRef<[u8]>, operation: impl Into<Bytes>) -> Apply {
+        Apply::new(self.clone(), key.as_ref(), operation.into(), Some)
+    }
+}
+
+impl<V> Apply<V> {
+    pub(crate) fn new(
+        bucket: Bucket,
+        key: &[u8],
+        operation: Bytes,
+        decode: fn(Bytes) -> Option<V>,
+    ) -> Self {
+        let request = proto::ApplyRequest {
+            bucket: bucket.name.clone(),
+            key: Bytes::copy_from_slice(key),
+            operation,
+            request_id: Bytes::copy_from_slice(&rand::random::<u128>().to_be_bytes()),
+            ..proto::ApplyRequest::default()
+        };
+        Self {
+            bucket,
+            request,
+            decode,
+        }
+    }
+
+    /// Names the operation, in up to 128 bytes, in place of a random id. A node that remembers it does not apply it again.
+    pub fn request_id(mut self, id: impl Into<Bytes>) -> Self {
+        let id = id.into();
+        if !id.is_empty() {
+            self.request.request_id = id;
+        }
+        self
+    }
+
+    /// Acknowledgements to wait for; overrides the bucket's W.
+    pub fn w(mut self, w: u8) -> Self {
+        self.request.w = Some(u32::from(w));
+        self
+    }
+
+    /// How many of the acknowledgements must come from the key's primaries; overrides the bucket's PW.
+    pub fn pw(mut self, pw: u8) -> Self {
+        self.request.pw = Some(u32::from(pw));
+        self
+    }
+
+    /// When a replica acknowledges the operation; overrides the bucket's setting.
+    pub fn ack(mut self, ack: Ack) -> Self {
+        self.request.ack = ack_choice(ack);
+        self
+    }
+
+    /// A new time to live; zero means that the key never expires. By default the key keeps its expiry.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.request.ttl_ms = Some(ttl_ms(ttl));
+        self
+    }
+
+    /// As [`Put::require_first_primary`](crate::Put::require_first_primary).
+    pub fn require_first_primary(mut self) -> Self {
+        self.request.require_first_primary = true;
+        self
+    }
+
+    /// Overrides the client's deadline; 10 s at most.
+    pub fn deadline(mut self, deadline: Duration) -> Self {
+        self.bucket.deadline = deadline;
+        self
+    }
+}
+
+impl<V: Send + 'static> IntoFuture for Apply<V> {
+    type Output = Result<AppliedView<V>, FailedApply>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let Self {
+            bucket,
+            request,
+            decode,
+        } = self;
+        Box::pin(async move {
+            match send(&bucket, &request).await {
+                Ok((reply, asked)) => Ok(AppliedView {
+                    view: reply.view.and_then(|view| decode(view.value)),
+                    context: OpaqueContext(reply.context),
+                    is_replayed: reply.replayed,
+                    coordinator: reply.coordinator,
+                    asked,
+                }),
+                Err(error) => Err(FailedApply {
+                    error,
+                    request_id: request.request_id,
+                }),
+            }
+        })
+    }
+}
+
+/// Returns the reply, and the address that gave it.
+async fn send(
+    bucket: &Bucket,
+    request: &proto::ApplyRequest,
+) -> Result<(proto::ApplyResponse, String), Error> {
+    let end = bucket.end();
+    let key = bucket.key(&request.key)?;
+    let membership = &bucket.fresh.membership;
+    let description = bucket.description(end).await;
+    let route = WriteRoute::Ordered(description.placed_as(&key));
+    // Where a retry is safe, a node that hangs must leave time for it.
+    let shares: u32 = if description.is_exact { 2 } else { 1 };
+    let attempt = |line: Arc<NodeChannel>, left: Duration| {
+        let request = timed(request.clone(), left / shares);
+        async move { within(left / shares, line.kv().apply(request)).await }
+    };
+    let mut unknown = None;
+    let mut round = 0;
+    loop {
+        let error = match calls::write(membership, &route, end, &attempt).await {
+            Ok((reply, target)) => {
+                calls::on_written(membership, &target, &reply.coordinator, reply.ring_hash);
+                if !reply.context.is_empty() {
+                    bucket.remember(&key, &OpaqueContext(reply.context.clone()));
+                }
+                return Ok((reply, target.url.to_string()));
+            }
+            Err(error) => error,
+        };
+        if !error.may_be_stored() {
+            // That this attempt stored nothing says nothing of an earlier one.
+            return Err(unknown.unwrap_or(error));
+        }
+        round += 1;
+        // A remembered description may be that of an earlier bucket of this name.
+        if round == CLIENT_ATTEMPTS_MAX
+            || !bucket
+                .descriptions
+                .fetch(membership, &bucket.name, end)
+                .await
+                .is_exact
+        {
+            return Err(error);
+        }
+        unknown = Some(error);
+        let pause = backoff(round, rand::random());
+        tokio::time::sleep(pause.min(end.saturating_duration_since(Instant::now()))).await;
+    }
+}

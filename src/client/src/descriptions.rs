@@ -1,0 +1,107 @@
+//! What a client remembers of each bucket's description: how its keys are placed, and whether it has a type.
+//!
+//! These properties are fixed when a bucket is created, but a bucket can be removed and created again.
+//!
+//! Invariant: a missing or stale description never fails a request. It is only sent to a node that has to forward it.
+
+use crate::calls::{any_node, timed};
+use crate::error::Error;
+use crate::membership::{Membership, within};
+use crate::nodes::NodeChannel;
+use crate::retry::{NO_SUCH_BUCKET, judge_get};
+use rejoin_core::limits::CLIENT_BUCKETS_MAX;
+use rejoin_core::names::Key;
+use rejoin_wire::proto::v1 as proto;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// How long requests may be misrouted after a bucket was created again with another separator.
+const LIFETIME: Duration = Duration::from_secs(60);
+
+/// The fixed properties of a bucket. The default stands for a bucket that could not be described.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Description {
+    separator: String,
+    pub is_typed: bool,
+    pub is_exact: bool,
+}
+
+/// Descriptions by bucket, each with the time at which it was fetched.
+#[derive(Debug, Default)]
+pub(crate) struct Descriptions {
+    /// Never held over an await.
+    known: Mutex<BTreeMap<String, (Description, Instant)>>,
+}
+
+impl Description {
+    /// A key that the ring places where the bucket places `key`.
+    pub fn placed_as(&self, key: &Key) -> Key {
+        let separator = self.separator.as_bytes();
+        if separator.is_empty() {
+            return key.clone();
+        }
+        let bytes = key.bytes();
+        bytes
+            .windows(separator.len())
+            .position(|window| window == separator)
+            .and_then(|end| Key::new(key.bucket().clone(), bytes.slice(..end)).ok())
+            .unwrap_or_else(|| key.clone())
+    }
+}
+
+impl Descriptions {
+    /// The remembered description, or else a new one.
+    pub async fn get(&self, membership: &Membership, bucket: &str, end: Instant) -> Description {
+        let known = self.known().get(bucket).cloned();
+        match known {
+            Some((description, since)) if since.elapsed() < LIFETIME => description,
+            _ => self.fetch(membership, bucket, end).await,
+        }
+    }
+
+    /// Asks a node, and leaves most of the time until `end` to the request that waits for it.
+    pub async fn fetch(&self, membership: &Membership, bucket: &str, end: Instant) -> Description {
+        let now = Instant::now();
+        let end = now + end.saturating_duration_since(now) / 4;
+        let send = |line: Arc<NodeChannel>, left: Duration| {
+            let bucket = bucket.to_owned();
+            let request = timed(proto::DescribeBucketRequest { bucket }, left / 2);
+            async move { within(left / 2, line.buckets().describe(request)).await }
+        };
+        let description = match any_node(membership, end, |_, status| judge_get(status), send).await
+        {
+            Ok(reply) => {
+                let properties = reply.bucket.and_then(|bucket| bucket.properties);
+                let properties = properties.unwrap_or_default();
+                Description {
+                    is_typed: !properties.r#type.is_empty(),
+                    is_exact: properties.exact == Some(true),
+                    separator: properties.collection_separator,
+                }
+            }
+            // A caller who may not describe the bucket does not ask again with every request.
+            Err(Error::Refused { reason, .. }) if reason != NO_SUCH_BUCKET => {
+                Description::default()
+            }
+            Err(_) => return Description::default(),
+        };
+        let mut known = self.known();
+        if known.len() >= CLIENT_BUCKETS_MAX {
+            known.clear();
+        }
+        known.insert(bucket.to_owned(), (description.clone(), now));
+        description
+    }
+
+    /// Records that a get returned a view. A description without a type is then one of an earlier bucket.
+    pub fn on_view(&self, bucket: &str) {
+        if let Some((description, _)) = self.known().get_mut(bucket) {
+            description.is_typed = true;
+        }
+    }
+
+    fn known(&self) -> MutexGuard<'_, BTreeMap<String, (Description, Instant)>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

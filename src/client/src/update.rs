@@ -1,0 +1,167 @@
+//! Read-modify-write: a get, the caller's function, and a put on the condition that nothing came between.
+//!
+//! Invariant: contention alone fails an update only if its caller has asked for that.
+
+use crate::bucket::{Bucket, Put};
+use crate::error::Error;
+use crate::value::{Value, Written};
+use bytes::Bytes;
+use rejoin_core::limits::TTL_MS_MAX;
+use rejoin_wire::proto::v1 as proto;
+use std::time::{Duration, Instant, SystemTime};
+
+/// Conditional puts before the condition may be dropped, so that a slow machine is not taken for endless contention.
+const CONDITIONAL_PUTS_MIN: u32 = 32;
+/// The longest first pause after a conflict; it doubles with each further one.
+const PAUSE: Duration = Duration::from_millis(4);
+/// Short, because a writer that rarely tries is starved by those that have just succeeded and do not pause.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// The options of [`Bucket::update_with`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[must_use]
+pub struct UpdateOptions {
+    deadline: Option<Duration>,
+    is_strict: bool,
+    require_first_primary: bool,
+}
+
+/// The answer to an update.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UpdateResult {
+    pub written: Written,
+    /// Other writes kept coming between, and the last put had no condition. It may be a sibling of one of them.
+    pub is_unconditional: bool,
+}
+
+impl UpdateOptions {
+    /// How long conflicts are retried; by default the client's deadline.
+    pub fn deadline(mut self, deadline: Duration) -> Self {
+        self.deadline = Some(deadline);
+        self
+    }
+
+    /// Fails with `CONDITION_FAILED` at the deadline, instead of putting without a condition.
+    pub fn strict(mut self) -> Self {
+        self.is_strict = true;
+        self
+    }
+
+    /// As [`Put::require_first_primary`].
+    pub fn require_first_primary(mut self) -> Self {
+        self.require_first_primary = true;
+        self
+    }
+}
+
+impl Bucket {
+    /// Gets the key, and puts what `change` makes of its values: none, one, or siblings that `change` has to merge.
+    ///
+    /// If another write comes between, the update starts again, so `change` may be called several times; its error ends the
+    /// update. After the deadline and at least 32 conflicts it puts without a condition, and logs a warning.
+    /// [`update_with`](Self::update_with) reports that in its result, and can fail instead.
+    ///
+    /// The new value keeps the content type and metadata of the first value read, and expires when the last of the values read
+    /// would have. A bucket that has a type is refused with `BUCKET_IS_TYPED`: use [`apply`](Self::apply).
+    ///
+    /// ```no_run
+    /// # async fn example(notes: rejoin_client::Bucket) -> Result<(), rejoin_client::Error> {
+    /// use std::collections::BTreeSet;
+    ///
+    /// // A set of bytes: the union of all siblings, and one more.
+    /// let insert = |values: &[rejoin_client::Value]| {
+    ///     let seen = values.iter().flat_map(|value| value.bytes.iter().copied());
+    ///     let set: BTreeSet<u8> = seen.chain([b'x']).collect();
+    ///     Ok::<_, rejoin_client::Error>(Vec::from_iter(set))
+    /// };
+    /// notes.update("letters", insert).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn update<V: Into<Bytes>, E: From<Error>>(
+        &self,
+        key: impl AsRef<[u8]>,
+        change: impl FnMut(&[Value]) -> Result<V, E>,
+    ) -> Result<Written, E> {
+        let updated = self
+            .update_with(key, UpdateOptions::default(), change)
+            .await?;
+        if updated.is_unconditional {
+            tracing::warn!(bucket = %self.name, "an update met conflicts until its deadline, and put without a condition");
+        }
+        Ok(updated.written)
+    }
+
+    /// Like [`update`](Self::update), with options, and a result that says whether the condition held.
+    pub async fn update_with<V: Into<Bytes>, E: From<Error>>(
+        &self,
+        key: impl AsRef<[u8]>,
+        options: UpdateOptions,
+        mut change: impl FnMut(&[Value]) -> Result<V, E>,
+    ) -> Result<UpdateResult, E> {
+        let start = Instant::now();
+        let deadline = options.deadline.unwrap_or(self.deadline);
+        let mut conflicts: u32 = 0;
+        loop {
+            let is_unconditional = !options.is_strict
+                && conflicts >= CONDITIONAL_PUTS_MIN
+                && start.elapsed() >= deadline;
+            let mut put = self.changed(key.as_ref(), &mut change).await?;
+            put.asked.require_first_primary = options.require_first_primary;
+            if !is_unconditional {
+                put = put.condition(proto::Condition::IfContext);
+            }
+            let error = match put.await {
+                Ok(written) => {
+                    return Ok(UpdateResult {
+                        written,
+                        is_unconditional,
+                    });
+                }
+                Err(error) => error,
+            };
+            let left = deadline.saturating_sub(start.elapsed());
+            let is_conflict =
+                matches!(&error, Error::Refused { reason, .. } if reason == "CONDITION_FAILED");
+            if !is_conflict || (options.is_strict && left.is_zero()) {
+                return Err(error.into());
+            }
+            let longest = (PAUSE * (1 << conflicts.min(16))).min(PAUSE_MAX);
+            let pause = longest.mul_f64(rand::random());
+            tokio::time::sleep(pause.min(left)).await;
+            conflicts = conflicts.saturating_add(1);
+        }
+    }
+
+    /// The put that replaces the key's current values by what `change` makes of them.
+    async fn changed<V: Into<Bytes>, E: From<Error>>(
+        &self,
+        key: &[u8],
+        change: &mut impl FnMut(&[Value]) -> Result<V, E>,
+    ) -> Result<Put, E> {
+        let fetched = self.get(key).fetch().await?;
+        if fetched.is_view || self.is_typed(self.end()).await {
+            return Err(self.typed_refusal().into());
+        }
+        let values = fetched.read.found.values();
+        let mut put = self
+            .put(key, change(values)?)
+            .context(fetched.read.context.clone());
+        if let Some(first) = values.first() {
+            put.asked.content_type.clone_from(&first.content_type);
+            put.asked.metadata.extend(first.metadata.clone());
+            put.asked.expires_at_ms = fetched.expires_at_ms;
+            // Zero keeps the bucket's time to live from applying. Any other number is for nodes before 0.2.0.
+            put.asked.ttl_ms = Some(fetched.expires_at_ms.map_or(0, time_left_ms));
+        }
+        Ok(put)
+    }
+}
+
+/// The time to live that ends at `expires_at_ms` by this machine's clock.
+fn time_left_ms(expires_at_ms: u64) -> u64 {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let left = Duration::from_millis(expires_at_ms).saturating_sub(now);
+    (left.as_millis() as u64).clamp(1, TTL_MS_MAX)
+}
