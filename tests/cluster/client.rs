@@ -7,7 +7,7 @@
 use crate::harness::{Harness, Node, converged, error_info, rejoin_binary, until};
 use bytes::Bytes;
 use rejoin_client::{
-    Client, Error, Found, OpaqueContext, Options, Value, Watch, WatchEvent, batch,
+    Client, Error, Found, OpaqueContext, Options, UpdateOptions, Value, Watch, WatchEvent, batch,
 };
 use rejoin_core::causality::context;
 use rejoin_core::names::{BucketName, Key};
@@ -871,7 +871,7 @@ async fn an_update_that_is_always_overtaken_ends_and_loses_neither_write() {
     let (rival, url) = (rejoin_binary(), harness.cluster.url(0));
     let mut rounds = 0;
     // The function cannot await, so another process writes.
-    let overtaken = |_: &[Value]| {
+    let mut overtaken = |_: &[Value]| {
         rounds += 1;
         let mut put = std::process::Command::new(&rival);
         let put = put.args(["--server", &url, "put", "notes", "k", "rival"]);
@@ -879,8 +879,17 @@ async fn an_update_that_is_always_overtaken_ends_and_loses_neither_write() {
         assert!(output.status.success(), "{output:?}");
         Ok::<_, Error>("mine")
     };
-    notes.update("k", overtaken).await.expect("it is stored");
-    assert_eq!(rounds, 8);
+    let hurried = UpdateOptions::default().deadline(Duration::ZERO);
+    let strict = notes
+        .update_with("k", hurried.strict(), &mut overtaken)
+        .await;
+    assert!(
+        matches!(&strict, Err(Error::Refused { reason, .. }) if reason == "CONDITION_FAILED"),
+        "{strict:?}"
+    );
+    let updated = notes.update_with("k", hurried, &mut overtaken).await;
+    assert!(updated.expect("it is stored").is_unconditional);
+    assert_eq!(rounds, 1 + 33);
     let read = notes.get("k").await.expect("an answer");
     let values = read.found.values().iter().map(|value| &value.bytes[..]);
     assert_eq!(BTreeSet::from_iter(values), [&b"mine"[..], b"rival"].into());

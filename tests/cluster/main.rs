@@ -16,6 +16,7 @@ mod bad_input;
 mod batches;
 mod benchmarks;
 mod client;
+mod client_calls;
 mod command_line;
 mod conditions;
 mod connections;

@@ -45,6 +45,8 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "rejoin-core",
             "rejoin-wire",
             "rustls",
+            "serde",
+            "serde_json",
             "thiserror",
             "tokio",
             "tonic",

@@ -1,0 +1,190 @@
+//! The Rust client's operations, scans and conditional writes, against a real cluster.
+//!
+//! The conformance script covers what all clients share, such as broken connections.
+
+use crate::harness::Harness;
+use crate::shared;
+use rejoin_client::{Client, Error, Options, UpdateOptions, Value, WatchEvent};
+use rejoin_wire::proto::v1 as proto;
+use serde_json::json;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+async fn connect(harness: &Harness) -> Client {
+    let names = harness.cluster.names().enumerate();
+    let options = Options {
+        addresses: names
+            .map(|(index, name)| (name.to_owned(), harness.cluster.url(index)))
+            .collect(),
+        deadline: Duration::from_secs(10),
+        ..Options::default()
+    };
+    let client = Client::with_options([harness.cluster.url(0)], options).await;
+    client.expect("a client")
+}
+
+async fn create(harness: &Harness, bucket: &str, properties: proto::Properties) {
+    harness.node(0).await.create(bucket, properties).await;
+    harness.all_agree().await;
+}
+
+fn typed(data_type: &str) -> proto::Properties {
+    proto::Properties {
+        r#type: data_type.to_owned(),
+        ..proto::Properties::default()
+    }
+}
+
+fn reason<T: std::fmt::Debug>(outcome: Result<T, Error>) -> String {
+    match outcome {
+        Err(Error::Refused { reason, .. }) => reason,
+        other => panic!("not refused: {other:?}"),
+    }
+}
+
+fn plus_one(values: &[Value]) -> Result<String, Error> {
+    assert!(values.len() <= 1, "siblings: {values:?}");
+    let count = values.first().map_or(0, |value| {
+        serde_json::from_slice::<u64>(&value.bytes).expect("a number")
+    });
+    Ok((count + 1).to_string())
+}
+
+#[tokio::test]
+async fn counter_counts_once_and_its_view_is_never_put_back() {
+    let cluster = shared::cluster().await;
+    create(&cluster, "likes", typed("counter")).await;
+    let client = connect(&cluster).await;
+    let likes = client.counter("likes");
+    assert_eq!(likes.get("post").await, Ok(0));
+    assert_eq!(
+        likes.increment("post").await.expect("applied").view,
+        Some(1)
+    );
+    for is_replayed in [false, true] {
+        let applied = likes
+            .increment_by("post", 4)
+            .request_id("once")
+            .await
+            .expect("applied");
+        assert_eq!((applied.view, applied.is_replayed), (Some(5), is_replayed));
+    }
+    let unknown = likes.apply("post", &json!({"double": true})).await;
+    assert_eq!(reason(unknown.map_err(Error::from)), "OPERATION_REFUSED");
+
+    for key in ["post", "missing"] {
+        assert_eq!(
+            reason(likes.bucket().update(key, plus_one).await),
+            "BUCKET_IS_TYPED"
+        );
+    }
+    let session = client.session().bucket("likes");
+    assert_eq!(reason(session.put("post", "1").await), "BUCKET_IS_TYPED");
+    assert_eq!(reason(client.set("likes").get("post").await), "NO_VIEW");
+    assert_eq!(likes.get("post").await, Ok(5));
+
+    // The client still remembers a description with a type.
+    cluster.node(0).await.remove("likes").await;
+    create(&cluster, "likes", proto::Properties::default()).await;
+    likes
+        .bucket()
+        .update("post", plus_one)
+        .await
+        .expect("the new bucket has no type");
+    assert_eq!(reason(likes.get("post").await), "NO_VIEW");
+    cluster.end().await;
+}
+
+#[tokio::test]
+async fn eight_clients_that_update_one_key_lose_nothing() {
+    let cluster = shared::cluster().await;
+    create(&cluster, "counts", proto::Properties::default()).await;
+    let mut writers = JoinSet::new();
+    for _ in 0..8 {
+        let counts = connect(&cluster).await.bucket("counts");
+        writers.spawn(async move {
+            for _ in 0..5 {
+                let updated = counts
+                    .update_with("n", UpdateOptions::default(), plus_one)
+                    .await;
+                assert!(!updated.expect("the update").is_unconditional);
+            }
+        });
+    }
+    writers.join_all().await;
+    let read = connect(&cluster)
+        .await
+        .bucket("counts")
+        .get("n")
+        .await
+        .expect("the get");
+    assert_eq!(read.found.one().expect("one value").bytes, "40");
+    cluster.end().await;
+}
+
+#[tokio::test]
+async fn requests_for_a_collection_go_straight_to_its_replica() {
+    let cluster = shared::cluster().await;
+    let properties = proto::Properties {
+        n: Some(1),
+        collection_separator: "::".to_owned(),
+        ..proto::Properties::default()
+    };
+    create(&cluster, "feed", properties).await;
+    let feed = connect(&cluster).await.bucket("feed");
+    let owner = cluster
+        .node(0)
+        .await
+        .preference("feed", "anna::0")
+        .await
+        .nodes
+        .remove(0);
+    let owner = cluster
+        .cluster
+        .names()
+        .position(|name| name == owner)
+        .expect("a member");
+    for number in 0..10 {
+        let written = feed
+            .put(format!("anna::{number}::x"), number.to_string())
+            .await;
+        assert_eq!(written.expect("the put").asked, cluster.cluster.url(owner));
+    }
+    let mut newest = feed
+        .scan("anna::")
+        .end("anna::9")
+        .reverse()
+        .limit(3)
+        .page_size(2);
+    let mut values = Vec::new();
+    while let Some(item) = newest.next().await.expect("a page") {
+        values.push(item.found.one().expect("one value").bytes.clone());
+    }
+    assert_eq!(values, ["8", "7", "6"]);
+    cluster.end().await;
+}
+
+#[tokio::test]
+async fn more_watches_than_a_connection_takes_block_no_request() {
+    let cluster = shared::cluster().await;
+    create(&cluster, "watched", proto::Properties::default()).await;
+    let client = connect(&cluster).await;
+    let mut watches = Vec::new();
+    for _ in 0..70 {
+        watches.push(client.watch_prefix("watched", "a/").await.expect("a watch"));
+    }
+    for key in ["b/1", "a/1"] {
+        client
+            .bucket("watched")
+            .put(key, "v")
+            .await
+            .expect("the put");
+    }
+    for mut watch in watches {
+        // A resync stands for the changes at a node that was slow to be followed.
+        if let WatchEvent::Changed { key, .. } = watch.next().await.expect("an event") {
+            assert_eq!(key, "a/1");
+        }
+    }
+    cluster.end().await;
+}
