@@ -17,6 +17,7 @@
 pub mod bucket;
 pub mod causality;
 pub mod codec;
+pub mod collection;
 pub mod coordinator;
 pub mod escape;
 pub mod limits;

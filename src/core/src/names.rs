@@ -4,11 +4,13 @@
 //!
 //! Invariant: a `NodeId`, `BucketName` or `Key` that exists is within the bounds of `limits`.
 
+use crate::collection::Separator;
 use crate::escape::escape;
 use crate::limits::{BUCKET_BYTES_MAX, KEY_BYTES_MAX, NODE_NAME_BYTES_MAX};
 use crate::owned_bytes::OwnedBytes;
 use bytes::Bytes;
 use md5::{Digest as _, Md5};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -115,6 +117,7 @@ impl fmt::Debug for NodeId {
 ///
 /// A bucket that is created again after it was removed is another one: it is of the next generation of its name,
 /// and stored and sent under a name of its own (`carts~1`), so that nothing of the one before is ever taken for it.
+/// The stored name of a bucket with collections also has their separator, in hexadecimal (`feed~0~2f`).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BucketName(Arc<str>);
 
@@ -128,19 +131,57 @@ impl BucketName {
         Ok(Self(name.into()))
     }
 
-    /// Parses a name from a disk or a peer, which may include a generation.
+    /// Parses a name from a disk or a peer, which may include a generation and a separator.
     pub fn stored(name: &str) -> Result<Self, NameError> {
-        let Some((plain, generation)) = name.split_once(GENERATION_MARK) else {
+        let Some((plain, _)) = name.split_once(GENERATION_MARK) else {
             return Self::new(name);
         };
-        let bucket = Self::new(plain)?;
-        match generation.parse() {
-            Ok(number @ 1..) if u64::to_string(&number) == generation => Ok(bucket.of(number)),
-            _ => Err(NameError::Generation),
+        check_name("the bucket name", plain, BUCKET_BYTES_MAX)?;
+        let bucket = Self(name.into());
+        let (generation, separator) = bucket.suffixes();
+        // One bucket has one name, so each part has one spelling.
+        let is_number = generation == "0"
+            || (generation.parse::<u64>().is_ok() && !generation.starts_with(['0', '+']));
+        let is_canonical = match separator {
+            None => generation != "0",
+            Some(digits) => {
+                Separator::from_hex(digits).is_some() && !digits.contains(char::is_uppercase)
+            }
+        };
+        if is_number && is_canonical {
+            Ok(bucket)
+        } else {
+            Err(NameError::Generation)
         }
     }
 
-    /// The bucket with this name and the given generation.
+    /// The same bucket and generation, with keys that are placed by their collections, or else by all their bytes.
+    pub fn with_separator(&self, separator: Option<Separator>) -> Self {
+        let Some(separator) = separator else {
+            return self.of(self.generation());
+        };
+        let plain = self.plain();
+        let generation = self.generation();
+        let digits = hex::encode(separator.as_bytes());
+        Self(format!("{plain}{GENERATION_MARK}{generation}{GENERATION_MARK}{digits}").into())
+    }
+
+    /// What ends the name of a collection within its keys. The name that a client gives has none.
+    pub fn separator(&self) -> Option<Separator> {
+        let (_, digits) = self.suffixes();
+        Separator::from_hex(digits?)
+    }
+
+    /// The entry for this bucket in a table by stored names, or else for another generation or placement of its name.
+    pub fn find_in<'a, V>(&self, table: &'a BTreeMap<Self, V>) -> Option<(&'a Self, &'a V)> {
+        table.get_key_value(self).or_else(|| {
+            let first = Self(format!("{}{GENERATION_MARK}", self.plain()).into());
+            let next = table.range(first..).next();
+            next.filter(|(name, _)| name.plain() == self.plain())
+        })
+    }
+
+    /// The bucket with this name and the given generation, without collections.
     pub fn of(&self, generation: u64) -> Self {
         match generation {
             0 => Self(self.plain().into()),
@@ -150,21 +191,24 @@ impl BucketName {
 
     /// The name that clients know it by.
     pub fn plain(&self) -> &str {
-        let (plain, _) = self.parts();
-        plain
+        self.0
+            .split_once(GENERATION_MARK)
+            .map_or(&*self.0, |(plain, _)| plain)
     }
 
     /// How many buckets of this name were removed before it.
     pub fn generation(&self) -> u64 {
-        let (_, generation) = self.parts();
+        let (generation, _) = self.suffixes();
         generation.parse().unwrap_or(0) // There is none in the name of the first.
     }
 
-    fn parts(&self) -> (&str, &str) {
-        self.0.split_once(GENERATION_MARK).unwrap_or((&self.0, ""))
+    /// The digits of the generation, and those of the separator.
+    fn suffixes(&self) -> (&str, Option<&str>) {
+        let mut parts = self.0.splitn(3, GENERATION_MARK).skip(1);
+        (parts.next().unwrap_or(""), parts.next())
     }
 
-    /// With its generation.
+    /// With its generation and its separator.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -191,6 +235,11 @@ pub struct BucketId(BucketName);
 impl BucketId {
     pub fn new(name: &BucketName, generation: u64) -> Self {
         Self(name.of(generation))
+    }
+
+    /// The bucket that has this name on disks.
+    pub fn from_stored(stored: BucketName) -> Self {
+        Self(stored)
     }
 
     /// The bucket of a key as a shard has it.
@@ -237,7 +286,10 @@ impl Key {
         // Clients know no generations, and have to find the place of a key as well (6.4).
         md5.update(bucket.plain().as_bytes());
         md5.update([0]);
-        md5.update(bytes.shared());
+        md5.update(match bucket.separator() {
+            Some(separator) => separator.placed_part(&bytes),
+            None => &bytes[..],
+        });
         let md5 = md5.finalize().into();
         Self { bucket, bytes, md5 }
     }
@@ -253,9 +305,10 @@ impl Key {
 
     /// The key of the same bytes in another bucket.
     pub fn within(self, bucket: BucketName) -> Self {
-        match bucket.plain() == self.bucket.plain() {
-            true => Self { bucket, ..self },
-            false => Self::hashed(bucket, self.bytes),
+        if bucket.plain() == self.bucket.plain() && bucket.separator() == self.bucket.separator() {
+            Self { bucket, ..self }
+        } else {
+            Self::hashed(bucket, self.bytes)
         }
     }
 
@@ -361,6 +414,29 @@ mod tests {
     }
 
     #[test]
+    fn a_stored_name_places_the_keys_of_a_collection_together() {
+        let plain = BucketName::new("feed").expect("a good name");
+        let slash = Separator::new("/").ok();
+        let feed = plain.with_separator(slash);
+        assert_eq!(feed.as_str(), "feed~0~2f");
+        assert_eq!(plain.of(12).with_separator(slash).as_str(), "feed~12~2f");
+        assert_eq!(BucketName::stored("feed~0~2f"), Ok(feed.clone()));
+        assert_eq!((feed.separator(), feed.of(0)), (slash, plain.clone()));
+
+        let key = |bytes: &'static str| Key::new(plain.clone(), bytes.into()).expect("a key");
+        let placed = key("anna/7").within(feed.clone());
+        assert_eq!(
+            hex::encode(placed.md5()),
+            "4078a997374d43f06a85ebacaa41145d"
+        );
+        assert_eq!(placed.md5(), key("anna").md5());
+        assert_eq!(placed.within(plain.clone()), key("anna/7"));
+
+        let table = BTreeMap::from([(feed.clone(), ())]);
+        assert_eq!(plain.find_in(&table), Some((&feed, &())));
+    }
+
+    #[test]
     fn a_generation_is_written_in_one_way_and_by_no_client() {
         for name in [
             "carts~",
@@ -368,6 +444,13 @@ mod tests {
             "carts~01",
             "carts~+1",
             "carts~1~1",
+            "carts~1~",
+            "carts~~2f",
+            "carts~00~2f",
+            "carts~0~2F",
+            "carts~0~ff",
+            "carts~0~2f2f2f2f2f",
+            "carts~0~2f~2f",
             "~1",
             "carts~x",
         ] {

@@ -7,7 +7,9 @@
 
 use super::{Properties, PropertiesError};
 use crate::codec::{DecodeError, Reader, Writer};
-use crate::limits::PLUGIN_NAME_BYTES_MAX;
+use crate::collection::Separator;
+use crate::limits::{PLUGIN_NAME_BYTES_MAX, SEPARATOR_BYTES_MAX};
+use crate::names::BucketName;
 
 /// The cluster version from which a bucket may have a type.
 pub const DATA_TYPES_SINCE: u32 = 6;
@@ -23,7 +25,8 @@ pub struct DataType {
 
 const TYPED: u8 = 1;
 const EXACT: u8 = 2;
-const KNOWN: u8 = TYPED | EXACT;
+const COLLECTIONS: u8 = 4;
+const KNOWN: u8 = TYPED | EXACT | COLLECTIONS;
 
 impl Properties {
     /// Whether the bucket has a type with exact operations.
@@ -31,6 +34,15 @@ impl Properties {
         self.data_type
             .as_ref()
             .is_some_and(|data_type| data_type.is_exact)
+    }
+
+    /// The name under which the bucket's keys are placed, stored and sent.
+    pub fn stored_name(&self, name: &BucketName) -> BucketName {
+        let name = name.of(self.generation);
+        match self.collection_separator {
+            None => name,
+            separator => name.with_separator(separator),
+        }
     }
 
     /// Whether any of the fixed properties is set.
@@ -42,6 +54,9 @@ impl Properties {
         writer.byte(self.fixed_flags());
         if let Some(data_type) = &self.data_type {
             writer.bytes(data_type.name.as_bytes());
+        }
+        if let Some(separator) = &self.collection_separator {
+            writer.bytes(separator.as_bytes());
         }
     }
 
@@ -56,6 +71,10 @@ impl Properties {
                 name: reader.text("a bucket's type", PLUGIN_NAME_BYTES_MAX)?,
                 is_exact: flags & EXACT != 0,
             });
+        }
+        if flags & COLLECTIONS != 0 {
+            let text = reader.text("a collection separator", SEPARATOR_BYTES_MAX)?;
+            self.collection_separator = Separator::new(&text).ok();
         }
         if flags == 0 || flags != self.fixed_flags() || self.check().is_err() {
             return Err(DecodeError::Malformed("a bucket's fixed properties"));
@@ -74,6 +93,8 @@ impl Properties {
 
     fn fixed_flags(&self) -> u8 {
         let bit = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
-        bit(self.data_type.is_some(), TYPED) | bit(self.is_exact(), EXACT)
+        bit(self.data_type.is_some(), TYPED)
+            | bit(self.is_exact(), EXACT)
+            | bit(self.collection_separator.is_some(), COLLECTIONS)
     }
 }

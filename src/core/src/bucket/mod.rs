@@ -6,6 +6,7 @@
 //! Invariant: properties that exist satisfy `1 <= R, W <= N <= N_MAX` and `PR, PW <= N`.
 
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::collection::Separator;
 use crate::limits::resolving::ANCESTORS_MAX;
 use crate::limits::{FUEL_MAX, N_MAX, PARAMS_BYTES_MAX, TTL_MS_MAX, VALUE_BYTES_MAX};
 use crate::names::{BucketName, Digest};
@@ -82,6 +83,8 @@ pub struct Properties {
     pub transition: Option<Box<Transition>>,
     /// The data type of its values; none: they are opaque. Fixed when the bucket is created.
     pub data_type: Option<DataType>,
+    /// Keys are placed by their part before it; none: by all their bytes. Fixed when the bucket is created.
+    pub collection_separator: Option<Separator>,
 }
 
 impl Default for Properties {
@@ -108,6 +111,7 @@ impl Default for Properties {
             transition: None,
             ancestors: 0,
             data_type: None,
+            collection_separator: None,
         }
     }
 }
@@ -347,6 +351,7 @@ impl Properties {
             transition: None,
             ancestors: 0,
             data_type: None,
+            collection_separator: None,
         };
         if tag & TAG_GRANTS != 0 {
             properties.grant(Granted::decode(reader)?);

@@ -10,6 +10,7 @@ pub mod disk;
 mod guest;
 pub mod operations;
 pub mod resolving;
+pub mod scans;
 pub mod transport;
 pub mod versions;
 pub use guest::*;
@@ -18,8 +19,10 @@ pub use guest::*;
 pub const KEY_BYTES_MAX: usize = 4 * 1024;
 /// Bucket names appear in metric labels and storage keys.
 pub const BUCKET_BYTES_MAX: usize = 64;
-/// A bucket name as stored and sent to peers: with a separator and the longest possible generation number.
-pub const BUCKET_STORED_BYTES_MAX: usize = BUCKET_BYTES_MAX + 21;
+/// What ends the name of a collection within a key; any one character fits.
+pub const SEPARATOR_BYTES_MAX: usize = 4;
+/// A bucket name as stored and sent to peers: with the longest generation number and collection separator, each behind a mark.
+pub const BUCKET_STORED_BYTES_MAX: usize = BUCKET_BYTES_MAX + 21 + 1 + 2 * SEPARATOR_BYTES_MAX;
 /// Node names appear in contexts, rings and log lines.
 pub const NODE_NAME_BYTES_MAX: usize = 64;
 /// The paper's objects are "usually less than 1 MB" (3, 4.1).

@@ -136,7 +136,19 @@ impl Row {
                 row.fact,
                 Fact::Pause(true) | Fact::Incident(Incident { is_open: true, .. })
             );
-            (row.fact.life(), count, holds, by, row.encode_fact())
+            // Two nodes may create one bucket with different separators. No later edit changes which of them wins.
+            let separator = match &row.fact {
+                Fact::Bucket(properties) => properties.collection_separator,
+                _ => None,
+            };
+            (
+                row.fact.life(),
+                separator,
+                count,
+                holds,
+                by,
+                row.encode_fact(),
+            )
         };
         rank(self) > rank(other)
     }

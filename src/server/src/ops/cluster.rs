@@ -91,6 +91,7 @@ impl Cluster for ClusterService {
                 None => String::new(),
             },
             shortages: shortages(&snapshot, &reached),
+            usage: Default::default(),
         }))
     }
 

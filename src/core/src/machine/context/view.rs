@@ -115,20 +115,30 @@ impl ShardView {
             .contains(&self.me)
     }
 
-    /// The current generation of a bucket, which clients do not know. An unknown name stays as it is.
+    /// The stored name of a bucket, which clients do not know. An unknown name stays as it is.
     pub fn current_bucket(&self, bucket: &BucketName) -> BucketName {
-        let known = self.buckets.get_key_value(bucket).or_else(|| {
-            let next = self.buckets.range(bucket.of(1)..).next();
-            next.filter(|(name, _)| name.plain() == bucket.plain())
-        });
+        let known = bucket.find_in(&self.buckets);
         // The table's own name, so that all keys of a bucket share one allocation.
         known.map_or(bucket, |(name, _)| name).clone()
     }
 
-    /// The key in the current generation of its bucket.
+    /// The key under the stored name of its bucket.
+    ///
+    /// The shell chooses the shard by its own table of buckets, which may be a moment ahead or behind. If this shard's table
+    /// places the key at another shard, the bucket counts as unknown: two shards must never write one record.
     pub fn current_key(&self, key: Key) -> Key {
         let bucket = self.current_bucket(key.bucket());
-        key.within(bucket)
+        let key = key.within(bucket);
+        if self.holds(self.partition_of(&key)) {
+            return key;
+        }
+        let unknown = key.bucket().of(u64::MAX); // No catalog reaches this generation.
+        key.within(unknown)
+    }
+
+    /// Whether this shard serves a partition.
+    pub fn holds(&self, partition: PartitionId) -> bool {
+        self.settings.share.holds(partition)
     }
 
     pub fn properties(&self, key: &Key) -> Option<&Properties> {

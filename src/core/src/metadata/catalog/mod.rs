@@ -16,7 +16,7 @@ use crate::limits::{
     BUCKETS_MAX, CATALOG_BYTES_MAX, CATALOG_MERGED_TIMES, DEPARTURES_MAX, NODES_KNOWN_MAX,
     PLUGINS_MAX, PLUGINS_REMOVED_MAX,
 };
-use crate::names::{BucketId, BucketName, NodeId};
+use crate::names::{BucketId, BucketName, Key, NodeId};
 use crate::ring::change::{ChangeId, ChangeProgress, RingChange};
 use bytes::Bytes;
 use rows::Rows;
@@ -148,7 +148,7 @@ impl Catalog {
     /// The snapshot that shards use.
     pub fn bucket_table(&self) -> BucketTable {
         let row = |(name, properties): (&BucketName, &Properties)| {
-            let bucket = name.of(properties.generation);
+            let bucket = properties.stored_name(name);
             (bucket, self.restricted(properties).in_force())
         };
         self.buckets().map(row).collect()
@@ -173,7 +173,18 @@ impl Catalog {
     /// The bucket that has this name now.
     pub fn bucket_id(&self, name: &BucketName) -> Option<BucketId> {
         let properties = self.bucket(name)?;
-        Some(BucketId::new(name, properties.generation))
+        Some(BucketId::from_stored(properties.stored_name(name)))
+    }
+
+    /// A client's key as it is placed and stored. The key of an unknown bucket stays as it is.
+    pub fn stored_key(&self, key: Key) -> Key {
+        match self.bucket(key.bucket()) {
+            Some(properties) => {
+                let bucket = properties.stored_name(key.bucket());
+                key.within(bucket)
+            }
+            None => key,
+        }
     }
 
     /// Whether a bucket is there and was not removed.
