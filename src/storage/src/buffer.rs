@@ -11,6 +11,7 @@
 use crate::changes::Changes;
 use bytes::Bytes;
 use rejoin_core::owned_bytes::ALLOCATION_BYTES;
+use rejoin_core::replica::storage::KeyOrder;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -75,11 +76,18 @@ impl Buffer {
         newest.cloned()
     }
 
-    /// The newest changes of a range, up to those that put `puts_max` items.
-    pub fn range(&self, range: &Range<Bytes>, puts_max: usize) -> Vec<BufferedWrite> {
+    /// The newest changes of a range in this order, up to those that put `puts_max` items.
+    pub fn range(
+        &self,
+        range: &Range<Bytes>,
+        order: KeyOrder,
+        puts_max: usize,
+    ) -> Vec<BufferedWrite> {
         let mut entries = Vec::new();
         let mut puts = 0;
-        for entry in Layered::new(within(&self.waiting, range), within(&self.writing, range)) {
+        let newer = order.arrange(within(&self.waiting, range));
+        let older = order.arrange(within(&self.writing, range));
+        for entry in Layered::new(newer, older, order) {
             if puts == puts_max {
                 break;
             }
@@ -90,17 +98,19 @@ impl Buffer {
     }
 }
 
-/// Two ascending sequences as one, in which the newer covers the older.
+/// Two sequences of the same order as one, in which the newer covers the older.
 pub struct Layered<N: Iterator<Item = BufferedWrite>, O: Iterator<Item = BufferedWrite>> {
     newer: Peekable<N>,
     older: Peekable<O>,
+    order: KeyOrder,
 }
 
 impl<N: Iterator<Item = BufferedWrite>, O: Iterator<Item = BufferedWrite>> Layered<N, O> {
-    pub fn new(newer: N, older: O) -> Self {
+    pub fn new(newer: N, older: O, order: KeyOrder) -> Self {
         Self {
             newer: newer.peekable(),
             older: older.peekable(),
+            order,
         }
     }
 }
@@ -112,7 +122,7 @@ impl<N: Iterator<Item = BufferedWrite>, O: Iterator<Item = BufferedWrite>> Itera
 
     fn next(&mut self) -> Option<BufferedWrite> {
         let order = match (self.newer.peek(), self.older.peek()) {
-            (Some((newer, _)), Some((older, _))) => newer.cmp(older),
+            (Some((newer, _)), Some((older, _))) => self.order.compare(newer, older),
             (Some(_), None) => Ordering::Less,
             (None, _) => Ordering::Greater,
         };
@@ -129,7 +139,7 @@ impl<N: Iterator<Item = BufferedWrite>, O: Iterator<Item = BufferedWrite>> Itera
 fn within<'a>(
     changes: &'a BTreeMap<Bytes, Option<Bytes>>,
     range: &Range<Bytes>,
-) -> impl Iterator<Item = BufferedWrite> + use<'a> {
+) -> impl DoubleEndedIterator<Item = BufferedWrite> + use<'a> {
     let within = changes.range(range.clone());
     within.map(|(key, value)| (key.clone(), value.clone()))
 }
@@ -163,7 +173,7 @@ mod tests {
             for key in 0..12u8 {
                 prop_assert_eq!(buffer.get(&[key]), both.get(&[key][..]).cloned());
             }
-            let found = buffer.range(&(Bytes::new()..Bytes::from_static(&[255])), puts_max);
+            let found = buffer.range(&(Bytes::new()..Bytes::from_static(&[255])), KeyOrder::Ascending, puts_max);
             let puts = found.iter().filter(|(_, value)| value.is_some()).count();
             prop_assert!(puts <= puts_max);
             prop_assert!(both.iter().map(|(k, v)| (k.clone(), v.clone())).zip(found.clone()).all(|(a, b)| a == b));

@@ -8,7 +8,9 @@
 use crate::health::{EngineCounters, Health};
 use bytes::Bytes;
 use rejoin_core::owned_bytes::OwnedBytes;
-use rejoin_core::replica::storage::{Batch, Item, Mutation, Storage, StorageError};
+use rejoin_core::replica::storage::{
+    Batch, Item, KeyOrder, Mutation, ReadLimit, Storage, StorageError,
+};
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -45,6 +47,15 @@ impl Storage for MemoryStorage {
     }
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
+        self.scan_from(range, KeyOrder::Ascending, ReadLimit::of_items(items_max))
+    }
+
+    fn scan_from(
+        &self,
+        range: Range<Bytes>,
+        order: KeyOrder,
+        limit: ReadLimit,
+    ) -> Result<Vec<Item>, StorageError> {
         if range.is_empty() {
             return Ok(Vec::new());
         }
@@ -53,11 +64,11 @@ impl Storage for MemoryStorage {
             Bound::Excluded(&range.end[..]),
         );
         let items = self.lock();
-        let items = items.range::<[u8], _>(bounds).take(items_max);
+        let items = order.arrange(items.range::<[u8], _>(bounds));
         let item = |(key, value): (&OwnedBytes, &OwnedBytes)| {
             (key.shared().clone(), value.shared().clone())
         };
-        Ok(items.map(item).collect())
+        Ok(limit.take(items.map(item)))
     }
 
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {

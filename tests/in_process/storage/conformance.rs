@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use rejoin_core::replica::storage::{Batch, Item, Storage};
+use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage};
 use rejoin_storage::changes::KEY_BYTES_MAX;
 use rejoin_storage::memory::MemoryStorage;
 use rejoin_storage::open::{Durability, EngineOptions};
@@ -82,6 +82,61 @@ fn a_scan_is_ordered_and_keeps_its_bounds() {
         assert!(keys(storage, b"d", b"b", 10).is_empty());
         assert!(keys(storage, b"b", b"b", 10).is_empty());
         assert!(keys(storage, b"a", b"z", 0).is_empty());
+    });
+}
+
+/// Keys that are spread in many ways. Those that count down make pages on which sled's own backward iterator panics.
+fn unevenly_spread_keys() -> Vec<Vec<u8>> {
+    let mut keys = Vec::new();
+    for number in 0..60u64 {
+        for owner in 1..4u8 {
+            keys.push([&[owner][..], &(u64::MAX - number).to_be_bytes()].concat());
+        }
+        keys.push(format!("decimal/{:012}", number * 37).into_bytes());
+        keys.push([&b"zeros"[..], &vec![0; number as usize]].concat());
+        keys.push(format!("long/{}/{number}", "x".repeat(number as usize % 3 * 200)).into_bytes());
+    }
+    keys
+}
+
+#[test]
+fn a_range_is_read_from_either_end_through_the_buffer_up_to_a_limit() {
+    on_every_engine(|storage| {
+        let mut model = BTreeMap::new();
+        for key in unevenly_spread_keys() {
+            put(storage, &[(&key, b"synced")]);
+            model.insert(Bytes::from(key), Bytes::from("synced"));
+        }
+        storage.sync().expect("syncs");
+        for (index, key) in unevenly_spread_keys().into_iter().enumerate() {
+            if index % 7 == 0 {
+                delete(storage, &key);
+                model.remove(&key[..]);
+            } else if index % 11 == 0 {
+                let beside = [&key[..], b"+"].concat();
+                put(storage, &[(&key, b"newer"), (&beside, b"newer")]);
+                model.extend([key, beside].map(|key| (key.into(), Bytes::from("newer"))));
+            }
+        }
+        let mut edges: Vec<Bytes> = model.keys().step_by(97).cloned().collect();
+        edges.insert(0, Bytes::new());
+        edges.push(Bytes::from_static(&[0xff]));
+        let limits = [(1, usize::MAX), (21, usize::MAX), (21, 20), (999, 9_999)];
+        for (index, start) in edges.iter().enumerate() {
+            for end in &edges[index..] {
+                for (items, bytes) in limits {
+                    for order in [KeyOrder::Ascending, KeyOrder::Descending] {
+                        let range = start.clone()..end.clone();
+                        let limit = ReadLimit { items, bytes };
+                        let all = model.range(range.clone());
+                        let all = all.map(|(key, value)| (key.clone(), value.clone()));
+                        let expected = limit.take(order.arrange(all));
+                        let found = storage.scan_from(range.clone(), order, limit);
+                        assert_eq!(found, Ok(expected), "{range:?} {order:?} {limit:?}");
+                    }
+                }
+            }
+        }
     });
 }
 

@@ -6,6 +6,7 @@
 //! Invariant: after `sync` returns, every batch applied before it was called survives power loss.
 
 use bytes::Bytes;
+use std::cmp::Ordering;
 use std::ops::Range;
 
 /// Why the engine did not do what it was asked.
@@ -59,6 +60,74 @@ impl Batch {
 /// One item of a scan: its key and its value.
 pub type Item = (Bytes, Bytes);
 
+/// The direction in which keys are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyOrder {
+    Ascending,
+    Descending,
+}
+
+impl KeyOrder {
+    /// `Less` if `a` is read before `b`.
+    pub fn compare(self, a: &[u8], b: &[u8]) -> Ordering {
+        match self {
+            Self::Ascending => a.cmp(b),
+            Self::Descending => b.cmp(a),
+        }
+    }
+
+    /// The next element of an ascending sequence, from its front or from its back.
+    pub fn next<I: DoubleEndedIterator>(self, ascending: &mut I) -> Option<I::Item> {
+        match self {
+            Self::Ascending => ascending.next(),
+            Self::Descending => ascending.next_back(),
+        }
+    }
+
+    /// An ascending sequence in this order.
+    pub fn arrange<I: DoubleEndedIterator>(
+        self,
+        mut ascending: I,
+    ) -> impl Iterator<Item = I::Item> {
+        std::iter::from_fn(move || self.next(&mut ascending))
+    }
+}
+
+/// Where a read of a range stops: after this many items, or with the item that brings their values to this many bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadLimit {
+    pub items: usize,
+    pub bytes: usize,
+}
+
+impl ReadLimit {
+    /// So many items of any size.
+    pub fn of_items(items: usize) -> Self {
+        Self {
+            items,
+            bytes: usize::MAX,
+        }
+    }
+
+    /// Whether a read stops after so many items and bytes.
+    pub fn is_reached(self, items: usize, bytes: usize) -> bool {
+        items >= self.items || bytes >= self.bytes
+    }
+
+    /// The first of these items, up to the limit. Takes no further one from the iterator.
+    pub fn take(self, mut items: impl Iterator<Item = Item>) -> Vec<Item> {
+        let mut taken = Vec::new();
+        let mut bytes = 0;
+        while !self.is_reached(taken.len(), bytes)
+            && let Some(item) = items.next()
+        {
+            bytes += item.1.len();
+            taken.push(item);
+        }
+        taken
+    }
+}
+
 /// An ordered map of bytes.
 pub trait Storage: 'static {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError>;
@@ -66,6 +135,18 @@ pub trait Storage: 'static {
     /// The first `items_max` items of `range`, in ascending order of the keys. A corrupt item is skipped and counted by the
     /// engine; `get` reports it.
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError>;
+
+    /// The items at one end of `range`, in this order; corrupt ones as in `scan`. An engine for real data must seek to that
+    /// end: the default reads the whole range.
+    fn scan_from(
+        &self,
+        range: Range<Bytes>,
+        order: KeyOrder,
+        limit: ReadLimit,
+    ) -> Result<Vec<Item>, StorageError> {
+        let all = self.scan(range, usize::MAX)?;
+        Ok(limit.take(order.arrange(all.into_iter())))
+    }
 
     /// All changes or none, also over a crash. Not durable before the next `sync`.
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError>;

@@ -2,7 +2,7 @@
 
 use crate::config::{Config, StorageEngine};
 use bytes::Bytes;
-use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
+use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
 use rejoin_storage::folder::FolderError;
 use rejoin_storage::health::Health;
 use rejoin_storage::memory::MemoryStorage;
@@ -133,7 +133,7 @@ impl Store {
             Self::Redb(redb) => redb.scrub(range, items_max),
             Self::Memory(memory) => {
                 let mut scrubbed = Scrubbed::default();
-                for (key, _) in memory.scan(range, items_max)? {
+                for (key, _) in memory.scan_from(range, order, limit)? {
                     scrubbed.add(key, true, items_max);
                 }
                 Ok(scrubbed)
@@ -196,9 +196,18 @@ impl Storage for Store {
     }
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
+        self.scan_from(range, KeyOrder::Ascending, ReadLimit::of_items(items_max))
+    }
+
+    fn scan_from(
+        &self,
+        range: Range<Bytes>,
+        order: KeyOrder,
+        limit: ReadLimit,
+    ) -> Result<Vec<Item>, StorageError> {
         match self {
-            Self::Sled(sled) => sled.scan(range, items_max),
-            Self::Redb(redb) => redb.scan(range, items_max),
+            Self::Sled(sled) => sled.scan_from(range, order, limit),
+            Self::Redb(redb) => redb.scan_from(range, order, limit),
             Self::Memory(memory) => memory.scan(range, items_max),
         }
     }

@@ -15,6 +15,7 @@ use crate::open::{Database, EngineOptions};
 use crate::witness::{SYNCS_NOTE, seal_syncs};
 use bytes::Bytes;
 use redb::{ReadableDatabase, TableDefinition};
+use rejoin_core::replica::storage::KeyOrder;
 use std::fs;
 use std::path::Path;
 
@@ -116,8 +117,8 @@ impl View {
 }
 
 /// The next item of a range, as it is stored.
-pub fn next(range: &mut Range) -> Result<Option<(Bytes, Bytes)>, redb::Error> {
-    let item = range.next().transpose()?;
+pub fn next(range: &mut Range, order: KeyOrder) -> Result<Option<(Bytes, Bytes)>, redb::Error> {
+    let item = order.next(range).transpose()?;
     Ok(item.map(|(key, stored)| {
         let copy = |bytes: &[u8]| Bytes::copy_from_slice(bytes);
         (copy(key.value()), copy(stored.value()))

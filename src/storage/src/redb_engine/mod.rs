@@ -24,7 +24,7 @@ use crate::witness::Redundancy;
 use bytes::Bytes;
 use file::{RedbFile, next};
 use rejoin_core::limits::{STORAGE_BUFFER_BYTES, STORAGE_BUFFER_BYTES_MAX};
-use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
+use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -121,7 +121,10 @@ impl RedbStorage {
         let mut rest = engine
             .engine_guard
             .call(|| view.range(&range.start[..]..&range.end[..]))?;
-        while let Some((key, stored)) = engine.engine_guard.call(|| next(&mut rest))? {
+        while let Some((key, stored)) = engine
+            .engine_guard
+            .call(|| next(&mut rest, KeyOrder::Ascending))?
+        {
             if engine.engine_guard.call(|| view.get(&key))?.as_ref() != Some(&stored) {
                 let key = hex::encode(&key);
                 let text = format!("redb: key {key} is met by a walk and not found by a search");
@@ -154,7 +157,16 @@ impl Storage for RedbStorage {
     }
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
-        if range.is_empty() || items_max == 0 {
+        self.scan_from(range, KeyOrder::Ascending, ReadLimit::of_items(items_max))
+    }
+
+    fn scan_from(
+        &self,
+        range: Range<Bytes>,
+        order: KeyOrder,
+        limit: ReadLimit,
+    ) -> Result<Vec<Item>, StorageError> {
+        if range.is_empty() || limit.items == 0 {
             return Ok(Vec::new());
         }
         let engine = &self.engine;
@@ -163,7 +175,7 @@ impl Storage for RedbStorage {
             let buffer = engine.buffered();
             let file = || engine.file.view()?.range(&range.start[..]..&range.end[..]);
             (
-                buffer.range(&range, items_max),
+                buffer.range(&range, order, limit.items),
                 engine.engine_guard.call(file)?,
             )
         };
@@ -171,11 +183,12 @@ impl Storage for RedbStorage {
         let stored = Stored {
             engine,
             file,
+            order,
             failed: &mut failed,
         };
-        let items = Layered::new(buffered.into_iter(), stored);
+        let items = Layered::new(buffered.into_iter(), stored, order);
         let items = items.filter_map(|(key, value)| Some((key, value?)));
-        let items = items.take(items_max).collect();
+        let items = limit.take(items);
         failed.map_or(Ok(items), Err)
     }
 
@@ -249,6 +262,7 @@ impl Drop for Engine {
 struct Stored<'a> {
     engine: &'a Engine,
     file: file::Range,
+    order: KeyOrder,
     failed: &'a mut Option<StorageError>,
 }
 
@@ -257,7 +271,11 @@ impl Iterator for Stored<'_> {
 
     fn next(&mut self) -> Option<buffer::BufferedWrite> {
         while self.failed.is_none() {
-            match self.engine.engine_guard.call(|| next(&mut self.file)) {
+            match self
+                .engine
+                .engine_guard
+                .call(|| next(&mut self.file, self.order))
+            {
                 Ok(Some((key, stored))) => match self.engine.believe(&key, &stored) {
                     Ok(value) => return Some((key, Some(value))),
                     Err(_) => continue, // Passed over, and counted.

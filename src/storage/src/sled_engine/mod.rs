@@ -11,6 +11,7 @@
 //!
 //! Invariant: after a fault of sled no write is acknowledged until the database is opened again.
 
+mod backward;
 mod database;
 mod extent;
 mod garbage;
@@ -35,11 +36,12 @@ use crate::health::{EngineCounters, Health};
 use crate::open::{self, EngineOptions, OpenError, Opened};
 use crate::scrub::Scrubbed;
 use crate::witness::Redundancy;
+use backward::Backward;
 use bytes::Bytes;
 use pending::Pending;
 use readers::Readers;
 use rejoin_core::limits::STORAGE_BUFFER_BYTES_MAX;
-use rejoin_core::replica::storage::{Batch, Item, Storage, StorageError};
+use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
 use startup::Started;
 use std::ops::Range;
 use std::path::Path;
@@ -208,21 +210,30 @@ impl Storage for SledStorage {
     }
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
-        if range.is_empty() || items_max == 0 {
+        self.scan_from(range, KeyOrder::Ascending, ReadLimit::of_items(items_max))
+    }
+
+    fn scan_from(
+        &self,
+        range: Range<Bytes>,
+        order: KeyOrder,
+        limit: ReadLimit,
+    ) -> Result<Vec<Item>, StorageError> {
+        if range.is_empty() || limit.items == 0 {
             return Ok(Vec::new());
         }
         // The buffer is read first: what leaves it is in sled by then.
         let pending = self.engine.pending();
-        let buffered = pending.buffer().range(&range, items_max);
+        let buffered = pending.buffer().range(&range, order, limit.items);
         let is_guarded = self.is_for_shard && pending.may_block_reads();
         drop(pending);
         if !is_guarded {
-            return self.engine.scan(range, buffered, items_max);
+            return self.engine.scan(range, order, buffered, limit);
         }
         let engine = Arc::clone(&self.engine);
         self.engine
             .readers
-            .run(move || engine.scan(range, buffered, items_max))
+            .run(move || engine.scan(range, order, buffered, limit))
     }
 
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
@@ -262,25 +273,52 @@ impl Engine {
     fn scan(
         &self,
         range: Range<Bytes>,
+        order: KeyOrder,
         buffered: Vec<BufferedWrite>,
-        items_max: usize,
+        limit: ReadLimit,
+    ) -> Result<Vec<Item>, StorageError> {
+        let tree = &self.started.trees.items;
+        match order {
+            KeyOrder::Ascending => {
+                let mut rest = tree.range(range);
+                self.overlay(|| rest.next().transpose(), order, buffered, limit)
+            }
+            KeyOrder::Descending => {
+                let mut rest = Backward::new(tree, &range.start, &range.end, limit.items);
+                self.overlay(|| rest.next_item(), order, buffered, limit)
+            }
+        }
+    }
+
+    /// Merges the items that sled returns with buffered changes of the same order.
+    fn overlay(
+        &self,
+        mut next_stored: impl FnMut() -> sled::Result<Option<(sled::IVec, sled::IVec)>>,
+        order: KeyOrder,
+        buffered: Vec<BufferedWrite>,
+        limit: ReadLimit,
     ) -> Result<Vec<Item>, StorageError> {
         let mut items = Vec::new();
+        let mut bytes = 0;
         let mut buffered = buffered.into_iter().peekable();
-        let mut rest = self.started.trees.items.range(range);
-        while items.len() < items_max {
-            let next = self.call(|_| rest.next().transpose())?;
+        while !limit.is_reached(items.len(), bytes) {
+            let next = self.call(|_| next_stored())?;
             let mut is_covered = false;
-            while let Some((key, value)) = buffered
-                .next_if(|(key, _)| next.as_ref().is_none_or(|(next, _)| key[..] <= next[..]))
-            {
+            while let Some((key, value)) = buffered.next_if(|(key, _)| {
+                next.as_ref()
+                    .is_none_or(|(next, _)| order.compare(key, next).is_le())
+            }) {
                 is_covered = next.as_ref().is_some_and(|(next, _)| key[..] == next[..]);
+                bytes += value.as_ref().map_or(0, Bytes::len);
                 items.extend(value.map(|value| (key, value)));
+                if limit.is_reached(items.len(), bytes) {
+                    return Ok(items);
+                }
             }
             let Some((key, stored)) = next else {
                 break;
             };
-            if is_covered || items.len() >= items_max {
+            if is_covered {
                 continue;
             }
             let value = match self.value(&key, &stored)? {
@@ -288,12 +326,14 @@ impl Engine {
                 None => self.get(&key),
             };
             match value {
-                Ok(Some(value)) => items.push((Bytes::copy_from_slice(&key), value)),
+                Ok(Some(value)) => {
+                    bytes += value.len();
+                    items.push((Bytes::copy_from_slice(&key), value));
+                }
                 Ok(None) | Err(StorageError::Corrupt(_)) => {}
                 Err(error) => return Err(error),
             }
         }
-        items.truncate(items_max);
         Ok(items)
     }
 
