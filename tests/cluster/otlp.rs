@@ -33,6 +33,10 @@ struct Collector {
     spans: Mutex<Vec<ResourceSpans>>,
     metrics: Mutex<Vec<ResourceMetrics>>,
     refuses: AtomicBool,
+    /// Answers that it has rejected some of the items.
+    rejects: AtomicBool,
+    /// The signal and the `authorization` header of each export.
+    credentials: Mutex<Vec<(&'static str, Option<String>)>>,
 }
 
 #[tonic::async_trait]
@@ -41,7 +45,15 @@ impl TraceService for Collector {
         &self,
         request: Request<traces::ExportTraceServiceRequest>,
     ) -> Result<Response<traces::ExportTraceServiceResponse>, Status> {
-        self.keep(&self.spans, request.into_inner().resource_spans)
+        self.note_credential("traces", request.metadata());
+        self.keep(&self.spans, request.into_inner().resource_spans)?;
+        let partial = traces::ExportTracePartialSuccess {
+            rejected_spans: self.rejects.load(Ordering::SeqCst).into(),
+            error_message: "over the quota".to_owned(),
+        };
+        Ok(Response::new(traces::ExportTraceServiceResponse {
+            partial_success: Some(partial),
+        }))
     }
 }
 
@@ -51,7 +63,15 @@ impl MetricsService for Collector {
         &self,
         request: Request<metrics::ExportMetricsServiceRequest>,
     ) -> Result<Response<metrics::ExportMetricsServiceResponse>, Status> {
-        self.keep(&self.metrics, request.into_inner().resource_metrics)
+        self.note_credential("metrics", request.metadata());
+        self.keep(&self.metrics, request.into_inner().resource_metrics)?;
+        let partial = metrics::ExportMetricsPartialSuccess {
+            rejected_data_points: self.rejects.load(Ordering::SeqCst).into(),
+            error_message: "over the quota".to_owned(),
+        };
+        Ok(Response::new(metrics::ExportMetricsServiceResponse {
+            partial_success: Some(partial),
+        }))
     }
 }
 
@@ -77,6 +97,11 @@ impl Collector {
             ("REJOIN_OTLP_ENDPOINT", url.as_str()),
             ("REJOIN_OTLP_SAMPLE_ONE_IN", sample_one_in),
             ("REJOIN_OTLP_METRICS_INTERVAL", "1s"),
+            (
+                "OTEL_EXPORTER_OTLP_HEADERS",
+                "team=shop, authorization=Bearer%20a==",
+            ),
+            ("OTEL_BSP_SCHEDULE_DELAY", "200"),
         ];
         let harness = Harness::with_settings(StorageEngine::Sled, nodes, 0, &settings).await;
         let properties = proto::Properties {
@@ -90,12 +115,21 @@ impl Collector {
     }
 
     #[allow(clippy::result_large_err)] // As the generated servers have it.
-    fn keep<T, R: Default>(&self, all: &Mutex<Vec<T>>, new: Vec<T>) -> Result<Response<R>, Status> {
+    fn keep<T>(&self, all: &Mutex<Vec<T>>, new: Vec<T>) -> Result<(), Status> {
         if self.refuses.load(Ordering::SeqCst) {
             return Err(Status::permission_denied("not now"));
         }
         all.lock().expect("whole").extend(new);
-        Ok(Response::new(R::default()))
+        Ok(())
+    }
+
+    fn note_credential(&self, signal: &'static str, headers: &tonic::metadata::MetadataMap) {
+        let header = headers.get("authorization");
+        let credential = header.map(|value| value.to_str().expect("text").to_owned());
+        self.credentials
+            .lock()
+            .expect("whole")
+            .push((signal, credential));
     }
 
     fn spans(&self) -> Vec<Span> {
@@ -197,6 +231,31 @@ async fn metrics_and_sampled_spans_arrive_after_the_collector_has_failed() {
     harness.end().await;
     let is_root = |span: &Span| span.name == "rejoin.v1.Kv/Get" && span.parent_span_id.is_empty();
     assert!(collector.spans().iter().any(is_root));
+}
+
+#[tokio::test]
+async fn both_signals_carry_the_headers_and_count_rejected_items_as_failures() {
+    let (collector, harness) = Collector::with_cluster(1, "1").await;
+    let node = harness.node(0).await;
+    collector.rejects.store(true, Ordering::SeqCst);
+    for signal in ["traces", "metrics"] {
+        let series = format!("rejoin_otlp_exports_failed_total{{signal=\"{signal}\"}}");
+        until("the rejection is counted", async || {
+            node.status().await; // A span to export.
+            let has_arrived = collector
+                .credentials
+                .lock()
+                .expect("whole")
+                .iter()
+                .any(|(of, _)| *of == signal);
+            has_arrived && sample(&harness, 0, &series).await > 0.0
+        })
+        .await;
+    }
+    harness.end().await;
+    for (signal, credential) in collector.credentials.lock().expect("whole").iter() {
+        assert_eq!(credential.as_deref(), Some("Bearer a=="), "{signal}");
+    }
 }
 
 #[tokio::test]

@@ -7,7 +7,6 @@ use crate::ops::metrics::collect;
 use crate::plugins::host::PluginHost;
 use crate::telemetry::otlp::metrics::{CountingPeriod, export};
 use crate::telemetry::otlp::{OtlpCollector, OtlpIdentity, spans};
-use opentelemetry_otlp::ExporterBuildError;
 use rejoin_system::supervisor::{blocking, until_stopped};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -19,8 +18,6 @@ pub enum ExportError {
     Config(#[from] ConfigError),
     #[error("`[otlp]`: the endpoint or its authorities cannot be used")]
     Endpoint(#[from] tonic::transport::Error),
-    #[error("`[otlp]`: {0}")]
-    Exporter(#[from] ExporterBuildError),
 }
 
 /// Gives requests spans from now on, and returns the collector; none if there is no endpoint.
@@ -33,7 +30,7 @@ pub fn install(config: &Config) -> Result<Option<OtlpCollector>, ExportError> {
         node: &config.node,
     };
     let collector = OtlpCollector::new(url, config.otlp.authorities()?, identity)?;
-    spans::install(&collector, config.otlp.sample_one_in)?;
+    spans::install(&collector, config.otlp.sample_one_in);
     Ok(Some(collector))
 }
 

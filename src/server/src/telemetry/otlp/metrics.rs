@@ -4,7 +4,7 @@
 //!
 //! Invariant: a collector that adds the suffixes of Prometheus, unit and `_total`, arrives at the names of `/metrics`.
 
-use super::{METRIC_EXPORTS, OtlpCollector, SERVICE};
+use super::{ExportFailure, METRIC_EXPORTS, OtlpCollector, SERVICE, check_rejected};
 use crate::telemetry::metrics::definitions::PREFIX;
 use crate::telemetry::metrics::histogram::Histogram;
 use crate::telemetry::metrics::label::Label;
@@ -48,9 +48,20 @@ pub async fn export(collector: &OtlpCollector, page: &Page, period: CountingPeri
         scope_metrics: vec![scope],
         schema_url: String::new(),
     }];
+    let message = ExportMetricsServiceRequest { resource_metrics };
+    METRIC_EXPORTS.note(&send(collector, message).await);
+}
+
+async fn send(
+    collector: &OtlpCollector,
+    message: ExportMetricsServiceRequest,
+) -> Result<(), ExportFailure> {
+    let mut request = tonic::Request::new(message);
+    *request.metadata_mut() = collector.metric_headers.clone();
     let mut client = MetricsServiceClient::new(collector.channel.clone());
-    let request = ExportMetricsServiceRequest { resource_metrics };
-    METRIC_EXPORTS.note(&client.export(request).await);
+    let response = client.export(request).await?.into_inner();
+    let partial = response.partial_success.unwrap_or_default();
+    check_rejected(partial.rejected_data_points, &partial.error_message)
 }
 
 impl CountingPeriod {

@@ -4,12 +4,15 @@
 //!
 //! Invariant: no request waits for the collector. What it does not take is dropped; the failure is counted and logged.
 
+mod headers;
 pub mod metrics;
+mod span_export;
 pub mod spans;
 
-use std::fmt::Display;
+use rejoin_security::audit::shown;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use tonic::metadata::MetadataMap;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 
 /// The deadline of one export, and of the last one when the node stops.
@@ -26,6 +29,8 @@ pub static METRIC_EXPORTS: ExportOutcomes = ExportOutcomes::of("metrics");
 #[derive(Debug, Clone)]
 pub struct OtlpCollector {
     channel: Channel,
+    trace_headers: MetadataMap,
+    metric_headers: MetadataMap,
     resource: Vec<(&'static str, String)>,
 }
 
@@ -52,6 +57,8 @@ impl OtlpCollector {
         }
         Ok(Self {
             channel: endpoint.connect_lazy(),
+            trace_headers: headers::from_environment("TRACES"),
+            metric_headers: headers::from_environment("METRICS"),
             resource: vec![
                 ("service.name", SERVICE.to_owned()),
                 ("service.namespace", identity.cluster.to_owned()),
@@ -60,6 +67,27 @@ impl OtlpCollector {
             ],
         })
     }
+}
+
+/// Why a collector does not have all of an export.
+#[derive(Debug, thiserror::Error)]
+enum ExportFailure {
+    #[error(transparent)]
+    Call(#[from] tonic::Status),
+    #[error("the collector rejected {count} of its items: {message}")]
+    Rejected { count: i64, message: String },
+}
+
+/// Judges the `partial_success` of a response. Without rejected items, its message is only advice.
+fn check_rejected(count: i64, message: &str) -> Result<(), ExportFailure> {
+    let message = shown(message);
+    if count > 0 {
+        return Err(ExportFailure::Rejected { count, message });
+    }
+    if !message.is_empty() {
+        tracing::debug!(advice = %message, "the collector accepted an export");
+    }
+    Ok(())
 }
 
 /// Counts the failed exports of one signal, and logs when they begin and end.
@@ -83,7 +111,7 @@ impl ExportOutcomes {
         self.failures.load(Ordering::Relaxed)
     }
 
-    fn note<T>(&self, outcome: &Result<T, impl Display>) {
+    fn note(&self, outcome: &Result<(), ExportFailure>) {
         let (signal, is_failing) = (self.signal, outcome.is_err());
         self.failures
             .fetch_add(is_failing.into(), Ordering::Relaxed);
@@ -91,7 +119,7 @@ impl ExportOutcomes {
             (false, Err(error)) => {
                 tracing::warn!(signal, %error, "exports to `otlp.endpoint` fail, and are dropped");
             }
-            (true, Ok(_)) => tracing::info!(signal, "exports to `otlp.endpoint` work again"),
+            (true, Ok(())) => tracing::info!(signal, "exports to `otlp.endpoint` work again"),
             _ => {}
         }
     }

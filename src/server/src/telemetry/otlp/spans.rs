@@ -5,18 +5,15 @@
 //!
 //! Invariant: without a collector, a request pays for one atomic load.
 
-use super::{EXPORT_TIMEOUT, OtlpCollector, SERVICE, TRACE_EXPORTS};
+use super::span_export::CountedExporter;
+use super::{EXPORT_TIMEOUT, OtlpCollector, SERVICE};
 use crate::telemetry::traces::Trace;
 use opentelemetry::propagation::{Extractor, TextMapPropagator as _};
 use opentelemetry::trace::{Span as _, SpanKind, Tracer as _, TracerProvider as _};
 use opentelemetry::{Context, KeyValue};
-use opentelemetry_otlp::{ExporterBuildError, WithExportConfig as _, WithTonicConfig as _};
 use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::trace::{
-    Sampler, SdkTracer, SdkTracerProvider, Span, SpanData, SpanExporter,
-};
+use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider, Span};
 use rejoin_security::audit::shown;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -31,12 +28,7 @@ const HEADER_BYTES_MAX: usize = 512;
 static TRACER: OnceLock<(SdkTracerProvider, SdkTracer)> = OnceLock::new();
 
 /// From now on requests have spans. Of those without a parent, one in `sample_one_in` is sampled; 0: none.
-pub fn install(collector: &OtlpCollector, sample_one_in: u32) -> Result<(), ExporterBuildError> {
-    let exporter = opentelemetry_otlp::SpanExporter::builder()
-        .with_tonic()
-        .with_channel(collector.channel.clone())
-        .with_timeout(EXPORT_TIMEOUT)
-        .build()?;
+pub fn install(collector: &OtlpCollector, sample_one_in: u32) {
     let roots = match sample_one_in {
         0 => Sampler::AlwaysOff,
         one_in => Sampler::TraceIdRatioBased(1.0 / f64::from(one_in)),
@@ -44,7 +36,7 @@ pub fn install(collector: &OtlpCollector, sample_one_in: u32) -> Result<(), Expo
     let attributes = collector.resource.iter().cloned();
     let attributes = attributes.map(|(key, value)| KeyValue::new(key, value));
     let provider = SdkTracerProvider::builder()
-        .with_batch_exporter(CountedExporter(exporter))
+        .with_batch_exporter(CountedExporter::new(collector.clone()))
         .with_sampler(Sampler::ParentBased(Box::new(roots)))
         .with_resource(
             Resource::builder_empty()
@@ -54,7 +46,6 @@ pub fn install(collector: &OtlpCollector, sample_one_in: u32) -> Result<(), Expo
         .build();
     let tracer = provider.tracer(SERVICE);
     TRACER.get_or_init(|| (provider, tracer));
-    Ok(())
 }
 
 /// Sends the spans that wait, and no more after them. Blocks until the collector answers, or the deadline of an export.
@@ -146,21 +137,5 @@ impl Extractor for TraceHeaders<'_> {
     fn keys(&self) -> Vec<&str> {
         let headers = self.0.as_ref();
         headers.keys().map(http::HeaderName::as_str).collect()
-    }
-}
-
-/// The SDK itself drops a failed batch silently.
-#[derive(Debug)]
-struct CountedExporter(opentelemetry_otlp::SpanExporter);
-
-impl SpanExporter for CountedExporter {
-    async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
-        let outcome = self.0.export(batch).await;
-        TRACE_EXPORTS.note(&outcome);
-        outcome
-    }
-
-    fn set_resource(&mut self, resource: &Resource) {
-        self.0.set_resource(resource);
     }
 }
