@@ -426,6 +426,7 @@ fn terms(resolver: Binding, validator: Option<Binding>) -> Terms {
         resolver,
         validator,
         grade_at_upload: None,
+        is_typed: false,
         value_bytes_max: VALUE_BYTES_MAX,
     }
 }

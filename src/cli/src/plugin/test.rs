@@ -2,8 +2,8 @@
 //!
 //! Form, compilation, description, samples and laws are checked by the code of the node (`sandbox::laws::admission`).
 //!
-//! Invariant: exit status 0 means that a node takes the plugin, that it keeps the laws that it claims, and that every
-//! fixture gave what it expects.
+//! Invariant: exit status 0 means that a node takes the plugin, that it keeps the laws that it claims, that it may be a
+//! bucket's type if it has operations, and that every fixture gave what it expects.
 
 use super::fixtures::{self, FixtureResult, binding};
 use super::list::role_names;
@@ -24,6 +24,7 @@ use rejoin_sandbox::guest::Laws;
 use rejoin_sandbox::laws::admission::{Terms, examine_binding, examine_upload, refused};
 use rejoin_sandbox::laws::equation::Equation;
 use rejoin_sandbox::laws::evidence::Evidence;
+use rejoin_sandbox::laws::operations::report::{FailedHistory, TypeGrade};
 use rejoin_sandbox::laws::report::{Counterexample, LawReport, SearchCoverage};
 use rejoin_sandbox::library::Admitted;
 use serde::Deserialize;
@@ -114,6 +115,7 @@ fn examine(
         ),
         validator: None,
         grade_at_upload: report.grade(),
+        is_typed: admitted.is_updater,
         value_bytes_max: VALUE_BYTES_MAX,
     };
     Ok(examine_binding(&offline.library, &terms, Vec::new())?)
@@ -194,6 +196,20 @@ views! {
         fuel_granted: u64 = trials.fuel,
         failures: Vec<FailureView> = trials.failures,
         fixtures: Vec<FixtureResult> = trials.fixtures,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        type_grade: Option<&'static str> = report.type_grade().map(TypeGrade::name),
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        failed_histories: Vec<HistoryView> = report.operations.iter().flat_map(|operations| &operations.failures).map(HistoryView::new).collect(),
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        remarks: Vec<String> = report.remarks(),
+    }
+
+    struct HistoryView from (failure: &FailedHistory) {
+        law: &'static str = failure.law.name(),
+        steps: Vec<String>,
+        problem: String,
+        #[serde(skip)]
+        story: String = format!("{failure:#}"),
     }
 
     struct FailureView from (failure: &Counterexample, unit_test: Option<UnitTest>) {
@@ -240,6 +256,12 @@ impl Display for TestView {
                 writeln!(f, "laws: {}", self.finding.as_deref().unwrap_or_default())?;
             }
         }
+        for history in &self.failed_histories {
+            writeln!(f, "type: {}", history.story)?;
+        }
+        for remark in &self.remarks {
+            writeln!(f, "{remark}")?;
+        }
         if let Some(coverage) = self.search {
             writeln!(f, "search: {coverage}")?;
         }
@@ -263,6 +285,10 @@ fn verdict(report: &LawReport, claims: Laws, fixtures: &[FixtureResult]) -> anyh
         "P053 {failed} of {} fixtures got another answer; mend the plugin, or the fixtures",
         fixtures.len()
     );
+    if report.type_grade() == Some(TypeGrade::Unfit) {
+        let refusal = report.type_refusal(false).unwrap_or_default();
+        anyhow::bail!("P072 the plugin has operations, but may not be a bucket's type: {refusal}");
+    }
     let claimed = claimed(claims);
     match grade(report) {
         Some(found) if found < claimed => anyhow::bail!(

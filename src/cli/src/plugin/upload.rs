@@ -54,7 +54,15 @@ pub async fn run(file: &Path, connection: &Connection, format: Format) -> anyhow
     let view = PushView::new(&pushed);
     format.print(&view);
     let PluginView { name, roles, .. } = &view.plugin;
-    let role = roles.first().unwrap_or(&"validator");
+    let is_type = view
+        .remarks
+        .iter()
+        .any(|remark| remark.starts_with("type: may be"));
+    let role = if is_type {
+        "type"
+    } else {
+        roles.first().unwrap_or(&"validator")
+    };
     format.note(format_args!(
         "next: rejoin bucket create NAME --{role} {name}"
     ));
@@ -69,6 +77,8 @@ views! {
         nodes_total: u32,
         evidence: Vec<String> = each(&reply.evidence, |file| file.json.clone()),
         coverage: String,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        remarks: Vec<String>,
     }
 }
 
@@ -78,6 +88,9 @@ impl Display for PushView {
         writeln!(f, "{}\nready on {ready} of {total} nodes", self.plugin)?;
         if !self.coverage.is_empty() {
             writeln!(f, "search: {}", one_line(&self.coverage))?;
+        }
+        for remark in &self.remarks {
+            writeln!(f, "{}", one_line(remark))?;
         }
         match self.plugin.finding.as_deref() {
             None | Some("") => Ok(()),

@@ -86,6 +86,8 @@ pub struct Description {
     pub samples_ignored: usize,
     /// It asks for the common ancestor of the siblings, with the extra `three-way`.
     pub is_three_way: bool,
+    /// As a data type it keeps the law `serial`, unless it has the extra `not-serial`.
+    pub is_serial: bool,
 }
 
 /// Laws of a resolver.
@@ -132,6 +134,7 @@ impl From<DescriptionTaken> for Description {
     fn from(taken: DescriptionTaken) -> Self {
         Self {
             is_three_way: taken.extras.iter().any(|extra| extra.name == "three-way"),
+            is_serial: !taken.extras.iter().any(|extra| extra.name == "not-serial"),
             name: taken.name,
             version: taken.version,
             laws: Laws {

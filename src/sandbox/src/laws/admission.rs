@@ -5,17 +5,19 @@
 //! Invariant: a plugin that is refused here has broken determinism, or has failed on a sample of its own author.
 
 use super::bounds::{
-    INTERPRETER_BYTES, LIVE_CASES_MAX, MUTATED_CASES, SEARCH_FUEL, SEARCH_INTERPRETER_FUEL,
+    INTERPRETER_BYTES, LIVE_CASES_MAX, MUTATED_CASES, REACHED_SEEDS_MAX, SEARCH_FUEL,
+    SEARCH_INTERPRETER_FUEL,
 };
 use super::case::{Case, CaseOrigin};
 use super::check::first_violation;
 use super::check::{check, confirm};
-use super::examiner::{Candidate, CheckAbort, GuestRunner};
+use super::examiner::{Candidate, CheckAbort, GuestRunner, call_cost};
+use super::operations::OperationCheck;
 use super::report::LawReport;
 use super::rng::SplitMix64;
-use super::search::{Search, SearchOptions};
+use super::search::{Search, SearchOptions, SearchResult};
 use super::{generic, mutation};
-use crate::guest::{CallReport, ParamsError, Sample};
+use crate::guest::{CallReport, ParamsError, Sample, TypeCall, UpdateDelta};
 use crate::laws::report::Counterexample;
 use crate::library::{Admitted, Library};
 use crate::upload_error::UploadError;
@@ -27,6 +29,7 @@ use rejoin_core::metadata::grade::Grade;
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::Question;
+use rejoin_core::reconcile::update::{TypeRefusal, Update};
 
 /// Siblings that stand beside each other in a bucket: a key, and its values.
 pub type LiveSet = (Bytes, Vec<Version>);
@@ -39,6 +42,8 @@ pub struct Terms {
     pub value_bytes_max: usize,
     /// The grade in the catalog, if there is one.
     pub grade_at_upload: Option<Grade>,
+    /// The resolver is the bucket's type. Its operations are checked too, and `LawReport::type_refusal` has the verdict.
+    pub is_typed: bool,
 }
 
 impl Terms {
@@ -51,6 +56,7 @@ impl Terms {
             is_resolver: true,
             is_validator: false,
             is_upcaster: admitted.is_upcaster,
+            is_typed: self.is_typed && admitted.is_updater,
         }
     }
 
@@ -81,15 +87,29 @@ impl GuestRunner for Library {
         priced(self.upgrade_value(question, value))
     }
 
+    fn delta(
+        &self,
+        question: &Question,
+        state: Option<&Bytes>,
+        update: &Update,
+    ) -> TypeCall<Result<UpdateDelta, TypeRefusal>> {
+        self.turns.pass();
+        Library::delta(self, question, state, update)
+    }
+
+    fn operations(&self, question: &Question) -> TypeCall<Vec<Bytes>> {
+        self.turns.pass();
+        Library::operations(self, question)
+    }
+
     fn is_stopping(&self) -> bool {
         Library::is_stopping(self)
     }
 }
 
 fn priced(report: CallReport) -> (Answer, u64) {
-    // Mapping and clearing the memory burns no fuel, and takes time.
-    let memory = report.memory_bytes as u64 / 32;
-    (report.answer, report.start_fuel + report.fuel + memory)
+    let cost = call_cost(report.start_fuel + report.fuel, report.memory_bytes);
+    (report.answer, cost)
 }
 
 /// Grades a plugin that has just been admitted, on its author's samples and on cases of ours.
@@ -115,7 +135,6 @@ pub fn examine_upload_with(
     }
     let own = sampled(samples, |sample| sample.params.clone().into());
     let params = params_for_generic(library, digest, samples)?;
-    let cases = all_cases(admitted, own, Vec::new(), params.clone());
     let validator = admitted.roles.validator.then(|| Binding::new(digest));
     let candidate = Candidate {
         digest,
@@ -125,18 +144,23 @@ pub fn examine_upload_with(
         is_resolver: admitted.roles.resolver,
         is_validator: admitted.roles.validator,
         is_upcaster: admitted.is_upcaster,
+        is_typed: admitted.is_updater,
     };
-    let report = library
-        .turns
-        .share(|| check(library, &candidate, cases))
-        .map_err(aborted)?;
+    let checked = check_fixed(
+        library,
+        admitted,
+        &candidate,
+        own,
+        Vec::new(),
+        params.clone(),
+    )?;
     let mut all_params = Vec::from_iter(params);
     for sample in samples {
         if all_params.len() < 3 && !all_params.iter().any(|known| *known == sample.params) {
             all_params.push(sample.params.clone().into());
         }
     }
-    search(library, admitted, &candidate, &all_params, options, report)
+    search(library, admitted, &candidate, &all_params, options, checked)
 }
 
 /// Grades a resolver under the terms of a bucket, also on siblings that stand there.
@@ -150,6 +174,44 @@ pub fn examine_binding(
     let digest = terms.resolver.digest;
     let admitted = library.admitted(digest);
     let admitted = admitted.map_err(|failure| unchecked(failure.to_string()))?;
+    let checked = check_terms(library, &admitted, terms, live)?;
+    let params = terms.resolver.params.clone();
+    if params.is_empty() && terms.grade_at_upload == Some(Grade::Lawful) {
+        return Ok(checked.report); // The upload made this very search, and found nothing.
+    }
+    let candidate = terms.candidate(&admitted);
+    search(
+        library,
+        &admitted,
+        &candidate,
+        &[params],
+        &SearchOptions::default(),
+        checked,
+    )
+}
+
+/// The same without the search, which takes most of the time. For measuring what the rest finds.
+pub fn examine_without_search(
+    library: &Library,
+    admitted: &Admitted,
+    terms: &Terms,
+) -> Result<LawReport, UploadError> {
+    Ok(check_terms(library, admitted, terms, Vec::new())?.report)
+}
+
+/// What is known before the search.
+struct FixedCheck {
+    report: LawReport,
+    /// States that a data type's operations lead to, from which the search starts too.
+    seeds: Vec<Case>,
+}
+
+fn check_terms(
+    library: &Library,
+    admitted: &Admitted,
+    terms: &Terms,
+    live: Vec<LiveSet>,
+) -> Result<FixedCheck, UploadError> {
     let params = terms.resolver.params.clone();
     // What its author tried with other params is a case of ours here.
     let mut own = sampled(&admitted.description.samples, |_| params.clone());
@@ -160,23 +222,55 @@ pub fn examine_binding(
             case.origin = CaseOrigin::Mutated;
         }
     }
-    let cases = all_cases(&admitted, own, terms.cases(live), Some(params.clone()));
-    let candidate = terms.candidate(&admitted);
-    let report = library
-        .turns
-        .share(|| check(library, &candidate, cases))
-        .map_err(aborted)?;
-    if params.is_empty() && terms.grade_at_upload == Some(Grade::Lawful) {
-        return Ok(report); // The upload made this very search, and found nothing.
-    }
-    search(
+    let candidate = terms.candidate(admitted);
+    check_fixed(
         library,
-        &admitted,
+        admitted,
         &candidate,
-        &[params],
-        &SearchOptions::default(),
-        report,
+        own,
+        terms.cases(live),
+        Some(params),
     )
+}
+
+/// Checks the operations of a data type, and then the resolver on fixed cases. `params` are for the cases that we make.
+fn check_fixed(
+    library: &Library,
+    admitted: &Admitted,
+    candidate: &Candidate,
+    own: Vec<Case>,
+    mut live: Vec<Case>,
+    params: Option<Bytes>,
+) -> Result<FixedCheck, UploadError> {
+    let checked = library.turns.share(|| {
+        let mut operations = None;
+        let mut seeds = Vec::new();
+        if candidate.is_typed
+            && let Some(params) = params.clone()
+        {
+            let key = own.first().map(|case| case.key.clone()).unwrap_or_default();
+            let is_serial = admitted.description.is_serial;
+            let checked = OperationCheck::new(library, candidate, key, params, is_serial).run()?;
+            seeds.extend(
+                checked
+                    .reached
+                    .iter()
+                    .rev()
+                    .take(REACHED_SEEDS_MAX)
+                    .cloned(),
+            );
+            live.extend(checked.reached);
+            operations = Some((checked.report, checked.fuels));
+        }
+        let mut report = check(library, candidate, all_cases(admitted, own, live, params))?;
+        if let Some((operations, fuels)) = operations {
+            report.operations = Some(operations);
+            report.fuels.extend(fuels);
+            report.fuels.sort_unstable();
+        }
+        Ok(FixedCheck { report, seeds })
+    });
+    checked.map_err(aborted)
 }
 
 /// Tries the laws on siblings from live traffic alone, within a small budget. `None` also if this node cannot run the plugin now.
@@ -265,8 +359,12 @@ fn search(
     candidate: &Candidate,
     all_params: &[Bytes],
     options: &SearchOptions,
-    mut report: LawReport,
+    checked: FixedCheck,
 ) -> Result<LawReport, UploadError> {
+    let FixedCheck {
+        mut report,
+        mut seeds,
+    } = checked;
     if !candidate.is_resolver || all_params.is_empty() || report.grade() != Some(Grade::Lawful) {
         return Ok(report);
     }
@@ -278,12 +376,18 @@ fn search(
         false => SEARCH_INTERPRETER_FUEL,
     };
     for params in all_params {
-        let samples = sampled(&admitted.description.samples, |_| params.clone());
-        let search = Search::new(library, &plugin, admitted, options);
-        let (coverage, suspects) = library
+        let mut samples = sampled(&admitted.description.samples, |_| params.clone());
+        samples.append(&mut seeds); // They were reached under the first params.
+        let search = Search::new(library, &plugin, admitted, options, candidate.is_typed);
+        let SearchResult {
+            coverage,
+            suspects,
+            has_excused,
+        } = library
             .turns
             .share(|| search.run(samples, generic::cases(params), fuel))
             .map_err(aborted)?;
+        report.needs_typed_bucket |= has_excused;
         report.cases_run += coverage.cases;
         report.cases_total += coverage.cases;
         report.coverage.get_or_insert(coverage);

@@ -37,6 +37,22 @@ pub const ORDERS_MAX: usize = 6;
 pub const HISTORIES: u64 = 3;
 /// Of a value in a message, so many bytes are shown.
 pub const SHOWN_BYTES_MAX: usize = 48;
+/// Of an operation or a view in a message, so many bytes are shown.
+pub const SHOWN_OPERATION_BYTES_MAX: usize = 120;
+/// Fuel of the histories of a data type, all overhead included: about a second of CPU time.
+pub const OPERATION_FUEL: u64 = 1_200_000_000;
+/// An expensive type gets up to this much, to reach `OPERATION_HISTORIES_ENOUGH`.
+pub const OPERATION_FUEL_MAX: u64 = 12_000_000_000;
+/// With fewer histories than this, a type gets no verdict.
+pub const OPERATION_HISTORIES_MIN: u64 = 8;
+/// Histories that are run whatever they cost: every typical operation, and as many variations.
+pub const OPERATION_HISTORIES_ENOUGH: u64 = 64;
+/// Histories of the cheapest type.
+pub const OPERATION_HISTORIES_MAX: u64 = 400;
+/// Lists of states from histories that the resolver's laws are tried on.
+pub const REACHED_CASES_MAX: usize = 48;
+/// The last so many of them are also seeds of the search.
+pub const REACHED_SEEDS_MAX: usize = 4;
 
 const _: () = assert!(SHRINK_CALLS_MAX < CHECK_CALLS_MAX);
 const _: () = assert!(SHRINK_FUEL_MAX < CHECK_FUEL_MAX);

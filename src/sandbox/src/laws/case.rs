@@ -21,6 +21,8 @@ pub enum CaseOrigin {
     Generic,
     /// Found by the search.
     Generated,
+    /// States that operations of a data type lead to.
+    Reached,
 }
 
 /// One list of siblings, with what else the plugin is handed.
@@ -92,6 +94,7 @@ impl std::fmt::Display for CaseOrigin {
             Self::Live => f.write_str("siblings of the bucket"),
             Self::Mutated => f.write_str("a changed sample"),
             Self::Generated => f.write_str("a generated case"),
+            Self::Reached => f.write_str("states that its operations lead to"),
             Self::Generic => f.write_str("a built-in case"),
         }
     }

@@ -43,6 +43,7 @@ pub(super) fn check(
         }
     }
     let mut report = check.report;
+    report.needs_typed_bucket = check.examiner.has_excused;
     report.fuels = check.examiner.fuels;
     report.fuels.sort_unstable();
     Ok(report)
@@ -132,6 +133,8 @@ impl<'a> Check<'a> {
             is_too_costly: false,
             fuels: Vec::new(),
             coverage: None,
+            operations: None,
+            needs_typed_bucket: false,
         };
         Self { examiner, report }
     }
@@ -304,6 +307,7 @@ mod tests {
             is_resolver: true,
             is_validator: false,
             is_upcaster: false,
+            is_typed: false,
         }
     }
 

@@ -169,6 +169,7 @@ impl Evidence {
             is_resolver: law != Law::Judging,
             is_validator: law == Law::Judging,
             is_upcaster: law == Law::Stable,
+            is_typed: false,
         };
         let frame = Frame {
             key: self.key.bytes().map_err(form)?,

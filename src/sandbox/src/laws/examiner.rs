@@ -6,6 +6,7 @@
 
 use super::bounds::CALL_OVERHEAD_FUEL;
 use super::outcome::TrialOutcome;
+use crate::guest::{TypeCall, UpdateDelta};
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, GuestLimits, Scaling};
 use rejoin_core::causality::ancestry::assume_ancestor;
@@ -14,6 +15,7 @@ use rejoin_core::limits::{GUEST_WALL_MS_MAX, KEY_BYTES_MAX};
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
+use rejoin_core::reconcile::update::{TypeRefusal, Update};
 use rejoin_core::reconcile::verdict::{Verdict, believe};
 use std::collections::BTreeMap;
 
@@ -31,6 +33,21 @@ pub trait GuestRunner {
             },
             0,
         )
+    }
+
+    /// Calls a data type's `apply` alone, under the question's key and binding.
+    fn delta(
+        &self,
+        question: &Question,
+        _: Option<&Bytes>,
+        _: &Update,
+    ) -> TypeCall<Result<UpdateDelta, TypeRefusal>> {
+        no_data_type(question)
+    }
+
+    /// The typical operations of a data type, under the question's binding.
+    fn operations(&self, question: &Question) -> TypeCall<Vec<Bytes>> {
+        no_data_type(question)
     }
 
     /// Whether nothing more is to be asked: the node is going down.
@@ -52,6 +69,8 @@ pub struct Candidate {
     pub is_resolver: bool,
     pub is_validator: bool,
     pub is_upcaster: bool,
+    /// It is examined as a bucket's type, so bytes that its `view` refuses are never stored.
+    pub is_typed: bool,
 }
 
 /// Why an examination cannot go on.
@@ -80,6 +99,8 @@ pub struct Examiner<'a> {
     calls_left: u64,
     fuel_left: u64,
     has_met_a_limit: bool,
+    /// A law was broken only with bytes that a typed bucket does not store.
+    pub has_excused: bool,
     /// Fuel of each call that was answered.
     pub fuels: Vec<u64>,
     /// If set, records the siblings and the outcome of each merge.
@@ -96,6 +117,7 @@ impl<'a> Examiner<'a> {
             calls_left: 0,
             fuel_left: 0,
             has_met_a_limit: false,
+            has_excused: false,
             fuels: Vec::new(),
             calls: None,
             known: BTreeMap::new(),
@@ -259,6 +281,47 @@ impl<'a> Examiner<'a> {
         }
     }
 
+    /// Why a typed bucket would not store these bytes; `None` if it would.
+    pub fn view_refusal(
+        &mut self,
+        frame: &Frame,
+        state: &Bytes,
+    ) -> Result<Option<String>, CheckAbort> {
+        Ok(
+            match self.ask(frame, self.binding(frame), Ask::View(state.clone()))? {
+                Answer::Viewed {
+                    view: Err(refusal), ..
+                } => Some(refusal.to_string()),
+                Answer::Failed(failure) => Some(failure.to_string()),
+                _ => None,
+            },
+        )
+    }
+
+    /// The delta of an operation; `None` if the data type refuses it or fails.
+    pub fn delta(
+        &mut self,
+        frame: &Frame,
+        state: Option<&Bytes>,
+        update: &Update,
+    ) -> Result<Option<Bytes>, CheckAbort> {
+        self.spend(0)?;
+        let call = self
+            .guests
+            .delta(&self.question(frame, Vec::new()), state, update);
+        let made = self.account_type_call(call)?.ok().and_then(Result::ok);
+        Ok(made.map(|made| made.delta))
+    }
+
+    /// The typical operations of a data type.
+    pub fn operations(
+        &mut self,
+        frame: &Frame,
+    ) -> Result<Result<Vec<Bytes>, GuestFailure>, CheckAbort> {
+        self.spend(0)?;
+        self.account_type_call(self.guests.operations(&self.question(frame, Vec::new())))
+    }
+
     /// The plugin under the frame's params.
     pub fn binding(&self, frame: &Frame) -> Binding {
         Binding {
@@ -270,7 +333,12 @@ impl<'a> Examiner<'a> {
         }
     }
 
-    fn ask(&mut self, frame: &Frame, binding: Binding, ask: Ask) -> Result<Answer, CheckAbort> {
+    pub(super) fn ask(
+        &mut self,
+        frame: &Frame,
+        binding: Binding,
+        ask: Ask,
+    ) -> Result<Answer, CheckAbort> {
         self.spend(0)?;
         let question = Question {
             key: key(&frame.key),
@@ -291,10 +359,34 @@ impl<'a> Examiner<'a> {
         self.fuel_left = self.fuel_left.saturating_sub(cost);
         Ok(answer)
     }
+
+    fn account_type_call<R>(
+        &mut self,
+        call: TypeCall<R>,
+    ) -> Result<Result<R, GuestFailure>, CheckAbort> {
+        let cost = call_cost(call.start_fuel + call.fuel, call.memory_bytes);
+        self.fuel_left = self.fuel_left.saturating_sub(cost);
+        match call.result {
+            Err(failure) if !failure.is_deterministic() => Err(CheckAbort::Host(failure)),
+            result => Ok(result),
+        }
+    }
+}
+
+/// What a call costs, in fuel. Mapping and clearing the memory burns no fuel, but takes time.
+pub(super) fn call_cost(fuel: u64, memory_bytes: usize) -> u64 {
+    fuel + memory_bytes as u64 / 32
+}
+
+fn no_data_type<R>(question: &Question) -> TypeCall<R> {
+    TypeCall::failed(GuestFailure::WrongRole {
+        digest: question.binding.digest,
+        role: "updater",
+    })
 }
 
 /// Only the message tells these limits from other traps; `a_limit_on_a_large_case_is_no_fault` holds the wording.
-fn is_limit(failure: &GuestFailure) -> bool {
+pub(super) fn is_limit(failure: &GuestFailure) -> bool {
     let message = failure.to_string();
     let limits = ["refused more", "stack exhausted", "the limit here"];
     matches!(failure, GuestFailure::OutOfFuel { .. })

@@ -6,6 +6,7 @@ use super::bounds::SHOWN_BYTES_MAX;
 use super::case::CaseOrigin;
 use super::examiner::{Candidate, Frame};
 use super::law::Law;
+use super::operations::report::{OperationReport, TypeGrade};
 use super::outcome::{TrialOutcome, shown};
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{FUEL_DEFAULT, FUEL_GRANTED_MAX, FUEL_TIMES_MOST};
@@ -45,6 +46,10 @@ pub struct LawReport {
     pub fuels: Vec<u64>,
     /// Of the first search; `None` if there was none.
     pub coverage: Option<SearchCoverage>,
+    /// `None` unless the plugin was examined as a data type.
+    pub operations: Option<OperationReport>,
+    /// The resolver breaks a law on bytes that its `view` refuses. So the grade holds only in a typed bucket, which stores none.
+    pub needs_typed_bucket: bool,
 }
 
 /// How much of a plugin a search has seen. The totals include code that `resolve` cannot reach, such as `describe`.
@@ -122,6 +127,61 @@ impl LawReport {
         })
     }
 
+    /// What the plugin may be used for as a data type. `None` if it was not examined as one.
+    pub fn type_grade(&self) -> Option<TypeGrade> {
+        let operations = self.operations.as_ref()?;
+        if self.grade() == Some(Grade::Lawful) {
+            Some(operations.grade())
+        } else {
+            Some(TypeGrade::Unfit)
+        }
+    }
+
+    /// Why a bucket may not have this plugin as its type, with or without `exact`; `None` if it may.
+    ///
+    /// The report must be that of an upload, or of `Terms` with `is_typed`.
+    pub fn type_refusal(&self, is_exact: bool) -> Option<String> {
+        let Some(operations) = &self.operations else {
+            return Some("it defines no operations".to_owned());
+        };
+        let needed = if is_exact {
+            TypeGrade::Exact
+        } else {
+            TypeGrade::Lawful
+        };
+        if self.type_grade() >= Some(needed) {
+            return None;
+        }
+        if operations.grade() == TypeGrade::Unfit {
+            return operations.finding();
+        }
+        self.finding().or_else(|| operations.finding())
+    }
+
+    /// What the author should know besides the grade, one line each.
+    pub fn remarks(&self) -> Vec<String> {
+        let mut remarks = Vec::new();
+        if let (Some(grade), Some(operations)) = (self.type_grade(), &self.operations) {
+            remarks.push(format!(
+                "type: {grade} (histories tried: {})",
+                operations.histories
+            ));
+        }
+        remarks
+    }
+
+    /// What keeps the plugin from some use: as a resolver, as a type, or without a type.
+    fn restriction(&self) -> Option<String> {
+        if let Some(grade) = self.type_grade()
+            && let Some(refusal) = self.type_refusal(true)
+        {
+            return Some(format!("it {grade}: {refusal}"));
+        }
+        let only_typed = "its resolver keeps the laws only for states that its `view` accepts, so it merges on put only in a typed bucket";
+        self.finding()
+            .or_else(|| self.needs_typed_bucket.then(|| only_typed.to_owned()))
+    }
+
     /// As the catalog keeps it; none for what is no resolver.
     pub fn graded(&self) -> Option<Graded> {
         let grade = self.grade().filter(|_| self.is_resolver)?;
@@ -130,7 +190,7 @@ impl LawReport {
             cases: self.cases_run,
             fuel_median: self.fuel_median(),
             fuel_most: self.fuel_most(),
-            finding: self.finding().unwrap_or_default(),
+            finding: self.restriction().unwrap_or_default(),
         })
     }
 

@@ -192,7 +192,7 @@ fn variants(sibling: &Version) -> Vec<Version> {
 }
 
 /// The value without one of its fields or elements, if it is JSON.
-fn smaller_json(bytes: &Bytes) -> Vec<Bytes> {
+pub(super) fn smaller_json(bytes: &Bytes) -> Vec<Bytes> {
     let Ok(value) = serde_json::from_slice::<Value>(bytes) else {
         return Vec::new();
     };

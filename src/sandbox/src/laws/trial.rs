@@ -23,7 +23,7 @@ pub(super) fn try_law(
     if siblings.len() < law.siblings_min() {
         return Ok(Finding::Unchecked);
     }
-    match law {
+    let finding = match law {
         Law::Deterministic => deterministic(examiner, frame, siblings),
         Law::Total => total(examiner, frame, siblings),
         Law::Commutative => commutative(examiner, frame, siblings),
@@ -34,7 +34,33 @@ pub(super) fn try_law(
         Law::Convergent => convergent(examiner, frame, siblings),
         Law::Judging => judging(examiner, frame, siblings),
         Law::Stable => stable(examiner, frame, siblings),
+    }?;
+    let is_excusable =
+        examiner.candidate.is_typed && !matches!(law, Law::Deterministic | Law::Judging);
+    if finding.is_broken() && is_excusable && !are_states(examiner, frame, siblings)? {
+        examiner.has_excused = true;
+        return Ok(Finding::Unchecked);
     }
+    Ok(finding)
+}
+
+/// Whether a typed bucket could store all these siblings. The search forges bytes that no operation produces, and a put is
+/// refused unless `view` accepts it.
+fn are_states(
+    examiner: &mut Examiner<'_>,
+    frame: &Frame,
+    siblings: &[Version],
+) -> Result<bool, CheckAbort> {
+    for value in siblings
+        .iter()
+        .filter_map(Version::bytes)
+        .chain(&frame.ancestor)
+    {
+        if examiner.view_refusal(frame, value)?.is_some() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn deterministic(

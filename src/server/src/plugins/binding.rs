@@ -173,8 +173,15 @@ impl BindingChecks<'_> {
         let graded = catalog
             .plugin(resolver.digest)
             .and_then(|facts| facts.graded.as_ref());
+        let is_typed = properties.data_type.is_some();
+        // A data type is graded on the states that its `view` accepts, and its finding says if that mattered. Without a type
+        // the bucket stores any bytes.
+        let admitted = self.plugins.library().admitted(resolver.digest);
+        let is_untyped_use = !is_typed && admitted.is_ok_and(|admitted| admitted.is_updater);
+        let graded = graded.filter(|graded| !is_untyped_use || graded.finding.is_empty());
         let terms = Terms {
             grade_at_upload: graded.map(|graded| graded.grade),
+            is_typed,
             resolver,
             validator: properties.validator.clone(),
             value_bytes_max: properties.value_bytes_max,

@@ -72,6 +72,7 @@ impl LawMonitor {
             validator: None,
             value_bytes_max: properties.value_bytes_max,
             grade_at_upload: None,
+            is_typed: properties.data_type.is_some(),
         };
         let (store, partition, wall_ms) = (
             self.store.clone(),

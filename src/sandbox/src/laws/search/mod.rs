@@ -62,6 +62,14 @@ pub(super) struct SuspectCase {
     pub is_failure: bool,
 }
 
+/// What a search found.
+pub(super) struct SearchResult {
+    pub coverage: SearchCoverage,
+    pub suspects: Vec<SuspectCase>,
+    /// A law was broken only with bytes that a typed bucket does not store.
+    pub has_excused: bool,
+}
+
 struct CorpusEntry {
     case: Case,
     result: Option<Version>,
@@ -105,6 +113,7 @@ impl<'a> Search<'a> {
         plugin: &'a InstrumentedPlugin,
         admitted: &Admitted,
         options: &'a SearchOptions,
+        is_typed: bool,
     ) -> Self {
         let digest = admitted.digest;
         let candidate = Candidate {
@@ -115,6 +124,7 @@ impl<'a> Search<'a> {
             is_resolver: true,
             is_validator: false,
             is_upcaster: admitted.is_upcaster,
+            is_typed,
         };
         Self {
             library,
@@ -143,7 +153,7 @@ impl<'a> Search<'a> {
         samples: Vec<Case>,
         spares: Vec<Case>,
         fuel: u64,
-    ) -> Result<(SearchCoverage, Vec<SuspectCase>), CheckAbort> {
+    ) -> Result<SearchResult, CheckAbort> {
         self.examiner.grant(u64::MAX, fuel);
         self.dictionary = Dictionary::new(&self.plugin.code, &samples);
         match self
@@ -151,7 +161,11 @@ impl<'a> Search<'a> {
             .and_then(|()| self.seed(spares))
             .and_then(|()| self.explore())
         {
-            Ok(()) | Err(CheckAbort::Spent) => Ok((self.coverage(), self.suspects)),
+            Ok(()) | Err(CheckAbort::Spent) => Ok(SearchResult {
+                coverage: self.coverage(),
+                suspects: self.suspects,
+                has_excused: self.examiner.has_excused,
+            }),
             Err(abort) => Err(abort),
         }
     }

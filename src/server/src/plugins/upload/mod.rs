@@ -45,6 +45,8 @@ pub struct Accepted {
     /// A replayable file for each law that it breaks; empty if the plugin was already here.
     pub evidence: Vec<Evidence>,
     pub coverage: Option<SearchCoverage>,
+    /// See `LawReport::remarks`.
+    pub remarks: Vec<String>,
 }
 
 /// The progress of an upload.
@@ -134,6 +136,7 @@ impl Plugins {
                 facts,
                 evidence,
                 coverage: None,
+                remarks: Vec::new(),
             });
         }
         if let Err(taken) = self.check_name(admitted, known.is_some()) {
@@ -178,6 +181,7 @@ impl Plugins {
                 .flat_map(|report| &report.failures)
                 .map(Evidence::of)
                 .collect(),
+            remarks: report.iter().flat_map(LawReport::remarks).collect(),
             coverage: report.and_then(|report| report.coverage),
         })
     }

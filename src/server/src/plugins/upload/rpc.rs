@@ -134,6 +134,7 @@ fn pushed(node: &Node, progress: &UploadProgress) -> Option<proto::PushResponse>
         nodes_ready: progress.nodes_ready as u32,
         nodes_total: node.nodes_total() as u32,
         evidence: evidence.collect(),
+        remarks: accepted.remarks.clone(),
         coverage: accepted
             .coverage
             .map(|coverage| coverage.to_string())

@@ -1,0 +1,77 @@
+//! The laws of a data type's operations.
+//!
+//! Names and explanations only; `trial` tries them. They compare views with each other, so they need no specification of the type.
+
+/// What is asked of `apply` and `view`, in addition to the laws of `resolve`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum OperationLaw {
+    /// No call fails, all states merge, and every delta and state has a view.
+    Total,
+    /// Operations give the same state in one instance as in a fresh instance each.
+    Deterministic,
+    /// A sequence of operations shows the same under one actor as under a new actor for each.
+    Anonymous,
+    /// Two concurrent operations, merged, show as one of their two orders. A type may disclaim it.
+    Serial,
+    /// An operation that does not ask for the latest state has the same effect without it.
+    NeedsLatest,
+    /// An operation that is applied again by the same writer shows as applied once. Only `exact` needs it.
+    Replay,
+}
+
+impl OperationLaw {
+    /// In the order in which they are tried.
+    pub const ALL: [Self; 6] = [
+        Self::Total,
+        Self::Deterministic,
+        Self::Anonymous,
+        Self::Serial,
+        Self::NeedsLatest,
+        Self::Replay,
+    ];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Total => "total",
+            Self::Deterministic => "deterministic",
+            Self::Anonymous => "anonymous",
+            Self::Serial => "serial",
+            Self::NeedsLatest => "needs-latest",
+            Self::Replay => "replay",
+        }
+    }
+
+    /// What went wrong.
+    pub fn broken(self) -> &'static str {
+        match self {
+            Self::Total => "an operation, a merge or a view fails",
+            Self::Deterministic => "the result depends on earlier calls in the same instance",
+            Self::Anonymous => "the result depends on which actors applied the operations",
+            Self::Serial => "two concurrent operations have a result that neither order has",
+            Self::NeedsLatest => {
+                "an operation does not ask for the latest state, but has another effect without it"
+            }
+            Self::Replay => "a retry does not count as the same operation",
+        }
+    }
+
+    /// What its author can do about it.
+    pub fn fix(self) -> &'static str {
+        match self {
+            Self::Total => {
+                "refuse bad operations instead of trapping, and let `resolve` and `view` accept all that `apply` and `resolve` return"
+            }
+            Self::Deterministic => "keep nothing in global variables between calls",
+            Self::Anonymous => {
+                "build on the actor's earlier entry, and order operations by what the state holds, not by actor or counter"
+            }
+            Self::Serial => {
+                "record each actor's operations separately, or add the extra `not-serial` to `describe` if this result is intended"
+            }
+            Self::NeedsLatest => "set `needs-latest` for this operation",
+            Self::Replay => {
+                "record the writer of every operation in the state, and change nothing if it is already there"
+            }
+        }
+    }
+}

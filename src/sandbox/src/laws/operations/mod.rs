@@ -1,0 +1,193 @@
+//! The law check of a data type's operations.
+//!
+//! Builds histories (`history`) from the type's typical operations (`variation`), runs them on three replicas (`replicas`), tries
+//! each `law` on them (`trial`), and shrinks what fails. The states that they reach become cases for the resolver's laws.
+//!
+//! Invariant: the report depends only on the plugin, its params and its fuel (invariant 15).
+
+mod history;
+pub mod law;
+mod replicas;
+pub mod report;
+mod trial;
+mod variation;
+mod views;
+
+use super::bounds::{
+    OPERATION_FUEL, OPERATION_FUEL_MAX, OPERATION_HISTORIES_ENOUGH, OPERATION_HISTORIES_MAX,
+    OPERATION_HISTORIES_MIN, REACHED_CASES_MAX, SHRINK_CALLS_MAX,
+};
+use super::case::{Case, CaseOrigin};
+use super::examiner::{Candidate, CheckAbort, Examiner, Frame, GuestRunner};
+use super::rng::SplitMix64;
+use bytes::Bytes;
+use history::History;
+use law::OperationLaw;
+use rejoin_core::causality::version::Version;
+use replicas::{HistoryRun, TrialEnd};
+use report::{FailedHistory, OperationReport};
+use trial::try_law;
+use variation::Variations;
+
+/// The check of one data type under one set of params.
+pub(super) struct OperationCheck<'a> {
+    examiner: Examiner<'a>,
+    frame: Frame,
+    /// The laws that the type claims and has not yet broken.
+    laws: Vec<OperationLaw>,
+    report: OperationReport,
+    has_accepted: bool,
+    reached: Vec<Case>,
+}
+
+/// What a check leaves for the rest of the law check.
+pub(super) struct CheckedOperations {
+    pub report: OperationReport,
+    /// Concurrent states and deltas of the histories.
+    pub reached: Vec<Case>,
+    /// Fuel of each call.
+    pub fuels: Vec<u64>,
+}
+
+impl<'a> OperationCheck<'a> {
+    pub fn new(
+        guests: &'a dyn GuestRunner,
+        candidate: &Candidate,
+        key: Bytes,
+        params: Bytes,
+        is_serial: bool,
+    ) -> Self {
+        let mut examiner = Examiner::new(guests, candidate.clone());
+        examiner.grant(u64::MAX, OPERATION_FUEL_MAX);
+        let mut laws = OperationLaw::ALL.to_vec();
+        laws.retain(|law| is_serial || *law != OperationLaw::Serial);
+        Self {
+            examiner,
+            frame: Frame {
+                key,
+                params,
+                ancestor: None,
+            },
+            laws,
+            report: OperationReport::default(),
+            has_accepted: false,
+            reached: Vec::new(),
+        }
+    }
+
+    pub fn run(mut self) -> Result<CheckedOperations, CheckAbort> {
+        self.report.unchecked = match self.examiner.operations(&self.frame)?.map(Variations::new) {
+            Err(failure) => Some(format!("`operations` fails: {failure}")),
+            Ok(None) => Some("`operations` is empty, so nothing could be checked; let it list typical operations".to_owned()),
+            Ok(Some(variations)) => match self.explore(&variations) {
+                Ok(()) | Err(CheckAbort::Spent) => self.why_unchecked().map(str::to_owned),
+                Err(abort) => return Err(abort),
+            },
+        };
+        Ok(CheckedOperations {
+            report: self.report,
+            reached: self.reached,
+            fuels: self.examiner.fuels,
+        })
+    }
+
+    fn explore(&mut self, variations: &Variations) -> Result<(), CheckAbort> {
+        let mut rng = SplitMix64::of(self.examiner.candidate.digest);
+        while !self.laws.is_empty() && !self.has_done_enough() {
+            let pool = variations.pool(self.report.histories as usize, &mut rng);
+            let history = History::generate(&pool, &mut rng);
+            if let Some((tried, failure)) = self.try_laws(&history)? {
+                let failure = self.shrink(&history, tried, failure, variations)?;
+                self.laws
+                    .retain(|law| failure.law == OperationLaw::Replay && *law != failure.law);
+                self.report.failures.push(failure);
+            }
+            self.report.histories += 1;
+        }
+        Ok(())
+    }
+
+    /// An expensive type gets more fuel, so that it is not judged on a handful of histories.
+    fn has_done_enough(&self) -> bool {
+        let (_, fuel_left) = self.examiner.left();
+        let histories = self.report.histories;
+        histories >= OPERATION_HISTORIES_MAX
+            || (histories >= OPERATION_HISTORIES_ENOUGH
+                && OPERATION_FUEL_MAX - fuel_left >= OPERATION_FUEL)
+    }
+
+    fn why_unchecked(&self) -> Option<&'static str> {
+        if self.laws.is_empty() {
+            None
+        } else if self.report.histories < OPERATION_HISTORIES_MIN {
+            Some(
+                "its operations take too much fuel to be checked; list smaller ones in `operations`, or make them cheaper",
+            )
+        } else if !self.has_accepted {
+            Some("`apply` refuses all that `operations` lists, so nothing could be checked")
+        } else {
+            None
+        }
+    }
+
+    /// The first failure, with the law that was being tried: any trial can find that the type is not total.
+    fn try_laws(
+        &mut self,
+        history: &History,
+    ) -> Result<Option<(OperationLaw, FailedHistory)>, CheckAbort> {
+        let mut run = HistoryRun::new(&mut self.examiner, &self.frame, history);
+        let mut reached = Vec::new();
+        for law in &self.laws {
+            match try_law(&mut run, *law) {
+                Ok(states) => {
+                    reached.extend(states);
+                    self.has_accepted |= *law == OperationLaw::Anonymous;
+                }
+                Err(TrialEnd::Undecided) => {}
+                Err(TrialEnd::Broken(failure)) => return Ok(Some((*law, failure))),
+                Err(TrialEnd::Aborted(abort)) => return Err(abort),
+            }
+        }
+        self.keep(reached);
+        Ok(None)
+    }
+
+    fn keep(&mut self, mut states: Vec<Version>) {
+        states.sort();
+        states.dedup_by(|left, right| left.content == right.content);
+        // The orders of four siblings cost four times those of three. Sorting makes the one that is left out arbitrary.
+        states.truncate(3);
+        if states.len() > 1 && self.reached.len() < REACHED_CASES_MAX {
+            let Frame { key, params, .. } = self.frame.clone();
+            self.reached
+                .extend(Case::new(CaseOrigin::Reached, key, params, states));
+        }
+    }
+
+    /// Takes the first smaller history that breaks the same law, until none does. It has a budget of its own.
+    fn shrink(
+        &mut self,
+        history: &History,
+        tried: OperationLaw,
+        mut failure: FailedHistory,
+        variations: &Variations,
+    ) -> Result<FailedHistory, CheckAbort> {
+        let (calls, fuel) = self.examiner.left();
+        self.examiner.grant(SHRINK_CALLS_MAX, OPERATION_FUEL);
+        let mut candidates = history.smaller(variations.typical()).into_iter();
+        while let Some(candidate) = candidates.next() {
+            let mut run = HistoryRun::new(&mut self.examiner, &self.frame, &candidate);
+            match try_law(&mut run, tried) {
+                Err(TrialEnd::Broken(smaller)) if smaller.law == failure.law => {
+                    failure = smaller;
+                    candidates = candidate.smaller(variations.typical()).into_iter();
+                }
+                Err(TrialEnd::Aborted(CheckAbort::Spent)) => break,
+                Err(TrialEnd::Aborted(abort)) => return Err(abort),
+                Ok(_) | Err(TrialEnd::Undecided | TrialEnd::Broken(_)) => {}
+            }
+        }
+        self.examiner.grant(calls, fuel);
+        Ok(failure)
+    }
+}

@@ -1,0 +1,389 @@
+//! Replicas of one key that apply operations and merge, by asking a data type what a node would ask.
+//!
+//! Each replica remembers the events that led to its state, so that a failure can be told as a story.
+//!
+//! Invariant: writers keep the promises of `wit/updater-v1`: a state that holds an actor's operation holds its earlier ones.
+
+use super::history::{ClockStyle, History, REPLICAS, Step};
+use super::law::OperationLaw;
+use super::report::FailedHistory;
+use super::variation::Operation;
+use super::views::printed;
+use crate::laws::examiner::{CheckAbort, Examiner, Frame, is_limit};
+use bytes::Bytes;
+use rejoin_core::causality::version::Version;
+use rejoin_core::reconcile::answer::{Answer, GuestFailure};
+use rejoin_core::reconcile::question::{Ask, canonical};
+use rejoin_core::reconcile::update::{TypeRefusal, Update, UpdateOutcome, UpdateWriter};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// Why a trial ends before its law is seen to hold.
+pub(super) enum TrialEnd {
+    /// The history says nothing about the law.
+    Undecided,
+    Broken(FailedHistory),
+    Aborted(CheckAbort),
+}
+
+impl From<CheckAbort> for TrialEnd {
+    fn from(abort: CheckAbort) -> Self {
+        Self::Aborted(abort)
+    }
+}
+
+/// One replica. A clone continues as an alternative to the original.
+#[derive(Clone)]
+pub(super) struct ModelReplica {
+    name: char,
+    pub state: Option<Version>,
+    view: Option<Bytes>,
+    actor: String,
+    /// The actor's next counter.
+    counter: u64,
+    /// By their position in the run.
+    events: BTreeMap<usize, Rc<Event>>,
+}
+
+impl ModelReplica {
+    pub fn view(&self) -> Option<&Bytes> {
+        self.view.as_ref()
+    }
+
+    pub fn bytes(&self) -> Option<&Bytes> {
+        self.state.as_ref().and_then(Version::bytes)
+    }
+}
+
+struct Event {
+    replica: char,
+    action: Action,
+    result: EventResult,
+}
+
+enum Action {
+    Apply(Update),
+    Merge { from: char },
+}
+
+enum EventResult {
+    Shows(Option<Bytes>),
+    Refused(TypeRefusal),
+    Failed,
+}
+
+/// The plugin's answer to `Ask::Apply`.
+#[derive(Clone)]
+pub(super) struct Applied {
+    pub state: Option<Bytes>,
+    view: Option<Bytes>,
+    outcomes: Vec<UpdateOutcome>,
+}
+
+/// The run of one history, which all laws share.
+pub(super) struct HistoryRun<'a, 'b> {
+    examiner: &'a mut Examiner<'b>,
+    frame: &'a Frame,
+    pub history: &'a History,
+    actors: usize,
+    events: usize,
+    /// The laws take many of the same steps.
+    known: Vec<(Ask, Applied)>,
+}
+
+impl<'a, 'b> HistoryRun<'a, 'b> {
+    pub fn new(examiner: &'a mut Examiner<'b>, frame: &'a Frame, history: &'a History) -> Self {
+        Self {
+            examiner,
+            frame,
+            history,
+            actors: 0,
+            events: 0,
+            known: Vec::new(),
+        }
+    }
+
+    /// The replicas after the history's setup.
+    pub fn set_up(&mut self) -> Result<[ModelReplica; REPLICAS], TrialEnd> {
+        let history = self.history;
+        self.actors = 0;
+        let mut replicas = ['A', 'B', 'C'].map(|name| ModelReplica {
+            name,
+            state: None,
+            view: None,
+            actor: self.new_actor(),
+            counter: history.writers.counters_used + 1,
+            events: BTreeMap::new(),
+        });
+        for (tick, step) in history.setup.iter().enumerate() {
+            match step {
+                Step::Apply { replica, operation } => {
+                    let update = self.update_at(&mut replicas[*replica], operation, tick);
+                    self.apply(&mut replicas[*replica], &update)?;
+                }
+                Step::Merge { from, into } => {
+                    let from = replicas[*from].clone();
+                    self.merge(&mut replicas[*into], &from)?;
+                }
+                Step::Renew { replica } => self.renew(&mut replicas[*replica]),
+            }
+        }
+        Ok(replicas)
+    }
+
+    /// Gives the replica a new actor, whose counters start at 1.
+    pub fn renew(&mut self, replica: &mut ModelReplica) {
+        replica.actor = self.new_actor();
+        replica.counter = 1;
+    }
+
+    /// The history's operation of this index, with the replica's next writer.
+    pub fn update(&self, replica: &mut ModelReplica, index: usize) -> Update {
+        let tick = self.history.setup.len() + index;
+        self.update_at(replica, &self.history.operations[index], tick)
+    }
+
+    /// The same update as it arrives again after all others.
+    pub fn retry(&self, update: &Update) -> Update {
+        let tick = self.history.setup.len() + self.history.operations.len();
+        let mut retry = update.clone();
+        retry.by.now_ms = self.history.writers.now_ms(tick);
+        retry
+    }
+
+    /// Applies an operation. Returns whether it needs the latest state, or `None` if it is refused.
+    pub fn apply(
+        &mut self,
+        replica: &mut ModelReplica,
+        update: &Update,
+    ) -> Result<Option<bool>, TrialEnd> {
+        let action = Action::Apply(update.clone());
+        let applied = match self.ask(
+            replica.state.iter().cloned().collect(),
+            vec![update.clone()],
+        )? {
+            Ok(applied) => applied,
+            Err(failure) => return Err(self.failed(replica, action, &failure)),
+        };
+        match applied.outcomes.into_iter().next() {
+            Some(UpdateOutcome::Accepted { needs_latest }) => {
+                let before_ms = replica
+                    .state
+                    .as_ref()
+                    .map_or(0, |state| state.written_at_ms);
+                let written_at_ms = before_ms.max(update.by.now_ms);
+                replica.state = applied
+                    .state
+                    .map(|state| Version::value(state, written_at_ms));
+                replica.view = applied.view;
+                self.record(replica, action, EventResult::Shows(replica.view.clone()));
+                Ok(Some(needs_latest))
+            }
+            Some(UpdateOutcome::Refused(refusal)) => {
+                self.record(replica, action, EventResult::Refused(refusal));
+                Ok(None)
+            }
+            Some(UpdateOutcome::Failed(failure)) => Err(self.failed(replica, action, &failure)),
+            Some(UpdateOutcome::Full { .. }) | None => Err(TrialEnd::Undecided),
+        }
+    }
+
+    /// Applies an operation without which the trial says nothing. Returns whether it needs the latest state.
+    pub fn accept(
+        &mut self,
+        replica: &mut ModelReplica,
+        update: &Update,
+    ) -> Result<bool, TrialEnd> {
+        self.apply(replica, update)?.ok_or(TrialEnd::Undecided)
+    }
+
+    /// The state after all these operations in one instance, as a node applies those that wait for one key.
+    pub fn apply_together(
+        &mut self,
+        replica: &ModelReplica,
+        updates: Vec<Update>,
+    ) -> Result<Result<Applied, GuestFailure>, TrialEnd> {
+        Ok(self.ask(replica.state.iter().cloned().collect(), updates)?)
+    }
+
+    /// The delta of an operation that the replica has just accepted in the state `before`. It has to have a view.
+    pub fn delta(
+        &mut self,
+        before: &ModelReplica,
+        after: &ModelReplica,
+        update: &Update,
+    ) -> Result<Version, TrialEnd> {
+        let Some(delta) = self.examiner.delta(self.frame, before.bytes(), update)? else {
+            return Err(TrialEnd::Undecided);
+        };
+        if let Some(refusal) = self.examiner.view_refusal(self.frame, &delta)? {
+            let problem = format!("Its delta {} has no view: {refusal}", printed(Some(&delta)));
+            return Err(self.broken(OperationLaw::Total, after, problem));
+        }
+        Ok(Version::value(delta, update.by.now_ms))
+    }
+
+    /// Merges another replica's state into this one's.
+    pub fn merge(
+        &mut self,
+        replica: &mut ModelReplica,
+        other: &ModelReplica,
+    ) -> Result<(), TrialEnd> {
+        let (own, theirs) = match (replica.state.clone(), other.state.clone()) {
+            (_, None) => return Ok(()),
+            (None, Some(_)) => {
+                self.catch_up(replica, other);
+                return Ok(());
+            }
+            (Some(own), Some(theirs)) => (own, theirs),
+        };
+        replica.events.extend(other.events.clone());
+        let action = Action::Merge { from: other.name };
+        let written_at_ms = own.written_at_ms.max(theirs.written_at_ms);
+        match self.ask(canonical(vec![own, theirs]), Vec::new())? {
+            Ok(merged) => {
+                replica.state = merged
+                    .state
+                    .map(|state| Version::value(state, written_at_ms));
+                replica.view = merged.view;
+                self.record(replica, action, EventResult::Shows(replica.view.clone()));
+                Ok(())
+            }
+            Err(failure) => Err(self.failed(replica, action, &failure)),
+        }
+    }
+
+    /// Takes over the state of a replica that has seen all that this one has. A node needs no plugin for that.
+    pub fn catch_up(&mut self, replica: &mut ModelReplica, other: &ModelReplica) {
+        if replica.state != other.state {
+            replica.state.clone_from(&other.state);
+            replica.view.clone_from(&other.view);
+            replica.events.extend(other.events.clone());
+            let action = Action::Merge { from: other.name };
+            self.record(replica, action, EventResult::Shows(other.view.clone()));
+        }
+    }
+
+    /// A broken law, with the events that led to this replica's state.
+    pub fn broken(&self, law: OperationLaw, replica: &ModelReplica, problem: String) -> TrialEnd {
+        let steps = replica.events.values().map(|event| self.sentence(event));
+        TrialEnd::Broken(FailedHistory {
+            law,
+            steps: steps.collect(),
+            problem,
+        })
+    }
+
+    fn new_actor(&mut self) -> String {
+        self.actors += 1;
+        self.history.writers.actor(self.actors)
+    }
+
+    fn update_at(&self, replica: &mut ModelReplica, operation: &Operation, tick: usize) -> Update {
+        let writers = self.history.writers;
+        let by = UpdateWriter {
+            actor: replica.actor.clone(),
+            counter: replica.counter,
+            now_ms: writers.now_ms(tick),
+        };
+        replica.counter += 1 + writers.counter_gap;
+        Update {
+            operation: operation.bytes.clone(),
+            by,
+        }
+    }
+
+    fn ask(
+        &mut self,
+        siblings: Vec<Version>,
+        operations: Vec<Update>,
+    ) -> Result<Result<Applied, GuestFailure>, CheckAbort> {
+        let ask = Ask::Apply {
+            siblings,
+            operations,
+        };
+        if let Some((_, applied)) = self.known.iter().find(|(known, _)| *known == ask) {
+            return Ok(Ok(applied.clone()));
+        }
+        let binding = self.examiner.binding(self.frame);
+        let applied = match self.examiner.ask(self.frame, binding, ask.clone())? {
+            Answer::Applied {
+                state,
+                view,
+                outcomes,
+                ..
+            } => Applied {
+                state,
+                view: view.map(|view| view.value),
+                outcomes,
+            },
+            Answer::Failed(failure) => return Ok(Err(failure)),
+            Answer::Resolved { .. } | Answer::Judged { .. } | Answer::Viewed { .. } => {
+                return Err(CheckAbort::Host(GuestFailure::Host {
+                    digest: self.examiner.candidate.digest,
+                    message: "the sandbox answered another question".to_owned(),
+                }));
+            }
+        };
+        self.known.push((ask, applied.clone()));
+        Ok(Ok(applied))
+    }
+
+    fn record(&mut self, replica: &mut ModelReplica, action: Action, result: EventResult) {
+        self.events += 1;
+        let event = Event {
+            replica: replica.name,
+            action,
+            result,
+        };
+        replica.events.insert(self.events, Rc::new(event));
+    }
+
+    fn failed(
+        &mut self,
+        replica: &mut ModelReplica,
+        action: Action,
+        failure: &GuestFailure,
+    ) -> TrialEnd {
+        if self.history.is_extreme() && is_limit(failure) {
+            return TrialEnd::Undecided;
+        }
+        self.record(replica, action, EventResult::Failed);
+        let problem = match failure {
+            GuestFailure::Trap { message, .. } => format!("The plugin traps: {message}"),
+            GuestFailure::OutOfFuel { fuel, .. } => {
+                format!("The plugin uses all its {fuel} units of fuel")
+            }
+            GuestFailure::BadAnswer { message, .. } => {
+                format!("The result cannot be used: {message}")
+            }
+            other => other.to_string(),
+        };
+        self.broken(OperationLaw::Total, replica, problem)
+    }
+
+    fn sentence(&self, event: &Event) -> String {
+        let action = match &event.action {
+            Action::Merge { from } => format!("merges the state of {from}"),
+            Action::Apply(Update { operation, by }) => {
+                let clock = match self.history.writers.clock {
+                    ClockStyle::Advances => String::new(),
+                    ClockStyle::StandsStill | ClockStyle::GoesBack => {
+                        format!(", now-ms {}", by.now_ms)
+                    }
+                };
+                let operation = printed(Some(operation));
+                format!(
+                    "applies {operation} (actor {}, counter {}{clock})",
+                    by.actor, by.counter
+                )
+            }
+        };
+        let result = match &event.result {
+            EventResult::Shows(view) => format!(" and shows {}", printed(view.as_ref())),
+            EventResult::Refused(refusal) => format!(", which is refused as `{}`", refusal.code),
+            EventResult::Failed => String::new(),
+        };
+        format!("Replica {} {action}{result}", event.replica)
+    }
+}
