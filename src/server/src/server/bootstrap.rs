@@ -28,6 +28,7 @@ use rejoin_sandbox::workers::Workers;
 use rejoin_security::access::Access;
 use rejoin_security::transport::Transport;
 use rejoin_storage::open::History;
+use rejoin_system::platform;
 use rejoin_system::supervisor::Supervisor;
 use std::sync::Arc;
 
@@ -95,7 +96,7 @@ impl Bootstrap {
             partitions: Partitions::new(config.partitions)?,
         };
         let threads = config.guest_threads();
-        let compiler = std::env::current_exe().context("finding the compiler of plugins")?;
+        let compiler = platform::running_program().context("finding the compiler of plugins")?;
         let settings = LibrarySettings {
             supervisor: supervisor.clone(),
             ..LibrarySettings::new(compiler, threads, config.plugin_bytes_max)

@@ -19,6 +19,16 @@ pub fn confine() -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// Fails: there are no capabilities that would keep root's rights.
+pub fn create_files_as(_user: u32, _group: u32) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// `None`: there are no control groups.
+pub fn memory_limit() -> Option<u64> {
+    None
+}
+
 /// Does nothing: elsewhere a nice value is that of the whole process.
 pub fn lower_thread_priority() {}
 

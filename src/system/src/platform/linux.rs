@@ -4,8 +4,15 @@
 
 use super::usage::ProcessUsage;
 use rustix::io::Errno;
-use rustix::process::{Resource, Rlimit, Signal, set_parent_process_death_signal, setrlimit};
-use seccompiler::{BackendError, BpfProgram, SeccompAction, SeccompFilter};
+use rustix::process::{
+    Gid, Resource, Rlimit, Signal, Uid, set_parent_process_death_signal, setrlimit,
+};
+use rustix::thread::{capabilities, set_capabilities, set_thread_res_gid, set_thread_res_uid};
+use seccompiler::{
+    BackendError, BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition,
+    SeccompFilter, SeccompRule, TargetArch,
+};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
@@ -19,45 +26,120 @@ const NICENESS: i32 = 5;
 /// The unit of the times in `/proc`, which is part of the kernel's interface.
 const TICK_MS: u64 = 10;
 
-#[cfg(target_arch = "x86_64")]
-const SYNC_FILE_RANGE: i64 = 277;
-/// On aarch64 and riscv64; seccompiler refuses all other processors.
-#[cfg(not(target_arch = "x86_64"))]
-const SYNC_FILE_RANGE: i64 = 84;
-
-/// open, openat, openat2, socket, connect, execve, execveat, fork, vfork, clone, clone3, ptrace,
-/// rename, renameat2, unlink, unlinkat.
-#[cfg(target_arch = "x86_64")]
-const CONFINED_CALLS: &[i64] = &[
-    2, 257, 437, 41, 42, 59, 322, 57, 58, 56, 435, 101, 82, 316, 87, 263,
+/// What computing needs, and no call that takes a path or an address. Each exists on x86-64, arm64 and riscv64.
+const COMPUTING_CALLS: &[i64] = &[
+    // Pipes that are open already.
+    libc::SYS_read,
+    libc::SYS_readv,
+    libc::SYS_write,
+    libc::SYS_writev,
+    libc::SYS_close,
+    // Memory.
+    libc::SYS_brk,
+    libc::SYS_mmap,
+    libc::SYS_mremap,
+    libc::SYS_munmap,
+    libc::SYS_mprotect,
+    libc::SYS_madvise,
+    // Locks, clocks and the seeds of hash tables.
+    libc::SYS_futex,
+    libc::SYS_sched_yield,
+    libc::SYS_sched_getaffinity,
+    libc::SYS_getcpu,
+    libc::SYS_clock_gettime,
+    libc::SYS_clock_nanosleep,
+    libc::SYS_nanosleep,
+    libc::SYS_gettimeofday,
+    libc::SYS_getrandom,
+    libc::SYS_restart_syscall,
+    // Ending, also by a stack overflow or `abort`.
+    libc::SYS_rt_sigaction,
+    libc::SYS_rt_sigprocmask,
+    libc::SYS_rt_sigreturn,
+    libc::SYS_sigaltstack,
+    libc::SYS_getpid,
+    libc::SYS_gettid,
+    libc::SYS_exit,
+    libc::SYS_exit_group,
 ];
-/// openat, openat2, socket, connect, execve, execveat, clone, clone3, ptrace, renameat2, unlinkat.
-#[cfg(not(target_arch = "x86_64"))]
-const CONFINED_CALLS: &[i64] = &[56, 437, 198, 203, 221, 281, 220, 435, 117, 276, 35];
 
 /// Makes `sync_file_range` answer ENOSYS in every thread of this process and in its children. Sets `no_new_privs`.
 pub fn hide_range_sync() -> io::Result<()> {
-    let filter = refusing(&[SYNC_FILE_RANGE], Errno::NOSYS).map_err(io::Error::other)?;
-    seccompiler::apply_filter_all_threads(&filter).map_err(io::Error::other)
+    let calls = CallRules::from([(libc::SYS_sync_file_range, Vec::new())]);
+    install_filter(calls, failing_with(Errno::NOSYS), SeccompAction::Allow)
+        .map_err(io::Error::other)
 }
 
-/// Takes new files, sockets and programs from this process for good: they answer EPERM. Open pipes keep working.
+/// Leaves this process its memory and its open pipes, for good. Every other call answers EPERM, also one of a later kernel.
 ///
 /// The filter covers all threads, because the allocator has started one of its own.
 pub fn confine() -> io::Result<()> {
-    let filter = refusing(CONFINED_CALLS, Errno::PERM).map_err(io::Error::other)?;
-    seccompiler::apply_filter_all_threads(&filter).map_err(io::Error::other)
+    let mut calls: CallRules = COMPUTING_CALLS
+        .iter()
+        .map(|call| (*call, Vec::new()))
+        .collect();
+    // `abort` signals the calling thread: glibc names the process, and musl the thread.
+    let to_itself = first_argument_is(std::process::id()).map_err(io::Error::other)?;
+    calls.insert(libc::SYS_tgkill, vec![to_itself.clone()]);
+    calls.insert(libc::SYS_tkill, vec![to_itself]);
+    install_filter(calls, SeccompAction::Allow, failing_with(Errno::PERM)).map_err(io::Error::other)
 }
 
-/// A filter that allows everything but these calls. An empty list of rules matches whatever the arguments are.
-fn refusing(calls: &[i64], answer: Errno) -> Result<BpfProgram, BackendError> {
-    SeccompFilter::new(
-        calls.iter().map(|call| (*call, Vec::new())).collect(),
-        SeccompAction::Allow,
-        SeccompAction::Errno(answer.raw_os_error().unsigned_abs()),
-        std::env::consts::ARCH.try_into()?,
-    )?
-    .try_into()
+/// System calls with the arguments that they match. An empty list of rules matches any arguments.
+type CallRules = BTreeMap<i64, Vec<SeccompRule>>;
+
+fn first_argument_is(value: u32) -> Result<SeccompRule, BackendError> {
+    let condition =
+        SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, value.into())?;
+    SeccompRule::new(vec![condition])
+}
+
+fn failing_with(error: Errno) -> SeccompAction {
+    SeccompAction::Errno(error.raw_os_error().unsigned_abs())
+}
+
+fn install_filter(
+    calls: CallRules,
+    listed: SeccompAction,
+    others: SeccompAction,
+) -> Result<(), seccompiler::Error> {
+    let processor = TargetArch::try_from(std::env::consts::ARCH)?;
+    let program = BpfProgram::try_from(SeccompFilter::new(calls, others, listed, processor)?)?;
+    seccompiler::apply_filter_all_threads(&program)
+}
+
+/// Gives the files that this thread and its later threads create to another user. Root keeps its right to open any file.
+pub fn create_files_as(user: u32, group: u32) -> io::Result<()> {
+    let rights = capabilities(None)?;
+    set_thread_res_gid(None::<Gid>, Gid::from_raw(group), None::<Gid>)?;
+    set_thread_res_uid(None::<Uid>, Uid::from_raw(user), None::<Uid>)?;
+    // The change of user has cleared the effective capabilities.
+    Ok(set_capabilities(None, rights)?)
+}
+
+/// The memory limit of this process's control group, as a container or systemd sets it.
+pub fn memory_limit() -> Option<u64> {
+    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+    lowest_memory_limit(Path::new("/sys/fs/cgroup"), &groups)
+}
+
+/// A limit may be set on any group above the process's own. A container may see only the top of its path.
+fn lowest_memory_limit(mount: &Path, groups: &str) -> Option<u64> {
+    let limits = groups.lines().filter_map(|line| {
+        let (_, rest) = line.split_once(':')?;
+        let (controllers, group) = rest.split_once(":/")?;
+        let (root, file) = match controllers {
+            "" => (mount.to_owned(), "memory.max"),
+            "memory" => (mount.join("memory"), "memory.limit_in_bytes"),
+            _ => return None,
+        };
+        let limit = |group: &Path| {
+            let text = fs::read_to_string(root.join(group).join(file)).ok()?;
+            text.trim().parse::<u64>().ok()
+        };
+        Path::new(group).ancestors().filter_map(limit).min()
+    });
+    limits.min()
 }
 
 /// Has the scheduler prefer all other threads of this process to the calling one, for good. Where that is refused, nothing changes.
@@ -126,24 +208,63 @@ mod tests {
         assert_eq!(number("Name:\tx\nVmRSS:\t  52 kB\n", "VmRSS:"), Some(52));
     }
 
+    #[test]
+    fn the_memory_limit_is_the_lowest_above_the_process() {
+        let mount = tempfile::tempdir().unwrap();
+        for (file, limit) in [
+            ("pods/memory.max", "4096\n"),
+            ("pods/one/memory.max", "max\n"),
+            ("small/memory.max", "1\n"),
+            ("memory/memory.limit_in_bytes", "8192\n"),
+        ] {
+            let file = mount.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, limit).unwrap();
+        }
+        let limit = |groups| lowest_memory_limit(mount.path(), groups);
+        assert_eq!(limit("0::/pods/one\n"), Some(4096));
+        assert_eq!(
+            limit("5:cpu:/small\n4:memory:/docker/1f\n0::/\n"),
+            Some(8192)
+        );
+        assert_eq!(limit("0::/other\n"), None);
+    }
+
     /// The filter holds for a whole process, so the test runs itself again as a child.
     #[test]
-    fn a_confined_thread_opens_neither_files_nor_sockets() {
-        const CHILD: &str = "REJOIN_TEST_CONFINED";
-        if std::env::var_os(CHILD).is_none() {
+    fn a_confined_thread_reaches_no_file_socket_or_process() {
+        const FOLDER: &str = "REJOIN_TEST_CONFINED";
+        let Some(folder) = std::env::var_os(FOLDER) else {
+            let folder = tempfile::tempdir().unwrap();
             let child = std::process::Command::new(std::env::current_exe().unwrap())
-                .args(["a_confined_thread_opens", "--test-threads=1"])
-                .env(CHILD, "1")
+                .args(["a_confined_thread_reaches", "--test-threads=1"])
+                .env(FOLDER, folder.path())
                 .output()
                 .unwrap();
             let printed = String::from_utf8_lossy(&child.stdout);
             return assert!(printed.contains("ok. 1 passed"), "{printed}");
-        }
+        };
+        let old = Path::new(&folder).join("old");
+        let new = Path::new(&folder).join("new");
+        let open = fs::File::create(&old).unwrap();
+        let parent = rustix::process::getppid().unwrap();
         // Another thread than this one installs it.
         std::thread::spawn(confine).join().unwrap().unwrap();
-        let file = fs::File::open("/").unwrap_err();
-        let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap_err();
-        assert_eq!(file.kind(), io::ErrorKind::PermissionDenied);
-        assert_eq!(socket.kind(), io::ErrorKind::PermissionDenied);
+        for (call, outcome) in [
+            ("open", fs::File::open(&old).map(drop)),
+            ("socket", std::net::UdpSocket::bind("127.0.0.1:0").map(drop)),
+            ("link", fs::hard_link(&old, &new)),
+            ("symlink", std::os::unix::fs::symlink(&old, &new)),
+            ("mkdir", fs::create_dir(&new)),
+            ("rename", fs::rename(&old, &new)),
+            ("truncate", open.set_len(0)),
+            (
+                "kill",
+                rustix::process::test_kill_process(parent).map_err(io::Error::from),
+            ),
+        ] {
+            let refusal = outcome.map_err(|error| error.kind());
+            assert_eq!(refusal, Err(io::ErrorKind::PermissionDenied), "{call}");
+        }
     }
 }

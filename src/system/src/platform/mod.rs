@@ -13,6 +13,11 @@ pub use fallback::*;
 #[cfg(target_os = "linux")]
 pub use linux::*;
 
+/// A path that starts the release that is running, also after a package upgrade has replaced its file, where the system has one.
+pub fn running_program() -> std::io::Result<std::path::PathBuf> {
+    own_program().map_or_else(std::env::current_exe, |path| Ok(path.to_owned()))
+}
+
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::{fallback, linux};
@@ -28,6 +33,8 @@ mod tests {
         ];
         let _ = [linux::limit_memory, fallback::limit_memory];
         let _ = [linux::end_with_parent, fallback::end_with_parent];
+        let _ = [linux::create_files_as, fallback::create_files_as];
+        let _ = [linux::memory_limit, fallback::memory_limit];
         let durable = [linux::HAS_DURABLE_WRITES, fallback::HAS_DURABLE_WRITES];
         assert_eq!(durable, [true, false]);
         let program = [linux::own_program, fallback::own_program];
