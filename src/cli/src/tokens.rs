@@ -144,7 +144,7 @@ fn from_file(path: &Path) -> anyhow::Result<BearerToken> {
         "{}: others than its owner may read it; use `chmod 600`",
         name()
     );
-    let secret = read(path, CREDENTIAL_BYTES_MAX)?;
+    let secret = read(path, 2 * CREDENTIAL_BYTES_MAX)?.without_byte_order_mark();
     let text = std::str::from_utf8(&secret).ok();
     let text = text.with_context(|| format!("{}: it is no text", name()))?;
     BearerToken::new(text).with_context(name)

@@ -18,6 +18,7 @@ use crate::tokens::{TokenHash, without_tokens};
 use rejoin_core::limits::access::{
     ACCESS_FILE_BYTES_MAX, CALLERS_MAX, GRANTS_PER_CALLER_MAX, TOKENS_PER_CALLER_MAX,
 };
+use rejoin_system::text;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -69,11 +70,12 @@ impl AccessList {
             let found = bytes.len();
             return Err(AccessListError::TooLarge { found });
         }
-        let text = std::str::from_utf8(bytes).map_err(|error| AccessListError::Wrong {
-            line: line_of(bytes, error.valid_up_to()),
-            what: "this is no UTF-8 text; save the file as UTF-8".to_owned(),
+        let text = text::decode(bytes).map_err(|error| AccessListError::Wrong {
+            line: error.line,
+            what: format!("this is no {} text; save the file as UTF-8", error.encoding),
         })?;
-        let file: AccessFile = toml::from_str(text).map_err(|error| AccessListError::Wrong {
+        let bytes = text.as_bytes();
+        let file: AccessFile = toml::from_str(&text).map_err(|error| AccessListError::Wrong {
             line: error.span().map_or(1, |span| line_of(bytes, span.start)),
             // The parser may quote the file, which may contain a token by mistake.
             what: without_tokens(error.message()).replace('\n', " "),

@@ -5,6 +5,7 @@
 //!
 //! Invariant: the bytes are in no `Debug` output, and every buffer that held them is overwritten before it is freed.
 
+use rejoin_system::text;
 use std::fmt;
 use std::io::{self, Read};
 use std::ops::Deref;
@@ -30,6 +31,11 @@ impl Secret {
             }
         }
         Ok(bytes[..length].to_vec().into())
+    }
+
+    /// The UTF-8 text of a file that begins with a byte order mark. Any other bytes stay as they are: a token may be binary.
+    pub fn without_byte_order_mark(&self) -> Self {
+        text::decode(self).map_or_else(|_| self.clone(), |text| text.into_owned().into())
     }
 
     /// For an owner that overwrites them too.

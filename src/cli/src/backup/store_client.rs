@@ -116,7 +116,7 @@ fn with_aws_ca_bundle(options: ClientOptions) -> anyhow::Result<ClientOptions> {
         return Ok(options);
     };
     let why = || format!("reading AWS_CA_BUNDLE, {}", file.display());
-    let pem = std::fs::read(&file).with_context(why)?;
+    let pem = rejoin_security::files::read(file.as_ref()).with_context(why)?;
     let authorities = Certificate::from_pem_bundle(&pem).with_context(why)?;
     anyhow::ensure!(
         !authorities.is_empty(),

@@ -8,7 +8,7 @@ use rejoin_security::authority::{Authority, Realm};
 use rejoin_security::files::{certificates, read, read_secret};
 use rejoin_security::revocation::Shown;
 use rejoin_security::rfc3339;
-use rejoin_system::files;
+use rejoin_system::{files, text};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -119,14 +119,15 @@ impl Register {
     /// All of it.
     pub fn read(&mut self) -> anyhow::Result<Vec<RegisterEntry>> {
         let path = self.path.display();
-        let mut text = String::new();
+        let mut bytes = Vec::new();
         let file = File::open(&self.path).with_context(|| path.to_string())?;
         let mut bounded = file.take(ISSUED_BYTES_MAX + 1);
-        bounded.read_to_string(&mut text)?;
+        bounded.read_to_end(&mut bytes)?;
         anyhow::ensure!(
-            text.len() as u64 <= ISSUED_BYTES_MAX,
+            bytes.len() as u64 <= ISSUED_BYTES_MAX,
             "{path} has more than {ISSUED_BYTES_MAX} bytes; take the lines of certificates that have expired out of it"
         );
+        let text = text::decode(&bytes).with_context(|| path.to_string())?;
         let lines = text.lines().enumerate();
         let lines = lines.filter(|(_, line)| !line.trim().is_empty());
         lines
