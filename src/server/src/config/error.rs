@@ -14,6 +14,8 @@ use std::path::PathBuf;
 pub enum ConfigError {
     #[error("cannot read the configuration: {0}")]
     Read(#[from] config::ConfigError),
+    #[error("cannot read the configuration {file}: {why}")]
+    File { file: PathBuf, why: std::io::Error },
     #[error("`{field}` is not set; set {variable}, or give a configuration file with `--config`")]
     Missing {
         field: &'static str,

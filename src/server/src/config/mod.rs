@@ -5,12 +5,16 @@
 //! Invariant: a `Config` that exists has been checked as a whole; an error names the field and the fix. A node without
 //! certificates listens on loopback only, unless its network is declared private. A token file that other users may read is not used.
 
+mod conversions;
 mod defaults;
 mod deprecated;
 mod error;
+mod file;
 mod quantities;
+mod resources;
 mod sources;
 mod tables;
+mod unknown_variables;
 
 pub use error::ConfigError;
 pub use tables::{
@@ -18,6 +22,7 @@ pub use tables::{
 };
 
 use bytes::Bytes;
+use file::ConfigFile;
 use http::uri::Authority;
 use quantities::{RangeCheck, duration, milliseconds, offset, size};
 use rejoin_core::limits::disk::{SYNC_TIMEOUT_MS_MAX, SYNC_TIMEOUT_MS_MIN};
@@ -37,6 +42,8 @@ use rejoin_core::ring::partition::Partitions;
 use rejoin_security::secret::Secret;
 use rejoin_security::tokens::TokenHash;
 use rejoin_security::transport::TransportFiles;
+use rejoin_storage::space::Space;
+use resources::{ProcessLimits, THREADS_MAX, hint_bytes_per_shard};
 use serde::{Deserialize, Serialize};
 use sources::fields_of;
 use std::collections::BTreeMap;
@@ -200,7 +207,7 @@ pub struct Config {
     /// Certificates, for clients and between nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsConfig>,
-    /// Not a setting: one line for each deprecated name that the sources used.
+    /// Not a setting: one line for each thing that was given and is deprecated, or is not used as it stands.
     #[serde(skip)]
     pub warnings: Vec<String>,
 }
@@ -282,14 +289,75 @@ impl Config {
         file: Option<&Path>,
         flags: Vec<(&str, config::Value)>,
     ) -> Result<Self, ConfigError> {
-        let mut warnings = Vec::new();
-        let merged = sources::merge(&Self::fields(), file, flags, &mut warnings)?;
-        let config = Self {
-            warnings,
-            ..merged.try_deserialize()?
-        };
+        let fields = Self::fields();
+        let file = file.map(ConfigFile::read).transpose()?;
+        let mut warnings = unknown_variables::warnings(&fields);
+        let merged = sources::merge(&fields, file.as_ref(), flags, &mut warnings)?;
+        let given = merged.cache.clone();
+        let config: Self = merged.try_deserialize()?;
         config.check()?;
-        Ok(config)
+        let used = serde_json::to_value(&config).expect("all its paths were made from text");
+        let file_text = file.map(|file| file.text).unwrap_or_default();
+        warnings.extend(conversions::warnings(&given, &used, &file_text));
+        warnings.extend(config.unused_settings());
+        Ok(Self { warnings, ..config })
+    }
+
+    /// One warning for each setting that is valid, but has no effect beside the others.
+    fn unused_settings(&self) -> Vec<String> {
+        let needs = [
+            (
+                "metrics_token_file",
+                self.metrics_token_file.is_some(),
+                "metrics",
+                self.metrics.is_some(),
+            ),
+            (
+                "metrics_open",
+                self.metrics_open,
+                "metrics",
+                self.metrics.is_some(),
+            ),
+            (
+                "metrics_tls",
+                self.metrics_tls,
+                "metrics",
+                self.metrics.is_some(),
+            ),
+            (
+                "otlp",
+                self.otlp != OtlpConfig::default(),
+                "otlp.endpoint",
+                self.otlp.endpoint.is_some(),
+            ),
+        ];
+        let mut warnings = Vec::new();
+        for (field, is_set, needed, has_needed) in needs {
+            if is_set && !has_needed {
+                warnings.push(format!("`{field}` has no effect without `{needed}`"));
+            }
+        }
+        for (field, count) in [
+            ("shards", self.shards),
+            ("guest_threads", self.guest_threads),
+        ] {
+            if usize::from(count) > THREADS_MAX {
+                warnings.push(format!("`{field}` is {count}, which is read as {THREADS_MAX}, the most that a node uses"));
+            }
+        }
+        if let Some(listed) = self.members.iter().find(|member| member.node == self.node) {
+            for (field, differs) in [
+                ("weight", self.weight != 1 && self.weight != listed.weight),
+                ("zone", !self.zone.is_empty() && self.zone != listed.zone),
+            ] {
+                if differs {
+                    warnings.push(format!(
+                    "`{field}` has no effect on a founding member; set it in this node's entry of `members`"
+                ));
+                }
+            }
+        }
+        warnings
     }
 
     /// Checks the fields against each other.
@@ -457,10 +525,9 @@ impl Config {
         Ok(token.map(|token| TokenHash::of(&token)))
     }
 
-    /// One per core unless told otherwise; a core's worth of guests must leave room for requests.
+    /// The number of shards and request threads.
     pub fn shards(&self) -> usize {
-        // One core is left to syncs, plugins and the kernel.
-        or_else(self.shards, cores().saturating_sub(1).max(1)).min(64)
+        ProcessLimits::get().shards(self.shards)
     }
 
     /// The settings of a shard with this share.
@@ -473,7 +540,7 @@ impl Config {
             hedge_after_ms: milliseconds(self.hedge_after),
             first_contact_ms: FIRST_CONTACT_MS,
             hints_max: self.hints_max,
-            hint_bytes_max: self.hint_bytes_max,
+            hint_bytes_max: self.hint_bytes_per_shard(share.shards),
             hint_retry_ms: milliseconds(self.hint_retry),
             anti_entropy_interval_ms: milliseconds(self.anti_entropy_interval),
             foreground_p99_ms: milliseconds(self.foreground_p99),
@@ -485,18 +552,19 @@ impl Config {
     }
 
     pub fn guest_threads(&self) -> usize {
-        or_else(self.guest_threads, cores()).min(64)
+        ProcessLimits::get().guest_threads(self.guest_threads)
     }
-}
 
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
-}
-
-fn or_else(asked: u16, default: usize) -> usize {
-    match asked {
-        0 => default,
-        asked => usize::from(asked),
+    /// `hint_bytes_max`; its default shrinks to fit a small disk.
+    fn hint_bytes_per_shard(&self, shards: u16) -> usize {
+        let is_default = self.hint_bytes_max == defaults::hint_bytes_max();
+        match Space::of(&self.data) {
+            // Some network file systems report no size.
+            Ok(disk) if is_default && disk.total > 0 => self
+                .hint_bytes_max
+                .min(hint_bytes_per_shard(disk.total, shards)),
+            _ => self.hint_bytes_max,
+        }
     }
 }
 
@@ -520,8 +588,11 @@ fn read_token_file(file: &Path) -> Result<Secret, String> {
     }
     let open = std::fs::File::open(file).map_err(|error| error.to_string())?;
     let secret = Secret::read(open, TOKEN_FILE_BYTES_MAX).map_err(|error| error.to_string())?;
-    let token = secret.trim_ascii();
-    if !(TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&token.len()) {
+    let text = secret.without_byte_order_mark();
+    let token = text.trim_ascii();
+    // Earlier releases counted a byte order mark as part of the token, and their files must keep working.
+    let fits = |token: &[u8]| (TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&token.len());
+    if !fits(token) && !fits(secret.trim_ascii()) {
         let found = token.len();
         return Err(format!(
             "the token has {found} bytes; give {TOKEN_BYTES_MIN} to {TOKEN_BYTES_MAX}"

@@ -2,16 +2,15 @@
 //!
 //! Checks no values.
 //!
-//! Invariant: every field has a variable, because the names come from the types. Other `REJOIN_...` variables are ignored: they
-//! belong to the client commands.
+//! Invariant: every field has a variable, because the names come from the types. `unknown_variables` reports the others.
 
 use super::deprecated::{RENAMED, Renamed, rename_keys, with_unit};
 use super::error::ConfigError;
+use super::file::ConfigFile;
 use config::{Map, Source, Value};
 use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Error as _, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
-use std::path::Path;
 
 /// The fields whose variable is a list with commas.
 const LISTS: [&str; 2] = ["seeds", "cors_origins"];
@@ -21,14 +20,13 @@ const REQUIRED: [&str; 2] = ["node", "data"];
 /// The values that the sources give to these fields. A field of a table is named like `tls.key`.
 pub fn merge(
     fields: &[String],
-    file: Option<&Path>,
+    file: Option<&ConfigFile>,
     flags: Vec<(&str, Value)>,
     warnings: &mut Vec<String>,
 ) -> Result<config::Config, ConfigError> {
     let mut builder = config::Config::builder();
     if let Some(file) = file {
-        let file = config::File::from(file).format(config::FileFormat::Toml);
-        let mut values = file.collect()?;
+        let mut values = file.values()?;
         rename_keys(&mut values, warnings)?;
         builder = builder.add_source(FileValues(values));
     }
@@ -44,7 +42,7 @@ pub fn merge(
     }
     for field in fields {
         if let Some(text) = read_variable(field)? {
-            builder = builder.set_override(field, parse(field, &text)?)?;
+            builder = builder.set_override(field, parse(field, &text, warnings)?)?;
         }
     }
     for (field, value) in flags {
@@ -78,7 +76,7 @@ impl Source for FileValues {
 }
 
 /// The environment variable of a field.
-fn variable(field: &str) -> String {
+pub fn variable(field: &str) -> String {
     match field {
         "access.audit_file" => "REJOIN_AUDIT_FILE".to_owned(),
         _ => format!("REJOIN_{}", field.to_uppercase().replace('.', "_")),
@@ -93,13 +91,23 @@ fn read_variable(field: &str) -> Result<Option<String>, ConfigError> {
 }
 
 /// The value of a field, from the text of its variable.
-fn parse(field: &str, text: &str) -> Result<Value, ConfigError> {
+fn parse(field: &str, text: &str, warnings: &mut Vec<String>) -> Result<Value, ConfigError> {
     let member = |(node, peer): (String, String)| {
         Map::from([("node".to_owned(), node), ("peer".to_owned(), peer)])
     };
     Ok(match field {
         "members" => Vec::from_iter(pairs(field, text)?.into_iter().map(member)).into(),
-        "routes" => Map::<String, String>::from_iter(pairs(field, text)?).into(),
+        "routes" => {
+            let mut routes = Map::<String, String>::new();
+            for (node, address) in pairs(field, text)? {
+                if routes.insert(node.clone(), address).is_some() {
+                    warnings.push(format!(
+                        "REJOIN_ROUTES names {node} twice; the last address is used"
+                    ));
+                }
+            }
+            routes.into()
+        }
         _ if LISTS.contains(&field) => Vec::from_iter(items(text)).into(),
         _ => text.into(),
     })

@@ -1,0 +1,77 @@
+//! The defaults that follow the cores, the memory and the disk that a node is given.
+//!
+//! Invariant: a number that the operator has chosen is not lowered here, except to `THREADS_MAX`.
+
+use rejoin_system::platform;
+use std::sync::OnceLock;
+
+/// The most shards, and the most guest threads.
+pub const THREADS_MAX: usize = 64;
+/// Of a memory limit, each thread of a pool is given this much: twice what a guest's memory grows to by default.
+const MEMORY_PER_THREAD: u64 = 512 * 1024 * 1024;
+/// A small limit still allows two threads, so that one long call does not hold up all others.
+const THREADS_MIN: u64 = 2;
+
+/// What a container or a service manager leaves to this process.
+#[derive(Debug, Clone, Copy)]
+pub struct ProcessLimits {
+    cores: usize,
+    memory_bytes: Option<u64>,
+}
+
+impl ProcessLimits {
+    /// Read once: a limit can change while a node runs, and all its parts must count the same shards.
+    pub fn get() -> Self {
+        static LIMITS: OnceLock<ProcessLimits> = OnceLock::new();
+        *LIMITS.get_or_init(|| Self {
+            // This heeds the CPU quota of the control group.
+            cores: std::thread::available_parallelism().map_or(1, usize::from),
+            memory_bytes: platform::memory_limit(),
+        })
+    }
+
+    /// The number of shards for this setting. By default one core is left to syncs, plugins and the kernel.
+    pub fn shards(self, setting: u16) -> usize {
+        self.threads(setting, self.cores.saturating_sub(1).max(1))
+    }
+
+    /// The number of guest threads for this setting.
+    pub fn guest_threads(self, setting: u16) -> usize {
+        self.threads(setting, self.cores)
+    }
+
+    fn threads(self, setting: u16, by_cores: usize) -> usize {
+        let threads = match (setting, self.memory_bytes) {
+            (0, None) => by_cores,
+            (0, Some(bytes)) => by_cores.min((bytes / MEMORY_PER_THREAD).max(THREADS_MIN) as usize),
+            (setting, _) => setting.into(),
+        };
+        threads.min(THREADS_MAX)
+    }
+}
+
+/// The bytes of hints that each shard may keep, so that all hints leave half of the disk to the node's own replicas.
+pub fn hint_bytes_per_shard(disk_bytes: u64, shards: u16) -> usize {
+    usize::try_from(disk_bytes / 2 / u64::from(shards.max(1))).unwrap_or(usize::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_pools_fit_the_memory_limit_of_a_large_host() {
+        let pools = |cores, mib: Option<u64>, setting| {
+            let limits = ProcessLimits {
+                cores,
+                memory_bytes: mib.map(|mib| mib << 20),
+            };
+            (limits.shards(setting), limits.guest_threads(setting))
+        };
+        assert_eq!(pools(64, None, 0), (63, 64));
+        assert_eq!(pools(64, Some(4096), 0), (8, 8));
+        assert_eq!(pools(64, Some(100), 0), (2, 2));
+        assert_eq!(pools(1, Some(4096), 0), (1, 1));
+        assert_eq!(pools(64, Some(100), 20), (20, 20));
+    }
+}
