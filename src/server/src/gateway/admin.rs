@@ -4,7 +4,7 @@
 //!
 //! Invariant: a plugin's bytes pass through in chunks, and are never held here.
 
-use super::body::{self, BodyReader};
+use super::body::{BodyReader, not_text};
 use super::call::{Answered, GrpcCall, decoded, last};
 use super::json::{self, JSON};
 use super::problem::Problem;
@@ -12,7 +12,6 @@ use super::rpc::{self, MessageJson};
 use super::target::{Addressed, QueryString};
 use crate::reason::Reason;
 use crate::status;
-use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
@@ -77,13 +76,11 @@ pub async fn describe_bucket(
 pub async fn create_bucket(
     call: GrpcCall,
     Addressed { bucket, .. }: Addressed,
-    body: Body,
+    body: BodyReader,
 ) -> Result<Response, Problem> {
-    let plugins = plugins(&call).await?.content.plugins;
-    let body = BodyReader::new(body, call.account());
     let request = async move {
         let text = body.whole(PROPERTIES_BYTES_MAX).await?;
-        let properties = Some(properties(&text, &plugins)?);
+        let properties = Some(properties(&text)?);
         Ok(proto::CreateBucketRequest {
             bucket,
             properties,
@@ -95,35 +92,23 @@ pub async fn create_bucket(
     Ok((StatusCode::CREATED, created).into_response())
 }
 
-fn properties(text: &[u8], plugins: &[proto::PluginStatus]) -> Result<proto::Properties, Status> {
-    let mut properties: Map<String, Value> = match text.trim_ascii() {
-        [] => Map::new(),
-        text => json::parse(text)?,
+fn properties(body: &[u8]) -> Result<proto::Properties, Status> {
+    let text = rejoin_system::text::decode(body).map_err(not_text)?;
+    let mut properties: Map<String, Value> = if text.trim_ascii().is_empty() {
+        Map::new()
+    } else {
+        serde_json::from_str(&text).map_err(json::bad_json)?
     };
     for name in PLUGIN_PROPERTIES {
         if let Some(binding) = properties.get_mut(name)
-            && let Some(reference) = binding.as_str()
+            && binding.is_string()
         {
-            *binding = json!({ "plugin": digest_of(reference, plugins)? });
+            *binding = json!({ "plugin": binding.take() });
         }
     }
     let properties = DynamicMessage::deserialize(rpc::descriptor("Properties"), properties);
     let properties = properties.map_err(json::bad_json)?;
     properties.transcode_to().map_err(status::broken)
-}
-
-fn digest_of<'a>(reference: &str, plugins: &'a [proto::PluginStatus]) -> Result<&'a str, Status> {
-    let meant = plugins.iter().find_map(|status| {
-        let digest = status.plugin.as_ref()?.digest.as_str();
-        let is_named = status.references.iter().any(|name| name == reference);
-        (is_named || digest == reference).then_some(digest)
-    });
-    meant.ok_or_else(|| {
-        let error = format!(
-            "there is no plugin {reference:?}; GET /v1/plugins lists them, and POST /v1/plugins uploads one"
-        );
-        status::missing(Reason::NoSuchPlugin, error)
-    })
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -149,16 +134,13 @@ pub async fn remove_bucket(
     Ok(respond("RemoveBucketResponse", asking.await?)?)
 }
 
-async fn plugins(call: &GrpcCall) -> Result<Answered<proto::ListPluginsResponse>, Status> {
-    call.ask("Plugins/List", proto::ListPluginsRequest {}).await
-}
-
 /// List the plugins
 #[utoipa::path(get, path = "/v1/plugins", tag = "plugins",
     responses((status = 200, description = "Those that concern the caller", body = ref("#/components/schemas/ListPluginsResponse"))),
 )]
 pub async fn list_plugins(call: GrpcCall) -> Result<Response, Problem> {
-    Ok(respond("ListPluginsResponse", plugins(&call).await?)?)
+    let asking = call.ask::<proto::ListPluginsResponse>("Plugins/List", proto::ListPluginsRequest {});
+    Ok(respond("ListPluginsResponse", asking.await?)?)
 }
 
 /// Upload a plugin
@@ -168,17 +150,16 @@ pub async fn list_plugins(call: GrpcCall) -> Result<Response, Problem> {
     request_body(content = String, content_type = "application/wasm", description = "The module, with its `Content-Length`"),
     responses((status = 200, description = "The plugin and its law check", body = ref("#/components/schemas/PushResponse"))),
 )]
-pub async fn push_plugin(call: GrpcCall, body: Body) -> Result<Response, Problem> {
-    let Some(size_bytes) = http_body::Body::size_hint(&body).exact() else {
+pub async fn push_plugin(call: GrpcCall, body: BodyReader) -> Result<Response, Problem> {
+    let Some(length) = body.length() else {
         let error = "send the plugin with a Content-Length, as `curl --data-binary @FILE` does";
         return Err(status::invalid(Reason::LengthRequired, error).into());
     };
     let start = Part::Start(proto::PushStart {
-        size_bytes,
+        size_bytes: length as u64,
         sha256: String::new(),
     });
-    let chunks = body.into_data_stream();
-    let chunks = chunks.map(|chunk| chunk.map(Part::Chunk).map_err(body::broken));
+    let chunks = body.chunks().map(|chunk| chunk.map(Part::Chunk));
     let parts = stream::iter([Ok(start)]).chain(chunks);
     let requests = parts.map(|part| part.map(|part| proto::PushRequest { part: Some(part) }));
     let Answered { headers, content } = call.open("Plugins/Upload", requests).await?;

@@ -1,24 +1,38 @@
-//! Many gets or puts in one HTTP request, as JSON lines in both directions.
+//! Many gets, puts or operations in one HTTP request: the requests, one JSON object on each line.
+//!
+//! `batch_replies` sends the replies and chooses the status.
 //!
 //! Invariant: a line that cannot be read ends the batch after all earlier lines are answered; no later line is taken up.
 
-use super::body::BodyReader;
-use super::call::{Answered, GrpcCall, decoded};
-use super::json::{self, AckJson, GetJson, PutJson, ack_number, decode_bytes, decode_token};
+use super::batch_replies::{BatchReply, LineNumbers, ReplyLine, respond};
+use super::body::{BodyLine, BodyReader};
+use super::call::GrpcCall;
+use super::json::{self, AckJson, ack_number, decode_bytes, decode_context};
 use super::problem::Problem;
-use super::streams::{self, FailureJson};
 use super::target::Addressed;
 use crate::reason::Reason;
 use crate::status;
-use axum::body::Body;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use rejoin_wire::proto::v1::{self as proto, batch_get_response, batch_put_response};
-use serde::{Deserialize, Serialize};
+use http::HeaderMap;
+use prost::Message;
+use rejoin_wire::proto::v1 as proto;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 use std::collections::HashMap;
 use tonic::Status;
 use utoipa::ToSchema;
+
+/// A line of a batch.
+trait RequestLine: DeserializeOwned + 'static {
+    const METHOD: &'static str;
+    type Request: Message + 'static;
+    type Reply: BatchReply;
+
+    fn into_request(self, bucket: String) -> Result<Self::Request, Status>;
+}
 
 /// A line of a batch of gets: one of `key` and `key_base64`.
 #[derive(Deserialize, ToSchema)]
@@ -28,6 +42,9 @@ struct GetLine {
     key_base64: Option<String>,
     r: Option<u32>,
     pr: Option<u32>,
+    /// In a bucket that has a type: the stored state instead of its view.
+    #[serde(default)]
+    raw: bool,
 }
 
 /// A line of a batch of puts: one of `key` and `key_base64`, and one of `value` and `value_base64`.
@@ -49,23 +66,34 @@ struct PutLine {
     pw: Option<u32>,
     dw: Option<u32>,
     ack: Option<AckJson>,
+    /// The same as the `Idempotency-Key` of a single put.
+    request_id: Option<String>,
+    request_id_base64: Option<String>,
+    #[serde(default)]
+    require_first_primary: bool,
 }
 
-/// The answer to one line.
-#[derive(Serialize, ToSchema)]
-struct ReplyLine {
-    /// The number of the request, from 0; blank lines do not count. Replies come in any order.
-    index: u64,
-    #[serde(flatten)]
-    outcome: LineOutcome,
-}
-
-#[derive(Serialize, ToSchema)]
-#[serde(untagged)]
-enum LineOutcome {
-    Got(GetJson),
-    Put(PutJson),
-    Failed(FailureJson),
+/// A line of a batch of operations: one of `key` and `key_base64`, and one of `operation` and `operation_base64`.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ApplyLine {
+    key: Option<String>,
+    key_base64: Option<String>,
+    /// The operation itself, as in `{"increment": 1}`.
+    #[schema(value_type = Option<Object>)]
+    operation: Option<Box<RawValue>>,
+    /// An operation that is not JSON.
+    operation_base64: Option<String>,
+    /// The same as the `Idempotency-Key` of a single operation.
+    request_id: Option<String>,
+    request_id_base64: Option<String>,
+    ttl_ms: Option<u64>,
+    w: Option<u32>,
+    pw: Option<u32>,
+    dw: Option<u32>,
+    ack: Option<AckJson>,
+    #[serde(default)]
+    require_first_primary: bool,
 }
 
 /// Get many keys
@@ -73,21 +101,13 @@ enum LineOutcome {
 /// Each line of the body is a request, each line of the answer a reply. A last line with `error` and no `index` ends a batch that failed.
 #[utoipa::path(post, path = "/v1/buckets/{bucket}/batch/get", operation_id = "batch_get", tag = "keys",
     request_body(content = GetLine, content_type = "application/x-ndjson"),
-    responses((status = 200, description = "A line for each request", body = ReplyLine, content_type = "application/x-ndjson")),
+    responses(
+        (status = 200, description = "A line for each request", body = ReplyLine, content_type = "application/x-ndjson"),
+        (status = 207, description = "The same, but no request succeeded", body = ReplyLine, content_type = "application/x-ndjson"),
+    ),
 )]
-pub async fn get(call: GrpcCall, addressed: Addressed, body: Body) -> Result<Response, Problem> {
-    let lines = BodyReader::new(body, call.account()).lines();
-    let requests = lines.map(move |line| get_request(&addressed.bucket, json::parse(&line?)?));
-    let Answered { headers, content } = call.open("Kv/BatchGet", requests).await?;
-    let replies = content.map(|message| {
-        let proto::BatchGetResponse { index, outcome } = decoded(message?)?;
-        let outcome = match outcome.ok_or_else(no_outcome)? {
-            batch_get_response::Outcome::Response(got) => LineOutcome::Got(got.into()),
-            batch_get_response::Outcome::Error(error) => failed(error),
-        };
-        Ok(ReplyLine { index, outcome })
-    });
-    Ok((headers, streams::lines(replies)).into_response())
+pub async fn get(call: GrpcCall, addressed: Addressed, asked: HeaderMap, body: BodyReader) -> Result<Response, Problem> {
+    run::<GetLine>(call, addressed, asked, body).await
 }
 
 /// Store many values
@@ -95,66 +115,126 @@ pub async fn get(call: GrpcCall, addressed: Addressed, body: Body) -> Result<Res
 /// The puts are independent, and made in any order. A put without a reply may be stored.
 #[utoipa::path(post, path = "/v1/buckets/{bucket}/batch/put", operation_id = "batch_put", tag = "keys",
     request_body(content = PutLine, content_type = "application/x-ndjson"),
-    responses((status = 200, description = "A line for each request", body = ReplyLine, content_type = "application/x-ndjson")),
+    responses(
+        (status = 200, description = "A line for each request", body = ReplyLine, content_type = "application/x-ndjson"),
+        (status = 207, description = "The same, but no request succeeded", body = ReplyLine, content_type = "application/x-ndjson"),
+    ),
 )]
-pub async fn put(call: GrpcCall, addressed: Addressed, body: Body) -> Result<Response, Problem> {
-    let lines = BodyReader::new(body, call.account()).lines();
-    let requests = lines.map(move |line| put_request(&addressed.bucket, json::parse(&line?)?));
-    let Answered { headers, content } = call.open("Kv/BatchPut", requests).await?;
-    let replies = content.map(|message| {
-        let proto::BatchPutResponse { index, outcome } = decoded(message?)?;
-        let outcome = match outcome.ok_or_else(no_outcome)? {
-            batch_put_response::Outcome::Response(put) => LineOutcome::Put(put.into()),
-            batch_put_response::Outcome::Error(error) => failed(error),
-        };
-        Ok(ReplyLine { index, outcome })
+pub async fn put(call: GrpcCall, addressed: Addressed, asked: HeaderMap, body: BodyReader) -> Result<Response, Problem> {
+    run::<PutLine>(call, addressed, asked, body).await
+}
+
+/// Apply many operations
+///
+/// The operations are independent, and applied in any order. One without a reply may have been applied.
+#[utoipa::path(post, path = "/v1/buckets/{bucket}/batch/apply", operation_id = "batch_apply", tag = "keys",
+    request_body(content = ApplyLine, content_type = "application/x-ndjson"),
+    responses(
+        (status = 200, description = "A line for each request", body = ReplyLine, content_type = "application/x-ndjson"),
+        (status = 207, description = "The same, but no request succeeded", body = ReplyLine, content_type = "application/x-ndjson"),
+    ),
+)]
+pub async fn apply(call: GrpcCall, addressed: Addressed, asked: HeaderMap, body: BodyReader) -> Result<Response, Problem> {
+    run::<ApplyLine>(call, addressed, asked, body).await
+}
+
+async fn run<L: RequestLine>(
+    call: GrpcCall,
+    Addressed { bucket, .. }: Addressed,
+    asked: HeaderMap,
+    body: BodyReader,
+) -> Result<Response, Problem> {
+    let numbers = LineNumbers::default();
+    let taken = numbers.clone();
+    let is_streamed = body.length().is_none();
+    let requests = body.lines().enumerate().map(move |(index, line)| {
+        let line = line?;
+        let request = parse::<L>(&line, &bucket)?;
+        taken.insert(index as u64, line.number);
+        Ok(request)
     });
-    Ok((headers, streams::lines(replies)).into_response())
+    let answered = call.open(L::METHOD, requests).await?;
+    respond::<L::Reply>(answered, numbers, &asked, is_streamed).await
 }
 
-fn get_request(bucket: &str, line: GetLine) -> Result<proto::GetRequest, Status> {
-    Ok(proto::GetRequest {
-        bucket: bucket.to_owned(),
-        key: required("key", line.key, line.key_base64)?,
-        r: line.r,
-        pr: line.pr,
-        with_siblings: false,
+fn parse<L: RequestLine>(line: &BodyLine, bucket: &str) -> Result<L::Request, Status> {
+    let parsed: L = json::parse_line(line.number, &line.text)?;
+    parsed.into_request(bucket.to_owned()).map_err(|error| {
+        let message = format!("line {}: {}", line.number, error.message());
+        let reason = Reason::from_name(&status::of_item(&error).reason);
+        status::invalid(reason.unwrap_or(Reason::BadJson), message)
     })
 }
 
-fn put_request(bucket: &str, line: PutLine) -> Result<proto::PutRequest, Status> {
-    Ok(proto::PutRequest {
-        bucket: bucket.to_owned(),
-        key: required("key", line.key, line.key_base64)?,
-        value: required("value", line.value, line.value_base64)?,
-        context: decode_token(line.context, Reason::BadContext)?,
-        content_type: line.content_type,
-        metadata: line.metadata,
-        ttl_ms: line.ttl_ms,
-        expires_at_ms: None,
-        w: line.w,
-        pw: line.pw,
-        dw: line.dw,
-        ack: ack_number(line.ack),
-        condition: proto::Condition::Unspecified.into(),
-    })
+impl RequestLine for GetLine {
+    const METHOD: &'static str = "Kv/BatchGet";
+    type Request = proto::GetRequest;
+    type Reply = proto::BatchGetResponse;
+
+    fn into_request(self, bucket: String) -> Result<proto::GetRequest, Status> {
+        Ok(proto::GetRequest {
+            bucket,
+            key: required("key", self.key, self.key_base64)?,
+            r: self.r,
+            pr: self.pr,
+            with_siblings: false,
+            raw: self.raw,
+        })
+    }
+}
+
+impl RequestLine for PutLine {
+    const METHOD: &'static str = "Kv/BatchPut";
+    type Request = proto::PutRequest;
+    type Reply = proto::BatchPutResponse;
+
+    fn into_request(self, bucket: String) -> Result<proto::PutRequest, Status> {
+        let request_id = decode_bytes("request_id", self.request_id, self.request_id_base64)?;
+        Ok(proto::PutRequest {
+            bucket,
+            key: required("key", self.key, self.key_base64)?,
+            value: required("value", self.value, self.value_base64)?,
+            context: decode_context(&self.context)?,
+            content_type: self.content_type,
+            metadata: self.metadata,
+            ttl_ms: self.ttl_ms,
+            expires_at_ms: None,
+            w: self.w,
+            pw: self.pw,
+            dw: self.dw,
+            ack: ack_number(self.ack),
+            condition: proto::Condition::Unspecified.into(),
+            request_id: request_id.unwrap_or_default(),
+            require_first_primary: self.require_first_primary,
+        })
+    }
+}
+
+impl RequestLine for ApplyLine {
+    const METHOD: &'static str = "Kv/BatchApply";
+    type Request = proto::ApplyRequest;
+    type Reply = proto::BatchApplyResponse;
+
+    fn into_request(self, bucket: String) -> Result<proto::ApplyRequest, Status> {
+        // The text as it was sent, so that no number is rounded.
+        let operation = self.operation.map(|json| json.get().to_owned());
+        let request_id = decode_bytes("request_id", self.request_id, self.request_id_base64)?;
+        Ok(proto::ApplyRequest {
+            bucket,
+            key: required("key", self.key, self.key_base64)?,
+            operation: required("operation", operation, self.operation_base64)?,
+            request_id: request_id.unwrap_or_default(),
+            ttl_ms: self.ttl_ms,
+            w: self.w,
+            pw: self.pw,
+            dw: self.dw,
+            ack: ack_number(self.ack),
+            require_first_primary: self.require_first_primary,
+        })
+    }
 }
 
 fn required(name: &str, text: Option<String>, base64: Option<String>) -> Result<Bytes, Status> {
-    let missing = || {
-        status::invalid(
-            Reason::BadBytes,
-            format!("give `{name}` or `{name}_base64`"),
-        )
-    };
+    let missing = || status::invalid(Reason::BadBytes, format!("give `{name}` or `{name}_base64`"));
     decode_bytes(name, text, base64)?.ok_or_else(missing)
-}
-
-fn failed(error: proto::ItemError) -> LineOutcome {
-    let error = error.into();
-    LineOutcome::Failed(FailureJson { error })
-}
-
-fn no_outcome() -> Status {
-    status::broken("a reply of the batch has no outcome")
 }

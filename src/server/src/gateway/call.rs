@@ -5,10 +5,11 @@
 //! Invariant: a request message is produced only when its service asks for it, which is after the caller was authenticated. So a
 //! handler that reads the HTTP body inside that future reads no byte of a stranger.
 
-use super::metadata::{passed_in, passed_out};
+use super::metadata::{passed_in, passed_out, set_timeout, timeout_of};
 use super::problem::Problem;
-use crate::admission::budget::ConnectionBudget;
 use crate::admission::connection::Arrived;
+use crate::admission::pauses::Arrival;
+use crate::reason::{Outcome, Reason};
 use crate::status;
 use axum::extract::FromRequestParts;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
@@ -18,10 +19,11 @@ use http::request::Parts;
 use http_body::Frame;
 use http_body_util::StreamBody;
 use prost::Message;
-use rejoin_core::limits::GET_BYTES_MAX;
+use rejoin_core::limits::{DEADLINE_DEFAULT_MS, GET_BYTES_MAX};
 use std::convert::Infallible;
 use std::future::ready;
 use std::sync::Arc;
+use std::time::Duration;
 use tonic::body::Body;
 use tonic::codec::{DecodeBuf, Decoder};
 use tonic::{Code, Status, Streaming};
@@ -35,6 +37,8 @@ pub type Backend = BoxCloneSyncService<http::Request<Body>, http::Response<Body>
 pub struct GrpcCall {
     backend: Backend,
     arrived: Arrived,
+    arrival: Arrival,
+    timeout: Option<Duration>,
     headers: HeaderMap,
 }
 
@@ -42,6 +46,15 @@ pub struct GrpcCall {
 pub struct Answered<T> {
     pub headers: HeaderMap,
     pub content: T,
+}
+
+impl<T> Answered<T> {
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Answered<U> {
+        Answered {
+            headers: self.headers,
+            content: convert(self.content),
+        }
+    }
 }
 
 /// Encoded messages; an error is the last item.
@@ -53,18 +66,37 @@ impl FromRequestParts<Backend> for GrpcCall {
     async fn from_request_parts(parts: &mut Parts, backend: &Backend) -> Result<Self, Problem> {
         let headers = passed_in(&parts.headers)?;
         let arrived = parts.extensions.get::<Arrived>().cloned();
+        let arrived = arrived.ok_or_else(status::uncounted)?;
         Ok(Self {
             backend: backend.clone(),
-            arrived: arrived.ok_or_else(status::uncounted)?,
+            arrival: Arc::clone(&arrived.delay).arrival(),
+            arrived,
+            timeout: timeout_of(&parts.headers)?,
             headers,
         })
     }
 }
 
 impl GrpcCall {
-    /// The budget of the request's connection.
-    pub fn account(&self) -> Arc<ConnectionBudget> {
-        Arc::clone(&self.arrived.account)
+    /// Makes a read that prepares a write, and takes the time that has passed from the deadline of that write.
+    pub async fn read_before_write<P: Message + Default>(
+        &mut self,
+        method: &str,
+        request: impl Message + 'static,
+    ) -> Result<P, Status> {
+        let answered = self.ask(method, request).await.map_err(not_stored)?;
+        let left = match self.timeout {
+            Some(timeout) => timeout.saturating_sub(self.arrival.earliest().elapsed()),
+            None => Duration::from_millis(DEADLINE_DEFAULT_MS).saturating_sub(self.arrival.paused()),
+        };
+        if left.as_millis() == 0 {
+            let error = "the deadline passed before the write began";
+            return Err(status::expired(error, Some(Outcome::NotStored)));
+        }
+        if self.timeout.is_some() {
+            set_timeout(&mut self.headers, left);
+        }
+        Ok(answered.content)
     }
 
     /// Calls a unary method, named as in `Kv/Get`, with a message that is already there.
@@ -111,6 +143,19 @@ impl GrpcCall {
             headers: passed_out(&parts.headers),
             content: messages.boxed(),
         })
+    }
+}
+
+/// The error of a read has no outcome, but the write that waited for it needs one.
+fn not_stored(error: Status) -> Status {
+    let item = status::of_item(&error);
+    match Reason::from_name(&item.reason) {
+        Some(reason) if item.outcome != Outcome::NotStored.as_str() => {
+            let mut refusal = status::new(error.code(), reason, Some(Outcome::NotStored), item.message);
+            *refusal.metadata_mut() = error.metadata().clone();
+            refusal
+        }
+        _ => error,
     }
 }
 

@@ -19,6 +19,8 @@ use tonic::Status;
 use utoipa::ToSchema;
 
 pub const JSON: &str = "application/json";
+/// The media type of a result with its context and all its values.
+pub const RESULT_JSON: &str = "application/vnd.rejoin+json";
 
 /// A JSON response that ends in a line break, for terminals.
 pub fn respond(content_type: &'static str, content: &impl Serialize) -> Response {
@@ -30,9 +32,21 @@ pub fn line(content: &impl Serialize) -> String {
     serde_json::to_string(content).expect("our own types have a JSON form") + "\n"
 }
 
-/// Parses a request's JSON.
-pub fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, Status> {
-    serde_json::from_slice(text).map_err(bad_json)
+/// Parses a line of a batch.
+pub fn parse_line<T: DeserializeOwned>(number: usize, text: &str) -> Result<T, Status> {
+    serde_json::from_str(text).map_err(|error| {
+        let message = error.to_string();
+        // The parser has seen only this line, so its own position always says line 1.
+        let position = format!(" at line {} column {}", error.line(), error.column());
+        let cause = message.strip_suffix(&position).unwrap_or(&message);
+        let advice = if error.is_data() {
+            "see /v1/openapi.json"
+        } else {
+            "write one JSON object on each line, and with curl use --data-binary, which keeps line breaks"
+        };
+        let error = format!("line {number}, column {}: {cause}; {advice}", error.column());
+        status::invalid(Reason::BadJson, error)
+    })
 }
 
 pub fn bad_json(error: serde_json::Error) -> Status {
@@ -40,12 +54,19 @@ pub fn bad_json(error: serde_json::Error) -> Status {
     status::invalid(Reason::BadJson, error)
 }
 
-/// Whether the header `Accept` names a media type.
+/// Whether the header `Accept` names a media type, and does not exclude it with `q=0`.
 pub fn accepts(headers: &HeaderMap, media_type: &str) -> bool {
+    let is_zero_weight = |parameter: &str| {
+        let (name, weight) = parameter.split_once('=').unwrap_or_default();
+        name.eq_ignore_ascii_case("q") && weight.parse() == Ok(0.0_f32)
+    };
     let values = headers.get_all(header::ACCEPT).iter();
-    let ranges = values.flat_map(|value| value.to_str().unwrap_or_default().split(','));
-    let mut types = ranges.filter_map(|range| range.split(';').next());
-    types.any(|name| name.trim().eq_ignore_ascii_case(media_type))
+    let mut ranges = values.flat_map(|value| value.to_str().unwrap_or_default().split(','));
+    ranges.any(|range| {
+        let mut parts = range.split(';').map(str::trim);
+        let name = parts.next().unwrap_or_default();
+        name.eq_ignore_ascii_case(media_type) && !parts.any(is_zero_weight)
+    })
 }
 
 /// A context, page token or position, in a form that fits a header and a URL: base64url without padding.
@@ -59,6 +80,20 @@ pub fn decode_token(text: impl AsRef<[u8]>, reason: Reason) -> Result<Bytes, Sta
         "this is not what the node sent; pass it back unchanged, as base64url without padding";
     let token = URL_SAFE_NO_PAD.decode(text);
     Ok(token.map_err(|_| status::invalid(reason, error))?.into())
+}
+
+/// A context in any spelling that Rejoin prints: base64url, the base64 of `/v1/rpc`, or the command line's hexadecimal.
+pub fn decode_context(text: &str) -> Result<Bytes, Status> {
+    // The first byte is a small format number, which base64 never writes as `0`.
+    if text.starts_with('0')
+        && let Ok(context) = hex::decode(text)
+    {
+        return Ok(context.into());
+    }
+    match STANDARD.decode(text) {
+        Ok(context) => Ok(context.into()),
+        Err(_) => decode_token(text, Reason::BadContext),
+    }
 }
 
 /// The bytes of a field that is given as `name` or as `name_base64`; none if neither is.
@@ -170,6 +205,9 @@ pub struct GetJson {
     context: String,
     #[serde(flatten)]
     resolved: ResolvedJson,
+    /// Present if the value is the view of a data type.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    is_view: Option<bool>,
 }
 
 impl From<proto::GetResponse> for GetJson {
@@ -178,6 +216,7 @@ impl From<proto::GetResponse> for GetJson {
             values: got.values.into_iter().map(ValueJson::from).collect(),
             context: encode_token(&got.context),
             resolved: got.resolved.into(),
+            is_view: got.is_view.then_some(true),
         }
     }
 }
@@ -196,6 +235,9 @@ pub struct PutJson {
     merged: Option<ValueJson>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    /// Present if the request id was known, and nothing new was stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replayed: Option<bool>,
 }
 
 impl From<proto::PutResponse> for PutJson {
@@ -206,6 +248,32 @@ impl From<proto::PutResponse> for PutJson {
             resolved: put.resolved.into(),
             merged: put.merged.map(ValueJson::from),
             warnings: put.warnings,
+            replayed: put.replayed.then_some(true),
+        }
+    }
+}
+
+/// The result of an operation.
+#[derive(Serialize, ToSchema)]
+pub struct ApplyJson {
+    /// The view after the operation; missing if the caller may not read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    view: Option<ValueJson>,
+    /// For a delete of what the view shows; empty if the caller may not read.
+    context: String,
+    /// The request id was known, and nothing new was applied.
+    replayed: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+impl From<proto::ApplyResponse> for ApplyJson {
+    fn from(applied: proto::ApplyResponse) -> Self {
+        Self {
+            view: applied.view.map(ValueJson::from),
+            context: encode_token(&applied.context),
+            replayed: applied.replayed,
+            warnings: applied.warnings,
         }
     }
 }

@@ -6,10 +6,11 @@ use crate::reason::Reason;
 use crate::status;
 use http::header::{self, HeaderMap, HeaderValue};
 use rejoin_system::units::parse_duration;
+use std::time::Duration;
 use tonic::Status;
 
 /// The headers of a request that mean the same in gRPC.
-const PASSED_IN: [&str; 5] = [
+pub const PASSED_IN: [&str; 5] = [
     "authorization",
     "rejoin-trace",
     "traceparent",
@@ -21,14 +22,14 @@ const PASSED_OUT: [&str; 2] = ["rejoin-trace", "x-request-id"];
 /// The request's deadline, as a duration.
 pub const TIMEOUT: &str = "rejoin-timeout";
 /// gRPC writes a timeout with at most eight digits.
-const TIMEOUT_MS_MAX: u128 = 99_999_999;
+const TIMEOUT_MAX: Duration = Duration::from_millis(99_999_999);
 
 /// The headers of the gRPC call for an HTTP request.
 pub fn passed_in(asked: &HeaderMap) -> Result<HeaderMap, Status> {
     let mut headers = only(asked, &PASSED_IN);
     headers.insert(header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-    if let Some(timeout) = asked.get(TIMEOUT) {
-        headers.insert("grpc-timeout", grpc_timeout(timeout)?);
+    if let Some(timeout) = timeout_of(asked)? {
+        set_timeout(&mut headers, timeout);
     }
     Ok(headers)
 }
@@ -45,9 +46,18 @@ fn only(headers: &HeaderMap, names: &[&str]) -> HeaderMap {
         .collect()
 }
 
-fn grpc_timeout(timeout: &HeaderValue) -> Result<HeaderValue, Status> {
-    let timeout = parse_duration(&String::from_utf8_lossy(timeout.as_bytes()));
+/// The timeout that a request asks for.
+pub fn timeout_of(asked: &HeaderMap) -> Result<Option<Duration>, Status> {
+    let Some(header) = asked.get(TIMEOUT) else {
+        return Ok(None);
+    };
+    let timeout = parse_duration(&String::from_utf8_lossy(header.as_bytes()));
     let timeout = timeout.map_err(|error| status::invalid(Reason::BadDeadline, error))?;
-    let header = format!("{}m", timeout.as_millis().min(TIMEOUT_MS_MAX));
-    Ok(header.parse().expect("digits and a letter"))
+    Ok(Some(timeout.min(TIMEOUT_MAX)))
+}
+
+/// Sets the timeout of a gRPC call.
+pub fn set_timeout(headers: &mut HeaderMap, timeout: Duration) {
+    let value = HeaderValue::try_from(format!("{}m", timeout.as_millis()));
+    headers.insert("grpc-timeout", value.expect("digits and a letter"));
 }

@@ -6,15 +6,22 @@
 //! Invariant: whatever an HTTP request reads or changes, it does through the admission layers that a gRPC request passes.
 
 mod admin;
+mod apply;
 mod batch;
+mod batch_replies;
 mod body;
 mod call;
 mod console;
+mod entity_tag;
+mod headers;
+mod ignored;
 mod json;
 mod keys;
+mod listing;
 mod metadata;
 mod openapi;
-mod origins;
+pub mod origins;
+mod preconditions;
 mod problem;
 mod routes;
 mod rpc;
@@ -34,6 +41,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use call::Backend;
 use futures_util::future::{BoxFuture, Either};
+use http::StatusCode;
 use http::header::{self, HeaderName, HeaderValue};
 use problem::Problem;
 use std::convert::Infallible;
@@ -51,6 +59,9 @@ const API_HEADERS: [(&str, &str); 4] = [
     ("cross-origin-resource-policy", "same-origin"),
     ("x-content-type-options", "nosniff"),
 ];
+
+/// The shortest pause that `Retry-After` can name. Overload and a shortage of replicas usually pass sooner.
+const RETRY_AFTER_SECONDS: u32 = 1;
 
 /// The outermost layer of the client listener.
 #[derive(Clone)]
@@ -109,7 +120,14 @@ where
             return Either::Left(self.grpc.call(request));
         }
         let answering = self.others.call(request);
-        Either::Right(Box::pin(async { Ok(answering.await?.map(Body::new)) }))
+        Either::Right(Box::pin(async {
+            let mut response = answering.await?;
+            // The router adds a length of 0, which a cache would take for that of its stored value.
+            if matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED) {
+                response.headers_mut().remove(header::CONTENT_LENGTH);
+            }
+            Ok(response.map(Body::new))
+        }))
     }
 }
 
@@ -132,6 +150,9 @@ async fn finish(request: Request, next: Next) -> Response {
             HeaderValue::from_static(value),
         );
         response.headers_mut().insert(name, value);
+    }
+    if matches!(response.status(), StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
+        response.headers_mut().insert(header::RETRY_AFTER, RETRY_AFTER_SECONDS.into());
     }
     let counted = count_response(response.map(Body::new), &arrived.account, open).await;
     counted.into_response()

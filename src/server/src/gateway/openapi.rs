@@ -57,8 +57,14 @@ fn completed(route: &str, mut item: Value) -> (String, Value) {
     let operations = item.as_object_mut().into_iter().flat_map(Map::values_mut);
     for operation in operations {
         let content = json!({ PROBLEM_JSON: { "schema": reference("Problem") } });
+        let pause = json!({ "description": "With 429 and 503: seconds to wait", "schema": { "type": "integer" } });
         operation["responses"]["default"] =
-            json!({ "description": "A failure", "content": content });
+            json!({ "description": "A failure", "headers": { "Retry-After": pause }, "content": content });
+        // A batch in which every request failed keeps its lines.
+        if let Some(lines) = operation["responses"].get("207") {
+            let lines = lines["content"][JSON_LINES].clone();
+            operation["responses"]["default"]["content"][JSON_LINES] = lines;
+        }
     }
     let bucket = json!({ "type": "string", "pattern": "^[a-z0-9._-]{1,64}$" });
     let in_path = [

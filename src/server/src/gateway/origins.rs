@@ -50,6 +50,7 @@ fn check(node: &Node, request: &Request) -> Result<(), Status> {
     };
     let host = request.uri().authority().map(|host| host.as_str().into());
     let host = host.or_else(|| text(header::HOST)).unwrap_or_default();
+    let host = host.to_ascii_lowercase();
     // No browser speaks HTTP/2 without TLS.
     let may_be_browser = request.version() < http::Version::HTTP_2;
     if may_be_browser && is_open(node) && !is_known_host(node, &host) {
@@ -59,6 +60,7 @@ fn check(node: &Node, request: &Request) -> Result<(), Status> {
         return Err(status::forbidden(Reason::ForeignHost, error));
     }
     if let Some(origin) = text(header::ORIGIN)
+        && !is_same_origin(request)
         && !is_allowed(node, &origin, &host)
     {
         let error =
@@ -68,13 +70,21 @@ fn check(node: &Node, request: &Request) -> Result<(), Status> {
     Ok(())
 }
 
+/// Whether the browser itself says that the page is one of this address, which holds even if a proxy has rewritten `Host`.
+///
+/// No page can set this header, and browsers send it only to HTTPS and loopback names, which DNS rebinding cannot use.
+fn is_same_origin(request: &Request) -> bool {
+    let site = request.headers().get("sec-fetch-site");
+    site.is_some_and(|site| site == "same-origin")
+}
+
 /// Whether nothing but its address protects the node. A page could then point its own name at that address (DNS rebinding).
 fn is_open(node: &Node) -> bool {
     !node.access.is_guarded() && node.transport.clients().is_none()
 }
 
 fn is_known_host(node: &Node, host: &str) -> bool {
-    let is_listed = |origin: &String| authority_of(origin) == Some(host);
+    let is_listed = |origin: &String| authority_of(origin).is_some_and(|listed| listed.eq_ignore_ascii_case(host));
     host.is_empty() // No browser omits it.
         || is_address(host)
         || is_member(node, host)
@@ -82,10 +92,12 @@ fn is_known_host(node: &Node, host: &str) -> bool {
 }
 
 /// Whether no DNS server has a say in what a host is.
-fn is_address(host: &str) -> bool {
+pub fn is_address(host: &str) -> bool {
     host.parse::<Authority>().is_ok_and(|authority| {
         let name = authority.host().trim_matches(['[', ']']);
-        name == "localhost" || name.parse::<IpAddr>().is_ok()
+        let name = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
+        // Browsers resolve every name below `localhost` to loopback (RFC 6761, 6.3).
+        name == "localhost" || name.ends_with(".localhost") || name.parse::<IpAddr>().is_ok()
     })
 }
 
@@ -103,7 +115,7 @@ fn is_member(node: &Node, authority: &str) -> bool {
     let (snapshot, wanted) = (node.snapshot(), numeric(authority));
     let members = snapshot.placement.nodes();
     let mut facts = members.iter().filter_map(|id| snapshot.catalog.node(id));
-    facts.any(|facts| numeric(&facts.client_address) == wanted)
+    facts.any(|facts| numeric(&facts.client_address).eq_ignore_ascii_case(&wanted))
 }
 
 fn authority_of(origin: &str) -> Option<&str> {

@@ -47,6 +47,10 @@ impl Problem {
         self.headers.extend(headers);
         self
     }
+
+    pub fn status(&self) -> StatusCode {
+        StatusCode::from_u16(self.status).expect("it was a status")
+    }
 }
 
 impl From<Status> for Problem {
@@ -79,7 +83,7 @@ impl From<ItemError> for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(mut self) -> Response {
-        let status = StatusCode::from_u16(self.status).expect("it was a status");
+        let status = self.status();
         let mut headers = std::mem::take(&mut *self.headers);
         if status == StatusCode::UNAUTHORIZED {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
@@ -91,11 +95,12 @@ impl IntoResponse for Problem {
 fn http_status(code: Code, reason: &str) -> StatusCode {
     match (code, Reason::from_name(reason)) {
         (_, Some(Reason::ConditionFailed)) => StatusCode::PRECONDITION_FAILED,
-        (_, Some(Reason::RefusedByValidator)) => StatusCode::UNPROCESSABLE_ENTITY,
+        (_, Some(Reason::RefusedByValidator | Reason::RequestIdReused)) => StatusCode::UNPROCESSABLE_ENTITY,
         (_, Some(Reason::DiskFull)) => StatusCode::INSUFFICIENT_STORAGE,
-        (_, Some(Reason::ObjectTooLarge)) => StatusCode::CONFLICT,
+        (_, Some(Reason::ObjectTooLarge | Reason::KeyFull)) => StatusCode::CONFLICT,
         (_, Some(Reason::WrongHttpMethod)) => StatusCode::METHOD_NOT_ALLOWED,
         (_, Some(Reason::LengthRequired)) => StatusCode::LENGTH_REQUIRED,
+        (_, Some(Reason::UnsupportedBody)) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         (Code::InvalidArgument, _) => StatusCode::BAD_REQUEST,
         (Code::Unauthenticated, _) => StatusCode::UNAUTHORIZED,
         (Code::PermissionDenied, _) => StatusCode::FORBIDDEN,

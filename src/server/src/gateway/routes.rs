@@ -3,25 +3,31 @@
 //! Invariant: the router and the OpenAPI document are made from this one list.
 
 use super::call::Backend;
-use super::{admin, batch, keys, rpc, watch};
+use super::ignored::{warning, warning_for};
+use super::{admin, apply, batch, keys, listing, rpc, watch};
+use axum::routing::post;
+use serde_json::json;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 /// The routes of the API, each with its description.
 pub fn api() -> OpenApiRouter<Backend> {
-    OpenApiRouter::new()
-        .routes(routes!(keys::get, keys::put, keys::delete))
-        .routes(routes!(keys::list))
-        .routes(routes!(batch::get))
-        .routes(routes!(batch::put))
-        .routes(routes!(watch::watch))
-        .routes(routes!(admin::list_buckets))
-        .routes(routes!(
-            admin::describe_bucket,
-            admin::create_bucket,
-            admin::remove_bucket
-        ))
-        .routes(routes!(admin::list_plugins, admin::push_plugin))
-        .routes(routes!(admin::status))
-        .route("/v1/rpc/{service}/{method}", axum::routing::post(rpc::call))
+    let paths = [
+        routes!(keys::get, keys::put, apply::apply, keys::delete),
+        routes!(listing::list),
+        routes!(batch::get),
+        routes!(batch::put),
+        routes!(batch::apply),
+        routes!(watch::watch),
+        routes!(admin::list_buckets),
+        routes!(admin::describe_bucket, admin::create_bucket, admin::remove_bucket),
+        routes!(admin::list_plugins, admin::push_plugin),
+        routes!(admin::status),
+    ];
+    let rpc = warning_for(json!({ "post": { "requestBody": {} } }), post(rpc::call));
+    paths
+        .into_iter()
+        .map(warning)
+        .fold(OpenApiRouter::new(), OpenApiRouter::routes)
+        .route("/v1/rpc/{service}/{method}", rpc)
 }

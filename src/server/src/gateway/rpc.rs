@@ -4,14 +4,13 @@
 //!
 //! Invariant: a method that is added to `proto/rejoin/v1` is served here, and described in the OpenAPI document, without further code.
 
-use super::body::{BodyReader, JSON_BYTES_MAX};
+use super::body::{BodyReader, JSON_BYTES_MAX, not_text};
 use super::call::{Answered, GrpcCall, last};
 use super::json::{self, JSON};
 use super::problem::Problem;
 use super::streams::{self, EVENT_STREAM};
 use crate::reason::Reason;
 use crate::status;
-use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -74,11 +73,12 @@ impl Serialize for MessageJson {
 }
 
 /// Parses a message; an empty body is an empty message.
-pub fn parse(descriptor: MessageDescriptor, text: &[u8]) -> Result<DynamicMessage, Status> {
+fn parse(descriptor: MessageDescriptor, body: &[u8]) -> Result<DynamicMessage, Status> {
+    let text = rejoin_system::text::decode(body).map_err(not_text)?;
     if text.trim_ascii().is_empty() {
         return Ok(DynamicMessage::new(descriptor));
     }
-    let mut reader = serde_json::Deserializer::from_slice(text);
+    let mut reader = serde_json::Deserializer::from_str(&text);
     let message = DynamicMessage::deserialize(descriptor, &mut reader);
     let whole = message.and_then(|message| reader.end().map(|()| message));
     whole.map_err(json::bad_json)
@@ -88,14 +88,14 @@ pub async fn call(
     call: GrpcCall,
     uri: Uri,
     asked: HeaderMap,
-    body: Body,
+    body: BodyReader,
 ) -> Result<Response, Problem> {
     let wanted = uri.path().strip_prefix(PREFIX).unwrap_or_default();
     let Some((name, method)) = methods().find(|(name, _)| name == wanted) else {
         let error = "no such method takes one JSON message; /v1/openapi.json lists those that do";
         return Err(status::missing(Reason::NoSuchMethod, error).into());
     };
-    let (body, input) = (BodyReader::new(body, call.account()), method.input());
+    let input = method.input();
     let request = stream::once(async { parse(input, &body.whole(JSON_BYTES_MAX).await?) });
     let Answered { headers, content } = call.open(&name, request).await?;
     let output = method.output();

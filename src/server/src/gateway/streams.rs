@@ -12,15 +12,16 @@ use http::header;
 use serde::Serialize;
 use std::convert::Infallible;
 use tonic::Status;
-use utoipa::ToSchema;
 
 pub const JSON_LINES: &str = "application/x-ndjson";
 pub const EVENT_STREAM: &str = "text/event-stream";
+/// Tells nginx, and proxies that follow it, to pass each item on at once instead of filling a buffer.
+const UNBUFFERED: [(&str, &str); 1] = [("x-accel-buffering", "no")];
 
 /// The last line of a stream that has failed.
-#[derive(Serialize, ToSchema)]
-pub struct FailureJson {
-    pub error: Problem,
+#[derive(Serialize)]
+struct FailureJson {
+    error: Problem,
 }
 
 /// One line for each item.
@@ -36,16 +37,14 @@ pub fn lines(
         })
     });
     let content_type = [(header::CONTENT_TYPE, JSON_LINES)];
-    (content_type, Body::from_stream(lines)).into_response()
+    (content_type, UNBUFFERED, Body::from_stream(lines)).into_response()
 }
 
 /// The events, with a comment every 15 s: it keeps proxies from closing the stream, and finds out that a client is gone.
 pub fn events(events: impl Stream<Item = Result<Event, Status>> + Send + 'static) -> Response {
     let failure = |status| event(&Problem::from(status)).event("error");
     let events = events.map(move |event| Ok::<_, Infallible>(event.unwrap_or_else(failure)));
-    Sse::new(events)
-        .keep_alive(KeepAlive::new())
-        .into_response()
+    (UNBUFFERED, Sse::new(events).keep_alive(KeepAlive::new())).into_response()
 }
 
 /// An event whose data is JSON.

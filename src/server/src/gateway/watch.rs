@@ -3,17 +3,28 @@
 //! Invariant: the id of an event is its position, so a browser's `EventSource` resumes where it was cut off.
 
 use super::call::{Answered, GrpcCall, decoded};
-use super::json::{KeyJson, decode_token, encode_token};
+use super::json::{KeyJson, decode_bytes, decode_token, encode_token};
 use super::problem::Problem;
 use super::streams;
-use super::target::Addressed;
+use super::target::{Addressed, QueryString};
 use crate::reason::Reason;
 use axum::response::sse::Event;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::{StreamExt as _, stream};
 use http::header::{HeaderMap, HeaderValue};
 use rejoin_wire::proto::v1::{self as proto, watch_response};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use utoipa::IntoParams;
+
+/// Unknown parameters only get a warning: `EventSource` polyfills add their own.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct WatchQuery {
+    /// Only changes of keys that begin with it.
+    prefix: Option<String>,
+    /// A prefix that is not text.
+    prefix_base64: Option<String>,
+}
 
 /// The data of an event `changed`.
 #[derive(Serialize)]
@@ -30,17 +41,19 @@ struct ChangedJson {
 /// Events: `changed` with `key` or `key_base64` and `is_live`; `resync`, after which changes were missed; `reached`, which only moves
 /// the position; `error`, with a problem. With more nodes than N, watch every node.
 #[utoipa::path(get, path = "/v1/buckets/{bucket}/watch", tag = "keys",
-    params(("Last-Event-ID" = Option<String>, Header, nullable = false, description = "Resume after this event of the same node")),
+    params(WatchQuery, ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "Resume after this event of the same node")),
     responses((status = 200, description = "Server-sent events", content_type = "text/event-stream")),
 )]
 pub async fn watch(
     call: GrpcCall,
     Addressed { bucket, .. }: Addressed,
+    QueryString(query): QueryString<WatchQuery>,
     asked: HeaderMap,
 ) -> Result<Response, Problem> {
     let position = asked.get("last-event-id").map(HeaderValue::as_bytes);
     let position = decode_token(position.unwrap_or_default(), Reason::BadPosition)?;
-    let request = stream::iter([Ok(proto::WatchRequest { bucket, position })]);
+    let prefix = decode_bytes("prefix", query.prefix, query.prefix_base64)?.unwrap_or_default();
+    let request = stream::iter([Ok(proto::WatchRequest { bucket, position, prefix })]);
     let Answered { headers, content } = call.open("Kv/Watch", request).await?;
     let events = content.map(|message| decoded(message?).map(event));
     Ok((headers, streams::events(events)).into_response())

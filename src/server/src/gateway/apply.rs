@@ -1,0 +1,111 @@
+//! Operations of data types over HTTP: `PATCH` with the operation as its body, answered with the view.
+//!
+//! Invariant: the gateway knows no operation; the bucket's plugin reads it.
+
+use super::body::BodyReader;
+use super::call::{Answered, GrpcCall};
+use super::entity_tag::Representation;
+use super::headers;
+use super::json::{self, ApplyJson, RESULT_JSON, ack_number};
+use super::keys::{self, WriteQuery};
+use super::preconditions::Preconditions;
+use super::problem::Problem;
+use super::target::{Addressed, QueryString};
+use crate::reason::Reason;
+use crate::status;
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use http::{HeaderMap, StatusCode};
+use rejoin_core::limits::VALUE_BYTES_MAX;
+use rejoin_system::text::TextEncoding;
+use rejoin_wire::proto::v1 as proto;
+use serde::de::IgnoredAny;
+use tonic::Status;
+
+/// Standard patch formats, which a plugin could mistake for its own operations.
+const FOREIGN_FORMATS: [&str; 2] = ["application/json-patch+json", "application/merge-patch+json"];
+
+/// Apply an operation
+///
+/// For a bucket that has a type, as in `{"increment": 1}` for a counter. It needs no context, and loses no concurrent operation.
+#[utoipa::path(patch, path = "/v1/buckets/{bucket}/keys/{*key}", operation_id = "apply", tag = "keys",
+    params(
+        WriteQuery,
+        ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Up to 128 bytes that name this operation, so that a repetition is not applied again"),
+    ),
+    request_body(content = Object, content_type = "application/json", description = "The operation, in the format of the bucket's type"),
+    responses(
+        (status = 200, description = "The view after the operation", headers(
+            ("Rejoin-Context" = String, description = "For a delete of what the view shows; also the `ETag`"),
+            ("Idempotent-Replayed" = String, description = "`true` if the `Idempotency-Key` was known, and nothing new was applied"),
+        ), content((ApplyJson = "application/vnd.rejoin+json"), ("*/*"))),
+        (status = 204, description = "It was applied, and there is no view for this caller"),
+    ),
+)]
+pub async fn apply(
+    call: GrpcCall,
+    addressed: Addressed,
+    QueryString(query): QueryString<WriteQuery>,
+    asked: HeaderMap,
+    body: BodyReader,
+) -> Result<Response, Problem> {
+    check_headers(&asked, &addressed)?;
+    let request = proto::ApplyRequest {
+        bucket: addressed.bucket.clone(),
+        key: addressed.key.clone(),
+        operation: Bytes::new(),
+        request_id: headers::request_id(&asked)?,
+        w: query.w,
+        pw: query.pw,
+        dw: query.dw,
+        ack: ack_number(query.ack),
+        ttl_ms: query.ttl_ms()?,
+        require_first_primary: query.require_first_primary.unwrap_or_default(),
+    };
+    let request = async move {
+        let operation = without_byte_order_mark(body.whole(VALUE_BYTES_MAX).await?);
+        Ok(proto::ApplyRequest { operation, ..request })
+    };
+    let answered: Answered<proto::ApplyResponse> = call.unary("Kv/Apply", request).await?;
+    let Answered { mut headers, content: mut applied } = answered;
+    let is_json_form = json::accepts(&asked, RESULT_JSON);
+    let shown = Representation::new(applied.view.as_slice(), is_json_form);
+    applied.context = shown.tag(applied.context, &addressed);
+    headers::add_tag(&mut headers, &applied.context);
+    headers::add_replayed(&mut headers, applied.replayed);
+    headers::add_warnings(&mut headers, &applied.warnings);
+    let body = if is_json_form {
+        json::respond(RESULT_JSON, &ApplyJson::from(applied))
+    } else {
+        applied.view.map_or_else(|| StatusCode::NO_CONTENT.into_response(), keys::raw)
+    };
+    Ok((headers, body).into_response())
+}
+
+fn check_headers(asked: &HeaderMap, addressed: &Addressed) -> Result<(), Status> {
+    if !Preconditions::new(asked, addressed).is_empty() {
+        let error = "an operation takes no If-Match or If-None-Match: it applies to whatever the key holds";
+        return Err(status::invalid(Reason::BadCondition, error));
+    }
+    let content_type = headers::text_of(asked, "content-type")?;
+    let media_type = content_type.split(';').next().unwrap_or_default().trim();
+    if FOREIGN_FORMATS.iter().any(|format| format.eq_ignore_ascii_case(media_type)) {
+        let error = format!(
+            "{media_type} is not supported; send an operation of the bucket's type, such as {{\"increment\": 1}}, as application/json"
+        );
+        return Err(status::invalid(Reason::UnsupportedBody, error));
+    }
+    Ok(())
+}
+
+/// JSON that an editor has saved with a mark, as plain UTF-8. Other bytes may be a binary format, and stay as they are.
+fn without_byte_order_mark(operation: Bytes) -> Bytes {
+    let (encoding, mark) = TextEncoding::detect(&operation);
+    if mark > 0
+        && let Ok(text) = encoding.decode(&operation[mark..])
+        && serde_json::from_str::<IgnoredAny>(&text).is_ok()
+    {
+        return text.into_owned().into();
+    }
+    operation
+}
