@@ -1,97 +1,16 @@
 //! The HTTP API on real nodes: the same keys, rules and limits as gRPC, and what browsers need and must not get.
 
 use super::access::callers::{Kind, SecuredNode};
-use super::harness::{Harness, WAIT_MAX, getting, plugin_bytes, putting, texts, until};
+use super::harness::{Harness, getting, plugin_bytes, putting, texts, until};
+use super::http_client::{Http, event_with};
 use crate::shared;
 use bytes::Bytes;
 use prost::Message as _;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
-use reqwest::header::HeaderMap;
-use reqwest::{Method, RequestBuilder, Response};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
-/// An HTTP client of one node.
-struct Http {
-    client: reqwest::Client,
-    url: String,
-}
-
-/// A whole response.
-#[derive(Debug)]
-struct Reply {
-    status: u16,
-    headers: HeaderMap,
-    body: Bytes,
-}
-
-impl Http {
-    fn at(url: String) -> Self {
-        drop(rustls::crypto::ring::default_provider().install_default()); // Another test may have.
-        let client = reqwest::Client::builder().no_proxy().tls_certs_only([]);
-        let client = client.timeout(WAIT_MAX).build().expect("a client");
-        Self { client, url }
-    }
-
-    fn request(&self, line: &str) -> RequestBuilder {
-        let (method, path) = line.split_once(' ').expect("a method and a path");
-        let method: Method = method.parse().expect("a method");
-        self.client.request(method, format!("{}{path}", self.url))
-    }
-
-    async fn send(&self, line: &str, headers: &[(&str, &str)], body: impl Into<Bytes>) -> Reply {
-        let request = self.request(line).body(body.into());
-        let request = (headers.iter()).fold(request, |one, (name, text)| one.header(*name, *text));
-        let response = request.send().await.expect("a response");
-        Reply {
-            status: response.status().as_u16(),
-            headers: response.headers().clone(),
-            body: response.bytes().await.expect("a body"),
-        }
-    }
-
-    async fn ask(&self, line: &str) -> Reply {
-        self.send(line, &[], "").await
-    }
-
-    /// The JSON of a request that succeeds.
-    async fn ok(&self, line: &str, body: impl Into<Bytes>) -> Value {
-        let reply = self.send(line, &[], body).await;
-        assert!(reply.status < 300, "{line}: {reply:?}");
-        reply.json()
-    }
-}
-
-impl Reply {
-    fn header(&self, name: &str) -> &str {
-        let value = self.headers.get(name);
-        value.map_or("", |value| value.to_str().expect("text"))
-    }
-
-    fn json(&self) -> Value {
-        serde_json::from_slice(&self.body).unwrap_or_else(|_| panic!("JSON: {self:?}"))
-    }
-
-    fn lines(&self) -> Vec<Value> {
-        let lines = serde_json::Deserializer::from_slice(&self.body).into_iter();
-        lines.map(|line| line.expect("JSON")).collect()
-    }
-
-    #[track_caller]
-    fn is_problem(&self, status: u16, reason: &str) -> Value {
-        assert_eq!(self.header("content-type"), "application/problem+json");
-        let problem = self.json();
-        assert_eq!(
-            (self.status, &problem["reason"]),
-            (status, &json!(reason)),
-            "{problem}"
-        );
-        assert_eq!(problem["status"], status);
-        problem
-    }
-}
 
 /// One node with the bucket `notes`.
 async fn one_node(settings: &[(&'static str, &str)]) -> (Harness, Http) {
@@ -105,21 +24,6 @@ async fn one_node(settings: &[(&'static str, &str)]) -> (Harness, Http) {
 async fn by_grpc(harness: &Harness) -> Vec<String> {
     let got = harness.node(0).await.try_get(getting("notes", "k")).await;
     texts(&got.expect("a get"))
-}
-
-/// Reads server-sent events until one has this line, and returns that event.
-async fn event_with(events: &mut Response, line: &str) -> String {
-    let mut text = String::new();
-    loop {
-        let whole = text
-            .split_inclusive("\n\n")
-            .filter(|one| one.ends_with("\n\n"));
-        if let Some(event) = { whole }.find(|event| event.lines().any(|one| one == line)) {
-            return event.to_owned();
-        }
-        let chunk = events.chunk().await.expect("a chunk");
-        text += str::from_utf8(&chunk.unwrap_or_else(|| panic!("it ended: {text}"))).expect("text");
-    }
 }
 
 #[tokio::test]
@@ -358,7 +262,77 @@ async fn every_mistake_gets_a_problem_with_its_reason_and_stores_nothing() {
             400,
             "BAD_DEADLINE",
         ),
-        (put, Some(("if-match", "*")), "", 400, "BAD_CONDITION"),
+        (put, Some(("if-match", "*")), "", 412, "CONDITION_FAILED"),
+        (
+            put,
+            Some(("content-encoding", "gzip")),
+            "v",
+            415,
+            "UNSUPPORTED_BODY",
+        ),
+        (
+            put,
+            Some(("content-transfer-encoding", "base64")),
+            "dg==",
+            415,
+            "UNSUPPORTED_BODY",
+        ),
+        (
+            put,
+            Some(("content-range", "bytes 0-0/9")),
+            "v",
+            400,
+            "BAD_HEADER",
+        ),
+        (
+            put,
+            Some(("idempotency-key", "\"\"")),
+            "v",
+            400,
+            "BAD_HEADER",
+        ),
+        (
+            "POST /v1/buckets/notes/batch/put",
+            Some(("content-encoding", "br")),
+            "{}",
+            415,
+            "UNSUPPORTED_BODY",
+        ),
+        (
+            "POST /v1/buckets/notes/batch/put",
+            None,
+            "no JSON",
+            400,
+            "BAD_JSON",
+        ),
+        (
+            "DELETE /v1/buckets/notes/keys/k?strict=true",
+            None,
+            "",
+            400,
+            "BAD_CONDITION",
+        ),
+        (
+            "PATCH /v1/buckets/notes/keys/k",
+            None,
+            "{}",
+            409,
+            "BUCKET_NOT_TYPED",
+        ),
+        (
+            "PATCH /v1/buckets/notes/keys/k",
+            Some(("if-match", "*")),
+            "{}",
+            400,
+            "BAD_CONDITION",
+        ),
+        (
+            "PATCH /v1/buckets/notes/keys/k",
+            Some(("content-type", "application/merge-patch+json")),
+            "{}",
+            415,
+            "UNSUPPORTED_BODY",
+        ),
         (put, None, &large, 413, "MESSAGE_TOO_LARGE"),
         (
             "PUT /v1/buckets/notes",
@@ -404,6 +378,7 @@ async fn a_shortage_of_replicas_has_the_reason_and_outcome_that_grpc_gives() {
         by_http.is_problem(503, &reason)["outcome"],
         *facts["outcome"]
     );
+    assert_eq!(by_http.header("retry-after"), "1");
     harness.end().await;
 }
 
@@ -710,7 +685,7 @@ async fn bodies_on_their_way_in_and_unread_answers_count_against_the_budgets() {
     assert_eq!(http.send(put, &admin, vec![0; 1_000_000]).await.status, 200);
     let head = |line: &str, bytes: usize| {
         format!(
-            "{line} HTTP/1.1\r\nHost: node\r\nAuthorization: {token}\r\nContent-Length: {bytes}\r\n\r\n"
+            "{line} HTTP/1.1\r\nHost: node\r\nAuthorization: {token}\r\nRejoin-Timeout: 50s\r\nContent-Length: {bytes}\r\n\r\n"
         )
     };
     let asked = "{\"key\": \"k\"}\n".repeat(200);

@@ -28,7 +28,12 @@ impl RawHttp {
         let request = format!(
             "{line} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n{headers}\r\n{body}"
         );
-        self.0.write_all(request.as_bytes()).await.expect("sent");
+        self.write(&request).await;
+    }
+
+    /// Sends any part of a request.
+    pub async fn write(&mut self, text: &str) {
+        self.0.write_all(text.as_bytes()).await.expect("sent");
     }
 
     pub async fn receive(&mut self) -> RawResponse {

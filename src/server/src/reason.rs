@@ -157,6 +157,7 @@ reasons! {
         BadQuery = "BAD_QUERY", [InvalidArgument], [NotStored], "A query parameter is unknown or malformed.", "Fix the parameter.";
         BadHeader = "BAD_HEADER", [InvalidArgument], [NotStored], "A header is malformed.", "Fix the header that the message names.";
         LengthRequired = "LENGTH_REQUIRED", [InvalidArgument], [NotStored], "An upload has no `Content-Length`.", "Send the file with its length.";
+        UnsupportedBody = "UNSUPPORTED_BODY", [InvalidArgument], [NotStored], "The body is compressed or otherwise encoded, or is in a patch format.", "Send the plain value or operation.";
         ForeignOrigin = "FOREIGN_ORIGIN", [PermissionDenied], [NotStored], "The request comes from a web page that is not allowed.", "Add its origin to [`cors_origins`](http.md#browsers).";
         ForeignHost = "FOREIGN_HOST", [PermissionDenied], [NotStored], "A node without TLS and tokens was addressed by an unknown host name.", "Use its address, or add the origin to `cors_origins`.";
     }

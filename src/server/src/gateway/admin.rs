@@ -139,7 +139,8 @@ pub async fn remove_bucket(
     responses((status = 200, description = "Those that concern the caller", body = ref("#/components/schemas/ListPluginsResponse"))),
 )]
 pub async fn list_plugins(call: GrpcCall) -> Result<Response, Problem> {
-    let asking = call.ask::<proto::ListPluginsResponse>("Plugins/List", proto::ListPluginsRequest {});
+    let asking =
+        call.ask::<proto::ListPluginsResponse>("Plugins/List", proto::ListPluginsRequest {});
     Ok(respond("ListPluginsResponse", asking.await?)?)
 }
 

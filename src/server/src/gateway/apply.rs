@@ -23,7 +23,10 @@ use serde::de::IgnoredAny;
 use tonic::Status;
 
 /// Standard patch formats, which a plugin could mistake for its own operations.
-const FOREIGN_FORMATS: [&str; 2] = ["application/json-patch+json", "application/merge-patch+json"];
+const FOREIGN_FORMATS: [&str; 2] = [
+    "application/json-patch+json",
+    "application/merge-patch+json",
+];
 
 /// Apply an operation
 ///
@@ -64,10 +67,16 @@ pub async fn apply(
     };
     let request = async move {
         let operation = without_byte_order_mark(body.whole(VALUE_BYTES_MAX).await?);
-        Ok(proto::ApplyRequest { operation, ..request })
+        Ok(proto::ApplyRequest {
+            operation,
+            ..request
+        })
     };
     let answered: Answered<proto::ApplyResponse> = call.unary("Kv/Apply", request).await?;
-    let Answered { mut headers, content: mut applied } = answered;
+    let Answered {
+        mut headers,
+        content: mut applied,
+    } = answered;
     let is_json_form = json::accepts(&asked, RESULT_JSON);
     let shown = Representation::new(applied.view.as_slice(), is_json_form);
     applied.context = shown.tag(applied.context, &addressed);
@@ -77,19 +86,25 @@ pub async fn apply(
     let body = if is_json_form {
         json::respond(RESULT_JSON, &ApplyJson::from(applied))
     } else {
-        applied.view.map_or_else(|| StatusCode::NO_CONTENT.into_response(), keys::raw)
+        applied
+            .view
+            .map_or_else(|| StatusCode::NO_CONTENT.into_response(), keys::raw)
     };
     Ok((headers, body).into_response())
 }
 
 fn check_headers(asked: &HeaderMap, addressed: &Addressed) -> Result<(), Status> {
     if !Preconditions::new(asked, addressed).is_empty() {
-        let error = "an operation takes no If-Match or If-None-Match: it applies to whatever the key holds";
+        let error =
+            "an operation takes no If-Match or If-None-Match: it applies to whatever the key holds";
         return Err(status::invalid(Reason::BadCondition, error));
     }
     let content_type = headers::text_of(asked, "content-type")?;
     let media_type = content_type.split(';').next().unwrap_or_default().trim();
-    if FOREIGN_FORMATS.iter().any(|format| format.eq_ignore_ascii_case(media_type)) {
+    if FOREIGN_FORMATS
+        .iter()
+        .any(|format| format.eq_ignore_ascii_case(media_type))
+    {
         let error = format!(
             "{media_type} is not supported; send an operation of the bucket's type, such as {{\"increment\": 1}}, as application/json"
         );

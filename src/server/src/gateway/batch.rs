@@ -106,7 +106,12 @@ struct ApplyLine {
         (status = 207, description = "The same, but no request succeeded", body = ReplyLine, content_type = "application/x-ndjson"),
     ),
 )]
-pub async fn get(call: GrpcCall, addressed: Addressed, asked: HeaderMap, body: BodyReader) -> Result<Response, Problem> {
+pub async fn get(
+    call: GrpcCall,
+    addressed: Addressed,
+    asked: HeaderMap,
+    body: BodyReader,
+) -> Result<Response, Problem> {
     run::<GetLine>(call, addressed, asked, body).await
 }
 
@@ -120,7 +125,12 @@ pub async fn get(call: GrpcCall, addressed: Addressed, asked: HeaderMap, body: B
         (status = 207, description = "The same, but no request succeeded", body = ReplyLine, content_type = "application/x-ndjson"),
     ),
 )]
-pub async fn put(call: GrpcCall, addressed: Addressed, asked: HeaderMap, body: BodyReader) -> Result<Response, Problem> {
+pub async fn put(
+    call: GrpcCall,
+    addressed: Addressed,
+    asked: HeaderMap,
+    body: BodyReader,
+) -> Result<Response, Problem> {
     run::<PutLine>(call, addressed, asked, body).await
 }
 
@@ -134,7 +144,12 @@ pub async fn put(call: GrpcCall, addressed: Addressed, asked: HeaderMap, body: B
         (status = 207, description = "The same, but no request succeeded", body = ReplyLine, content_type = "application/x-ndjson"),
     ),
 )]
-pub async fn apply(call: GrpcCall, addressed: Addressed, asked: HeaderMap, body: BodyReader) -> Result<Response, Problem> {
+pub async fn apply(
+    call: GrpcCall,
+    addressed: Addressed,
+    asked: HeaderMap,
+    body: BodyReader,
+) -> Result<Response, Problem> {
     run::<ApplyLine>(call, addressed, asked, body).await
 }
 
@@ -235,6 +250,11 @@ impl RequestLine for ApplyLine {
 }
 
 fn required(name: &str, text: Option<String>, base64: Option<String>) -> Result<Bytes, Status> {
-    let missing = || status::invalid(Reason::BadBytes, format!("give `{name}` or `{name}_base64`"));
+    let missing = || {
+        status::invalid(
+            Reason::BadBytes,
+            format!("give `{name}` or `{name}_base64`"),
+        )
+    };
     decode_bytes(name, text, base64)?.ok_or_else(missing)
 }

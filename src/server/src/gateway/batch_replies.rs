@@ -73,12 +73,17 @@ impl LineNumbers {
 
 /// Sends the replies of a batch.
 pub async fn respond<R: BatchReply>(
-    Answered { mut headers, content }: Answered<Messages>,
+    Answered {
+        mut headers,
+        content,
+    }: Answered<Messages>,
     numbers: LineNumbers,
     asked: &HeaderMap,
     is_streamed: bool,
 ) -> Result<Response, Problem> {
-    let mut replies = content.map(move |message| reply_line(decoded::<R>(message?)?, &numbers)).fuse();
+    let mut replies = content
+        .map(move |message| reply_line(decoded::<R>(message?)?, &numbers))
+        .fuse();
     let mut held = Vec::new();
     let holding = async {
         while let Some(reply) = replies.next().await {
@@ -124,7 +129,10 @@ fn reply_line(reply: impl BatchReply, numbers: &LineNumbers) -> Result<ReplyLine
     let (index, outcome) = reply.split();
     let line = numbers.lock().remove(&index).unwrap_or_default();
     let outcome = outcome.ok_or_else(|| status::broken("a reply of the batch has no outcome"))?;
-    let outcome = outcome.unwrap_or_else(|error| LineOutcome::Failed { line, error: error.into() });
+    let outcome = outcome.unwrap_or_else(|error| LineOutcome::Failed {
+        line,
+        error: error.into(),
+    });
     Ok(ReplyLine { index, outcome })
 }
 
@@ -156,7 +164,9 @@ impl BatchReply for proto::BatchPutResponse {
 impl BatchReply for proto::BatchApplyResponse {
     fn split(self) -> (u64, Option<Result<LineOutcome, proto::ItemError>>) {
         let outcome = self.outcome.map(|outcome| match outcome {
-            batch_apply_response::Outcome::Response(applied) => Ok(LineOutcome::Applied(applied.into())),
+            batch_apply_response::Outcome::Response(applied) => {
+                Ok(LineOutcome::Applied(applied.into()))
+            }
             batch_apply_response::Outcome::Error(error) => Err(error),
         });
         (self.index, outcome)

@@ -106,7 +106,11 @@ impl BodyReader {
     /// All of the body, if it has at most `bytes_max`.
     pub async fn whole(mut self, bytes_max: usize) -> Result<Bytes, Status> {
         // A client that is already sending may miss an early answer, so a body that is only a little too large is still read.
-        let tolerated = if self.expects_continue { bytes_max } else { 2 * bytes_max };
+        let tolerated = if self.expects_continue {
+            bytes_max
+        } else {
+            2 * bytes_max
+        };
         if self.length.is_some_and(|length| length > tolerated) {
             return Err(status::body_too_large("the body", bytes_max));
         }
@@ -118,7 +122,9 @@ impl BodyReader {
             }
             Ok(())
         };
-        timeout(RECEIVE_TIMEOUT, reading).await.map_err(|_| too_slow())??;
+        timeout(RECEIVE_TIMEOUT, reading)
+            .await
+            .map_err(|_| too_slow())??;
         Ok(self.buffer.into())
     }
 
@@ -140,9 +146,17 @@ impl BodyReader {
             while let Some(bytes) = reader.line(encoding.line_feed(), number + 1).await? {
                 number += 1;
                 let text = encoding.decode(&bytes);
-                let text = text.map_err(|error| not_text(TextError { line: number, ..error }))?;
+                let text = text.map_err(|error| {
+                    not_text(TextError {
+                        line: number,
+                        ..error
+                    })
+                })?;
                 // Files that were concatenated have a byte order mark at the start of each.
-                let text = text.trim_start_matches('\u{feff}').trim_ascii_end().to_owned();
+                let text = text
+                    .trim_start_matches('\u{feff}')
+                    .trim_ascii_end()
+                    .to_owned();
                 if !text.is_empty() {
                     let line = BodyLine { number, text };
                     return Ok(Some((line, (reader, Some(encoding), number))));
@@ -165,10 +179,15 @@ impl BodyReader {
         let mut searched = 0;
         loop {
             let rest = &self.buffer[self.start..];
-            let end = rest[searched..].chunks_exact(unit).position(|one| one == line_feed);
+            let end = rest[searched..]
+                .chunks_exact(unit)
+                .position(|one| one == line_feed);
             searched = end.map_or(rest.len() - rest.len() % unit, |end| searched + end * unit);
             if searched > JSON_BYTES_MAX {
-                return Err(status::body_too_large(&format!("line {number}"), JSON_BYTES_MAX));
+                return Err(status::body_too_large(
+                    &format!("line {number}"),
+                    JSON_BYTES_MAX,
+                ));
             }
             if end.is_some() {
                 return Ok(Some(self.take(searched + unit)));
@@ -189,7 +208,9 @@ impl BodyReader {
         if self.until.is_some() {
             return self.fill().await;
         }
-        running_time::timeout(SILENCE_MAX, self.fill()).await.ok_or_else(too_slow)?
+        running_time::timeout(SILENCE_MAX, self.fill())
+            .await
+            .map_err(|_| too_slow())?
     }
 
     /// Appends the next chunk; false at the end of the body.
@@ -209,10 +230,13 @@ impl BodyReader {
 
     async fn next_chunk(&mut self) -> Result<Option<Bytes>, Status> {
         let chunk = match self.until {
-            Some(until) => timeout_at(until, self.chunks.next()).await.map_err(|_| too_slow())?,
+            Some(until) => timeout_at(until, self.chunks.next())
+                .await
+                .map_err(|_| too_slow())?,
             None => self.chunks.next().await,
         };
-        let broken = |error| status::invalid(Reason::BadMessage, format!("the body broke off: {error}"));
+        let broken =
+            |error| status::invalid(Reason::BadMessage, format!("the body broke off: {error}"));
         chunk.transpose().map_err(broken)
     }
 
@@ -245,8 +269,13 @@ fn check_codings(headers: &HeaderMap) -> Result<(), Problem> {
             let codings = String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase();
             let is_harmless = |coding: &str| coding.is_empty() || harmless.contains(&coding);
             if !codings.split(',').map(str::trim).all(is_harmless) {
-                let error = format!("`{name}: {codings}` is not supported; send the body without that coding");
-                let accepted = [(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"))];
+                let error = format!(
+                    "`{name}: {codings}` is not supported; send the body without that coding"
+                );
+                let accepted = [(
+                    header::ACCEPT_ENCODING,
+                    HeaderValue::from_static("identity"),
+                )];
                 let refusal = Problem::from(status::invalid(Reason::UnsupportedBody, error));
                 return Err(refusal.with(HeaderMap::from_iter(accepted)));
             }
@@ -273,14 +302,18 @@ mod tests {
         // In UTF-16, each of the last two characters has the byte of a line feed.
         let text = "one\n\n \r\ntwo\r\n\u{a05}\u{10a}";
         let expected = [(1, "one"), (4, "two"), (5, "\u{a05}\u{10a}")];
-        let expected = expected.map(|(number, text)| BodyLine { number, text: text.to_owned() });
+        let expected = expected.map(|(number, text)| BodyLine {
+            number,
+            text: text.to_owned(),
+        });
         let marked = format!("\u{feff}{text}");
         let little = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
         let big = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_be_bytes));
         for bytes in [text.as_bytes(), marked.as_bytes(), &little[..], &big[..]] {
             for size in 1..=bytes.len() {
                 let chunks = bytes.chunks(size).map(<[u8]>::to_vec).collect();
-                let lines: Vec<BodyLine> = reader(chunks).lines().try_collect().await.expect("lines");
+                let lines: Vec<BodyLine> =
+                    reader(chunks).lines().try_collect().await.expect("lines");
                 assert_eq!(lines, expected, "{bytes:?} in chunks of {size}");
             }
         }

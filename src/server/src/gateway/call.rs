@@ -87,7 +87,9 @@ impl GrpcCall {
         let answered = self.ask(method, request).await.map_err(not_stored)?;
         let left = match self.timeout {
             Some(timeout) => timeout.saturating_sub(self.arrival.earliest().elapsed()),
-            None => Duration::from_millis(DEADLINE_DEFAULT_MS).saturating_sub(self.arrival.paused()),
+            None => {
+                Duration::from_millis(DEADLINE_DEFAULT_MS).saturating_sub(self.arrival.paused())
+            }
         };
         if left.as_millis() == 0 {
             let error = "the deadline passed before the write began";
@@ -151,7 +153,8 @@ fn not_stored(error: Status) -> Status {
     let item = status::of_item(&error);
     match Reason::from_name(&item.reason) {
         Some(reason) if item.outcome != Outcome::NotStored.as_str() => {
-            let mut refusal = status::new(error.code(), reason, Some(Outcome::NotStored), item.message);
+            let mut refusal =
+                status::new(error.code(), reason, Some(Outcome::NotStored), item.message);
             *refusal.metadata_mut() = error.metadata().clone();
             refusal
         }

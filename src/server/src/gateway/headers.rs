@@ -84,7 +84,9 @@ pub fn text_of<'a>(headers: &'a HeaderMap, name: &str) -> Result<&'a str, Status
 /// The request id that `Idempotency-Key` gives, with or without quotes; empty if there is none.
 pub fn request_id(headers: &HeaderMap) -> Result<Bytes, Status> {
     let text = text_of(headers, IDEMPOTENCY_KEY)?;
-    let unquoted = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    let unquoted = text
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'));
     let id = unquoted.unwrap_or(text);
     if id.is_empty() && headers.contains_key(IDEMPOTENCY_KEY) {
         let error = "Idempotency-Key is empty; send a text that is unique to this write, or omit the header";

@@ -36,9 +36,15 @@ const EXPECTING_EFFECT: [&str; 12] = [
 ];
 
 /// Adds the warnings to the operations of one path.
-pub fn warning((schemas, paths, router): UtoipaMethodRouter<Backend>) -> UtoipaMethodRouter<Backend> {
+pub fn warning(
+    (schemas, paths, router): UtoipaMethodRouter<Backend>,
+) -> UtoipaMethodRouter<Backend> {
     let item = paths.paths.values().next().map(|item| json!(item));
-    (schemas, paths, warning_for(item.unwrap_or_default(), router))
+    (
+        schemas,
+        paths,
+        warning_for(item.unwrap_or_default(), router),
+    )
 }
 
 /// The same for operations that are described by an OpenAPI path item.

@@ -58,7 +58,7 @@ pub fn bad_json(error: serde_json::Error) -> Status {
 pub fn accepts(headers: &HeaderMap, media_type: &str) -> bool {
     let is_zero_weight = |parameter: &str| {
         let (name, weight) = parameter.split_once('=').unwrap_or_default();
-        name.eq_ignore_ascii_case("q") && weight.parse() == Ok(0.0_f32)
+        name.eq_ignore_ascii_case("q") && weight.parse::<f32>() == Ok(0.0)
     };
     let values = headers.get_all(header::ACCEPT).iter();
     let mut ranges = values.flat_map(|value| value.to_str().unwrap_or_default().split(','));

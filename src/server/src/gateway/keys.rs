@@ -78,7 +78,10 @@ pub async fn get(
         raw: query.raw.unwrap_or_default(),
     };
     let answered: Answered<proto::GetResponse> = call.ask("Kv/Get", request).await?;
-    let Answered { mut headers, content: mut got } = answered;
+    let Answered {
+        mut headers,
+        content: mut got,
+    } = answered;
     let has_siblings = got.values.len() > 1;
     let is_json_form = if has_siblings {
         !json::accepts(&asked, MULTIPART)
@@ -100,7 +103,11 @@ pub async fn get(
     }
     // Conditions apply only where the status would be 2xx (RFC 9110, 13.2.1).
     if has_siblings {
-        let body = if is_json_form { as_json(got) } else { multipart(&got) };
+        let body = if is_json_form {
+            as_json(got)
+        } else {
+            multipart(&got)
+        };
         return Ok((StatusCode::MULTIPLE_CHOICES, headers, body).into_response());
     }
     match Preconditions::new(&asked, &addressed).is_not_modified(&got.context) {
@@ -226,10 +233,16 @@ pub async fn put(
         value.value = bytes.clone();
         // The receiver is gone only if the request was cancelled.
         let _ = report.send(Representation::new(&[value], false));
-        Ok(proto::PutRequest { value: bytes, ..request })
+        Ok(proto::PutRequest {
+            value: bytes,
+            ..request
+        })
     };
     let answered: Answered<proto::PutResponse> = call.unary("Kv/Put", request).await?;
-    let Answered { mut headers, content: mut put } = answered;
+    let Answered {
+        mut headers,
+        content: mut put,
+    } = answered;
     let stored = reported.await.map_err(status::broken)?;
     put.context = stored.tag(put.context, &addressed);
     headers::add_tag(&mut headers, &put.context);
@@ -239,7 +252,9 @@ pub async fn put(
 
 /// Refuses a value that its bucket would refuse, before the client sends it.
 async fn check_length(call: &mut GrpcCall, bucket: &str, length: usize) -> Result<(), Status> {
-    let request = proto::DescribeBucketRequest { bucket: bucket.to_owned() };
+    let request = proto::DescribeBucketRequest {
+        bucket: bucket.to_owned(),
+    };
     let described: proto::DescribeBucketResponse =
         call.read_before_write("Buckets/Describe", request).await?;
     let properties = described.bucket.and_then(|bucket| bucket.properties);
@@ -312,7 +327,10 @@ pub async fn delete(
         require_first_primary: query.require_first_primary.unwrap_or_default(),
     };
     let answered: Answered<proto::DeleteResponse> = call.ask("Kv/Delete", request).await?;
-    let Answered { mut headers, content: deleted } = answered;
+    let Answered {
+        mut headers,
+        content: deleted,
+    } = answered;
     let tag = Representation::NoValue.tag(deleted.context, &addressed);
     headers::add_tag(&mut headers, &tag);
     let deleted = DeleteJson {

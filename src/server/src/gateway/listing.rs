@@ -126,7 +126,10 @@ async fn scan(call: &GrpcCall, request: proto::ScanRequest) -> Result<Answered<P
     }))
 }
 
-async fn list_keys(call: &GrpcCall, range: proto::ScanRequest) -> Result<Answered<PageJson>, Status> {
+async fn list_keys(
+    call: &GrpcCall,
+    range: proto::ScanRequest,
+) -> Result<Answered<PageJson>, Status> {
     let request = proto::ListKeysRequest {
         bucket: range.bucket,
         prefix: range.prefix,
@@ -135,7 +138,11 @@ async fn list_keys(call: &GrpcCall, range: proto::ScanRequest) -> Result<Answere
     };
     let answered: Answered<proto::ListKeysResponse> = call.ask("Kv/ListKeys", request).await?;
     Ok(answered.map(|page| PageJson {
-        keys: page.keys.iter().map(|key| PageItemJson::Key(KeyJson::of(key))).collect(),
+        keys: page
+            .keys
+            .iter()
+            .map(|key| PageItemJson::Key(KeyJson::of(key)))
+            .collect(),
         next_page_token: encode_token(&page.next_page_token),
     }))
 }
@@ -153,7 +160,10 @@ impl ListQuery {
         let keys_only = self.values != Some(true);
         let raw = self.raw.unwrap_or_default();
         if raw && keys_only {
-            return Err(status::invalid(Reason::BadQuery, "`raw` needs `values=true`"));
+            return Err(status::invalid(
+                Reason::BadQuery,
+                "`raw` needs `values=true`",
+            ));
         }
         Ok(proto::ScanRequest {
             bucket,
@@ -181,10 +191,18 @@ impl From<proto::ScanItem> for PageItemJson {
         };
         match item.values.len() {
             0 => Self::Key(key),
-            1 => Self::Value { key, value: item.values.remove(0).into(), result },
+            1 => Self::Value {
+                key,
+                value: item.values.remove(0).into(),
+                result,
+            },
             _ => {
                 let values = item.values.into_iter().map(ValueJson::from).collect();
-                Self::Siblings { key, values, result }
+                Self::Siblings {
+                    key,
+                    values,
+                    result,
+                }
             }
         }
     }

@@ -123,7 +123,10 @@ where
         Either::Right(Box::pin(async {
             let mut response = answering.await?;
             // The router adds a length of 0, which a cache would take for that of its stored value.
-            if matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED) {
+            if matches!(
+                response.status(),
+                StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED
+            ) {
                 response.headers_mut().remove(header::CONTENT_LENGTH);
             }
             Ok(response.map(Body::new))
@@ -151,8 +154,13 @@ async fn finish(request: Request, next: Next) -> Response {
         );
         response.headers_mut().insert(name, value);
     }
-    if matches!(response.status(), StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
-        response.headers_mut().insert(header::RETRY_AFTER, RETRY_AFTER_SECONDS.into());
+    if matches!(
+        response.status(),
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
+    ) {
+        response
+            .headers_mut()
+            .insert(header::RETRY_AFTER, RETRY_AFTER_SECONDS.into());
     }
     let counted = count_response(response.map(Body::new), &arrived.account, open).await;
     counted.into_response()

@@ -28,6 +28,8 @@ fn document() -> Value {
     schemas.0.insert("Problem".into(), json!(Problem::schema()));
     schemas.message(&rpc::descriptor("PushResponse"));
     schemas.add_new_bucket();
+    schemas.let_variants_overlap("LineOutcome");
+    schemas.let_variants_overlap("PageItemJson");
     let mut paths = entries(&described["paths"]);
     for (name, method) in rpc::methods() {
         let operation = schemas.operation(&name, &method);
@@ -58,8 +60,7 @@ fn completed(route: &str, mut item: Value) -> (String, Value) {
     for operation in operations {
         let content = json!({ PROBLEM_JSON: { "schema": reference("Problem") } });
         let pause = json!({ "description": "With 429 and 503: seconds to wait", "schema": { "type": "integer" } });
-        operation["responses"]["default"] =
-            json!({ "description": "A failure", "headers": { "Retry-After": pause }, "content": content });
+        operation["responses"]["default"] = json!({ "description": "A failure", "headers": { "Retry-After": pause }, "content": content });
         // A batch in which every request failed keeps its lines.
         if let Some(lines) = operation["responses"].get("207") {
             let lines = lines["content"][JSON_LINES].clone();
@@ -113,6 +114,15 @@ impl Schemas {
             "requestBody": { "content": { JSON: request } },
             "responses": { "200": { "description": description, "content": content } },
         })
+    }
+
+    /// An untagged enum is described with `oneOf`, which forbids a value that has the required fields of two variants.
+    fn let_variants_overlap(&mut self, name: &str) {
+        if let Some(schema) = self.0.get_mut(name).and_then(Value::as_object_mut)
+            && let Some(variants) = schema.remove("oneOf")
+        {
+            schema.insert("anyOf".into(), variants);
+        }
     }
 
     /// The properties of a bucket, in which a plugin may be given by name.

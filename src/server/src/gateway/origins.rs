@@ -84,7 +84,9 @@ fn is_open(node: &Node) -> bool {
 }
 
 fn is_known_host(node: &Node, host: &str) -> bool {
-    let is_listed = |origin: &String| authority_of(origin).is_some_and(|listed| listed.eq_ignore_ascii_case(host));
+    let is_listed = |origin: &String| {
+        authority_of(origin).is_some_and(|listed| listed.eq_ignore_ascii_case(host))
+    };
     host.is_empty() // No browser omits it.
         || is_address(host)
         || is_member(node, host)

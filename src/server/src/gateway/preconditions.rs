@@ -114,9 +114,14 @@ impl Preconditions {
                 })
             }
             (Some(TagList::Tags(tags)), None)
-                if !is_strict && tags.len() == 1 && members(headers, header::IF_MATCH).len() == 1 =>
+                if !is_strict
+                    && tags.len() == 1
+                    && members(headers, header::IF_MATCH).len() == 1 =>
             {
-                Ok(WriteGuard::new(tags[0].bytes.clone(), Condition::Unspecified))
+                Ok(WriteGuard::new(
+                    tags[0].bytes.clone(),
+                    Condition::Unspecified,
+                ))
             }
             (Some(_), _) => self.matching(call, addressed).await,
         }
@@ -190,7 +195,9 @@ impl TagList {
         if members == ["*"] {
             return Some(Self::Any);
         }
-        let tags = members.into_iter().filter_map(|text| EntityTag::parse(text, addressed));
+        let tags = members
+            .into_iter()
+            .filter_map(|text| EntityTag::parse(text, addressed));
         Some(Self::Tags(tags.collect()))
     }
 }
@@ -222,14 +229,24 @@ impl CurrentVersions {
 fn members(headers: &HeaderMap, name: HeaderName) -> Vec<&str> {
     let lines = headers.get_all(name).into_iter();
     let members = lines.flat_map(|line| line.to_str().unwrap_or_default().split(','));
-    members.map(str::trim).filter(|member| !member.is_empty()).collect()
+    members
+        .map(str::trim)
+        .filter(|member| !member.is_empty())
+        .collect()
 }
 
 /// A delete without a context removes every value, which is not what the sender of an empty header asks for.
 fn check_delete_is_not_blind_by_mistake(headers: &HeaderMap, context: &[u8]) -> Result<(), Status> {
-    if context.is_empty() && headers.contains_key(CONTEXT) && !headers.contains_key(header::IF_MATCH) {
+    if context.is_empty()
+        && headers.contains_key(CONTEXT)
+        && !headers.contains_key(header::IF_MATCH)
+    {
         let error = "Rejoin-Context is empty; send the context of a get, or omit the header to delete every value";
         return Err(status::invalid(Reason::BadContext, error));
+    }
+    if members(headers, header::IF_MATCH) == ["\"\""] {
+        let error = "the ETag in If-Match is empty; send the ETag of a get";
+        return Err(status::invalid(Reason::BadCondition, error));
     }
     Ok(())
 }

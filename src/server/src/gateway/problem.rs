@@ -95,7 +95,9 @@ impl IntoResponse for Problem {
 fn http_status(code: Code, reason: &str) -> StatusCode {
     match (code, Reason::from_name(reason)) {
         (_, Some(Reason::ConditionFailed)) => StatusCode::PRECONDITION_FAILED,
-        (_, Some(Reason::RefusedByValidator | Reason::RequestIdReused)) => StatusCode::UNPROCESSABLE_ENTITY,
+        (_, Some(Reason::RefusedByValidator | Reason::RequestIdReused)) => {
+            StatusCode::UNPROCESSABLE_ENTITY
+        }
         (_, Some(Reason::DiskFull)) => StatusCode::INSUFFICIENT_STORAGE,
         (_, Some(Reason::ObjectTooLarge | Reason::KeyFull)) => StatusCode::CONFLICT,
         (_, Some(Reason::WrongHttpMethod)) => StatusCode::METHOD_NOT_ALLOWED,

@@ -20,7 +20,11 @@ pub fn api() -> OpenApiRouter<Backend> {
         routes!(batch::apply),
         routes!(watch::watch),
         routes!(admin::list_buckets),
-        routes!(admin::describe_bucket, admin::create_bucket, admin::remove_bucket),
+        routes!(
+            admin::describe_bucket,
+            admin::create_bucket,
+            admin::remove_bucket
+        ),
         routes!(admin::list_plugins, admin::push_plugin),
         routes!(admin::status),
     ];

@@ -53,7 +53,11 @@ pub async fn watch(
     let position = asked.get("last-event-id").map(HeaderValue::as_bytes);
     let position = decode_token(position.unwrap_or_default(), Reason::BadPosition)?;
     let prefix = decode_bytes("prefix", query.prefix, query.prefix_base64)?.unwrap_or_default();
-    let request = stream::iter([Ok(proto::WatchRequest { bucket, position, prefix })]);
+    let request = stream::iter([Ok(proto::WatchRequest {
+        bucket,
+        position,
+        prefix,
+    })]);
     let Answered { headers, content } = call.open("Kv/Watch", request).await?;
     let events = content.map(|message| decoded(message?).map(event));
     Ok((headers, streams::events(events)).into_response())

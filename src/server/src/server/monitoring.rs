@@ -9,6 +9,7 @@ use super::Services;
 use super::secrets::NodeSecrets;
 use crate::admission::connection_limit::{LimitedListener, TimedConnection};
 use crate::config::Config;
+use crate::gateway::origins::is_address;
 use crate::node::Node;
 use crate::ops::{deprecated_metrics, metrics, probes};
 use crate::plugins::host::PluginHost;
@@ -35,6 +36,7 @@ use tokio_util::either::Either;
 /// The buffer of a connection, which bounds the head of a request.
 const BUFFER_BYTES_MAX: usize = 16 * 1024;
 const NOT_OPEN: &str = "/metrics is not served beyond loopback without a token; set `metrics_token_file`, or `metrics_open = true`";
+const FOREIGN_HOST: &str = "/metrics is not served under a domain name without a token; use the address, or set `metrics_token_file` or `metrics_open = true`";
 
 /// The pages for operators.
 pub struct Monitoring {
@@ -49,6 +51,8 @@ pub struct Monitoring {
 #[derive(Debug, PartialEq, Eq)]
 enum MetricsReaders {
     Everybody,
+    /// Programs on this machine, but no web page that has pointed its own domain at loopback (DNS rebinding).
+    LocalPrograms,
     HoldersOf(TokenHash),
     Nobody,
 }
@@ -108,7 +112,8 @@ impl MetricsReaders {
         let is_local = config.metrics.is_some_and(|at| at.ip().is_loopback());
         match token {
             Some(token) => Self::HoldersOf(token),
-            None if is_local || config.metrics_open => Self::Everybody,
+            None if config.metrics_open || (is_local && config.metrics_tls) => Self::Everybody,
+            None if is_local => Self::LocalPrograms,
             None => Self::Nobody,
         }
     }
@@ -117,6 +122,9 @@ impl MetricsReaders {
     fn refusal(&self, headers: &HeaderMap) -> Option<Response> {
         match self {
             Self::Everybody => None,
+            Self::LocalPrograms => {
+                names_a_domain(headers).then(|| text(StatusCode::FORBIDDEN, FOREIGN_HOST))
+            }
             // Hashes are compared, so the time taken says nothing about the token.
             Self::HoldersOf(token) if bearer(headers) == Some(*token) => None,
             Self::HoldersOf(_) => {
@@ -128,6 +136,14 @@ impl MetricsReaders {
             Self::Nobody => Some(text(StatusCode::FORBIDDEN, NOT_OPEN)),
         }
     }
+}
+
+/// Whether `Host` is a name that anybody could own. A name without a dot, such as that of this machine, is not.
+fn names_a_domain(headers: &HeaderMap) -> bool {
+    headers.get(header::HOST).is_some_and(|host| {
+        let host = String::from_utf8_lossy(host.as_bytes());
+        host.contains('.') && !is_address(&host)
+    })
 }
 
 fn bearer(headers: &HeaderMap) -> Option<TokenHash> {

@@ -1,0 +1,231 @@
+//! Requests as editors save them and as slow or careless clients send them: nothing is misread, ignored or awaited for long.
+
+use super::harness::Harness;
+use super::http_client::Http;
+use super::raw_http::RawHttp;
+use crate::shared;
+use serde_json::json;
+
+const BATCH: &str = "POST /v1/buckets/notes/batch/put";
+
+async fn notes(harness: &Harness) -> Http {
+    let http = Http::at(harness.cluster.url(0));
+    http.ok("PUT /v1/buckets/notes", r#"{"value_bytes_max": 1000}"#)
+        .await;
+    harness.all_agree().await;
+    http
+}
+
+#[tokio::test]
+async fn json_is_read_as_windows_saves_it() {
+    let harness = shared::cluster().await;
+    let http = Http::at(harness.cluster.url(0));
+    let utf8: fn(&str) -> Vec<u8> = |text| format!("\u{feff}\r\n{text}\r\n\r\n").into_bytes();
+    let utf16: fn(&str) -> Vec<u8> = |text| {
+        let marked = format!("\u{feff}{text}\r\n");
+        marked.encode_utf16().flat_map(u16::to_le_bytes).collect()
+    };
+    for (bucket, saved) in [("utf8", utf8), ("utf16", utf16)] {
+        let path = format!("/v1/buckets/{bucket}");
+        http.ok(
+            &format!("PUT {path}"),
+            saved("{\r\n\"ttl_ms\": 600000\r\n}"),
+        )
+        .await;
+        harness.all_agree().await;
+        let asked = saved(&json!({ "bucket": bucket }).to_string());
+        let described = http.ok("POST /v1/rpc/Buckets/Describe", asked).await;
+        assert_eq!(described["bucket"]["properties"]["ttl_ms"], "600000");
+        let lines =
+            saved("{\"key\": \"a\", \"value\": \"é\"}\r\n\r\n{\"key\": \"b\", \"value\": \"\"}");
+        let replies = http
+            .send(&format!("POST {path}/batch/put"), &[], lines)
+            .await
+            .lines();
+        assert_eq!(
+            replies
+                .iter()
+                .filter(|reply| reply["siblings"] == 1)
+                .count(),
+            2,
+            "{replies:?}"
+        );
+        assert_eq!(http.ask(&format!("GET {path}/keys/a")).await.body, "é");
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn a_batch_names_the_true_line_and_has_no_success_status_without_a_success() {
+    let harness = shared::cluster().await;
+    let http = notes(&harness).await;
+    let good = r#"{"key": "k", "value": "v"}"#;
+    let refused = r#"{"key": "", "value": "v"}"#;
+    for bad in ["{\"key\": ", r#"{"kye": "k"}"#, r#"{"key": "k"}"#] {
+        let body = format!("{refused}\n\n{good}\n\n{refused}\r\n\n{bad}\n{good}");
+        let reply = http.send(BATCH, &[], body).await;
+        assert_eq!(reply.status, 200);
+        let lines = reply.lines();
+        let detail = lines[3]["error"]["detail"].as_str().expect("the last line");
+        assert!(
+            detail.starts_with("line 7") && !detail.contains("line 1"),
+            "{detail}"
+        );
+        let second_refusal = lines.iter().find(|line| line["index"] == 2);
+        assert_eq!(second_refusal.expect("a reply")["line"], 5);
+    }
+    let many = format!("{good}\n").repeat(300);
+    let nowhere = http
+        .send("POST /v1/buckets/none/batch/put", &[], many)
+        .await;
+    assert_eq!((nowhere.status, nowhere.lines().len()), (404, 300));
+    let as_lines = [("content-type", "application/x-ndjson")];
+    let for_programs = http.send(BATCH, &as_lines, refused).await;
+    assert_eq!(for_programs.status, 207);
+    assert_eq!(for_programs.json()["error"]["reason"], "BAD_NAME");
+    let empty = http.ask(BATCH).await;
+    assert_eq!(empty.header("rejoin-warning"), "the batch has no requests");
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn a_stalled_body_is_not_stored_and_an_oversized_one_is_not_invited() {
+    let harness = shared::cluster().await;
+    let http = notes(&harness).await;
+    let put = "PUT /v1/buckets/notes/keys/k";
+    let stalled = "Rejoin-Timeout: 200ms\r\nContent-Length: 10\r\n\r\nhalf";
+    let announced =
+        |length: usize| format!("Expect: 100-continue\r\nContent-Length: {length}\r\n\r\n");
+    for (line, rest, status) in [
+        (put, stalled.to_owned(), 504),
+        ("PATCH /v1/buckets/notes/keys/k", stalled.to_owned(), 504),
+        ("PUT /v1/buckets/new", stalled.to_owned(), 504),
+        ("POST /v1/rpc/Kv/Put", stalled.to_owned(), 504),
+        (put, announced(1024 * 1024 + 1), 413),
+        (put, announced(1001), 400),
+        ("PUT /v1/buckets/new", announced(1_000_000), 413),
+        ("POST /v1/plugins", announced(1_000_000_000), 400),
+    ] {
+        let mut raw = RawHttp::connect(&harness, 0).await;
+        raw.write(&format!("{line} HTTP/1.1\r\nHost: localhost\r\n{rest}"))
+            .await;
+        let response = raw.receive().await;
+        assert_eq!(response.status, status, "{line} {rest}: {response:?}");
+        assert!(
+            response.body.contains(r#""outcome":"not-stored""#),
+            "{response:?}"
+        );
+    }
+    assert_eq!(http.ask("GET /v1/buckets/notes/keys/k").await.status, 404);
+
+    let mut raw = RawHttp::connect(&harness, 0).await;
+    raw.write(&format!(
+        "{put} HTTP/1.1\r\nHost: localhost\r\nRejoin-Timeout: 40s\r\n{}",
+        announced(2)
+    ))
+    .await;
+    assert_eq!(raw.receive().await.status, 100);
+    raw.write("ok").await;
+    assert_eq!(raw.receive().await.status, 200);
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn what_an_operation_does_not_use_gets_a_warning() {
+    let harness = shared::cluster().await;
+    let http = notes(&harness).await;
+    let put = "PUT /v1/buckets/notes/keys/k";
+    for (line, header, body, warning) in [
+        (
+            "GET /v1/buckets?ttl=1",
+            None,
+            "",
+            "the query parameter `ttl` was ignored",
+        ),
+        (
+            "POST /v1/rpc/Buckets/List?w=3",
+            None,
+            "{}",
+            "the query parameter `w` was ignored",
+        ),
+        (
+            put,
+            Some(("rejoin-ttl", "1s")),
+            "v",
+            "the header `rejoin-ttl` was ignored",
+        ),
+        (
+            "GET /v1/status",
+            Some(("if-match", "*")),
+            "",
+            "the header `if-match` was ignored",
+        ),
+        (
+            "DELETE /v1/buckets/notes/keys/k",
+            None,
+            "{}",
+            "the body was ignored",
+        ),
+        (
+            "PUT /v1/buckets/notes/keys/k?w=2",
+            Some(("rejoin-metadata", "a=b")),
+            "v",
+            "",
+        ),
+        (
+            "HEAD /v1/buckets/notes/keys/k?r=2",
+            Some(("rejoin-timeout", "9s")),
+            "",
+            "",
+        ),
+    ] {
+        let reply = http.send(line, header.as_slice(), body).await;
+        assert!(reply.status < 400, "{line}: {reply:?}");
+        assert_eq!(reply.header("rejoin-warning"), warning, "{line}");
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn loopback_names_are_answered_in_any_case_and_domains_are_not() {
+    let harness = shared::cluster().await;
+    let api = Http::at(harness.cluster.url(0));
+    let metrics = Http::at(format!(
+        "http://{}",
+        harness.cluster.metrics(0).expect("a listener")
+    ));
+    for (host, status) in [
+        ("LOCALHOST:1", 200),
+        ("app.localhost", 200),
+        ("localhost.example", 403),
+    ] {
+        let headers = [("host", host)];
+        assert_eq!(
+            api.send("GET /v1/status", &headers, "").await.status,
+            status,
+            "{host}"
+        );
+        assert_eq!(
+            metrics.send("GET /metrics", &headers, "").await.status,
+            status,
+            "{host}"
+        );
+        assert_eq!(metrics.send("GET /livez", &headers, "").await.status, 200);
+    }
+    for (site, status) in [
+        ("same-origin", 200),
+        ("same-site", 403),
+        ("cross-site", 403),
+    ] {
+        let proxied = [
+            ("origin", "https://proxy.example"),
+            ("sec-fetch-site", site),
+        ];
+        assert_eq!(
+            api.send("GET /v1/status", &proxied, "").await.status,
+            status,
+            "{site}"
+        );
+    }
+    harness.end().await;
+}
