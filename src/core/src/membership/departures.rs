@@ -147,6 +147,43 @@ impl MembershipNode {
         }
     }
 
+    /// A node records that its earlier disk has departed when it meets that disk's row. If the row of its new disk wins a tie, it
+    /// would never meet it: so whoever is about to drop the earlier row sends it to that node.
+    pub(super) fn settle_rival_disks(
+        &mut self,
+        incoming: &Catalog,
+        effects: &mut Vec<MembershipEffect>,
+    ) {
+        let me = self.identity.me.clone();
+        let catalog = &self.snapshot.catalog;
+        for to in incoming.rival_disks(catalog) {
+            if to != me {
+                let gossip = self.rows(Some(&[Subject::Node(to.clone())]), Reply::Nothing);
+                effects.push(MembershipEffect::Send { to, gossip });
+            }
+        }
+        let disk = self.identity.facts.disk;
+        if !catalog.rival_disks(incoming).contains(&me) || self.snapshot.departed(&me).is_some() {
+            return;
+        }
+        let Some(facts) = catalog.node(&me).filter(|facts| facts.disk == disk) else {
+            return;
+        };
+        let earlier = incoming.disk(&me);
+        if incoming.departure(&me, disk).is_some() || incoming.departure(&me, earlier).is_some() {
+            return;
+        }
+        let Some(replaced) = catalog.replaced_disk(&me, earlier, disk) else {
+            return;
+        };
+        let rows = vec![replaced, (Subject::Node(me), Fact::Node(facts.clone()))];
+        if let Err(error) = self.edit(self.now, rows, effects) {
+            effects.push(MembershipEffect::Tell(format!(
+                "this node cannot record that its earlier disk has departed: {error}"
+            )));
+        }
+    }
+
     /// Records the nodes that left by a completed change, and this node if others saw it leave with an earlier disk.
     pub(super) fn note_departures(&mut self, catalog: &mut Catalog, placement: &Placement) -> bool {
         let mut is_changed = catalog.note_departures(placement);

@@ -196,7 +196,8 @@ impl MembershipNode {
             return Ok(());
         }
         let me = &self.identity.me;
-        let replaced = self.snapshot.catalog.replaced_disk(me, mine.disk);
+        let catalog = &self.snapshot.catalog;
+        let replaced = catalog.replaced_disk(me, catalog.disk(me), mine.disk);
         let mut rows: Vec<(Subject, Fact)> = replaced.into_iter().collect();
         rows.push((Subject::Node(me.clone()), Fact::Node(mine)));
         self.edit(now, rows, effects)
@@ -740,6 +741,7 @@ impl MembershipNode {
                 "what {from} says of {subject} is not believed: it is further ahead of what is known here than any cluster gets"
             )));
         }
+        self.settle_rival_disks(&incoming, effects);
         let catalog = &self.snapshot.catalog;
         let overruled = catalog.overruled_edits(&incoming, &self.identity.me);
         let yielded = self.yielded(&from, &incoming, theirs);

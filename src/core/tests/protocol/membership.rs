@@ -1094,6 +1094,20 @@ fn a_stranger_of_a_change_that_lost_and_is_gone_is_given_up_by_command() {
 }
 
 #[test]
+fn a_founder_on_an_empty_folder_records_its_earlier_disk_whichever_row_wins() {
+    for (seed, disk) in [1, 2, 50, 300, u64::MAX].into_iter().enumerate() {
+        let mut town = Town::of(seed as u64, 3);
+        town.run(3_000);
+        town.names_of_disks.insert(node(2), DiskId(disk));
+        town.found(2, 3);
+        town.run(10_000);
+        town.all_agree();
+        assert!(departed(&town, 0, 2, 3), "the earlier disk, after {disk}");
+        assert!(!departed(&town, 0, 2, disk), "the new disk {disk}");
+    }
+}
+
+#[test]
 fn members_that_lose_their_disks_at_once_are_members_with_the_new_ones() {
     for seed in 0..8 {
         let mut town = Town::of(seed, 5);

@@ -150,8 +150,12 @@ impl Catalog {
 
     /// The departure of a node's previous disk, if it now has another: a lost disk that is found or restored is outdated. Only
     /// the node itself knows which of two disks came later.
-    pub fn replaced_disk(&self, node: &NodeId, now: DiskId) -> Option<(Subject, Fact)> {
-        let known = self.disk(node);
+    pub fn replaced_disk(
+        &self,
+        node: &NodeId,
+        known: DiskId,
+        now: DiskId,
+    ) -> Option<(Subject, Fact)> {
         let is_named = known != DiskId::default() && now != DiskId::default();
         let is_news = is_named && known != now && self.departure(node, known).is_none();
         // The remaining capacity is reserved for nodes that leave.
@@ -166,6 +170,20 @@ impl Catalog {
         };
         let subject = Subject::Departure(node.clone(), known);
         Some((subject, Fact::Departure(departure)))
+    }
+
+    /// The nodes whose row here wins over a row of `other` that was edited as often, but names another disk. A founder that starts
+    /// on an empty folder writes such a row, because it does not know its earlier one.
+    pub fn rival_disks(&self, other: &Self) -> Vec<NodeId> {
+        let rivals = other.nodes().filter(|(node, facts)| {
+            let subject = Subject::Node((*node).clone());
+            let rows = self.row(&subject).zip(other.row(&subject));
+            facts.disk != self.disk(node)
+                && rows.is_some_and(|(ours, theirs)| {
+                    ours.edit.count == theirs.edit.count && ours.wins_over(theirs)
+                })
+        });
+        rivals.map(|(node, _)| node.clone()).collect()
     }
 
     /// Every node writes an identical row, so that no two nodes overrule each other.
@@ -318,13 +336,16 @@ mod tests {
     #[test]
     fn a_disk_that_another_has_taken_the_place_of_is_of_the_past_and_its_node_is_not() {
         let mut catalog = cluster(&["a", "b", "c"]);
-        let said = catalog.replaced_disk(&node("c"), DiskId(30));
+        let said = catalog.replaced_disk(&node("c"), catalog.disk(&node("c")), DiskId(30));
         let (subject, fact) = said.expect("it has another disk");
         catalog.edit(subject, fact, node("c")).expect("in bounds");
         has_disk(&mut catalog, "c", 30);
         assert!(catalog.departed(&node("c"), DiskId(3)).is_some());
         assert_eq!(catalog.departed(&node("c"), DiskId(30)), None);
         assert_eq!(catalog.departed_nodes(), BTreeSet::new());
-        assert_eq!(catalog.replaced_disk(&node("c"), DiskId(30)), None);
+        assert_eq!(
+            catalog.replaced_disk(&node("c"), catalog.disk(&node("c")), DiskId(30)),
+            None
+        );
     }
 }
