@@ -173,7 +173,9 @@ impl ReplicaCall {
                 self.is_owner(&cx.view, partition, bucket)
                     && !self.is_former_owner(&cx.view, partition, bucket)
             }
-            ReplicaRole::Hint(_) => !cx.view.has_left(),
+            ReplicaRole::Hint(_) => {
+                !cx.view.has_left() && (cx.view.takes_part() || self.their_view.is_gt())
+            }
         };
         if !is_kept {
             return Err(ReplicaFailure::NotKept);

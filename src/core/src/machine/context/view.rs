@@ -152,8 +152,15 @@ impl ShardView {
 
     /// Whether this node has to keep a bucket's keys in a partition. It keeps those of a bucket that it does not know yet.
     pub fn keeps(&self, partition: PartitionId, bucket: &BucketName) -> bool {
-        let properties = self.buckets.get(bucket);
-        properties.is_none_or(|known| self.placement.keeps(partition, known.n, &self.me))
+        match self.buckets.get(bucket) {
+            Some(known) => self.placement.keeps(partition, known.n, &self.me),
+            None => self.takes_part(),
+        }
+    }
+
+    /// Whether this node is in the ring. One that is not keeps nothing, even if it has never heard of the bucket.
+    pub fn takes_part(&self) -> bool {
+        self.placement.nodes().contains(&self.me)
     }
 
     pub fn has_departed(&self) -> bool {
