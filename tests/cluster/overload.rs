@@ -388,7 +388,8 @@ async fn a_flood_of_resets_costs_other_connections_nothing_and_no_memory() {
             }
             tokio::task::yield_now().await;
         }
-        assert!(nodes[0].try_get(getting("notes", "key")).await.is_ok());
+        let calm = nodes[0].try_get(getting("notes", "key")).await;
+        calm.expect("another connection is served");
         drop(raw.requests);
         let outcome = tokio::time::timeout(DEADLINE, raw.connection).await;
         ended += u32::from(matches!(outcome, Ok(Ok(Err(_)))));

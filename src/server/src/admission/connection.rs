@@ -9,6 +9,7 @@ use super::budget::ConnectionBudget;
 use super::budget::stall_timeout::StallTimeout;
 use super::coalescing::Coalescing;
 use super::pauses::SocketDelay;
+use super::read_turn::ReadTurn;
 use super::slots::{ConnectionSlot, ConnectionUse};
 use rejoin_core::limits::transport::REQUESTS_PER_CONNECTION_MAX;
 use rejoin_security::connection::ConnectionInfo;
@@ -59,6 +60,7 @@ impl OpenedConnection {
             places: Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION_MAX)),
             slot,
             delay,
+            turn: ReadTurn::default(),
         }
     }
 }
@@ -77,6 +79,7 @@ pub struct ServedConnection {
     places: Arc<Semaphore>,
     slot: ConnectionSlot,
     delay: Arc<SocketDelay>,
+    turn: ReadTurn,
 }
 
 impl ServedConnection {
@@ -140,7 +143,9 @@ impl AsyncRead for ServedConnection {
         if self.replayed == self.first_words.len() {
             let filled = buffer.filled().len();
             let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
-            match buffer.filled().len() - filled {
+            let bytes = buffer.filled().len() - filled;
+            self.turn.after_read(cx, bytes);
+            match bytes {
                 0 => self.delay.after_empty_read(self.socket()),
                 bytes => self.delay.after_read(bytes, self.socket()),
             }

@@ -19,6 +19,7 @@ pub(crate) mod connection_limit;
 pub mod deadline;
 pub mod pauses;
 pub mod permission;
+mod read_turn;
 pub(crate) mod request_limit;
 pub mod request_scope;
 pub(crate) mod request_trace;
