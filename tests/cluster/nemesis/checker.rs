@@ -25,6 +25,13 @@ pub const DELETES: &str = "deletes";
 pub const LAST_WRITE: &str = "last-write";
 /// Put without having read, on last-write-wins: the control that has to lose.
 pub const BLIND: &str = "blind";
+/// Counters that several clients increment and sometimes delete.
+pub const COUNTS: &str = "counts";
+/// The same, in an exact bucket: an increment with an unknown outcome is repeated at other nodes.
+pub const EXACT: &str = "exact";
+/// Counters that their only client increments and lets expire.
+pub const EXPIRING: &str = "expiring";
+pub const COUNTERS: [&str; 3] = [COUNTS, EXACT, EXPIRING];
 
 /// Written by a flood, on last-write-wins; not judged.
 pub const FLOOD: &str = "flood";
@@ -256,7 +263,12 @@ fn judge_ending(
             key: key.to_owned(),
         });
     }
-    let deleted = covered(operations, &[Outcome::Ok]);
+    // An operation that is concurrent with a delete keeps the whole state that it read.
+    let deleted = if COUNTERS.contains(&bucket) {
+        BTreeSet::new()
+    } else {
+        covered(operations, &[Outcome::Ok])
+    };
     let perhaps = covered(operations, &[Outcome::Ok, Outcome::Unknown]);
     for element in deleted.iter().filter(|element| seen.contains(*element)) {
         verdict.findings.insert(Finding::Resurrected {

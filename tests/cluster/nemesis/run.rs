@@ -6,7 +6,9 @@
 //!
 //! Invariant: what is judged is the file, and the file of a run that fails is kept.
 
-use super::checker::{BLIND, DELETES, FLOOD, Finding, LAST_WRITE, SIBLINGS, UNION, Verdict, judge};
+use super::checker::{
+    BLIND, COUNTERS, DELETES, EXACT, FLOOD, Finding, LAST_WRITE, SIBLINGS, UNION, Verdict, judge,
+};
 use super::disk::{self, SmallDisk};
 use super::faults::Faults;
 use super::history::{self, History, Record};
@@ -223,10 +225,18 @@ async fn create_buckets(faults: &mut Faults) {
         };
         node.create(bucket, properties).await;
     }
+    for bucket in COUNTERS {
+        let properties = proto::Properties {
+            r#type: "counter".to_owned(),
+            exact: Some(bucket == EXACT),
+            ..proto::Properties::default()
+        };
+        node.create(bucket, properties).await;
+    }
     until("all nodes have the plugins", async || {
         for node in faults.harness.nodes().await {
             let plugins = node.plugins().await;
-            if plugins.len() != 2 || plugins.iter().any(|plugin| !plugin.is_ready) {
+            if plugins.len() != 3 || plugins.iter().any(|plugin| !plugin.is_ready) {
                 return false;
             }
         }

@@ -1,11 +1,14 @@
 //! The clients: each does one thing after the other, through whatever node it meets, and writes down what it was told.
 //!
-//! All values are JSON arrays of elements, and an element is brought in by one put only, which is never repeated. Judges
+//! All values are JSON arrays of elements, or counters that stand for them. An element is brought in by one write only. Judges
 //! nothing.
 //!
-//! Invariant: a client that has no answer does not know; it never asks the same again, and reads anew.
+//! Invariant: a client that has no answer does not know. It never asks the same again, except in an exact bucket.
 
-use super::checker::{BLIND, COPIES, DELETES, LAST_WRITE, SIBLINGS, UNION};
+use super::checker::{
+    BLIND, COPIES, COUNTERS, COUNTS, DELETES, EXACT, EXPIRING, LAST_WRITE, SIBLINGS, UNION,
+};
+use super::counters::{self, INCREMENTS_PER_KEY};
 use super::doors::Doors;
 use super::history::{Action, History, Outcome, Record};
 use crate::harness::{getting, putting};
@@ -29,6 +32,9 @@ const WRITERS: u64 = 3;
 const AVOID: Duration = Duration::from_secs(1);
 /// Values that a key of `deletes` has had when it is left.
 const LIVES: u64 = 3;
+/// Attempts of one increment in an exact bucket.
+const ATTEMPTS: usize = 4;
+const TTL_MS: u64 = 100;
 
 /// What a client does, in which bucket, how many of a team do it, and how long each rests in between.
 pub struct Style {
@@ -39,8 +45,8 @@ pub struct Style {
     pause_ms: std::ops::Range<u64>,
 }
 
-/// Some 100 requests in a second, of one team.
-pub const STYLES: [Style; 5] = [
+/// Some 130 requests in a second, of one team.
+pub const STYLES: [Style; 8] = [
     Style {
         bucket: UNION,
         clients: 3,
@@ -68,6 +74,24 @@ pub const STYLES: [Style; 5] = [
     Style {
         bucket: DELETES,
         clients: 2,
+        in_all_teams: true,
+        pause_ms: 120..280,
+    },
+    Style {
+        bucket: COUNTS,
+        clients: 2,
+        in_all_teams: true,
+        pause_ms: 120..280,
+    },
+    Style {
+        bucket: EXACT,
+        clients: 2,
+        in_all_teams: true,
+        pause_ms: 120..280,
+    },
+    Style {
+        bucket: EXPIRING,
+        clients: 1,
         in_all_teams: true,
         pause_ms: 120..280,
     },
@@ -150,6 +174,8 @@ impl Client {
                     let key = format!("c{}-{}", self.number, own / LIVES);
                     own += u64::from(self.live_and_die(&key).await);
                 }
+                COUNTS | EXACT => self.count().await,
+                EXPIRING => own = self.count_and_expire(own).await,
                 BLIND => {
                     let (key, element) = self.next();
                     self.add(&key, element, Seen::default()).await;
@@ -195,6 +221,67 @@ impl Client {
         false
     }
 
+    /// Increments the team's current counter, and sometimes deletes it.
+    async fn count(&mut self) {
+        let number = self.crowd.elements[&(self.team, self.bucket)].fetch_add(1, Ordering::Relaxed);
+        let key = format!("{}-{}", self.team, number / INCREMENTS_PER_KEY);
+        self.increment(&key, number % INCREMENTS_PER_KEY).await;
+        if self.rng.random_bool(0.2)
+            && let Some(seen) = self.read(&key).await
+            && self.rng.random_bool(0.3)
+        {
+            self.delete(&key, seen).await;
+        }
+    }
+
+    /// Makes this client's increment with that number, lets the key expire after every twelfth, and returns the next number.
+    async fn count_and_expire(&mut self, number: u64) -> u64 {
+        let key = format!("c{}-{}", self.number, number / INCREMENTS_PER_KEY);
+        let place = number % INCREMENTS_PER_KEY;
+        self.increment(&key, place).await;
+        if place % 12 != 11 {
+            return number + 1;
+        }
+        let (door, node) = self.door().await;
+        let covered = (0..=place).map(|place| counters::element(&key, place));
+        let op = self.begin(door, &key, Action::Delete(covered.collect()));
+        let asked = self.applying(&key, r#"{"increment": 0}"#.to_owned(), op, TTL_MS);
+        if !self.stored(op, door, apply(&node, asked).await) {
+            // It may still arrive, and would then make later increments expire too.
+            return (number + 1).next_multiple_of(INCREMENTS_PER_KEY);
+        }
+        tokio::time::sleep(Duration::from_millis(2 * TTL_MS)).await;
+        number + 1
+    }
+
+    async fn increment(&mut self, key: &str, place: u64) {
+        let (mut door, mut node) = self.door().await;
+        let op = self.begin(door, key, Action::Add(counters::element(key, place)));
+        let asked = self.applying(key, counters::operation(place), op, 0);
+        let mut reply = apply(&node, asked.clone()).await;
+        for _ in 1..ATTEMPTS {
+            if self.bucket != EXACT || !reply.as_ref().is_err_and(|status| !is_refusal(status)) {
+                break;
+            }
+            self.avoided.insert(door, Instant::now());
+            (door, node) = self.door().await;
+            // A refusal of this attempt says nothing about the first.
+            reply = apply(&node, asked.clone()).await.or(reply);
+        }
+        self.stored(op, door, reply);
+    }
+
+    fn applying(&self, key: &str, operation: String, op: u64, ttl_ms: u64) -> proto::ApplyRequest {
+        proto::ApplyRequest {
+            bucket: self.bucket.to_owned(),
+            key: key.to_owned().into(),
+            operation: operation.into(),
+            request_id: op.to_string().into(),
+            ttl_ms: Some(ttl_ms),
+            ..proto::ApplyRequest::default()
+        }
+    }
+
     /// A node that is up and was not silent lately.
     async fn door(&mut self) -> (usize, crate::harness::Node) {
         loop {
@@ -231,7 +318,7 @@ impl Client {
                 return None;
             }
         };
-        let elements: BTreeSet<String> = found.values.iter().flat_map(elements).collect();
+        let elements = shown(self.bucket, key, &found.values);
         self.crowd.history.write(Record::Ended {
             op,
             outcome: Outcome::Ok,
@@ -299,9 +386,7 @@ impl Client {
 
     fn failed(&mut self, op: u64, place: usize, status: &Status, is_read: bool) {
         self.avoided.insert(place, Instant::now());
-        let info = status.get_error_details().error_info().cloned();
-        let outcome = info.and_then(|info| info.metadata.get("outcome").cloned());
-        let is_certain = is_read || outcome.as_deref() == Some("not-stored");
+        let is_certain = is_read || is_refusal(status);
         self.crowd.history.write(Record::Ended {
             op,
             outcome: match is_certain {
@@ -313,6 +398,27 @@ impl Client {
             primaries: 0,
             why: status.message().to_owned(),
         });
+    }
+}
+
+async fn apply(node: &crate::harness::Node, asked: proto::ApplyRequest) -> Result<u32, Status> {
+    let asked = node.connection.request(asked);
+    let reply = node.connection.kv().apply(asked).await?;
+    Ok(reply.into_inner().primaries_answered)
+}
+
+fn is_refusal(status: &Status) -> bool {
+    let info = status.get_error_details().error_info().cloned();
+    let outcome = info.and_then(|info| info.metadata.get("outcome").cloned());
+    outcome.as_deref() == Some("not-stored")
+}
+
+fn shown(bucket: &str, key: &str, values: &[proto::Value]) -> BTreeSet<String> {
+    if COUNTERS.contains(&bucket) {
+        let increments = |value: &proto::Value| counters::elements(key, &value.value);
+        values.iter().flat_map(increments).collect()
+    } else {
+        values.iter().flat_map(elements).collect()
     }
 }
 
@@ -335,7 +441,7 @@ pub async fn last_look(
         ..getting(bucket, key)
     };
     let found = node.try_get(asked).await.ok()?;
-    let seen: BTreeSet<String> = found.values.iter().flat_map(elements).collect();
+    let seen = shown(bucket, key, &found.values);
     let mut records = vec![Record::Final {
         bucket: bucket.to_owned(),
         key: key.to_owned(),
