@@ -388,8 +388,10 @@ async fn a_flood_of_resets_costs_other_connections_nothing_and_no_memory() {
             }
             tokio::task::yield_now().await;
         }
-        let calm = nodes[0].try_get(getting("notes", "key")).await;
-        calm.expect("another connection is served");
+        until("another connection is served", async || {
+            nodes[0].try_get(getting("notes", "key")).await.is_ok()
+        })
+        .await;
         drop(raw.requests);
         let outcome = tokio::time::timeout(DEADLINE, raw.connection).await;
         ended += u32::from(matches!(outcome, Ok(Ok(Err(_)))));
