@@ -8,6 +8,7 @@ use crate::arguments::inbox::InboxCommand;
 use crate::arguments::plugin::Versions;
 use crate::arguments::{BucketCommand, ClusterCommand, Command, PluginCommand, backup::Backup};
 use crate::connection::UnreachableNode;
+use crate::plugin_names::shorten_digests;
 use rejoin_client::retry::NO_SUCH_BUCKET;
 use rejoin_core::escape::one_line;
 use serde::Serialize;
@@ -37,6 +38,8 @@ pub enum FailureKind {
     UnknownOutcome = 5,
     Unavailable = 6,
     Refused = 7,
+    /// Some lines of the input were left out; all others succeeded.
+    Skipped = 8,
 }
 
 impl FailureKind {
@@ -71,6 +74,8 @@ impl CommandEffect {
             Command::Put(put) if put.dry_run => Self::Reads,
             Command::Get(_)
             | Command::Keys(_)
+            | Command::Scan(_)
+            | Command::Export(_)
             | Command::Watch(_)
             | Command::Explain(_)
             | Command::Top(_)
@@ -96,9 +101,11 @@ views! {
     pub struct FailureView from (error: &anyhow::Error, effect: CommandEffect) {
         #[serde(rename = "error")]
         pub kind: FailureKind = error.chain().find_map(|cause| kind_of(cause, effect)).unwrap_or(FailureKind::Other),
-        reason: Option<String> = error.chain().find_map(reason_of),
-        message: String = message(error),
-    } => "rejoin: {message}"
+        pub reason: Option<String> = error.chain().find_map(reason_of),
+        pub message: String = message(error),
+        #[serde(skip)]
+        pub text: String = shorten_digests(&message(error)),
+    } => "rejoin: {text}"
 }
 
 type Cause = dyn std::error::Error + 'static;
@@ -123,7 +130,8 @@ fn kind_of(cause: &Cause, effect: CommandEffect) -> Option<FailureKind> {
     })
 }
 
-fn kind_of_status(status: &Status, effect: CommandEffect) -> FailureKind {
+/// What a failed request means for a command with this effect.
+pub fn kind_of_status(status: &Status, effect: CommandEffect) -> FailureKind {
     let info = status.get_details_error_info();
     // A status without details is from the gRPC library: the node's answer was lost.
     let is_outcome_unknown = info.as_ref().is_none_or(|info| {
@@ -170,13 +178,18 @@ fn message(error: &anyhow::Error) -> String {
 
 /// A caller who is denied access also gets the id of the request, by which an operator finds it in the node's log.
 fn status_message(status: &Status) -> String {
-    let (message, code) = (one_line(status.message()), status.code());
+    let message = one_line(status.message());
     let id = status.metadata().get("x-request-id");
-    match (code, id.and_then(|id| id.to_str().ok())) {
+    match (status.code(), id.and_then(|id| id.to_str().ok())) {
         (Code::Unauthenticated | Code::PermissionDenied, Some(id)) => {
-            format!("{message} ({code:?}, request {id})")
+            format!("{message} (request {id})")
         }
-        _ => format!("{message} ({code:?})"),
+        (code, _) if message.is_empty() => code.description().to_owned(),
+        // The gRPC library words its own timeout as "Timeout expired".
+        (Code::Cancelled, _) if message == tonic::TimeoutExpired(()).to_string() => {
+            "the node did not answer in time; see --timeout".to_owned()
+        }
+        _ => message.into_owned(),
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::arguments::{AckChoice, DeleteArgs, GetArgs, KeysArgs, PutArgs, Server};
 use crate::connection::Connection;
 use crate::failure::FailureKind;
+use crate::input;
 use crate::output::{BytesView, Format, ResolvedView, SiblingView, ValueView, each, lines};
 use crate::plugin_names::PluginNames;
 use crate::readable::count;
@@ -11,11 +12,10 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_core::causality::context::Context;
 use rejoin_core::escape::{escape, one_line, printable_bytes};
-use rejoin_core::limits::{PAGE_KEYS_MAX, VALUE_BYTES_MAX};
+use rejoin_core::limits::PAGE_KEYS_MAX;
 use rejoin_wire::key_value::decode_key;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
-use std::io::Read as _;
 
 views! {
     struct GetView from (reply: &proto::GetResponse, names: &PluginNames) {
@@ -24,6 +24,7 @@ views! {
         context: String = hex::encode(&reply.context),
         resolved: ResolvedView = ResolvedView::of(&reply.resolved, names),
         siblings: Vec<SiblingView> = SiblingView::all(&reply.siblings, names),
+        is_view: bool,
         replicas_answered: u32,
         primaries_answered: u32,
     }
@@ -100,16 +101,20 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
     let names = names_for(&reply.resolved, &reply.siblings, &connection, format).await;
     let view = GetView::new(&reply, &names);
     let name = format!("{}/{}", get.bucket, escape(&get.key));
+    let needs_one_value = get.out.is_some() || (get.raw && format == Format::Text);
+    if needs_one_value && reply.values.len() > 1 {
+        return Err(FailureKind::Siblings.error(format!(
+            "{name} has {} siblings; print them with --json, or put one that replaces them",
+            reply.values.len()
+        )));
+    }
+    if let (Some(file), [value]) = (&get.out, &reply.values[..]) {
+        std::fs::write(file, &value.value)
+            .with_context(|| format!("writing {}", file.display()))?;
+    }
     match (format, &reply.values[..]) {
-        (Format::Text, []) => {}
-        (Format::Text, [value]) => write_value(&value.value, &get)?,
-        (Format::Text, values) if get.raw || get.out.is_some() => {
-            let message = format!(
-                "{name} has {} siblings; print them with --json, or put one that replaces them",
-                values.len()
-            );
-            return Err(FailureKind::Siblings.error(message));
-        }
+        (Format::Text, [value]) if get.out.is_none() => print_value(&value.value, get.raw),
+        (Format::Text, [] | [_]) => {}
         _ => format.print(&view),
     }
     note_resolution(&view.resolved, format);
@@ -118,12 +123,12 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
     }
     // Scripts expect nothing but the error on standard error when a key has never existed.
     if view.found || covers_versions(&get, &reply.context) {
-        note_context(&view.context, format);
+        note_context(&view.context, get.siblings || view.values.len() > 1, format);
     }
-    match view.found {
-        true => Ok(()),
-        false => Err(FailureKind::NotFound.error(format!("{name} is not found"))),
+    if !view.found {
+        return Err(FailureKind::NotFound.error(format!("{name} is not found")));
     }
+    Ok(())
 }
 
 fn covers_versions(get: &GetArgs, context: &Bytes) -> bool {
@@ -133,32 +138,27 @@ fn covers_versions(get: &GetArgs, context: &Bytes) -> bool {
 }
 
 /// The only value of a key: its bytes, or safe text on a terminal.
-fn write_value(value: &[u8], get: &GetArgs) -> anyhow::Result<()> {
-    match &get.out {
-        Some(file) => {
-            std::fs::write(file, value).with_context(|| format!("writing {}", file.display()))?
-        }
-        None if get.raw || !streams::is_terminal() => streams::write(value),
-        None => {
-            let text = printable_bytes(value);
-            outln!("{}", text.strip_suffix('\n').unwrap_or(&text));
-        }
+fn print_value(value: &[u8], is_raw: bool) {
+    if is_raw || !streams::is_terminal() {
+        streams::write(value);
+    } else {
+        let text = printable_bytes(value);
+        outln!("{}", text.strip_suffix('\n').unwrap_or(&text));
     }
-    Ok(())
 }
 
 pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
-    let value = read_value(&put.value)?;
+    let value = input::value(&put.value)?;
     let connection = Connection::open(server).await?.with_trace(put.write.trace);
     let context = match (&put.context, put.replace) {
-        (Some(context), _) => decode_context(context)?,
+        (Some(context), _) => input::context(context)?,
         (None, true) => current_context(&connection, &put.bucket, &put.key).await?,
         (None, false) => Bytes::new(),
     };
-    let condition = match (put.if_absent, put.if_context) {
-        (true, _) => proto::Condition::IfAbsent,
-        (false, true) => proto::Condition::IfContext,
-        (false, false) => proto::Condition::Unspecified,
+    let condition = if put.if_absent {
+        proto::Condition::IfAbsent
+    } else {
+        condition(put.if_context, put.if_present)
     };
     let request = proto::PutRequest {
         bucket: put.bucket,
@@ -173,15 +173,13 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         ack: ack_choice(put.write.ack).into(),
         ttl_ms: put.ttl_ms,
         condition: condition.into(),
+        require_first_primary: put.write.require_first_primary,
         ..proto::PutRequest::default()
     };
     let format = server.format();
     if put.dry_run {
-        let reply = connection
-            .kv()
-            .preview(connection.request(request))
-            .await?
-            .into_inner();
+        let reply = connection.kv().preview(connection.request(request)).await;
+        let reply = connection.shown(reply)?;
         let names = names_for(&reply.resolved, &[], &connection, format).await;
         let view = PreviewView::new(&reply, &names);
         format.print(&view);
@@ -201,10 +199,10 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
     note_warnings(&view.warnings, format);
     if let siblings @ 2.. = view.siblings {
         format.note(format_args!(
-            "the key now has {siblings} siblings; to replace them, put with --context or --replace"
+            "the key now has {siblings} siblings; to replace them, put with --replace"
         ));
     }
-    note_context(&view.context, format);
+    note_context(&view.context, false, format);
     Ok(())
 }
 
@@ -217,7 +215,9 @@ pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         Some(context) if context.trim().is_empty() => anyhow::bail!(
             "--context is empty; pass the context of a get, or omit it to delete the current values"
         ),
-        Some(context) => decode_context(context)?,
+        Some(context) => input::context(context)?,
+        // The node finds the versions itself, together with the condition.
+        None if delete.if_present => Bytes::new(),
         None => current_context(&connection, &delete.bucket, &delete.key).await?,
     };
     let request = proto::DeleteRequest {
@@ -228,7 +228,8 @@ pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         pw: delete.write.pw,
         dw: delete.write.dw,
         ack: ack_choice(delete.write.ack).into(),
-        ..proto::DeleteRequest::default()
+        condition: condition(delete.if_context, delete.if_present).into(),
+        require_first_primary: delete.write.require_first_primary,
     };
     let reply = connection.kv().delete(connection.request(request)).await;
     let (view, format) = (DeleteView::new(&connection.shown(reply)?), server.format());
@@ -302,14 +303,15 @@ fn note_resolution(resolved: &ResolvedView, format: Format) {
     }
 }
 
-fn note_warnings(warnings: &[String], format: Format) {
+pub fn note_warnings(warnings: &[String], format: Format) {
     for warning in warnings {
         format.note(format_args!("warning: {}", one_line(warning)));
     }
 }
 
-fn note_context(context: &str, format: Format) {
-    if !context.is_empty() {
+/// A script always gets the context. A person gets it only if the next command is likely to need it.
+fn note_context(context: &str, is_needed: bool, format: Format) {
+    if !context.is_empty() && (is_needed || !streams::is_error_terminal()) {
         format.note(format_args!("context: {context}"));
     }
 }
@@ -333,29 +335,15 @@ async fn current_context(
         .context)
 }
 
-fn decode_context(text: &str) -> anyhow::Result<Bytes> {
-    let bytes =
-        hex::decode(text.trim()).context("the context is not hexadecimal; pass it as printed")?;
-    Ok(bytes.into())
-}
-
-fn read_value(text: &str) -> anyhow::Result<Bytes> {
-    if text != "-" {
-        return Ok(Bytes::copy_from_slice(text.as_bytes()));
+fn condition(if_context: bool, if_present: bool) -> proto::Condition {
+    match (if_context, if_present) {
+        (true, _) => proto::Condition::IfContext,
+        (false, true) => proto::Condition::IfPresent,
+        (false, false) => proto::Condition::Unspecified,
     }
-    let mut value = Vec::new();
-    let mut input = std::io::stdin().take(VALUE_BYTES_MAX as u64 + 1);
-    input
-        .read_to_end(&mut value)
-        .context("reading the value from standard input")?;
-    anyhow::ensure!(
-        value.len() <= VALUE_BYTES_MAX,
-        "standard input has more than {VALUE_BYTES_MAX} bytes, the limit of a value"
-    );
-    Ok(value.into())
 }
 
-/// The wire's word for a choice; nothing chosen is the bucket's.
+/// Without a choice, the bucket's setting applies.
 pub fn ack_choice(choice: Option<AckChoice>) -> proto::Ack {
     match choice {
         None => proto::Ack::Unspecified,

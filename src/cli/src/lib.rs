@@ -10,6 +10,7 @@ pub mod streams;
 #[macro_use]
 pub mod output;
 
+mod apply;
 pub mod arguments;
 pub mod backup;
 pub mod bench;
@@ -21,12 +22,17 @@ pub mod dev;
 pub mod explain;
 mod failure;
 pub mod inbox;
+mod input;
 pub mod key_value;
+mod lines;
 mod manual;
 pub mod plugin;
 pub mod plugin_names;
 mod progress;
 mod readable;
+mod records;
+mod retry;
+mod scan;
 pub mod serve;
 pub mod storage;
 pub mod table;
@@ -34,7 +40,7 @@ pub mod tokens;
 mod top;
 pub mod watch;
 
-use arguments::{Arguments, Command, deprecated};
+use arguments::{Arguments, Command, deprecated, ignored};
 use failure::{CommandEffect, FailureView};
 use output::Format;
 use rejoin_sandbox::compiler::child;
@@ -53,7 +59,11 @@ pub fn main() -> ExitCode {
     if words.next().as_deref() == Some(child::SUBCOMMAND) {
         return child::main(words);
     }
-    let arguments = deprecated::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    let (arguments, matches) =
+        deprecated::parse_with_matches(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    for warning in ignored::warnings(&matches) {
+        errln!("warning: {warning}");
+    }
     let effect = CommandEffect::of(&arguments.command);
     let format = match arguments.command {
         Command::Serve(_) => Format::Text, // Its standard error is its log.
@@ -64,7 +74,7 @@ pub fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let view = FailureView::new(&error, effect);
-            complain(&format.render(&view));
+            complain(&format.render(&view), format);
             ExitCode::from(view.kind as u8)
         }
     };
@@ -72,10 +82,14 @@ pub fn main() -> ExitCode {
     code
 }
 
-/// A node says it behind what it has logged.
-fn complain(line: &str) {
-    if !log::line(line) {
-        errln!("{line}");
+/// A node prints its error after the lines that it has logged.
+fn complain(line: &str, format: Format) {
+    if log::line(line) {
+        return;
+    }
+    match streams::error_width() {
+        Some(width) if format == Format::Text => errln!("{}", readable::wrapped(line, width)),
+        _ => errln!("{line}"),
     }
 }
 
@@ -122,6 +136,10 @@ async fn dispatch(arguments: Arguments) -> anyhow::Result<()> {
         Command::Get(get) => key_value::get(get, &server).await,
         Command::Put(put) => key_value::put(put, &server).await,
         Command::Delete(delete) => key_value::delete(delete, &server).await,
+        Command::Apply(apply) => apply::run(apply, &server).await,
+        Command::Scan(scan) => scan::run(scan, &server).await,
+        Command::Export(export) => records::export::run(export, &server).await,
+        Command::Import(import) => records::import::run(import, &server).await,
         Command::Watch(watch) => watch::run(watch, &server).await,
         Command::Inbox(command) => inbox::run(command, &server).await,
         Command::Keys(keys) => key_value::keys(keys, &server).await,

@@ -5,11 +5,11 @@
 //!
 //! Invariant: the JSON of a view is one line, with its fields in alphabetical order.
 
-use crate::plugin_names::{PluginLabel, PluginNames};
-use crate::readable::{ago, amount};
+use crate::plugin_names::{PluginLabel, PluginNames, shorten_digests};
+use crate::readable::{ago, count, size};
 use crate::table::Table;
 use bytes::Bytes;
-use rejoin_core::escape::{escape, one_line, printable_json};
+use rejoin_core::escape::{escape, one_line, printable_bytes, printable_json};
 use rejoin_wire::proto::v1 as proto;
 use serde::{Serialize, Serializer};
 use std::collections::HashMap;
@@ -142,7 +142,9 @@ pub fn hex64(number: u64) -> String {
 /// Warns if some nodes do not know of an edit of the catalog yet.
 pub fn warn_unreached(reached: u32, total: u32) {
     if reached < total {
-        errln!("{reached} of {total} nodes know it; the others learn it when they can be reached");
+        errln!(
+            "{reached} of {total} nodes have the change; the others get it when they are reachable"
+        );
     }
 }
 
@@ -192,6 +194,14 @@ views! {
         expires_at_ms: Option<u64>,
     } => "{bytes}"
 
+    /// An estimate of what a bucket holds.
+    pub struct UsageView from (usage: &proto::BucketUsage) {
+        pub keys: u64,
+        pub bytes: u64,
+        #[serde(skip)]
+        text: String = format!("about {}, {}", count(usage.keys, "key"), size(usage.bytes)),
+    } => "{text}"
+
     /// A stored version.
     pub struct SiblingView from (sibling: &proto::Sibling, names: &PluginNames) {
         dot: String,
@@ -217,6 +227,13 @@ views! {
         /// All that in one line; none if there was nothing to decide.
         #[serde(skip)]
         pub line: Option<String> = resolution_line(resolved, names),
+    }
+}
+
+impl ValueView {
+    /// The bytes as text that a program can parse: unlike in the view's own line, backslashes and line feeds stay.
+    pub fn as_text(&self) -> String {
+        printable_bytes(&self.bytes.bytes)
     }
 }
 
@@ -276,12 +293,11 @@ fn resolution_line(resolved: &proto::Resolved, names: &PluginNames) -> Option<St
         proto::Resolution::Merged if resolved.plugin.is_empty() => {
             Some("the latest of several versions".to_owned())
         }
-        proto::Resolution::Merged => Some(format!(
-            "merged by {} with {} units of fuel",
-            names.label(&resolved.plugin),
-            amount(resolved.fuel as f64)
+        proto::Resolution::Merged => Some(format!("merged by {}", names.label(&resolved.plugin))),
+        proto::Resolution::Siblings => Some(format!(
+            "siblings: {}",
+            shorten_digests(&one_line(&resolved.reason))
         )),
-        proto::Resolution::Siblings => Some(format!("siblings: {}", one_line(&resolved.reason))),
         proto::Resolution::Single | proto::Resolution::Unspecified => None,
     }
 }

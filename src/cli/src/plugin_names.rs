@@ -69,3 +69,22 @@ pub fn reference(plugin: &proto::Plugin) -> String {
 pub fn short(digest: &str) -> &str {
     digest.get(..12).unwrap_or(digest)
 }
+
+/// A node's message with the digests of plugins shortened. Commands accept the short form too.
+pub fn shorten_digests(message: &str) -> String {
+    const DIGEST_DIGITS: usize = 64;
+    let mut words = Vec::new();
+    let mut previous = "";
+    for word in message.split(' ') {
+        let digits = word.bytes().take_while(u8::is_ascii_hexdigit).count();
+        let (digest, rest) = word.split_at(digits);
+        let names_plugin = ["plugin", "resolver", "validator"].contains(&previous);
+        if names_plugin && digits == DIGEST_DIGITS {
+            words.push(format!("{}{rest}", short(digest)));
+        } else {
+            words.push(word.to_owned());
+        }
+        previous = word;
+    }
+    words.join(" ")
+}

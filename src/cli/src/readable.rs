@@ -4,6 +4,7 @@
 
 use bytesize::ByteSize;
 use rejoin_security::rfc3339;
+use unicode_width::UnicodeWidthStr as _;
 
 /// A duration in at most two units: `250 ms`, `12 s`, `3 min`, `2 h 5 min`, `4 d 1 h`.
 pub fn duration(ms: u64) -> String {
@@ -56,6 +57,37 @@ pub fn count(number: impl Into<u64>, noun: &str) -> String {
         1 => format!("1 {noun}"),
         number => format!("{number} {noun}s"),
     }
+}
+
+/// Breaks lines between words, since a terminal would break them anywhere. A command in backticks is kept in one line if it
+/// fits, so that it can be copied.
+pub fn wrapped(text: &str, width: usize) -> String {
+    const INDENT: &str = "  ";
+    let mut lines = Vec::new();
+    for paragraph in text.lines() {
+        let mut words: Vec<String> = Vec::new();
+        for word in paragraph.split(' ') {
+            let joins = |last: &String| {
+                last.matches('`').count() % 2 == 1
+                    && INDENT.len() + last.width() + word.width() < width
+            };
+            match words.last_mut() {
+                Some(last) if joins(last) => *last += &format!(" {word}"),
+                _ => words.push(word.to_owned()),
+            }
+        }
+        let mut words = words.into_iter();
+        let mut line = words.next().unwrap_or_default();
+        for word in words {
+            if line.width() + word.width() < width {
+                line += &format!(" {word}");
+            } else {
+                lines.push(std::mem::replace(&mut line, format!("{INDENT}{word}")));
+            }
+        }
+        lines.push(line);
+    }
+    lines.join("\n")
 }
 
 /// With one decimal below 10.

@@ -108,6 +108,17 @@ pub fn width() -> Option<usize> {
     Some(width.0.into())
 }
 
+/// Whether a person reads standard error.
+pub fn is_error_terminal() -> bool {
+    io::stderr().is_terminal()
+}
+
+/// The columns of the terminal on standard error; none for a pipe.
+pub fn error_width() -> Option<usize> {
+    let (width, _) = terminal_size::terminal_size_of(io::stderr())?;
+    Some(width.0.into())
+}
+
 /// Whether all that was written has been taken, or its reader wanted no more.
 pub fn finish() -> anyhow::Result<()> {
     match CLOSED.get() {

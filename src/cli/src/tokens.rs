@@ -14,7 +14,7 @@ use rejoin_security::access_list::{AccessList, check_name};
 use rejoin_security::rfc3339;
 use rejoin_security::secret::Secret;
 use rejoin_security::tokens::TokenText;
-use rejoin_system::files;
+use rejoin_system::{files, text};
 use serde::Serialize;
 use std::fmt::{self, Display, Formatter};
 use std::fs::File;
@@ -131,7 +131,9 @@ impl Credential {
                 .with_context(|| VARIABLE.to_owned())
                 .map(Some),
             Err(std::env::VarError::NotPresent) => Ok(None),
-            Err(std::env::VarError::NotUnicode(_)) => anyhow::bail!("{VARIABLE} is no text"),
+            Err(std::env::VarError::NotUnicode(_)) => {
+                anyhow::bail!("{VARIABLE} is not valid UTF-8")
+            }
         }
     }
 }
@@ -145,7 +147,6 @@ fn from_file(path: &Path) -> anyhow::Result<BearerToken> {
         name()
     );
     let secret = read(path, 2 * CREDENTIAL_BYTES_MAX)?.without_byte_order_mark();
-    let text = std::str::from_utf8(&secret).ok();
-    let text = text.with_context(|| format!("{}: it is no text", name()))?;
-    BearerToken::new(text).with_context(name)
+    let token = Zeroizing::new(text::decode(&secret).with_context(name)?.into_owned());
+    BearerToken::new(&token).with_context(name)
 }

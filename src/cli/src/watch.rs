@@ -7,16 +7,19 @@ use rejoin_client::cluster::{Client, Options};
 use rejoin_client::watch::WatchEvent;
 use serde::Serialize;
 use std::fmt::{self, Display, Formatter};
+use std::time::Duration;
 
 /// Prints what changes until it is ended, or nobody reads it any more.
 pub async fn run(arguments: WatchArgs, server: &Server) -> anyhow::Result<()> {
     let options = Options {
         tls: server.trust.load()?,
         token: server.credential.load()?,
+        deadline: Duration::from_millis(server.timeout_ms),
         ..Options::default()
     };
     let client = Client::with_options([&server.server], options).await?;
-    let mut watch = client.watch(&arguments.bucket).await?;
+    let prefix = arguments.prefix.unwrap_or_default();
+    let mut watch = client.watch_prefix(&arguments.bucket, prefix).await?;
     errln!("watching {}", arguments.bucket);
     for _ in 0..arguments.limit.unwrap_or(u64::MAX) {
         server.format().print(&EventView::new(watch.next().await?));
@@ -84,12 +87,16 @@ impl Display for EventView {
                 is_live,
                 ..
             } => {
-                let dots = dots.join(" ");
                 match (is_live, standing) {
-                    (false, _) => write!(f, "{key}  deleted  {dots}"),
-                    (true, 1) => write!(f, "{key}  stored  {dots}"),
-                    (true, _) => write!(f, "{key}  {standing} versions  {dots}"),
+                    (false, _) => write!(f, "{key}  deleted")?,
+                    (true, 1) => write!(f, "{key}  stored")?,
+                    (true, _) => write!(f, "{key}  {standing} versions")?,
                 }
+                // Only scripts have a use for the dots.
+                if streams::is_terminal() {
+                    return Ok(());
+                }
+                write!(f, "  {}", dots.join(" "))
             }
         }
     }

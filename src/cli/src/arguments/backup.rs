@@ -25,7 +25,7 @@ pub enum Backup {
         /// A path, or a URL (s3://, gs://, az://).
         folder: String,
     },
-    /// Check a whole backup, without a cluster, and make its retained merges again.
+    /// Check a backup without a cluster, and replay its retained merges.
     #[command(offline())]
     #[command(example = "rejoin backup verify monday.backup")]
     #[command(example = "rejoin backup verify s3://backups/rejoin")]
@@ -77,7 +77,7 @@ pub struct Create {
 pub struct VerifyArgs {
     /// A file or URL; a folder, for its newest backup; or `-` for standard input.
     pub location: String,
-    /// Check only that the backup is whole; run no plugin.
+    /// Check only that the backup is intact, without running plugins.
     #[arg(long)]
     pub skip_merges: bool,
 }

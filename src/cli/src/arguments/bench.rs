@@ -41,7 +41,7 @@ pub struct Bench {
 /// What the clients do. The JSON of the results repeats it.
 #[derive(Debug, Clone, Copy, Args, Serialize)]
 pub struct LoadArgs {
-    /// The share of gets and puts.
+    /// The operations to measure.
     #[arg(long, default_value = "mixed")]
     pub workload: OperationMix,
     /// How often each key is chosen.
@@ -50,8 +50,9 @@ pub struct LoadArgs {
     /// Keys, which are all written before the measurement [default: 10000, or what fits in 256MiB].
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u32).range(1..=10_000_000))]
     pub keys: Option<u32>,
-    /// The size of each value, 64B to 1MiB.
-    #[arg(long = "value-size", value_name = "SIZE", default_value = "1KiB", value_parser = value_size)]
+    /// The size of each value, 64B to 1MiB [default: 1KiB; 100B for the increment and scan workloads].
+    #[arg(long = "value-size", value_name = "SIZE", default_value = "1KiB", hide_default_value = true, value_parser = value_size)]
+    #[arg(default_value_ifs = [("workload", "increment", "100B"), ("workload", "scan", "100B")])]
     pub value_bytes: usize,
     /// Clients, each with connections of its own.
     #[arg(long, value_name = "COUNT", default_value_t = 16, value_parser = value_parser!(u16).range(1..=256))]
@@ -87,6 +88,10 @@ pub enum OperationMix {
     Mixed,
     /// 95 % gets, 5 % puts.
     ReadMostly,
+    /// Increments of counters. The run also measures puts, and increments of a single key.
+    Increment,
+    /// Scans for the newest 20 items of a collection of 100. The run also measures gets.
+    Scan,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]

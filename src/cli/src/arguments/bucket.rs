@@ -1,9 +1,9 @@
 //! Arguments of `rejoin bucket`.
 //!
-//! Invariant: `create` and `set` take the same properties.
+//! Invariant: `create` and `set` take the same properties, except for those that are fixed at creation.
 
 use super::quantity::{bytes, millis};
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use rejoin_core::limits::{DRY_RUN_KEYS_DEFAULT, DRY_RUN_KEYS_MAX};
 use std::path::PathBuf;
@@ -20,6 +20,17 @@ pub enum AckChoice {
 pub struct CreateBucket {
     /// 1 to 64 lower-case letters, digits, `-`, `_` and `.`.
     pub bucket: String,
+    /// Data type of the values: counter, set, map, cart, max, min, or an uploaded plugin that defines operations.
+    /// Cannot be changed later.
+    #[arg(long = "type", value_name = "TYPE", value_parser = NonEmptyStringValueParser::new(), conflicts_with_all = ["resolver", "last_write_wins"])]
+    pub data_type: Option<String>,
+    /// Count every retry of an operation once, even across a partition. Each operation then takes space in its key.
+    /// Cannot be changed later.
+    #[arg(long, requires = "data_type")]
+    pub exact: bool,
+    /// Store keys together if they are equal up to this text, so that a scan of them is fast. Cannot be changed later.
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    pub collection_separator: Option<String>,
     #[command(flatten)]
     pub properties: BucketProperties,
     /// Set by the deprecated `--replace`.
@@ -67,7 +78,7 @@ pub struct BucketProperties {
     /// Acknowledgements of a put that must be durable [default: all or none, depending on --ack].
     #[arg(long, value_name = "COUNT")]
     pub dw: Option<u32>,
-    /// Plugin that resolves siblings: its name, or the first digits of its digest.
+    /// Plugin that resolves siblings: the name of an uploaded or shipped plugin, or the first digits of its digest.
     #[arg(long, value_name = "PLUGIN", conflicts_with = "last_write_wins")]
     pub resolver: Option<String>,
     /// File passed to the resolver with every call.
@@ -79,7 +90,7 @@ pub struct BucketProperties {
     /// Keep the sibling with the latest write time, and drop the rest.
     #[arg(long)]
     pub last_write_wins: bool,
-    /// Plugin that validates values before they are stored: its name, or the first digits of its digest.
+    /// Plugin that validates values before they are stored, named like the resolver.
     #[arg(long, value_name = "PLUGIN")]
     pub validator: Option<String>,
     /// File passed to the validator with every call.

@@ -10,7 +10,7 @@ use rejoin_core::escape::unescape;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show the node, its peers, buckets with fewer owners than replicas, and its counters.
+    /// Show the node, its peers and counters, the size of each bucket, and buckets with fewer owners than replicas.
     #[command(example = "rejoin cluster status")]
     Status,
     /// Show the members, and how the partitions are shared among them.

@@ -26,12 +26,19 @@ use std::ffi::OsString;
 pub fn parse(
     words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
 ) -> Result<Arguments, clap::Error> {
+    parse_with_matches(words).map(|(arguments, _)| arguments)
+}
+
+/// Like [`parse`]. The matches tell an option that was given from its default.
+pub fn parse_with_matches(
+    words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+) -> Result<(Arguments, ArgMatches), clap::Error> {
     let mut definition = extend(Arguments::command(), "");
     let matches = definition.try_get_matches_from_mut(words)?;
     let mut arguments =
         Arguments::from_arg_matches(&matches).map_err(|error| error.format(&mut definition))?;
     apply(&matches, &mut arguments);
-    Ok(arguments)
+    Ok((arguments, matches))
 }
 
 /// Adds the old spellings to a command and its subcommands. `path` is empty for the root, else like `bucket create`.
@@ -71,6 +78,9 @@ fn widen(arg: Arg, path: &str) -> Arg {
         ("cluster policy", "replace_after_ms") => arg.value_parser(duration_or_seconds),
         ("cluster resize", "weight") => arg.required_unless_present(Resettable::Reset),
         ("get" | "put" | "delete" | "explain" | "cluster preference" | "cluster record", "key")
+        // These are newer, but must find the keys that a put has stored.
+        | ("apply", "key")
+        | ("scan" | "export" | "watch", "prefix" | "start" | "end")
         | ("keys", "prefix") => arg.value_parser(escaped_or_literal),
         _ => arg,
     }

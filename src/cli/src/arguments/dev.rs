@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 pub struct Dev {
-    /// Run the shopping-cart demo: a real conflict, merged by an uploaded plugin. Then exit.
+    /// Run a demo and exit: a counter and a shopping cart stay writable during a partition, and are merged afterwards.
     #[arg(long)]
     pub demo: bool,
     /// Folder for the nodes' data; created if missing, reused if it exists.

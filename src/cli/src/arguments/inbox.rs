@@ -14,7 +14,7 @@ pub enum InboxCommand {
     List {
         /// The bucket's name.
         bucket: String,
-        /// Leave out younger conflicts.
+        /// Only conflicts that are at least this old.
         #[arg(long = "older-than", value_name = "DURATION", default_value = "0", value_parser = millis)]
         age_ms_min: u64,
     },
@@ -35,11 +35,11 @@ pub enum InboxCommand {
         /// The worker's name.
         #[arg(long, value_name = "NAME")]
         owner: String,
-        /// How long the claim lasts, up to 1h; 0 gives it up [default: 5m].
+        /// How long the claim lasts, up to 1h; 0 releases it [default: 5m].
         #[arg(long = "lease", value_name = "DURATION", value_parser = millis)]
         lease_ms: Option<u64>,
     },
-    /// Replace the siblings by what a resolver makes of them.
+    /// Merge the siblings with a resolver, and store the result.
     ///
     /// To choose the value yourself, use `rejoin put --context`.
     #[command(example = "rejoin inbox resolve carts anna --plugin shopping-cart --dry-run")]

@@ -6,10 +6,12 @@ pub mod bench;
 pub mod bucket;
 pub mod certificate;
 pub mod cluster;
+pub mod data;
 pub mod deprecated;
 pub mod dev;
 pub mod global;
 pub mod help;
+pub mod ignored;
 pub mod inbox;
 pub mod plugin;
 pub mod quantity;
@@ -27,6 +29,7 @@ use certificate::Certificate;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 pub use cluster::{ClusterCommand, Commit, KeyArgs, PolicyArgs};
+use data::{ApplyArgs, ExportArgs, ImportArgs, ScanArgs, WriteArgs};
 pub use dev::Dev;
 pub use global::Server;
 use help::CommandHelp as _;
@@ -37,7 +40,7 @@ pub use serve::Serve;
 use std::path::PathBuf;
 use token::TokenCommand;
 
-/// An always-writeable key-value store whose conflicts are resolved by WebAssembly that you upload.
+/// A replicated key-value store that stays writable, and merges concurrent writes with WebAssembly plugins.
 #[derive(Debug, Parser)]
 #[command(name = "rejoin", version, arg_required_else_help = true)]
 #[command(example = "rejoin dev")]
@@ -75,7 +78,8 @@ pub enum Command {
     Serve(Serve),
     /// Print the value under a key, resolved by its bucket's policy.
     ///
-    /// A pipe gets the bytes of the value, a terminal escaped text. The context goes to standard error.
+    /// In a bucket that has a type, the value is the type's view. A pipe gets the exact bytes, and a terminal gets escaped
+    /// text. The context goes to standard error; a terminal shows it only for siblings, or with --siblings.
     #[command(example = "rejoin get notes hello")]
     #[command(example = "rejoin get carts anna --siblings --r 3")]
     #[command(example = "rejoin get photos cat --out cat.jpg")]
@@ -88,11 +92,30 @@ pub enum Command {
     /// Delete a key.
     #[command(example = "rejoin delete notes hello")]
     Delete(DeleteArgs),
+    /// Apply an operation to a key of a bucket that has a type, and print the new value.
+    #[command(example = r#"rejoin apply likes post-1 '{"increment": 1}'"#)]
+    #[command(example = r#"rejoin apply carts anna '{"add": {"milk": 2}}' --request-id order-17"#)]
+    #[command(example = "rejoin apply likes --batch operations.jsonl")]
+    Apply(ApplyArgs),
+    /// Print keys in byte order, optionally with their values.
+    #[command(example = "rejoin scan feed --prefix anna/ --reverse --limit 20 --values")]
+    #[command(example = "rejoin scan events --start 2026-01 --end 2026-02 --json")]
+    Scan(ScanArgs),
+    /// Write the keys and values of a bucket as JSON Lines.
+    #[command(example = "rejoin export carts --out carts.jsonl.gz")]
+    #[command(example = "rejoin export feed --prefix anna/ > anna.jsonl")]
+    Export(ExportArgs),
+    /// Store the records of a JSON Lines file in a bucket. Safe to repeat.
+    ///
+    /// A line that cannot be stored is reported with its number, and the command then exits with status 8.
+    #[command(example = "rejoin import carts carts.jsonl.gz")]
+    #[command(example = "rejoin import users users.jsonl --key-field id")]
+    Import(ImportArgs),
     /// Print the keys of a bucket as they change on any node, until interrupted.
     #[command(example = "rejoin watch carts")]
     #[command(example = "rejoin watch carts --limit 1 --json")]
     Watch(WatchArgs),
-    /// Print the keys of a bucket.
+    /// Print the keys of a bucket, in no particular order.
     #[command(example = "rejoin keys carts --prefix an --limit 10")]
     Keys(KeysArgs),
     /// Show the versions of a key on each of its nodes, and how the policy resolves them.
@@ -116,6 +139,7 @@ pub enum Command {
     #[command(
         example = "rejoin bench --workload get --conflicts 20 --resolver shopping-cart --merge-on-put false"
     )]
+    #[command(example = "rejoin bench --workload increment --clients 64")]
     Bench(Box<bench::Bench>),
     /// Inspect nodes, the ring and replicas; add and remove members.
     #[command(subcommand)]
@@ -174,11 +198,12 @@ pub struct GetArgs {
     /// Also show every stored version, before any policy is applied.
     #[arg(long)]
     pub siblings: bool,
-    /// Print the raw bytes of the value, even on a terminal. Fails if there are unresolved siblings.
-    #[arg(long, conflicts_with = "json")]
+    /// Print the stored bytes, even on a terminal: for a type, its state instead of its view. Without --json, fails if there
+    /// are unresolved siblings.
+    #[arg(long)]
     pub raw: bool,
     /// Write the bytes of the value to this file. Fails if there are unresolved siblings.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["json", "raw"])]
+    #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
     /// Print the steps of the request on standard error.
     #[arg(long)]
@@ -195,17 +220,20 @@ pub struct PutArgs {
     /// The value; `-` reads it from standard input.
     pub value: String,
     /// Context printed by the previous get or put. Without it, the value becomes a sibling of the existing versions.
-    #[arg(long, value_name = "HEX", conflicts_with = "replace")]
+    #[arg(long, value_name = "CONTEXT", conflicts_with = "replace")]
     pub context: Option<String>,
     /// Do a get first, and replace the versions that it returns.
     #[arg(long)]
     pub replace: bool,
-    /// Store only if the key has no value. Best effort: two concurrent puts may both succeed, as siblings.
+    /// Store only if the key has no value. During a failure, two concurrent puts may both succeed, as siblings.
     #[arg(long, conflicts_with_all = ["context", "replace", "if_context"])]
     pub if_absent: bool,
-    /// Store only if --context or --replace covers all existing values. Best effort, like --if-absent.
+    /// Store only if --context or --replace covers all existing values.
     #[arg(long)]
     pub if_context: bool,
+    /// Store only if the key has a value, and replace it.
+    #[arg(long, conflicts_with_all = ["if_absent", "if_context"])]
+    pub if_present: bool,
     /// Media type of the value, such as application/json.
     #[arg(
         long,
@@ -235,8 +263,14 @@ pub struct DeleteArgs {
     #[arg(value_parser = unescape)]
     pub key: Bytes,
     /// Context printed by the previous get or put. Without it, do a get first and delete the versions that it returns.
-    #[arg(long, value_name = "HEX")]
+    #[arg(long, value_name = "CONTEXT")]
     pub context: Option<String>,
+    /// Delete only if the context covers all existing values.
+    #[arg(long)]
+    pub if_context: bool,
+    /// Fail if the key has no value.
+    #[arg(long, conflicts_with_all = ["context", "if_context"])]
+    pub if_present: bool,
     #[command(flatten)]
     pub write: WriteArgs,
 }
@@ -245,6 +279,9 @@ pub struct DeleteArgs {
 pub struct WatchArgs {
     /// The bucket's name.
     pub bucket: String,
+    /// Only keys with this prefix; `\xHH` stands for a byte, `\\` for a backslash.
+    #[arg(long, value_name = "TEXT", value_parser = unescape)]
+    pub prefix: Option<Bytes>,
     /// Exit after this many lines.
     #[arg(long, value_name = "COUNT")]
     pub limit: Option<u64>,
@@ -262,30 +299,12 @@ pub struct KeysArgs {
     pub limit: Option<u64>,
 }
 
-/// The options that a put and a delete share.
-#[derive(Debug, Args)]
-pub struct WriteArgs {
-    /// Acknowledgements to wait for; overrides the bucket's W.
-    #[arg(long, value_name = "COUNT")]
-    pub w: Option<u32>,
-    /// Acknowledgements that must come from the key's N primaries.
-    #[arg(long, value_name = "COUNT")]
-    pub pw: Option<u32>,
-    /// When a replica acknowledges the write; overrides the bucket's setting.
-    #[arg(long)]
-    pub ack: Option<AckChoice>,
-    /// Acknowledgements that must be durable, regardless of --ack.
-    #[arg(long, value_name = "COUNT")]
-    pub dw: Option<u32>,
-    /// Print the steps of the request on standard error.
-    #[arg(long)]
-    pub trace: bool,
-}
-
 #[derive(Debug, Subcommand)]
 pub enum BucketCommand {
     /// Create a bucket.
     #[command(example = "rejoin bucket create notes")]
+    #[command(example = "rejoin bucket create likes --type counter")]
+    #[command(example = "rejoin bucket create feed --collection-separator /")]
     #[command(example = "rejoin bucket create carts --resolver shopping-cart --w 1")]
     #[command(example = "rejoin bucket create sessions --last-write-wins --ttl 12h")]
     Create(Box<CreateBucket>),
@@ -294,7 +313,7 @@ pub enum BucketCommand {
     #[command(example = "rejoin bucket set carts --resolver-limit wall=500ms")]
     #[command(example = "rejoin bucket set notes --reset ttl")]
     Set(Box<SetBucket>),
-    /// Show the properties of a bucket.
+    /// Show the properties of a bucket, and an estimate of its size.
     #[command(example = "rejoin bucket describe carts")]
     Describe {
         /// The bucket's name.
@@ -337,7 +356,7 @@ pub enum PluginCommand {
         /// `name@version`, the name if it has one version, or the first digits of the digest.
         plugin: String,
     },
-    /// Let a plugin merge again after an incident: a failed audit, or a law broken on live siblings.
+    /// Allow a plugin to merge again after an incident: a failed audit, or a law broken on live siblings.
     #[command(example = "rejoin plugin release my-list")]
     Release {
         /// `name@version`, the name if it has one version, or the first digits of the digest.

@@ -4,14 +4,15 @@
 //!
 //! Invariant: every operation that was sent is completed exactly once, also if its call breaks or stays silent.
 
-use super::workload::{BenchOperation, key_bytes};
+use super::workload::{BenchOperation, COLLECTION_SEPARATOR, Workload};
+use crate::apply::random_id;
 use crate::arguments::bench::CallStyle;
 use crate::connection::Connection;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt as _, TryFutureExt as _};
 use rejoin_wire::proto::v1 as proto;
-use rejoin_wire::proto::v1::{batch_get_response, batch_put_response};
+use rejoin_wire::proto::v1::{batch_apply_response, batch_get_response, batch_put_response};
 use std::collections::HashMap;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -23,11 +24,13 @@ use tonic_types::StatusExt as _;
 
 /// The error of an operation whose call ended or stayed silent without an answer to it.
 const NO_ANSWER: &str = "NO_ANSWER";
+/// The items that a scan asks for: a page of a feed.
+const SCAN_ITEMS: u32 = 20;
 
 /// What a benchmark keeps of a response.
 pub struct BenchReply {
     pub context: Bytes,
-    /// The values that a get returned, or the live versions after a put.
+    /// The values that a get returned, the live versions after a put, or the items of a scan.
     pub versions: usize,
     /// The bucket's policy merged versions.
     pub is_merged: bool,
@@ -40,6 +43,14 @@ pub type CallOutcome = Result<BenchReply, String>;
 pub struct TimedOperation {
     pub operation: BenchOperation,
     pub since: Instant,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum CallMethod {
+    Get,
+    Put,
+    Apply,
+    Scan,
 }
 
 enum CallEvent {
@@ -68,8 +79,8 @@ pub struct OpenCalls {
     bucket: String,
     calls: HashMap<u64, OpenCall>,
     events: StreamMap<u64, BoxStream<'static, CallEvent>>,
-    /// By connection, and by whether it carries puts.
-    writable: HashMap<(usize, bool), Writable>,
+    /// By connection and method.
+    writable: HashMap<(usize, CallMethod), Writable>,
     opened: u64,
 }
 
@@ -98,20 +109,26 @@ impl OpenCalls {
         }
     }
 
-    pub fn send(&mut self, timed: TimedOperation, connections: &[Connection], place: usize) {
-        let (connection, is_put) = (&connections[place], timed.operation.is_put());
-        let item = RequestItem::of(&timed.operation);
+    pub fn send(
+        &mut self,
+        timed: TimedOperation,
+        workload: &Workload,
+        connections: &[Connection],
+        place: usize,
+    ) {
+        let connection = &connections[place];
+        let (method, item) = RequestItem::new(&timed.operation, workload);
         let id = if self.style == CallStyle::Unary {
-            let event = unary(connection.clone(), self.bucket.clone(), is_put, item);
+            let event = unary(connection.clone(), self.bucket.clone(), method, item);
             self.open(stream::once(event))
         } else {
-            if !self.writable.contains_key(&(place, is_put)) {
+            if !self.writable.contains_key(&(place, method)) {
                 let (requests, items) = mpsc::channel(self.depth);
-                let call = self.open(streaming(connection, self.bucket.clone(), is_put, items));
+                let call = self.open(streaming(connection, self.bucket.clone(), method, items));
                 self.writable
-                    .insert((place, is_put), Writable { call, requests });
+                    .insert((place, method), Writable { call, requests });
             }
-            let writable = &self.writable[&(place, is_put)];
+            let writable = &self.writable[&(place, method)];
             // There is room for all that is in flight. If the call has broken, its end fails the operation.
             let _ = writable.requests.try_send(item);
             writable.call
@@ -175,7 +192,7 @@ impl OpenCalls {
     }
 }
 
-/// The fields in which requests differ; a get has only the key.
+/// The fields in which requests differ; the key of a scan is its prefix.
 #[derive(Default)]
 struct RequestItem {
     key: Bytes,
@@ -184,18 +201,48 @@ struct RequestItem {
 }
 
 impl RequestItem {
-    fn of(operation: &BenchOperation) -> Self {
-        let key = key_bytes(operation.key());
-        match operation {
-            BenchOperation::Put { value, context, .. } => Self {
-                key,
-                value: value.clone(),
-                context: context.clone(),
-            },
-            _ => Self {
-                key,
-                ..Self::default()
-            },
+    fn new(operation: &BenchOperation, workload: &Workload) -> (CallMethod, Self) {
+        let mut item = Self {
+            key: workload.key_bytes(operation.key()),
+            ..Self::default()
+        };
+        let method = match operation {
+            BenchOperation::Get { .. } | BenchOperation::Refresh { .. } => CallMethod::Get,
+            BenchOperation::Increment { .. } => CallMethod::Apply,
+            BenchOperation::Put { value, context, .. } => {
+                item.value = value.clone();
+                item.context = context.clone();
+                CallMethod::Put
+            }
+            BenchOperation::Scan { key } => {
+                let collection = workload.placed_bytes(*key);
+                item.key = [&collection[..], COLLECTION_SEPARATOR.as_bytes()]
+                    .concat()
+                    .into();
+                CallMethod::Scan
+            }
+        };
+        (method, item)
+    }
+
+    fn increment(self, bucket: String) -> proto::ApplyRequest {
+        proto::ApplyRequest {
+            bucket,
+            key: self.key,
+            operation: Bytes::from_static(br#"{"increment":1}"#),
+            // The client libraries send one too.
+            request_id: random_id(),
+            ..proto::ApplyRequest::default()
+        }
+    }
+
+    fn scan(self, bucket: String) -> proto::ScanRequest {
+        proto::ScanRequest {
+            bucket,
+            prefix: self.key,
+            descending: true,
+            page_size: Some(SCAN_ITEMS),
+            ..proto::ScanRequest::default()
         }
     }
 
@@ -221,16 +268,27 @@ impl RequestItem {
 async fn unary(
     connection: Connection,
     bucket: String,
-    is_put: bool,
+    method: CallMethod,
     item: RequestItem,
 ) -> CallEvent {
     let mut kv = connection.kv();
-    let reply = if is_put {
-        let reply = kv.put(connection.request(item.put(bucket))).await;
-        reply.map(|reply| reply.into_inner().into())
-    } else {
-        let reply = kv.get(connection.request(item.get(bucket))).await;
-        reply.map(|reply| reply.into_inner().into())
+    let reply = match method {
+        CallMethod::Get => {
+            let reply = kv.get(connection.request(item.get(bucket))).await;
+            reply.map(|reply| reply.into_inner().into())
+        }
+        CallMethod::Put => {
+            let reply = kv.put(connection.request(item.put(bucket))).await;
+            reply.map(|reply| reply.into_inner().into())
+        }
+        CallMethod::Apply => {
+            let reply = kv.apply(connection.request(item.increment(bucket))).await;
+            reply.map(|reply| reply.into_inner().into())
+        }
+        CallMethod::Scan => {
+            let reply = kv.scan(connection.request(item.scan(bucket))).await;
+            reply.map(|reply| reply.into_inner().into())
+        }
     };
     CallEvent::Item(0, reply.map_err(|status| reason_of(&status)))
 }
@@ -238,16 +296,24 @@ async fn unary(
 fn streaming(
     connection: &Connection,
     bucket: String,
-    is_put: bool,
+    method: CallMethod,
     items: mpsc::Receiver<RequestItem>,
 ) -> BoxStream<'static, CallEvent> {
     let (mut kv, items) = (connection.kv(), ReceiverStream::new(items));
-    if is_put {
-        let requests = items.map(move |item| item.put(bucket.clone()));
-        events(async move { kv.batch_put(requests).await })
-    } else {
-        let requests = items.map(move |item| item.get(bucket.clone()));
-        events(async move { kv.batch_get(requests).await })
+    match method {
+        CallMethod::Get => {
+            let requests = items.map(move |item| item.get(bucket.clone()));
+            events(async move { kv.batch_get(requests).await })
+        }
+        CallMethod::Put => {
+            let requests = items.map(move |item| item.put(bucket.clone()));
+            events(async move { kv.batch_put(requests).await })
+        }
+        CallMethod::Apply => {
+            let requests = items.map(move |item| item.increment(bucket.clone()));
+            events(async move { kv.batch_apply(requests).await })
+        }
+        CallMethod::Scan => unreachable!("the scan workload has only unary calls"),
     }
 }
 
@@ -287,6 +353,37 @@ impl From<proto::PutResponse> for BenchReply {
             versions: reply.siblings as usize,
             is_merged: resolution == Some(proto::Resolution::Merged),
         }
+    }
+}
+
+impl From<proto::ApplyResponse> for BenchReply {
+    fn from(reply: proto::ApplyResponse) -> Self {
+        Self {
+            context: reply.context,
+            versions: 1,
+            is_merged: false,
+        }
+    }
+}
+
+impl From<proto::ScanResponse> for BenchReply {
+    fn from(reply: proto::ScanResponse) -> Self {
+        Self {
+            context: Bytes::new(),
+            versions: reply.items.len(),
+            is_merged: false,
+        }
+    }
+}
+
+impl From<proto::BatchApplyResponse> for CallEvent {
+    fn from(reply: proto::BatchApplyResponse) -> Self {
+        let outcome = match reply.outcome {
+            Some(batch_apply_response::Outcome::Response(reply)) => Ok(reply.into()),
+            Some(batch_apply_response::Outcome::Error(error)) => Err(error.reason),
+            None => Err(NO_ANSWER.to_owned()),
+        };
+        Self::Item(reply.index, outcome)
     }
 }
 

@@ -110,10 +110,15 @@ impl ClientRun<'_> {
             };
             let operation = self.operation();
             let turn = self.client.rng.random::<u32>() as usize;
-            let place = self.client.routes.connection_for(operation.key(), turn);
+            let workload = &self.client.workload;
+            let place = self
+                .client
+                .routes
+                .connection_for(&operation, workload, turn);
             let since = self.woken_at.clamp(due, due + TIMER_SLACK);
             let timed = TimedOperation { operation, since };
-            self.calls.send(timed, &self.client.connections, place);
+            self.calls
+                .send(timed, workload, &self.client.connections, place);
             self.advance();
         }
         self.calls.close_batches();
@@ -126,7 +131,7 @@ impl ClientRun<'_> {
     fn operation(&mut self) -> BenchOperation {
         let (workload, number) = (&self.client.workload, self.next as usize);
         match self.phase.kind {
-            PhaseKind::Fill => workload.put(number, Bytes::new()),
+            PhaseKind::Fill => workload.fill(number),
             PhaseKind::Siblings => {
                 let key = number * 100 / usize::from(workload.load.conflicts);
                 workload.put(key, Bytes::new())
@@ -150,7 +155,12 @@ impl ClientRun<'_> {
                 self.paused_until = Instant::now() + FAILURE_PAUSE;
             }
             match (operation, outcome) {
-                (BenchOperation::Get { .. }, _) => {}
+                (
+                    BenchOperation::Get { .. }
+                    | BenchOperation::Increment { .. }
+                    | BenchOperation::Scan { .. },
+                    _,
+                ) => {}
                 (BenchOperation::Refresh { key }, Ok(reply)) => {
                     self.ready.push_back(workload.put(key, reply.context));
                 }

@@ -1,22 +1,23 @@
 //! `rejoin bench`: puts load on a cluster, and reports throughput, latencies and what the nodes used.
 //!
-//! A run is a series of `phase`s: it fills a bucket, warms up, and measures. In each, every `client` draws operations from
+//! A run has one or more `stages`, each a series of `phase`s: it fills a bucket, warms up, and measures. In each, every `client` draws operations from
 //! the `workload` and sends them over its `calls`. docs/performance.md says how to read the `report`.
 //!
-//! Invariant: it writes only to a bucket that it has created, and removes that bucket, also after an error or a signal, unless it
-//! is told to keep it.
+//! Invariant: it writes only to buckets that it has created, and removes them, also after an error or a signal, unless it is
+//! told to keep them.
 
 mod calls;
 mod client;
 mod phase;
 mod report;
 mod routes;
+mod stages;
 mod tally;
 pub mod usage;
 mod workload;
 
 use crate::arguments::Server;
-use crate::arguments::bench::Bench;
+use crate::arguments::bench::{Bench, OperationMix};
 use crate::bucket;
 use crate::connection::Connection;
 use crate::failure::FailureKind;
@@ -32,8 +33,9 @@ use rejoin_core::bucket::Properties;
 use rejoin_core::limits::transport::DESCRIPTORS_RESERVED;
 use rejoin_system::{descriptors, supervisor};
 use rejoin_wire::proto::v1 as proto;
-use report::{BenchResults, BenchView};
+use report::{BenchResults, BenchView, StageView};
 use routes::Routes;
+use stages::BenchStage;
 use std::sync::Arc;
 use std::time::Duration;
 use tally::BenchTally;
@@ -51,7 +53,12 @@ pub async fn run(bench: Bench, server: &Server) -> anyhow::Result<()> {
     let request = connection.request(proto::RingRequest {});
     let ring = connection.cluster().ring(request).await?.into_inner();
     let addresses = Vec::from_iter(ring.members.iter().map(|it| it.address.clone()));
-    let mut properties = bucket::new_properties(bench.properties.clone(), &connection).await?;
+    let mut properties = bucket::new_properties(
+        bench.properties.clone(),
+        stages::data_type(&bench)?,
+        &connection,
+    )
+    .await?;
     let n_default = u32::from(Properties::default().n).min(addresses.len() as u32);
     let n = u8::try_from(*properties.n.get_or_insert(n_default)).unwrap_or(u8::MAX);
     if bench.via.is_empty() {
@@ -68,23 +75,17 @@ pub async fn run(bench: Bench, server: &Server) -> anyhow::Result<()> {
         is_interrupted: false,
         format: server.format(),
     };
-    let properties = create_bucket(&bench.bucket, properties, &connection, run.format).await?;
-    let results = run.measure(&bench, &workload).await;
-    if let Ok(results) = &results {
-        run.format
-            .print(&BenchView::new(results, workload.load, &properties));
+    let stages = stages::plan(workload, routes, properties)?;
+    let mut created = Vec::new();
+    let mut outcome = run.report(&bench, &stages, &connection, &mut created).await;
+    // Only now: deleting a bucket's keys costs CPU, which a later stage would be charged for.
+    for bucket in created.iter().filter(|_| !bench.keep) {
+        match remove_bucket(bucket, &connection).await {
+            Err(error) if outcome.is_err() => run.format.note(error),
+            removed => outcome = outcome.and(removed),
+        }
     }
-    let removed = match bench.keep {
-        true => Ok(()),
-        false => remove_bucket(&bench.bucket, &connection).await,
-    };
-    if let (Err(_), Err(error)) = (&results, &removed) {
-        run.format.note(error);
-    }
-    if results?.tally.succeeded() == 0 {
-        return Err(FailureKind::Unavailable.error("no operation succeeded"));
-    }
-    removed
+    outcome
 }
 
 async fn connect(
@@ -156,12 +157,60 @@ struct BenchRun {
 }
 
 impl BenchRun {
-    async fn measure(
+    /// Measures the stages in turn, and prints the results. Adds the name of each bucket that it creates to `created`.
+    async fn report(
         &mut self,
         bench: &Bench,
-        workload: &Workload,
-    ) -> anyhow::Result<BenchResults> {
-        let keys = workload.keys() as u64;
+        stages: &[BenchStage],
+        connection: &Connection,
+        created: &mut Vec<String>,
+    ) -> anyhow::Result<()> {
+        let mut main_properties = None;
+        let mut measured = Vec::new();
+        for stage in stages {
+            if let Some(properties) = stage.properties.clone() {
+                let bucket = stage.routes.bucket.as_str();
+                let properties = create_bucket(bucket, properties, connection, self.format).await?;
+                created.push(bucket.to_owned());
+                main_properties.get_or_insert(properties);
+            }
+            match self.measure(bench, stage).await {
+                Ok(results) => measured.push(results),
+                Err(_) if self.is_interrupted && !measured.is_empty() => {}
+                Err(error) => return Err(error),
+            }
+            if self.is_interrupted {
+                break;
+            }
+        }
+        let compared = stages.iter().zip(&measured).filter(|_| stages.len() > 1);
+        let compared =
+            compared.map(|(it, results)| StageView::new(results, it.name, &it.workload.load));
+        let properties = main_properties.unwrap_or_default();
+        let load = stages[0].workload.load;
+        self.format.print(&BenchView::new(
+            &measured[0],
+            load,
+            &properties,
+            compared.collect(),
+        ));
+        if measured[0].tally.succeeded() == 0 {
+            return Err(FailureKind::Unavailable.error("no operation succeeded"));
+        }
+        Ok(())
+    }
+
+    async fn measure(&mut self, bench: &Bench, stage: &BenchStage) -> anyhow::Result<BenchResults> {
+        for client in &mut self.clients {
+            client.workload = Arc::clone(&stage.workload);
+            client.routes = Arc::clone(&stage.routes);
+        }
+        // Without properties of its own, a stage finds its keys in the bucket of the one before.
+        let keys = if stage.properties.is_some() {
+            stage.workload.keys() as u64
+        } else {
+            0
+        };
         self.fill(PhaseKind::Fill, keys).await?;
         self.fill(
             PhaseKind::Siblings,
@@ -199,10 +248,15 @@ impl BenchRun {
     async fn fill(&mut self, kind: PhaseKind, puts: u64) -> anyhow::Result<()> {
         let phase = BenchPhase::new(kind, PhaseLength::Operations(puts), None);
         let tally = self.phase("filling", phase).await?;
+        let write = if self.clients[0].workload.load.workload == OperationMix::Increment {
+            "an increment"
+        } else {
+            "a put"
+        };
         match tally.errors.into_keys().next() {
             None => Ok(()),
             Some(reason) => anyhow::bail!(
-                "a put failed with {reason} while the bucket was filled; check `rejoin cluster status` and the bucket options"
+                "{write} failed with {reason} while the bucket was filled; check `rejoin cluster status` and the bucket options"
             ),
         }
     }

@@ -38,7 +38,7 @@ fn rounded(number: f64) -> f64 {
 }
 
 views! {
-    pub struct BenchView from (results: &BenchResults, load: LoadArgs, bucket: &proto::Properties) {
+    pub struct BenchView from (results: &BenchResults, load: LoadArgs, bucket: &proto::Properties, stages: Vec<StageView>) {
         load: LoadArgs = load,
         bucket: QuorumsView = QuorumsView::new(bucket),
         elapsed_ms: u64 = results.elapsed.as_millis() as u64,
@@ -46,6 +46,11 @@ views! {
         per_second: f64 = results.per_second(results.tally.succeeded()),
         put: LatencyView = LatencyView::new(&results.tally.puts, results),
         get: LatencyView = LatencyView::new(&results.tally.gets, results),
+        increment: LatencyView = LatencyView::new(&results.tally.increments, results),
+        scan: LatencyView = LatencyView::new(&results.tally.scans, results),
+        items_per_scan: Option<f64> = (!results.tally.scans.is_empty()).then(|| results.per_operation(results.tally.scanned_items)),
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        comparison: Vec<StageView> = stages,
         failed: LatencyView = LatencyView::new(&results.tally.failed, results),
         errors: BTreeMap<String, u64> = results.tally.errors.clone(),
         versions_per_get: BTreeMap<usize, u64> = results.tally.versions.clone(),
@@ -53,6 +58,16 @@ views! {
         merged_puts: u64 = results.tally.merged_puts,
         servers: Option<ServersView> = results.nodes.as_ref().map(|nodes| ServersView::new(nodes, results)),
         client_cpu_us_per_operation: Option<f64> = results.own.as_ref().map(|own| results.per_operation(own.cpu_us)),
+    }
+
+    /// One of the loads that a run compares.
+    pub struct StageView from (results: &BenchResults, name: &'static str, load: &LoadArgs) {
+        name: &'static str = name,
+        keys: u32 = load.keys.unwrap_or_default(),
+        operations: u64 = results.tally.succeeded(),
+        per_second: f64 = results.per_second(results.tally.succeeded()),
+        errors: BTreeMap<String, u64> = results.tally.errors.clone(),
+        cpu_us_per_operation: Option<f64> = results.nodes.as_ref().map(|nodes| results.per_operation(nodes.cpu_us)),
     }
 
     struct QuorumsView from (bucket: &proto::Properties) {
@@ -91,6 +106,8 @@ impl Display for BenchView {
         let rows = [
             ("put", &self.put),
             ("get", &self.get),
+            ("increment", &self.increment),
+            ("scan", &self.scan),
             ("failed", &self.failed),
         ];
         let rows = rows.into_iter().filter(|(_, row)| row.count > 0);
@@ -109,7 +126,26 @@ impl Display for BenchView {
         let mut details = self.outcomes();
         details.extend(self.costs());
         details.retain(|(_, text)| !text.is_empty());
-        fields(f, &details)
+        fields(f, &details)?;
+        if self.comparison.is_empty() {
+            return Ok(());
+        }
+        let headings = ["COMPARISON", "KEYS", "PER SECOND", "NODE CPU", "FAILED"];
+        let rows = self.comparison.iter().map(StageView::cells);
+        write!(f, "\n{}", Table::new(headings, rows))
+    }
+}
+
+impl StageView {
+    fn cells(&self) -> [String; 5] {
+        let cpu = self.cpu_us_per_operation;
+        [
+            self.name.to_owned(),
+            self.keys.to_string(),
+            format!("{:.0}", self.per_second),
+            cpu.map(|us| format!("{us:.0} µs")).unwrap_or_default(),
+            self.errors.values().sum::<u64>().to_string(),
+        ]
     }
 }
 
@@ -155,6 +191,12 @@ impl BenchView {
         vec![
             ("errors", Vec::from_iter(errors).join(", ")),
             ("values per get", Vec::from_iter(versions).join(", ")),
+            (
+                "items per scan",
+                self.items_per_scan
+                    .map(|items| items.to_string())
+                    .unwrap_or_default(),
+            ),
             ("merged", Vec::from_iter(merged).join(", ")),
         ]
     }

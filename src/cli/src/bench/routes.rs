@@ -4,7 +4,7 @@
 //!
 //! Invariant: with client-driven coordination every operation goes to a primary of its key.
 
-use super::workload::key_bytes;
+use super::workload::{BenchOperation, Workload};
 use crate::arguments::Server;
 use crate::arguments::bench::{Bench, Coordination};
 use crate::connection::{Connection, WrongNode};
@@ -15,11 +15,12 @@ use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+#[derive(Clone)]
 pub struct Routes {
     pub bucket: BucketName,
     pub urls: Vec<Arc<str>>,
     /// With client-driven coordination: the ring, whose targets are `urls`, and the bucket's N.
-    ring: Option<(RoutingTable, u8)>,
+    ring: Option<(Arc<RoutingTable>, u8)>,
 }
 
 impl Routes {
@@ -44,7 +45,15 @@ impl Routes {
         Ok(Self {
             bucket: BucketName::new(&bench.bucket)?,
             urls,
-            ring: is_client_driven.then_some((table, n)),
+            ring: is_client_driven.then_some((Arc::new(table), n)),
+        })
+    }
+
+    /// The same routes to another bucket.
+    pub fn for_bucket(&self, bucket: &str) -> anyhow::Result<Self> {
+        Ok(Self {
+            bucket: BucketName::new(bucket)?,
+            ..self.clone()
         })
     }
 
@@ -77,14 +86,24 @@ impl Routes {
         Ok(connections)
     }
 
-    /// Which of a client's connections gets an operation on a key. `turn` spreads the load over its primaries.
-    pub fn connection_for(&self, key: usize, turn: usize) -> usize {
+    /// Which of a client's connections gets an operation. `turn` spreads the load over its primaries.
+    pub fn connection_for(
+        &self,
+        operation: &BenchOperation,
+        workload: &Workload,
+        turn: usize,
+    ) -> usize {
         let Some((table, n)) = &self.ring else {
             return 0;
         };
-        let key = Key::new(self.bucket.clone(), key_bytes(key)).expect("the keys are short");
+        let placed = workload.placed_bytes(operation.key());
+        let key = Key::new(self.bucket.clone(), placed).expect("the keys are short");
         let primaries = table.primaries(&key, *n);
-        let primary = &primaries[turn % primaries.len()];
+        let primary = match operation {
+            // Any other node would forward it there.
+            BenchOperation::Increment { .. } => &primaries[0],
+            _ => &primaries[turn % primaries.len()],
+        };
         let place = table.targets().position(|(node, _)| node == primary);
         place.expect("the table has a target for every owner")
     }

@@ -17,6 +17,10 @@ const REASONS_MAX: usize = 32;
 pub struct BenchTally {
     pub puts: Histogram<u64>,
     pub gets: Histogram<u64>,
+    pub increments: Histogram<u64>,
+    pub scans: Histogram<u64>,
+    /// The items that all scans returned.
+    pub scanned_items: u64,
     pub failed: Histogram<u64>,
     /// By reason.
     pub errors: BTreeMap<String, u64>,
@@ -33,6 +37,9 @@ impl Default for BenchTally {
         Self {
             puts: histogram(),
             gets: histogram(),
+            increments: histogram(),
+            scans: histogram(),
+            scanned_items: 0,
             failed: histogram(),
             errors: BTreeMap::new(),
             versions: BTreeMap::new(),
@@ -44,13 +51,18 @@ impl Default for BenchTally {
 
 impl BenchTally {
     pub fn record(&mut self, operation: &BenchOperation, outcome: &CallOutcome, latency: Duration) {
-        match outcome {
-            Err(reason) => self.record_failure(reason, latency),
-            Ok(reply) if operation.is_put() => {
+        match (operation, outcome) {
+            (_, Err(reason)) => self.record_failure(reason, latency),
+            (BenchOperation::Increment { .. }, Ok(_)) => self.increments += micros(latency),
+            (BenchOperation::Scan { .. }, Ok(reply)) => {
+                self.scans += micros(latency);
+                self.scanned_items += reply.versions as u64;
+            }
+            (BenchOperation::Put { .. }, Ok(reply)) => {
                 self.puts += micros(latency);
                 self.merged_puts += u64::from(reply.is_merged);
             }
-            Ok(reply) => {
+            (BenchOperation::Get { .. } | BenchOperation::Refresh { .. }, Ok(reply)) => {
                 self.gets += micros(latency);
                 self.merged_gets += u64::from(reply.is_merged);
                 *self
@@ -69,6 +81,9 @@ impl BenchTally {
     pub fn add(&mut self, other: Self) {
         self.puts += other.puts;
         self.gets += other.gets;
+        self.increments += other.increments;
+        self.scans += other.scans;
+        self.scanned_items += other.scanned_items;
         self.failed += other.failed;
         self.merged_gets += other.merged_gets;
         self.merged_puts += other.merged_puts;
@@ -81,7 +96,7 @@ impl BenchTally {
     }
 
     pub fn succeeded(&self) -> u64 {
-        self.puts.len() + self.gets.len()
+        self.puts.len() + self.gets.len() + self.increments.len() + self.scans.len()
     }
 
     fn count_error(&mut self, reason: &str, count: u64) {

@@ -20,6 +20,9 @@ const ZIPF_EXPONENT: f64 = 0.99;
 const VALUE_VARIANTS: usize = 16;
 /// Draws from the distribution for a key that nobody writes, before any free key is taken.
 const DRAWS_MAX: usize = 8;
+/// Keys in each collection of the scan workload.
+const COLLECTION_KEYS: usize = 100;
+pub const COLLECTION_SEPARATOR: &str = "/";
 
 /// One request.
 #[derive(Debug)]
@@ -36,16 +39,23 @@ pub enum BenchOperation {
         value: Bytes,
         context: Bytes,
     },
+    Increment {
+        key: usize,
+    },
+    /// Reads the newest items of the collection that has this key.
+    Scan {
+        key: usize,
+    },
 }
 
 impl BenchOperation {
     pub fn key(&self) -> usize {
-        let (Self::Get { key } | Self::Refresh { key } | Self::Put { key, .. }) = self;
+        let (Self::Get { key }
+        | Self::Refresh { key }
+        | Self::Put { key, .. }
+        | Self::Increment { key }
+        | Self::Scan { key }) = self;
         *key
-    }
-
-    pub fn is_put(&self) -> bool {
-        matches!(self, Self::Put { .. })
     }
 }
 
@@ -65,6 +75,7 @@ pub struct Workload {
     /// For each key the sum of the weights up to it; empty if all are equal.
     weights: Vec<f64>,
     values: Vec<Bytes>,
+    has_collections: bool,
 }
 
 impl Workload {
@@ -73,15 +84,30 @@ impl Workload {
             CallStyle::Unary => 1,
             CallStyle::Batch | CallStyle::Stream => DEPTH_DEFAULT,
         });
-        let writers = match load.race || load.workload == OperationMix::Get {
-            true => 0,
-            false => u32::from(load.clients) * u32::from(depth),
+        let has_puts = matches!(
+            load.workload,
+            OperationMix::Put | OperationMix::Mixed | OperationMix::ReadMostly
+        );
+        let writers = if has_puts && !load.race {
+            u32::from(load.clients) * u32::from(depth)
+        } else {
+            0
         };
         let fitting = KEYS_DEFAULT.min(DATA_BYTES_DEFAULT / load.value_bytes) as u32;
         let keys = *load.keys.get_or_insert(fitting);
         anyhow::ensure!(
             keys >= writers,
             "{writers} puts may be in flight, each on a key of its own, but there are {keys} keys; raise --keys, lower --clients or --depth, or pass --race"
+        );
+        let has_collections = load.workload == OperationMix::Scan;
+        anyhow::ensure!(
+            !has_collections || load.calls == CallStyle::Unary,
+            "scans have no batch or stream form; leave out --calls"
+        );
+        anyhow::ensure!(
+            !(has_collections || load.workload == OperationMix::Increment)
+                || (load.conflicts == 0 && !load.race),
+            "--conflicts and --race need a workload of gets and puts"
         );
         let weights = match load.distribution {
             KeyDistribution::Uniform => Vec::new(),
@@ -93,7 +119,47 @@ impl Workload {
             keys: (0..keys).map(|_| Mutex::default()).collect(),
             weights,
             values: values.collect(),
+            has_collections,
         })
+    }
+
+    /// Gets of the keys that this workload fills its bucket with.
+    pub fn gets(&self) -> anyhow::Result<Self> {
+        let load = LoadArgs {
+            workload: OperationMix::Get,
+            ..self.load
+        };
+        Ok(Self {
+            has_collections: self.has_collections,
+            ..Self::new(load)?
+        })
+    }
+
+    pub fn key_bytes(&self, key: usize) -> Bytes {
+        if self.has_collections {
+            let collection = key / COLLECTION_KEYS;
+            format!("user-{collection:06}{COLLECTION_SEPARATOR}{key:08}").into()
+        } else {
+            format!("key-{key:08}").into()
+        }
+    }
+
+    /// The part of a key that decides where it is stored.
+    pub fn placed_bytes(&self, key: usize) -> Bytes {
+        if self.has_collections {
+            format!("user-{:06}", key / COLLECTION_KEYS).into()
+        } else {
+            self.key_bytes(key)
+        }
+    }
+
+    /// The write that creates a key.
+    pub fn fill(&self, key: usize) -> BenchOperation {
+        if self.load.workload == OperationMix::Increment {
+            BenchOperation::Increment { key }
+        } else {
+            self.put(key, Bytes::new())
+        }
     }
 
     pub fn keys(&self) -> usize {
@@ -111,6 +177,14 @@ impl Workload {
             OperationMix::Mixed => 50,
             OperationMix::ReadMostly => 95,
             OperationMix::Get => 100,
+            OperationMix::Increment => {
+                let key = self.draw_key(rng);
+                return BenchOperation::Increment { key };
+            }
+            OperationMix::Scan => {
+                let key = self.draw_key(rng);
+                return BenchOperation::Scan { key };
+            }
         };
         if rng.random_ratio(gets_percent, 100) {
             let key = self.draw_key(rng);
@@ -168,10 +242,6 @@ impl Workload {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-pub fn key_bytes(key: usize) -> Bytes {
-    format!("key-{key:08}").into()
 }
 
 fn zipf_weights(keys: u32) -> Vec<f64> {

@@ -8,7 +8,7 @@ use crate::arguments::{BucketCommand, BucketProperties, CreateBucket, Server, Se
 use crate::connection::Connection;
 use crate::key_value::ack_choice;
 use crate::output::{Format, each, warn_unreached};
-use crate::plugin::list::binding;
+use crate::plugin::list::{binding, find_or_shipped};
 use crate::progress::ProgressLine;
 use rejoin_wire::proto::v1 as proto;
 use views::{BucketView, ChangesView, CreationView, RemovalView};
@@ -20,10 +20,9 @@ pub async fn run(command: BucketCommand, server: &Server) -> anyhow::Result<()> 
         BucketCommand::Create(create) => self::create(*create, &connection, format).await?,
         BucketCommand::Set(set) => self::set(*set, &connection, format).await?,
         BucketCommand::Describe { bucket } => {
-            let request = connection.request(proto::DescribeBucketRequest { bucket });
-            let reply = connection.buckets().describe(request).await?.into_inner();
+            let bucket = describe(bucket, &connection).await?;
             let names = connection.plugin_names(format).await;
-            format.print(&BucketView::new(&reply.bucket.unwrap_or_default(), &names));
+            format.print(&BucketView::new(&bucket, &names));
         }
         BucketCommand::List => {
             let request = connection.request(proto::ListBucketsRequest {});
@@ -50,6 +49,21 @@ pub async fn run(command: BucketCommand, server: &Server) -> anyhow::Result<()> 
     Ok(())
 }
 
+/// The properties of an existing bucket.
+pub async fn fetch_properties(
+    bucket: &str,
+    connection: &Connection,
+) -> anyhow::Result<proto::Properties> {
+    let bucket = describe(bucket.to_owned(), connection).await?;
+    Ok(bucket.properties.unwrap_or_default())
+}
+
+async fn describe(bucket: String, connection: &Connection) -> anyhow::Result<proto::Bucket> {
+    let request = connection.request(proto::DescribeBucketRequest { bucket });
+    let reply = connection.buckets().describe(request).await?.into_inner();
+    Ok(reply.bucket.unwrap_or_default())
+}
+
 async fn create(
     create: CreateBucket,
     connection: &Connection,
@@ -57,11 +71,20 @@ async fn create(
 ) -> anyhow::Result<()> {
     let CreateBucket {
         bucket,
+        data_type,
+        exact,
+        collection_separator,
         properties,
         replace,
     } = create;
-    let has_resolver = properties.resolver.is_some();
-    let properties = Some(new_properties(properties, connection).await?);
+    let has_resolver = properties.resolver.is_some() || data_type.is_some();
+    // Checking a plugin, or installing a shipped one, takes longer than other requests.
+    let has_plugin = has_resolver || properties.validator.is_some();
+    let properties = Some(proto::Properties {
+        exact: exact.then_some(true),
+        collection_separator: collection_separator.unwrap_or_default(),
+        ..new_properties(properties, data_type, connection).await?
+    });
     #[allow(deprecated)]
     let request = proto::CreateBucketRequest {
         bucket,
@@ -69,10 +92,17 @@ async fn create(
         replace,
     };
     let mut buckets = connection.buckets();
-    let reply = if has_resolver {
+    let reply = if has_plugin {
         let reply = buckets.create(connection.binding_request(request));
         let progress = ProgressLine::new(format);
-        progress.during("checking the resolver", reply).await
+        let role = if has_resolver {
+            "resolver"
+        } else {
+            "validator"
+        };
+        progress
+            .during(&format!("checking the {role}"), reply)
+            .await
     } else {
         buckets.create(connection.request(request)).await
     };
@@ -105,9 +135,12 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
     let paths = set.paths();
     anyhow::ensure!(
         !paths.is_empty(),
-        "nothing is to be changed; name a property, as in `rejoin bucket set {} --ttl 1h`",
+        "nothing to change; name a property, as in `rejoin bucket set {} --ttl 1h`",
         set.bucket
     );
+    for path in set.reset.iter().filter(|path| set.is_set(path)) {
+        errln!("warning: --reset has no effect on {path}, which another option sets");
+    }
     let properties = properties(set.properties, connection).await?;
     let request = connection.binding_request(proto::UpdateBucketRequest {
         bucket: set.bucket.clone(),
@@ -126,6 +159,14 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
 impl SetBucket {
     /// The names of the properties that are set, unbound or reset.
     fn paths(&self) -> Vec<String> {
+        [self.given_paths(), self.reset.clone()].concat()
+    }
+
+    fn is_set(&self, path: &str) -> bool {
+        self.given_paths().iter().any(|given| given == path)
+    }
+
+    fn given_paths(&self) -> Vec<String> {
         let BucketProperties {
             n,
             r,
@@ -190,19 +231,18 @@ impl SetBucket {
         };
         paths.extend(limits("resolver_limits", resolver_limits));
         paths.extend(limits("validator_limits", validator_limits));
-        paths.extend(self.reset.iter().cloned());
         paths
     }
 }
 
 impl BucketProperties {
     /// A new bucket has no plugin yet that params, fuel or limits could be for.
-    fn check_bound(&self) -> anyhow::Result<()> {
+    fn check_bound(&self, has_type: bool) -> anyhow::Result<()> {
         let is_for_resolver = self.resolver_params.is_some()
             || self.resolver_fuel.is_some()
             || !self.resolver_limits.is_empty();
         anyhow::ensure!(
-            self.resolver.is_some() || !is_for_resolver,
+            self.resolver.is_some() || has_type || !is_for_resolver,
             "params, fuel and limits of a resolver need one; give --resolver"
         );
         let is_for_validator = self.validator_params.is_some()
@@ -220,10 +260,15 @@ impl BucketProperties {
 /// The properties of a bucket that is to be created.
 pub(crate) async fn new_properties(
     given: BucketProperties,
+    data_type: Option<String>,
     connection: &Connection,
 ) -> anyhow::Result<proto::Properties> {
-    given.check_bound()?;
-    properties(given, connection).await
+    given.check_bound(data_type.is_some())?;
+    let mut properties = properties(given, connection).await?;
+    if let Some(data_type) = data_type {
+        properties.r#type = find_or_shipped(&data_type, connection).await?;
+    }
+    Ok(properties)
 }
 
 async fn properties(

@@ -1,6 +1,6 @@
 //! What `rejoin bucket` prints of buckets and their properties.
 
-use crate::output::to_json;
+use crate::output::{UsageView, to_json};
 use crate::plugin_names::{PluginLabel, PluginNames, short};
 use crate::readable::size;
 use crate::table::{Table, fields};
@@ -21,6 +21,7 @@ views! {
         properties: PropertiesView = PropertiesView::of(Some(bucket), names),
         transition: Option<TransitionView> = bucket.transition.as_ref().map(TransitionView::new),
         incident: Option<IncidentView> = bucket.incident.as_ref().map(IncidentView::new),
+        usage: Option<UsageView> = bucket.usage.as_ref().map(UsageView::new),
     }
 
     pub(super) struct ChangesView from (reply: &proto::UpdateBucketResponse, bucket: String, names: &PluginNames) {
@@ -40,6 +41,10 @@ views! {
     } => "removed {bucket}; its data is deleted in the background"
 
     struct PropertiesView from (properties: &proto::Properties, names: &PluginNames) {
+        #[serde(rename = "type")]
+        data_type: Option<String> = non_empty(&properties.r#type),
+        exact: bool = properties.exact(),
+        collection_separator: Option<String> = non_empty(&properties.collection_separator),
         n: u32 = properties.n(),
         r: u32 = properties.r(),
         w: u32 = properties.w(),
@@ -107,39 +112,48 @@ impl BucketView {
     pub(super) fn table(buckets: &[Self]) -> Table {
         let headings = [
             "BUCKET",
+            "TYPE",
             "N/R/W",
             "ACK",
             "POLICY",
             "MERGE ON PUT",
             "VALIDATOR",
             "TTL",
+            "KEYS",
+            "SIZE",
             "NOTE",
         ];
         Table::new(headings, buckets.iter().map(Self::row))
     }
 
-    fn row(&self) -> [String; 8] {
+    fn row(&self) -> [String; 11] {
         let properties = &self.properties;
         let PropertiesView { n, r, w, .. } = properties;
         let (resolver, validator) = (properties.resolver.as_ref(), properties.validator.as_ref());
         let name = |binding: &BindingView| binding.plugin.to_string();
         let ttl = (properties.ttl_ms > 0).then(|| millis(properties.ttl_ms));
+        let usage = self.usage.as_ref().filter(|usage| usage.keys > 0);
         let note = match (&self.incident, &self.transition) {
             (Some(_), _) => "incident; see `bucket describe`".to_owned(),
             (None, Some(open)) => format!(
-                "quorums change, {} of {} nodes done",
+                "changing quorums, {} of {} nodes done",
                 open.nodes_complete, open.nodes_total
             ),
             (None, None) => String::new(),
         };
         [
             self.bucket.clone(),
+            properties.type_label().unwrap_or_default(),
             format!("{n}/{r}/{w}"),
             properties.ack.to_owned(),
             resolver.map_or(properties.policy.to_owned(), name),
             if properties.merge_on_put { "yes" } else { "no" }.to_owned(),
             validator.map(name).unwrap_or_default(),
             ttl.unwrap_or_default(),
+            usage
+                .map(|usage| usage.keys.to_string())
+                .unwrap_or_default(),
+            usage.map(|usage| size(usage.bytes)).unwrap_or_default(),
             note,
         ]
     }
@@ -151,6 +165,9 @@ impl Display for BucketView {
         let settings = self.properties.settings().into_iter();
         let settings = settings.filter_map(|(option, value)| Some((option, value?)));
         fields(f, &settings.collect::<Vec<_>>())?;
+        if let Some(usage) = &self.usage {
+            writeln!(f, "usage: {usage}")?;
+        }
         if let Some(incident) = &self.incident {
             writeln!(f, "warning: {}", one_line(&incident.message))?;
         }
@@ -174,16 +191,20 @@ impl Display for CreationView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (bucket, properties) = (&self.0.bucket, &self.0.properties);
         let PropertiesView { n, r, w, ack, .. } = properties;
-        write!(
-            f,
-            "created {bucket}: n={n} r={r} w={w}, {ack}, {}",
-            properties.policy
-        )?;
-        if let Some(resolver) = &properties.resolver {
-            write!(f, " {}", resolver.plugin)?;
+        write!(f, "created {bucket}: n={n} r={r} w={w}, {ack}, ")?;
+        if let Some(data_type) = properties.type_label() {
+            write!(f, "type {data_type}")?;
+        } else {
+            f.write_str(properties.policy)?;
+            if let Some(resolver) = &properties.resolver {
+                write!(f, " {}", resolver.plugin)?;
+            }
+            if properties.merge_on_put {
+                write!(f, ", merges on put")?;
+            }
         }
-        if properties.merge_on_put {
-            write!(f, ", merges on put")?;
+        if let Some(separator) = &properties.collection_separator {
+            write!(f, ", collection separator {}", one_line(separator))?;
         }
         if let Some(validator) = &properties.validator {
             write!(f, ", validator {}", validator.plugin)?;
@@ -220,6 +241,11 @@ impl PropertiesView {
         Self::new(&properties.unwrap_or_default(), names)
     }
 
+    fn type_label(&self) -> Option<String> {
+        let exact = if self.exact { " (exact)" } else { "" };
+        Some(format!("{}{exact}", self.data_type.as_ref()?))
+    }
+
     /// Every property under the name of its option, and in its syntax; none for one that is not in use.
     fn settings(&self) -> Vec<(String, Option<String>)> {
         let text = |value: &dyn Display| Some(value.to_string());
@@ -229,6 +255,9 @@ impl PropertiesView {
         let params = |binding: &BindingView| binding.params.clone();
         let fuel = |binding: &BindingView| binding.fuel.to_string();
         let settings = [
+            ("type", self.data_type.clone()),
+            ("exact", self.data_type.as_ref().and(text(&self.exact))),
+            ("collection-separator", self.collection_separator.clone()),
             ("n", text(&self.n)),
             ("r", text(&self.r)),
             ("w", text(&self.w)),
@@ -290,6 +319,10 @@ fn limits(option: &str, limits: Option<&LimitsView>) -> [(String, Option<String>
         ),
     ];
     values.map(|(name, value)| (format!("{option} {name}"), value))
+}
+
+fn non_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
 }
 
 fn millis(ms: u64) -> String {

@@ -203,6 +203,20 @@ impl Files {
     }
 }
 
+/// The PEM parser would take a byte order mark for a part of the first line.
+fn pem(file: &Path, bytes: &[u8]) -> anyhow::Result<Vec<u8>> {
+    match rejoin_system::text::TextEncoding::detect(bytes) {
+        (_, 0) => Ok(bytes.to_vec()),
+        (encoding, mark) => {
+            let text = encoding.decode(&bytes[mark..]);
+            Ok(text
+                .with_context(|| file.display().to_string())?
+                .into_owned()
+                .into_bytes())
+        }
+    }
+}
+
 impl TlsArgs {
     /// What the command line says; none without an authority.
     pub fn load(&self) -> anyhow::Result<Option<Tls>> {
@@ -218,11 +232,13 @@ impl TlsArgs {
             );
             return Ok(None);
         };
-        let tls = Tls::trusting(read(ca)?).with_context(|| ca.display().to_string())?;
+        let tls = Tls::trusting(pem(ca, &read(ca)?)?).with_context(|| ca.display().to_string())?;
         match (certificate, key) {
             (Some(certificate), Some(key)) => {
-                let key = read_secret(key)?.into_bytes();
-                Ok(Some(tls.showing(read(certificate)?, key)))
+                let key = pem(key, &read_secret(key)?)?;
+                Ok(Some(
+                    tls.showing(pem(certificate, &read(certificate)?)?, key),
+                ))
             }
             _ => Ok(Some(tls)),
         }

@@ -5,7 +5,7 @@
 
 use crate::arguments::KeyArgs;
 use crate::connection::Connection;
-use crate::output::{Format, MergeView, SiblingView, each, hex64, lines};
+use crate::output::{Format, MergeView, SiblingView, UsageView, each, hex64, lines};
 use crate::plugin_names::PluginNames;
 use crate::readable::{count, duration, size};
 use crate::table::{Table, fields};
@@ -15,6 +15,8 @@ use std::fmt::{self, Display, Formatter};
 
 /// Buckets without enough owners that the text names.
 const SHORTAGES_SHOWN: usize = 10;
+/// The largest buckets, whose usage the text shows.
+const BUCKETS_SHOWN: usize = 10;
 
 pub async fn status(connection: &Connection, format: Format) -> anyhow::Result<()> {
     let request = connection.request(proto::StatusRequest {});
@@ -36,6 +38,7 @@ views! {
         counters: BTreeMap<String, u64> = status.counters.clone().into_iter().collect(),
         departed: String,
         shortages: Vec<ShortageView> = each(&status.shortages, ShortageView::new),
+        usage: BTreeMap<String, UsageView> = status.usage.iter().map(|(bucket, usage)| (bucket.clone(), UsageView::new(usage))).collect(),
     }
 
     struct PeerView from (peer: &proto::Peer) {
@@ -77,6 +80,7 @@ impl Display for StatusView {
             let peers = self.peers.iter().map(PeerView::row);
             write!(f, "\n{}", Table::new(["PEER", "ADDRESS", "STATE"], peers))?;
         }
+        self.write_usage(f)?;
         for short in self.shortages.iter().take(SHORTAGES_SHOWN) {
             writeln!(
                 f,
@@ -98,6 +102,29 @@ impl Display for StatusView {
         });
         writeln!(f, "\ncounters that are not 0:")?;
         fields(f, &counters.collect::<Vec<_>>())
+    }
+}
+
+impl StatusView {
+    fn write_usage(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let mut buckets = Vec::from_iter(&self.usage);
+        if buckets.is_empty() {
+            return Ok(());
+        }
+        buckets.sort_by_key(|(_, usage)| std::cmp::Reverse(usage.bytes));
+        let rows = buckets
+            .iter()
+            .take(BUCKETS_SHOWN)
+            .map(|(bucket, usage)| [(*bucket).clone(), usage.keys.to_string(), size(usage.bytes)]);
+        write!(
+            f,
+            "\n{}",
+            Table::new(["BUCKET", "KEYS (ESTIMATE)", "SIZE"], rows)
+        )?;
+        if let more @ 1.. = buckets.len().saturating_sub(BUCKETS_SHOWN) {
+            writeln!(f, "and {more} more; see `rejoin bucket list`")?;
+        }
+        Ok(())
     }
 }
 

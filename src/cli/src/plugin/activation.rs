@@ -1,8 +1,8 @@
 //! `rejoin plugin activate`, `rollback`, `history`, `pause` and `resume`.
 
-use super::offline::read;
 use crate::arguments::plugin::{Activate, RoleChoice};
 use crate::connection::Connection;
+use crate::input::plugin_input;
 use crate::output::{Format, each, warn_unreached};
 use crate::plugin_names::{PluginLabel, PluginNames, short};
 use crate::progress::ProgressLine;
@@ -32,7 +32,7 @@ pub async fn activate(
         bucket: activate.bucket,
         plugin: activate.plugin,
         role: role.into(),
-        params: activate.params.as_deref().map(read).transpose()?,
+        params: activate.params.as_deref().map(plugin_input).transpose()?,
         fuel: activate.fuel.unwrap_or(0),
         merge_on_put: activate.merge_on_put,
         without: activate.without,

@@ -2,9 +2,9 @@
 //!
 //! Invariant: which version a name means is the node's decision.
 
-use super::offline::read;
 use crate::connection::Connection;
 use crate::failure::FailureKind;
+use crate::input::plugin_input;
 use crate::output::{Format, each};
 use crate::plugin_names::{reference, short};
 use crate::readable::size;
@@ -43,8 +43,29 @@ pub async fn fetch_all(connection: &Connection) -> anyhow::Result<Vec<proto::Plu
         .plugins)
 }
 
-/// The digest of the one plugin of this name, or whose digest starts so.
+/// The digest of the uploaded plugin with this name, or whose digest starts with it.
 pub async fn find(wanted: &str, connection: &Connection) -> anyhow::Result<String> {
+    lookup(wanted, connection)
+        .await?
+        .ok_or_else(|| not_found(wanted))
+}
+
+/// Like [`find`]. Any other name is left to the node, which knows the plugins that it ships with.
+async fn find_or_shipped(wanted: &str, connection: &Connection) -> anyhow::Result<String> {
+    match lookup(wanted, connection).await? {
+        Some(digest) => Ok(digest),
+        None if wanted.is_empty() => Err(not_found(wanted)),
+        None => Ok(wanted.to_owned()),
+    }
+}
+
+fn not_found(wanted: &str) -> anyhow::Error {
+    FailureKind::NotFound.error(format!(
+        "there is no plugin {wanted:?}; see `rejoin plugin list`, or upload it with `rejoin plugin push FILE`"
+    ))
+}
+
+async fn lookup(wanted: &str, connection: &Connection) -> anyhow::Result<Option<String>> {
     let mut plugins = fetch_all(connection).await?;
     let is_meant = |status: &proto::PluginStatus| {
         status
@@ -63,12 +84,12 @@ pub async fn find(wanted: &str, connection: &Connection) -> anyhow::Result<Strin
     };
     let found: Vec<proto::Plugin> = plugins.filter(fits).collect();
     match found.as_slice() {
-        [plugin] => Ok(plugin.digest.clone()),
-        [] => Err(FailureKind::NotFound.error(format!(
-            "there is no plugin {wanted:?}; see `rejoin plugin list`, or upload it with `rejoin plugin push FILE`"
-        ))),
+        [plugin] => Ok(Some(plugin.digest.clone())),
+        [] => Ok(None),
         several => {
-            let plugins = each(several, |plugin| format!("{} ({})", reference(plugin), short(&plugin.digest)));
+            let plugins = each(several, |plugin| {
+                format!("{} ({})", reference(plugin), short(&plugin.digest))
+            });
             anyhow::bail!(
                 "{wanted:?} fits several plugins; name one by its version or its digest: {}",
                 plugins.join(", ")
@@ -88,9 +109,9 @@ pub async fn binding(
         return Ok(None);
     }
     Ok(Some(proto::Binding {
-        params: params.map(read).transpose()?.unwrap_or_default(),
+        params: params.map(plugin_input).transpose()?.unwrap_or_default(),
         plugin: match plugin {
-            Some(plugin) => find(plugin, connection).await?,
+            Some(plugin) => find_or_shipped(plugin, connection).await?,
             None => String::new(), // An update of the other parts names only them.
         },
         fuel: fuel.unwrap_or(0),

@@ -1,8 +1,8 @@
 //! `rejoin plugin shadow` and `shadow-report`.
 
-use super::offline::read;
 use crate::arguments::plugin::ShadowArgs;
 use crate::connection::Connection;
+use crate::input::plugin_input;
 use crate::output::{Format, each, warn_unreached};
 use crate::plugin_names::{PluginLabel, PluginNames, short};
 use crate::progress::ProgressLine;
@@ -25,7 +25,7 @@ pub async fn shadow(
     let request = connection.request(proto::ShadowRequest {
         bucket: shadow.bucket.clone(),
         plugin: shadow.plugin.unwrap_or_default(),
-        params: shadow.params.as_deref().map(read).transpose()?,
+        params: shadow.params.as_deref().map(plugin_input).transpose()?,
         fuel: shadow.fuel.unwrap_or(0),
         percent: u32::from(shadow.percent),
     });

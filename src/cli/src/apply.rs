@@ -1,0 +1,187 @@
+//! `rejoin apply`: operations on the keys of a bucket that has a type.
+//!
+//! Invariant: every operation has a request id, and is never sent again after an unknown outcome.
+
+use crate::arguments::Server;
+use crate::arguments::data::ApplyArgs;
+use crate::bucket;
+use crate::connection::Connection;
+use crate::failure::{CommandEffect, FailureKind, kind_of_status};
+use crate::input;
+use crate::key_value::{ack_choice, note_warnings};
+use crate::lines::fields::JsonFields;
+use crate::lines::{LineError, LineJob};
+use crate::output::{BytesView, Format, ValueView};
+use crate::retry::retrying;
+use bytes::Bytes;
+use rejoin_core::escape::{escape, one_line};
+use rejoin_wire::proto::v1 as proto;
+use std::fmt::{self, Display, Formatter};
+use std::path::Path;
+use tonic::Status;
+
+pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
+    let format = server.format();
+    let connection = Connection::open(server)
+        .await?
+        .with_trace(apply.write.trace);
+    let template = proto::ApplyRequest {
+        bucket: apply.bucket,
+        w: apply.write.w,
+        pw: apply.write.pw,
+        dw: apply.write.dw,
+        ack: ack_choice(apply.write.ack).into(),
+        ttl_ms: apply.ttl_ms,
+        require_first_primary: apply.write.require_first_primary,
+        ..proto::ApplyRequest::default()
+    };
+    if let Some(file) = &apply.batch {
+        return batch(file, &template, &connection, format).await;
+    }
+    let operation = match &apply.file {
+        Some(file) => input::plugin_input(file)?,
+        None => input::normalise_json(input::value(&apply.operation.unwrap_or_default())?),
+    };
+    let request = proto::ApplyRequest {
+        key: apply.key.unwrap_or_default(),
+        operation,
+        request_id: apply.request_id.map_or_else(random_id, Bytes::from),
+        ..template
+    };
+    let reply = send(&request, &connection).await;
+    let reply = reply.map_err(|status| with_retry_advice(status, &request))?;
+    format.print(&AppliedView::new(&reply, &request));
+    if reply.replayed {
+        format.note("this request id was applied before; nothing has changed");
+    }
+    note_warnings(&reply.warnings, format);
+    Ok(())
+}
+
+/// Printable, so that the user can pass it to a retry.
+pub fn random_id() -> Bytes {
+    hex::encode(rand::random::<[u8; 16]>()).into()
+}
+
+async fn send(
+    request: &proto::ApplyRequest,
+    connection: &Connection,
+) -> Result<proto::ApplyResponse, Status> {
+    let request = connection.request(request.clone());
+    connection.shown(connection.kv().apply(request).await)
+}
+
+fn with_retry_advice(status: Status, request: &proto::ApplyRequest) -> anyhow::Error {
+    if kind_of_status(&status, CommandEffect::Writes) != FailureKind::UnknownOutcome {
+        return status.into();
+    }
+    anyhow::Error::new(status).context(format!(
+        "the operation may have been applied; if you retry it, pass the request id {}",
+        String::from_utf8_lossy(&request.request_id)
+    ))
+}
+
+async fn batch(
+    file: &Path,
+    template: &proto::ApplyRequest,
+    connection: &Connection,
+    format: Format,
+) -> anyhow::Result<()> {
+    let name = &template.bucket;
+    let properties = bucket::fetch_properties(name, connection).await?;
+    if properties.r#type.is_empty() {
+        return Err(FailureKind::Refused.error(format!(
+            "the bucket {name} has no type; operations need a bucket that was created with --type"
+        )));
+    }
+    let mut job = LineJob::open(file, format)?;
+    let apply = async |request: proto::ApplyRequest| {
+        let attempt = async || send(&request, connection).await;
+        match retrying(CommandEffect::Writes, attempt).await {
+            Ok(reply) => Ok(AppliedView::new(&reply, &request)),
+            Err(status)
+                if kind_of_status(&status, CommandEffect::Writes)
+                    == FailureKind::UnknownOutcome =>
+            {
+                Err(LineError::Stop(with_retry_advice(status, &request)))
+            }
+            Err(status) => Err(LineError::from(status)),
+        }
+    };
+    let print = |line, applied: AppliedView| {
+        for warning in &applied.warnings {
+            format.note(format_args!("line {line}: warning: {}", one_line(warning)));
+        }
+        format.print(&BatchLineView { line, applied });
+    };
+    job.run(|line| parse(line, template), apply, print).await;
+    job.finish("later lines were not sent").await
+}
+
+fn parse(
+    line: &str,
+    template: &proto::ApplyRequest,
+) -> Result<(Bytes, proto::ApplyRequest), String> {
+    let mut fields = JsonFields::parse(line)?;
+    let key = fields.take_key()?.ok_or("\"key\" is missing")?;
+    let operation = fields.take_bytes("operation")?;
+    let operation = operation.ok_or("\"operation\" is missing")?;
+    let request_id = fields.take_name("request_id")?.unwrap_or_else(random_id);
+    if request_id.is_empty() {
+        return Err("\"request_id\" is empty".to_owned());
+    }
+    let ttl_ms = fields.take_optional("ttl_ms")?.or(template.ttl_ms);
+    fields.finish()?;
+    let request = proto::ApplyRequest {
+        key: key.clone(),
+        operation: operation.bytes,
+        request_id,
+        ttl_ms,
+        ..template.clone()
+    };
+    Ok((key, request))
+}
+
+views! {
+    struct AppliedView from (reply: &proto::ApplyResponse, request: &proto::ApplyRequest) {
+        #[serde(flatten)]
+        key: BytesView = BytesView::key(&request.key),
+        /// None if the caller may not read the bucket.
+        view: Option<ValueView> = reply.view.as_ref().map(ValueView::new),
+        context: String = hex::encode(&reply.context),
+        request_id: String = escape(&request.request_id),
+        replayed: bool,
+        replicas_answered: u32,
+        primaries_answered: u32,
+        durable_answered: u32,
+        coordinator: String,
+        dot: String,
+        warnings: Vec<String>,
+    }
+}
+
+impl Display for AppliedView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match &self.view {
+            Some(view) => f.write_str(&view.as_text()),
+            None => f.write_str("applied"),
+        }
+    }
+}
+
+#[derive(serde::Serialize)]
+struct BatchLineView {
+    line: u64,
+    #[serde(flatten)]
+    applied: AppliedView,
+}
+
+impl Display for BatchLineView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let AppliedView { key, view, .. } = &self.applied;
+        match view {
+            Some(view) => write!(f, "{key}\t{view}"),
+            None => write!(f, "{key}"),
+        }
+    }
+}

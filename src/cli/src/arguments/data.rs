@@ -1,0 +1,146 @@
+//! Arguments of `rejoin apply`, `scan`, `export` and `import`.
+
+use super::bucket::AckChoice;
+use super::quantity::millis;
+use bytes::Bytes;
+use clap::{Args, ValueEnum};
+use rejoin_core::escape::unescape;
+use std::path::PathBuf;
+
+/// The options that all writes to keys share.
+#[derive(Debug, Args)]
+pub struct WriteArgs {
+    /// Acknowledgements to wait for; overrides the bucket's W.
+    #[arg(long, value_name = "COUNT")]
+    pub w: Option<u32>,
+    /// Acknowledgements that must come from the key's N primaries.
+    #[arg(long, value_name = "COUNT")]
+    pub pw: Option<u32>,
+    /// When a replica acknowledges the write; overrides the bucket's setting.
+    #[arg(long)]
+    pub ack: Option<AckChoice>,
+    /// Acknowledgements that must be durable, regardless of --ack.
+    #[arg(long, value_name = "COUNT")]
+    pub dw: Option<u32>,
+    /// Fail if the key's first primary is unreachable, instead of writing through another node.
+    #[arg(long)]
+    pub require_first_primary: bool,
+    /// Print the steps of the request on standard error.
+    #[arg(long)]
+    pub trace: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct ApplyArgs {
+    /// The name of a bucket that has a type.
+    pub bucket: String,
+    /// The key; `\xHH` stands for a byte, `\\` for a backslash.
+    #[arg(value_parser = unescape, required_unless_present = "batch")]
+    pub key: Option<Bytes>,
+    /// The operation, such as '{"increment": 1}'; `-` reads it from standard input.
+    #[arg(required_unless_present_any = ["file", "batch"])]
+    pub operation: Option<String>,
+    /// Read the operation from this file.
+    #[arg(long, value_name = "FILE", conflicts_with = "operation")]
+    pub file: Option<PathBuf>,
+    /// Apply one operation for each line of this JSON Lines file; `-` reads standard input.
+    ///
+    /// A line has "key" and "operation", and optionally "request_id" and "ttl_ms". Operations on the same key are applied in
+    /// the order of their lines.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "operation", "file", "request_id"])]
+    pub batch: Option<PathBuf>,
+    /// Names the operation, so that a node that remembers the id does not apply it again [default: a random id].
+    #[arg(long, value_name = "ID", value_parser = request_id)]
+    pub request_id: Option<String>,
+    /// A new time to live; 0: no expiry [default: the key keeps its expiry].
+    #[arg(long = "ttl", value_name = "DURATION", value_parser = millis)]
+    pub ttl_ms: Option<u64>,
+    #[command(flatten)]
+    pub write: WriteArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct ScanArgs {
+    /// The bucket's name.
+    pub bucket: String,
+    #[command(flatten)]
+    pub range: RangeArgs,
+    /// Go from the greatest key to the least.
+    #[arg(long)]
+    pub reverse: bool,
+    /// Maximum number of keys to print [default: all].
+    #[arg(long, value_name = "COUNT")]
+    pub limit: Option<u64>,
+    /// Also print the values, after a tab. A key with siblings gets one line for each.
+    #[arg(long)]
+    pub values: bool,
+    /// Like --values, but in a bucket that has a type, print the stored states instead of their views.
+    #[arg(long)]
+    pub raw: bool,
+}
+
+/// Which keys a scan reads, and from how many replicas.
+#[derive(Debug, Args)]
+pub struct RangeArgs {
+    /// Only keys with this prefix; `\xHH` stands for a byte, `\\` for a backslash.
+    #[arg(long, value_name = "TEXT", value_parser = unescape)]
+    pub prefix: Option<Bytes>,
+    /// Only this key and greater ones.
+    #[arg(long, value_name = "KEY", value_parser = unescape)]
+    pub start: Option<Bytes>,
+    /// Only keys less than this one.
+    #[arg(long, value_name = "KEY", value_parser = unescape)]
+    pub end: Option<Bytes>,
+    /// Replicas to wait for; overrides the bucket's R.
+    #[arg(long, value_name = "COUNT")]
+    pub r: Option<u32>,
+    /// Replies that must come from a key's N primaries.
+    #[arg(long, value_name = "COUNT")]
+    pub pr: Option<u32>,
+}
+
+#[derive(Debug, Args)]
+pub struct ExportArgs {
+    /// The bucket's name.
+    pub bucket: String,
+    /// Write to this new file instead of standard output. A name that ends in .gz is compressed.
+    #[arg(long, value_name = "FILE")]
+    pub out: Option<PathBuf>,
+    #[command(flatten)]
+    pub range: RangeArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct ImportArgs {
+    /// The name of an existing bucket.
+    pub bucket: String,
+    /// A JSON Lines file, which may be compressed with gzip; `-` reads standard input.
+    #[arg(default_value = "-")]
+    pub file: PathBuf,
+    /// The lines are plain records: store each one unchanged, under the string or number in this field.
+    #[arg(long, value_name = "NAME")]
+    pub key_field: Option<String>,
+    /// What to do if a key already has another value [default: report; in a bucket that has a type, merge the states].
+    #[arg(long, value_name = "ACTION")]
+    pub if_exists: Option<IfExists>,
+    #[command(flatten)]
+    pub write: WriteArgs,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum IfExists {
+    /// Keep the stored value, and report the line as skipped.
+    Report,
+    /// Keep the stored value, and only count the line.
+    Keep,
+    /// Replace the stored value.
+    Replace,
+}
+
+/// An empty id, usually an unset shell variable, would give no protection.
+fn request_id(text: &str) -> Result<String, String> {
+    if text.is_empty() {
+        return Err("the id is empty".to_owned());
+    }
+    Ok(text.to_owned())
+}

@@ -1,0 +1,72 @@
+//! Reads what users pass to commands: values, operations, params and contexts.
+//!
+//! Invariant: a value is stored byte for byte. Only JSON that a plugin must parse loses its byte order mark.
+
+use anyhow::Context as _;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use rejoin_core::limits::VALUE_BYTES_MAX;
+use rejoin_system::text;
+use serde::de::IgnoredAny;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+/// A file, or standard input for `-`, with its name for messages.
+pub fn open(path: &Path) -> anyhow::Result<(String, Box<dyn Read + Send>)> {
+    if path == Path::new("-") {
+        return Ok(("standard input".to_owned(), Box::new(std::io::stdin())));
+    }
+    let name = path.display().to_string();
+    let file = File::open(path).with_context(|| format!("reading {name}"))?;
+    Ok((name, Box::new(file)))
+}
+
+/// The bytes of an argument, or of standard input for `-`.
+pub fn value(argument: &str) -> anyhow::Result<Bytes> {
+    if argument == "-" {
+        return read(Path::new("-"));
+    }
+    Ok(Bytes::copy_from_slice(argument.as_bytes()))
+}
+
+/// A file that a plugin parses, such as its params or an operation.
+pub fn plugin_input(file: &Path) -> anyhow::Result<Bytes> {
+    read(file).map(normalise_json)
+}
+
+/// Converts JSON with a byte order mark to plain UTF-8. Anything else may be binary, and stays as it is.
+pub fn normalise_json(bytes: Bytes) -> Bytes {
+    match text::decode(&bytes) {
+        Ok(json) if serde_json::from_str::<IgnoredAny>(&json).is_ok() => json.into_owned().into(),
+        _ => bytes,
+    }
+}
+
+/// A context as the commands print it, in hexadecimal, or as the HTTP API gives it, in base64url.
+pub fn context(argument: &str) -> anyhow::Result<Bytes> {
+    let text = argument.trim();
+    let text = text.strip_prefix("W/").unwrap_or(text).trim_matches('"');
+    // A context begins with its format, 1 or 2. In base64url that is `AQ` or `Ag`, which is never hexadecimal.
+    let bytes = hex::decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')));
+    let bytes = bytes
+        .ok()
+        .filter(|bytes| !bytes.is_empty() || argument.trim().is_empty())
+        .context("the context is not hexadecimal or base64url; pass it as it was printed")?;
+    Ok(bytes.into())
+}
+
+fn read(path: &Path) -> anyhow::Result<Bytes> {
+    let (name, source) = open(path)?;
+    let mut bytes = Vec::new();
+    source
+        .take(VALUE_BYTES_MAX as u64 + 1)
+        .read_to_end(&mut bytes)
+        .with_context(|| format!("reading {name}"))?;
+    anyhow::ensure!(
+        bytes.len() <= VALUE_BYTES_MAX,
+        "{name} has more than {VALUE_BYTES_MAX} bytes, the limit of a value"
+    );
+    Ok(bytes.into())
+}

@@ -1,0 +1,239 @@
+//! Sends a request for each line of a JSON Lines file, many at a time, in constant memory.
+//!
+//! `reader` splits the input and `fields` takes a line apart. What a line means is up to the command.
+//!
+//! Invariant: lines of the same key are sent one after the other, and all outcomes are reported in the order of their lines.
+
+pub mod fields;
+mod reader;
+
+use crate::failure::{CommandEffect, FailureKind, FailureView};
+use crate::input;
+use crate::output::Format;
+use crate::readable::count;
+use anyhow::Context as _;
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesOrdered;
+use reader::{InputLine, LineReader};
+use rejoin_core::escape::one_line;
+use rejoin_system::supervisor;
+use std::collections::VecDeque;
+use std::io::{self, IsTerminal as _};
+use std::path::Path;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tonic::Status;
+use tonic_types::StatusExt as _;
+
+/// Enough requests in flight to share the nodes' disk syncs.
+const WINDOW_LINES: usize = 64;
+/// Well below what a node admits from one connection. A longer line is sent alone.
+const WINDOW_BYTES: usize = 4 * 1024 * 1024;
+/// Lines that are read ahead of the window.
+const READ_AHEAD_LINES: usize = 4;
+
+/// The reasons for which a node refuses one line, and may accept the next.
+const LINE_REASONS: &[&str] = &[
+    "BAD_NAME",
+    "BAD_TTL",
+    "BAD_VALUE",
+    "CONDITION_FAILED",
+    "INVALID_STATE",
+    "KEY_FULL",
+    "MESSAGE_TOO_LARGE",
+    "OBJECT_TOO_LARGE",
+    "OPERATION_REFUSED",
+    "REFUSED_BY_VALIDATOR",
+    "REQUEST_ID_REUSED",
+    "VALIDATOR_FAILED",
+];
+
+/// Why a line had no success.
+pub enum LineError {
+    /// The line is at fault. The job continues with the next one.
+    Skip(anyhow::Error),
+    /// Later lines would fail too.
+    Stop(anyhow::Error),
+}
+
+impl From<Status> for LineError {
+    fn from(status: Status) -> Self {
+        let info = status.get_details_error_info();
+        if info.is_some_and(|info| LINE_REASONS.contains(&info.reason.as_str())) {
+            Self::Skip(status.into())
+        } else {
+            Self::Stop(status.into())
+        }
+    }
+}
+
+/// A job that goes through the lines of one input.
+pub struct LineJob {
+    name: String,
+    lines: mpsc::Receiver<InputLine>,
+    reader: JoinHandle<io::Result<()>>,
+    format: Format,
+    skipped: u64,
+    /// The number of the last line that was sent or skipped.
+    last_line: u64,
+    stopped_by: Option<anyhow::Error>,
+}
+
+/// What the window knows of a line in flight.
+struct WindowEntry {
+    number: u64,
+    key: Option<Bytes>,
+    bytes: usize,
+}
+
+impl LineJob {
+    /// Starts to read a file, or standard input for `-`.
+    pub fn open(path: &Path, format: Format) -> anyhow::Result<Self> {
+        let (name, source) = input::open(path)?;
+        if path == Path::new("-") && io::stdin().is_terminal() {
+            format.note("reading lines from the terminal; end them with Ctrl-D");
+        }
+        let (sender, lines) = mpsc::channel(READ_AHEAD_LINES);
+        let reader = supervisor::blocking("the reader of lines", move || {
+            let mut reader = LineReader::new(source)?;
+            while let Some(line) = reader.next_line()? {
+                if sender.blocking_send(line).is_err() {
+                    break;
+                }
+            }
+            Ok(())
+        });
+        Ok(Self {
+            name,
+            lines,
+            reader,
+            format,
+            skipped: 0,
+            last_line: 0,
+            stopped_by: None,
+        })
+    }
+
+    /// Runs to the end of the input, or until a line stops the job and the requests in flight have ended.
+    ///
+    /// `parse` gives the key and the request of a line. `succeeded` gets the line's number and the result of `send`.
+    pub async fn run<Q, R>(
+        &mut self,
+        parse: impl Fn(&str) -> Result<(Bytes, Q), String>,
+        send: impl AsyncFn(Q) -> Result<R, LineError>,
+        mut succeeded: impl FnMut(u64, R),
+    ) {
+        let send = &send;
+        let mut in_flight = FuturesOrdered::new();
+        let mut window = VecDeque::new();
+        let mut waiting: Option<(WindowEntry, Result<Q, String>)> = None;
+        let mut has_more = true;
+        loop {
+            if self.stopped_by.is_some() {
+                has_more = false;
+                waiting = None;
+            }
+            if let Some((entry, request)) = waiting.take_if(|(entry, _)| entry.fits(&window)) {
+                let number = entry.number;
+                self.last_line = number;
+                window.push_back(entry);
+                in_flight.push_back(async move {
+                    let outcome = match request {
+                        Ok(request) => send(request).await,
+                        Err(message) => Err(LineError::Skip(anyhow::Error::msg(message))),
+                    };
+                    (number, outcome)
+                });
+            }
+            tokio::select! {
+                Some((number, outcome)) = in_flight.next() => {
+                    window.pop_front();
+                    match outcome {
+                        Ok(result) => succeeded(number, result),
+                        Err(error) => self.report(number, error),
+                    }
+                }
+                line = self.lines.recv(), if has_more && waiting.is_none() => match line {
+                    Some(line) => waiting = Some(WindowEntry::parse(line, &parse)),
+                    None => has_more = false,
+                },
+                else => return,
+            }
+        }
+    }
+
+    pub fn skipped(&self) -> u64 {
+        self.skipped
+    }
+
+    /// Fails unless every line of the input has succeeded. `advice` says how to continue a job that has stopped.
+    pub async fn finish(self, advice: &str) -> anyhow::Result<()> {
+        let stopped = format!("stopped after line {}; {advice}", self.last_line);
+        if let Some(error) = self.stopped_by {
+            return Err(error.context(stopped));
+        }
+        let read = self.reader.await?;
+        let read = read.with_context(|| format!("reading {}", self.name));
+        if self.last_line == 0 {
+            return read;
+        }
+        read.context(stopped)?;
+        if self.skipped > 0 {
+            let lines = count(self.skipped, "line");
+            return Err(FailureKind::Skipped.error(format!("skipped {lines} of {}", self.name)));
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, number: u64, error: LineError) {
+        let (LineError::Skip(cause) | LineError::Stop(cause)) = &error;
+        let failure = FailureView::new(cause, CommandEffect::Writes);
+        let view = LineFailureView::new(&failure, number);
+        errln!("{}", self.format.render(&view));
+        match error {
+            LineError::Skip(_) => self.skipped += 1,
+            // The exit status must not hide that a write may have happened.
+            LineError::Stop(cause) if failure.kind == FailureKind::UnknownOutcome => {
+                self.stopped_by = Some(cause);
+            }
+            LineError::Stop(cause) => {
+                self.stopped_by.get_or_insert(cause);
+            }
+        }
+    }
+}
+
+impl WindowEntry {
+    fn parse<Q>(
+        line: InputLine,
+        parse: impl Fn(&str) -> Result<(Bytes, Q), String>,
+    ) -> (Self, Result<Q, String>) {
+        let bytes = line.text.as_ref().map_or(0, String::len);
+        let parsed = line.text.and_then(|text| parse(&text));
+        let entry = Self {
+            number: line.number,
+            key: parsed.as_ref().ok().map(|(key, _)| key.clone()),
+            bytes,
+        };
+        (entry, parsed.map(|(_, request)| request))
+    }
+
+    fn fits(&self, window: &VecDeque<Self>) -> bool {
+        let bytes: usize = window.iter().map(|entry| entry.bytes).sum();
+        let has_room = window.len() < WINDOW_LINES && bytes + self.bytes <= WINDOW_BYTES;
+        let is_key_busy = self.key.is_some() && window.iter().any(|entry| entry.key == self.key);
+        window.is_empty() || (has_room && !is_key_busy)
+    }
+}
+
+views! {
+    struct LineFailureView from (failure: &FailureView, line: u64) {
+        line: u64 = line,
+        error: FailureKind = failure.kind,
+        reason: Option<String>,
+        message: String,
+        #[serde(skip)]
+        text: String = one_line(&failure.text).into_owned(),
+    } => "line {line}: {text}"
+}
