@@ -1,12 +1,11 @@
-//! `rejoin dev --demo`: the shopping-cart story of the paper, on real parts (Dynamo 4.4, 6).
+//! `rejoin dev --demo`: a counter and the paper's shopping cart across a real partition (Dynamo 4.4, 6).
 //!
-//! Three processes, a cut network, two writes that do not know of each other, and one cart. Each step is
-//! checked; the first that does not go as told ends the story.
+//! Invariant: every result that is printed has been checked. The first unexpected one ends the demo.
 
 use crate::connection::Connection;
-use crate::output::SiblingView;
+use crate::failure::CommandEffect;
 use crate::plugin::push;
-use crate::plugin_names::{PluginNames, short};
+use crate::retry::retrying;
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use rejoin_core::escape::escape;
@@ -16,7 +15,7 @@ use rejoin_wire::proto::v1 as proto;
 use std::time::{Duration, Instant};
 use tonic::Code;
 
-/// The resolver of the story.
+/// The resolver that the demo uploads.
 pub const CART_PLUGIN: &[u8] = include_bytes!(concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../../plugins/bin/shopping-cart.wasm"
@@ -24,67 +23,71 @@ pub const CART_PLUGIN: &[u8] = include_bytes!(concat!(
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
 
-const BUCKET: &str = "carts";
-const KEY: &str = "anna";
+const LIKES: &str = "likes";
+const POST: &str = "post-1";
+const CARTS: &str = "carts";
+const ANNA: &str = "anna";
 const FIRST: &str = r#"{"items":{"milk":1}}"#;
 const LEFT: &str = r#"{"items":{"bread":2,"milk":1}}"#;
 const RIGHT: &str = r#"{"items":{"eggs":12,"milk":1}}"#;
 const MERGED: &str = r#"{"items":{"bread":2,"eggs":12,"milk":1}}"#;
 
-/// Plays the story on a fresh cluster of three nodes.
+/// Runs the demo on a cluster of three nodes.
 pub async fn tell(cluster: &LocalCluster) -> anyhow::Result<()> {
     let mut nodes = Vec::new();
-    for place in 0..3 {
-        nodes.push(Connection::to(&cluster.url(place), REQUEST_TIMEOUT).await?);
+    for index in 0..3 {
+        nodes.push(Connection::to(&cluster.url(index), REQUEST_TIMEOUT).await?);
     }
-    step("Three nodes, three processes, a sled folder each:");
-    for (place, name) in cluster.names().enumerate() {
-        say(&format!("{name}  {}", cluster.url(place)));
+    step("Three nodes are running, each in its own process.");
+    for (index, name) in cluster.names().enumerate() {
+        say(&format!("{name}  {}", cluster.url(index)));
     }
     connected(&nodes, 2).await?;
 
-    step("Upload a resolver: a WebAssembly component, 86 KiB of Rust, sandboxed on every node.");
-    let plugin = upload(&nodes[0]).await?;
-    create_bucket(&nodes[0], &plugin).await?;
+    step(
+        "Create a bucket of counters, and a bucket of carts with an uploaded WebAssembly resolver.",
+    );
+    let (plugin, ()) = tokio::try_join!(create_carts(&nodes[0]), create_likes(&nodes[1]))?;
+    say(&format!("{LIKES}  type counter"));
+    say(&format!("{CARTS}  resolver {}", plugin.name));
 
-    step("Anna puts milk into her cart.");
-    let stored = put(&nodes[0], FIRST, Bytes::new())
-        .await
-        .context("the first put")?;
-    say(&format!("put  {FIRST}  stored by {}", stored.coordinator));
-    let seen = get(&nodes[2], 3).await?;
+    step("A post gets its first like, and Anna puts milk in her cart.");
+    clear(&nodes[0]).await?;
+    increment(&nodes[0], "n1", 1, 3, "1").await?;
+    put(&nodes[0], FIRST, Bytes::new()).await?;
+    say(&format!("n1  put {FIRST}"));
+    let seen = get(&nodes[2], CARTS, ANNA).await?;
     ensure!(values(&seen) == [FIRST], "n3 shows {:?}", values(&seen));
-    say("get  n3 shows the same cart");
+    for node in &nodes {
+        shows_likes(node, "1").await?;
+    }
 
-    step("The network breaks: n3 is alone. Both sides go on writing.");
+    step("The network fails and cuts off n3. Both sides still accept writes.");
     cluster.isolate(2);
     connected(&nodes[2..], 0).await?;
-    let left = put(&nodes[0], LEFT, seen.context.clone())
-        .await
-        .context("the put on the left")?;
-    say(&format!(
-        "put  n1 | n2 side  {LEFT}  stored by {}",
-        left.coordinator
-    ));
-    let right = put(&nodes[2], RIGHT, seen.context)
-        .await
-        .context("the put on the right")?;
-    say(&format!(
-        "put  n3 side       {RIGHT}  stored by {}",
-        right.coordinator
-    ));
+    connected(&nodes[..2], 1).await?;
+    increment(&nodes[0], "n1", 2, 1, "3").await?;
+    increment(&nodes[2], "n3", 4, 1, "5").await?;
+    put(&nodes[0], LEFT, seen.context.clone()).await?;
+    say(&format!("n1  put {LEFT}"));
+    put(&nodes[2], RIGHT, seen.context).await?;
+    say(&format!("n3  put {RIGHT}"));
 
-    step("The network heals. A get finds two carts that know nothing of each other.");
+    step("The network recovers. The counter has every increment: 1 + 2 + 4.");
     cluster.rejoin(2);
     connected(&nodes, 2).await?;
-    let merged = get(&nodes[1], 3).await?;
+    shows_likes(&nodes[1], "7").await?;
+    say(&format!("n2  get {POST}  ->  7"));
+
+    step("A get finds two conflicting carts, and the resolver merges them.");
+    let merged = get(&nodes[1], CARTS, ANNA).await?;
     show_merge(&merged, &plugin)?;
 
-    step("The next put carries the context of that get, and one version remains.");
-    put(&nodes[1], MERGED, merged.context)
-        .await
-        .context("the last put")?;
-    converged(&nodes).await
+    step("The next put replaces both carts.");
+    put(&nodes[1], MERGED, merged.context).await?;
+    converged(&nodes).await?;
+    say(&format!("all three nodes store {MERGED}"));
+    Ok(())
 }
 
 fn step(text: &str) {
@@ -95,96 +98,160 @@ fn say(text: &str) {
     outln!("    {text}");
 }
 
-async fn upload(node: &Connection) -> anyhow::Result<proto::Plugin> {
+async fn create_carts(node: &Connection) -> anyhow::Result<proto::Plugin> {
     let reply = push(Bytes::from_static(CART_PLUGIN), node)
         .await
-        .context("the upload")?;
-    let plugin = reply.plugin.context("the upload answered no plugin")?;
+        .context("uploading the resolver")?;
+    let plugin = reply.plugin.context("the upload returned no plugin")?;
     ensure!(
         reply.nodes_ready == 3,
         "{} of 3 nodes have the plugin",
         reply.nodes_ready
     );
-    say(&format!(
-        "push    {} {}  {}  compiled on {} nodes",
-        plugin.name,
-        plugin.version,
-        short(&plugin.digest),
-        reply.nodes_ready
-    ));
-    Ok(plugin)
-}
-
-async fn create_bucket(node: &Connection, plugin: &proto::Plugin) -> anyhow::Result<()> {
     let resolver = proto::Binding {
         plugin: plugin.digest.clone(),
         ..proto::Binding::default()
     };
-    let mut properties = proto::Properties {
-        n: Some(3),
-        r: Some(2),
-        w: Some(1),
+    let properties = proto::Properties {
         resolver: Some(resolver),
         ..proto::Properties::default()
     };
+    create_bucket(node, CARTS, properties).await?;
+    Ok(plugin)
+}
+
+async fn create_likes(node: &Connection) -> anyhow::Result<()> {
+    let properties = proto::Properties {
+        r#type: "counter".to_owned(),
+        ..proto::Properties::default()
+    };
+    create_bucket(node, LIKES, properties).await
+}
+
+/// With W = 1, so that a node that is cut off can still write.
+async fn create_bucket(
+    node: &Connection,
+    bucket: &str,
+    mut properties: proto::Properties,
+) -> anyhow::Result<()> {
+    properties.n = Some(3);
+    properties.r = Some(2);
+    properties.w = Some(1);
     if !HAS_DURABLE_WRITES {
-        say("durable writes need Linux: this bucket is buffered");
+        say(&format!(
+            "durable writes need Linux, so {bucket} is buffered"
+        ));
         properties.set_ack(proto::Ack::Buffered);
     }
-    let request = node.request(proto::CreateBucketRequest {
-        bucket: BUCKET.to_owned(),
+    let request = node.binding_request(proto::CreateBucketRequest {
+        bucket: bucket.to_owned(),
         properties: Some(properties.clone()),
         ..Default::default()
     });
     let nodes_reached = match node.buckets().create(request).await {
-        // Of an earlier demo in the same folder.
+        // An earlier demo has used the same folder.
         Err(status) if status.code() == Code::AlreadyExists => {
-            let paths = ["n", "r", "w", "resolver"].map(str::to_owned).to_vec();
-            let request = node.request(proto::UpdateBucketRequest {
-                bucket: BUCKET.to_owned(),
+            let mut paths = ["n", "r", "w"].map(str::to_owned).to_vec();
+            paths.extend(properties.resolver.as_ref().map(|_| "resolver".to_owned()));
+            let request = node.binding_request(proto::UpdateBucketRequest {
+                bucket: bucket.to_owned(),
                 properties: Some(properties),
                 update_mask: Some(prost_types::FieldMask { paths }),
             });
-            node.buckets()
-                .update(request)
-                .await?
-                .into_inner()
-                .nodes_reached
+            let updated = node.buckets().update(request).await?;
+            updated.into_inner().nodes_reached
         }
         created => created?.into_inner().nodes_reached,
     };
     ensure!(
         nodes_reached == 3,
-        "{nodes_reached} of 3 nodes know the bucket"
+        "{nodes_reached} of 3 nodes know the bucket {bucket}"
     );
-    say(&format!(
-        "bucket  {BUCKET}  n=3 r=2 w=1  resolver {}",
-        plugin.name
-    ));
     Ok(())
 }
 
-async fn put(node: &Connection, cart: &str, context: Bytes) -> anyhow::Result<proto::PutResponse> {
+/// Deletes what an earlier demo has left in the same folder.
+async fn clear(node: &Connection) -> anyhow::Result<()> {
+    for (bucket, key) in [(LIKES, POST), (CARTS, ANNA)] {
+        let found = get(node, bucket, key).await?;
+        if !found.values.is_empty() {
+            let request = node.request(proto::DeleteRequest {
+                bucket: bucket.to_owned(),
+                key: key.into(),
+                context: found.context,
+                w: Some(3),
+                ..proto::DeleteRequest::default()
+            });
+            node.kv().delete(request).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn increment(
+    node: &Connection,
+    name: &str,
+    by: u32,
+    w: u32,
+    expected: &str,
+) -> anyhow::Result<()> {
+    let operation = format!(r#"{{"increment":{by}}}"#);
+    let request = proto::ApplyRequest {
+        bucket: LIKES.to_owned(),
+        key: POST.into(),
+        operation: operation.clone().into(),
+        w: Some(w),
+        ..proto::ApplyRequest::default()
+    };
+    let attempt = async || node.kv().apply(node.request(request.clone())).await;
+    let reply = retrying(CommandEffect::Writes, attempt).await;
+    let reply = reply.with_context(|| format!("incrementing the counter at {name}"))?;
+    let count = escape(&reply.into_inner().view.unwrap_or_default().value);
+    ensure!(count == expected, "{name} counts {count}, not {expected}");
+    say(&format!("{name}  apply {operation}  ->  {count}"));
+    Ok(())
+}
+
+/// Waits, because a node may still be compiling the counter's plugin.
+async fn shows_likes(node: &Connection, expected: &str) -> anyhow::Result<()> {
+    let end = Instant::now() + HEAL_TIMEOUT;
+    loop {
+        let found = get(node, LIKES, POST).await.map(|reply| values(&reply));
+        if found.as_ref().is_ok_and(|found| *found == [expected]) {
+            return Ok(());
+        }
+        if Instant::now() >= end {
+            anyhow::bail!("the counter is {:?}, not {expected}", found?);
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+async fn put(node: &Connection, cart: &str, context: Bytes) -> anyhow::Result<()> {
     let request = proto::PutRequest {
-        bucket: BUCKET.to_owned(),
-        key: KEY.into(),
+        bucket: CARTS.to_owned(),
+        key: ANNA.into(),
         value: Bytes::copy_from_slice(cart.as_bytes()),
         context,
         content_type: "application/json".to_owned(),
         ..proto::PutRequest::default()
     };
-    Ok(node.kv().put(node.request(request)).await?.into_inner())
+    let reply = node.kv().put(node.request(request)).await;
+    reply.with_context(|| format!("storing {cart}"))?;
+    Ok(())
 }
 
-async fn get(node: &Connection, r: u32) -> anyhow::Result<proto::GetResponse> {
+/// Reads from all three nodes.
+async fn get(node: &Connection, bucket: &str, key: &str) -> anyhow::Result<proto::GetResponse> {
     let request = proto::GetRequest {
-        bucket: BUCKET.to_owned(),
-        key: KEY.into(),
-        r: Some(r),
+        bucket: bucket.to_owned(),
+        key: key.to_owned().into(),
+        r: Some(3),
         with_siblings: true,
         ..proto::GetRequest::default()
     };
-    Ok(node.kv().get(node.request(request)).await?.into_inner())
+    let attempt = async || node.kv().get(node.request(request.clone())).await;
+    Ok(retrying(CommandEffect::Reads, attempt).await?.into_inner())
 }
 
 fn values(reply: &proto::GetResponse) -> Vec<String> {
@@ -196,11 +263,8 @@ fn values(reply: &proto::GetResponse) -> Vec<String> {
 }
 
 fn show_merge(merged: &proto::GetResponse, plugin: &proto::Plugin) -> anyhow::Result<()> {
-    for sibling in &merged.siblings {
-        say(&format!(
-            "went in   {}",
-            SiblingView::new(sibling, &PluginNames::default())
-        ));
+    for stored in merged.siblings.iter().filter_map(|it| it.value.as_ref()) {
+        say(&format!("went in   {}", escape(&stored.value)));
     }
     let resolved = merged.resolved.clone().unwrap_or_default();
     ensure!(
@@ -220,13 +284,6 @@ fn show_merge(merged: &proto::GetResponse, plugin: &proto::Plugin) -> anyhow::Re
         resolved.plugin
     );
     say(&format!("came out  {}", values(merged)[0]));
-    say(&format!(
-        "resolved  by {} {} ({}) with {} units of fuel; nothing was stored",
-        plugin.name,
-        plugin.version,
-        short(&plugin.digest),
-        resolved.fuel
-    ));
     Ok(())
 }
 
@@ -260,8 +317,8 @@ async fn converged(nodes: &[Connection]) -> anyhow::Result<()> {
         let mut versions = Vec::new();
         for node in nodes {
             let request = node.request(proto::LocalRecordRequest {
-                bucket: BUCKET.to_owned(),
-                key: KEY.into(),
+                bucket: CARTS.to_owned(),
+                key: ANNA.into(),
             });
             let record = node.cluster().local_record(request).await?.into_inner();
             hashes.push(record.object_hash);
@@ -269,14 +326,6 @@ async fn converged(nodes: &[Connection]) -> anyhow::Result<()> {
         }
         let same = hashes.iter().all(|hash| *hash == hashes[0]);
         if same && versions.iter().all(|stored| stored.len() == 1) {
-            say(&format!(
-                "stored  {}",
-                SiblingView::new(&versions[0][0], &PluginNames::default())
-            ));
-            say(&format!(
-                "the record of each node hashes to {:016x}",
-                hashes[0]
-            ));
             return Ok(());
         }
         ensure!(Instant::now() < end, "the nodes hold {hashes:x?}");

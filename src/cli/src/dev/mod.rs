@@ -47,12 +47,16 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
             break Some(ended);
         }
         errln!(
-            "{name} has left the cluster and ended; the others go on. It is back, and waits for `rejoin cluster join {name}`, when `rejoin dev` is started again.",
+            "{name} has left the cluster and stopped; the others keep running. The next `rejoin dev` starts it again, and it then waits for `rejoin cluster join {name}`.",
             name = ended.name
         );
     };
     let failed = cluster.stop().await?;
-    anyhow::ensure!(failed.is_empty(), "{} did not stop well", failed.join(", "));
+    anyhow::ensure!(
+        failed.is_empty(),
+        "{} did not stop cleanly",
+        failed.join(", ")
+    );
     match failed_node {
         None => Ok(()),
         Some(ended) => anyhow::bail!("{ended}; see the logs in {}", folder.display()),
@@ -112,6 +116,11 @@ impl Display for DevView {
         writeln!(f, "  {rejoin} bucket create notes{alone}{ack}")?;
         writeln!(f, "  {rejoin} put notes hello 'world'")?;
         writeln!(f, "  {rejoin} get notes hello")?;
+        writeln!(
+            f,
+            "  {rejoin} bucket create likes --type counter{alone}{ack}"
+        )?;
+        writeln!(f, "  {rejoin} apply likes post-1 '{{\"increment\":1}}'")?;
         writeln!(f, "  {rejoin} plugin push {plugin}")?;
         writeln!(
             f,
@@ -132,7 +141,7 @@ impl Display for DevView {
             "\nor over HTTP: curl {}/v1/buckets/carts/keys/anna",
             self.urls[0]
         )?;
-        writeln!(f, "\nCtrl-C ends the cluster; its data stays.")
+        writeln!(f, "\nCtrl-C stops the cluster and keeps its data.")
     }
 }
 
@@ -172,7 +181,11 @@ async fn play(dev: Dev) -> anyhow::Result<()> {
     };
     let failed = cluster.stop().await?;
     told?;
-    anyhow::ensure!(failed.is_empty(), "{} did not stop well", failed.join(", "));
-    outln!("\nAll steps went as told.");
+    anyhow::ensure!(
+        failed.is_empty(),
+        "{} did not stop cleanly",
+        failed.join(", ")
+    );
+    outln!("\nDemo finished.");
     Ok(())
 }
