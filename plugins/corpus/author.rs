@@ -241,6 +241,7 @@ fn leak<T>(value: T) -> &'static T {
     alloc::boxed::Box::leak(value.into())
 }
 
+#[cfg(not(takes_params))]
 #[unsafe(export_name = "cm32p2|rejoin:plugin/about@1|check-params")]
 extern "C" fn check_params(_params: u32, length: u32) -> &'static Variant {
     leak(Variant(
