@@ -109,7 +109,7 @@ impl Node {
 }
 
 /// A check blocks, and may not run within the test's runtime.
-fn on_a_thread<T: Send>(check: impl FnOnce() -> T + Send) -> T {
+pub(super) fn on_a_thread<T: Send>(check: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| scope.spawn(check).join().expect("no panic"))
 }
 
@@ -124,7 +124,7 @@ fn plugins() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("plugins")
 }
 
-fn binary(file: &str) -> Bytes {
+pub(super) fn binary(file: &str) -> Bytes {
     let path = plugins().join(file);
     let bytes = std::fs::read(&path);
     bytes
@@ -147,6 +147,7 @@ fn the_corpus_is_that_of_the_checksums_and_none_of_it_is_left_out() {
     let good = good.iter().filter_map(|file| file.file_stem()?.to_str());
     let mut tested: Vec<&str> = tested.chain(subtle()).collect();
     tested.extend(good);
+    tested.push("data-types"); // By `operation_laws`.
     tested.sort_unstable();
     let mut listed = Vec::new();
     for line in sums.lines() {
@@ -421,7 +422,7 @@ async fn a_counterexample_does_not_fail_with_the_mended_plugin() {
     assert_eq!(replayed, Ok(Ok(EvidenceReplay::Holds)));
 }
 
-fn terms(resolver: Binding, validator: Option<Binding>) -> Terms {
+pub(super) fn terms(resolver: Binding, validator: Option<Binding>) -> Terms {
     Terms {
         resolver,
         validator,

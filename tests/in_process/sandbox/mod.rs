@@ -14,6 +14,7 @@ mod inline;
 mod isolation;
 mod large_values;
 mod laws;
+mod operation_laws;
 mod plugin_contract;
 mod plugin_test;
 mod plugins;
