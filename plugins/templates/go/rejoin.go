@@ -4,7 +4,7 @@
 // record its fields in order. Holds no policy: resolver.go defines `description`, `checkParams` and
 // `resolve`. wasi.wat answers what Go's runtime asks of an operating system.
 //
-// Invariant: a call lives in an instance of its own, so what is handed out is kept until the end.
+// Invariant: an instance lives for one request, so what is handed out is kept until the end.
 
 package main
 
@@ -62,8 +62,8 @@ func allocate(size uint32) []byte {
 
 func address(bytes []byte) uint32 { return uint32(uintptr(unsafe.Pointer(unsafe.SliceData(bytes)))) }
 
-// view is the memory that the host placed at a pointer.
-func view(at unsafe.Pointer, length uint32) []byte { return unsafe.Slice((*byte)(at), length) }
+// memory is what the host placed at a pointer.
+func memory(at unsafe.Pointer, length uint32) []byte { return unsafe.Slice((*byte)(at), length) }
 
 func put32(at []byte, value uint32) { binary.LittleEndian.PutUint32(at, value) }
 
@@ -82,7 +82,7 @@ const siblingBytes = 40
 
 func getBytes(record []byte) []byte {
 	at := uintptr(binary.LittleEndian.Uint32(record))
-	return view(unsafe.Pointer(at), binary.LittleEndian.Uint32(record[4:]))
+	return memory(unsafe.Pointer(at), binary.LittleEndian.Uint32(record[4:]))
 }
 
 func pointer(bytes []byte) unsafe.Pointer { return unsafe.Pointer(unsafe.SliceData(bytes)) }
@@ -96,7 +96,7 @@ func rejoinRealloc(old unsafe.Pointer, oldSize, alignment, newSize uint32) unsaf
 	}
 	moved := allocate(newSize)
 	if oldSize > 0 {
-		copy(moved, view(old, oldSize))
+		copy(moved, memory(old, oldSize))
 	}
 	return pointer(moved)
 }
@@ -127,7 +127,7 @@ func rejoinDescribe() unsafe.Pointer {
 //go:wasmexport rejoin:plugin/about@1.0.0#check-params
 func rejoinCheckParams(params unsafe.Pointer, length uint32) unsafe.Pointer {
 	answer := allocate(12)
-	if message := checkParams(view(params, length)); message != "" {
+	if message := checkParams(memory(params, length)); message != "" {
 		answer[0] = 1
 		putBytes(answer[4:], []byte(message))
 	}
@@ -141,7 +141,7 @@ func rejoinResolve(
 	extras unsafe.Pointer, extrasLength uint32,
 	params unsafe.Pointer, paramsLength uint32,
 ) unsafe.Pointer {
-	given := view(siblings, siblingsLength*siblingBytes)
+	given := memory(siblings, siblingsLength*siblingBytes)
 	taken := make([]Sibling, siblingsLength)
 	for i := range taken {
 		record := given[siblingBytes*i:]
@@ -151,7 +151,7 @@ func rejoinResolve(
 			WrittenAtMs: binary.LittleEndian.Uint64(record[24:]),
 		}
 	}
-	said := resolve(view(key, keyLength), taken, view(params, paramsLength))
+	said := resolve(memory(key, keyLength), taken, memory(params, paramsLength))
 	answer := allocate(12)
 	answer[0] = said.tag
 	if said.tag == 2 {

@@ -22,13 +22,18 @@ function lines(value) {
   return found.filter((each) => each !== "");
 }
 
-const bytes = (text) => Uint8Array.from(text, (character) => character.charCodeAt(0));
+// The bytes of such a string. For text, such as JSON, use `bytes` and `text`.
+const rawBytes = (line) => Uint8Array.from(line, (character) => character.charCodeAt(0));
+
+// Text as UTF-8, and back. `text` throws if the value is not UTF-8.
+const bytes = (string) => rawBytes(unescape(encodeURIComponent(string)));
+const text = (value) => decodeURIComponent(escape(Array.from(value, (byte) => String.fromCharCode(byte)).join("")));
 
 export const resolver = {
   resolve(key, siblings, extras, params) {
     const all = new Set(siblings.flatMap((sibling) => lines(sibling.value)));
     // Without a comparison function `sort` goes by code units, which are our bytes.
-    return { tag: "merged", val: bytes([...all].sort().join("\n")) };
+    return { tag: "merged", val: rawBytes([...all].sort().join("\n")) };
   },
 };
 

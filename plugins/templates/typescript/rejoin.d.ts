@@ -1,4 +1,4 @@
-// The types of wit/plugin.wit as the JavaScript engine shows them.
+// The types of the contract in wit/ as the JavaScript engine shows them.
 
 export interface Extra {
   name: string;
@@ -41,4 +41,23 @@ export interface About {
   describe(): Description;
   /** Throws a string if the params are not good. */
   checkParams(params: Uint8Array): void;
+}
+
+export interface Writer {
+  actor: string;
+  counter: number;
+  nowMs: number;
+}
+
+/** Only a data type exports it. `apply` and `view` refuse by throwing `{ code, message }`. */
+export interface Updater {
+  apply(
+    key: Uint8Array,
+    state: Uint8Array | null | undefined,
+    operation: Uint8Array,
+    by: Writer,
+    params: Uint8Array,
+  ): { delta: Uint8Array; needsLatest: boolean };
+  view(key: Uint8Array, state: Uint8Array, params: Uint8Array): { value: Uint8Array; contentType: string };
+  operations(params: Uint8Array): Uint8Array[];
 }

@@ -24,13 +24,19 @@ function lines(value: Uint8Array): string[] {
   return found.filter((each) => each !== "");
 }
 
-const bytes = (text: string): Uint8Array => Uint8Array.from(text, (character) => character.charCodeAt(0));
+// The bytes of such a string. For text, such as JSON, use `bytes` and `text`.
+const rawBytes = (line: string): Uint8Array => Uint8Array.from(line, (character) => character.charCodeAt(0));
+
+// Text as UTF-8, and back. `text` throws if the value is not UTF-8.
+const bytes = (string: string): Uint8Array => rawBytes(unescape(encodeURIComponent(string)));
+const text = (value: Uint8Array): string =>
+  decodeURIComponent(escape(Array.from(value, (byte) => String.fromCharCode(byte)).join("")));
 
 export const resolver: Resolver = {
   resolve(_key, siblings, _extras, _params) {
     const all = new Set(siblings.flatMap((sibling) => lines(sibling.value)));
     // Without a comparison function `sort` goes by code units, which are our bytes.
-    return { tag: "merged", val: bytes([...all].sort().join("\n")) };
+    return { tag: "merged", val: rawBytes([...all].sort().join("\n")) };
   },
 };
 

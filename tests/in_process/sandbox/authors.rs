@@ -136,6 +136,35 @@ fn a_new_project_carries_its_name_the_contract_and_fixtures_in_every_language() 
 }
 
 #[test]
+fn new_data_type_has_the_updater_contract_or_is_refused_for_its_language() {
+    let workdir = Workdir::new();
+    for lang in LANGUAGES {
+        let name = format!("my-{lang}");
+        let new = ["plugin", "new", &name, "--lang", lang, "--type"];
+        if !["rust", "js", "ts", "python", "go"].contains(&lang) {
+            let error = workdir.error(&new);
+            assert!(error.contains("no template for a data type"), "{error}");
+            assert!(!workdir.path(&name).exists());
+            continue;
+        }
+        let made = workdir.done(&new);
+        let read =
+            |file: &str| String::from_utf8(workdir.read(&format!("{name}/{file}"))).expect("text");
+        for file in made["files"].as_array().expect("a list") {
+            let text = read(file.as_str().expect("a path"));
+            for word in ["line-union", "vote-count", "{{lang", "{{world}}"] {
+                assert!(!text.contains(word), "{lang}: {file} still has {word}");
+            }
+        }
+        assert!(read("rejoin-plugin.toml").contains("world = \"type-plugin\""));
+        assert_eq!(
+            read("wit/deps/updater.wit"),
+            include_str!("../../../wit/updater-v1/plugin.wit")
+        );
+    }
+}
+
+#[test]
 fn what_is_there_is_never_written_over_and_a_bad_name_makes_nothing() {
     let workdir = Workdir::new();
     workdir.done(&["plugin", "new", "cart", "--lang", "c"]);

@@ -216,3 +216,61 @@ fn inspect_shows_a_file_without_a_server() {
         (&json!("max"), &json!(4))
     );
 }
+
+#[test]
+#[ignore = "long"]
+fn faulty_data_type_fails_with_its_history_and_runs_its_fixtures() {
+    let operations = json!([{"increment": 2}, {"increment": 3}]);
+    let project = Project::of("corpus/bin/data-types.wasm")
+        .fixture(
+            "a.json",
+            &json!({"params": "counter", "operations": operations, "expect": {"view": 5}}),
+        )
+        .fixture(
+            "b.json",
+            &json!({"operations": operations, "expect": {"view": 5}}),
+        )
+        .fixture(
+            "c.json",
+            &json!({"operations": ["nonsense"], "expect": {"refused": "bad-operation"}}),
+        );
+    let params = project.folder.path().join("params");
+    std::fs::write(&params, "counter-forgets-its-total").expect("the params");
+    let (tested, is_success) = project.json(&["--params", params.to_str().expect("a plain path")]);
+    assert!(!is_success);
+    assert_eq!(tested["type_grade"], "unfit");
+    assert_eq!(tested["failed_histories"][0]["law"], "anonymous");
+    let failures = [0, 1, 2].map(|index| tested["fixtures"][index]["failure"].as_str());
+    assert_eq!(
+        failures,
+        [None, Some("expected the view 5, got the view 3"), None]
+    );
+}
+
+#[test]
+fn files_saved_on_windows_are_read_like_plain_ones() {
+    let project = Project::of("bin/cart-validator.wasm");
+    let save = |name: &str, text: &str| {
+        let file = project.folder.path().join(name);
+        std::fs::create_dir_all(file.parent().expect("a folder")).expect("a folder");
+        std::fs::write(&file, format!("\u{feff}{}", text.replace('\n', "\r\n"))).expect("a file");
+        file
+    };
+    save(
+        "rejoin-plugin.toml",
+        "name = \"saved\"\nversion = \"1.0.0\"\nlang = \"c\"\n",
+    );
+    save(
+        "fixtures/a.json",
+        "{\n\"incoming\": {\"value\": \"7\"},\n\"expect\": {\"ok\": true}\n}\n",
+    );
+    let params = save("params.json", "{\n\"type\": \"integer\"\n}\n");
+    std::fs::copy(&project.plugin, save("build/saved.wasm", "")).expect("the plugin");
+    let folder = Project {
+        plugin: project.folder.path().to_owned(),
+        folder: project.folder,
+    };
+    let output = folder.test(&["--params", params.to_str().expect("a plain path")]);
+    assert!(output.status.success(), "{}", errors(&output));
+    assert!(String::from_utf8_lossy(&output.stdout).contains("fixture a: ok"));
+}

@@ -13,6 +13,9 @@ pub struct NewPlugin {
     /// Language of the plugin.
     #[arg(long, value_enum)]
     pub lang: Language,
+    /// Write a data type, with operations and a view, instead of a resolver (rust, js, ts, python and go).
+    #[arg(long = "type")]
+    pub is_type: bool,
     /// Where to create the folder [default: the current folder].
     #[arg(long, value_name = "FOLDER")]
     pub into: Option<PathBuf>,

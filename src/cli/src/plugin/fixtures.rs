@@ -1,6 +1,6 @@
 //! Fixtures: calls that the author of a plugin wrote down, with the answers that he expects.
 //!
-//! One JSON file each: `key`, `params`, and either `siblings` or `incoming`; `expect` says what comes of it. Judges
+//! One JSON file each: `key`, `params`, and `siblings`, `incoming` or `operations`; `expect` says what comes of it. Judges
 //! answers only; no law is tried here.
 //!
 //! Invariant: a fixture that says nothing of what it expects is an error, not a success.
@@ -10,13 +10,16 @@ use bytes::Bytes;
 use rejoin_core::bucket::Binding;
 use rejoin_core::causality::ancestry::assume_ancestor;
 use rejoin_core::causality::version::Version;
+use rejoin_core::escape::printable_bytes;
 use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
+use rejoin_core::reconcile::update::{Update, UpdateOutcome, UpdateWriter};
 use rejoin_sandbox::laws::outcome::shown;
 use rejoin_sandbox::laws::written::{JsonBytes, WrittenSibling};
 use rejoin_sandbox::library::Library;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Deserialize)]
@@ -28,7 +31,45 @@ struct Fixture {
     ancestor: Option<JsonBytes>,
     siblings: Option<Vec<WrittenSibling>>,
     incoming: Option<WrittenSibling>,
+    /// Applied in order by one actor, to the merged `siblings` if there are any.
+    operations: Option<Vec<Document>>,
     expect: Expect,
+}
+
+/// An operation or a view: a string is its text and `{"base64": ".."}` its bytes; any other JSON stands for itself.
+#[derive(Debug, Deserialize)]
+#[serde(from = "Value")]
+enum Document {
+    Bytes(JsonBytes),
+    Json(Value),
+}
+
+impl From<Value> for Document {
+    fn from(json: Value) -> Self {
+        match JsonBytes::deserialize(&json) {
+            // Serde would take an array of one string for the struct `{"base64": ".."}`.
+            Ok(bytes) if !json.is_array() => Self::Bytes(bytes),
+            _ => Self::Json(json),
+        }
+    }
+}
+
+impl Document {
+    fn bytes(&self) -> anyhow::Result<Bytes> {
+        match self {
+            Self::Bytes(bytes) => bytes.bytes().map_err(anyhow::Error::msg),
+            Self::Json(json) => Ok(json.to_string().into()),
+        }
+    }
+
+    fn matches(&self, bytes: &[u8]) -> anyhow::Result<bool> {
+        Ok(match self {
+            Self::Bytes(_) => self.bytes()? == bytes,
+            Self::Json(json) => {
+                serde_json::from_slice::<Value>(bytes).is_ok_and(|got| got == *json)
+            }
+        })
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -40,7 +81,9 @@ enum Expect {
     Pick(usize),
     KeepSiblings(bool),
     Ok(bool),
+    /// The code with which the validator refuses, or with which the last operation is refused.
     Refused(String),
+    View(Document),
 }
 
 /// What became of one fixture.
@@ -76,7 +119,7 @@ pub fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 /// Asks what the file asks and compares.
 pub fn try_file(library: &Library, plugin: &Binding, file: &Path) -> anyhow::Result<FixtureResult> {
     let context = || format!("the fixture {}", file.display());
-    let text = std::fs::read_to_string(file).with_context(context)?;
+    let text = rejoin_system::text::read(file).with_context(context)?;
     let fixture: Fixture = serde_json::from_str(&text).with_context(context)?;
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
     let name = fixture.name.clone().unwrap_or_else(|| stem.into_owned());
@@ -103,8 +146,16 @@ fn question(fixture: &Fixture, plugin: &Binding) -> anyhow::Result<(Question, Ve
         Some(key) => bytes(key)?,
         None => Bytes::from_static(b"key"),
     };
-    let (ask, listed) = match (&fixture.siblings, &fixture.incoming) {
-        (Some(siblings), None) => {
+    let (ask, listed) = match (&fixture.siblings, &fixture.incoming, &fixture.operations) {
+        (siblings, None, Some(operations)) => {
+            let siblings = siblings.iter().flatten().map(version);
+            let ask = Ask::Apply {
+                siblings: canonical(siblings.collect::<Result<_, _>>()?),
+                operations: updates(operations)?,
+            };
+            (ask, Vec::new())
+        }
+        (Some(siblings), None, None) => {
             let mut listed: Vec<Version> =
                 siblings.iter().map(version).collect::<Result<_, _>>()?;
             assume_ancestor(
@@ -117,13 +168,36 @@ fn question(fixture: &Fixture, plugin: &Binding) -> anyhow::Result<(Question, Ve
             );
             (Ask::Resolve(canonical(listed.clone())), listed)
         }
-        (None, Some(incoming)) => (Ask::Validate(version(incoming)?), Vec::new()),
+        (None, Some(incoming), None) => (Ask::Validate(version(incoming)?), Vec::new()),
         _ => {
-            anyhow::bail!("give either `siblings` (for a resolver) or `incoming` (for a validator)")
+            anyhow::bail!(
+                "give either `siblings` (for a resolver), `incoming` (for a validator) or `operations` (for a data type)"
+            )
         }
     };
     let key = Key::new(BucketName::new("fixture")?, key)?;
     Ok((Question { key, binding, ask }, listed))
+}
+
+fn updates(operations: &[Document]) -> anyhow::Result<Vec<Update>> {
+    let update = |(operation, counter): (&Document, u64)| {
+        let by = UpdateWriter {
+            actor: "fixture".to_owned(),
+            counter,
+            now_ms: 1_700_000_000_000 + 1_000 * counter,
+        };
+        Ok(Update {
+            operation: operation.bytes()?,
+            by,
+        })
+    };
+    operations.iter().zip(1..).map(update).collect()
+}
+
+/// The first operation that was not accepted, with its index.
+fn first_unaccepted(outcomes: &[UpdateOutcome]) -> Option<(usize, &UpdateOutcome)> {
+    let mut outcomes = outcomes.iter().enumerate();
+    outcomes.find(|(_, outcome)| !matches!(outcome, UpdateOutcome::Accepted { .. }))
 }
 
 fn compare(
@@ -156,6 +230,22 @@ fn compare(
         (Expect::Refused(wanted), Answer::Judged { judgement, .. }) => {
             matches!(judgement, Judgement::Refused { code, .. } if code == wanted)
         }
+        (
+            Expect::View(wanted),
+            Answer::Applied {
+                view: Some(view),
+                outcomes,
+                ..
+            },
+        ) => first_unaccepted(outcomes).is_none() && wanted.matches(&view.value)?,
+        (Expect::Refused(wanted), Answer::Applied { outcomes, .. }) => {
+            match first_unaccepted(outcomes) {
+                Some((index, UpdateOutcome::Refused(refusal))) => {
+                    index + 1 == outcomes.len() && refusal.code == *wanted
+                }
+                _ => false,
+            }
+        }
         (Expect::Deleted(false) | Expect::KeepSiblings(false) | Expect::Ok(false), _) => {
             anyhow::bail!("`expect` says what does not happen; say what does")
         }
@@ -183,6 +273,8 @@ fn wanted(expect: &Expect) -> String {
         Expect::Pick(place) => format!("sibling {place} of the file"),
         Expect::KeepSiblings(_) => "the siblings to be kept".to_owned(),
         Expect::Ok(_) => "acceptance".to_owned(),
+        Expect::View(Document::Bytes(view)) => format!("the view {}", text(view)),
+        Expect::View(Document::Json(view)) => format!("the view {view}"),
         Expect::Refused(code) => format!("a refusal with the code {code:?}"),
     }
 }
@@ -190,7 +282,18 @@ fn wanted(expect: &Expect) -> String {
 fn got(question: &Question, answer: &Answer) -> String {
     match answer {
         Answer::Failed(failure) => failure.to_string(),
-        Answer::Applied { .. } | Answer::Viewed { .. } => "a data type's answer".to_owned(),
+        Answer::Applied { view, outcomes, .. } => match (first_unaccepted(outcomes), view) {
+            (Some((index, UpdateOutcome::Refused(refusal))), _) => {
+                format!("a refusal of operation {}, {refusal}", index + 1)
+            }
+            (Some((index, UpdateOutcome::Failed(failure))), _) => {
+                format!("a failure of operation {}: {failure}", index + 1)
+            }
+            (Some((index, _)), _) => format!("a full key at operation {}", index + 1),
+            (None, Some(view)) => format!("the view {}", printable_bytes(&view.value)),
+            (None, None) => "no value".to_owned(),
+        },
+        Answer::Viewed { .. } => "a view".to_owned(),
         Answer::Judged { judgement, .. } => match judgement {
             Judgement::Accepted => "acceptance".to_owned(),
             Judgement::Refused { code, message } => format!("a refusal, {code}: {message}"),

@@ -5,6 +5,7 @@
 //! Invariant: a manifest that is read has a good name and a known language.
 
 use super::new::check_name;
+use super::template::{RESOLVER_WORLD, TYPE_WORLD};
 use crate::arguments::author::Language;
 use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
@@ -36,7 +37,7 @@ pub struct BuildCommand {
 }
 
 fn resolver_plugin() -> String {
-    "resolver-plugin".to_owned()
+    RESOLVER_WORLD.to_owned()
 }
 
 impl Manifest {
@@ -47,7 +48,7 @@ impl Manifest {
         if !path.is_file() {
             bail!("there is no {shown}; start with `rejoin plugin new NAME --lang LANGUAGE`");
         }
-        let text = std::fs::read_to_string(&path).with_context(|| format!("reading {shown}"))?;
+        let text = rejoin_system::text::read(&path).with_context(|| format!("reading {shown}"))?;
         let manifest: Self = toml::from_str(&text).with_context(|| format!("reading {shown}"))?;
         manifest.check().with_context(|| format!("{shown}"))?;
         Ok(manifest)
@@ -55,11 +56,16 @@ impl Manifest {
 
     fn check(&self) -> anyhow::Result<()> {
         check_name(&self.name)?;
-        let worlds = ["resolver-plugin", "validator-plugin", "full-plugin"];
+        let worlds = [
+            RESOLVER_WORLD,
+            "validator-plugin",
+            "full-plugin",
+            TYPE_WORLD,
+        ];
         let world = &self.world;
         ensure!(
             worlds.contains(&world.as_str()),
-            "there is no world {world:?}; wit/plugin.wit has {}",
+            "there is no world {world:?}; the contract has {}",
             worlds.join(", ")
         );
         if let Some(build) = &self.build {

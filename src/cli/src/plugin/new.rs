@@ -4,7 +4,7 @@
 //!
 //! Invariant: nothing that is there is written to; a refused name or folder leaves nothing behind.
 
-use super::template::Template;
+use super::template::{DATA_TYPE, ProjectKind, RESOLVER, Template};
 use crate::arguments::author::NewPlugin;
 use crate::output::{Format, each};
 use anyhow::{Context as _, bail, ensure};
@@ -15,23 +15,35 @@ use std::path::{Path, PathBuf};
 pub fn run(new: &NewPlugin, format: Format) -> anyhow::Result<()> {
     check_name(&new.name)?;
     let template = Template::of(new.lang);
-    let files = template.files(new.lang, &new.name);
+    let kind = if new.is_type { &DATA_TYPE } else { &RESOLVER };
+    let Some(files) = template.files(kind, new.lang, &new.name) else {
+        bail!(
+            "there is no template for a data type in {}; take rust, js, ts, python or go",
+            template.language
+        );
+    };
     let folder = match &new.into {
         Some(parent) => parent.join(&new.name),
         None => PathBuf::from(&new.name),
     };
     write(&folder, &files)?;
-    let view = ProjectView::new(template, new, &folder, each(&files, |(path, _)| *path));
+    let view = ProjectView::new(
+        template,
+        kind,
+        new,
+        &folder,
+        each(&files, |(path, _)| *path),
+    );
     format.print(&view);
     let (folder, name) = (view.folder, &new.name);
     format.note(format_args!(
-        "next: rejoin plugin build {folder} && rejoin plugin push {folder}/build/{name}.wasm && rejoin bucket create NAME --resolver {name}"
+        "next: rejoin plugin build {folder} && rejoin plugin push {folder}/build/{name}.wasm && rejoin bucket create NAME {} {name}", kind.option
     ));
     Ok(())
 }
 
 views! {
-    struct ProjectView from (template: &Template, new: &NewPlugin, folder: &Path, files: Vec<&'static str>) {
+    struct ProjectView from (template: &Template, kind: &ProjectKind, new: &NewPlugin, folder: &Path, files: Vec<&'static str>) {
         folder: String = folder.display().to_string(),
         lang: &'static str = new.lang.word(),
         files: Vec<&'static str> = files,
@@ -41,7 +53,11 @@ views! {
         language: &'static str,
         #[serde(skip)]
         needs: &'static str,
-    } => "{folder} has a resolver in {language}: the union of lines\n  \
+        #[serde(skip)]
+        what: &'static str = kind.what,
+        #[serde(skip)]
+        example: &'static str = kind.example,
+    } => "{folder} has {what} in {language}: {example}\n  \
           {source}  the rule\n  \
           {folder}/fixtures  what is asked, and what has to come out\n\
           the build needs {needs}"

@@ -3,9 +3,10 @@
 //! Calls the language's own tools and nothing else; what they leave is judged by `build`. The flags are
 //! those that leave no import but the contract's.
 //!
-//! Invariant: what is written lies in the folder `build`, or in cargo's target folder.
+//! Invariant: what is written lies in the folder `build`, in cargo's target folder, or is a missing file of the contract.
 
 use super::manifest::Manifest;
+use super::template::{TYPE_WIT, TYPE_WORLD};
 use super::tool::{
     ASC, COMPONENTIZE_PY, GO, JCO, TSC, ToolCommand, WASM_CARGO, WASM_MERGE, WAT, ZIG,
 };
@@ -17,6 +18,9 @@ use std::process::{Command, Stdio};
 /// Builds a project and says where its module or component is.
 pub fn follow(folder: &Path, manifest: &Manifest) -> anyhow::Result<PathBuf> {
     std::fs::create_dir_all(folder.join("build")).context("making the folder build")?;
+    if manifest.world == TYPE_WORLD {
+        add_type_wit(folder)?;
+    }
     if let Some(own) = &manifest.build {
         ToolCommand::named(&own.command).run(folder, &[])?;
         return Ok(folder.join(&own.output));
@@ -34,6 +38,20 @@ pub fn follow(folder: &Path, manifest: &Manifest) -> anyhow::Result<PathBuf> {
         Language::Go => go(folder, &core)?,
     };
     Ok(folder.join(built))
+}
+
+/// A project that began as a resolver lacks the contract of a data type.
+fn add_type_wit(folder: &Path) -> anyhow::Result<()> {
+    for (path, text) in TYPE_WIT {
+        let path = folder.join(path);
+        if !path.exists() {
+            let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+            made.and_then(|()| std::fs::write(&path, text))
+                .with_context(|| format!("writing {}", path.display()))?;
+            errln!("added {}", path.display());
+        }
+    }
+    Ok(())
 }
 
 fn rust(folder: &Path, manifest: &Manifest) -> anyhow::Result<PathBuf> {
@@ -132,9 +150,24 @@ fn typescript(folder: &Path, manifest: &Manifest) -> anyhow::Result<String> {
     javascript(folder, manifest, "build/resolver.js")
 }
 
+/// Stands in for the author's module. A plugin has no files, so importing anything at run time traps, and Python imports a codec
+/// only when it is first used: `json.loads` does that for bytes with a byte order mark or a zero.
+const PYTHON_ENTRY: &str = "\
+from encodings import ascii, latin_1, unicode_escape, utf_8_sig
+from encodings import utf_16, utf_16_be, utf_16_le, utf_32, utf_32_be, utf_32_le
+
+import resolver
+
+
+def __getattr__(name):
+    return getattr(resolver, name)
+";
+
 fn python(folder: &Path, manifest: &Manifest) -> anyhow::Result<String> {
+    let entry = folder.join("build/rejoin_entry.py");
+    std::fs::write(&entry, PYTHON_ENTRY).with_context(|| format!("writing {}", entry.display()))?;
     let component = format!("build/{}.py.wasm", manifest.name);
-    let fixed = "componentize --stub-wasi resolver -o";
+    let fixed = "componentize --stub-wasi -p . -p build rejoin_entry -o";
     let arguments = [
         &["-d", "wit", "-w", &manifest.world],
         &words(fixed, &[&component])[..],

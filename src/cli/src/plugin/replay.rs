@@ -19,7 +19,7 @@ pub async fn run(
     format: Format,
 ) -> anyhow::Result<()> {
     let text =
-        std::fs::read_to_string(file).with_context(|| format!("reading {}", file.display()))?;
+        rejoin_system::text::read(file).with_context(|| format!("reading {}", file.display()))?;
     let evidence = Evidence::from_json(&text)?;
     let wanted = evidence.digest()?;
     let plugin = match plugin {

@@ -1,14 +1,17 @@
-//! The projects that `rejoin plugin new` writes: one resolver, `line-union`, in each language.
+//! The projects that `rejoin plugin new` writes: the resolver `line-union` in each language, and the data type `vote-count`
+//! in some.
 //!
 //! The files are in `plugins/templates`, the contract in `wit`, the C headers in `plugins/abi`; the binary
 //! carries them. Writes nothing.
 //!
-//! Invariant: all projects answer the same fixtures with the same bytes.
+//! Invariant: all projects of one kind pass the same fixtures.
 
 use crate::arguments::author::Language;
 
-/// The name in the templates, replaced by the author's.
-pub const NAME: &str = "line-union";
+/// The world of a resolver, which is the default.
+pub const RESOLVER_WORLD: &str = "resolver-plugin";
+/// The world of a data type.
+pub const TYPE_WORLD: &str = "type-plugin";
 
 /// One file of a project: its path in the folder, and its text.
 pub type TemplateFile = (&'static str, &'static str);
@@ -22,6 +25,22 @@ pub struct Template {
     /// What has to be installed, for the README and for messages.
     pub needs: &'static str,
     files: &'static [TemplateFile],
+    /// What a data type has instead of the files of the same path, or in addition. Empty if there is no such template.
+    type_files: &'static [TemplateFile],
+}
+
+/// What a project defines.
+pub struct ProjectKind {
+    /// In prose, with its article.
+    pub what: &'static str,
+    /// What the template's example does.
+    pub example: &'static str,
+    /// The option of `rejoin bucket create` that binds it.
+    pub option: &'static str,
+    /// The name in the templates, replaced by the author's.
+    name: &'static str,
+    world: &'static str,
+    files: &'static [TemplateFile],
 }
 
 macro_rules! text {
@@ -31,26 +50,71 @@ macro_rules! text {
 }
 
 const SHARED: &[TemplateFile] = &[
-    ("README.md", text!("plugins/templates/shared/README.md")),
     (".gitignore", text!("plugins/templates/shared/gitignore")),
     (
         "rejoin-plugin.toml",
         text!("plugins/templates/shared/rejoin-plugin.toml"),
     ),
     ("wit/plugin.wit", text!("wit/v1/plugin.wit")),
-    (
-        "fixtures/two-lists.json",
-        text!("plugins/templates/shared/fixtures/two-lists.json"),
-    ),
-    (
-        "fixtures/empty-list.json",
-        text!("plugins/templates/shared/fixtures/empty-list.json"),
-    ),
-    (
-        "fixtures/any-bytes.json",
-        text!("plugins/templates/shared/fixtures/any-bytes.json"),
-    ),
 ];
+
+/// What the world `type-plugin` needs beside wit/plugin.wit.
+pub const TYPE_WIT: &[TemplateFile] = &[
+    (
+        "wit/type.wit",
+        text!("plugins/templates/shared-type/type.wit"),
+    ),
+    ("wit/deps/updater.wit", text!("wit/updater-v1/plugin.wit")),
+];
+
+pub const RESOLVER: ProjectKind = ProjectKind {
+    what: "a resolver",
+    example: "the union of lines",
+    option: "--resolver",
+    name: "line-union",
+    world: RESOLVER_WORLD,
+    files: &[
+        ("README.md", text!("plugins/templates/shared/README.md")),
+        (
+            "fixtures/two-lists.json",
+            text!("plugins/templates/shared/fixtures/two-lists.json"),
+        ),
+        (
+            "fixtures/empty-list.json",
+            text!("plugins/templates/shared/fixtures/empty-list.json"),
+        ),
+        (
+            "fixtures/any-bytes.json",
+            text!("plugins/templates/shared/fixtures/any-bytes.json"),
+        ),
+    ],
+};
+
+pub const DATA_TYPE: ProjectKind = ProjectKind {
+    what: "a data type",
+    example: "a poll",
+    option: "--type",
+    name: "vote-count",
+    world: TYPE_WORLD,
+    files: &[
+        (
+            "README.md",
+            text!("plugins/templates/shared-type/README.md"),
+        ),
+        (
+            "fixtures/three-votes.json",
+            text!("plugins/templates/shared-type/fixtures/three-votes.json"),
+        ),
+        (
+            "fixtures/any-text.json",
+            text!("plugins/templates/shared-type/fixtures/any-text.json"),
+        ),
+        (
+            "fixtures/unknown-operation.json",
+            text!("plugins/templates/shared-type/fixtures/unknown-operation.json"),
+        ),
+    ],
+};
 
 const RUST: Template = Template {
     language: "Rust",
@@ -60,6 +124,20 @@ const RUST: Template = Template {
         ("Cargo.toml", text!("plugins/templates/rust/Cargo.toml")),
         ("Cargo.lock", text!("plugins/templates/rust/Cargo.lock")),
         ("src/lib.rs", text!("plugins/templates/rust/src/lib.rs")),
+    ],
+    type_files: &[
+        (
+            "Cargo.toml",
+            text!("plugins/templates/rust-type/Cargo.toml"),
+        ),
+        (
+            "Cargo.lock",
+            text!("plugins/templates/rust-type/Cargo.lock"),
+        ),
+        (
+            "src/lib.rs",
+            text!("plugins/templates/rust-type/src/lib.rs"),
+        ),
     ],
 };
 
@@ -72,6 +150,7 @@ const C: Template = Template {
         ("rejoin_plugin.h", text!("plugins/abi/rejoin_plugin.h")),
         ("rejoin_resolver.h", text!("plugins/abi/rejoin_resolver.h")),
     ],
+    type_files: &[],
 };
 
 const ZIG: Template = Template {
@@ -82,6 +161,7 @@ const ZIG: Template = Template {
         ("resolver.zig", text!("plugins/templates/zig/resolver.zig")),
         ("rejoin.zig", text!("plugins/templates/zig/rejoin.zig")),
     ],
+    type_files: &[],
 };
 
 const ASSEMBLYSCRIPT: Template = Template {
@@ -106,6 +186,7 @@ const ASSEMBLYSCRIPT: Template = Template {
             text!("plugins/templates/assemblyscript/names.js"),
         ),
     ],
+    type_files: &[],
 };
 
 const JAVASCRIPT: Template = Template {
@@ -115,6 +196,10 @@ const JAVASCRIPT: Template = Template {
     files: &[(
         "resolver.js",
         text!("plugins/templates/javascript/resolver.js"),
+    )],
+    type_files: &[(
+        "resolver.js",
+        text!("plugins/templates/javascript/data-type.js"),
     )],
 };
 
@@ -136,6 +221,10 @@ const TYPESCRIPT: Template = Template {
             text!("plugins/templates/typescript/tsconfig.json"),
         ),
     ],
+    type_files: &[(
+        "resolver.ts",
+        text!("plugins/templates/typescript/data-type.ts"),
+    )],
 };
 
 const PYTHON: Template = Template {
@@ -143,6 +232,10 @@ const PYTHON: Template = Template {
     source: "resolver.py",
     needs: "componentize-py (`python3 -m pip install componentize-py`), which puts CPython into the plugin",
     files: &[("resolver.py", text!("plugins/templates/python/resolver.py"))],
+    type_files: &[(
+        "resolver.py",
+        text!("plugins/templates/python/data_type.py"),
+    )],
 };
 
 const WAT: Template = Template {
@@ -150,6 +243,7 @@ const WAT: Template = Template {
     source: "resolver.wat",
     needs: "one of wasm-tools (`cargo install wasm-tools`), wat2wasm (the package wabt) and jco (`npm install -g @bytecodealliance/jco`)",
     files: &[("resolver.wat", text!("plugins/templates/wat/resolver.wat"))],
+    type_files: &[],
 };
 
 const GO: Template = Template {
@@ -161,6 +255,10 @@ const GO: Template = Template {
         ("rejoin.go", text!("plugins/templates/go/rejoin.go")),
         ("go.mod", text!("plugins/templates/go/go.mod")),
         ("wasi.wat", text!("plugins/templates/go/wasi.wat")),
+    ],
+    type_files: &[
+        ("resolver.go", text!("plugins/templates/go/data_type.go")),
+        ("updater.go", text!("plugins/templates/go/updater.go")),
     ],
 };
 
@@ -180,16 +278,35 @@ impl Template {
         }
     }
 
-    /// The project's files under the author's name.
-    pub fn files(&self, lang: Language, name: &str) -> Vec<(&'static str, String)> {
+    /// The project's files under the author's name. `None` if the language has no template of this kind.
+    pub fn files(
+        &self,
+        kind: &ProjectKind,
+        lang: Language,
+        name: &str,
+    ) -> Option<Vec<(&'static str, String)>> {
+        let mut files = [kind.files, SHARED, self.files].concat();
+        if kind.world == TYPE_WORLD {
+            if self.type_files.is_empty() {
+                return None;
+            }
+            files.retain(|(path, _)| self.type_files.iter().all(|(other, _)| other != path));
+            files.extend(TYPE_WIT.iter().chain(self.type_files));
+        }
         let fill = |text: &str| {
             text.replace("{{lang}}", lang.word())
                 .replace("{{language}}", self.language)
                 .replace("{{source}}", self.source)
                 .replace("{{needs}}", self.needs)
-                .replace(NAME, name)
+                .replace("{{world}}", kind.world)
+                .replace(RESOLVER.name, kind.name)
+                .replace(kind.name, name)
         };
-        let all = SHARED.iter().chain(self.files);
-        all.map(|(path, text)| (*path, fill(text))).collect()
+        Some(
+            files
+                .into_iter()
+                .map(|(path, text)| (path, fill(text)))
+                .collect(),
+        )
     }
 }

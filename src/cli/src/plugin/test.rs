@@ -8,9 +8,10 @@
 use super::fixtures::{self, FixtureResult, binding};
 use super::list::role_names;
 use super::manifest::Manifest;
-use super::offline::{OfflineLibrary, read};
+use super::offline::OfflineLibrary;
 use super::unit_test::{UnitTest, render};
 use crate::arguments::TestPlugin;
+use crate::input::plugin_input;
 use crate::output::{Format, each};
 use crate::plugin_names::short;
 use crate::progress::ProgressLine;
@@ -44,7 +45,7 @@ pub async fn run(test: TestPlugin, format: Format) -> anyhow::Result<()> {
     let admitted = offline.admit(&file).await?;
     let compiled_in = started.elapsed();
     let params = match &test.params {
-        Some(file) => read(file)?,
+        Some(file) => plugin_input(file)?,
         None => Bytes::new(),
     };
     progress.show("checking the laws");
@@ -128,7 +129,7 @@ fn locate(path: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
         return Ok((path.to_owned(), folder.join("fixtures")));
     }
     let file = path.join("rejoin-plugin.toml");
-    let text = std::fs::read_to_string(&file).with_context(|| {
+    let text = rejoin_system::text::read(&file).with_context(|| {
         format!(
             "{} is no plugin's folder: reading {}",
             path.display(),
