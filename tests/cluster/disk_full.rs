@@ -7,6 +7,7 @@
 #![cfg(target_os = "linux")]
 
 use crate::harness::{Node, converged, error_info, getting, putting, rejoin_binary, texts, until};
+use crate::metrics::ask;
 use rejoin_server::config::StorageEngine;
 use rejoin_storage::space::{CRITICAL_BYTES, FULL_BYTES, Space};
 use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring};
@@ -118,6 +119,7 @@ impl Scene {
         let settings = [
             ("REJOIN_FOREGROUND_P99", "3s"),
             ("REJOIN_HINT_RETRY", "300ms"),
+            ("REJOIN_METRICS", "127.0.0.1:0"),
             ("REJOIN_PROBE", "250ms"),
             ("REJOIN_TOMBSTONE_HORIZON", "30s"),
         ];
@@ -303,6 +305,13 @@ async fn where_all_three_disks_are_full_values_are_refused_with_the_reason_and_t
             assert_eq!(found.values.len(), 3, "it reads on");
             assert_eq!(node.record("notes", "full").await.siblings, []);
         }
+        let probes = scene.cluster.metrics(0).expect("it has the listener");
+        until("only the plain probe fails", async || {
+            let plain = ask(probes, "GET", "/readyz").await;
+            let lenient = ask(probes, "GET", "/readyz?allow=read-only").await;
+            plain.status == 503 && plain.body.starts_with("read-only") && lenient.status == 200
+        })
+        .await;
         // A delete makes room, and is taken.
         try_delete(&scene.nodes[0], "before")
             .await

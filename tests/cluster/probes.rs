@@ -71,6 +71,7 @@ async fn a_node_is_ready_while_it_reaches_a_quorum_and_live_without_one() {
     // This one keeps its connections, and answers nothing.
     harness.pause(1).await;
     says(at, "/readyz", "no quorum: this node reaches 1 of the 2").await;
+    says(at, "/readyz?allow=read-only", "no quorum").await;
     assert_eq!(statuses(at).await, [200, 200, 503]);
     assert_eq!(sample(&harness, 0, "rejoin_members_down").await, 2.0);
     assert_eq!(sample(&harness, 0, "rejoin_serving").await, 0.0);

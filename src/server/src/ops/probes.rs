@@ -56,6 +56,15 @@ pub fn ready(node: Option<&Node>) -> ProbeAnswer {
     Err(why.to_owned())
 }
 
+/// `/readyz?allow=read-only`: also passes on a nearly full disk. Disks tend to fill together, and clients must still reach a node
+/// to read, and to free space by deleting.
+pub fn ready_or_read_only(node: Option<&Node>) -> ProbeAnswer {
+    match node.map(Node::readiness) {
+        Some(Readiness::ReadOnly) => Ok("read-only"),
+        _ => ready(node),
+    }
+}
+
 /// The deprecated `/healthz`: readiness, with the word that its users expect.
 pub fn serving(node: Option<&Node>) -> ProbeAnswer {
     ready(node).map(|_| "serving")

@@ -77,17 +77,12 @@ impl Monitoring {
             tracing::warn!("{NOT_OPEN}");
         }
         let probe = |check: fn(Option<&Node>) -> probes::ProbeAnswer| {
-            get(move |State(pages): State<Arc<Self>>| async move {
-                match check(pages.host.get().map(|host| &*host.node)) {
-                    Ok(state) => text(StatusCode::OK, state),
-                    Err(why) => text(StatusCode::SERVICE_UNAVAILABLE, &why),
-                }
-            })
+            get(move |State(pages): State<Arc<Self>>| async move { pages.answer(check) })
         };
         let router = Router::new()
             .route("/livez", probe(probes::live))
             .route("/startupz", probe(probes::started))
-            .route("/readyz", probe(probes::ready))
+            .route("/readyz", get(readiness))
             .route("/healthz", probe(probes::serving))
             .route("/metrics", get(scrape))
             .with_state(Arc::clone(&self));
@@ -96,6 +91,13 @@ impl Monitoring {
             let (connection, _) = listener.accept().await;
             let serving = serve_connection(connection, self.acceptor(), router.clone());
             drop(for_request("a connection for metrics", serving));
+        }
+    }
+
+    fn answer(&self, check: fn(Option<&Node>) -> probes::ProbeAnswer) -> Response {
+        match check(self.host.get().map(|host| &*host.node)) {
+            Ok(state) => text(StatusCode::OK, state),
+            Err(why) => text(StatusCode::SERVICE_UNAVAILABLE, &why),
         }
     }
 
@@ -167,6 +169,15 @@ async fn serve_connection(connection: TimedConnection, tls: Option<TlsAcceptor>,
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
     if let Err(error) = serving.await {
         tracing::debug!(%error, "a connection for metrics ended");
+    }
+}
+
+async fn readiness(State(pages): State<Arc<Monitoring>>, uri: http::Uri) -> Response {
+    let mut parameters = uri.query().unwrap_or_default().split('&');
+    if parameters.any(|parameter| parameter == "allow=read-only") {
+        pages.answer(probes::ready_or_read_only)
+    } else {
+        pages.answer(probes::ready)
     }
 }
 
