@@ -21,6 +21,7 @@ pub mod connection;
 pub mod dev;
 pub mod explain;
 mod failure;
+mod folder_owner;
 pub mod inbox;
 mod input;
 pub mod key_value;
@@ -101,6 +102,7 @@ fn keeps_secrets(command: &Command) -> bool {
             | Command::Dev(_)
             | Command::Backup(_)
             | Command::Cert(_)
+            | Command::Cluster(arguments::ClusterCommand::Init(_))
             | Command::Storage(_)
             | Command::Token(_)
     )
@@ -110,6 +112,7 @@ fn run(arguments: Arguments) -> anyhow::Result<()> {
     if keeps_secrets(&arguments.command) {
         files::keep_private();
     }
+    folder_owner::adopt(&arguments.command)?;
     if let Command::Serve(_) | Command::Storage(_) = &arguments.command {
         // Before there are threads: the filter is inherited, not imposed.
         if let Err(error) = durability::install() {

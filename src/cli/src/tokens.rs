@@ -84,7 +84,8 @@ impl Display for TokenView<'_> {
     }
 }
 
-fn write(out: &Path, token: &TokenText) -> anyhow::Result<()> {
+/// Writes a token to a new file that only its owner can read.
+pub fn write(out: &Path, token: &TokenText) -> anyhow::Result<()> {
     let file = files::options().write(true).create_new(true).open(out);
     let mut file = file.with_context(|| format!("cannot make {}", out.display()))?;
     writeln!(file, "{}", token.text())?;

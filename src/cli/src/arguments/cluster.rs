@@ -3,6 +3,7 @@
 //! Invariant: a change to the cluster is only planned, unless it is explicitly committed.
 
 use super::help::CommandHelp as _;
+use super::init::InitCluster;
 use super::quantity::millis;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
@@ -10,6 +11,13 @@ use rejoin_core::escape::unescape;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
+    /// Write a folder for each node of a secure cluster, with its configuration, certificates and tokens.
+    #[command(offline())]
+    #[command(
+        example = "rejoin cluster init n1=db1.example.org n2=db2.example.org n3=db3.example.org --out cluster"
+    )]
+    #[command(example = "rejoin cluster init n4=db4.example.org --out cluster --join")]
+    Init(InitCluster),
     /// Show the node, its peers and counters, the size of each bucket, and buckets with fewer owners than replicas.
     #[command(example = "rejoin cluster status")]
     Status,

@@ -13,6 +13,7 @@ pub mod global;
 pub mod help;
 pub mod ignored;
 pub mod inbox;
+pub mod init;
 pub mod plugin;
 pub mod quantity;
 pub mod serve;

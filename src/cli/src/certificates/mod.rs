@@ -38,6 +38,13 @@ pub fn run(command: Certificate, format: Format) -> anyhow::Result<()> {
 }
 
 fn authority(out: &Path, days: u32, format: Format) -> anyhow::Result<()> {
+    write_authority(out, days)?;
+    format.print(&AuthorityView::new(out));
+    Ok(())
+}
+
+/// Creates both authorities in a folder.
+pub fn write_authority(out: &Path, days: u32) -> anyhow::Result<()> {
     let mut files = Files::default();
     for realm in REALMS {
         let issued = found(realm, days)?;
@@ -47,9 +54,7 @@ fn authority(out: &Path, days: u32, format: Format) -> anyhow::Result<()> {
         let list = list(out, called(realm));
         files.0.push((list, loaded.revoke(None, &[])?.into()));
     }
-    files.write(out)?;
-    format.print(&AuthorityView::new(out));
-    Ok(())
+    files.write(out)
 }
 
 views! {
@@ -61,6 +66,24 @@ views! {
 
 fn node(name: &str, hosts: &[String], issue: &Issue, format: Format) -> anyhow::Result<()> {
     let node = NodeId::new(name)?;
+    let tls = write_node(&node, hosts, issue)?
+        .into_iter()
+        .map(|(field, file)| {
+            let file = std::path::absolute(&file).unwrap_or(file);
+            (field, file.display().to_string())
+        });
+    let tls = tls.collect();
+    format.print(&NodeView { node, tls });
+    Ok(())
+}
+
+/// Creates the certificates of a node, and returns the files by their fields in `[tls]`.
+pub fn write_node(
+    node: &NodeId,
+    hosts: &[String],
+    issue: &Issue,
+) -> anyhow::Result<Vec<(&'static str, PathBuf)>> {
+    let name = node.as_str();
     anyhow::ensure!(
         hosts.len() <= CERTIFICATE_HOSTS_MAX,
         "{} hosts are given; give 1 to {CERTIFICATE_HOSTS_MAX}",
@@ -71,8 +94,8 @@ fn node(name: &str, hosts: &[String], issue: &Issue, format: Format) -> anyhow::
     let clients = load(Realm::Clients, folder)?;
     let peers = load(Realm::Peers, folder)?;
     let peer_name = format!("{name}.peer");
-    let server = clients.for_server(&node, hosts, days)?;
-    let peer = peers.for_peer(&node, days)?;
+    let server = clients.for_server(node, hosts, days)?;
+    let peer = peers.for_peer(node, days)?;
     let signed = [
         RegisterEntry::now(Realm::Clients, Holder::Node, name, &server.certificate)?,
         RegisterEntry::now(Realm::Peers, Holder::Node, name, &peer.certificate)?,
@@ -94,13 +117,7 @@ fn node(name: &str, hosts: &[String], issue: &Issue, format: Format) -> anyhow::
         ("peer_key", key(out, &peer_name)),
         ("peer_ca", certificate(out, called(Realm::Peers))),
     ];
-    let tls = fields.into_iter().chain(lists).map(|(field, file)| {
-        let file = std::path::absolute(&file).unwrap_or(file);
-        (field, file.display().to_string())
-    });
-    let tls = tls.collect();
-    format.print(&NodeView { node, tls });
-    Ok(())
+    Ok(fields.into_iter().chain(lists).collect())
 }
 
 #[derive(Serialize)]

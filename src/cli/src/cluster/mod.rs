@@ -2,6 +2,7 @@
 
 pub(crate) mod change_progress;
 mod departed;
+mod init;
 mod inspection;
 mod members;
 mod rounds;
@@ -10,6 +11,9 @@ use crate::arguments::{ClusterCommand, Server};
 use crate::connection::Connection;
 
 pub async fn run(command: ClusterCommand, server: &Server) -> anyhow::Result<()> {
+    if let ClusterCommand::Init(arguments) = &command {
+        return init::run(arguments, server.format());
+    }
     let connection = &Connection::open(server).await?;
     let format = server.format();
     match command {

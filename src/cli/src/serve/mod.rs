@@ -10,6 +10,7 @@ pub(crate) mod restart;
 mod systemd;
 
 use crate::arguments::{Serve, Server};
+use crate::folder_owner;
 use crate::output::Format;
 use crate::streams;
 use anyhow::Context as _;
@@ -85,8 +86,49 @@ impl Serve {
         if !self.seeds.is_empty() {
             overrides.push(("seeds", self.seeds.clone().into()));
         }
-        Ok(Config::load(self.config.as_deref(), overrides)?)
+        let mut config = Config::load(self.config.as_deref(), overrides)?;
+        config.warnings.extend(client_options(global));
+        if !self.check
+            && let Some((user, _)) = folder_owner::other_than_root(&config.data)
+        {
+            config.warnings.push(format!(
+                "{} belongs to user {user}, who cannot open the files that this node writes as root; run it as that user",
+                config.data.display()
+            ));
+        }
+        Ok(config)
     }
+}
+
+/// Warnings for the global options that look as if they secured a node, and that only client commands use.
+fn client_options(global: &Server) -> Vec<String> {
+    let options = [
+        (
+            "--ca",
+            "REJOIN_CA",
+            &global.trust.trusted_ca,
+            "tls.client_ca",
+        ),
+        (
+            "--cert",
+            "REJOIN_CERT",
+            &global.trust.shown_certificate,
+            "tls.certificate",
+        ),
+        ("--key", "REJOIN_KEY", &global.trust.shown_key, "tls.key"),
+        (
+            "--token-file",
+            "REJOIN_TOKEN_FILE",
+            &global.credential.token_file,
+            "access.file",
+        ),
+    ];
+    options
+        .into_iter()
+        // The variable may be exported for the client commands of the same shell.
+        .filter(|(_, variable, value, _)| value.is_some() && std::env::var_os(variable).is_none())
+        .map(|(option, _, _, setting)| format!("{option} is an option of client commands, and is ignored; a node has the setting `{setting}`"))
+        .collect()
 }
 
 pub async fn run(serve: Serve, global: &Server) -> anyhow::Result<()> {
