@@ -73,7 +73,8 @@ impl Harness {
         Self::run_by(run.into(), StorageEngine::Sled, nodes, 0, &settings).await
     }
 
-    async fn run_by(
+    /// Nodes that another program than the built binary runs.
+    pub async fn run_by(
         binary: PathBuf,
         storage: StorageEngine,
         nodes: usize,

@@ -6,6 +6,7 @@
 //! Invariant: a test waits for conditions, never for time; its deadlines are generous and only end a failure.
 
 mod access;
+mod as_root;
 mod authors;
 mod backup_formats;
 mod backup_jobs;
@@ -17,8 +18,10 @@ mod batches;
 mod benchmarks;
 mod client;
 mod client_calls;
+mod cluster_init;
 mod command_line;
 mod conditions;
+mod config_warnings;
 mod connections;
 mod converting;
 mod creating;
@@ -71,6 +74,7 @@ mod released;
 mod removed_plugins;
 mod removing;
 mod repairing;
+mod replaced_binary;
 mod replacing;
 mod resolving;
 mod returning;
