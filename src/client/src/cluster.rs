@@ -24,6 +24,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+/// A node compiles a plugin, and may check its laws, when it is first bound. That takes far longer than a request.
+const BINDING_TIMEOUT: Duration = Duration::from_secs(600);
+
 /// Client settings other than the seed addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
@@ -193,6 +196,14 @@ impl Client {
         name: impl Into<String>,
         properties: proto::Properties,
     ) -> Result<(), Error> {
+        let binds_plugin = !properties.r#type.is_empty()
+            || properties.resolver.is_some()
+            || properties.validator.is_some();
+        let timeout = if binds_plugin {
+            BINDING_TIMEOUT
+        } else {
+            self.deadline.min(Duration::from_millis(DEADLINE_MAX_MS))
+        };
         let asked = proto::CreateBucketRequest {
             bucket: name.into(),
             properties: Some(properties),
@@ -202,7 +213,7 @@ impl Client {
             let asked = timed(asked.clone(), left);
             async move { within(left, line.buckets().create(asked)).await }
         };
-        let end = Instant::now() + self.deadline.min(Duration::from_millis(DEADLINE_MAX_MS));
+        let end = Instant::now() + timeout;
         any_node(&self.fresh.membership, end, judge_put, send).await?;
         Ok(())
     }
