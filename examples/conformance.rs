@@ -9,8 +9,9 @@ use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use rejoin_client::proto::{Binding, Condition, Properties};
 use rejoin_client::{
-    BearerToken, Bucket, Client, Delete, Error, Get, KeyListing, OpaqueContext, Options, Put, Read,
-    Session, Tls, Value, Watch, WatchEvent, Written, batch,
+    AppliedView, Apply, BearerToken, Bucket, CartItems, Client, Delete, Error, FailedApply, Found,
+    Get, KeyListing, KeyScan, OpaqueContext, Options, Put, Read, Session, Tls, UpdateOptions,
+    Value, Watch, WatchEvent, Written, batch,
 };
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -47,9 +48,23 @@ struct Request {
     content_type: String,
     metadata: BTreeMap<String, String>,
     ttl_ms: Option<u64>,
-    if_absent: bool,
     r: Option<u8>,
     w: Option<u8>,
+    r#type: String,
+    exact: Option<bool>,
+    collection_separator: String,
+    method: String,
+    arguments: Vec<Json>,
+    operation: String,
+    request_id: Option<String>,
+    condition: Option<String>,
+    require_first_primary: bool,
+    raw: bool,
+    start: String,
+    end: String,
+    reverse: bool,
+    keys_only: bool,
+    limit: Option<u64>,
 }
 
 /// What earlier requests have made, by name.
@@ -94,9 +109,16 @@ impl Adapter {
                 return Ok(json!({"digest": plugin.digest, "name": plugin.name}));
             }
             "watch" => {
-                let watch = self.client(request).await?.watch(&request.bucket).await?;
+                let client = self.client(request).await?;
+                let watch = client
+                    .watch_prefix(&request.bucket, raw(&request.prefix))
+                    .await?;
                 let mut watches = self.watches.lock().await;
                 watches.insert(request.watch.clone(), watch);
+            }
+            "typed" => {
+                let view = serve_typed(&self.client(request).await?, request).await?;
+                return Ok(json!({"view": view}));
             }
             "next" => return self.next(&request.watch).await,
             _ => return serve_in_bucket(&self.bucket(request).await?, request).await,
@@ -136,11 +158,51 @@ impl Adapter {
 async fn serve_in_bucket(bucket: &Bucket, request: &Request) -> anyhow::Result<Json> {
     let key = raw(&request.key);
     Ok(match request.op.as_str() {
-        "get" => of_read(optional(bucket.get(key), request.r, Get::r).await?),
+        "get" => {
+            let get = optional(bucket.get(key), request.r, Get::r);
+            of_read(flagged(get, request.raw, Get::raw).await?)
+        }
+        "apply" => {
+            let apply = bucket.apply(key, raw(&request.operation));
+            let apply = optional(
+                apply,
+                request.request_id.as_deref().map(raw),
+                Apply::request_id,
+            );
+            let applied = flagged(
+                apply,
+                request.require_first_primary,
+                Apply::require_first_primary,
+            )
+            .await?;
+            json!({"view": applied.view.as_deref().map(text), "replayed": applied.is_replayed})
+        }
+        "count" => {
+            let updated = bucket
+                .update_with(key, UpdateOptions::default(), plus_one)
+                .await?;
+            json!({"unconditional": updated.is_unconditional})
+        }
+        "scan" => {
+            let mut scan = request.scan(bucket);
+            let mut items = Vec::new();
+            while let Some(item) = scan.next().await? {
+                items.push(json!({"key": text(&item.key), "values": texts(&item.found)}));
+            }
+            json!({"items": items})
+        }
         "put" => of_written(request.put(bucket).await?),
         "delete" => {
             let delete = optional(bucket.delete(key), request.context(), Delete::context);
-            of_written(delete.await?)
+            let delete = optional(delete, request.condition(), Delete::condition);
+            of_written(
+                flagged(
+                    delete,
+                    request.require_first_primary,
+                    Delete::require_first_primary,
+                )
+                .await?,
+            )
         }
         "update" => {
             let insert = |sets: &[Value]| anyhow::Ok(union_with(sets, &request.add));
@@ -167,6 +229,43 @@ async fn serve_in_bucket(bucket: &Bucket, request: &Request) -> anyhow::Result<J
     })
 }
 
+async fn serve_typed(client: &Client, request: &Request) -> anyhow::Result<Json> {
+    let Request { bucket, key, .. } = request;
+    let first = request.arguments.first().cloned().unwrap_or_default();
+    let second = request.arguments.get(1).cloned().unwrap_or_default();
+    let name = first.as_str().unwrap_or_default();
+    let amount = request
+        .arguments
+        .last()
+        .and_then(Json::as_i64)
+        .unwrap_or_default();
+    let quantity = amount.unsigned_abs();
+    let cart = |applied: AppliedView<CartItems>| json!(applied.view.map(|cart| cart.items));
+    Ok(match (request.r#type.as_str(), request.method.as_str()) {
+        ("counter", "get") => json!(client.counter(bucket).get(key).await?),
+        ("counter", "increment") => {
+            json!(client.counter(bucket).increment_by(key, amount).await?.view)
+        }
+        ("set", "get") => json!(client.set(bucket).get(key).await?),
+        ("set", "add") => json!(client.set(bucket).add(key, [first]).await?.view),
+        ("set", "remove") => json!(client.set(bucket).remove(key, [first]).await?.view),
+        ("map", "get") => json!(client.map(bucket).get(key).await?),
+        ("map", "set") => json!(client.map(bucket).set(key, name, second).await?.view),
+        ("map", "remove") => json!(client.map(bucket).remove(key, name).await?.view),
+        ("map", "increment") => json!(client.map(bucket).increment(key, name, amount).await?.view),
+        ("map", "add") => json!(client.map(bucket).add(key, name, [second]).await?.view),
+        ("map", "discard") => json!(client.map(bucket).discard(key, name, [second]).await?.view),
+        ("cart", "get") => json!(client.cart(bucket).get(key).await?.items),
+        ("cart", "add") => cart(client.cart(bucket).add(key, name, quantity).await?),
+        ("cart", "set") => cart(client.cart(bucket).set(key, name, quantity).await?),
+        ("cart", "remove") => cart(client.cart(bucket).remove(key, name).await?),
+        ("max", "get") => json!(client.max(bucket).get(key).await?),
+        ("max", "offer") => json!(client.max(bucket).offer(key, first).await?.view),
+        ("min", "offer") => json!(client.min(bucket).offer(key, first).await?.view),
+        (data_type, method) => bail!("there is no method {method} of {data_type}"),
+    })
+}
+
 impl Request {
     fn options(&self) -> anyhow::Result<Options> {
         let authorities = self.ca_file.as_ref().map(std::fs::read).transpose()?;
@@ -185,6 +284,9 @@ impl Request {
         };
         Properties {
             n: self.n,
+            r#type: self.r#type.clone(),
+            exact: self.exact,
+            collection_separator: self.collection_separator.clone(),
             resolver: self.resolver.clone().map(binding),
             ..Properties::default()
         }
@@ -194,16 +296,28 @@ impl Request {
         self.context.as_deref().map(raw).map(OpaqueContext)
     }
 
+    fn condition(&self) -> Option<Condition> {
+        let name = self.condition.as_ref()?.replace('-', "_").to_uppercase();
+        Condition::from_str_name(&format!("CONDITION_{name}"))
+    }
+
+    fn scan(&self, bucket: &Bucket) -> KeyScan {
+        let mut scan = bucket.scan(raw(&self.prefix));
+        scan = optional(scan, self.limit, KeyScan::limit);
+        scan = optional(scan, self.page_size, KeyScan::page_size);
+        scan = flagged(scan, self.reverse, KeyScan::reverse);
+        scan = flagged(scan, self.keys_only, KeyScan::keys_only);
+        scan = flagged(scan, self.raw, KeyScan::raw);
+        scan.start(raw(&self.start)).end(raw(&self.end))
+    }
+
     fn put(&self, bucket: &Bucket) -> Put {
         let mut put = bucket.put(raw(&self.key), raw(&self.value));
         put = optional(put, self.context(), Put::context);
         put = optional(put, self.w, Put::w);
         put = optional(put, self.ttl_ms.map(Duration::from_millis), Put::ttl);
-        put = optional(
-            put,
-            self.if_absent.then_some(Condition::IfAbsent),
-            Put::condition,
-        );
+        put = optional(put, self.condition(), Put::condition);
+        put = flagged(put, self.require_first_primary, Put::require_first_primary);
         for (name, value) in &self.metadata {
             put = put.metadata(name, value);
         }
@@ -218,6 +332,10 @@ fn optional<R, T>(request: R, value: Option<T>, set: fn(R, T) -> R) -> R {
     }
 }
 
+fn flagged<R>(request: R, is_set: bool, set: fn(R) -> R) -> R {
+    if is_set { set(request) } else { request }
+}
+
 /// The script carries each byte as one character.
 fn raw(text: &str) -> Bytes {
     text.chars().map(|character| character as u8).collect()
@@ -225,6 +343,23 @@ fn raw(text: &str) -> Bytes {
 
 fn text(bytes: &[u8]) -> String {
     bytes.iter().copied().map(char::from).collect()
+}
+
+fn texts(found: &Found) -> Vec<String> {
+    found
+        .values()
+        .iter()
+        .map(|value| text(&value.bytes))
+        .collect()
+}
+
+fn plus_one(values: &[Value]) -> anyhow::Result<String> {
+    let count: u64 = match values {
+        [] => 0,
+        [value] => text(&value.bytes).parse()?,
+        _ => bail!("the count has siblings"),
+    };
+    Ok((count + 1).to_string())
 }
 
 fn union_with(sets: &[Value], member: &str) -> Bytes {
@@ -237,7 +372,7 @@ fn union_with(sets: &[Value], member: &str) -> Bytes {
 fn of_read(read: Read) -> Json {
     let values = read.found.values();
     json!({
-        "values": Vec::from_iter(values.iter().map(|value| text(&value.bytes))),
+        "values": texts(&read.found),
         "context": text(&read.context.0),
         "content_type": values.first().map(|value| &value.content_type),
         "metadata": values.first().map(|value| &value.metadata),
@@ -255,12 +390,15 @@ fn of_batch<T>(results: Vec<Result<T, Error>>, of_one: fn(T) -> Json) -> Json {
 
 fn reply_of(result: anyhow::Result<Json>) -> Json {
     result.unwrap_or_else(|error| {
-        let (class, reason) = match error.downcast_ref::<Error>() {
+        let apply = error.downcast_ref::<FailedApply>();
+        let (class, reason) = match apply.map(|failed| &failed.error).or(error.downcast_ref()) {
             Some(Error::Refused { reason, .. }) => ("refused", reason.as_str()),
+            Some(Error::NotStored { reason, .. }) => ("unavailable", reason.as_str()),
             Some(error) if error.may_be_stored() => ("unknown-outcome", ""),
             Some(error) if error.is_retry_safe() => ("unavailable", ""),
             _ => ("other", ""),
         };
-        json!({"error": class, "reason": reason, "message": error.to_string()})
+        let request_id = apply.map(|failed| text(&failed.request_id));
+        json!({"error": class, "reason": reason, "message": error.to_string(), "request_id": request_id})
     })
 }
