@@ -1,6 +1,7 @@
 # The settings of the chart. docs/deploy.md shows how to make the two secrets that it needs.
 
 # The number of nodes. Further pods join by themselves. Before you lower it, run `rejoin cluster leave` for the last pod.
+# 0 stops all nodes, and keeps their volumes.
 replicas: 3
 # How many of the first pods create the cluster. Never change it after the installation.
 founders: 3
@@ -27,6 +28,7 @@ storage:
   # By default the cluster's default class.
   className: ""
 
+# Thread pools follow the CPU limit and the memory limit. Without a CPU limit they follow the CPU request, rounded up.
 resources:
   requests:
     cpu: "1"
@@ -36,7 +38,11 @@ resources:
     memory: 4Gi
 
 # Further variables for the nodes, such as REJOIN_CACHE_BYTES: 256MiB. See docs/configuration.md.
+# With REJOIN_METRICS_TLS: true, the metrics token is not sent in plain text, and the probes use HTTPS.
 env: {}
+
+# Holds a rollout back while a pod is unavailable. Installing it takes the right to create ValidatingAdmissionPolicies.
+guardRollouts: true
 
 clusterDomain: cluster.local
 podAnnotations: {}

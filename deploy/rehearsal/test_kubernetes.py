@@ -2,9 +2,11 @@
 
 import dataclasses
 import functools
+import math
 import os
 import re
 import shutil
+import ssl
 import unittest
 import urllib.request
 
@@ -28,9 +30,20 @@ def render(*options):
     return run("helm", "template", RELEASE, CHART, "--namespace", NAMESPACE, "--kube-version", KUBERNETES_VERSIONS[0], *options)
 
 
+def manifests_with(values):
+    """Helm reads the numbers of a file in another way than those of --set."""
+    file = new_folder() / "values.yaml"
+    file.write_text(yaml.safe_dump(values))
+    return {(found["kind"], found["metadata"]["name"]): found for found in yaml.safe_load_all(render("--values", file))}
+
+
 @functools.cache
 def manifests():
-    return {(found["kind"], found["metadata"]["name"]): found for found in yaml.safe_load_all(render("--set", "replicas=4"))}
+    return manifests_with({"replicas": 4, "env": {"REJOIN_METRICS_TLS": True, "REJOIN_HINTS_MAX": 2000000}})
+
+
+def container_with(values):
+    return manifests_with(values)["StatefulSet", RELEASE]["spec"]["template"]["spec"]["containers"][0]
 
 
 @functools.cache
@@ -73,7 +86,10 @@ class Pod:
     def environment(self, container):
         variables = {}
         for variable in container["env"]:
-            if "valueFrom" in variable:
+            if "resourceFieldRef" in variable.get("valueFrom", {}):
+                kind, resource = variable["valueFrom"]["resourceFieldRef"]["resource"].split(".")
+                value = str(math.ceil(float(container["resources"][kind][resource])))
+            elif "valueFrom" in variable:
                 value = {"metadata.name": self.name}[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             else:
                 value = re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], variable["value"])
@@ -94,15 +110,17 @@ class Pod:
         main = Container.of_image(self.network, self.container["args"], self.environment(self.container), self.mounts(self.container))
         self.node = test.start(dataclasses.replace(main, user=user))
 
-    def get(self, port_name, path, headers=None):
+    def get(self, scheme, port_name, path, headers=None):
         [port] = [port["containerPort"] for port in self.container["ports"] if port["name"] == port_name]
-        request = urllib.request.Request(f"http://{self.host}:{port}{path}", headers=headers or {})
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=10) as response:
+        request = urllib.request.Request(f"{scheme}://{self.host}:{port}{path}", headers=headers or {})
+        # The kubelet does not verify the certificate either.
+        tls = urllib.request.HTTPSHandler(context=ssl._create_unverified_context())
+        with urllib.request.build_opener(urllib.request.ProxyHandler({}), tls).open(request, timeout=10) as response:
             return response.read().decode()
 
     def passes(self, probe):
         request = self.container[probe]["httpGet"]
-        eventually(lambda: self.get(request["port"], request["path"]))
+        eventually(lambda: self.get(request.get("scheme", "HTTP").lower(), request["port"], request["path"]))
 
 
 def secrets_of(pod, credentials):
@@ -134,6 +152,36 @@ class Chart(unittest.TestCase):
             self.assertLessEqual(selector.items(), labels.items())
         self.assertTrue(headless["publishNotReadyAddresses"])
 
+    def test_large_numbers_keep_their_digits(self):
+        values = {"env": {"REJOIN_CACHE_BYTES": 268435456}, "image": {"tag": 20270131}, "podAnnotations": {"build": 3000000}}
+        spec = manifests_with(values | {"storage": {"size": 21474836480}})["StatefulSet", RELEASE]["spec"]
+        [container] = spec["template"]["spec"]["containers"]
+        self.assertIn({"name": "REJOIN_CACHE_BYTES", "value": "268435456"}, container["env"])
+        self.assertEqual(container["image"], "rejoin:20270131")
+        self.assertEqual(spec["template"]["metadata"]["annotations"], {"build": "3000000"})
+        self.assertEqual(spec["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"], "21474836480")
+
+    def test_probes_use_tls_when_the_node_does_and_pass_on_a_full_disk(self):
+        for setting, scheme in ((None, "HTTP"), (False, "HTTP"), ("false", "HTTP"), (True, "HTTPS"), ("Yes", "HTTPS"), (1, "HTTPS")):
+            container = container_with({"env": {"REJOIN_METRICS_TLS": setting}})
+            for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
+                self.assertEqual(container[probe]["httpGet"]["scheme"], scheme, setting)
+            self.assertEqual(container["readinessProbe"]["httpGet"]["path"], "/readyz?allow=read-only")
+
+    def test_pools_follow_the_cpu_request_unless_there_is_a_limit_or_a_setting(self):
+        def shards(values):
+            return [variable for variable in container_with(values)["env"] if variable["name"] == "REJOIN_SHARDS"]
+
+        self.assertEqual(shards({})[0]["valueFrom"]["resourceFieldRef"]["resource"], "requests.cpu")
+        self.assertEqual(shards({"resources": {"limits": {"cpu": 4}}}), [])
+        self.assertEqual(shards({"resources": None}), [])
+        self.assertEqual(shards({"env": {"REJOIN_SHARDS": 3}}), [{"name": "REJOIN_SHARDS", "value": "3"}])
+
+    def test_all_nodes_can_be_stopped_but_not_some_founders(self):
+        self.assertEqual(manifests_with({"replicas": 0})["StatefulSet", RELEASE]["spec"]["replicas"], 0)
+        with self.assertRaisesRegex(AssertionError, "at least `founders`"):
+            manifests_with({"replicas": 2})
+
 
 class StatefulSet(ClusterTest):
     def test_three_pods_create_a_cluster_and_a_fourth_joins_it(self):
@@ -151,7 +199,7 @@ class StatefulSet(ClusterTest):
         for pod in pods[:3]:
             pod.passes("readinessProbe")
         self.check_merge(clients[0], clients[2])
-        self.assertIn("rejoin_build_info", pods[0].get("metrics", "/metrics", {"Authorization": f"Bearer {METRICS_TOKEN}"}))
+        self.assertIn("rejoin_build_info", pods[0].get("https", "metrics", "/metrics", {"Authorization": f"Bearer {METRICS_TOKEN}"}))
 
         pods[3].start(self)
         pods[3].passes("readinessProbe")

@@ -1,6 +1,11 @@
-{{- if or (lt (int .Values.founders) 1) (lt (int .Values.replicas) (int .Values.founders)) }}
-{{- fail "`founders` must be between 1 and `replicas`" }}
+{{- $replicas := int .Values.replicas }}
+{{- if or (lt (int .Values.founders) 1) (and (ne $replicas 0) (lt $replicas (int .Values.founders))) }}
+{{- fail "`founders` must be at least 1, and `replicas` at least `founders`, or 0 to stop all nodes" }}
 {{- end }}
+{{- $env := .Values.env | default dict }}
+{{- $metricsTls := has (get $env "REJOIN_METRICS_TLS" | toString | lower) (list "true" "1" "on" "yes") }}
+{{- $scheme := ternary "HTTPS" "HTTP" $metricsTls }}
+{{- $resources := .Values.resources | default dict }}
 {{- $domain := include "rejoin.domain" . }}
 {{- $seeds := list }}
 {{- $members := list }}
@@ -16,10 +21,12 @@ kind: StatefulSet
 metadata:
   name: {{ .Release.Name }}
   labels: {{- include "rejoin.labels" . | nindent 4 }}
+  # The policy of rollout-guard.yaml outlives the setting, so it is switched here.
+  annotations: { rejoin/guard-rollouts: {{ ternary "true" "false" (not (empty .Values.guardRollouts)) | quote }} }
 spec:
   serviceName: {{ .Release.Name }}-nodes
-  replicas: {{ .Values.replicas }}
-  # No node is ready alone, so they start together. Updates still replace one pod at a time.
+  replicas: {{ $replicas }}
+  # No node is ready alone, so they start together. rollout-guard.yaml paces the updates.
   podManagementPolicy: Parallel
   # Time for the other nodes to hand their hints to a restarted pod before the next one stops.
   minReadySeconds: 20
@@ -28,7 +35,7 @@ spec:
   template:
     metadata:
       labels: {{- include "rejoin.labels" . | nindent 8 }}
-      annotations: {{- toYaml .Values.podAnnotations | nindent 8 }}
+      annotations: {{- include "rejoin.texts" .Values.podAnnotations | nindent 8 }}
     spec:
       automountServiceAccountToken: false
       # They would be variables that begin with REJOIN_.
@@ -36,7 +43,7 @@ spec:
       # The preStop hook, 12 s for open requests, and 30 s for the last sync.
       terminationGracePeriodSeconds: 60
       imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
-      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
+      nodeSelector: {{- include "rejoin.texts" .Values.nodeSelector | nindent 8 }}
       tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
       {{- if .Values.oneNodePerMachine }}
       affinity:
@@ -83,7 +90,7 @@ spec:
             capabilities: { drop: [ALL] }
       containers:
         - name: rejoin
-          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+          image: {{ .Values.image.repository }}:{{ include "rejoin.text" (.Values.image.tag | default .Chart.AppVersion) }}
           args: [serve]
           env:
             - { name: REJOIN_NODE, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
@@ -108,8 +115,18 @@ spec:
             - { name: REJOIN_TLS_PEER_CA, value: /etc/rejoin/peer-ca.crt }
             - { name: REJOIN_TLS_PEER_CRL, value: /etc/rejoin/peer-ca.crl }
             - { name: REJOIN_ACCESS_FILE, value: /etc/rejoin/access.toml }
-            {{- range $name, $value := .Values.env }}
-            - { name: {{ $name }}, value: {{ $value | quote }} }
+            {{- if and ($resources.requests).cpu (not ($resources.limits).cpu) }}
+            # A node sees its CPU limit, but not its request: it would size its pools by the cores of the machine.
+            {{- range list "REJOIN_SHARDS" "REJOIN_GUEST_THREADS" "TOKIO_WORKER_THREADS" }}
+            {{- if not (hasKey $env .) }}
+            - { name: {{ . }}, valueFrom: { resourceFieldRef: { resource: requests.cpu, divisor: "1" } } }
+            {{- end }}
+            {{- end }}
+            {{- end }}
+            {{- range $name, $value := $env }}
+            {{- if not (kindIs "invalid" $value) }}
+            - { name: {{ $name }}, value: {{ include "rejoin.text" $value | quote }} }
+            {{- end }}
             {{- end }}
           ports:
             - { name: client, containerPort: 7001 }
@@ -117,16 +134,17 @@ spec:
             - { name: metrics, containerPort: 9464 }
           # A quarter of an hour to open a large database.
           startupProbe:
-            httpGet: { path: /startupz, port: metrics }
+            httpGet: { path: /startupz, port: metrics, scheme: {{ $scheme }} }
             periodSeconds: 2
             failureThreshold: 450
           livenessProbe:
-            httpGet: { path: /livez, port: metrics }
+            httpGet: { path: /livez, port: metrics, scheme: {{ $scheme }} }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # Disks fill together, and clients must still reach a node to delete.
           readinessProbe:
-            httpGet: { path: /readyz, port: metrics }
+            httpGet: { path: "/readyz?allow=read-only", port: metrics, scheme: {{ $scheme }} }
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:
@@ -154,4 +172,4 @@ spec:
         storageClassName: {{ . }}
         {{- end }}
         resources:
-          requests: { storage: {{ .Values.storage.size }} }
+          requests: { storage: {{ include "rejoin.text" .Values.storage.size | quote }} }
