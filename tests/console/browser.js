@@ -34,7 +34,7 @@ export function setUp(cluster, options) {
     await browser?.close();
     await cluster.stop();
   });
-  return async (test, route, { expectedErrors, prepare } = {}) => {
+  return async (test, route, { expectedErrors, prepare, url = cluster.urls[0] } = {}) => {
     const page = await browser.newPage({ viewport: DESKTOP });
     page.setDefaultTimeout(TIMEOUT_MS);
     const errors = new Set();
@@ -53,7 +53,7 @@ export function setUp(cluster, options) {
     });
     if (process.env.REJOIN_CONSOLE_SOURCE) await serveFromSource(page);
     await prepare?.(page);
-    await page.goto(`${cluster.urls[0]}/console/#/${route}`);
+    await page.goto(`${url}/console/#/${route}`);
     return page;
   };
 }

@@ -22,7 +22,7 @@ test("a_newcomer_sees_a_merged_conflict_and_resolves_one_that_the_resolver_could
   await see(page, "Not merged: sibling 1 of 2 is not a cart");
   await checkPage(page, "tour");
 
-  await page.getByRole("link", { name: "Open it in the key explorer" }).click();
+  await page.getByRole("link", { name: "Open this key" }).click();
   await see(page, "all primaries hold the same");
   assert.deepEqual(await markedLines(page.locator(".result")), ['A"bread":2,', 'B"eggs":12,']);
   assert.match(await page.locator(".resolver").innerText(), /^shopping-cart [\d.]+\s[\d,]+ fuel$/);
@@ -166,7 +166,7 @@ test("hostile_keys_and_values_are_shown_as_text_and_keep_their_bytes", async (t)
   assert.equal(await page.locator("main :is(img, script)").count(), 0);
 });
 
-test("the_explorer_lists_by_prefix_and_shows_a_merge_on_read_as_it_happens", async (t) => {
+test("the_browser_lists_by_prefix_and_shows_a_merge_on_read_as_it_happens", async (t) => {
   const resolver = { plugin: await cluster.upload("bin/shopping-cart") };
   await cluster.call("Buckets/Create", { bucket: "viewed", properties: { resolver, merge_on_put: false } });
   await cluster.put("viewed", "cart-1", '{"items":{"milk":1}}');
@@ -176,11 +176,13 @@ test("the_explorer_lists_by_prefix_and_shows_a_merge_on_read_as_it_happens", asy
   await page.getByLabel("Prefix or key").fill("cart");
   await press(page, "List");
   await page.getByRole("button", { name: "other" }).waitFor({ state: "detached" });
-  await press(page, "cart-1");
+  await page.getByRole("button", { name: /^cart-1/ }).click();
   await see(page, '"milk": 1');
 
   await press(page, "Put a value");
+  await page.getByRole("dialog").getByLabel("Key", { exact: true }).fill("cart-1");
   await page.getByRole("textbox", { name: "Value" }).fill('{"items":{"milk":4}}');
+  await page.getByLabel("If the key exists").selectOption("sibling");
   await press(page.getByRole("dialog"), "Put");
   await see(page, "Merged on read.");
   assert.deepEqual(await page.locator("del").allTextContents(), ['    "milk": 1']);

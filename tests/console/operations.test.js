@@ -95,7 +95,7 @@ test("traffic_fuel_traps_and_logs_of_all_nodes_are_shown", async (t) => {
   await checkPage(page, "plugin");
 
   await page.getByRole("link", { name: "fragile" }).first().click();
-  await seeMeasured(page, "get", () => conflict("a", "b"));
+  await seeMeasured(page, "reads", () => conflict("a", "b"));
   await seeMeasured(page, "p99", () => conflict("a", "b"));
   await see(card(page, "Shadow report"), "on 3 of 3 nodes");
   await checkPage(page, "bucket");
@@ -103,6 +103,12 @@ test("traffic_fuel_traps_and_logs_of_all_nodes_are_shown", async (t) => {
   await eventually(async () =>
     assert.equal(await page.getByRole("row", { name: "fragile" }).getByRole("link").last().innerText(), String(keys)),
   );
+  await eventually(async () => {
+    await conflict("a", "");
+    assert.match(await page.getByRole("row", { name: "fragile" }).innerText(), /plugin failing/);
+  });
+  await cluster.call("Buckets/Create", { bucket: "unused", properties: { resolver: { plugin } } });
+  assert.doesNotMatch(await page.getByRole("row", { name: "unused" }).innerText(), /plugin failing/);
   await checkPage(page, "buckets");
 });
 
@@ -154,7 +160,7 @@ test("a_join_shows_pending_owners_and_what_it_waits_for_and_a_failure_shows_hint
     .getByLabel("Partition", { exact: true })
     .fill(String(partitions.findIndex(({ future }) => future.slice(0, 3).includes("n4"))));
   await see(page.locator(".facts > div", { hasText: "Pending owners" }), "n4");
-  await seeMeasured(page, "put and delete", () => cluster.put("moved", `k${Math.random()}`, "value"));
+  await seeMeasured(page, "writes", () => cluster.put("moved", `k${Math.random()}`, "value"));
   await checkPage(page, "overview");
   await page.getByRole("link", { name: "See what they wait for" }).click();
   await see(page, "Transfers are paused.");

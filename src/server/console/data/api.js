@@ -89,9 +89,15 @@ async function post(path, body, headers, { base = HOME, signal, token = sessionS
   if (token) headers = { ...headers, authorization: `Bearer ${token}` };
   const response = await fetch(base + path, { method: "POST", body, headers, signal, redirect: "error" });
   if (response.ok) return response;
-  const problem = new Problem(await response.json());
+  const problem = new Problem(await response.json().catch(() => proxyProblem(response)));
   if (response.status === 401 && base === HOME) session.onUnauthenticated(problem);
   throw problem;
+}
+
+/** An error that is not JSON comes from a proxy. After a 5xx, the node may have received the request. */
+function proxyProblem({ status }) {
+  const detail = `a proxy in front of the node answered with status ${status}`;
+  return status < 500 ? { detail, code: "Unknown" } : { detail, code: "Unreachable", outcome: "unknown" };
 }
 
 function asProblem(error) {

@@ -11,6 +11,9 @@ const POLL_MS = 2_000;
 const UNREACHABLE_MS = 20_000;
 /** Members that the browser contacts: each costs connections, and a request in every round. */
 const CONTACTS_MAX = 32;
+const QUESTIONS = "rejoin_guest_questions_total";
+/** Calls that failed through no fault of the plugin: the node did not have it yet, or had no free worker. */
+const NODE_FAILURES = ["R005", "R006"];
 
 class Cluster {
   /** The latest `StatusResponse`, `MembersResponse` and `RingResponse`. */
@@ -88,6 +91,25 @@ class Cluster {
     const isJoining = (name) => this.members.nodes.some(({ node, role }) => node === name && role === "ROLE_JOINING");
     const counted = ["rejoin_bucket_conflicts_open", { bucket, node: (name) => !isJoining(name) }];
     return Math.max(this.metrics.now.max(...counted), Math.round(this.metrics.now.sum(...counted) / properties.n));
+  }
+
+  /** Whether a plugin of a bucket fails: now, or on most calls since the nodes started and with no success lately. */
+  isPluginFailing({ bucket, properties }) {
+    const plugin = (digest) =>
+      digest !== "" && [properties.resolver, properties.validator].some((bound) => bound?.plugin.startsWith(digest));
+    const isFailure = (outcome) => /^R\d/.test(outcome) && !NODE_FAILURES.includes(outcome);
+    const [failed, answered] = [isFailure, (outcome) => !/^R\d/.test(outcome)].map((outcome) => ({
+      lately: this.metrics.rate(QUESTIONS, { bucket, plugin, outcome }) ?? 0,
+      ever: this.metrics.now.sum(QUESTIONS, { bucket, plugin, outcome }),
+    }));
+    const isSuspended = this.metrics.now.max("rejoin_guest_breaker_open", { bucket, plugin }) > 0;
+    return isSuspended || failed.lately > 0 || (failed.ever > answered.ever && answered.lately === 0);
+  }
+
+  /** The `free` and `total` bytes of a node's disk; undefined without its metrics. */
+  diskOf(node) {
+    const [free, total] = ["free", "size"].map((name) => this.metrics.now.sum(`rejoin_disk_${name}_bytes`, { node }));
+    return total > 0 ? { node, free, total } : undefined;
   }
 
   /** The nodes that the browser may ask, each as `{ node, base }`, the console's own first. */

@@ -38,21 +38,23 @@ export function bucketPage({ bucket }, signal) {
 }
 
 function bucketView(described) {
-  const { bucket } = described;
+  const { bucket, usage } = described;
   const { metrics } = cluster;
   return [
     heading(
       bucket,
       link("All buckets", "buckets"),
-      link("Explore keys", "keys", { bucket }, "button"),
+      link("Browse keys", "keys", { bucket }, "button"),
       link("Open the inbox", "inbox", { bucket }, "button"),
     ),
     h("div", { class: "stack" }, warnings(described)),
     tiles([
-      ["Requests per second", compact(metrics.rate(REQUESTS, { bucket }))],
+      ["Keys", count(usage?.keys)],
+      ["Size", size(usage?.bytes)],
+      ["Requests/s", compact(metrics.rate(REQUESTS, { bucket }))],
       ["Latency, p99", latency(metrics.quantile(LATENCY, 0.99, { bucket }))],
-      ["Merges per second", compact(metrics.rate("rejoin_guest_questions_total", { bucket, role: "resolver" }))],
-      ["Keys with siblings", count(cluster.keysWithSiblings(described))],
+      ["Merges/s", compact(metrics.rate("rejoin_guest_questions_total", { bucket, role: "resolver" }))],
+      ["With siblings", count(cluster.keysWithSiblings(described))],
     ]),
     trafficCharts({ bucket }),
     columns(pluginsCard(described), propertiesCard(described.properties)),
@@ -60,9 +62,12 @@ function bucketView(described) {
   ];
 }
 
-function warnings({ bucket, incident, transition }) {
+function warnings(described) {
+  const { bucket, incident, transition } = described;
   const shortage = cluster.status.shortages.find((shortage) => shortage.bucket === bucket);
   return [
+    cluster.isPluginFailing(described) &&
+      notice("bad", "A plugin of this bucket is failing.", "Its page has the failed calls and the log."),
     incident &&
       notice(
         "bad",
@@ -118,6 +123,8 @@ function propertiesCard({ n, r, w, pr, pw, ...properties }) {
   return card(
     "Properties",
     facts([
+      properties.type && ["Type", [code(properties.type), properties.exact && ", exact"]],
+      properties.collection_separator && ["Collection separator", code(properties.collection_separator)],
       ["N / R / W", `${n} / ${r} / ${w}`],
       pr + pw > 0 && ["PR / PW", `${pr} / ${pw}`],
       ["Acknowledged", enumText(properties.ack, "ACK_")],

@@ -1,15 +1,15 @@
 // The buckets with their traffic and siblings, and the dialog that creates one.
 
 import { PLUGIN_TIMEOUT_MS, call } from "../data/api.js";
+import { visible } from "../data/bytes.js";
 import { cluster } from "../data/cluster.js";
 import { confirm } from "../views/actions.js";
 import { policyText, resolvers } from "../views/bindings.js";
 import { LATENCY, REQUESTS, metricGaps } from "../views/chart.js";
 import { h } from "../views/dom.js";
-import { compact, count, latency } from "../views/format.js";
+import { compact, count, latency, size } from "../views/format.js";
+import { OPERATIONS } from "../views/key-actions.js";
 import {
-  badge,
-  bucketLink,
   button,
   empty,
   field,
@@ -17,6 +17,7 @@ import {
   hint,
   link,
   live,
+  markedBucketLink,
   pluginName,
   select,
   table,
@@ -40,22 +41,29 @@ export function bucketsPage(_params, signal) {
 }
 
 function bucketTable() {
-  const headers = ["Bucket", "N / R / W", "Resolver", "Requests/s", "Latency, p99", "Merges/s", "Keys with siblings"];
+  const headers = [
+    "Bucket",
+    "Keys",
+    "Size",
+    "N / R / W",
+    "Type or resolver",
+    "Requests/s",
+    "Latency, p99",
+    "Merges/s",
+    "Keys with siblings",
+  ];
   return h("div", { class: "card" }, table(headers, cluster.buckets.map(cells)));
 }
 
 function cells(described) {
-  const { bucket, properties, activation, incident } = described;
-  const { metrics, status } = cluster;
-  const warnings = [
-    incident && "incident",
-    activation?.is_paused && "paused",
-    status.shortages.some((short) => short.bucket === bucket) && "lacks owners",
-  ];
+  const { bucket, properties, usage } = described;
+  const { metrics } = cluster;
   return [
-    [bucketLink(bucket), warnings.filter(Boolean).map((warning) => [" ", badge("warn", warning)])],
+    markedBucketLink(described),
+    count(usage?.keys),
+    size(usage?.bytes),
     `${properties.n} / ${properties.r} / ${properties.w}`,
-    policyText(properties),
+    properties.type ? visible(properties.type) : policyText(properties),
     compact(metrics.rate(REQUESTS, { bucket })),
     latency(metrics.quantile(LATENCY, 0.99, { bucket })),
     compact(metrics.rate("rejoin_guest_questions_total", { bucket, role: "resolver" })),
@@ -68,6 +76,7 @@ function create() {
     ["", "None: keep siblings"],
     ...resolvers().map(({ plugin }) => [plugin.digest, pluginName(plugin.digest)]),
   ];
+  const types = [["", "None: plain values"], ...Array.from(OPERATIONS.keys(), (type) => [type, type])];
   const number = (name, value) =>
     field(name.toUpperCase(), h("input", { name, type: "number", min: 1, value, required: true }));
   const n = Math.min(3, cluster.nodes.length);
@@ -79,13 +88,14 @@ function create() {
         h("input", { name: "bucket", required: true, autocomplete: "off" }),
         "Lower-case letters, digits, -, _ and .",
       ),
-      field("Resolver", select({ name: "plugin" }, choices)),
+      field("Type", select({ name: "type" }, types), "A type is changed by operations, and merges by itself."),
+      field("Resolver", select({ name: "plugin" }, choices), "For plain values: merges concurrent writes."),
       h("div", { class: "thirds" }, number("n", 3), number("r", Math.min(2, n)), number("w", Math.min(2, n))),
       hint("Each key has N replicas. A get waits for R of them, and a put for W."),
     ],
     submit: "Create",
-    async run({ bucket, plugin, n, r, w }) {
-      const properties = { n: Number(n), r: Number(r), w: Number(w), resolver: plugin ? { plugin } : undefined };
+    async run({ bucket, type, plugin, n, r, w }) {
+      const properties = { n: Number(n), r: Number(r), w: Number(w), type, resolver: plugin ? { plugin } : undefined };
       await call("Buckets/Create", { bucket, properties }, { timeoutMs: PLUGIN_TIMEOUT_MS });
       return `The bucket ${bucket} is created.`;
     },

@@ -1,16 +1,17 @@
-// The key explorer: the keys of a bucket, and why the selected one reads as it does.
+// The data browser: the keys of a bucket in order, with a preview of each value, and the selected key beside them.
 
-import { call } from "../data/api.js";
-import { keptAttributes } from "../data/attributes.js";
-import { base64OfText, keyOfText, textOfKey } from "../data/bytes.js";
+import { keyOfText, textOf, textOfKey, visible } from "../data/bytes.js";
 import { cluster } from "../data/cluster.js";
+import { KeyPages } from "../data/key-pages.js";
 import { coalesce } from "../data/schedule.js";
 import { watch } from "../data/watch.js";
-import { confirm } from "../views/actions.js";
-import { h, patch } from "../views/dom.js";
-import { answerView, mergeLogView, replicasView } from "../views/explanation.js";
+import { h } from "../views/dom.js";
+import { plural, size } from "../views/format.js";
+import { applyOperation, putValue } from "../views/key-actions.js";
 import { KeyList, chosenBucket, placeholder } from "../views/key-list.js";
+import { keyView } from "../views/key.js";
 import {
+  badge,
   button,
   empty,
   field,
@@ -23,184 +24,96 @@ import {
   tourLink,
 } from "../views/widgets.js";
 
-const KEYS_MAX = 200;
-const PAGES_MAX = 20;
-const LISTING_PAUSE_MS = 1_000;
-const RENDER_PAUSE_MS = 200;
-const EXPLAIN_PAUSE_MS = 1_000;
+const SUMMARY = "Browse, edit and delete the keys of a bucket.";
+const SCAN_PAUSE_MS = 1_000;
+const PREVIEW_CHARACTERS = 120;
+const ORDERS = [
+  ["ascending", "Ascending"],
+  ["descending", "Descending"],
+];
 
 export function keysPage(params, signal) {
   const bucket = chosenBucket(params);
-  const summary = "What a get returns, which replicas hold it, and which merge made it.";
-  if (!bucket)
-    return {
-      title: "Keys",
-      content: [
-        heading("Key explorer", summary),
-        empty("No buckets", "The tour makes a bucket with a merged key.", tourLink()),
-      ],
-    };
+  if (!bucket) {
+    const content = [
+      heading("Keys", SUMMARY),
+      empty("No buckets", "The tour makes a bucket with a merged key.", tourLink()),
+    ];
+    return { title: "Keys", content };
+  }
   if (!cluster.bucket(bucket)) return missingPage("bucket", bucket);
 
+  const pages = new KeyPages(bucket, signal);
+  const render = () => list.show((pages.items ?? []).map(entry), footer(pages, render));
+  const rescan = coalesce(signal, SCAN_PAUSE_MS, () => pages.read().then(render));
+  const refresh = () => {
+    rescan();
+    list.recheck();
+  };
   const list = new KeyList({
     path: "keys",
     params: { ...params, bucket },
     signal,
-    open: keyView,
-    placeholder: placeholder("Select a key to have it explained."),
+    open: (address, viewing) => keyView(address, viewing, refresh),
+    placeholder: placeholder("Select a key to see its value."),
   });
-  const keys = new Keys(bucket, signal);
-  const render = coalesce(signal, RENDER_PAUSE_MS, () =>
-    list.show(
-      [...keys.found].sort().map((key) => ({ key })),
-      footer(keys),
-    ),
-  );
-  const relist = coalesce(signal, LISTING_PAUSE_MS, () => keys.list().then(render));
   watch("Kv/Watch", bucket, signal, {
     onNodes: (watched) => list.showWatched(watched),
-    onResync() {
-      relist();
-      list.recheck();
-    },
+    onResync: refresh,
     onEvent({ changed }) {
-      keys.update(changed);
+      if (pages.mayShow(changed.key)) rescan();
       if (textOfKey(changed.key) === list.selected) list.recheck();
-      render();
     },
   });
   render();
 
+  const onWritten = (key) => {
+    list.select(key);
+    rescan();
+  };
+  const { type } = cluster.bucket(bucket).properties;
+  const write = type
+    ? button("Apply an operation to a key", () => applyOperation({ bucket, key: "" }, type, onWritten))
+    : button("Put a value", () => putValue(bucket, onWritten));
+  return { title: "Keys", content: [heading("Keys", SUMMARY, write), list.element(finder(pages, list, render))] };
+}
+
+function finder(pages, list, render) {
   const input = h("input", { type: "search", autocomplete: "off", spellcheck: "false" });
   const search = (event) => {
     event.preventDefault();
-    keys.prefix = keyOfText(input.value);
-    relist();
+    pages.restart({ prefix: keyOfText(input.value), descending: order.value === "descending" }).then(render);
   };
-  const explain = () => (input.value ? list.select(input.value) : input.focus());
-  const finder = h(
+  const order = select({ onchange: search, "aria-label": "Order" }, ORDERS);
+  const open = () => (input.value ? list.select(input.value) : input.focus());
+  return h(
     "form",
-    { class: "stack", onsubmit: search },
+    { class: "stack finder", onsubmit: search },
     field("Prefix or key", input),
-    row(h("button", { class: "button" }, "List"), button("Explain", explain)),
+    row(h("button", { class: "button" }, "List"), button("Open", open), order),
   );
-  return {
-    title: "Keys",
-    content: [
-      heading(
-        "Key explorer",
-        summary,
-        button("Put a value", () => put(bucket, list)),
-      ),
-      list.element(finder),
-    ],
-  };
 }
 
-/** Some keys of a bucket that begin with `prefix`, as text. */
-class Keys {
-  prefix = "";
-  found = new Set();
-  isListed = false;
-  isCut = false;
-  problem;
-  #bucket;
-  #signal;
-  /** The latest `Changed` event of each key during a listing, which is newer than the listing. */
-  #changes;
-
-  constructor(bucket, signal) {
-    this.#bucket = bucket;
-    this.#signal = signal;
-  }
-
-  update(changed) {
-    if (!atob(changed.key).startsWith(atob(this.prefix))) return;
-    this.#changes?.set(changed.key, changed);
-    const key = textOfKey(changed.key);
-    if (!changed.is_live) this.found.delete(key);
-    else if (this.found.size < KEYS_MAX) this.found.add(key);
-    else this.isCut ||= !this.found.has(key);
-  }
-
-  async list() {
-    const changes = (this.#changes = new Map());
-    const listing = await this.#read().catch((problem) => ({ problem }));
-    this.#changes = undefined;
-    Object.assign(this, { isListed: true, problem: undefined }, listing);
-    for (const changed of changes.values()) this.update(changed);
-  }
-
-  async #read() {
-    const found = new Set();
-    const request = { bucket: this.#bucket, prefix: this.prefix };
-    for (let pages = 0; pages < PAGES_MAX && found.size < KEYS_MAX; pages++) {
-      const page = await call(
-        "Kv/ListKeys",
-        { ...request, page_size: KEYS_MAX - found.size },
-        { signal: this.#signal },
-      );
-      for (const key of page.keys) found.add(textOfKey(key));
-      request.page_token = page.next_page_token;
-      if (!request.page_token) break;
-    }
-    return { found, isCut: request.page_token !== "" };
-  }
+function entry({ key, values }) {
+  const content =
+    values.length > 1
+      ? badge("warn", plural(values.length, "sibling"))
+      : h("small", { class: "preview" }, preview(values[0].value));
+  return { key: textOfKey(key), content };
 }
 
-function footer({ found, isListed, isCut, problem }) {
-  if (problem) return problemNotice(problem);
-  if (!isListed) return hint("Listing…");
-  if (isCut) return hint("There may be more keys. Narrow the list with a prefix.");
-  return found.size === 0 && hint("No keys.");
+function preview(base64) {
+  const text = textOf(base64);
+  if (text === undefined) return `binary, ${size(atob(base64).length)}`;
+  return visible(text.slice(0, PREVIEW_CHARACTERS).replace(/\s+/g, " ")).trim() || "empty";
 }
 
-function keyView(params, signal) {
-  const element = h("div", { class: "stack" });
-  const views = (reply) => [
-    h("div", { class: "stack" }, answerView(reply, params)),
-    replicasView(reply),
-    mergeLogView(reply),
+function footer(pages, render) {
+  const { items, problem, hasPrevious, hasNext } = pages;
+  if (!items) return hint("Loading…");
+  const turn = (text, turning) => button(text, () => turning().then(render));
+  return [
+    problem ? problemNotice(problem) : items.length === 0 && hint(hasNext ? "No keys on this page." : "No keys."),
+    row(hasPrevious && turn("Previous page", () => pages.previous()), hasNext && turn("Next page", () => pages.next())),
   ];
-  const explain = coalesce(signal, EXPLAIN_PAUSE_MS, async () => {
-    const request = { bucket: params.bucket, key: keyOfText(params.key) };
-    patch(element, await call("Cluster/Explain", request, { signal }).then(views, problemNotice));
-  });
-  explain();
-  return { element, onChange: explain };
-}
-
-function put(bucket, list) {
-  const modes = [
-    ["blind", "Without a context: concurrent with what is stored"],
-    ["replace", "After a get: replaces what is stored, and keeps its type, metadata and expiry"],
-  ];
-  confirm({
-    title: `Put a value into ${bucket}`,
-    fields: [
-      field(
-        "Key",
-        h("input", { name: "key", required: true, value: list.selected, autocomplete: "off", spellcheck: "false" }),
-      ),
-      field("Value", h("textarea", { name: "value", rows: 5, spellcheck: "false" })),
-      field(
-        "Write",
-        select({ name: "mode" }, modes),
-        "A put without a context to a key that has a value makes a conflict.",
-      ),
-    ],
-    submit: "Put",
-    async run({ key, value, mode }) {
-      const target = { bucket, key: keyOfText(key) };
-      const { context, values = [] } = mode === "replace" ? await call("Kv/Get", target) : {};
-      const { coordinator } = await call("Kv/Put", {
-        ...target,
-        ...keptAttributes(values),
-        context,
-        value: base64OfText(value),
-      });
-      list.select(key);
-      return `Stored by ${coordinator}.`;
-    },
-  });
 }

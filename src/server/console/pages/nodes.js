@@ -9,6 +9,7 @@ import {
   badge,
   card,
   code,
+  diskView,
   facts,
   heading,
   hint,
@@ -132,14 +133,7 @@ function load(node) {
 
 function figures(node, details) {
   const gauge = (name) => cluster.metrics.now.sum(`rejoin_${name}`, { node });
-  const [free, total] = [gauge("disk_free_bytes"), gauge("disk_size_bytes")];
-  const used = h("meter", {
-    max: total,
-    value: total - free,
-    high: 0.9 * total,
-    optimum: 0,
-    "aria-label": `Used disk space of ${node}`,
-  });
+  const disk = cluster.diskOf(node);
   const queue = (length, answers, describe) => {
     const { reply, problem } = answers.find((answer) => answer.node === node) ?? {};
     if (length === 0) return "none";
@@ -148,7 +142,7 @@ function figures(node, details) {
   return [
     ["Running for", duration(1000 * gauge("uptime_seconds"))],
     ["Latency, p99", latency(cluster.metrics.quantile(LATENCY, 0.99, { node }))],
-    total > 0 && ["Disk", [`${size(free)} free of ${size(total)}`, used]],
+    disk && ["Disk", diskView(disk)],
     ["Hints", queue(gauge("hints_pending"), details.hints, hintLines)],
     ["Transfers", queue(gauge("transfers_pending"), details.transfers, transferLines)],
   ];

@@ -1,19 +1,22 @@
-// The first page: whether the cluster needs attention, its ring, and its traffic.
+// The first page: whether the cluster needs attention, what it holds and has room for, its traffic, and its ring.
 
 import { cluster } from "../data/cluster.js";
 import { FAILED, LATENCY, REQUESTS, metricGaps, trafficCharts } from "../views/chart.js";
 import { h } from "../views/dom.js";
-import { compact, count, enumText, latency, names, plural } from "../views/format.js";
+import { compact, count, enumText, latency, names, plural, size } from "../views/format.js";
 import { ringView } from "../views/ring.js";
 import {
   badge,
   bucketLink,
   card,
   columns,
+  diskView,
   empty,
   heading,
+  hint,
   link,
   live,
+  markedBucketLink,
   message,
   nodeHealth,
   nodeName,
@@ -25,38 +28,58 @@ import {
 
 /** A cluster has up to 4,096 buckets and 1,000 nodes. */
 const FINDINGS_MAX = 8;
+const BUCKETS_MAX = 6;
 
 export function overviewPage(_params, signal) {
   const content = [
-    live(signal, summary),
+    live(signal, () => [
+      heading("Overview", `Rejoin ${cluster.status.version}, as ${cluster.status.node} sees the cluster.`),
+      card("Health", health()),
+      summary(),
+      columns(bucketsCard(), card("Nodes", nodeTable())),
+      trafficCharts({}),
+      metricGaps(),
+    ]),
     columns(
       card("Ring", ringView(signal)),
-      live(signal, () => [card("Health", health()), card("Nodes", nodeTable())]),
+      live(signal, () => card("Partitions", ownerTable())),
     ),
-    live(signal, () => [trafficCharts({}), metricGaps()]),
   ];
   return { title: "Overview", content };
 }
 
 function summary() {
-  const { metrics, nodes, buckets, status } = cluster;
+  const { metrics, nodes, buckets } = cluster;
   const up = nodes.filter(({ node }) => cluster.healthOf(node) === "up").length;
-  const siblings = buckets.reduce((sum, bucket) => sum + cluster.keysWithSiblings(bucket), 0);
-  return [
-    heading("Overview", `Rejoin ${status.version}, as ${status.node} sees the cluster.`),
-    tiles([
-      ["Nodes up", link(`${up} of ${nodes.length}`, "nodes")],
-      ["Requests per second", compact(metrics.rate(REQUESTS))],
-      ["Latency, p99", latency(metrics.quantile(LATENCY, 0.99))],
-      ["Keys with siblings", link(count(siblings), "inbox")],
-    ]),
-    buckets.length === 0 &&
-      empty(
-        "See a conflict and its merge",
-        "There are no buckets yet. The tour makes one, and two clients that disagree.",
-        tourLink(),
-      ),
-  ];
+  const total = (figure) => buckets.reduce((sum, { usage }) => sum + Number(usage?.[figure] ?? 0), 0);
+  const disks = nodes.flatMap(({ node }) => cluster.diskOf(node) ?? []);
+  const fullest = Math.max(...disks.map(({ free, total }) => 1 - free / total));
+  return tiles([
+    ["Nodes up", link(`${up} of ${nodes.length}`, "nodes")],
+    ["Keys", link(count(total("keys")), "keys")],
+    ["Size of the data", link(size(total("bytes")), "buckets")],
+    ["Fullest disk", disks.length > 0 ? link(`${Math.round(100 * fullest)}% used`, "nodes") : count(undefined)],
+    ["Requests/s", compact(metrics.rate(REQUESTS))],
+    ["Latency, p99", latency(metrics.quantile(LATENCY, 0.99))],
+  ]);
+}
+
+function bucketsCard() {
+  const { buckets } = cluster;
+  if (buckets.length === 0) {
+    const text = "There are no buckets yet. The tour makes one, and two clients that disagree.";
+    return empty("See a conflict and its merge", text, tourLink());
+  }
+  const largest = buckets.toSorted((a, b) => Number(b.usage?.bytes ?? 0) - Number(a.usage?.bytes ?? 0));
+  const rows = largest
+    .slice(0, BUCKETS_MAX)
+    .map((bucket) => [markedBucketLink(bucket), count(bucket.usage?.keys), size(bucket.usage?.bytes)]);
+  return card(
+    "Buckets",
+    table(["Bucket", "Keys", "Size"], rows),
+    hint("Estimates that count each key once, without its replicas."),
+    buckets.length > BUCKETS_MAX && link(`All ${count(buckets.length)} buckets`, "buckets"),
+  );
 }
 
 function health() {
@@ -106,8 +129,7 @@ function bucketFindings(bucket) {
   return [
     bucket.incident && notice("bad", "Resolver incident in", bucketLink(name), ": ", message(bucket.incident.message)),
     bucket.activation?.is_paused && notice("warn", "The resolver is paused in", bucketLink(name), "."),
-    cluster.metrics.now.max("rejoin_guest_breaker_open", { bucket: name }) > 0 &&
-      notice("bad", "A plugin fails too often in", bucketLink(name), "."),
+    cluster.isPluginFailing(bucket) && notice("bad", "A plugin is failing in", bucketLink(name), "."),
     siblings > 0 &&
       notice(
         "info",
@@ -130,8 +152,16 @@ function nodeTable() {
   const rows = cluster.nodes.map((node) => [
     nodeName(node.node),
     [nodeHealth(node.node), " ", node.role !== "ROLE_MEMBER" && badge("info", enumText(node.role, "ROLE_"))],
+    cluster.diskOf(node.node) ? diskView(cluster.diskOf(node.node)) : count(undefined),
+  ]);
+  return table(["Node", "State", "Disk"], rows);
+}
+
+function ownerTable() {
+  const rows = cluster.nodes.map((node) => [
+    nodeName(node.node),
     count(node.partitions_first),
     count(node.partitions_held),
   ]);
-  return table(["Node", "State", "First owner of", "Owner of"], rows);
+  return table(["Node", "First owner of", "Owner of"], rows);
 }

@@ -68,7 +68,7 @@ async function mergedConflict() {
     { items: { bread: 2, milk: 1 } },
     { items: { eggs: 12, milk: 1 } },
   ]);
-  return [answerView(explained, params), row(link("Open it in the key explorer", "keys", params, "button"))];
+  return [answerView(explained, params), row(link("Open this key", "keys", params, "button"))];
 }
 
 async function unresolvedConflict() {

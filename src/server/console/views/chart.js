@@ -50,7 +50,8 @@ export function chart(series, format) {
 export function trafficCharts(filter) {
   const rate = (label, more) => ({ label, points: cluster.metrics.rates(REQUESTS, { ...filter, ...more }) });
   const quantile = (label, q) => ({ label, points: cluster.metrics.quantiles(LATENCY, q, filter) });
-  const rates = [rate("get", { operation: "get" }), rate("put and delete", { operation: (name) => name !== "get" })];
+  const isRead = (operation) => ["get", "scan"].includes(operation);
+  const rates = [rate("reads", { operation: isRead }), rate("writes", { operation: (name) => !isRead(name) })];
   return columns(
     card("Requests per second", chart([...rates, { ...rate("failed", FAILED), color: "color-bad" }], compact)),
     card("Latency", chart([quantile("p50", 0.5), quantile("p99", 0.99)], latency)),

@@ -1,9 +1,11 @@
 // Why a key reads as it does: the answer of `Cluster.Explain`, with the merges that made the value.
 
 import { h } from "./dom.js";
-import { enumText, plural, time } from "./format.js";
+import { enumText, plural, size, time } from "./format.js";
 import { inResolverOrder, mergeView, resolverText, siblingsView, valueView } from "./siblings.js";
 import { badge, card, code, hint, link, message, nodeName, notice, table } from "./widgets.js";
+
+const VERSIONS_MAX = 12;
 
 /** What a get returns, and how. `params` are the bucket and the key as they stand in an address. */
 export function answerView({ answer, unanswered, replicas }, params) {
@@ -34,8 +36,24 @@ export function answerView({ answer, unanswered, replicas }, params) {
   return siblings.length > 1 ? siblingsView(siblings) : valueView("Value", siblings[0]);
 }
 
+/** How the value of a key came about: the merge that made it or else its version, and earlier merges. */
+export function historyView(reply) {
+  const { answer, replicas } = reply;
+  const isMerged = answer && (answer.resolved?.resolution === "RESOLUTION_MERGED" || currentMerge(answer, replicas));
+  const versions = (answer?.siblings ?? []).map(({ dot, tombstone, value }) => [
+    code(dot),
+    tombstone ? "delete" : size(atob(value?.value ?? "").length),
+    Number(value?.written_at_ms) > 0 && time(value.written_at_ms),
+  ]);
+  const current = isMerged
+    ? answerView(reply)
+    : versions.length > 0 && table(["Version", "Content", "Written"], versions.slice(0, VERSIONS_MAX));
+  const more = !isMerged && versions.length > VERSIONS_MAX && hint(`And ${versions.length - VERSIONS_MAX} more.`);
+  return [current && card("History", h("div", { class: "stack" }, current, more)), mergeLogView(reply)];
+}
+
 /** The merge log without the entry that `answerView` shows. */
-export function mergeLogView({ answer, replicas }) {
+function mergeLogView({ answer, replicas }) {
   const current = answer && currentMerge(answer, replicas);
   const merges = mergesOf(replicas).filter((merge) => merge.dot !== current?.dot);
   const entry = (merge) => h("details", {}, h("summary", {}, provenance(merge)), retainedView(merge, answer));

@@ -19,6 +19,7 @@ export function plural(value, noun) {
 }
 
 export function size(bytes) {
+  if (bytes === undefined) return UNKNOWN;
   return scaled(
     Number(bytes),
     [

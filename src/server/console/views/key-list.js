@@ -1,4 +1,4 @@
-// The layout that the inbox and the key explorer share: a bucket, a live list of its keys, and the selected key beside it.
+// The layout that the inbox and the data browser share: a bucket, a live list of its keys, and the selected key beside it.
 //
 // Selecting a key changes the address but keeps the page, because a listing can read every record of the bucket.
 

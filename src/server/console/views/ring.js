@@ -42,7 +42,7 @@ export function ringView(signal) {
     const { primaries, pending } = partitions[selected] ?? { primaries: [], pending: [] };
     picture.setAttribute(
       "aria-label",
-      `The ring of ${partitions.length} partitions. The table of nodes has the same figures.`,
+      `The ring of ${partitions.length} partitions. The table of partitions has the same figures.`,
     );
     slider.setAttribute("aria-valuetext", `${selected}, kept by ${primaries.join(", ")}`);
     patch(picture, draw(partitions, selected));

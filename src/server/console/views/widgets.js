@@ -5,7 +5,7 @@
 import { visible } from "../data/bytes.js";
 import { cluster } from "../data/cluster.js";
 import { h, patch } from "./dom.js";
-import { short } from "./format.js";
+import { short, size } from "./format.js";
 
 /** The number of classes `color-N` in style.css. */
 const COLORS = 8;
@@ -53,6 +53,24 @@ export function nodeName(name) {
 export function nodeHealth(name) {
   const health = cluster.healthOf(name);
   return badge({ up: "good", suspected: "warn", down: "bad" }[health], health);
+}
+
+export function diskView({ node, free, total }) {
+  const label = `Used disk space of ${node}`;
+  const used = h("meter", { max: total, value: total - free, high: 0.9 * total, optimum: 0, "aria-label": label });
+  return [`${size(free)} free of ${size(total)}`, used];
+}
+
+/** A link to a bucket, with a badge for each of its problems. */
+export function markedBucketLink(described) {
+  const { bucket, activation, incident } = described;
+  const marks = [
+    cluster.isPluginFailing(described) && badge("bad", "plugin failing"),
+    incident && badge("warn", "incident"),
+    activation?.is_paused && badge("warn", "paused"),
+    cluster.status.shortages.some((short) => short.bucket === bucket) && badge("warn", "lacks owners"),
+  ];
+  return [bucketLink(bucket), marks.filter(Boolean).map((mark) => [" ", mark])];
 }
 
 /** A part of a page that is rendered again after each poll. */
