@@ -13,7 +13,8 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
-const FOLDER: &str = "../../proto";
+/// A link to the repository's `proto`, so that `cargo package` puts the files into the crate.
+const FOLDER: &str = "proto";
 const CONSOLE: &str = "console";
 
 /// The methods of gRPC's own services, whose files are not ours. A load balancer has no token.

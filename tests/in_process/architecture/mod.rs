@@ -283,6 +283,27 @@ fn a_type_name_occurs_once_in_the_server() {
 }
 
 #[test]
+fn no_crate_includes_a_file_from_outside_its_package() {
+    let mut broken = Vec::new();
+    for file in sources(&["src"]) {
+        let includes = file.text.contains("include_str!") || file.text.contains("include_bytes!");
+        if !file.path.ends_with("/build.rs") && (file.module.is_empty() || !includes) {
+            continue;
+        }
+        // The folders between src/CRATE and the file.
+        let depth = file.path.matches('/').count() - 2;
+        let outside = format!("\"{}", "../".repeat(depth + 1));
+        if file.text.contains(&outside) || file.text.contains("\"/../") {
+            broken.push(file.path);
+        }
+    }
+    assert!(
+        broken.is_empty(),
+        "`cargo package` would omit what these include; link to it from the crate's folder: {broken:#?}"
+    );
+}
+
+#[test]
 fn every_file_opens_with_what_it_is() {
     let files = sources(&["src", "tests", "examples", "benches"]);
     let broken: Vec<&str> = files

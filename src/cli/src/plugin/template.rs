@@ -43,9 +43,11 @@ pub struct ProjectKind {
     files: &'static [TemplateFile],
 }
 
+/// A file of the repository, through the links in `embedded`, which `cargo package` follows. It would leave out a folder
+/// with a `Cargo.toml`, so the templates call theirs `Cargo.toml.in`.
 macro_rules! text {
     ($path:literal) => {
-        include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../", $path))
+        include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/embedded/", $path))
     };
 }
 
@@ -121,14 +123,14 @@ const RUST: Template = Template {
     source: "src/lib.rs",
     needs: "cargo, its target (`rustup target add wasm32-unknown-unknown`), and once a crates.io registry for wit-bindgen",
     files: &[
-        ("Cargo.toml", text!("plugins/templates/rust/Cargo.toml")),
+        ("Cargo.toml", text!("plugins/templates/rust/Cargo.toml.in")),
         ("Cargo.lock", text!("plugins/templates/rust/Cargo.lock")),
         ("src/lib.rs", text!("plugins/templates/rust/src/lib.rs")),
     ],
     type_files: &[
         (
             "Cargo.toml",
-            text!("plugins/templates/rust-type/Cargo.toml"),
+            text!("plugins/templates/rust-type/Cargo.toml.in"),
         ),
         (
             "Cargo.lock",

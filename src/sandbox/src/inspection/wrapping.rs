@@ -12,9 +12,9 @@ use wasmparser::{Parser, Payload};
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 use wit_parser::Resolve;
 
-const CONTRACT: &str = include_str!("../../../../wit/v1/plugin.wit");
-const UPCASTER: &str = include_str!("../../../../wit/upcaster-v1/plugin.wit");
-const UPDATER: &str = include_str!("../../../../wit/updater-v1/plugin.wit");
+const CONTRACT: &str = include_str!("../../wit/v1/plugin.wit");
+const UPCASTER: &str = include_str!("../../wit/upcaster-v1/plugin.wit");
+const UPDATER: &str = include_str!("../../wit/updater-v1/plugin.wit");
 /// The contract's mangled names, and those that wit-bindgen's Rust emits today.
 const MANGLED: [&str; 2] = ["cm32p2|rejoin:plugin/", "rejoin:plugin/"];
 
