@@ -20,6 +20,7 @@ pub fn encode_bucket(name: &BucketName, properties: &Properties) -> proto::Bucke
         activation: Some(encode(&properties.activation)),
         transition: None,
         incident: None,
+        usage: None,
     }
 }
 

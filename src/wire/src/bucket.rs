@@ -5,6 +5,7 @@ use crate::proto::v1 as proto;
 use rejoin_core::bucket::activation::Retention;
 use rejoin_core::bucket::check_binding;
 use rejoin_core::bucket::{Ack, Binding, GuestLimits, Policy, Properties, PropertiesError};
+use rejoin_core::collection::{Separator, SeparatorError};
 use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::names::Digest;
 use rejoin_core::owned_bytes::OwnedBytes;
@@ -14,6 +15,8 @@ use rejoin_core::owned_bytes::OwnedBytes;
 pub enum PropertiesDecodeError {
     #[error(transparent)]
     Properties(#[from] PropertiesError),
+    #[error(transparent)]
+    Separator(#[from] SeparatorError),
     #[error("{name} is {found}; give a whole number from 1 to 255")]
     Number { name: &'static str, found: u32 },
     #[error("{name} is {found}, which this release does not know; give {fix}")]
@@ -77,6 +80,7 @@ pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDec
             .map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)),
         ttl_ms: properties.ttl_ms.filter(|ms| *ms > 0),
         generation: defaults.generation,
+        collection_separator: Separator::optional(&properties.collection_separator)?,
         retention: decode_retention(&properties),
         ancestors: number("ancestors", properties.ancestors)?.unwrap_or(defaults.ancestors),
         ..Properties::default()
@@ -130,6 +134,10 @@ pub fn encode(properties: &Properties) -> proto::Properties {
         retain_ms: Some(properties.retention.age_ms),
         ancestors: Some(u32::from(properties.ancestors)),
         retain_bytes: Some(properties.retention.bytes as u64),
+        collection_separator: properties
+            .collection_separator
+            .map(|separator| separator.to_string())
+            .unwrap_or_default(),
         ..proto::Properties::default()
     };
     guests::encode_onto(&mut encoded, properties);

@@ -107,6 +107,7 @@ fn take(wanted: &mut proto::Properties, given: &proto::Properties, path: &str) -
         "ancestors" => wanted.ancestors = given.ancestors,
         "retain_ms" => wanted.retain_ms = given.retain_ms,
         "retain_bytes" => wanted.retain_bytes = given.retain_bytes,
+        "collection_separator" => wanted.collection_separator = given.collection_separator.clone(),
         _ => return take_part(wanted, given, path),
     }
     Some(())

@@ -133,6 +133,7 @@ pub fn encode_get(key: &Key, reply: GetReply, with_siblings: bool) -> proto::Get
         replicas_answered: reply.replicas_answered as u32,
         primaries_answered: reply.primaries_answered as u32,
         ring_hash: 0, // The service knows its ring.
+        is_view: false,
     }
 }
 

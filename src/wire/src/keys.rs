@@ -135,13 +135,7 @@ pub fn decode_page(
         let found = prefix.len();
         return Err(PageDecodeError::Prefix { found });
     }
-    let keys_max = match request.page_size {
-        None => PAGE_KEYS_DEFAULT,
-        Some(found) => match found as usize {
-            keys_max @ 1..=PAGE_KEYS_MAX => keys_max,
-            _ => return Err(PageDecodeError::Size { found }),
-        },
-    };
+    let keys_max = decode_page_size(request.page_size)?;
     Ok(PageRequest {
         from: Cursor::decode(request.page_token, &bucket, &prefix, partitions)?,
         bucket,
@@ -149,6 +143,15 @@ pub fn decode_page(
         keys_max,
         wanted: KeyFilter::Live,
     })
+}
+
+/// The most keys of a page.
+pub fn decode_page_size(page_size: Option<u32>) -> Result<usize, PageDecodeError> {
+    match page_size {
+        None => Ok(PAGE_KEYS_DEFAULT),
+        Some(found) if (1..=PAGE_KEYS_MAX).contains(&(found as usize)) => Ok(found as usize),
+        Some(found) => Err(PageDecodeError::Size { found }),
+    }
 }
 
 /// A key range as a peer is asked for it.

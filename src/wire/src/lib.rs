@@ -20,6 +20,8 @@ pub mod proto;
 pub mod put_error;
 pub mod repair;
 pub mod resolved;
+pub mod scan;
+mod scan_query;
 pub mod unmerge;
 pub mod upload;
 pub mod warning;

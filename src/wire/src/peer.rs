@@ -5,6 +5,7 @@
 use crate::fingerprints::{RepairDecodeError, encode_fingerprints};
 use crate::objects::{decode_object, decode_replaced, decode_version};
 use crate::proto::peer as proto;
+use crate::scan_query::{self, decode_standing, encode_standing};
 use crate::{keys, put_error, repair, resolved, warning};
 use bytes::Bytes;
 use proto::envelope::Body;
@@ -14,7 +15,6 @@ use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::{ClockHash, Object};
 use rejoin_core::causality::version::Version;
 use rejoin_core::codec::{DecodeError, Reader, Writer};
-use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{PutReply, PutRequest, Ttl, TtlError};
 use rejoin_core::limits::versions::RETAINED_MERGES_READ_MAX;
 use rejoin_core::machine::message::{Message, ReplicaFailure};
@@ -97,6 +97,17 @@ pub fn decode(envelope: proto::Envelope) -> Decoded<Message> {
             key_range: keys::decode_key_range(list)?,
         }),
         Body::ListReply(reply) => decode_list_reply(request_id, reply),
+        Body::Scan(scan) => Ok(Message::Scan {
+            request_id,
+            query: Box::new(scan_query::decode_query(scan)?),
+        }),
+        Body::ScanReply(mut reply) => Ok(Message::ScanReply {
+            request_id,
+            outcome: match reply.failure.take() {
+                Some(failure) => Err(decode_failure(failure)),
+                None => Ok(Box::new(scan_query::decode_answer(reply)?)),
+            },
+        }),
         Body::Repair(repair) => Ok(repair::decode_ask(request_id, repair)?),
         Body::Repaired(repaired) => Ok(repair::decode_answer(request_id, repaired)?),
         Body::Ping(_) => Ok(Message::Ping { request_id }),
@@ -173,6 +184,14 @@ fn encode_body(message: &Message) -> Body {
             standing: encode_standing(*standing),
             ..encode_list_reply(outcome)
         }),
+        Message::Scan { query, .. } => Body::Scan(scan_query::encode_query(query)),
+        Message::ScanReply { outcome, .. } => Body::ScanReply(match outcome {
+            Ok(answer) => scan_query::encode_answer(answer),
+            Err(failure) => proto::ScanReply {
+                failure: Some(encode_failure(failure)),
+                ..proto::ScanReply::default()
+            },
+        }),
         Message::Repair {
             partition, n, ask, ..
         } => Body::Repair(repair::encode_ask(*partition, *n, ask)),
@@ -191,23 +210,6 @@ fn encode_body(message: &Message) -> Body {
 /// Anything but a hash matches nothing, so the object is sent.
 fn decode_known(known: &[u8]) -> Option<ClockHash> {
     Some(ClockHash(u128::from_be_bytes(known.try_into().ok()?)))
-}
-
-fn encode_standing(standing: Standing) -> u32 {
-    match standing {
-        Standing::Asked => 0,
-        Standing::GaveAway => 1,
-        Standing::Outsider => 2,
-    }
-}
-
-/// What a later release may add says no more than that the sender is no replica.
-fn decode_standing(standing: u32) -> Standing {
-    match standing {
-        0 => Standing::Asked,
-        1 => Standing::GaveAway,
-        _ => Standing::Outsider,
-    }
 }
 
 fn encode_list_reply(outcome: &Result<Listed, ReplicaFailure>) -> proto::ListReply {

@@ -485,6 +485,7 @@ impl<S: Storage> ScriptedCluster<S> {
                 }
                 self.told.push(self.names.got(&outcome));
             }
+            Effect::ReplyScan { .. } => unreachable!("no script scans"),
             Effect::ReplyUnmerge { .. } => unreachable!("no script undoes merges"),
             Effect::ReplyList { outcome, .. } => self.told.push(listed(&outcome)),
             Effect::ReplyPut { client, outcome } => {

@@ -206,6 +206,7 @@ impl Names {
                 Err(error) => format!("not done: {}", without_digests(&error.to_string())),
             },
             Message::Ping { .. } => "ping".to_owned(),
+            Message::Scan { .. } | Message::ScanReply { .. } => unreachable!("no script scans"),
             Message::Pong { .. } => "pong".to_owned(),
         }
     }

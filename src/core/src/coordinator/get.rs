@@ -7,19 +7,19 @@
 //!
 //! Invariant: the resolved value goes to the client alone (law 6); a replica is sent stored versions only.
 
-use super::guest_deadline::{out_of_time, resolve_by};
+use super::guest_deadline::resolve_by;
 use super::quorum::WaitRound;
 use super::quorum::{Needed, QuorumState};
 use super::quorum_tracker::QuorumTracker;
 use super::replica_slot::{ReplicaRequest, Standing};
-use super::request::{GetError, GetReply, GetRequest, Resolved};
-use crate::bucket::{Policy, Properties};
+use super::request::{GetError, GetReply, GetRequest};
+use super::shown::{PolicyStep, ShownValues};
+use crate::bucket::Properties;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::names::{ClientId, Key, Millis, NodeId};
 use crate::reconcile::answer::Answer;
-use crate::reconcile::question::{Ask, Question, canonical_siblings};
-use crate::reconcile::verdict::{Verdict as Resolution, believe, last_write_wins};
+use crate::reconcile::question::{Ask, Question};
 use std::collections::BTreeMap;
 
 /// What the router has to do next.
@@ -225,11 +225,7 @@ impl GetCoordinator {
             return GetStep::Wait; // Decided; the reply only counts for repair.
         }
         match verdict {
-            QuorumState::Reached if self.merged.has_siblings(self.wall_ms) => self.reconcile(),
-            QuorumState::Reached => {
-                let versions = self.merged.live(self.wall_ms).cloned().collect();
-                self.answer(versions, Resolved::Single)
-            }
+            QuorumState::Reached => self.reconcile(),
             // Wait one round for silent replicas, because the error tells the client how many have answered.
             QuorumState::Impossible if !self.tracker.is_complete() => GetStep::Wait,
             other => self.on_verdict(other),
@@ -244,68 +240,35 @@ impl GetCoordinator {
     }
 
     fn reconcile(&mut self) -> GetStep {
-        let siblings = canonical_siblings(&self.merged, self.wall_ms);
-        if let Some(reason) = self.properties.paused() {
-            return self.answer(siblings, Resolved::Siblings { reason });
-        }
-        match &self.properties.policy {
-            Policy::Siblings if siblings.len() == 1 => self.answer(siblings, Resolved::Single),
-            Policy::Siblings => {
-                let reason = "the bucket has no resolver".to_owned();
-                self.answer(siblings, Resolved::Siblings { reason })
-            }
-            Policy::LastWriteWins => {
-                let latest = last_write_wins(&siblings, self.wall_ms)
-                    .into_iter()
-                    .collect();
-                self.answer(latest, Resolved::Merged { by: None, fuel: 0 })
-            }
-            Policy::Resolver(binding) if siblings.len() == 1 => {
-                let by = Some(binding.digest);
-                self.answer(siblings, Resolved::Merged { by, fuel: 0 })
-            }
-            Policy::Resolver(binding) => {
-                let question = Question {
-                    key: self.key.clone(),
-                    binding: binding.clone(),
-                    ask: Ask::Resolve(siblings.clone()),
-                };
-                let replicas = self.counted();
-                let slice = (self.deadline, self.deadline); // Until `on_asked`.
-                self.phase = Phase::Reconciling {
-                    siblings,
-                    slice,
-                    replicas,
-                };
-                GetStep::Reconcile(Box::new(question))
-            }
-        }
+        let (binding, siblings) =
+            match PolicyStep::new(&self.merged, &self.properties, self.wall_ms) {
+                PolicyStep::Show(shown) => return self.answer(shown),
+                PolicyStep::Resolve(binding, siblings) => (binding, siblings),
+            };
+        let question = Question {
+            key: self.key.clone(),
+            binding: binding.clone(),
+            ask: Ask::Resolve(siblings.clone()),
+        };
+        let replicas = self.counted();
+        let slice = (self.deadline, self.deadline); // Until `on_asked`.
+        self.phase = Phase::Reconciling {
+            siblings,
+            slice,
+            replicas,
+        };
+        GetStep::Reconcile(Box::new(question))
     }
 
     pub fn on_resolved(&mut self, answer: Answer) -> GetStep {
         let Phase::Reconciling { siblings, .. } = &self.phase else {
             return GetStep::Wait; // It answered after its time.
         };
-        let Policy::Resolver(binding) = &self.properties.policy else {
+        let Some(binding) = self.properties.policy.resolver() else {
             return GetStep::Wait;
         };
         let limit = self.properties.value_bytes_max;
-        let digest = binding.digest;
-        match believe(answer, binding, siblings, limit) {
-            Resolution::One { version, fuel } => {
-                let versions = if version.is_tombstone() {
-                    vec![]
-                } else {
-                    vec![version]
-                };
-                let by = Some(digest);
-                self.answer(versions, Resolved::Merged { by, fuel })
-            }
-            Resolution::Siblings { reason } => {
-                let siblings = siblings.clone();
-                self.answer(siblings, Resolved::Siblings { reason })
-            }
-        }
+        self.answer(ShownValues::answered(answer, binding, siblings, limit))
     }
 
     /// The resolver was asked; returns its deadline.
@@ -398,21 +361,16 @@ impl GetCoordinator {
             Phase::Gathering => GetStep::Fail(GetError::deadline(&self.tracker)),
             Phase::Reconciling {
                 siblings, slice, ..
-            } => {
-                let late = self
-                    .properties
-                    .policy
-                    .resolver()
-                    .map(|binding| out_of_time(binding, *slice).to_string());
-                let reason = late.unwrap_or_default();
-                let siblings = siblings.clone();
-                self.answer(siblings, Resolved::Siblings { reason })
-            }
+            } => match self.properties.policy.resolver() {
+                Some(binding) => self.answer(ShownValues::unanswered(binding, siblings, *slice)),
+                None => GetStep::Wait,
+            },
             Phase::Answered => GetStep::Wait,
         }
     }
 
-    fn answer(&mut self, versions: Vec<Version>, resolved: Resolved) -> GetStep {
+    fn answer(&mut self, shown: ShownValues) -> GetStep {
+        let ShownValues { versions, resolved } = shown;
         let (replicas, primaries) = match std::mem::replace(&mut self.phase, Phase::Answered) {
             Phase::Reconciling { replicas, .. } => replicas,
             Phase::Gathering | Phase::Answered => self.counted(),

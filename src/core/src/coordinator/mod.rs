@@ -18,5 +18,7 @@ pub mod quorum_tracker;
 pub mod replica_slot;
 pub mod request;
 pub mod restore;
+pub mod scan;
+pub mod shown;
 pub mod unmerge;
 pub mod warning;

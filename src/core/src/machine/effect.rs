@@ -4,6 +4,7 @@ use super::message::Message;
 use crate::coordinator::listing::LiveKeys;
 use crate::coordinator::request::{GetError, GetReply, PutError, PutReply};
 use crate::coordinator::restore::RestoreError;
+use crate::coordinator::scan::ScannedPage;
 use crate::coordinator::unmerge::{UnmergeError, Unmerged};
 use crate::names::{ClientId, NodeId, RequestId};
 use crate::reconcile::question::Question;
@@ -17,7 +18,8 @@ use crate::ring::partition::PartitionId;
 /// One action that the shell performs for a shard, in the order given.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Send it. If it certainly cannot leave, hand `Message::undelivered` back as an event.
+    /// Send it. If it certainly cannot leave, hand `Message::undelivered` back as an event. The messages of a scan may be
+    /// addressed to this node itself, for its other shards.
     Send { to: NodeId, message: Message },
     /// Send it after everything applied so far is synced. May be addressed to this node itself.
     SendOnceSynced { to: NodeId, message: Message },
@@ -38,6 +40,10 @@ pub enum Effect {
     ReplyList {
         client: ClientId,
         outcome: Result<Box<LiveKeys>, GetError>,
+    },
+    ReplyScan {
+        client: ClientId,
+        outcome: Result<Box<ScannedPage>, GetError>,
     },
     /// The result of restoring a backup record to its owners.
     ReplyRestore {

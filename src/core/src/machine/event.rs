@@ -4,6 +4,7 @@ use super::message::Message;
 use crate::bucket::BucketTable;
 use crate::bucket::removed::RemovedBuckets;
 use crate::coordinator::request::{GetRequest, PutRequest};
+use crate::coordinator::scan::ScanRequest;
 use crate::coordinator::unmerge::UnmergeRequest;
 use crate::names::{ClientId, Millis, NodeId, RequestId};
 use crate::reconcile::answer::Answer;
@@ -30,6 +31,12 @@ pub enum Event {
     List {
         client: ClientId,
         key_range: KeyRange,
+        timeout_ms: u64,
+    },
+    /// One page of a scan; any shard takes it.
+    Scan {
+        client: ClientId,
+        request: Box<ScanRequest>,
         timeout_ms: u64,
     },
     /// Bring a record of a backup back to its owners.

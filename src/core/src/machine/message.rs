@@ -9,6 +9,7 @@ use crate::bucket::Ack;
 use crate::causality::object::{ClockHash, Object};
 use crate::coordinator::replica_slot::Standing;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
+use crate::coordinator::scan::query::{ScanAnswer, ScanQuery};
 use crate::names::{Key, NodeId, RequestId};
 use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
 use crate::replica::key_range::{KeyRange, Listed};
@@ -82,6 +83,16 @@ pub enum Message {
         outcome: Result<Listed, ReplicaFailure>,
         standing: Standing,
     },
+    /// Requests the first keys of a span in some partitions. The shell splits it among the shards that serve them.
+    Scan {
+        request_id: RequestId,
+        query: Box<ScanQuery>,
+    },
+    /// One shard's answer. A failure stands for all partitions that its node has not answered for.
+    ScanReply {
+        request_id: RequestId,
+        outcome: Result<Box<ScanAnswer>, ReplicaFailure>,
+    },
     /// A probe of the failure detector (4.8.3).
     Ping {
         request_id: RequestId,
@@ -132,6 +143,7 @@ impl Message {
         match self {
             Self::Repair { partition, .. } => Some(Route::Partition(*partition)),
             Self::List { key_range, .. } => Some(Route::Partition(key_range.partition)),
+            Self::Scan { query, .. } => Some(Route::Partition(query.parts.first()?.partition)),
             _ => self.key().map(Route::Key),
         }
     }
@@ -143,6 +155,7 @@ impl Message {
             Self::Forward { request, .. } => Some(&request.key),
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
             Self::List { .. } | Self::ListReply { .. } => None,
+            Self::Scan { .. } | Self::ScanReply { .. } => None,
             Self::Repair { .. } | Self::Repaired { .. } => None,
             Self::Ping { .. } | Self::Pong { .. } | Self::ReadMatch { .. } => None,
         }
@@ -155,6 +168,7 @@ impl Message {
             Self::Forward { request_id, .. } | Self::ForwardReply { request_id, .. } => *request_id,
             Self::List { request_id, .. } | Self::ListReply { request_id, .. } => *request_id,
             Self::Repair { request_id, .. } | Self::Repaired { request_id, .. } => *request_id,
+            Self::Scan { request_id, .. } | Self::ScanReply { request_id, .. } => *request_id,
             Self::ReadMatch { request_id } => *request_id,
             Self::Ping { request_id } | Self::Pong { request_id } => *request_id,
         }
@@ -166,6 +180,7 @@ impl Message {
             Self::ReadReply { outcome, .. } => outcome.is_err(),
             Self::WriteReply { outcome, .. } => outcome.is_err(),
             Self::ListReply { outcome, .. } => outcome.is_err(),
+            Self::ScanReply { outcome, .. } => outcome.is_err(),
             Self::ForwardReply { outcome, .. } => outcome.is_err(),
             Self::Repaired { answer, .. } => matches!(**answer, TreeAnswer::Refused(_)),
             _ => false,
@@ -194,13 +209,17 @@ impl Message {
                 outcome: Err(ReplicaFailure::Unreachable),
                 standing: Standing::Asked,
             }),
+            Self::Scan { .. } => Some(Self::ScanReply {
+                request_id,
+                outcome: Err(ReplicaFailure::Unreachable),
+            }),
             Self::Repair { .. } => Some(Self::Repaired {
                 request_id,
                 answer: Box::new(TreeAnswer::Refused(TreeRefusal::Unreachable)),
             }),
             Self::ReadReply { .. } | Self::WriteReply { .. } | Self::ForwardReply { .. } => None,
             Self::Repaired { .. } => None,
-            Self::ListReply { .. } | Self::ReadMatch { .. } => None,
+            Self::ListReply { .. } | Self::ScanReply { .. } | Self::ReadMatch { .. } => None,
             Self::Ping { .. } | Self::Pong { .. } => None, // The next probe will tell.
         }
     }
@@ -218,6 +237,10 @@ impl Message {
                 request_id,
                 outcome: Err(overloaded),
                 standing: *standing,
+            }),
+            Self::ScanReply { .. } => Some(Self::ScanReply {
+                request_id,
+                outcome: Err(overloaded),
             }),
             Self::Repaired { .. } => Some(Self::Repaired {
                 request_id,
@@ -248,6 +271,11 @@ impl Message {
                 outcome: Ok(listed),
                 ..
             } => listed.keys.iter().map(|listed| listed.key.len() + 8).sum(),
+            Self::Scan { query, .. } => query.size_bytes(),
+            Self::ScanReply {
+                outcome: Ok(answer),
+                ..
+            } => answer.size_bytes(),
             Self::Repair { ask, .. } => ask.size_bytes(),
             Self::Repaired { answer, .. } => answer.size_bytes(),
             _ => 0,

@@ -1,4 +1,4 @@
-//! The shard as a replica: serves the reads, writes and listings of coordinators (Dynamo 4.5, 4.6).
+//! The shard as a replica: serves the reads, writes, listings and scans of coordinators (Dynamo 4.5, 4.6).
 //!
 //! Keeps no state between requests.
 //!
@@ -6,17 +6,19 @@
 
 use super::context::ShardContext;
 use super::context::view::ShardView;
+use super::effect::Effect;
 use super::message::{Message, ReplicaFailure};
 use crate::bucket::Properties;
 use crate::causality::object::Object;
 use crate::coordinator::replica_slot::Standing;
+use crate::coordinator::scan::query::{PartAnswer, ScanAnswer, ScanQuery};
 use crate::names::{BucketName, Key, NodeId};
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::layout::ReplicaRole;
 use crate::replica::record::MergeLogEntry;
 use crate::ring::partition::PartitionId;
 
-/// Answers a `Read`, `Write` or `List`; ignores other messages.
+/// Answers a `Read`, `Write`, `List` or `Scan`; ignores other messages.
 pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) {
     match message {
         Message::Read {
@@ -85,8 +87,59 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) {
                 },
             );
         }
+        Message::Scan { request_id, query } => {
+            let message = Message::ScanReply {
+                request_id,
+                outcome: scan(cx, &from, *query).map(Box::new),
+            };
+            if request_id.life == cx.store.incarnation().0 {
+                cx.outbox.send(from, message);
+            } else {
+                // Even if it is for this node, it is for another shard.
+                cx.outbox.push(Effect::Send { to: from, message });
+            }
+        }
         _ => {}
     }
+}
+
+/// Reads those partitions of a query of which this shard has all keys.
+fn scan(cx: &ShardContext, from: &NodeId, query: ScanQuery) -> Result<ScanAnswer, ReplicaFailure> {
+    let limit = query.limit();
+    let mut answers = Vec::new();
+    let mut parts = Vec::new();
+    for mut part in query.parts {
+        let partition = part.partition;
+        if partition.0 >= cx.view.placement().partitions().count() || !cx.view.holds(partition) {
+            return Err(ReplicaFailure::NotKept);
+        }
+        part.hint_for.take_if(|home| home == cx.view.me());
+        let call = ReplicaCall::new(cx, from, part.hint_for.clone(), query.placement_version);
+        call.check_readable(cx, &query.bucket)?;
+        let standing = call.standing(cx, partition, &query.bucket);
+        // What a stale fallback has of some keys says nothing of the others.
+        let is_read =
+            has_whole_partition(&cx.view, partition, standing) && !call.is_stale_fallback();
+        answers.push(PartAnswer {
+            partition,
+            standing,
+            is_read,
+        });
+        parts.extend(is_read.then_some(part));
+    }
+    let found = cx
+        .store
+        .read_span(&query.bucket, &parts, &query.span, limit);
+    Ok(ScanAnswer {
+        parts: answers,
+        found: found.map_err(storage_failure)?,
+    })
+}
+
+/// An owner that has released a partition drops nothing of it until the partition has switched.
+fn has_whole_partition(view: &ShardView, partition: PartitionId, standing: Standing) -> bool {
+    standing == Standing::Asked
+        || (standing == Standing::GaveAway && !view.placement().is_switched(partition))
 }
 
 /// The circumstances of one request.
@@ -144,10 +197,7 @@ impl ReplicaCall {
         standing: Standing,
     ) -> Result<Listed, ReplicaFailure> {
         self.check_readable(cx, &range.bucket)?;
-        // An owner that has released a partition drops nothing of it until the partition has switched.
-        let is_complete = standing == Standing::Asked
-            || (standing == Standing::GaveAway
-                && !cx.view.placement().is_switched(range.partition));
+        let is_complete = has_whole_partition(&cx.view, range.partition, standing);
         let listed = match self.role {
             _ if !is_complete => return Err(ReplicaFailure::NotKept),
             ReplicaRole::Hint(_) => cx.store.list_known(range, cx.now.wall_ms),

@@ -13,6 +13,7 @@ use super::message::Message;
 use super::replica;
 use super::requests::ClientRequests;
 use crate::causality::dot::Incarnation;
+use crate::causality::object::Object;
 use crate::names::{BucketName, ClientId, Key, Millis, NodeId, Now};
 use crate::repair::convergence::Converged;
 use crate::repair::hints::HintBacklog;
@@ -22,6 +23,7 @@ use crate::repair::transfer::Transfer;
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::record::{MergeLogEntry, Record};
 use crate::replica::storage::{Storage, StorageError};
+use crate::replica::usage::UsageTable;
 use crate::ring::placement::Placement;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -136,6 +138,26 @@ impl<S: Storage> Machine<S> {
         self.router.background.merges.conflicts().by_bucket()
     }
 
+    /// What this shard's own copies hold of each bucket.
+    pub fn usage(&self) -> UsageTable {
+        let partitions = self.cx.view.partitions().count();
+        self.cx.store.usage().estimate(partitions)
+    }
+
+    /// Drops a record of a bucket that has lost against another of its name, if it is still the object that the winner was given.
+    pub fn forget_moved(&mut self, key: &Key, object: &Object) -> Result<(), StorageError> {
+        let partition = self.cx.view.partition_of(key);
+        if self.cx.view.properties(key).is_some()
+            || self.cx.store.record(partition, key)?.object != *object
+        {
+            return Ok(());
+        }
+        self.cx.store.forget(partition, key)?;
+        // Trees that have met the record hold back the transfer of the partition, until they are built again.
+        self.cx.hash_trees.abandon(partition);
+        Ok(())
+    }
+
     /// The peers that this shard considers down, with the milliseconds for which each has been silent.
     pub fn opinions(&self) -> Vec<(NodeId, u64)> {
         self.cx.peers.detector.opinions(self.cx.now.monotonic)
@@ -208,6 +230,7 @@ impl Router {
                 self.requests.on_event(cx, event);
             }
             Event::List { .. }
+            | Event::Scan { .. }
             | Event::Restore { .. }
             | Event::Unmerge { .. }
             | Event::Answered { .. } => self.requests.on_event(cx, event),
@@ -245,9 +268,10 @@ impl Router {
             }
         }
         match message {
-            Message::Read { .. } | Message::Write { .. } | Message::List { .. } => {
-                replica::serve(cx, from, message)
-            }
+            Message::Read { .. }
+            | Message::Write { .. }
+            | Message::List { .. }
+            | Message::Scan { .. } => replica::serve(cx, from, message),
             Message::WriteReply {
                 request_id,
                 outcome,
@@ -256,6 +280,7 @@ impl Router {
             | Message::ReadMatch { .. }
             | Message::WriteReply { .. }
             | Message::ListReply { .. }
+            | Message::ScanReply { .. }
             | Message::Forward { .. }
             | Message::ForwardReply { .. } => self.requests.on_message(cx, from, message),
             Message::Repair { .. } | Message::Repaired { .. } => {
@@ -322,7 +347,6 @@ mod tests {
     use super::*;
     use crate::bucket::{BucketTable, Properties};
     use crate::causality::object::ENCODINGS;
-    use crate::causality::object::Object;
     use crate::causality::version::Version;
     use crate::coordinator::request::PutRequest;
     use crate::names::HASHES;

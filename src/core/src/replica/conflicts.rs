@@ -1,4 +1,4 @@
-//! Scans a partition for keys that have several values.
+//! Scans a partition for keys that have several values, and counts its usage on the way.
 //!
 //! Dynamo 4.4. Decides nothing; a value that has expired still counts, since only a clock can tell.
 //!
@@ -9,6 +9,7 @@ use super::listing::behind;
 use super::record::Record;
 use super::storage::{Storage, StorageError};
 use super::store::ReplicaStore;
+use super::usage::Usage;
 use crate::limits::SLICE_ITEMS_MAX;
 use crate::names::Key;
 use crate::ring::partition::PartitionId;
@@ -24,7 +25,7 @@ pub struct ConflictPage {
 impl<S: Storage + ?Sized> ReplicaStore<S> {
     /// The keys in conflict after `after`, as far as one step goes.
     pub fn conflicts(
-        &self,
+        &mut self,
         partition: PartitionId,
         after: Option<&Key>,
     ) -> Result<ConflictPage, StorageError> {
@@ -33,16 +34,22 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             range.start = behind(&object_key(partition, after));
         }
         let (mut found, mut last) = (ConflictPage::default(), None);
+        let mut records = Vec::new();
         let is_last = self.walk(range, SLICE_ITEMS_MAX, |place, value| {
             let Some(key) = object_at(&place) else {
                 return; // No put can have written this key.
             };
             last = Some(key.clone());
             // A corrupt record counts as missing; the other replicas have it.
-            if Record::decode(value).is_ok_and(|record| record.object.values().nth(1).is_some()) {
-                found.keys.push(key);
+            let object = Record::decode(value).unwrap_or_default().object;
+            if object.values().nth(1).is_some() {
+                found.keys.push(key.clone());
             }
+            let usage = Usage::new(&key, &object);
+            records.push((key, usage));
         })?;
+        records.retain(|(key, _)| !self.removed().contains(key.bucket()));
+        self.usage.on_walked(partition, records, is_last);
         found.next = last.filter(|_| !is_last);
         Ok(found)
     }

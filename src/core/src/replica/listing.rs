@@ -9,6 +9,7 @@ use super::layout::{object_at, object_key, object_range, retained_of_bucket};
 use super::record::Record;
 use super::storage::{Batch, Storage, StorageError};
 use super::store::ReplicaStore;
+use super::usage::Usage;
 use crate::limits::{SLICE_BYTES, SLICE_CHUNK_ITEMS, SLICE_ITEMS_MAX};
 use crate::names::{BucketName, Key};
 use crate::ring::partition::PartitionId;
@@ -108,6 +109,11 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             batch.delete(super::layout::retained_key(partition, key, replaced.dot));
         }
         let applied = self.storage.apply(batch);
+        if applied.is_ok() {
+            let usage = Usage::new(key, &object);
+            self.usage
+                .on_changed(partition, key, usage, Usage::default());
+        }
         self.noted.push(match applied {
             Ok(()) => TreeUpdate::Changed {
                 partition,

@@ -16,6 +16,7 @@ use super::record::{Arrival, MergeLogEntry, Provenance, Record};
 pub use super::refusal::{CoordinateError, WriteError};
 use super::steady_clock::SteadyClock;
 use super::storage::{Batch, Storage, StorageError};
+use super::usage::{Usage, UsageCounts};
 use super::write_guard::WriteGuard;
 use crate::bucket::activation::Retention;
 use crate::bucket::removed::RemovedBuckets;
@@ -76,6 +77,7 @@ struct Counted {
     /// The fingerprint of the object alone.
     stood: u128,
     with_merges: bool,
+    usage: Usage,
     /// This node's own copy, where the write is a hint for another.
     beside: Option<Object>,
 }
@@ -86,6 +88,7 @@ pub struct ReplicaStore<S: ?Sized> {
     actors: ActorSource,
     pub(super) counters: ReplicaCounters,
     pub(super) hint_index: HintIndex,
+    pub(super) usage: UsageCounts,
     /// Updates for the hash trees; the store's owner takes them at every turn.
     pub(super) noted: Vec<TreeUpdate>,
     /// Attested keys, whose writes must be noticed.
@@ -110,6 +113,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             counters: ReplicaCounters::default(),
             changes: Vec::new(),
             hint_index: HintIndex::default(),
+            usage: UsageCounts::default(),
             noted: Vec::new(),
             attestations: Attestations::default(),
             guard: WriteGuard::new(),
@@ -136,6 +140,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     /// Refuses further writes to these buckets.
     pub fn set_removed(&mut self, removed: Arc<RemovedBuckets>) {
+        self.usage.forget(|bucket| removed.contains(bucket));
         self.guard.removed = removed;
     }
 
@@ -162,6 +167,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
 
     pub fn counters(&self) -> ReplicaCounters {
         self.counters
+    }
+
+    pub fn usage(&self) -> &UsageCounts {
+        &self.usage
     }
 
     /// What this node has attested.
@@ -461,6 +470,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             before,
             stood,
             with_merges,
+            usage: Usage::new(key, own),
             beside,
         }))
     }
@@ -477,6 +487,8 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             return;
         };
         let object = counted.beside.as_ref().unwrap_or(&record.object);
+        let usage = Usage::new(key, object);
+        self.usage.on_changed(partition, key, counted.usage, usage);
         let stands = fingerprint(key, object);
         if stands != counted.stood {
             self.changes.push(KeyChange::of(key, object));

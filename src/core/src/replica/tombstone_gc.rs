@@ -12,6 +12,7 @@ use super::listing::behind;
 use super::record::{MergeLogEntry, Record};
 use super::storage::{Batch, Storage, StorageError};
 use super::store::{Removal, ReplicaStore};
+use super::usage::Usage;
 use crate::causality::object::Object;
 use crate::limits::{
     ACTORS_RETIRE_FROM, CLOCK_SKEW_MS_MAX, REAP_BATCH_MAX, SLICE_BYTES, SLICE_CHUNK_ITEMS,
@@ -239,6 +240,11 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             values: record.object.values().count(),
             actors: retired,
         })?;
+        if is_whole {
+            let usage = Usage::new(key, &record.object);
+            self.usage
+                .on_changed(partition, key, usage, Usage::default());
+        }
         Ok(true)
     }
 }

@@ -656,6 +656,7 @@ impl World {
             Effect::ReplyPut { client, outcome } => self.on_put_reply(client, outcome),
             Effect::ReplyRestore { .. } => unreachable!("no client of this world restores"),
             Effect::ReplyList { .. } => unreachable!("no client of this world lists keys"),
+            Effect::ReplyScan { .. } => unreachable!("no client of this world scans"),
             Effect::ReplyUnmerge { .. } => unreachable!("nobody undoes merges here"),
             Effect::Progress {
                 change,
@@ -979,6 +980,7 @@ fn feed(message: &Message) -> Vec<u8> {
         Message::Ping { .. } => bytes.push(8),
         Message::Pong { .. } => bytes.push(9),
         Message::List { .. } | Message::ListReply { .. } => bytes.push(10),
+        Message::Scan { .. } | Message::ScanReply { .. } => bytes.push(20),
     }
     bytes
 }

@@ -3,13 +3,14 @@
 //! `plugins::binding` checks the plugins that the properties name.
 
 mod dry_run;
+pub mod rivals;
 
 use crate::admission::deadline::timeout_ms;
 use crate::admission::permission::Permission;
 use crate::kv::listing;
 use crate::membership::handle::MembershipError;
 use crate::node::lookup::{bucket_name, known_bucket};
-use crate::node::{Node, lookup};
+use crate::node::{Node, lookup, usage};
 use crate::plugins::host::PluginHost;
 use crate::reason::Reason;
 use crate::status;
@@ -107,9 +108,12 @@ impl Buckets for BucketsService {
         request: Request<proto::DescribeBucketRequest>,
     ) -> Result<Response<proto::DescribeBucketResponse>, Status> {
         let (name, properties) = known_bucket(&self.node, &request.into_inner().bucket)?;
-
+        let estimate = usage::estimate(&self.node).await;
         Ok(Response::new(proto::DescribeBucketResponse {
-            bucket: Some(encode_bucket_at(&self.node.snapshot(), &name, &properties)),
+            bucket: Some(proto::Bucket {
+                usage: Some(estimate.of_bucket(&properties.stored_name(&name))),
+                ..encode_bucket_at(&self.node.snapshot(), &name, &properties)
+            }),
         }))
     }
 
@@ -117,12 +121,15 @@ impl Buckets for BucketsService {
         &self,
         request: Request<proto::ListBucketsRequest>,
     ) -> Result<Response<proto::ListBucketsResponse>, Status> {
-        let snapshot = self.node.snapshot();
         let permission = Permission::of(&request)?;
+        let estimate = usage::estimate(&self.node).await;
+        let snapshot = self.node.snapshot();
         let buckets = snapshot.catalog.buckets();
         let buckets = buckets.filter(|(name, _)| permission.shows(name.as_str()));
-        let buckets =
-            buckets.map(|(name, properties)| encode_bucket_at(&snapshot, name, properties));
+        let buckets = buckets.map(|(name, properties)| proto::Bucket {
+            usage: Some(estimate.of_bucket(&properties.stored_name(name))),
+            ..encode_bucket_at(&snapshot, name, properties)
+        });
         Ok(Response::new(proto::ListBucketsResponse {
             buckets: buckets.collect(),
         }))
@@ -189,7 +196,11 @@ impl BucketsService {
                     if wanted.n != before.n {
                         self.check_size(&wanted)?;
                     }
-                    let after = wanted.clone().after(&before);
+                    let mut after = wanted.clone().after(&before);
+                    // A program that knows nothing of collections may still replace the other properties.
+                    after.collection_separator =
+                        after.collection_separator.or(before.collection_separator);
+                    check_separator(&before, &after)?;
                     membership.edit_bucket(name, &before, after).await
                 }
             };
@@ -207,6 +218,7 @@ impl BucketsService {
     /// Checks what an update changes. The rest was checked when it was set, and the cluster may have another size
     /// now.
     async fn check_change(&self, before: &Properties, wanted: &Properties) -> Result<(), Status> {
+        check_separator(before, wanted)?;
         lookup::check_version(&self.node, wanted)?;
         if wanted.n != before.n {
             self.check_size(wanted)?;
@@ -242,6 +254,16 @@ impl BucketsService {
         );
         Err(status::invalid(Reason::BadProperties, error))
     }
+}
+
+/// Another separator would move every key.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+fn check_separator(before: &Properties, wanted: &Properties) -> Result<(), Status> {
+    if wanted.collection_separator == before.collection_separator {
+        return Ok(());
+    }
+    let error = "the collection separator is fixed when a bucket is created; create another bucket, and copy the keys with `rejoin export` and `rejoin import`";
+    Err(status::invalid(Reason::BadProperties, error))
 }
 
 /// What a request says of the fuel of one plugin. The fuel becomes a part of the bucket's row, so that it is the same on every

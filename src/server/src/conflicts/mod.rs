@@ -103,6 +103,7 @@ impl Inbox for InboxService {
             proto::WatchRequest {
                 bucket: bucket.clone(),
                 position,
+                prefix: Bytes::new(),
             },
         )?;
         let service = self.clone();
@@ -189,7 +190,7 @@ impl Inbox for InboxService {
             .filter(|siblings| siblings.len() > 1)
             .ok_or_else(no_conflict)?;
         let question = Question {
-            key: key.clone().within(name.of(properties.generation)),
+            key: key.clone().within(properties.stored_name(&name)),
             binding: binding.clone(),
             ask: Ask::Resolve(siblings.clone()),
         };
@@ -301,7 +302,9 @@ impl InboxService {
     ) -> Option<ClaimResponse> {
         let (node, snapshot) = (&self.node, self.node.snapshot());
         let primaries = snapshot.placement.primaries(
-            snapshot.placement.partition_of(key),
+            snapshot
+                .placement
+                .partition_of(&snapshot.catalog.stored_key(key.clone())),
             snapshot.catalog.bucket(key.bucket())?.n,
         );
         for primary in primaries.iter() {

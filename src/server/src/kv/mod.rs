@@ -6,6 +6,7 @@ pub mod batch;
 mod condition;
 pub mod listing;
 mod preview;
+mod scan;
 pub mod watch;
 
 use crate::admission::budget::{ConnectionBudget, of_unread};
@@ -57,14 +58,25 @@ impl Kv for KvService {
         let timeout_ms = timeout_ms(request.metadata())?;
         let account = ConnectionBudget::of(&request);
         let (metadata, _, asked) = request.into_parts();
-        let mut response = traced("get", &metadata, self.get_one(asked, timeout_ms)).await?;
-        // Reserve before encoding, which needs the same amount of memory again.
-        if let Some(account) = account {
-            let reservation = account.try_reserve(response.get_ref().encoded_len());
-            let reservation = reservation.map_err(of_unread)?;
-            response.extensions_mut().insert(Arc::new(reservation));
-        }
-        Ok(response)
+        let response = traced("get", &metadata, self.get_one(asked, timeout_ms)).await?;
+        reserved(response, account)
+    }
+
+    async fn scan(
+        &self,
+        request: Request<proto::ScanRequest>,
+    ) -> Result<Response<proto::ScanResponse>, Status> {
+        let deadline = Deadline::of(&request)?;
+        let account = ConnectionBudget::of(&request);
+        let (metadata, _, asked) = request.into_parts();
+        let begun = RequestTimer::new(&asked.bucket, Operation::Scan);
+        let page = async {
+            self.check_cluster()?;
+            scan::page(&self.host, asked, deadline).await
+        };
+        let outcome = traced("scan", &metadata, page).await;
+        begun.end(&self.node, &outcome);
+        reserved(outcome?, account)
     }
 
     async fn put(
@@ -321,6 +333,20 @@ impl KvService {
         let reply = reply.map_err(|error| lookup::of_put(&self.node, error))?;
         Ok(*reply)
     }
+}
+
+/// Charges a response to its connection before it is encoded, which needs the same amount of memory again.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+fn reserved<T: Message>(
+    mut response: Response<T>,
+    account: Option<Arc<ConnectionBudget>>,
+) -> Result<Response<T>, Status> {
+    if let Some(account) = account {
+        let reservation = account.try_reserve(response.get_ref().encoded_len());
+        let reservation = reservation.map_err(of_unread)?;
+        response.extensions_mut().insert(Arc::new(reservation));
+    }
+    Ok(response)
 }
 
 /// Records the duration and the outcome of a request in the metrics. Only the name of an existing bucket becomes a label.

@@ -31,7 +31,7 @@ pub async fn preview(
     if let Some(condition) = condition {
         request.context = condition::judge(condition, &request.context, found, wall_ms)?;
     }
-    request.key = request.key.within(name.of(properties.generation));
+    request.key = request.key.within(properties.stored_name(&name));
     let start = |properties| {
         PutPreview::new(
             request.clone(),

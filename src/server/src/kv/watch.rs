@@ -12,9 +12,11 @@ use crate::runtime::change_feed::watcher::Watcher;
 use crate::runtime::clock::Clock;
 use crate::status;
 use rejoin_core::bucket::read_policy::ReadPolicy;
-use rejoin_core::limits::WATCHERS_MAX;
+use rejoin_core::limits::{KEY_BYTES_MAX, WATCHERS_MAX};
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::{BucketId, BucketName};
+use rejoin_core::owned_bytes::OwnedBytes;
+use rejoin_wire::keys::PageDecodeError;
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::watch::{Position, encode};
 use std::pin::Pin;
@@ -40,6 +42,10 @@ struct Subscription {
 pub fn watch(node: &Node, asked: proto::WatchRequest) -> Result<WatchEvents, Status> {
     let position = Position::decode(asked.position);
     let position = position.map_err(|error| status::invalid(Reason::BadPosition, error))?;
+    if asked.prefix.len() > KEY_BYTES_MAX {
+        let found = asked.prefix.len();
+        return Err(status::of_page(PageDecodeError::Prefix { found }));
+    }
     let snapshots = node.membership.watch(); // Before the bucket is looked at, so that no change of it is missed.
     let (name, properties) = known_bucket(node, &asked.bucket)?;
     let reading = ReadPolicy::of(&node.membership.catalog().restricted(&properties));
@@ -47,13 +53,14 @@ pub fn watch(node: &Node, asked: proto::WatchRequest) -> Result<WatchEvents, Sta
     if before.is_some_and(|before| before.generation < reading.generation) {
         return Err(removed(&name));
     }
-    let Some(watcher) = node.feed.watch(&name, reading, position.as_ref()) else {
+    let stored = properties.stored_name(&name);
+    let Some(watcher) = node.feed.watch(&stored, reading, position.as_ref()) else {
         let error = format!("{WATCHERS_MAX} watch this node already; end some of them");
         return Err(status::too_many(Reason::TooManyWatchers, error));
     };
     let subscription = Subscription {
-        bucket: BucketId::new(&name, reading.generation),
-        watcher,
+        bucket: BucketId::from_stored(stored),
+        watcher: watcher.with_prefix(OwnedBytes::from(asked.prefix).into()),
         snapshots,
         clock: node.clock,
     };

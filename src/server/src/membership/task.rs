@@ -456,6 +456,8 @@ impl MembershipTask {
             drop(inbox.send(Input::Buckets(Arc::clone(&table))).await);
             drop(inbox.send(Input::Pause(is_paused)).await);
         }
+        // Last, so that every shard knows a bucket by the time that it gets a request which was routed by it.
+        self.shard_router.set_buckets(&table);
     }
 }
 

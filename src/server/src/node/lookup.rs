@@ -9,6 +9,7 @@ use super::Node;
 use crate::reason::{Outcome, Reason};
 use crate::status;
 use rejoin_core::bucket::{Ack, Properties};
+use rejoin_core::collection::COLLECTIONS_SINCE;
 use rejoin_core::coordinator::request::{GetError, GetReply, GetRequest, PutError};
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::metadata::facts::LINEAGE_SINCE;
@@ -205,6 +206,12 @@ pub fn check_durability(node: &Node, properties: &Properties) -> Result<(), Stat
 
 /// An earlier release could read neither the bucket nor its versions.
 pub fn check_version(node: &Node, properties: &Properties) -> Result<(), Status> {
+    if properties.collection_separator.is_some() {
+        let able = node
+            .snapshot()
+            .require("a bucket with collections", COLLECTIONS_SINCE);
+        able.map_err(status::of_too_early)?;
+    }
     match properties.ancestors {
         0 => Ok(()),
         _ => node

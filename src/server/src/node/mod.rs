@@ -7,6 +7,7 @@
 //! no part in a cluster accepts no value: before it has joined and after it has left, it cannot reach other replicas.
 
 pub mod lookup;
+pub mod usage;
 
 use crate::admission::budget::ListenerBudgets;
 use crate::admission::slots::ListenerSlots;
@@ -66,6 +67,7 @@ pub struct NodeState {
     pub unread: ListenerBudgets,
     pub slots: ListenerSlots,
     pub shards: ShardRouter,
+    pub(crate) usage: usage::UsageCache,
     pub(crate) failed: watch::Receiver<Option<NodeFailure>>,
     /// Supervises all threads and tasks of the node.
     pub supervisor: Supervisor,

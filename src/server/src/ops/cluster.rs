@@ -12,8 +12,8 @@ use crate::admission::deadline::timeout_ms;
 use crate::admission::permission::Permission;
 use crate::membership::rpc as membership;
 use crate::membership::rpc::Observer;
-use crate::node::Node;
 use crate::node::lookup::properties_of;
+use crate::node::{Node, usage};
 use crate::plugins::host::PluginHost;
 use crate::runtime::inbox::Input;
 use crate::status;
@@ -54,9 +54,11 @@ impl ClusterService {
 impl Cluster for ClusterService {
     async fn status(
         &self,
-        _: Request<proto::StatusRequest>,
+        request: Request<proto::StatusRequest>,
     ) -> Result<Response<proto::StatusResponse>, Status> {
         let node = &self.node;
+        let permission = Permission::of(&request)?;
+        let estimate = usage::estimate(node).await;
         let snapshot = node.snapshot();
         let doubted = node.shards.ask_all(Input::Doubted).await;
         let suspected: BTreeSet<NodeId> = doubted.into_iter().flatten().collect();
@@ -91,7 +93,12 @@ impl Cluster for ClusterService {
                 None => String::new(),
             },
             shortages: shortages(&snapshot, &reached),
-            usage: Default::default(),
+            usage: estimate
+                .by_name(&snapshot)
+                .into_iter()
+                .filter(|(name, _)| permission.shows(name.as_str()))
+                .map(|(name, usage)| (name.to_string(), usage))
+                .collect(),
         }))
     }
 
@@ -143,6 +150,7 @@ impl Cluster for ClusterService {
         let key = decode_key(&request.bucket, request.key).map_err(status::of_request)?;
         let snapshot = self.node.snapshot();
         let properties = properties_of(&self.node, key.bucket())?;
+        let key = snapshot.catalog.stored_key(key);
         let partition = snapshot.placement.partition_of(&key);
         let list = snapshot.placement.preference_list(partition, properties.n);
         let mut nodes = names(&list.primaries);

@@ -39,7 +39,8 @@ pub async fn explain(
     let properties = properties_of(node, key.bucket())?;
     let able = snapshot.require("explaining a key", INSPECT_SINCE);
     able.map_err(status::of_too_early)?;
-    let partition = snapshot.placement.partition_of(&key);
+    let stored = snapshot.catalog.stored_key(key.clone());
+    let partition = snapshot.placement.partition_of(&stored);
     let list = snapshot.placement.preference_list(partition, properties.n);
     let replicas_by_role = [
         (proto::ReplicaRole::Primary, &list.primaries),

@@ -8,7 +8,7 @@ use super::counters::counters;
 use super::files;
 use super::repairs;
 use crate::admission::budget::{ListenerBudget, ListenerBudgets};
-use crate::node::{Node, Readiness};
+use crate::node::{Node, Readiness, usage};
 use crate::peers::links::LinkCounts;
 use crate::plugins::guests::meter;
 use crate::plugins::host::PluginHost;
@@ -21,9 +21,11 @@ use crate::telemetry::metrics::page::Page;
 use crate::telemetry::metrics::process;
 #[cfg(feature = "otlp")]
 use crate::telemetry::otlp::{METRIC_EXPORTS, TRACE_EXPORTS};
+use rejoin_core::limits::METRIC_TENANTS_MAX;
 use rejoin_core::names::{BucketId, BucketName};
 use rejoin_security::access::Access;
 use rejoin_security::authority::Realm;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -57,11 +59,12 @@ async fn page_of(host: &PluginHost) -> Page {
     requests.write(&mut page, |bucket| catalog.has_bucket(bucket));
     meter::write(&mut page, &host.measured_guests(), &host.guests_status());
     let mut conflicts = conflicts(node).await;
-    conflicts.retain(|bucket, _| catalog.has_bucket(&BucketId::new(bucket, bucket.generation())));
+    conflicts.retain(|bucket, _| catalog.has_bucket(&BucketId::from_stored(bucket.clone())));
     meter::write_conflicts(&mut page, &conflicts);
     for (metric, value) in counters(host).await {
         page.single(metric, value);
     }
+    write_usage(node, &mut page).await;
     write_repairs(node, &mut page).await;
     write_cluster(node, &mut page);
     write_links(node, &mut page);
@@ -100,6 +103,22 @@ async fn conflicts(node: &Node) -> BTreeMap<BucketName, u64> {
         *all.entry(bucket).or_insert(0) += count;
     }
     all
+}
+
+/// The largest buckets have labels of their own.
+async fn write_usage(node: &Node, page: &mut Page) {
+    let mut buckets = usage::estimate(node).await.by_name(&node.snapshot());
+    buckets.sort_by_key(|(_, usage)| Reverse(usage.bytes));
+    let mut keys = BTreeMap::new();
+    let mut bytes = BTreeMap::new();
+    for (rank, (name, usage)) in buckets.iter().enumerate() {
+        let name = (rank < METRIC_TENANTS_MAX).then_some(name);
+        *keys.entry(name).or_insert(0) += usage.keys;
+        *bytes.entry(name).or_insert(0) += usage.bytes;
+    }
+    let labelled = |(name, count): (Option<&BucketName>, u64)| ([Label::bucket(name)], count);
+    page.samples(&metric::BUCKET_KEYS, keys.into_iter().map(labelled));
+    page.samples(&metric::BUCKET_BYTES, bytes.into_iter().map(labelled));
 }
 
 async fn write_repairs(node: &Node, page: &mut Page) {

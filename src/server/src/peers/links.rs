@@ -152,6 +152,7 @@ enum Asked {
     Write,
     Forward,
     List,
+    Scan,
     Repair,
 }
 
@@ -559,12 +560,13 @@ fn asked(message: &Message) -> Option<Asked> {
         Message::Write { .. } => Some(Asked::Write),
         Message::Forward { .. } => Some(Asked::Forward),
         Message::List { .. } => Some(Asked::List),
+        Message::Scan { .. } => Some(Asked::Scan),
         Message::Repair { .. } => Some(Asked::Repair),
         Message::Repaired { .. } => None,
         Message::ReadReply { .. } | Message::WriteReply { .. } | Message::ForwardReply { .. } => {
             None
         }
-        Message::ListReply { .. } | Message::ReadMatch { .. } => None,
+        Message::ListReply { .. } | Message::ScanReply { .. } | Message::ReadMatch { .. } => None,
         Message::Ping { .. } | Message::Pong { .. } => None,
     }
 }
@@ -586,6 +588,10 @@ fn broken(request_id: RequestId, kind: Asked) -> Message {
             request_id,
             outcome: Err(unreachable),
             standing: Standing::Asked,
+        },
+        Asked::Scan => Message::ScanReply {
+            request_id,
+            outcome: Err(unreachable),
         },
         Asked::Repair => Message::Repaired {
             request_id,

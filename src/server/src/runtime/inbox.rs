@@ -7,11 +7,13 @@
 use crate::telemetry::traces::Trace;
 use rejoin_core::bucket::BucketTable;
 use rejoin_core::bucket::removed::RemovedBuckets;
+use rejoin_core::causality::object::Object;
 use rejoin_core::coordinator::listing::LiveKeys;
 use rejoin_core::coordinator::request::{
     GetError, GetReply, GetRequest, PutError, PutReply, PutRequest,
 };
 use rejoin_core::coordinator::restore::RestoreError;
+use rejoin_core::coordinator::scan::{ScanRequest, ScannedPage};
 use rejoin_core::coordinator::unmerge::{UnmergeError, UnmergeRequest, Unmerged};
 use rejoin_core::machine::activity::Activity;
 use rejoin_core::machine::message::Message;
@@ -28,6 +30,7 @@ use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::replica::key_range::{KeyRange, Listed};
 use rejoin_core::replica::record::{MergeLogEntry, Record};
 use rejoin_core::replica::storage::StorageError;
+use rejoin_core::replica::usage::UsageTable;
 use rejoin_core::ring::change::ChangeId;
 use rejoin_core::ring::partition::PartitionId;
 use rejoin_core::ring::placement::Placement;
@@ -42,6 +45,7 @@ pub const INBOX_MAX: usize = 16 * 1024;
 pub type Inbox = mpsc::Sender<Input>;
 pub type GetOutcome = Result<Box<GetReply>, GetError>;
 pub type ListOutcome = Result<Box<LiveKeys>, GetError>;
+pub type ScanOutcome = Result<Box<ScannedPage>, GetError>;
 pub type UnmergeOutcome = Result<Unmerged, UnmergeError>;
 pub type PutOutcome = Result<Box<PutReply>, PutError>;
 pub type RestoreOutcome = Result<(), RestoreError>;
@@ -95,6 +99,14 @@ pub enum Input {
         timeout_ms: u64,
         reply: oneshot::Sender<ListOutcome>,
     },
+    Scan {
+        request: Box<ScanRequest>,
+        timeout_ms: u64,
+        /// When the timeout began.
+        since: Instant,
+        reply: oneshot::Sender<ScanOutcome>,
+        trace: Option<Arc<Trace>>,
+    },
     /// Restore a backup record to its owners.
     Restore {
         saved: Box<BackupRecord>,
@@ -137,6 +149,12 @@ pub enum Input {
         reply: oneshot::Sender<UnmergeOutcome>,
     },
     Activity(oneshot::Sender<Activity>),
+    Usage(oneshot::Sender<UsageTable>),
+    /// This record of a bucket that has lost against another of its name is now stored in the winner.
+    Moved {
+        key: Key,
+        object: Object,
+    },
     /// Keys in conflict, by bucket.
     Conflicts(oneshot::Sender<BTreeMap<BucketName, u64>>),
     /// Compare all replicas with the other nodes now.

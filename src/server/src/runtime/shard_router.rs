@@ -4,18 +4,23 @@
 
 use super::inbox::{
     GetOutcome, INBOX_MAX, Inbox, Input, Inspection, ListOutcome, PutOutcome, RestoreOutcome,
+    ScanOutcome,
 };
 use crate::telemetry::traces::Trace;
+use rejoin_core::bucket::BucketTable;
 use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, PutRequest, UnknownCause};
 use rejoin_core::coordinator::restore::RestoreError;
+use rejoin_core::coordinator::scan::ScanRequest;
+use rejoin_core::coordinator::scan::query::ScanQuery;
 use rejoin_core::limits::INBOX_BYTES_MAX;
 use rejoin_core::machine::message::{Message, Route};
-use rejoin_core::names::{Key, NodeId};
+use rejoin_core::names::{BucketName, Key, NodeId};
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_core::replica::key_range::KeyRange;
 use rejoin_core::replica::storage::StorageError;
 use rejoin_core::ring::partition::{PartitionId, Partitions, Token};
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Semaphore, oneshot};
@@ -27,6 +32,8 @@ pub struct ShardRouter {
     shards: Arc<[ShardHandle]>,
     /// The budget for queued peer messages, in KiB.
     room: Arc<Semaphore>,
+    /// The stored names of the buckets that have collections, by the names that clients know.
+    collections: Arc<RwLock<BTreeMap<BucketName, BucketName>>>,
 }
 
 /// How long to wait beyond a request's deadline before it counts as lost.
@@ -48,11 +55,45 @@ impl ShardRouter {
             partitions,
             shards: shards.into(),
             room: Arc::new(Semaphore::new(ROOM_KIB)),
+            collections: Arc::default(),
         }
     }
 
+    /// Learns how the keys of each bucket are placed.
+    pub fn set_buckets(&self, buckets: &BucketTable) {
+        let stored = buckets.keys().filter(|name| name.separator().is_some());
+        let collections = stored.map(|name| (name.of(0), name.clone())).collect();
+        *self
+            .collections
+            .write()
+            .unwrap_or_else(PoisonError::into_inner) = collections;
+    }
+
+    /// The shard of a key in the bucket that has its bucket's name now, whatever the key's own generation and separator.
     pub fn of_key(&self, key: &Key) -> &Inbox {
+        let has_separator = key.bucket().separator().is_some();
+        match self.with_collections(key.bucket()) {
+            Some(stored) => self.of_stored_key(&key.clone().within(stored)),
+            None if has_separator => self.of_stored_key(&key.clone().within(key.bucket().of(0))),
+            None => self.of_stored_key(key),
+        }
+    }
+
+    /// The shard of a key that carries the stored name of its bucket, as those of peers do.
+    fn of_stored_key(&self, key: &Key) -> &Inbox {
         self.of_partition(self.partitions.of(Token::of(key)))
+    }
+
+    /// The stored name of the bucket that has this name now, if it has collections.
+    pub fn with_collections(&self, bucket: &BucketName) -> Option<BucketName> {
+        let collections = self
+            .collections
+            .read()
+            .unwrap_or_else(PoisonError::into_inner);
+        if collections.is_empty() {
+            return None;
+        }
+        collections.get(&bucket.of(0)).cloned()
     }
 
     /// The shard of a partition, consistent with `ShardShare::holds`.
@@ -75,15 +116,7 @@ impl ShardRouter {
             reply,
             trace: Trace::current(),
         };
-        match inbox.try_send(input) {
-            Ok(()) => {}
-            Err(TrySendError::Full(_)) => return Err(GetError::Overloaded { limit: INBOX_MAX }),
-            Err(TrySendError::Closed(_)) => return Err(GetError::Stopping),
-        }
-        match tokio::time::timeout(Duration::from_millis(timeout_ms) + GRACE, outcome).await {
-            Ok(outcome) => outcome.unwrap_or(Err(GetError::Stopping)),
-            Err(_) => Err(GetError::NoAnswer),
-        }
+        read(inbox, input, outcome, timeout_ms).await
     }
 
     /// A put or delete, coordinated or forwarded by the shard of its key.
@@ -127,15 +160,23 @@ impl ShardRouter {
             timeout_ms,
             reply,
         };
-        match inbox.try_send(input) {
-            Ok(()) => {}
-            Err(TrySendError::Full(_)) => return Err(GetError::Overloaded { limit: INBOX_MAX }),
-            Err(TrySendError::Closed(_)) => return Err(GetError::Stopping),
-        }
-        match tokio::time::timeout(Duration::from_millis(timeout_ms) + GRACE, outcome).await {
-            Ok(outcome) => outcome.unwrap_or(Err(GetError::Stopping)),
-            Err(_) => Err(GetError::NoAnswer),
-        }
+        read(inbox, input, outcome, timeout_ms).await
+    }
+
+    /// One page of a scan. The shard of a collection coordinates its pages, because it can read them itself; any shard the others.
+    pub async fn scan(&self, request: ScanRequest, timeout_ms: u64) -> ScanOutcome {
+        let (reply, outcome) = oneshot::channel();
+        let stored = self.with_collections(&request.bucket);
+        let partition = stored.and_then(|stored| request.partition(&stored, self.partitions));
+        let inbox = self.of_partition(partition.unwrap_or_else(|| PartitionId(rand::random())));
+        let input = Input::Scan {
+            request: Box::new(request),
+            timeout_ms,
+            since: Instant::now(),
+            reply,
+            trace: Trace::current(),
+        };
+        read(inbox, input, outcome, timeout_ms).await
     }
 
     /// Restores a backup record to all its owners.
@@ -206,14 +247,70 @@ impl ShardRouter {
 
     /// The same for a message that has been in flight since the given time.
     pub async fn deliver_since(&self, from: &NodeId, message: Message, since: Instant) {
-        let inbox = match (message.place(), &message) {
-            (Some(Route::Key(key)), _) => Some(self.of_key(key)),
+        if let Message::Scan { .. } = message {
+            for message in self.split(message) {
+                self.deliver_one(from, message, since).await;
+            }
+        } else {
+            self.deliver_one(from, message, since).await;
+        }
+    }
+
+    /// Hands a message of one of this node's shards to the others, without waiting. Returns the replies to what did not fit.
+    pub fn pass_on(&self, me: &NodeId, message: Message) -> Vec<Message> {
+        let refusal = |message: Message| {
+            let inbox = self.of_message(&message)?;
+            let undelivered = message.undelivered();
+            let input = Input::Message {
+                from: me.clone(),
+                message,
+                since: Instant::now(),
+                room: None,
+            };
+            inbox.try_send(input).err().and(undelivered)
+        };
+        self.split(message)
+            .into_iter()
+            .filter_map(refusal)
+            .collect()
+    }
+
+    /// One message for each shard that has to answer it.
+    fn split(&self, message: Message) -> Vec<Message> {
+        let Message::Scan {
+            request_id,
+            mut query,
+        } = message
+        else {
+            return vec![message];
+        };
+        let mut by_shard: BTreeMap<usize, Vec<_>> = BTreeMap::new();
+        for part in std::mem::take(&mut query.parts) {
+            let shard = usize::from(part.partition.0) % self.shards.len();
+            by_shard.entry(shard).or_default().push(part);
+        }
+        let for_shard = |parts| Message::Scan {
+            request_id,
+            query: Box::new(ScanQuery {
+                parts,
+                ..ScanQuery::clone(&query)
+            }),
+        };
+        by_shard.into_values().map(for_shard).collect()
+    }
+
+    fn of_message(&self, message: &Message) -> Option<&Inbox> {
+        match (message.place(), message) {
+            (Some(Route::Key(key)), _) => Some(self.of_stored_key(key)),
             (Some(Route::Partition(partition)), _) => Some(self.of_partition(partition)),
             // Any shard can say that the node is there.
             (None, Message::Ping { .. }) => self.all().next(),
             (None, reply) => self.of_reply(reply),
-        };
-        let Some(inbox) = inbox else {
+        }
+    }
+
+    async fn deliver_one(&self, from: &NodeId, message: Message, since: Instant) {
+        let Some(inbox) = self.of_message(&message) else {
             return; // A reply to an earlier run of this node.
         };
         let kib = message.size_bytes().div_ceil(1024).min(ROOM_KIB);
@@ -242,6 +339,24 @@ impl ShardRouter {
         let life = message.request_id().life;
         let line = self.shards.iter().find(|line| line.life == life)?;
         Some(&line.inbox)
+    }
+}
+
+/// Queues a read at a shard, and waits for its outcome.
+async fn read<T>(
+    inbox: &Inbox,
+    input: Input,
+    outcome: oneshot::Receiver<Result<T, GetError>>,
+    timeout_ms: u64,
+) -> Result<T, GetError> {
+    match inbox.try_send(input) {
+        Ok(()) => {}
+        Err(TrySendError::Full(_)) => return Err(GetError::Overloaded { limit: INBOX_MAX }),
+        Err(TrySendError::Closed(_)) => return Err(GetError::Stopping),
+    }
+    match tokio::time::timeout(Duration::from_millis(timeout_ms) + GRACE, outcome).await {
+        Ok(outcome) => outcome.unwrap_or(Err(GetError::Stopping)),
+        Err(_) => Err(GetError::NoAnswer),
     }
 }
 

@@ -133,7 +133,7 @@ impl Store {
             Self::Redb(redb) => redb.scrub(range, items_max),
             Self::Memory(memory) => {
                 let mut scrubbed = Scrubbed::default();
-                for (key, _) in memory.scan_from(range, order, limit)? {
+                for (key, _) in memory.scan(range, items_max)? {
                     scrubbed.add(key, true, items_max);
                 }
                 Ok(scrubbed)
@@ -208,7 +208,7 @@ impl Storage for Store {
         match self {
             Self::Sled(sled) => sled.scan_from(range, order, limit),
             Self::Redb(redb) => redb.scan_from(range, order, limit),
-            Self::Memory(memory) => memory.scan(range, items_max),
+            Self::Memory(memory) => memory.scan_from(range, order, limit),
         }
     }
 

@@ -16,6 +16,7 @@ pub mod secrets;
 use crate::admission::authentication::keep_reading;
 use crate::admission::budget::ListenerBudgets;
 use crate::admission::slots::ListenerSlots;
+use crate::buckets::rivals;
 use crate::config::Config;
 use crate::conflicts::claims::Claims;
 use crate::membership::connector::meet_everybody;
@@ -24,6 +25,7 @@ use crate::membership::rollback::{RollbackIo, RollbackTask};
 use crate::membership::streams::PeerContext;
 use crate::membership::suspects::report_suspects;
 use crate::membership::task::MembershipTask;
+use crate::node::usage::UsageCache;
 use crate::node::{Node, NodeState};
 use crate::ops::scrub::Scrubber;
 use crate::peers::certificates::keep_fresh;
@@ -187,6 +189,7 @@ impl Services {
             failed,
             supervisor: supervisor.clone(),
             closing: watch::Sender::new(false),
+            usage: UsageCache::default(),
             has_dialled: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
             watermark,
@@ -261,6 +264,8 @@ impl Services {
         drop(supervisor.service("auditor", until_stopped(auditor.run(), stop.clone())));
         let scrubbing = Arc::clone(&self.scrubber).run(stop.clone());
         drop(supervisor.service("scrubber", scrubbing));
+        let moving = rivals::move_records(Arc::clone(node));
+        drop(supervisor.service("rival-buckets", until_stopped(moving, stop.clone())));
         let (shards, membership) = (node.shards.clone(), Arc::clone(&node.membership));
         let telling = report_suspects(
             node.id().clone(),
@@ -325,7 +330,7 @@ fn start_shards(
     let alone = Placement::alone(partitions, bootstrap.identity.me.clone());
     let alone = Arc::new(alone); // Until the membership node publishes the placement.
     let mut lines = Vec::new();
-    let mut tasks = Vec::new();
+    let mut shards = Vec::new();
     for number in 0..config.shards() {
         let (inbox, queue) = mpsc::channel(INBOX_MAX);
         let incarnation = Incarnation(rand::random());
@@ -356,14 +361,19 @@ fn start_shards(
             tail: bootstrap.feed.open(incarnation.0),
             supervisor: supervisor.clone(),
         };
-        let shard = Shard::new(machine, io, clock);
-        tasks.push(supervisor.late_service(format!("shard-{number}"), shard.serve(queue)));
+        shards.push((Shard::new(machine, io, clock), queue));
         lines.push(ShardHandle {
             inbox,
             life: incarnation.0,
         });
     }
-    (ShardRouter::new(partitions, lines), tasks)
+    let shard_router = ShardRouter::new(partitions, lines);
+    let mut tasks = Vec::new();
+    for (number, (shard, queue)) in shards.into_iter().enumerate() {
+        let serving = shard.among(shard_router.clone()).serve(queue);
+        tasks.push(supervisor.late_service(format!("shard-{number}"), serving));
+    }
+    (shard_router, tasks)
 }
 
 impl Running {

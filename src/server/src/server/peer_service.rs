@@ -6,7 +6,7 @@ use crate::admission::authorization::ResponseStream;
 use crate::conflicts::claims::Claims;
 use crate::membership::streams;
 use crate::membership::streams::PeerContext;
-use crate::node::Node;
+use crate::node::{Node, usage};
 use crate::ops::explain::serve_inspect;
 use crate::plugins::auditor;
 use crate::plugins::distribution::serve_fetch;
@@ -120,6 +120,14 @@ impl Peer for PeerService {
             .await
             .unwrap_or_default();
         Ok(Response::new(outcome))
+    }
+
+    async fn usage(
+        &self,
+        request: Request<proto::UsageRequest>,
+    ) -> Result<Response<proto::UsageResponse>, Status> {
+        self.check_known(&request)?;
+        Ok(Response::new(usage::serve(&self.node).await))
     }
 
     async fn claim(

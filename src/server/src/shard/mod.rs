@@ -15,9 +15,10 @@ use crate::plugins::shadow::Shadows;
 use crate::runtime::change_feed::shard_log::ShardLog;
 use crate::runtime::clock::Clock;
 use crate::runtime::inbox::{
-    GetOutcome, Inbox, Input, ListOutcome, PutOutcome, Repairs, RestoreOutcome, ShardProgress,
-    UnmergeOutcome,
+    GetOutcome, Inbox, Input, ListOutcome, PutOutcome, Repairs, RestoreOutcome, ScanOutcome,
+    ShardProgress, UnmergeOutcome,
 };
+use crate::runtime::shard_router::ShardRouter;
 use crate::runtime::store::Store;
 use crate::telemetry::traces::Traced;
 use commit::{Committing, Release};
@@ -55,6 +56,8 @@ pub struct ShardIo {
 pub struct Shard {
     machine: Machine<Store>,
     io: ShardIo,
+    /// Reaches the other shards of this node.
+    siblings: Option<ShardRouter>,
     clock: Clock,
     /// Rings at this time, which is the machine's next deadline or earlier.
     alarm: Option<(Millis, BoxFuture<'static, ()>)>,
@@ -86,6 +89,7 @@ struct Clients {
     gets: HashMap<ClientId, oneshot::Sender<GetOutcome>>,
     puts: HashMap<ClientId, oneshot::Sender<PutOutcome>>,
     lists: HashMap<ClientId, oneshot::Sender<ListOutcome>>,
+    scans: HashMap<ClientId, oneshot::Sender<ScanOutcome>>,
     restores: HashMap<ClientId, oneshot::Sender<RestoreOutcome>>,
     unmerges: HashMap<ClientId, oneshot::Sender<UnmergeOutcome>>,
 }
@@ -95,6 +99,7 @@ impl Shard {
         Self {
             machine,
             io,
+            siblings: None,
             clock,
             alarm: None,
             clients: Clients::default(),
@@ -105,6 +110,12 @@ impl Shard {
             effects_since: Millis(0),
             waiting: 0,
         }
+    }
+
+    /// Lets the shard ask the others of its node, as a scan across partitions does.
+    pub fn among(mut self, siblings: ShardRouter) -> Self {
+        self.siblings = Some(siblings);
+        self
     }
 
     /// Serves until it is told to stop.
@@ -267,6 +278,22 @@ impl Shard {
                     timeout_ms,
                 });
             }
+            Input::Scan {
+                request,
+                timeout_ms,
+                since,
+                reply,
+                trace,
+            } => {
+                let client = self.clients.next();
+                self.traced.begin(client, trace);
+                self.clients.scans.insert(client, reply);
+                self.step(Event::Scan {
+                    client,
+                    request,
+                    timeout_ms: self.clock.left_ms(timeout_ms, since),
+                });
+            }
             Input::Restore {
                 saved,
                 timeout_ms,
@@ -338,6 +365,9 @@ impl Shard {
             Input::Doubted(reply) => drop(reply.send(self.machine.doubted())),
             Input::HoldsNothing(reply) => drop(reply.send(self.machine.holds_nothing())),
             Input::Activity(reply) => drop(reply.send(self.machine.activity())),
+            Input::Usage(reply) => drop(reply.send(self.machine.usage())),
+            // A record that stays is moved again.
+            Input::Moved { key, object } => drop(self.machine.forget_moved(&key, &object)),
             Input::Conflicts(reply) => drop(reply.send(self.machine.conflicts())),
             Input::Stop => {}
         }
@@ -364,6 +394,16 @@ impl Shard {
 
     fn apply(&mut self, effect: Effect, releases: &mut Vec<Release>) {
         match effect {
+            Effect::Send { to, message } if to == *self.io.peers.me() => {
+                let refusals = match &self.siblings {
+                    Some(siblings) => siblings.pass_on(&to, message),
+                    None => Vec::from_iter(message.undelivered()),
+                };
+                for message in refusals {
+                    let from = to.clone();
+                    self.undelivered.push_back(Event::Message { from, message });
+                }
+            }
             Effect::Send { to, mut message } => {
                 if let Message::Forward { timeout_ms, .. } = &mut message {
                     let waited_ms = Millis(self.clock.uptime_ms()).since(self.effects_since);
@@ -411,6 +451,11 @@ impl Shard {
             }
             Effect::ReplyList { client, outcome } => {
                 if let Some(reply) = self.clients.lists.remove(&client) {
+                    drop(reply.send(outcome));
+                }
+            }
+            Effect::ReplyScan { client, outcome } => {
+                if let Some(reply) = self.clients.scans.remove(&client) {
                     drop(reply.send(outcome));
                 }
             }

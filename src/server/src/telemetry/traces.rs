@@ -83,8 +83,8 @@ impl Trace {
 pub struct Traced {
     clients: HashMap<ClientId, Arc<Trace>>,
     request_ids: HashMap<RequestId, (ClientId, Arc<Trace>)>,
-    /// The request that the machine is starting.
-    fresh: Option<(ClientId, Key)>,
+    /// The request that the machine is starting, and its key; a scan has none.
+    fresh: Option<(ClientId, Option<Key>)>,
 }
 
 impl Traced {
@@ -103,10 +103,11 @@ impl Traced {
         match event {
             Event::Get {
                 client, request, ..
-            } => self.fresh = Some((*client, request.key.clone())),
+            } => self.fresh = Some((*client, Some(request.key.clone()))),
             Event::Put {
                 client, request, ..
-            } => self.fresh = Some((*client, request.key.clone())),
+            } => self.fresh = Some((*client, Some(request.key.clone()))),
+            Event::Scan { client, .. } => self.fresh = Some((*client, None)),
             Event::Message { from, message } => {
                 if let Some((_, trace)) = self.request_ids.get(&message.request_id())
                     && let Some(what) = answered(from, message)
@@ -150,7 +151,9 @@ impl Traced {
                         Some(format!("the plugin {digest} is asked"))
                     });
                 }
-                Effect::ReplyGet { client, .. } | Effect::ReplyPut { client, .. } => {
+                Effect::ReplyGet { client, .. }
+                | Effect::ReplyPut { client, .. }
+                | Effect::ReplyScan { client, .. } => {
                     self.end(*client);
                 }
                 _ => {}
@@ -164,7 +167,11 @@ impl Traced {
         let Some((client, of)) = &self.fresh else {
             return;
         };
-        if key == Some(of)
+        // The shard has given the key the stored name of its bucket.
+        fn name(key: &Key) -> (&str, &[u8]) {
+            (key.bucket().plain(), &key.bytes()[..])
+        }
+        if key.map(name) == of.as_ref().map(name)
             && let Some(trace) = self.clients.get(client)
         {
             let named = (*client, Arc::clone(trace));
@@ -198,6 +205,10 @@ fn sent(to: &NodeId, message: &Message) -> Option<String> {
             Some(home) => format!("{to} is sent the write, as a hint for {home}"),
             None => format!("{to} is sent the write"),
         }),
+        Message::Scan { query, .. } => Some(format!(
+            "{to} is asked for {} partitions",
+            query.parts.len()
+        )),
         Message::Forward { .. } => Some(format!("{to} is passed the put")),
         _ => None,
     }
@@ -212,6 +223,10 @@ fn answered(from: &NodeId, message: &Message) -> Option<String> {
             let versions = object.versions().count();
             Some(format!("{from} has {versions} versions"))
         }
+        Message::ScanReply { outcome, .. } => Some(match outcome {
+            Ok(answer) => format!("{from} has {} keys", answer.found.items.len()),
+            Err(failure) => format!("{from} failed: {failure}"),
+        }),
         Message::ReadMatch { .. } => Some(format!("{from} has the same versions")),
         Message::ReadReply {
             outcome: Err(failure),

@@ -7,6 +7,7 @@
 
 use crate::causality::dot::Incarnation;
 use crate::coordinator::request::{GetRequest, PutRequest};
+use crate::coordinator::scan::ScanRequest;
 use crate::limits::{IN_FLIGHT_BYTES_MAX, IN_FLIGHT_MAX, SHARD_WAITING_MAX};
 use crate::names::{ClientId, Millis, RequestId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ pub enum InFlightKind {
     Put,
     Forward,
     List,
+    Scan,
     Restore,
     HintDelivery,
     Queued,
@@ -30,6 +32,12 @@ pub enum QueuedRequest {
         client: ClientId,
         request: GetRequest,
         /// What an earlier attempt has shown it to hold; 0 if there was none.
+        expected_bytes: usize,
+    },
+    Scan {
+        client: ClientId,
+        request: Box<ScanRequest>,
+        /// As for a get.
         expected_bytes: usize,
     },
     Put {

@@ -78,6 +78,7 @@ impl PeerHealth {
             Message::ReadReply { outcome, .. } => outcome.as_ref().err(),
             Message::WriteReply { outcome, .. } => outcome.as_ref().err(),
             Message::ListReply { outcome, .. } => outcome.as_ref().err(),
+            Message::ScanReply { outcome, .. } => outcome.as_ref().err(),
             Message::Repaired { answer, .. } => match **answer {
                 TreeAnswer::Refused(TreeRefusal::Unreachable) => Some(&ReplicaFailure::Unreachable),
                 _ => None,
@@ -100,6 +101,7 @@ impl PeerHealth {
             | Message::Write { .. }
             | Message::Forward { .. }
             | Message::List { .. }
+            | Message::Scan { .. }
             | Message::Repair { .. }
             | Message::Ping { .. } => {
                 self.detector.on_sign(from, now);

@@ -12,6 +12,7 @@ mod merge_queue;
 mod put;
 mod put_plan;
 mod restore;
+mod scan;
 mod unmerge;
 
 use super::context::ShardContext;
@@ -28,6 +29,7 @@ use get::Gets;
 use list::Listings;
 use put::Puts;
 use restore::Restores;
+use scan::Scans;
 use std::collections::BTreeSet;
 
 /// One component for each kind of request.
@@ -36,6 +38,7 @@ pub struct ClientRequests {
     gets: Gets,
     puts: Puts,
     listings: Listings,
+    scans: Scans,
     restores: Restores,
 }
 
@@ -76,6 +79,20 @@ impl ClientRequests {
                 key_range,
                 timeout_ms,
             } => self.listings.start(cx, client, key_range, timeout_ms),
+            Event::Scan {
+                client,
+                mut request,
+                timeout_ms,
+            } => {
+                request.bucket = cx.view.current_bucket(&request.bucket);
+                let deadline = cx.deadline(timeout_ms);
+                let request = QueuedRequest::Scan {
+                    client,
+                    request,
+                    expected_bytes: 0,
+                };
+                self.submit(cx, request, deadline);
+            }
             Event::Restore {
                 client,
                 saved,
@@ -89,6 +106,7 @@ impl ClientRequests {
             Event::Answered { request_id, answer } => {
                 cx.activity.guest_failures += u64::from(matches!(answer, Answer::Failed(_)));
                 match cx.in_flight.kind(request_id) {
+                    Some(InFlightKind::Scan) => self.scans.on_resolved(cx, request_id, answer),
                     Some(InFlightKind::Get) => self
                         .gets
                         .step(cx, request_id, |get| get.on_resolved(answer)),
@@ -110,6 +128,7 @@ impl ClientRequests {
             Message::ListReply {
                 outcome, standing, ..
             } => self.listings.on_reply(cx, id, &from, outcome, standing),
+            Message::ScanReply { outcome, .. } => self.scans.on_reply(cx, id, &from, outcome),
             Message::WriteReply { outcome, .. } => match cx.in_flight.kind(id) {
                 Some(InFlightKind::Restore) => self.restores.on_reply(cx, id, &from, outcome),
                 _ => self.puts.on_reply(cx, id, &from, outcome),
@@ -124,6 +143,7 @@ impl ClientRequests {
             Some(InFlightKind::Put) => self.puts.on_timer(cx, id),
             Some(InFlightKind::Forward) => self.puts.on_forward_timer(cx, id),
             Some(InFlightKind::List) => self.listings.on_timer(cx, id),
+            Some(InFlightKind::Scan) => self.scans.on_timer(cx, id),
             Some(InFlightKind::Restore) => self.restores.on_timer(cx, id),
             Some(InFlightKind::Queued) => {
                 if let Some((request, _)) = cx.in_flight.dequeue(id) {
@@ -146,6 +166,8 @@ impl ClientRequests {
 
     /// A peer is down: no request waits for it any longer.
     pub fn on_peer_down(&mut self, cx: &mut ShardContext, peer: &NodeId) {
+        self.scans
+            .step_rounds(cx, |round| round.on_failure(peer, false));
         let waiting = self
             .gets
             .matching(|get| get.asks(peer))
@@ -166,6 +188,7 @@ impl ClientRequests {
     /// Sends the reads that waited for the first contact with a peer.
     pub fn resume_reads(&mut self, cx: &mut ShardContext) {
         for peer in cx.peers.contacts.take_newly_met() {
+            self.scans.step_rounds(cx, |round| round.on_met(&peer));
             for id in self.reads_of(&peer) {
                 self.gets.step(cx, id, |get| get.on_met(&peer));
                 self.listings.step(cx, id, |listing| listing.on_met(&peer));
@@ -175,6 +198,7 @@ impl ClientRequests {
 
     /// The first contact with a peer has timed out: reads go on without it.
     pub fn on_contact_timeout(&mut self, cx: &mut ShardContext, peer: &NodeId) {
+        self.scans.step_rounds(cx, |round| round.on_given_up(peer));
         for id in self.reads_of(peer) {
             self.gets.step(cx, id, |get| get.on_given_up(peer));
             self.listings
@@ -225,6 +249,13 @@ impl ClientRequests {
             } => self
                 .gets
                 .start(cx, client, request, expected_bytes, deadline),
+            QueuedRequest::Scan {
+                client,
+                request,
+                expected_bytes,
+            } => self
+                .scans
+                .start(cx, client, *request, expected_bytes, deadline),
             QueuedRequest::Put { client, request } => {
                 self.puts.start(cx, client, *request, deadline)
             }
@@ -246,6 +277,10 @@ fn refuse(cx: &mut ShardContext, request: &QueuedRequest) {
     let limit = cx.in_flight.count();
     cx.outbox.push(match *request {
         QueuedRequest::Get { client, .. } => Effect::ReplyGet {
+            client,
+            outcome: Err(GetError::Overloaded { limit }),
+        },
+        QueuedRequest::Scan { client, .. } => Effect::ReplyScan {
             client,
             outcome: Err(GetError::Overloaded { limit }),
         },

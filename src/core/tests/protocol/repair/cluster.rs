@@ -484,7 +484,7 @@ impl Cluster {
                     let is_away = matches!(outcome, Err(GetError::Overloaded { .. }));
                     self.turned_away += u64::from(is_away);
                 }
-                Effect::ReplyRestore { .. } => self.replies += 1,
+                Effect::ReplyRestore { .. } | Effect::ReplyScan { .. } => self.replies += 1,
                 Effect::ReplyUnmerge { outcome, .. } => {
                     self.replies += 1;
                     self.unmerged = Some(outcome);

@@ -73,7 +73,7 @@ impl Replayer {
         let nothing = || ReplayError::NothingTried(bucket.clone());
         let properties = snapshot.catalog.bucket(&bucket).cloned();
         let properties = properties.ok_or_else(nothing)?;
-        let id = BucketId::new(&bucket, properties.generation);
+        let id = BucketId::from_stored(properties.stored_name(&bucket));
         let active = properties.policy.resolver().cloned();
         let tried = properties.activation.shadow.clone();
         let (Some(active), Some(tried)) = (active, tried) else {

@@ -127,7 +127,7 @@ pub async fn report(
             (theirs, Some(encode_replayed(mine)))
         }
         false => {
-            let id = BucketId::new(&name, properties.generation);
+            let id = BucketId::from_stored(properties.stored_name(&name));
             (theirs.await, host.shadows.report(&id).map(encode_report))
         }
     };

@@ -48,7 +48,7 @@ impl ChangeFeed {
         self.tails.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Watches the named bucket under this read policy, from `position` or from now. `None`: there are `WATCHERS_MAX` watchers
+    /// Watches the bucket with this stored name under this read policy, from `position` or from now. `None`: there are `WATCHERS_MAX` watchers
     /// already.
     pub fn watch(
         &self,
@@ -58,7 +58,7 @@ impl ChangeFeed {
     ) -> Option<Watcher> {
         let place = Arc::clone(&self.places).try_acquire_owned().ok()?;
         let watched = Watched {
-            bucket: BucketId::new(name, reading.generation),
+            bucket: BucketId::from_stored(name.clone()),
             reading,
         };
         let notifier = self.notifier.subscribe();

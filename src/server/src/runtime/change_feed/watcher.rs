@@ -5,6 +5,7 @@
 //! Invariant: the watcher receives every change of its bucket after its position, or `Resync` in place of it.
 
 use super::shard_log::{Notifier, ShardLog};
+use bytes::Bytes;
 use rejoin_core::bucket::read_policy::ReadPolicy;
 use rejoin_core::names::BucketId;
 use rejoin_core::replica::change::KeyChange;
@@ -13,7 +14,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
-/// The number of changes to other buckets after which a watcher is sent its position.
+/// The number of changes to other keys after which a watcher is sent its position.
 pub const PASSED_MAX: usize = 1024;
 
 /// A bucket as its watcher knows it.
@@ -25,6 +26,8 @@ pub struct Watched {
 /// A watcher of one bucket.
 pub struct Watcher {
     watched: Watched,
+    /// Only keys that begin with it are watched.
+    prefix: Bytes,
     cursors: Vec<Cursor>,
     /// The cursor that is looked at next.
     turn: usize,
@@ -32,7 +35,7 @@ pub struct Watcher {
     /// The watcher has not been sent its position yet.
     is_new: bool,
     must_resync: bool,
-    /// Changes to other buckets since the last item was sent.
+    /// Changes to other keys since the last item was sent.
     passed: usize,
     _place: OwnedSemaphorePermit,
 }
@@ -82,6 +85,7 @@ impl Watcher {
         }
         Self {
             watched,
+            prefix: Bytes::new(),
             cursors,
             turn: 0,
             notifier,
@@ -90,6 +94,11 @@ impl Watcher {
             passed: 0,
             _place: place,
         }
+    }
+
+    /// Watches only the keys that begin with `prefix`.
+    pub fn with_prefix(self, prefix: Bytes) -> Self {
+        Self { prefix, ..self }
     }
 
     /// The next item, and the watcher's position after it. `None`: the node is going down.
@@ -154,7 +163,9 @@ impl Watcher {
             // None: it has caught up with this shard.
             let change = cursor.taken.pop_front()?;
             cursor.count += 1;
-            if change.key.bucket() == self.watched.bucket.stored() {
+            if change.key.bucket() == self.watched.bucket.stored()
+                && change.key.bytes().starts_with(&self.prefix)
+            {
                 if cursor.taken.is_empty() {
                     self.next_shard();
                 }

@@ -183,6 +183,14 @@ metrics! {
             "Warnings in the answers to puts, such as one about many siblings";
             alert "it grows: the clients' log has the texts";
     }
+    "Buckets" {
+        BUCKET_KEYS = Gauge "bucket_keys" by "bucket":
+            "An estimate of the keys with a value in the whole cluster, each counted once; every node reports it, so do not add nodes";
+            alert "never by itself";
+        BUCKET_BYTES = Gauge "bucket_bytes" by "bucket":
+            "An estimate of the bytes of those keys and their values, for one copy of each";
+            alert "it grows faster than the disks allow: each byte is stored n times";
+    }
     "Conflicts" {
         CONFLICTS_OPEN = Gauge "conflicts_open":
             "Keys with more than one live version in this node's own copies, as far as they are known";

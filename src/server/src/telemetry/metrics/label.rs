@@ -17,6 +17,7 @@ pub enum Operation {
     Get,
     Put,
     Delete,
+    Scan,
 }
 
 /// How a request ended.
@@ -36,7 +37,12 @@ pub enum RequestOutcome {
 }
 
 /// All of them, in their order.
-pub const OPERATIONS: [Operation; 3] = [Operation::Get, Operation::Put, Operation::Delete];
+pub const OPERATIONS: [Operation; 4] = [
+    Operation::Get,
+    Operation::Put,
+    Operation::Delete,
+    Operation::Scan,
+];
 /// All of them, in their order.
 pub const OUTCOMES: [RequestOutcome; 6] = [
     RequestOutcome::Ok,
@@ -76,6 +82,7 @@ impl Label {
             Operation::Get => "get",
             Operation::Put => "put",
             Operation::Delete => "delete",
+            Operation::Scan => "scan",
         };
         Self::new("operation", operation)
     }

@@ -1,0 +1,94 @@
+//! What a reader is shown of an object: its live versions, after the bucket's policy (Dynamo 4.4).
+//!
+//! Gets and scans both decide it here, so that they agree. Asks no guest itself.
+//!
+//! Invariant: whatever goes wrong with the resolver, the reader gets the siblings.
+
+use super::guest_deadline::out_of_time;
+use super::request::Resolved;
+use crate::bucket::{Binding, Policy, Properties};
+use crate::causality::object::Object;
+use crate::causality::version::Version;
+use crate::names::Millis;
+use crate::reconcile::answer::Answer;
+use crate::reconcile::question::canonical_siblings;
+use crate::reconcile::verdict::{Verdict, believe, last_write_wins};
+
+/// The values of a key, and how they came about.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShownValues {
+    /// None: not found. Several: siblings.
+    pub versions: Vec<Version>,
+    pub resolved: Resolved,
+}
+
+/// How far the policy gets without a guest.
+#[derive(Debug)]
+pub enum PolicyStep<'a> {
+    Show(ShownValues),
+    /// The resolver has to be asked about these siblings.
+    Resolve(&'a Binding, Vec<Version>),
+}
+
+impl<'a> PolicyStep<'a> {
+    /// Applies the bucket's policy at this time of the coordinator's clock.
+    pub fn new(object: &Object, properties: &'a Properties, wall_ms: u64) -> Self {
+        let show = |versions, resolved| Self::Show(ShownValues { versions, resolved });
+        if !object.has_siblings(wall_ms) {
+            return show(object.live(wall_ms).cloned().collect(), Resolved::Single);
+        }
+        let siblings = canonical_siblings(object, wall_ms);
+        if let Some(reason) = properties.paused() {
+            return show(siblings, Resolved::Siblings { reason });
+        }
+        match &properties.policy {
+            Policy::Siblings if siblings.len() == 1 => show(siblings, Resolved::Single),
+            Policy::Siblings => {
+                let reason = "the bucket has no resolver".to_owned();
+                show(siblings, Resolved::Siblings { reason })
+            }
+            Policy::LastWriteWins => {
+                let latest = last_write_wins(&siblings, wall_ms).into_iter().collect();
+                show(latest, Resolved::Merged { by: None, fuel: 0 })
+            }
+            Policy::Resolver(binding) if siblings.len() == 1 => {
+                let by = Some(binding.digest);
+                show(siblings, Resolved::Merged { by, fuel: 0 })
+            }
+            Policy::Resolver(binding) => Self::Resolve(binding, siblings),
+        }
+    }
+}
+
+impl ShownValues {
+    /// After the resolver's answer about these siblings.
+    pub fn answered(
+        answer: Answer,
+        binding: &Binding,
+        siblings: &[Version],
+        value_bytes_max: usize,
+    ) -> Self {
+        match believe(answer, binding, siblings, value_bytes_max) {
+            Verdict::One { version, fuel } => Self {
+                versions: Vec::from_iter((!version.is_tombstone()).then_some(version)),
+                resolved: Resolved::Merged {
+                    by: Some(binding.digest),
+                    fuel,
+                },
+            },
+            Verdict::Siblings { reason } => Self {
+                versions: siblings.to_vec(),
+                resolved: Resolved::Siblings { reason },
+            },
+        }
+    }
+
+    /// After the resolver has let this slice of time pass.
+    pub fn unanswered(binding: &Binding, siblings: &[Version], slice: (Millis, Millis)) -> Self {
+        let reason = out_of_time(binding, slice).to_string();
+        Self {
+            versions: siblings.to_vec(),
+            resolved: Resolved::Siblings { reason },
+        }
+    }
+}

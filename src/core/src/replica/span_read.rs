@@ -1,0 +1,198 @@
+//! Reads the first keys of a span from several partitions of a node, as one ordered list with their objects.
+//!
+//! Not in the paper. Tombstones are returned like values, because only the coordinator can tell which of them count.
+//!
+//! Invariant: the result has every key that the partitions hold, up to its last one. The memory that it takes follows the limit,
+//! not the number of partitions.
+
+use super::key_span::KeySpan;
+use super::layout::ReplicaRole;
+use super::record::Record;
+use super::storage::{KeyOrder, ReadLimit, Storage, StorageError};
+use super::store::ReplicaStore;
+use crate::causality::object::{ClockHash, Object};
+use crate::names::{BucketName, NodeId};
+use crate::ring::partition::PartitionId;
+use bytes::Bytes;
+use std::collections::{BTreeMap, VecDeque};
+
+/// One partition that a node is to read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SpanPart {
+    pub partition: PartitionId,
+    /// The node is a fallback for the named one: it returns all that it knows, from its hints as well.
+    pub hint_for: Option<NodeId>,
+    /// False: another replica sends the objects, and this one only their hashes.
+    pub with_objects: bool,
+}
+
+/// What a replica reports of one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum HeldCopy {
+    Object(Object),
+    Hash(ClockHash),
+}
+
+/// The first keys of a span.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct SpanItems {
+    /// In the order of the span.
+    pub items: Vec<(Bytes, HeldCopy)>,
+    /// Whether the span has more keys. Then there is at least one item.
+    pub more: bool,
+}
+
+impl SpanItems {
+    /// Bytes that it takes, roughly.
+    pub fn size_bytes(&self) -> usize {
+        let sizes = self.items.iter().map(|(key, copy)| match copy {
+            HeldCopy::Object(object) => key.len() + object.size_bytes(),
+            HeldCopy::Hash(_) => key.len() + size_of::<ClockHash>(),
+        });
+        sizes.sum()
+    }
+}
+
+impl<S: Storage + ?Sized> ReplicaStore<S> {
+    /// The first keys of a span in these partitions: at least one, if there is one, and otherwise within the limit.
+    pub fn read_span(
+        &self,
+        bucket: &BucketName,
+        parts: &[SpanPart],
+        span: &KeySpan,
+        limit: ReadLimit,
+    ) -> Result<SpanItems, StorageError> {
+        let mut cursors: VecDeque<SpanCursor> = VecDeque::new();
+        for part in parts {
+            let homes = self.hint_index.homes_in(part.partition);
+            let hints = homes.filter(|_| part.hint_for.is_some());
+            let roles = hints.map(|home| ReplicaRole::Hint(home.clone()));
+            cursors.extend(roles.chain([ReplicaRole::Home]).map(|role| SpanCursor {
+                head: role.head(part.partition, bucket),
+                with_objects: part.with_objects,
+                last: None,
+                turns: 0,
+            }));
+        }
+        // One key beyond the limit shows whether there are more.
+        let share = limit.items / cursors.len().max(1) + 1;
+        let mut window = SpanWindow::new(span.clone(), limit);
+        // The cursors take turns, so that the window narrows before any of them has read far.
+        while let Some(mut cursor) = cursors.pop_front() {
+            let mut rest = window.span.clone();
+            if let Some(last) = &cursor.last {
+                rest.skip_through(last);
+            }
+            if rest.is_empty() {
+                continue;
+            }
+            let turn = ReadLimit {
+                items: (share << cursor.turns.min(16)).min(limit.items + 1),
+                bytes: limit.bytes + 1,
+            };
+            let range = rest.storage_range(&cursor.head);
+            let found = self.storage.scan_from(range, span.order, turn)?;
+            let bytes = found.iter().map(|(_, record)| record.len()).sum();
+            let has_more = turn.is_reached(found.len(), bytes);
+            for (place, record) in found {
+                let key = place.slice(cursor.head.len()..);
+                cursor.last = Some(key.clone());
+                window.add(key, record, cursor.with_objects);
+            }
+            if has_more {
+                cursor.turns += 1;
+                cursors.push_back(cursor);
+            }
+        }
+        Ok(window.finish())
+    }
+}
+
+/// How far one range of the storage has been read.
+struct SpanCursor {
+    head: Bytes,
+    with_objects: bool,
+    last: Option<Bytes>,
+    /// Each turn reads twice as much as the one before: a collection has all its keys in one partition.
+    turns: u32,
+}
+
+/// The first keys among those seen so far.
+struct SpanWindow {
+    /// Ends before the first key that did not fit.
+    span: KeySpan,
+    limit: ReadLimit,
+    entries: BTreeMap<Bytes, WindowEntry>,
+    bytes: usize,
+    more: bool,
+}
+
+#[derive(Default)]
+struct WindowEntry {
+    /// The node's own copy and its hints.
+    records: Vec<Bytes>,
+    with_object: bool,
+}
+
+impl SpanWindow {
+    fn new(span: KeySpan, limit: ReadLimit) -> Self {
+        Self {
+            span,
+            limit,
+            entries: BTreeMap::new(),
+            bytes: 0,
+            more: false,
+        }
+    }
+
+    fn add(&mut self, key: Bytes, record: Bytes, with_object: bool) {
+        if !self.span.contains(&key) {
+            return;
+        }
+        self.bytes += record.len();
+        let entry = self.entries.entry(key).or_default();
+        entry.records.push(record);
+        entry.with_object = with_object;
+        while self.is_overfull()
+            && let Some((key, entry)) = self.pop_furthest()
+        {
+            self.bytes -= entry.records.iter().map(Bytes::len).sum::<usize>();
+            self.span.stop_before(&key);
+            self.more = true;
+        }
+    }
+
+    fn is_overfull(&self) -> bool {
+        let keys = self.entries.len();
+        keys > 1 && (keys > self.limit.items || self.bytes > self.limit.bytes)
+    }
+
+    fn pop_furthest(&mut self) -> Option<(Bytes, WindowEntry)> {
+        match self.span.order {
+            KeyOrder::Ascending => self.entries.pop_last(),
+            KeyOrder::Descending => self.entries.pop_first(),
+        }
+    }
+
+    fn finish(self) -> SpanItems {
+        let entries = self.span.order.arrange(self.entries.into_iter());
+        let items = entries.map(|(key, entry)| {
+            // A corrupt record counts as missing; the other replicas have it.
+            let records = entry.records.into_iter().flat_map(Record::decode);
+            let object = records.map(|record| record.object).reduce(|mut all, one| {
+                all.sync(one);
+                all
+            });
+            let object = object.unwrap_or_default();
+            if entry.with_object {
+                (key, HeldCopy::Object(object))
+            } else {
+                (key, HeldCopy::Hash(object.clock_hash()))
+            }
+        });
+        SpanItems {
+            items: items.collect(),
+            more: self.more,
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! `Kv.Scan`: passes the request for a page to a shard, and encodes the page.
+//!
+//! The core reads and resolves the keys, and bounds the page.
+//!
+//! Invariant: the token of a page names the last key that the page has dealt with, also if the page is cut short here.
+
+use crate::admission::deadline::Deadline;
+use crate::node::{Node, lookup};
+use crate::plugins::host::PluginHost;
+use crate::reason::Reason;
+use crate::status;
+use rejoin_core::coordinator::scan::{SCANS_SINCE, ScanRequest, ScannedKey, ScannedPage};
+use rejoin_core::names::Key;
+use rejoin_wire::key_value::{encode_resolved, encode_value};
+use rejoin_wire::proto::v1 as proto;
+use rejoin_wire::scan::{ScanDecodeError, decode_scan};
+use tonic::Status;
+
+/// The page that a client asks for.
+pub async fn page(
+    host: &PluginHost,
+    asked: proto::ScanRequest,
+    deadline: Deadline,
+) -> Result<proto::ScanResponse, Status> {
+    let node = &host.node;
+    let (request, tokens) = decode_scan(&asked).map_err(refusal)?;
+    let bucket = request.bucket.clone();
+    let page = read(node, request, deadline).await?;
+    let mut items = Vec::with_capacity(page.items.len());
+    for scanned in page.items {
+        if asked.keys_only {
+            items.push(proto::ScanItem {
+                key: scanned.key,
+                ..proto::ScanItem::default()
+            });
+            continue;
+        }
+        let key = Key::new(bucket.clone(), scanned.key.clone());
+        let key = key.map_err(|error| status::internal(error.to_string()))?;
+        items.push(encode_item(&key, scanned));
+    }
+    let next_page_token = page.resume_after.map(|key| tokens.encode(&key));
+    Ok(proto::ScanResponse {
+        items,
+        next_page_token: next_page_token.unwrap_or_default(),
+        ring_hash: node.snapshot().placement.hash(),
+    })
+}
+
+async fn read(
+    node: &Node,
+    request: ScanRequest,
+    deadline: Deadline,
+) -> Result<ScannedPage, Status> {
+    let able = node.snapshot().require("scanning", SCANS_SINCE);
+    able.map_err(status::of_too_early)?;
+    let page = node.shards.scan(request, deadline.left_ms()).await;
+    Ok(*page.map_err(|error| lookup::of_get(node, error))?)
+}
+
+fn encode_item(key: &Key, scanned: ScannedKey) -> proto::ScanItem {
+    let versions = scanned.shown.versions.into_iter();
+    proto::ScanItem {
+        key: scanned.key,
+        values: versions.map(encode_value).collect(),
+        context: scanned.object.context().encode(key),
+        resolved: Some(encode_resolved(scanned.shown.resolved)),
+        is_view: false,
+    }
+}
+
+fn refusal(error: ScanDecodeError) -> Status {
+    let reason = match error {
+        ScanDecodeError::Page(error) => return status::of_page(error),
+        ScanDecodeError::Name(_) => Reason::BadName,
+        ScanDecodeError::Number(_) => Reason::BadQuorum,
+        ScanDecodeError::Bound { .. } | ScanDecodeError::Reversed => Reason::BadPrefix,
+        ScanDecodeError::Token => Reason::BadPageToken,
+    };
+    status::invalid(reason, error)
+}
