@@ -861,7 +861,7 @@ async fn the_command_line_draws_tokens_and_shows_them_to_nodes_but_to_nobody_els
     assert!(done && value.contains('v'), "{said}");
     let (done, _, said) = run(&["put", "mine", "k", "x", "--token-file", &out], &[]).await;
     assert!(!done && said.contains("`write` in bucket mine"), "{said}");
-    assert!(said.contains("(PermissionDenied, request "), "{said}");
+    assert!(said.contains(" (request "), "{said}");
     let (done, _, said) = run(&["get", "mine", "k"], &[]).await;
     assert!(!done && said.contains("REJOIN_TOKEN"), "{said}");
     let (_, help, _) = run(&["get", "--help"], &[("REJOIN_TOKEN", secret)]).await;

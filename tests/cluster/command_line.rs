@@ -19,6 +19,7 @@ pub mod exit {
     pub const UNKNOWN_OUTCOME: i32 = 5;
     pub const UNAVAILABLE: i32 = 6;
     pub const REFUSED: i32 = 7;
+    pub const SKIPPED: i32 = 8;
 }
 
 /// `rejoin` against one node.
@@ -27,7 +28,7 @@ pub struct Shell {
 }
 
 impl Shell {
-    async fn run(&self, arguments: &[&str], input: &str) -> Output {
+    pub async fn run(&self, arguments: &[&str], input: &str) -> Output {
         let mut child = Command::new(rejoin_binary())
             .args(arguments)
             .args(["--server", &self.url])
@@ -422,7 +423,8 @@ async fn the_demonstration_ends_well_and_shows_the_merged_cart() {
         told.contains(r#"came out  {"items":{"bread":2,"eggs":12,"milk":1}}"#),
         "{told}"
     );
-    assert!(told.contains("All steps went as told."), "{told}");
+    assert!(told.contains("n2  get post-1  ->  7"), "{told}");
+    assert!(told.contains("Demo finished."), "{told}");
 }
 
 /// `rejoin dev` in a process group of its own, as a terminal would start it.

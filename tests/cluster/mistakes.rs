@@ -88,7 +88,7 @@ fn without_digests(text: &str) -> String {
             continue;
         }
         match digits.len() {
-            64 => shown.push_str("DIGEST"),
+            12 | 64 => shown.push_str("DIGEST"),
             _ => shown.push_str(&digits),
         }
         digits.clear();

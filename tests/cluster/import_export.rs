@@ -1,0 +1,251 @@
+//! `rejoin export` and `rejoin import`: equal reads afterwards, files as people save them, and repetitions that add nothing.
+
+use super::command_line::{Shell, exit};
+use super::data_commands::{shell_with, stderr, stdout, words};
+use super::harness::{Node, putting, texts, until};
+use super::shared;
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use rejoin_testkit::suite;
+use rejoin_wire::proto::v1 as proto;
+use serde_json::Value;
+use std::io::Write as _;
+use std::process::{Output, Stdio};
+use tokio::io::AsyncWriteExt as _;
+
+/// Imports a file with this content.
+async fn import(shell: &Shell, arguments: &str, content: impl AsRef<[u8]>) -> Output {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), content).unwrap();
+    let line = format!("import {arguments} {}", file.path().display());
+    shell.run(&words(&line), "").await
+}
+
+/// The summary of an import that succeeds.
+async fn imported(shell: &Shell, arguments: &str, content: impl AsRef<[u8]>) -> String {
+    let output = import(shell, arguments, content).await;
+    assert!(output.status.success(), "{output:?}");
+    stdout(&output).trim_end().to_owned()
+}
+
+/// All that a reader sees of a key, except for the times of writing.
+async fn read(node: &Node, bucket: &str, key: &Bytes) -> Vec<proto::Value> {
+    let request = proto::GetRequest {
+        bucket: bucket.to_owned(),
+        key: key.clone(),
+        r: Some(3),
+        ..proto::GetRequest::default()
+    };
+    let mut values = node.try_get(request).await.unwrap().values;
+    values.iter_mut().for_each(|value| value.written_at_ms = 0);
+    values.sort_by(|one, other| one.value.cmp(&other.value));
+    values
+}
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(bytes).unwrap();
+    encoder.finish().unwrap()
+}
+
+#[tokio::test]
+async fn export_imports_to_equal_reads_and_a_repetition_changes_nothing() {
+    let harness = shared::cluster().await;
+    shell_with(&harness, "source").await;
+    let shell = shell_with(&harness, "target --ttl 1h").await;
+    let node = harness.node(0).await;
+    let puts = [
+        putting("source", "empty", ""),
+        putting("source", "siblings", "apple"),
+        putting("source", "siblings", "pear"),
+        putting("source", "text \\x41\n", "\u{feff}007\r\n\u{202e}🛒 "),
+        proto::PutRequest {
+            content_type: "application/json".to_owned(),
+            metadata: [("by".to_owned(), "änna".to_owned())].into(),
+            ttl_ms: Some(86_400_000),
+            ..putting(
+                "source",
+                "json",
+                "{ \"z\": 1.10,\n\"a\": 12345678901234567890123 }",
+            )
+        },
+        proto::PutRequest {
+            key: Bytes::from_static(b"\xff\0"),
+            value: (0..=255).collect(),
+            ..putting("source", "", "")
+        },
+    ];
+    for put in &puts {
+        node.try_put(put.clone()).await.unwrap();
+    }
+    let gone = node.put("source", "deleted", "gone").await;
+    node.delete("source", "deleted", &gone.context).await;
+
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("all.jsonl.gz").display().to_string();
+    let export = ["export", "source", "--out", &file];
+    assert_eq!(shell.line(&export).await["exported"], 5);
+    let compressed = std::fs::read(&file).unwrap();
+    assert!(compressed.starts_with(b"\x1f\x8b"));
+    let error = shell.error(exit::OTHER, &export).await;
+    assert!(error.contains("already exists"), "{error}");
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+
+    // As after an import that was interrupted between two siblings.
+    imported(
+        &shell,
+        "target",
+        r#"{"key":"siblings","value":"pear","ttl_ms":0}"#,
+    )
+    .await;
+    for summary in [
+        "imported 5 records into target",
+        "imported 0 records into target, 5 already there",
+    ] {
+        assert_eq!(imported(&shell, "target", &compressed).await, summary);
+        for put in &puts {
+            let expected = read(&node, "source", &put.key).await;
+            assert_eq!(read(&node, "target", &put.key).await, expected);
+        }
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn typed_bucket_exports_state_and_view_and_no_import_counts_twice() {
+    let harness = shared::cluster().await;
+    shell_with(&harness, "plain").await;
+    shell_with(&harness, "source --type counter").await;
+    let shell = shell_with(&harness, "target --type counter").await;
+    let increment = async |bucket, key, by: i32| {
+        let line = format!(r#"apply {bucket} {key} {{"increment":{by}}}"#);
+        shell.text(&words(&line)).await
+    };
+    increment("source", "a", 5).await;
+    increment("source", "b", -2).await;
+    let export = shell.text(&words("export source")).await;
+    let first: Value = serde_json::from_str(export.lines().next().unwrap()).unwrap();
+    assert_eq!(first["view"], 5, "{export}");
+
+    imported(&shell, "target", &export).await;
+    assert_eq!(increment("target", "a", 1).await, "6\n");
+    imported(&shell, "target", &export).await;
+    let counts = shell.text(&words("scan target --values")).await;
+    assert_eq!(counts, "a\t6\nb\t-2\n");
+
+    let refused = import(&shell, "plain", &export).await;
+    assert_eq!(refused.status.code(), Some(exit::SKIPPED));
+    assert!(stderr(&refused).contains("--type counter"), "{refused:?}");
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn plain_records_are_stored_unchanged_however_their_file_was_saved() {
+    let harness = shared::cluster().await;
+    let shell = shell_with(&harness, "users").await;
+    // The carts put a surrogate pair at every even offset of a long range.
+    let carts = format!(r#"{{"id":"007","a":"{0}x{0}"}}"#, "🛒".repeat(3000));
+    let records = [
+        r#"{"id": 12345678901234567890123, "price": 1.10, "name": "Zo\u00eb"}"#,
+        &carts,
+    ];
+    let clean = records.join("\n") + "\n";
+    imported(&shell, "users --key-field id", &clean).await;
+    for (key, record) in ["12345678901234567890123", "007"].iter().zip(records) {
+        assert_eq!(shell.text(&["get", "users", key]).await, record);
+    }
+
+    let marked = format!("\u{feff}{}", clean.replace('\n', "\r\n"));
+    let utf16 =
+        |text: &str, bytes: fn(u16) -> [u8; 2]| Vec::from_iter(text.encode_utf16().flat_map(bytes));
+    let variants = [
+        marked.clone().into_bytes(),
+        records.join("\r").into_bytes(),
+        format!("\n \t\n{}\n\n\u{feff}{}", records[0], records[1]).into_bytes(),
+        utf16(&marked, u16::to_le_bytes),
+        utf16(&marked, u16::to_be_bytes),
+        utf16(&clean, u16::to_le_bytes),
+        [
+            gzip(&marked.as_bytes()[..20]),
+            gzip(&marked.as_bytes()[20..]),
+        ]
+        .concat(),
+    ];
+    for (index, variant) in variants.iter().enumerate() {
+        let summary = imported(&shell, "users --key-field id", variant).await;
+        assert!(summary.ends_with(", 2 already there"), "{index}: {summary}");
+    }
+    let compressed = gzip(clean.as_bytes());
+    let cut = &compressed[..compressed.len() - 12];
+    let output = import(&shell, "users --key-field id", cut).await;
+    assert_eq!(output.status.code(), Some(exit::OTHER), "{output:?}");
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn bad_lines_are_reported_by_number_and_stored_values_are_replaced_only_on_request() {
+    let harness = shared::cluster().await;
+    let shell = shell_with(&harness, "notes --value-bytes-max 64B").await;
+    let large = format!(r#"{{"key":"large","value":"{}"}}"#, "x".repeat(65));
+    let lines: [&[u8]; 11] = [
+        br#"{"key":"a","value":{"n": 1.0}}"#,
+        b"",
+        br#"{"key":"b","value":"#,
+        b"{\"key\":\"c\",\"value\":\"caf\xe9\"}",
+        br#"{"key":"d","value":"1","colour":"red"}"#,
+        br#"{"key":"e","value":"1","value":"2"}"#,
+        large.as_bytes(),
+        br#"{"key":"","value":"1"}"#,
+        br#"{"key":"a","value":"second"}"#,
+        br#"{"key":"f","value":"old","expires_at_ms":1000}"#,
+        br#"{"key":"g","value":"last"}"#,
+    ];
+    let output = import(&shell, "notes", lines.join(&b"\r\n"[..])).await;
+    assert_eq!(output.status.code(), Some(exit::SKIPPED), "{output:?}");
+    let summary = "imported 2 records into notes, 1 expired, 7 skipped\n";
+    assert_eq!(stdout(&output), summary);
+    let errors = stderr(&output);
+    let reported = errors.lines().filter(|line| !line.contains("imported"));
+    let reported = reported.filter_map(|line| Some(line.strip_prefix("line ")?.split_once(':')?.0));
+    let numbers = ["3", "4", "5", "6", "7", "8", "9"];
+    assert_eq!(Vec::from_iter(reported), numbers, "{errors}");
+    let stored = shell.text(&words("scan notes --values")).await;
+    assert_eq!(stored, "a\t{\"n\": 1.0}\ng\tlast\n");
+
+    let node = harness.node(0).await;
+    let changed = "{\"key\":\"g\",\"value\":\"newer\"}\n{\"key\":\"g\",\"value\":\"newest\"}";
+    for (action, expected) in [("keep", "last"), ("replace", "newest")] {
+        imported(&shell, &format!("notes --if-exists {action}"), changed).await;
+        assert_eq!(texts(&node.get("notes", "g").await), [expected]);
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn killed_import_is_completed_by_the_next_one() {
+    let harness = shared::cluster().await;
+    let shell = shell_with(&harness, "many --ack buffered").await;
+    let line = |n| format!("{{\"key\":\"{n:07}\",\"value\":\"{n}\",\"expires_at_ms\":null}}\n");
+    // The long suite's export has several pages.
+    let lines = Vec::from_iter((0..suite::size(2500_u32)).map(line));
+
+    // On a busy machine a primary can seem to be down, and two nodes could then both store a key.
+    let mut command = harness.command(0, "import many --require-first-primary");
+    let mut first = command.stdin(Stdio::piped()).spawn().unwrap();
+    let mut input = first.stdin.take().unwrap();
+    let half = lines[..lines.len() / 2].concat();
+    input.write_all(half.as_bytes()).await.unwrap();
+    let node = harness.node(0).await;
+    until("the import is under way", async || {
+        !node.get("many", "0000010").await.values.is_empty()
+    })
+    .await;
+    first.kill().await.unwrap();
+
+    let all = lines.concat();
+    let summary = imported(&shell, "many --require-first-primary", &all).await;
+    assert!(summary.contains("already there"), "{summary}");
+    assert!(shell.text(&words("export many")).await == all);
+    harness.end().await;
+}
