@@ -8,7 +8,9 @@ use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::replica_slot::Standing;
-use rejoin_core::coordinator::request::{PutError, PutReply, PutRequest, Resolved, Ttl};
+use rejoin_core::coordinator::request::{
+    PutError, PutReply, PutRequest, Resolved, Ttl, WriteTerms,
+};
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::machine::message::{Message, ReplicaFailure};
@@ -204,8 +206,11 @@ pub fn messages() -> Vec<Message> {
         dw: Some(1),
         ack: Some(Ack::Durable),
         ttl: Ttl::of(Some(1_000)).expect("in bounds"),
+        terms: WriteTerms::default(),
     };
     let reply = PutReply {
+        view: None,
+        is_replayed: false,
         dot: replaced().dot,
         context: context(),
         siblings: 1,

@@ -9,7 +9,7 @@ use rejoin_core::bucket::{BucketTable, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{GetRequest, PutRequest, Ttl};
+use rejoin_core::coordinator::request::{GetRequest, PutRequest, Ttl, WriteTerms};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -116,6 +116,7 @@ impl Shard {
             dw: None,
             ack: None,
             ttl: Ttl::default(),
+            terms: WriteTerms::default(),
         };
         self.step(Event::Put {
             client: ClientId(client),

@@ -72,7 +72,6 @@ fn put(body: &[u8]) {
     let Some(request) = decoded::<proto::PutRequest>(body) else {
         return;
     };
-    let _ = key_value::decode_condition(request.condition);
     if let Ok(request) = key_value::decode_put(request) {
         assert!(
             request

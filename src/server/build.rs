@@ -32,9 +32,10 @@ const STANDARD_METHODS: [(&str, &str); 4] = [
 ];
 
 /// Requests whose scope is more than their fields `bucket` and `plugin`; `request_scope.rs` implements it for them.
-const SCOPES_BY_HAND: [&str; 8] = [
+const SCOPES_BY_HAND: [&str; 9] = [
     "ChangeRequest",
     "CreateBucketRequest",
+    "DeleteRequest",
     "InboxResolveRequest",
     "PutRequest",
     "ReadPluginRequest",

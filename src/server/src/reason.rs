@@ -97,14 +97,15 @@ reasons! {
         Node = "NODE", [Internal], [NotStored, Unknown], "An internal failure of the node.", "Read its log, and report the bug.";
     }
     "Keys and values" {
-        ConditionFailed = "CONDITION_FAILED", [FailedPrecondition], [NotStored], "The condition of a put does not hold. The metadata has `live` and `dots`.", "Get the key, and decide again.";
+        ConditionFailed = "CONDITION_FAILED", [FailedPrecondition], [NotStored], "The condition of a put or delete does not hold. The metadata has `live` and `dots`.", "Get the key, and decide again.";
         RefusedByValidator = "REFUSED_BY_VALIDATOR", [FailedPrecondition], [NotStored], "The bucket's validator refused the value.", "Fix the value; the message has the validator's code.";
         ValidatorFailed = "VALIDATOR_FAILED", [FailedPrecondition], [NotStored], "The validator could not be run.", "See [failed plugin calls](#failed-plugin-calls).";
         OperationRefused = "OPERATION_REFUSED", [InvalidArgument], [NotStored], "The bucket's type refused the operation.", "Fix the operation; the message has the plugin's code and text.";
         BucketNotTyped = "BUCKET_NOT_TYPED", [FailedPrecondition], [NotStored], "An operation was sent to a bucket that has no type.", "Use a put, or a bucket created with `--type`.";
         InvalidState = "INVALID_STATE", [InvalidArgument], [NotStored], "The value of a put is not a state of the bucket's type.", "Apply an operation, or put a state that a raw get returned.";
         RequestIdReused = "REQUEST_ID_REUSED", [InvalidArgument], [NotStored], "The request id was already used for a different write to this key.", "Use a new id for each write, and repeat it only in retries.";
-        KeyFull = "KEY_FULL", [ResourceExhausted], [NotStored], "The key of an exact bucket has reached its limit of operations.", "Continue under another key.";
+        TypeFailed = "TYPE_FAILED", [FailedPrecondition], [NotStored], "The plugin of the bucket's type failed on this input, or is paused.", "See [failed plugin calls](#failed-plugin-calls).";
+        KeyFull = "KEY_FULL", [ResourceExhausted], [NotStored], "The operation would make the key's state too large. In an exact bucket every operation adds to it.", "Continue under another key.";
         ObjectTooLarge = "OBJECT_TOO_LARGE", [ResourceExhausted], [NotStored], "The key's siblings would exceed their limit, 48 MiB in total.", "Get the key, and put one value with its context.";
         BadName = "BAD_NAME", [InvalidArgument], [NotStored], "A bucket name, node name or key is empty, too long or malformed.", "Fix the name.";
         BadValue = "BAD_VALUE", [InvalidArgument], [NotStored], "The value, its content type or its metadata exceeds a limit.", "Send less.";
@@ -113,7 +114,8 @@ reasons! {
         BadAck = "BAD_ACK", [InvalidArgument], [NotStored], "`ack` has an unknown value.", "Use durable or buffered.";
         NotDurable = "NOT_DURABLE", [InvalidArgument], [NotStored], "The node keeps its data in memory only, or does not run on Linux.", "Ask for buffered, without `dw`.";
         BadTtl = "BAD_TTL", [InvalidArgument], [NotStored], "The time to live is over ten years.", "Shorten it, or use 0 for no expiry.";
-        BadCondition = "BAD_CONDITION", [InvalidArgument], [NotStored], "The condition has an unknown value.", "Use if-absent or if-context.";
+        BadCondition = "BAD_CONDITION", [InvalidArgument], [NotStored], "The condition has an unknown value, or a delete has if-absent.", "Use if-absent, if-context or if-present.";
+        BadRequestId = "BAD_REQUEST_ID", [InvalidArgument], [NotStored], "The request id has more than 128 bytes.", "Shorten it.";
         BadPrefix = "BAD_PREFIX", [InvalidArgument], [NotStored], "The prefix of a listing is longer than a key can be.", "Shorten it.";
         BadPageSize = "BAD_PAGE_SIZE", [InvalidArgument], [NotStored], "The page size is out of range.", "Use 1 to 1,000.";
         BadPageToken = "BAD_PAGE_TOKEN", [InvalidArgument], [NotStored], "The page token is damaged, or belongs to another listing.", "Start again without a token.";

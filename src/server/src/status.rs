@@ -6,7 +6,7 @@
 //! Invariant: a status without `outcome: unknown` means that nothing was stored.
 
 use crate::reason::{Outcome, Reason};
-use rejoin_core::coordinator::request::{GetError, PutError, UnknownCause};
+use rejoin_core::coordinator::request::{GetError, PutError, Rejection, UnknownCause};
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::escape::escape;
 use rejoin_core::limits::transport::{REQUESTS_PER_CONNECTION_MAX, STATUS_MESSAGE_BYTES_MAX};
@@ -81,7 +81,10 @@ pub fn of_request(error: RequestDecodeError) -> Status {
         RequestDecodeError::Number(PropertiesDecodeError::Choice { .. }) => Reason::BadAck,
         RequestDecodeError::Number(_) => Reason::BadQuorum,
         RequestDecodeError::Ttl(_) => Reason::BadTtl,
-        RequestDecodeError::Condition { .. } => Reason::BadCondition,
+        RequestDecodeError::Condition { .. } | RequestDecodeError::DeleteIfAbsent => {
+            Reason::BadCondition
+        }
+        RequestDecodeError::RequestId { .. } => Reason::BadRequestId,
     };
     invalid(reason, error)
 }
@@ -101,15 +104,6 @@ pub fn of_properties(error: PropertiesDecodeError) -> Status {
 }
 
 pub fn of_get(error: GetError) -> Status {
-    of_read(error, None)
-}
-
-/// The get before a conditional put failed, so nothing was put.
-pub fn of_condition(error: GetError) -> Status {
-    of_read(error, Some(Outcome::NotStored))
-}
-
-fn of_read(error: GetError, outcome: Option<Outcome>) -> Status {
     let (code, reason) = match &error {
         GetError::NoSuchBucket(_) => (Code::NotFound, Reason::NoSuchBucket),
         GetError::Quorum(_) => (Code::InvalidArgument, Reason::BadQuorum),
@@ -121,7 +115,7 @@ fn of_read(error: GetError, outcome: Option<Outcome>) -> Status {
         GetError::Overloaded { .. } => (Code::ResourceExhausted, Reason::Overloaded),
         GetError::Stopping => (Code::Unavailable, Reason::Stopping),
     };
-    new(code, reason, outcome, error)
+    new(code, reason, None, error)
 }
 
 /// A failed restore; some owners may have stored the record.
@@ -157,6 +151,17 @@ pub fn of_put(error: PutError) -> Status {
             Reason::RefusedByValidator,
             Outcome::NotStored,
         ),
+        PutError::Condition(failure) => {
+            let found = [
+                ("live", failure.live.to_string()),
+                ("dots", failure.dots.clone()),
+            ];
+            return condition_failed(failure, found);
+        }
+        PutError::Rejected { kind, .. } => {
+            let (code, reason) = of_rejection(*kind);
+            (code, reason, Outcome::NotStored)
+        }
         PutError::Unvalidated(_) => (
             Code::FailedPrecondition,
             Reason::ValidatorFailed,
@@ -183,6 +188,22 @@ pub fn of_put(error: PutError) -> Status {
         }
     };
     new(code, reason, Some(outcome), error)
+}
+
+fn of_rejection(kind: Rejection) -> (Code, Reason) {
+    match kind {
+        Rejection::OperationRefused => (Code::InvalidArgument, Reason::OperationRefused),
+        Rejection::BucketNotTyped => (Code::FailedPrecondition, Reason::BucketNotTyped),
+        Rejection::InvalidState => (Code::InvalidArgument, Reason::InvalidState),
+        Rejection::RequestIdReused => (Code::InvalidArgument, Reason::RequestIdReused),
+        Rejection::KeyFull => (Code::ResourceExhausted, Reason::KeyFull),
+        Rejection::TypeFailed => (Code::FailedPrecondition, Reason::TypeFailed),
+        Rejection::TypeUnavailable => (Code::Unavailable, Reason::NotStored),
+        Rejection::FirstPrimaryUnreachable => (Code::Unavailable, Reason::FirstPrimaryUnreachable),
+        Rejection::TooFewReplicas => (Code::Unavailable, Reason::TooFewReplicas),
+        Rejection::TooFewPrimaries => (Code::Unavailable, Reason::TooFewPrimaries),
+        Rejection::ReadDeadline => (Code::DeadlineExceeded, Reason::Deadline),
+    }
 }
 
 /// DEADLINE_EXCEEDED only when a deadline passed: a shortage ends the same way however much time a client allows.
@@ -240,7 +261,7 @@ pub fn too_many(reason: Reason, error: impl ToString) -> Status {
     )
 }
 
-/// The condition of a put does not hold; `found` is machine-readable detail beside the outcome.
+/// The condition of a write does not hold; `found` is machine-readable detail beside the outcome.
 pub fn condition_failed<const FACTS: usize>(
     error: impl ToString,
     found: [(&str, String); FACTS],

@@ -7,11 +7,13 @@ use rejoin_core::causality::ancestry::common_ancestor;
 use rejoin_core::causality::context::{Context, ContextError};
 use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::version::{Content, Version, VersionError};
+use rejoin_core::coordinator::condition::WriteCondition;
 use rejoin_core::coordinator::request::{
-    GetReply, GetRequest, PutReply, PutRequest, Resolved, Ttl, TtlError,
+    GetReply, GetRequest, PutReply, PutRequest, Resolved, Ttl, TtlError, WriteTerms,
 };
 use rejoin_core::coordinator::warning::Warning;
 use rejoin_core::limits::VALUE_BYTES_MAX;
+use rejoin_core::limits::writes::REQUEST_ID_BYTES_MAX;
 use rejoin_core::names::{BucketName, Key, NameError};
 use rejoin_core::owned_bytes::OwnedBytes;
 
@@ -29,18 +31,13 @@ pub enum RequestDecodeError {
     #[error(transparent)]
     Ttl(#[from] TtlError),
     #[error(
-        "condition is {found}, which this release does not know; give 1 (if absent), 2 (if context), or none"
+        "condition is {found}, which this release does not know; give 1 (if absent), 2 (if context), 3 (if present), or none"
     )]
     Condition { found: i32 },
-}
-
-/// What has to be so before a put is made.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Condition {
-    /// No live value stands under the key.
-    IfAbsent,
-    /// Nothing stands under the key that the context does not cover.
-    IfContext,
+    #[error("a delete cannot require that its key is absent; use if-context or if-present")]
+    DeleteIfAbsent,
+    #[error("the request id has {found} bytes, the limit is {REQUEST_ID_BYTES_MAX}")]
+    RequestId { found: usize },
 }
 
 type Decoded<T> = Result<T, RequestDecodeError>;
@@ -79,20 +76,67 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
         dw: number("dw", request.dw)?,
         ack,
         ttl: Ttl::of(request.ttl_ms)?,
+        terms: WriteTerms {
+            is_operation: false,
+            condition: decode_condition(request.condition)?,
+            request_id: decode_request_id(&request.request_id)?,
+            require_first_primary: request.require_first_primary,
+        },
     })
 }
 
-/// None: whatever stands there. What a later release may mean by another number is not guessed.
-pub fn decode_condition(condition: i32) -> Decoded<Option<Condition>> {
+/// An operation travels through the core as a put whose value is the operation.
+pub fn decode_apply(request: proto::ApplyRequest) -> Decoded<PutRequest> {
+    let mut put = decode_put(proto::PutRequest {
+        bucket: request.bucket,
+        key: request.key,
+        value: request.operation,
+        request_id: request.request_id,
+        w: request.w,
+        pw: request.pw,
+        dw: request.dw,
+        ack: request.ack,
+        ttl_ms: request.ttl_ms,
+        require_first_primary: request.require_first_primary,
+        ..proto::PutRequest::default()
+    })?;
+    put.terms.is_operation = true;
+    Ok(put)
+}
+
+/// None: the write is unconditional. What a later release may mean by another number is not guessed.
+pub(crate) fn decode_condition(condition: i32) -> Decoded<Option<WriteCondition>> {
     match proto::Condition::try_from(condition) {
         Ok(proto::Condition::Unspecified) => Ok(None),
-        Ok(proto::Condition::IfAbsent) => Ok(Some(Condition::IfAbsent)),
-        Ok(proto::Condition::IfContext) => Ok(Some(Condition::IfContext)),
+        Ok(proto::Condition::IfAbsent) => Ok(Some(WriteCondition::IfAbsent)),
+        Ok(proto::Condition::IfContext) => Ok(Some(WriteCondition::IfContext)),
+        Ok(proto::Condition::IfPresent) => Ok(Some(WriteCondition::IfPresent)),
         Err(_) => Err(RequestDecodeError::Condition { found: condition }),
     }
 }
 
+pub(crate) fn encode_condition(condition: Option<WriteCondition>) -> proto::Condition {
+    match condition {
+        None => proto::Condition::Unspecified,
+        Some(WriteCondition::IfAbsent) => proto::Condition::IfAbsent,
+        Some(WriteCondition::IfContext) => proto::Condition::IfContext,
+        Some(WriteCondition::IfPresent) => proto::Condition::IfPresent,
+    }
+}
+
+/// A copy, so that it does not keep the buffer that it came in.
+pub(crate) fn decode_request_id(id: &[u8]) -> Decoded<Bytes> {
+    if id.len() > REQUEST_ID_BYTES_MAX {
+        return Err(RequestDecodeError::RequestId { found: id.len() });
+    }
+    Ok(Bytes::copy_from_slice(id))
+}
+
 pub fn decode_delete(request: proto::DeleteRequest) -> Decoded<PutRequest> {
+    let condition = decode_condition(request.condition)?;
+    if condition == Some(WriteCondition::IfAbsent) {
+        return Err(RequestDecodeError::DeleteIfAbsent);
+    }
     let ack = decode_ack(request.ack)?;
     let key = decode_key(&request.bucket, request.key)?;
     Ok(PutRequest {
@@ -104,6 +148,11 @@ pub fn decode_delete(request: proto::DeleteRequest) -> Decoded<PutRequest> {
         dw: number("dw", request.dw)?,
         ack,
         ttl: Ttl::default(),
+        terms: WriteTerms {
+            condition,
+            require_first_primary: request.require_first_primary,
+            ..WriteTerms::default()
+        },
     })
 }
 
@@ -149,13 +198,38 @@ pub fn encode_put(key: &Key, reply: PutReply) -> proto::PutResponse {
         durable_answered: reply.durable_answered as u32,
         coordinator: reply.coordinator.as_str().to_owned(),
         dot: reply.dot.to_string(),
+        replayed: reply.is_replayed,
         ring_hash: 0,
         warnings: reply.warnings.iter().map(Warning::to_string).collect(),
     }
 }
 
+/// The reply to an operation on `key`.
+pub fn encode_apply(key: &Key, mut reply: PutReply) -> proto::ApplyResponse {
+    let view = reply.view.take().map(encode_value);
+    if view.is_none() {
+        reply.context.note_no_value();
+    }
+    let put = encode_put(key, reply);
+    proto::ApplyResponse {
+        view,
+        context: put.context,
+        replayed: put.replayed,
+        replicas_answered: put.replicas_answered,
+        primaries_answered: put.primaries_answered,
+        durable_answered: put.durable_answered,
+        coordinator: put.coordinator,
+        dot: put.dot,
+        warnings: put.warnings,
+        ring_hash: 0,
+    }
+}
+
 /// The reply to a delete of `key`.
-pub fn encode_delete(key: &Key, reply: PutReply) -> proto::DeleteResponse {
+pub fn encode_delete(key: &Key, mut reply: PutReply) -> proto::DeleteResponse {
+    if reply.siblings == 0 {
+        reply.context.note_no_value();
+    }
     let put = encode_put(key, reply);
     proto::DeleteResponse {
         context: put.context,

@@ -3,6 +3,7 @@
 //! Objects, versions and contexts travel in the core's canonical bytes.
 
 use crate::fingerprints::{RepairDecodeError, encode_fingerprints};
+use crate::key_value::{RequestDecodeError, decode_condition, decode_request_id, encode_condition};
 use crate::objects::{decode_object, decode_replaced, decode_version};
 use crate::proto::peer as proto;
 use crate::scan_query::{self, decode_standing, encode_standing};
@@ -13,12 +14,13 @@ use rejoin_core::bucket::Ack;
 use rejoin_core::causality::context::{Context, ContextError};
 use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::{ClockHash, Object};
-use rejoin_core::causality::version::Version;
+use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::codec::{DecodeError, Reader, Writer};
-use rejoin_core::coordinator::request::{PutReply, PutRequest, Ttl, TtlError};
+use rejoin_core::coordinator::request::{PutReply, PutRequest, Ttl, TtlError, WriteTerms};
 use rejoin_core::limits::versions::RETAINED_MERGES_READ_MAX;
 use rejoin_core::machine::message::{Message, ReplicaFailure};
 use rejoin_core::names::{BucketName, Key, NameError, NodeId, RequestId};
+use rejoin_core::owned_bytes::OwnedBytes;
 use rejoin_core::replica::key_range::Listed;
 use rejoin_core::replica::record::MergeLogEntry;
 
@@ -35,6 +37,8 @@ pub enum PeerDecodeError {
     Bytes(#[from] DecodeError),
     #[error("a put in a message was refused: {0}")]
     Ttl(#[from] TtlError),
+    #[error("a write in a message was refused: {0}")]
+    Terms(#[from] RequestDecodeError),
     #[error("a listing in a message was refused: {0}")]
     Stretch(#[from] keys::KeyRangeDecodeError),
     #[error("a comparison {0}")]
@@ -323,6 +327,10 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         timeout_ms,
         ttl_ms: request.ttl.as_ms(),
         is_fallback: false,
+        is_operation: request.terms.is_operation,
+        condition: encode_condition(request.terms.condition).into(),
+        request_id: request.terms.request_id.clone(),
+        require_first_primary: request.terms.require_first_primary,
     }
 }
 
@@ -342,6 +350,12 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
             _ => None,
         },
         ttl: Ttl::of(forward.ttl_ms)?,
+        terms: WriteTerms {
+            is_operation: forward.is_operation,
+            condition: decode_condition(forward.condition)?,
+            request_id: decode_request_id(&forward.request_id)?,
+            require_first_primary: forward.require_first_primary,
+        },
     };
     Ok(Message::Forward {
         request_id,
@@ -369,8 +383,34 @@ fn encode_stored(reply: &PutReply) -> proto::Stored {
             .as_ref()
             .map(encode_version)
             .unwrap_or_default(),
+        view: reply.view.as_ref().map(encode_view).unwrap_or_default(),
+        view_value: reply
+            .view
+            .as_ref()
+            .and_then(Version::bytes)
+            .cloned()
+            .unwrap_or_default(),
+        is_replayed: reply.is_replayed,
         warnings: reply.warnings.iter().map(warning::encode).collect(),
     }
+}
+
+/// Without its value, which may exceed the limit of a stored one.
+fn encode_view(view: &Version) -> Bytes {
+    encode_version(&Version {
+        content: Content::Value(Bytes::new()),
+        ..view.clone()
+    })
+}
+
+fn decode_view(view: Bytes, value: Bytes) -> Decoded<Option<Version>> {
+    if view.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(Version {
+        content: Content::Value(OwnedBytes::from(value).into()),
+        ..decode_version(view)?
+    }))
 }
 
 /// A context between nodes is the clock alone: the coordinator's name stands beside it.
@@ -426,6 +466,8 @@ fn decode_stored(stored: proto::Stored) -> Decoded<PutReply> {
             true => None,
             false => Some(decode_version(stored.merged)?),
         },
+        view: decode_view(stored.view, stored.view_value)?,
+        is_replayed: stored.is_replayed,
         resolved: resolved::decode(stored.resolved.unwrap_or_default())?,
         replicas_answered: stored.replicas_answered as usize,
         primaries_answered: stored.primaries_answered as usize,

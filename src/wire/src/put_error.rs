@@ -4,7 +4,9 @@
 
 use crate::proto::peer as proto;
 use proto::error::Kind;
-use rejoin_core::coordinator::request::{PutError, UnknownCause};
+use proto::rejected::Kind as RejectedKind;
+use rejoin_core::coordinator::condition::ConditionFailure;
+use rejoin_core::coordinator::request::{PutError, Rejection, UnknownCause};
 use rejoin_core::names::{BucketName, NameError};
 
 /// Why a put that was passed on was not acknowledged, as it travels.
@@ -13,6 +15,15 @@ pub fn encode(error: &PutError) -> proto::Error {
         PutError::NoSuchBucket(name) => Kind::NoSuchBucket(name.as_str().to_owned()),
         PutError::Refused { code, message } => Kind::Refused(proto::Refused {
             code: code.clone(),
+            message: message.clone(),
+        }),
+        PutError::Condition(failure) => Kind::ConditionFailed(proto::ConditionFailed {
+            message: failure.message.clone(),
+            live: failure.live as u64,
+            dots: failure.dots.clone(),
+        }),
+        PutError::Rejected { kind, message } => Kind::Rejected(proto::Rejected {
+            kind: encode_rejection(*kind).into(),
             message: message.clone(),
         }),
         PutError::Unvalidated(message) => Kind::Unvalidated(message.clone()),
@@ -56,6 +67,12 @@ pub fn decode(kind: Kind, is_disk_full: bool) -> Result<PutError, NameError> {
             code: refused.code,
             message: refused.message,
         },
+        Kind::ConditionFailed(failed) => PutError::Condition(ConditionFailure {
+            message: failed.message,
+            live: failed.live as usize,
+            dots: failed.dots,
+        }),
+        Kind::Rejected(rejected) => decode_rejection(rejected.kind()).error(rejected.message),
         Kind::Unvalidated(message) => PutError::Unvalidated(message),
         Kind::TooLarge(message) => PutError::TooLarge(message),
         Kind::NotStored(message) if is_disk_full => PutError::DiskFull(message),
@@ -80,4 +97,37 @@ pub fn decode(kind: Kind, is_disk_full: bool) -> Result<PutError, NameError> {
             }
         }
     })
+}
+
+fn encode_rejection(kind: Rejection) -> RejectedKind {
+    match kind {
+        Rejection::OperationRefused => RejectedKind::OperationRefused,
+        Rejection::BucketNotTyped => RejectedKind::BucketNotTyped,
+        Rejection::InvalidState => RejectedKind::InvalidState,
+        Rejection::RequestIdReused => RejectedKind::RequestIdReused,
+        Rejection::KeyFull => RejectedKind::KeyFull,
+        Rejection::TypeFailed => RejectedKind::TypeFailed,
+        Rejection::TypeUnavailable => RejectedKind::TypeUnavailable,
+        Rejection::FirstPrimaryUnreachable => RejectedKind::FirstPrimaryUnreachable,
+        Rejection::TooFewReplicas => RejectedKind::TooFewReplicas,
+        Rejection::TooFewPrimaries => RejectedKind::TooFewPrimaries,
+        Rejection::ReadDeadline => RejectedKind::ReadDeadline,
+    }
+}
+
+/// Of a kind that a later release adds, only this is known: nothing was stored.
+fn decode_rejection(kind: RejectedKind) -> Rejection {
+    match kind {
+        RejectedKind::OperationRefused => Rejection::OperationRefused,
+        RejectedKind::BucketNotTyped => Rejection::BucketNotTyped,
+        RejectedKind::InvalidState => Rejection::InvalidState,
+        RejectedKind::RequestIdReused => Rejection::RequestIdReused,
+        RejectedKind::KeyFull => Rejection::KeyFull,
+        RejectedKind::TypeFailed => Rejection::TypeFailed,
+        RejectedKind::TypeUnavailable | RejectedKind::Unspecified => Rejection::TypeUnavailable,
+        RejectedKind::FirstPrimaryUnreachable => Rejection::FirstPrimaryUnreachable,
+        RejectedKind::TooFewReplicas => Rejection::TooFewReplicas,
+        RejectedKind::TooFewPrimaries => Rejection::TooFewPrimaries,
+        RejectedKind::ReadDeadline => Rejection::ReadDeadline,
+    }
 }

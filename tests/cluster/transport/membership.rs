@@ -9,7 +9,7 @@ use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::{Actor, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{PutRequest, Ttl};
+use rejoin_core::coordinator::request::{PutRequest, Ttl, WriteTerms};
 use rejoin_core::machine::message::{Message, ReplicaFailure};
 use rejoin_core::membership::gossip::{Gossip, Reply};
 use rejoin_core::metadata::catalog::Catalog;
@@ -199,6 +199,7 @@ impl Speaker {
                     ack: None,
                     dw: None,
                     ttl: Ttl::Bucket,
+                    terms: WriteTerms::default(),
                 }),
                 timeout_ms: 5_000,
                 is_fallback: true,

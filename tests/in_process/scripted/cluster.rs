@@ -9,7 +9,7 @@ use rejoin_core::bucket::{Ack, Binding, BucketTable, Policy, Properties};
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{GetRequest, PutRequest, Ttl};
+use rejoin_core::coordinator::request::{GetRequest, PutRequest, Ttl, WriteTerms};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -273,6 +273,7 @@ impl<S: Storage> ScriptedCluster<S> {
             ack: None,
             dw: command.number("dw"),
             ttl: Ttl::of(command.number("ttl_ms")).expect("in bounds"),
+            terms: WriteTerms::default(),
         };
         let timeout_ms = command.number("timeout_ms").unwrap_or(TIMEOUT_MS);
         let event = Event::Put {

@@ -12,7 +12,9 @@ use rejoin_core::bucket::{Ack, Binding, BucketTable, Policy, Properties};
 use rejoin_core::causality::dot::{Actor, Incarnation};
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{GetError, GetRequest, PutError, PutRequest, Ttl};
+use rejoin_core::coordinator::request::{
+    GetError, GetRequest, PutError, PutRequest, Ttl, WriteTerms,
+};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::machine::router::Machine;
@@ -339,6 +341,7 @@ impl ShellCluster {
                     ack: None,
                     dw: None,
                     ttl: Ttl::Bucket,
+                    terms: WriteTerms::default(),
                 };
                 let waits = Box::pin(async move {
                     let outcome = outcome.await;

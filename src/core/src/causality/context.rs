@@ -18,6 +18,9 @@ use xxhash_rust::xxh3::Xxh3;
 const FORMAT: u8 = 1;
 /// The same layout, for a context that omits its holder's last write.
 const FORMAT_OMITTING: u8 = 2;
+/// Stands for the node name in a context whose holder saw no value. A new format would be unreadable to released clients and nodes,
+/// whereas they ignore a name that is not in their ring.
+const NO_VALUE_NAME: &str = "0-no-value";
 const CHECKSUM_BYTES: usize = 8;
 /// Format, the length of a node name and the name, the number of actors, the checksum.
 const FRAME_BYTES_MAX: usize = 1 + 2 + NODE_NAME_BYTES_MAX + 3 + CHECKSUM_BYTES;
@@ -49,6 +52,9 @@ pub struct Context {
     /// Its holder has made a write since, which a clock cannot cover without covering a sibling. The holder's next value may build
     /// on that write, so the clock does not name its ancestor. Set only in buckets that retain ancestors.
     pub omits_own_write: bool,
+    /// All that it covers had been deleted or had expired when it was made. The clock alone does not tell a lease that its holder
+    /// saw alive from one that had already run out. Never set in an empty context.
+    pub saw_no_value: bool,
 }
 
 impl Context {
@@ -57,6 +63,7 @@ impl Context {
             clock: clock.filter(|(_, n)| *n > 0).collect(),
             fastest: None,
             omits_own_write: false,
+            saw_no_value: false,
         }
     }
 
@@ -68,6 +75,11 @@ impl Context {
     /// Whether the client sent no context. A client that was shown nothing has an empty context, which is not absent.
     pub fn is_absent(&self) -> bool {
         self.clock.is_empty() && self.fastest.is_none()
+    }
+
+    /// Notes that its holder has found no live value.
+    pub fn note_no_value(&mut self) {
+        self.saw_no_value = !self.is_empty();
     }
 
     /// How many writes of `actor` are covered.
@@ -95,7 +107,12 @@ impl Context {
         } else {
             FORMAT
         });
-        writer.bytes(self.fastest.as_ref().map_or("", NodeId::as_str).as_bytes());
+        let name = match &self.fastest {
+            _ if self.saw_no_value => NO_VALUE_NAME,
+            Some(node) => node.as_str(),
+            None => "",
+        };
+        writer.bytes(name.as_bytes());
         let kept = self.clock.len().min(CONTEXT_ACTORS_MAX);
         writer.number(kept as u64);
         for (actor, n) in self.clock().take(kept) {
@@ -138,10 +155,12 @@ impl Context {
         let name = reader.text("a node name", NODE_NAME_BYTES_MAX)?;
         let clock = decode_clock(&mut reader, ACTORS_MAX)?;
         reader.finish()?;
+        let saw_no_value = name == NO_VALUE_NAME && !clock.is_empty();
         Ok(Self {
             clock,
-            fastest: decode_name(&name)?,
+            fastest: decode_name(&name)?.filter(|_| !saw_no_value),
             omits_own_write,
+            saw_no_value,
         })
     }
 }

@@ -54,6 +54,20 @@ pub struct Dot {
     pub counter: u64,
 }
 
+impl Dot {
+    pub fn encode(self, writer: &mut Writer) {
+        self.actor.encode(writer);
+        writer.number(self.counter);
+    }
+
+    pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        Ok(Self {
+            actor: Actor::decode(reader)?,
+            counter: reader.number()?,
+        })
+    }
+}
+
 impl fmt::Display for Dot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.actor, self.counter)

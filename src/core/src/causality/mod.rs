@@ -10,4 +10,5 @@ pub mod context;
 pub mod dot;
 pub mod lineage;
 pub mod object;
+pub mod trail;
 pub mod version;

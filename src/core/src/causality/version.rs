@@ -8,7 +8,9 @@
 //!
 //! Invariant: the write time is data for policies and plugins, never an argument about causality (law 3).
 
+use super::dot::Dot;
 use super::lineage::Lineage;
+use super::trail::{Checkpoint, Receipt, Trail};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{
     CONTENT_TYPE_BYTES_MAX, METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, VALUE_BYTES_MAX,
@@ -40,6 +42,8 @@ pub struct Version {
     pub expires_at_ms: Option<u64>,
     /// Set by the coordinator, in buckets that retain ancestors.
     pub lineage: Option<Arc<Lineage>>,
+    /// Set by the coordinator, for keys that have had operations or request ids.
+    pub trail: Option<Arc<Trail>>,
 }
 
 /// Why a client's version was refused.
@@ -59,6 +63,7 @@ const TAG_TOMBSTONE: u8 = 1;
 const TAG_MERGED: u8 = 2;
 const TAG_EXPIRES: u8 = 4;
 const TAG_LINEAGE: u8 = 8;
+const TAG_TRAIL: u8 = 16;
 
 impl Version {
     /// A value without type or metadata.
@@ -71,6 +76,7 @@ impl Version {
             merged_by: None,
             expires_at_ms: None,
             lineage: None,
+            trail: None,
         }
     }
 
@@ -103,11 +109,28 @@ impl Version {
         }
     }
 
+    /// The actors whose operations the value holds, each up to a dot.
+    pub fn marks(&self) -> &[Dot] {
+        self.trail.as_ref().map_or(&[], |trail| &trail.marks)
+    }
+
+    /// The latest requests with an id that went into this version, or into those that it replaced.
+    pub fn receipts(&self) -> &[Receipt] {
+        self.trail.as_ref().map_or(&[], |trail| &trail.receipts)
+    }
+
+    /// Where its earlier state is kept, if operations computed it.
+    pub fn checkpoint(&self) -> Option<Checkpoint> {
+        self.trail.as_ref()?.checkpoint
+    }
+
     /// Bytes that this version holds in memory and on the wire, roughly.
     pub fn size_bytes(&self) -> usize {
         let bytes = self.bytes().map_or(0, Bytes::len);
         let lineage = self.lineage.as_deref().map_or(0, Lineage::size_bytes);
-        bytes + lineage + self.content_type.len() + self.metadata_bytes() + VERSION_OVERHEAD_BYTES
+        let trail = self.trail.as_deref().map_or(0, Trail::size_bytes);
+        let described = self.content_type.len() + self.metadata_bytes();
+        bytes + lineage + trail + described + VERSION_OVERHEAD_BYTES
     }
 
     fn metadata_bytes(&self) -> usize {
@@ -159,7 +182,8 @@ impl Version {
         } else {
             0
         };
-        writer.byte(tombstone | merged | expires | lineage);
+        let trail = if self.trail.is_some() { TAG_TRAIL } else { 0 };
+        writer.byte(tombstone | merged | expires | lineage | trail);
         writer.number(self.written_at_ms);
         if let Some(at) = self.expires_at_ms {
             writer.number(at);
@@ -179,11 +203,14 @@ impl Version {
         if let Some(lineage) = &self.lineage {
             lineage.encode(writer);
         }
+        if let Some(trail) = &self.trail {
+            trail.encode(writer);
+        }
     }
 
     pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
         let tag = reader.byte()?;
-        if tag & !(TAG_TOMBSTONE | TAG_MERGED | TAG_EXPIRES | TAG_LINEAGE) != 0 {
+        if tag & !(TAG_TOMBSTONE | TAG_MERGED | TAG_EXPIRES | TAG_LINEAGE | TAG_TRAIL) != 0 {
             return Err(DecodeError::Malformed("a version's tag"));
         }
         let written_at_ms = reader.number()?;
@@ -211,6 +238,10 @@ impl Version {
             lineage: match tag & TAG_LINEAGE {
                 0 => None,
                 _ => Some(Arc::new(Lineage::decode(reader)?)),
+            },
+            trail: match tag & TAG_TRAIL {
+                0 => None,
+                _ => Some(Arc::new(Trail::decode(reader)?)),
             },
         })
     }

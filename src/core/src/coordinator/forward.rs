@@ -100,6 +100,14 @@ impl Forward {
         }
         match outcome {
             Ok(reply) => ForwardStep::Answer(Box::new(reply)),
+            // A primary that is only slow still orders the key's other writes. A second coordinator could let two of them win.
+            Err(error)
+                if self.request.terms.is_ordered()
+                    && (matches!(error, PutError::Overloaded { .. })
+                        || error == PutError::too_late()) =>
+            {
+                ForwardStep::Fail(error)
+            }
             Err(PutError::NotStored(reason)) => self.next(format!("{from}: {reason}")),
             Err(PutError::DiskFull(reason)) => {
                 self.lacks_room = true;
@@ -131,7 +139,7 @@ mod tests {
     use crate::bucket::Ack;
     use crate::causality::context::Context;
     use crate::causality::version::Version;
-    use crate::coordinator::request::Ttl;
+    use crate::coordinator::request::{Ttl, WriteTerms};
     use crate::names::{BucketName, Key};
     use bytes::Bytes;
 
@@ -150,6 +158,7 @@ mod tests {
             ack: Some(Ack::Buffered),
             dw: None,
             ttl: Ttl::Bucket,
+            terms: WriteTerms::default(),
         };
         let primaries = vec![node("b"), node("c")];
         Forward::start(ClientId(1), request, primaries, resort, Millis(100))

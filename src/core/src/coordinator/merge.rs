@@ -11,6 +11,7 @@ use crate::causality::context::Context;
 use crate::causality::dot::Dot;
 use crate::causality::lineage::Lineage;
 use crate::causality::object::Object;
+use crate::causality::trail::Trail;
 use crate::causality::version::Version;
 use crate::names::{Digest, Key, NodeId};
 use crate::reconcile::answer::Answer;
@@ -34,6 +35,8 @@ pub struct Merge {
     origin: Option<(NodeId, u64)>,
     /// For the result.
     lineage: Option<Arc<Lineage>>,
+    /// The marks of the live inputs, for a resolver's result.
+    trail: Option<Arc<Trail>>,
 }
 
 impl Merge {
@@ -45,11 +48,21 @@ impl Merge {
         let versions = uncovered.versions();
         let versions = versions.map(|(dot, version)| (version.clone(), Some(dot)));
         let inputs = versions.chain([(version, None)]).collect();
-        Self::again(inputs, covered, wall_ms)
+        Self::again(inputs, covered, wall_ms).with_marks(uncovered)
     }
 
     /// Merges earlier or current versions again, replacing all that `covered` covers.
-    pub fn again(inputs: Vec<(Version, Option<Dot>)>, covered: Context, wall_ms: u64) -> Self {
+    ///
+    /// The result has no marks, because the inputs may lack operations that a bad merge has lost.
+    pub fn again(mut inputs: Vec<(Version, Option<Dot>)>, covered: Context, wall_ms: u64) -> Self {
+        // Of a trail, the merge log needs only the way to earlier states.
+        for (version, _) in &mut inputs {
+            let trail = Trail {
+                checkpoint: version.checkpoint(),
+                ..Trail::default()
+            };
+            version.trail = trail.shared();
+        }
         let (mut siblings, hidden): (Vec<_>, Vec<_>) = inputs
             .into_iter()
             .partition(|(version, _)| version.is_live(wall_ms));
@@ -61,6 +74,7 @@ impl Merge {
             wall_ms,
             origin: None,
             lineage: None,
+            trail: None,
         }
     }
 
@@ -71,7 +85,13 @@ impl Merge {
         }
         let versions = local.versions();
         let inputs = versions.map(|(dot, version)| (version.clone(), Some(dot)));
-        Some(Self::again(inputs.collect(), local.context(), wall_ms))
+        Some(Self::again(inputs.collect(), local.context(), wall_ms).with_marks(local))
+    }
+
+    fn with_marks(mut self, inputs: &Object) -> Self {
+        let marks = inputs.live(self.wall_ms).flat_map(Version::marks);
+        self.trail = Trail::from_marks(marks).shared();
+        self
     }
 
     /// Notes where it is made: at this node, in this epoch of the bucket.
@@ -88,7 +108,11 @@ impl Merge {
 
     fn shown(&self) -> Vec<Version> {
         let siblings = self.siblings.iter();
-        siblings.map(|(version, _)| version.clone()).collect()
+        let without_trail = |(version, _): &(Version, Option<Dot>)| Version {
+            trail: None,
+            ..version.clone()
+        };
+        siblings.map(without_trail).collect()
     }
 
     pub fn question(&self, key: Key, binding: Binding) -> Question {
@@ -128,14 +152,39 @@ impl Merge {
         }
     }
 
+    /// The log entry for the state before operations. No resolver can repeat it, so none of its inputs counts as shown.
+    pub fn into_checkpoint(self, result: &Version, fuel: u64) -> MergeInputs {
+        self.into_inputs(result, result.merged_by, fuel, 0)
+    }
+
     fn into_store(
-        self,
+        mut self,
         mut version: Version,
         merged_by: Option<Digest>,
         fuel: u64,
     ) -> PendingWrite {
-        version.lineage = self.lineage.filter(|_| !version.is_tombstone());
+        let is_value = !version.is_tombstone();
+        version.lineage = self.lineage.take().filter(|_| is_value);
+        version.trail = self
+            .trail
+            .take()
+            .filter(|_| is_value && merged_by.is_some());
+        let covered = std::mem::take(&mut self.covered);
         let shown = self.siblings.len();
+        let merge = Some(self.into_inputs(&version, merged_by, fuel, shown));
+        PendingWrite {
+            merge,
+            ..PendingWrite::new(covered, version)
+        }
+    }
+
+    fn into_inputs(
+        self,
+        result: &Version,
+        merged_by: Option<Digest>,
+        fuel: u64,
+        shown: usize,
+    ) -> MergeInputs {
         let inputs = self.siblings.into_iter().chain(self.hidden);
         let (inputs, dots): (Vec<Version>, Vec<Option<Dot>>) = inputs.unzip();
         let provenance = self.origin.map(|(node, epoch)| Provenance {
@@ -144,18 +193,13 @@ impl Merge {
             epoch,
             fuel,
             node,
-            result: fingerprint(&version),
+            result: fingerprint(result),
         });
-        let merge = MergeInputs {
+        MergeInputs {
             merged_by,
             merged_at_ms: self.wall_ms,
             inputs,
             provenance,
-        };
-        PendingWrite {
-            context: self.covered,
-            version,
-            merge: Some(merge),
         }
     }
 }

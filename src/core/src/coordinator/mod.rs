@@ -5,6 +5,7 @@
 //!
 //! Invariant: every request ends by its deadline (law 12), and one client put makes at most one dot.
 
+pub mod condition;
 pub mod durable;
 pub mod forward;
 pub mod get;

@@ -3,14 +3,18 @@
 //! Invariant: an error says whether the write may have been stored: `NotStored` means it was not, `Unknown`
 //! means that it may be, now or later (law 8).
 
+use super::condition::{ConditionFailure, WriteCondition};
 use super::quorum_tracker::QuorumTracker;
 use super::warning::Warning;
 use crate::bucket::{Ack, PropertiesError};
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
+use crate::causality::trail::RequestTag;
 use crate::causality::version::{Version, VersionError};
 use crate::limits::{SHARD_WAITING_MAX, TTL_MS_MAX};
 use crate::names::{BucketName, Digest, Key, NodeId};
+use bytes::Bytes;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// `get(key)`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,9 +42,58 @@ pub struct PutRequest {
     /// How many of the acknowledgements must be durable, whatever `ack` says.
     pub dw: Option<u8>,
     pub ttl: Ttl,
+    pub terms: WriteTerms,
+}
+
+/// What makes a write an ordered one: the key's first reachable primary coordinates those, one after the other.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct WriteTerms {
+    /// The request's value is an operation for the bucket's type.
+    pub is_operation: bool,
+    pub condition: Option<WriteCondition>,
+    /// Makes a repetition harmless. Empty: none.
+    pub request_id: Bytes,
+    /// No other node may coordinate it in place of the first primary.
+    pub require_first_primary: bool,
+}
+
+impl WriteTerms {
+    pub fn is_ordered(&self) -> bool {
+        self.is_operation
+            || self.condition.is_some()
+            || !self.request_id.is_empty()
+            || self.require_first_primary
+    }
 }
 
 impl PutRequest {
+    /// The placeholder request of a background merge. The version is never stored.
+    pub fn background(key: Key, wall_ms: u64) -> Self {
+        Self {
+            key,
+            context: Context::default(),
+            version: Version::tombstone(wall_ms),
+            w: None,
+            pw: None,
+            dw: None,
+            ack: None,
+            ttl: Ttl::Bucket,
+            terms: WriteTerms::default(),
+        }
+    }
+
+    /// What its receipt says; none without a request id. Contexts, quorums and times may differ between attempts.
+    pub fn tag(&self) -> Option<RequestTag> {
+        let id = &self.terms.request_id;
+        (!id.is_empty()).then(|| {
+            let value = self.version.bytes().map_or(&[][..], |bytes| bytes);
+            RequestTag {
+                id: xxh3_64_with_seed(id, xxh3_64(self.key.bytes())),
+                content: xxh3_64_with_seed(value, u64::from(self.terms.is_operation)) as u32,
+            }
+        })
+    }
+
     /// Sets the write time and the expiry, by the coordinator's clock and the bucket's time to live.
     pub fn stamp(&mut self, wall_ms: u64, bucket_ttl_ms: Option<u64>) {
         self.version.written_at_ms = wall_ms;
@@ -139,6 +192,10 @@ pub struct PutReply {
     pub resolved: Resolved,
     /// The value stored in place of the client's value, if a merge on put made it.
     pub merged: Option<Version>,
+    /// Of an operation: what a reader sees of the key now. `context` then covers all that it shows.
+    pub view: Option<Version>,
+    /// The request id was known, and nothing new was written.
+    pub is_replayed: bool,
     pub replicas_answered: usize,
     pub primaries_answered: usize,
     /// Acknowledgements that were durable.
@@ -226,6 +283,35 @@ pub enum UnknownCause {
     Shortage,
 }
 
+/// Why a write was turned down for good. Nothing was stored, and no other node is tried.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rejection {
+    OperationRefused,
+    BucketNotTyped,
+    /// The value of a put is not a state of the bucket's type.
+    InvalidState,
+    RequestIdReused,
+    KeyFull,
+    /// The plugin of the bucket's type fails on this input, or may not be run.
+    TypeFailed,
+    /// That plugin did not answer on this node; a retry is safe.
+    TypeUnavailable,
+    FirstPrimaryUnreachable,
+    /// This and the next two: the read for a condition failed; a retry is safe.
+    TooFewReplicas,
+    TooFewPrimaries,
+    ReadDeadline,
+}
+
+impl Rejection {
+    pub fn error(self, message: impl Into<String>) -> PutError {
+        PutError::Rejected {
+            kind: self,
+            message: message.into(),
+        }
+    }
+}
+
 /// Why a put was not acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PutError {
@@ -239,6 +325,10 @@ pub enum PutError {
     Version(#[from] VersionError),
     #[error("the bucket's validator refused the value: {code}: {message}")]
     Refused { code: String, message: String },
+    #[error(transparent)]
+    Condition(#[from] ConditionFailure),
+    #[error("{message}")]
+    Rejected { kind: Rejection, message: String },
     /// The bucket takes no unchecked values: it fails closed. Nothing was stored.
     #[error("the bucket's validator did not judge the value, and nothing was stored: {0}")]
     Unvalidated(String),
@@ -270,6 +360,23 @@ pub enum PutError {
         "the outcome is unknown: {reason}; the write may be stored: get the key before writing it again"
     )]
     Unheard { cause: UnknownCause, reason: String },
+}
+
+/// The read for a condition failed.
+impl From<GetError> for PutError {
+    fn from(error: GetError) -> Self {
+        let kind = match error {
+            GetError::NoSuchBucket(name) => return Self::NoSuchBucket(name),
+            GetError::Quorum(error) => return Self::Quorum(error),
+            GetError::Overloaded { limit } => return Self::Overloaded { limit },
+            GetError::TooFewPrimaries { .. } => Rejection::TooFewPrimaries,
+            GetError::Deadline { .. } | GetError::NoAnswer => Rejection::ReadDeadline,
+            _ => Rejection::TooFewReplicas,
+        };
+        kind.error(format!(
+            "nothing was stored, because the condition could not be checked: {error}"
+        ))
+    }
 }
 
 impl PutError {

@@ -10,6 +10,7 @@ use super::request::PutError;
 use crate::bucket::activation::Blame;
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
+use crate::causality::trail::Checkpoint;
 use crate::causality::version::Version;
 use crate::names::Key;
 use crate::replica::record::MergeLogEntry;
@@ -109,6 +110,9 @@ impl Walk<'_> {
         if dot.is_some_and(|dot| !self.seen.insert(dot)) {
             return;
         }
+        if let Some((dot, checkpoint)) = dot.zip(version.checkpoint()) {
+            return self.visit_operations(dot, version, checkpoint);
+        }
         let merge = dot.and_then(|dot| self.retained.iter().find(|merge| merge.dot == dot));
         let noted = merge.and_then(|merge| merge.provenance.as_ref());
         let epoch = noted.map(|noted| noted.epoch);
@@ -123,6 +127,33 @@ impl Walk<'_> {
             _ => {
                 self.missing += usize::from(is_bad);
                 self.inputs.push((version.clone(), dot));
+            }
+        }
+    }
+
+    /// A state that operations computed is the only record of them, so it stays. If a bad plugin made it or one of its earlier
+    /// states, the checkpoints go in beside it: they bring back what that plugin dropped, and the undo is never whole.
+    fn visit_operations(&mut self, dot: Dot, version: &Version, checkpoint: Checkpoint) {
+        let is_bad = self.blame.covers(version.merged_by, Some(checkpoint.epoch));
+        self.inputs.push((version.clone(), Some(dot)));
+        let kept = self.inputs.len();
+        let found_before = self.undone + self.missing;
+        let is_entry = |merge: &&MergeLogEntry| Some(merge.dot) == checkpoint.entry;
+        let Some(entry) = self.retained.iter().find(is_entry) else {
+            self.missing += usize::from(is_bad);
+            return;
+        };
+        for (dot, input) in entry.named_inputs() {
+            self.visit(dot, input);
+        }
+        if !is_bad && self.undone + self.missing == found_before {
+            return self.inputs.truncate(kept);
+        }
+        self.undone += 1;
+        self.missing += 1;
+        for (earlier, _) in &mut self.inputs[kept..] {
+            if !earlier.is_tombstone() {
+                earlier.expires_at_ms = version.expires_at_ms; // An operation may have changed it since.
             }
         }
     }

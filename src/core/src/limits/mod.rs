@@ -13,6 +13,7 @@ pub mod resolving;
 pub mod scans;
 pub mod transport;
 pub mod versions;
+pub mod writes;
 pub use guest::*;
 
 /// A key is an index entry on every replica; Dynamo's keys are short (4.1).

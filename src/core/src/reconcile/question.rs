@@ -154,7 +154,12 @@ pub fn canonical_siblings(object: &Object, wall_ms: u64) -> Vec<Version> {
 
 /// Puts values into canonical order. Equal values of two writes both stay: they are two writes. Equal results of the
 /// same plugin are one: two nodes have merged the same siblings, and merging a value with itself is no merge.
+///
+/// Trails are left out: they differ between such results, and concern no resolver.
 pub fn canonical(mut siblings: Vec<Version>) -> Vec<Version> {
+    for sibling in &mut siblings {
+        sibling.trail = None;
+    }
     siblings.sort();
     siblings.dedup_by(|a, b| a == b && a.merged_by.is_some());
     siblings

@@ -98,10 +98,22 @@ pub fn output_bytes_max(siblings: &[Version], value_bytes_max: usize) -> usize {
     value_bytes_max.min(4 * given + RESOLVED_SLACK_BYTES)
 }
 
+/// The version for bytes that were computed from these siblings, of which there must be at least one.
+pub fn merged_version(bytes: Bytes, siblings: &[Version]) -> Version {
+    inherit(Content::Value(bytes), siblings)
+}
+
+fn merged(content: Content, binding: &Binding, siblings: &[Version]) -> Version {
+    Version {
+        merged_by: Some(binding.digest),
+        ..inherit(content, siblings)
+    }
+}
+
 /// A resolver gives bytes only. The content type and the metadata on which all siblings agree stay;
 /// the write time is that of the latest sibling and the expiry that of the longest-lived one, so the result is
 /// the same on every node.
-fn merged(content: Content, binding: &Binding, siblings: &[Version]) -> Version {
+fn inherit(content: Content, siblings: &[Version]) -> Version {
     let first = &siblings[0];
     let agreed = |name: &String, value: &String| {
         siblings
@@ -127,9 +139,10 @@ fn merged(content: Content, binding: &Binding, siblings: &[Version]) -> Version 
         },
         metadata,
         written_at_ms: siblings.iter().map(|s| s.written_at_ms).max().unwrap_or(0),
-        merged_by: Some(binding.digest),
+        merged_by: None,
         expires_at_ms,
         lineage: None,
+        trail: None,
     }
 }
 

@@ -53,6 +53,13 @@ impl BackupRecord {
         self.replaced.truncate(RETAINED_MERGES_MAX);
     }
 
+    /// Whether only nodes of `ORDERED_WRITES_SINCE` can read it.
+    pub fn has_trail(&self) -> bool {
+        let stored = self.object.versions().map(|(_, version)| version);
+        let logged = self.replaced.iter().flat_map(|merge| &merge.inputs);
+        stored.chain(logged).any(|version| version.trail.is_some())
+    }
+
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(self.object.size_bytes() + 64);
         writer.byte(FORMAT);

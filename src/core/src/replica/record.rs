@@ -82,7 +82,7 @@ pub(super) enum Arrival {
 pub struct Provenance {
     /// The dot of each input; none for the client's own value, which never had one.
     pub dots: Vec<Option<Dot>>,
-    /// The number of inputs, from the first, that the resolver saw.
+    /// The number of inputs, from the first, that the resolver saw; 0 in a checkpoint of operations.
     pub shown: usize,
     /// The binding epoch that the coordinator knew; it identifies the params and the fuel limit.
     pub epoch: u64,
@@ -94,11 +94,12 @@ pub struct Provenance {
     pub result: u128,
 }
 
-/// Identifies the result of a merge: XXH3 of its canonical bytes, without the lineage, which no resolver decides.
+/// Identifies the result of a merge: XXH3 of its canonical bytes, without the lineage and the trail, which no resolver decides.
 pub fn fingerprint(version: &Version) -> u128 {
     let mut writer = Writer::default();
     Version {
         lineage: None,
+        trail: None,
         ..version.clone()
     }
     .encode(&mut writer);
@@ -138,7 +139,7 @@ impl MergeLogEntry {
             None => FORMAT_PLAIN,
             Some(_) => FORMAT_NOTED,
         });
-        encode_dot(self.dot, &mut writer);
+        self.dot.encode(&mut writer);
         writer.byte(u8::from(self.merged_by.is_some()));
         if let Some(digest) = &self.merged_by {
             writer.raw(&digest.0);
@@ -161,7 +162,7 @@ impl MergeLogEntry {
             true => FORMAT_NOTED,
             false => FORMAT_PLAIN,
         })?;
-        let dot = decode_dot(&mut reader)?;
+        let dot = Dot::decode(&mut reader)?;
         let merged_by = match reader.byte()? {
             0 => None,
             1 => Some(reader.digest()?),
@@ -195,7 +196,7 @@ impl Provenance {
         for dot in &self.dots {
             writer.byte(u8::from(dot.is_some()));
             if let Some(dot) = dot {
-                encode_dot(*dot, writer);
+                dot.encode(writer);
             }
         }
         writer.number(self.shown as u64);
@@ -210,7 +211,7 @@ impl Provenance {
         for _ in 0..inputs {
             dots.push(match reader.byte()? {
                 0 => None,
-                1 => Some(decode_dot(reader)?),
+                1 => Some(Dot::decode(reader)?),
                 _ => return Err(DecodeError::Malformed("the dot of an input")),
             });
         }
@@ -223,15 +224,4 @@ impl Provenance {
             result,
         })
     }
-}
-
-fn encode_dot(dot: Dot, writer: &mut Writer) {
-    dot.actor.encode(writer);
-    writer.number(dot.counter);
-}
-
-fn decode_dot(reader: &mut Reader) -> Result<Dot, DecodeError> {
-    let actor = Actor::decode(reader)?;
-    let counter = reader.number()?;
-    Ok(Dot { actor, counter })
 }

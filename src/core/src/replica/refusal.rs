@@ -26,6 +26,9 @@ pub enum CoordinateError {
     /// The engine failed while it wrote: the write may be there, now or after a restart.
     #[error("the storage failed while it wrote: {0}")]
     MaybeStored(String),
+    /// The value was computed for a dot that it can no longer get: compute it again.
+    #[error("another write took the dot that was reserved")]
+    Overtaken,
     #[error(
         "the object would have {found} actors, the limit is {ACTORS_MAX}; write to another key"
     )]

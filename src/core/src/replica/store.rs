@@ -23,6 +23,7 @@ use crate::bucket::removed::RemovedBuckets;
 use crate::causality::context::Context;
 use crate::causality::dot::{Actor, ActorSource, Dot, Incarnation};
 use crate::causality::object::Object;
+use crate::causality::trail::{Receipt, RequestTag};
 use crate::causality::version::Version;
 use crate::limits::{ACTORS_MAX, CLOCK_SKEW_MS_MAX, OBJECT_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_WARN};
 use crate::names::{BucketName, Key, Millis, Now};
@@ -46,6 +47,22 @@ pub struct PendingWrite {
     pub context: Context,
     pub version: Version,
     pub merge: Option<MergeInputs>,
+    /// The requests that get a receipt.
+    pub requests: Vec<RequestTag>,
+    /// From [`ReplicaStore::reserve_dot`], if the value is valid only under that dot.
+    pub reserved: Option<Dot>,
+}
+
+impl PendingWrite {
+    pub fn new(context: Context, version: Version) -> Self {
+        Self {
+            context,
+            version,
+            merge: None,
+            requests: Vec::new(),
+            reserved: None,
+        }
+    }
 }
 
 /// What a merge on put took in, before its dot is known.
@@ -295,11 +312,38 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     ) -> Result<Coordinated, CoordinateError> {
         let record = self.record_at(place, partition, key)?;
         let write = PendingWrite {
-            context: context.clone(),
-            version,
             merge,
+            ..PendingWrite::new(context.clone(), version)
         };
         self.coordinate_on(place, partition, key, record, write)
+    }
+
+    /// The dot for operations on `known`, which holds at least this node's `own` record.
+    ///
+    /// A plugin adds to what the state has under the dot's actor. So the record's actor goes on only if a live value holds all its
+    /// operations. After a delete or an expiry it would start from zero, and a surviving copy of its old total would swallow the
+    /// new operations.
+    pub fn reserve_dot(&mut self, own: &Record, known: &Object, wall_ms: u64) -> Dot {
+        let last = own.header.map(|actor| Dot {
+            actor,
+            counter: own.object.count_of(actor),
+        });
+        let is_usable = |last: &Dot| {
+            self.actors.owns(last.actor)
+                && known.count_of(last.actor) == last.counter
+                && last.counter < u64::from(u32::MAX) // Leaves room for a range of counters for each dot.
+                && known.live(wall_ms).any(|value| value.marks().contains(last))
+        };
+        match last.filter(is_usable) {
+            Some(last) => Dot {
+                actor: last.actor,
+                counter: last.counter + 1,
+            },
+            None => Dot {
+                actor: self.unnamed_actor(known),
+                counter: 1,
+            },
+        }
     }
 
     /// The same for a caller that has just read `record` with [`Self::record_at`], and has written nothing since.
@@ -313,8 +357,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
     ) -> Result<Coordinated, CoordinateError> {
         let PendingWrite {
             context,
-            version,
+            mut version,
             merge,
+            requests,
+            reserved,
         } = write;
         self.guard.check_open(place, partition, key)?;
         let counted = self.count(place, (partition, key), &record.object, merge.is_some())?;
@@ -325,15 +371,33 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         }
         self.forget_overtaken_header(&mut record, |actor| context.count_of(actor));
         let size_before = record.object.size_bytes();
+        let receipts = covered_receipts(&record.object, &context);
         record.object.discard(&context);
         self.forget_own_expired(&mut record.object);
         let own = record.header.filter(|actor| self.actors.owns(*actor));
-        let actor = match own.filter(|actor| record.object.has_room(*actor)) {
-            Some(actor) => actor,
-            None => self.unnamed_actor(&record.object),
+        let actor = match (reserved, own.filter(|actor| record.object.has_room(*actor))) {
+            (Some(dot), own)
+                if self.actors.owns(dot.actor) && (dot.counter == 1 || own == Some(dot.actor)) =>
+            {
+                dot.actor
+            }
+            (Some(_), _) => return Err(CoordinateError::Overtaken),
+            (None, Some(actor)) => actor,
+            (None, None) => self.unnamed_actor(&record.object),
         };
+        let dot = Dot {
+            actor,
+            counter: record.object.count_of(actor).saturating_add(1),
+        };
+        if reserved.is_some_and(|reserved| reserved != dot) {
+            return Err(CoordinateError::Overtaken);
+        }
+        let mut trail = version.trail.map(Arc::unwrap_or_clone).unwrap_or_default();
+        trail.mark(dot);
+        trail.set_receipts(dot, &requests, receipts, version.written_at_ms);
+        version.trail = trail.shared();
         record.header = Some(actor);
-        let dot = record.object.event(actor, version);
+        record.object.event(actor, version);
         let found = record.object.size_bytes();
         if found > OBJECT_BYTES_MAX && found > size_before {
             let siblings = record.object.values().count();
@@ -555,6 +619,16 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.counters.siblings_max = self.counters.siblings_max.max(siblings as u64);
         self.counters.siblings_warnings += u64::from(siblings > SIBLINGS_WARN);
     }
+}
+
+/// The receipts of the versions that a write replaces. It takes them over, so that a late retry stays harmless.
+fn covered_receipts(object: &Object, context: &Context) -> Vec<Receipt> {
+    object
+        .versions()
+        .filter(|(dot, _)| dot.counter <= context.count_of(dot.actor))
+        .flat_map(|(_, version)| version.receipts())
+        .copied()
+        .collect()
 }
 
 /// Law 11 also applies to local writes: a record beyond the decoder's bounds would be taken for a corrupt one, and lost.

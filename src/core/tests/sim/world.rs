@@ -22,7 +22,7 @@ use rejoin_core::bucket::{Ack, BucketTable, Policy};
 use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{GetRequest, PutRequest, Ttl};
+use rejoin_core::coordinator::request::{GetRequest, PutRequest, Ttl, WriteTerms};
 use rejoin_core::machine::effect::Effect;
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
@@ -921,6 +921,7 @@ impl World {
                     ack,
                     dw: None,
                     ttl: Ttl::default(),
+                    terms: WriteTerms::default(),
                 };
                 let request = Box::new(request);
                 let event = Event::Put {

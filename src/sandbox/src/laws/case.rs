@@ -52,6 +52,7 @@ impl Case {
             merged_by: None,
             expires_at_ms: None,
             lineage: None,
+            trail: None,
             ..sibling
         });
         let siblings: Vec<Version> = siblings.take(CASE_SIBLINGS_MAX).collect();

@@ -41,11 +41,24 @@ impl RequestScope for proto::PutRequest {
         Some(&self.bucket)
     }
 
-    /// The outcome of a condition reveals what is stored.
     fn also(&self) -> Option<Role> {
-        let unconditional = i32::from(proto::Condition::Unspecified);
-        (self.condition != unconditional).then_some(Role::Read)
+        role_for_condition(self.condition)
     }
+}
+
+impl RequestScope for proto::DeleteRequest {
+    fn bucket(&self) -> Option<&str> {
+        Some(&self.bucket)
+    }
+
+    fn also(&self) -> Option<Role> {
+        role_for_condition(self.condition)
+    }
+}
+
+/// The outcome of a condition reveals what is stored.
+fn role_for_condition(condition: i32) -> Option<Role> {
+    (condition != i32::from(proto::Condition::Unspecified)).then_some(Role::Read)
 }
 
 impl RequestScope for proto::CreateBucketRequest {

@@ -58,7 +58,14 @@ mod tests {
 
     #[test]
     fn whoever_writes_is_always_told_what_became_of_it() {
-        for path in ["Kv/Put", "Kv/BatchPut", "Kv/Delete", "Buckets/Create"] {
+        for path in [
+            "Kv/Put",
+            "Kv/BatchPut",
+            "Kv/Delete",
+            "Kv/Apply",
+            "Kv/BatchApply",
+            "Buckets/Create",
+        ] {
             assert!(!only_reads(&format!("/rejoin.v1.{path}")), "{path}");
         }
         for path in ["Kv/Get", "Kv/BatchGet", "Kv/ListKeys", "Cluster/Explain"] {

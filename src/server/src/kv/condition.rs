@@ -1,7 +1,7 @@
-//! Conditional puts: a quorum get, a comparison, and the put only if the condition holds.
+//! Conditions in a cluster that cannot order writes yet: a quorum get, a comparison, and then an unconditional write.
 //!
-//! Not in the paper, and not a compare-and-swap: nothing is locked between the get and the put, so two concurrent puts can both
-//! pass. They then become siblings, like any concurrent puts.
+//! Nothing is locked between the get and the write, so two concurrent writes can both pass. They then become siblings. From
+//! `ORDERED_WRITES_SINCE` on, the core checks conditions instead.
 //!
 //! Invariant: a condition that was not checked, for whatever reason, stores nothing.
 
@@ -9,20 +9,16 @@ use crate::admission::deadline::Deadline;
 use crate::node::{Node, lookup};
 use crate::status;
 use rejoin_core::causality::context::Context;
-use rejoin_core::causality::dot::Dot;
-use rejoin_core::causality::version::Version;
-use rejoin_core::coordinator::request::{GetReply, GetRequest, PutRequest};
-use rejoin_wire::key_value::Condition;
+use rejoin_core::causality::object::Object;
+use rejoin_core::coordinator::condition::WriteCondition;
+use rejoin_core::coordinator::request::{GetRequest, PutRequest};
 use tonic::Status;
 
-/// Dots that an error names; a key can have many more siblings.
-const DOTS_SHOWN_MAX: usize = 8;
-
-/// Checks the condition of a put. Returns the context to put with.
+/// Checks the condition of a write. Returns the context to write with.
 pub async fn check(
     node: &Node,
     request: &PutRequest,
-    condition: Condition,
+    condition: WriteCondition,
     deadline: Deadline,
 ) -> Result<Context, Status> {
     let get = GetRequest {
@@ -31,66 +27,17 @@ pub async fn check(
         pr: None,
     };
     let found = node.shards.get(get, deadline.left_ms()).await;
-    let found = found.map_err(|error| lookup::of_condition(node, error))?;
-    judge(
-        condition,
-        &request.context,
-        *found,
-        node.clock.now().wall_ms,
-    )
-}
-
-#[allow(clippy::result_large_err)] // Its caller returns it as it is.
-pub(super) fn judge(
-    condition: Condition,
-    seen: &Context,
-    found: GetReply,
-    wall_ms: u64,
-) -> Result<Context, Status> {
-    let is_live = |version: &Version| version.is_live(wall_ms);
-    let live = found
-        .siblings
-        .iter()
-        .filter(|(_, version)| is_live(version));
-    let live = live.count();
-    let in_the_way = |(dot, version): &&(Dot, Version)| match condition {
-        Condition::IfAbsent => is_live(version),
-        Condition::IfContext => seen.count_of(dot.actor) < dot.counter,
+    let found = found.map_err(|error| lookup::of_put(node, error.into()))?;
+    let wall_ms = match condition {
+        // The contexts of earlier releases do not say whether the value had expired, so expiry must not count.
+        WriteCondition::IfContext => 0,
+        WriteCondition::IfAbsent | WriteCondition::IfPresent => node.clock.now().wall_ms,
     };
-    let blocking: Vec<&(Dot, Version)> = found.siblings.iter().filter(in_the_way).collect();
-    if !blocking.is_empty() {
-        return Err(refusal(condition, live, &blocking));
-    }
-    let mut context = seen.clone();
-    if condition == Condition::IfAbsent {
-        // Covers only versions that readers do not see: tombstones and expired values.
-        context.join(&found.context);
-    }
+    let object = Object::from_parts(&found.context, found.siblings);
+    let mut context = condition
+        .check(&request.context, &object, wall_ms)
+        .map_err(|failure| status::of_put(failure.into()))?;
+    // A delete with an absent context would remove what is written meanwhile.
+    context.fastest = context.fastest.or(found.context.fastest);
     Ok(context)
-}
-
-fn refusal(condition: Condition, live: usize, blocking: &[&(Dot, Version)]) -> Status {
-    let shown = blocking.iter().take(DOTS_SHOWN_MAX);
-    let dots: Vec<String> = shown.map(|(dot, _)| dot.to_string()).collect();
-    let deletes = blocking
-        .iter()
-        .filter(|(_, version)| version.is_tombstone());
-    let stood = format!(
-        "{} versions were in the way, {} of them deletes (dots {}); {live} live values stand under the key",
-        blocking.len(),
-        deletes.count(),
-        dots.join(", "),
-    );
-    let error = match condition {
-        Condition::IfAbsent => format!(
-            "nothing was stored: the key was to be absent, but {stood}; get the key to see them"
-        ),
-        Condition::IfContext => format!(
-            "nothing was stored: the context was to cover all that stands there, but {stood}; get the key and put with its context"
-        ),
-    };
-    status::condition_failed(
-        error,
-        [("live", live.to_string()), ("dots", dots.join(","))],
-    )
 }

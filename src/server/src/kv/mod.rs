@@ -8,6 +8,7 @@ pub mod listing;
 mod preview;
 mod scan;
 pub mod watch;
+mod write;
 
 use crate::admission::budget::{ConnectionBudget, of_unread};
 use crate::admission::deadline::{Deadline, asked_ms, timeout_ms};
@@ -16,16 +17,14 @@ use crate::admission::permission::{Permission, each, each_put};
 use crate::admission::request_trace::traced;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
-use crate::reason::Reason;
 use crate::status;
 use crate::telemetry::Instruments;
 use crate::telemetry::metrics::label::{Operation, RequestOutcome};
 use batch::{BatchItem, Replies, Scale, answer_all};
 use prost::Message;
-use rejoin_core::bucket::Ack;
-use rejoin_core::coordinator::request::{PutReply, PutRequest};
 use rejoin_core::limits::BATCHES_MAX;
 use rejoin_core::names::BucketName;
+use rejoin_security::roles::Role;
 use rejoin_wire::key_value as wire;
 use rejoin_wire::keys::decode_page;
 use rejoin_wire::proto::v1 as proto;
@@ -50,6 +49,7 @@ pub struct KvService {
 impl Kv for KvService {
     type BatchGetStream = Replies<proto::BatchGetResponse>;
     type BatchPutStream = Replies<proto::BatchPutResponse>;
+    type BatchApplyStream = Replies<proto::BatchApplyResponse>;
 
     async fn get(
         &self,
@@ -89,6 +89,21 @@ impl Kv for KvService {
         let bucket = asked.bucket.clone();
         let response = traced("put", &metadata, self.put_one(asked, deadline)).await?;
         Ok(response.map(|reply| permission.veiled(&bucket, reply)))
+    }
+
+    async fn apply(
+        &self,
+        request: Request<proto::ApplyRequest>,
+    ) -> Result<Response<proto::ApplyResponse>, Status> {
+        let deadline = Deadline::of_write(&request)?;
+        let permission = Permission::of(&request)?;
+        let (metadata, _, asked) = request.into_parts();
+        traced(
+            "apply",
+            &metadata,
+            self.apply_one(asked, deadline, &permission),
+        )
+        .await
     }
 
     async fn preview(
@@ -182,6 +197,30 @@ impl Kv for KvService {
             }
         })
     }
+
+    async fn batch_apply(
+        &self,
+        request: Request<Streaming<proto::ApplyRequest>>,
+    ) -> Result<Response<Self::BatchApplyStream>, Status> {
+        use proto::batch_apply_response::Outcome;
+        let service = self.clone();
+        let permission = Permission::of(&request)?;
+        self.batch(request, None, move |item| {
+            let service = service.clone();
+            let permission = permission.clone();
+            async move {
+                let serve = |asked| service.apply_one(asked, item.write_deadline, &permission);
+                let outcome = match each(&permission, item.request, serve).await {
+                    Ok(response) => Outcome::Response(response),
+                    Err(status) => Outcome::Error(status::of_item(&status)),
+                };
+                proto::BatchApplyResponse {
+                    index: item.index,
+                    outcome: Some(outcome),
+                }
+            }
+        })
+    }
 }
 
 impl KvService {
@@ -263,29 +302,28 @@ impl KvService {
         request: proto::PutRequest,
         deadline: Deadline,
     ) -> Result<proto::PutResponse, Status> {
-        let begun = RequestTimer::new(&request.bucket, Operation::Put);
-        let outcome = self.try_put(request, deadline).await;
-        begun.end(&self.node, &outcome);
-        outcome
+        let timer = RequestTimer::new(&request.bucket, Operation::Put);
+        self.timed(timer, write::put(&self.node, request, deadline))
+            .await
     }
 
-    async fn try_put(
+    /// The view and its context go only to a caller who may read.
+    async fn apply_one(
         &self,
-        request: proto::PutRequest,
+        request: proto::ApplyRequest,
         deadline: Deadline,
-    ) -> Result<proto::PutResponse, Status> {
-        self.check_cluster()?;
-        let condition = wire::decode_condition(request.condition).map_err(status::of_request)?;
-        let mut request = wire::decode_put(request).map_err(status::of_request)?;
-        if let Some(condition) = condition {
-            request.context = condition::check(&self.node, &request, condition, deadline).await?;
+        permission: &Permission,
+    ) -> Result<proto::ApplyResponse, Status> {
+        let may_read = permission.may(Role::Read, &request.bucket);
+        let timer = RequestTimer::new(&request.bucket, Operation::Apply);
+        let applied = write::apply(&self.node, request, deadline);
+        let mut reply = self.timed(timer, applied).await?;
+        if !may_read {
+            reply.view = None;
+            reply.context.clear();
+            reply.warnings.clear(); // They tell the size of the state.
         }
-        let key = request.key.clone();
-        let reply = self.store(request, deadline).await?;
-        Ok(proto::PutResponse {
-            ring_hash: self.node.snapshot().placement.hash(),
-            ..wire::encode_put(&key, reply)
-        })
+        Ok(reply)
     }
 
     async fn delete_one(
@@ -293,25 +331,23 @@ impl KvService {
         request: proto::DeleteRequest,
         deadline: Deadline,
     ) -> Result<proto::DeleteResponse, Status> {
-        let begun = RequestTimer::new(&request.bucket, Operation::Delete);
-        let outcome = self.try_delete(request, deadline).await;
-        begun.end(&self.node, &outcome);
-        outcome
+        let timer = RequestTimer::new(&request.bucket, Operation::Delete);
+        self.timed(timer, write::delete(&self.node, request, deadline))
+            .await
     }
 
-    async fn try_delete(
+    /// Runs a write if this node serves keys, and records its outcome.
+    async fn timed<R>(
         &self,
-        request: proto::DeleteRequest,
-        deadline: Deadline,
-    ) -> Result<proto::DeleteResponse, Status> {
-        self.check_cluster()?;
-        let request = wire::decode_delete(request).map_err(status::of_request)?;
-        let key = request.key.clone();
-        let reply = self.store(request, deadline).await?;
-        Ok(proto::DeleteResponse {
-            ring_hash: self.node.snapshot().placement.hash(),
-            ..wire::encode_delete(&key, reply)
-        })
+        timer: RequestTimer,
+        write: impl Future<Output = Result<R, Status>>,
+    ) -> Result<R, Status> {
+        let outcome = match self.check_cluster() {
+            Ok(()) => write.await,
+            Err(status) => Err(status),
+        };
+        timer.end(&self.node, &outcome);
+        outcome
     }
 
     /// A node outside of a cluster knows no buckets, and must not say that there are none.
@@ -321,17 +357,6 @@ impl KvService {
             true => lookup::check_takes_part(&self.node),
             false => Err(status::no_cluster()),
         }
-    }
-
-    async fn store(&self, request: PutRequest, deadline: Deadline) -> Result<PutReply, Status> {
-        let is_durable = request.ack == Some(Ack::Durable) || request.dw.is_some_and(|dw| dw > 0);
-        if is_durable && !self.node.store.is_durable() {
-            let error = "this node keeps its data in memory, or does not run on Linux, and cannot acknowledge durably; ask for `buffered`, and for no dw";
-            return Err(status::invalid(Reason::NotDurable, error));
-        }
-        let reply = self.node.shards.put(request, deadline.instant()).await;
-        let reply = reply.map_err(|error| lookup::of_put(&self.node, error))?;
-        Ok(*reply)
     }
 }
 

@@ -2,7 +2,6 @@
 //!
 //! Invariant: validation and merge are the put's own code (`coordinator::put::preview`).
 
-use super::condition;
 use crate::admission::deadline::Deadline;
 use crate::node::lookup;
 use crate::plugins::host::PluginHost;
@@ -23,14 +22,10 @@ pub async fn preview(
     let (name, properties) = lookup::known_bucket(node, &request.bucket)?;
     let mut properties = node.membership.catalog().restricted(&properties);
     node.snapshot().scale_bucket(&mut properties);
-    let condition = wire::decode_condition(request.condition).map_err(status::of_request)?;
     let mut request = wire::decode_put(request).map_err(status::of_request)?;
     let found = lookup::get(node, &request.key, deadline.left_ms()).await?;
-    let object = Object::from_parts(&found.context, found.siblings.clone());
+    let object = Object::from_parts(&found.context, found.siblings);
     let wall_ms = node.clock.now().wall_ms;
-    if let Some(condition) = condition {
-        request.context = condition::judge(condition, &request.context, found, wall_ms)?;
-    }
     request.key = request.key.within(properties.stored_name(&name));
     let start = |properties| {
         PutPreview::new(

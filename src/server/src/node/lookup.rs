@@ -70,14 +70,6 @@ pub fn of_get(node: &Node, error: GetError) -> Status {
     }
 }
 
-/// A failed get before a conditional put.
-pub fn of_condition(node: &Node, error: GetError) -> Status {
-    match &error {
-        GetError::NoSuchBucket(name) => unknown(node, name),
-        _ => status::of_condition(error),
-    }
-}
-
 /// A failed put or delete.
 pub fn of_put(node: &Node, error: PutError) -> Status {
     match &error {

@@ -13,6 +13,7 @@ use crate::status;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
 use rejoin_core::limits::DEADLINE_MAX_MS;
 use rejoin_core::limits::operations::{
     BACKUP_BUCKETS_MAX, BACKUP_PIECE_BYTES, BACKUP_STREAMS_MAX, RESTORE_RECORDS_MAX,
@@ -165,6 +166,12 @@ impl Backups for BackupsService {
             if records > RESTORE_RECORDS_MAX {
                 let error = format!("send at most {RESTORE_RECORDS_MAX} records in one request");
                 return Err(status::invalid(Reason::TooManyRecords, error));
+            }
+            if saved.has_trail() {
+                self.node
+                    .snapshot()
+                    .require("restoring request ids and operations", ORDERED_WRITES_SINCE)
+                    .map_err(status::of_too_early)?;
             }
             while window.is_full() {
                 window.next(&self.node).await?;

@@ -1,36 +1,48 @@
-//! One put or delete, at the node that makes its dot: validate, merge if asked to, store, replicate.
+//! One write at the node that makes its dot: decide what to store, store it, replicate it.
 //!
-//! Dynamo 4.5, 4.6 (the coordinator writes locally, sends to the others, succeeds after W). After its answer it waits a little
-//! for the stragglers, so that missed writes can be stored as hints. The local write is the router's; this machine says when and
-//! what.
+//! Dynamo 4.5, 4.6 (the coordinator writes locally, sends to the others, succeeds after W). A `Preparation` decides what a put or
+//! a delete stores, and an `OperationBatch` what operations store; a `Replication` counts the acknowledgements. The local write
+//! is the router's.
 //!
-//! Invariant: before `PutStep::Store` nothing was stored and every error says so; after it every error is `Unknown` (law 8). A
-//! plugin that fails costs the merge, never the write (law 1): a guest has a share of the client's time, so that what is left is
-//! enough to store and replicate without it.
+//! Invariant: before `PutStep::Store` nothing was stored and every error says so; after it every error is `Unknown` (law 8).
 
-mod convergence;
+mod attempt;
+mod operations;
+mod preparation;
 pub mod preview;
-mod replication;
-mod unmerge;
+pub mod receipts;
+pub mod replication;
 mod validation;
 
 use super::merge::Merge;
-use super::quorum::WaitRound;
-use super::quorum::{Needed, QuorumState};
 use super::quorum_tracker::QuorumTracker;
-use super::replica_slot::ReplicaRequest;
-use super::request::{PutError, PutReply, PutRequest, Resolved, UnknownCause};
-use super::warning::Warning;
-use crate::bucket::{Ack, Policy, Properties};
-use crate::causality::ancestry::lineage_of;
-use crate::causality::context::Context;
+use super::request::{PutError, PutReply, PutRequest};
+use crate::bucket::Properties;
+use crate::causality::dot::Dot;
 use crate::causality::object::Object;
-use crate::names::{ClientId, Key, Millis, NodeId, RequestId};
+use crate::names::{ClientId, Key, Millis, NodeId, Now, RequestId};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::Question;
 use crate::replica::layout::ReplicaRole;
-use crate::replica::store::Coordinated;
 use crate::replica::store::PendingWrite;
+use operations::OperationBatch;
+use preparation::Preparation;
+use receipts::RecentReceipts;
+use replication::Replication;
+
+/// A write in flight.
+#[derive(Debug)]
+pub struct PutCoordinator {
+    work: Work,
+    replication: Replication,
+}
+
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "the coordinator is boxed")]
+enum Work {
+    Value(Preparation),
+    Operations(OperationBatch),
+}
 
 /// What the router has to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,61 +50,35 @@ pub enum PutStep {
     Wait,
     /// Ask the guest, then call `on_answer`.
     Ask(Box<Question>),
+    /// Read R replicas until this time, sync them into the local copy, and call `on_replicas`.
+    ReadReplicas(Millis),
     /// Read the local record and call `on_local`.
     ReadLocal,
-    /// Coordinate this version on the local copy and call `on_stored`.
+    /// Coordinate this version on the local copy, and replicate it.
     Store(Box<PendingWrite>),
-    Answer(Box<PutReply>),
+    /// The request was stored before, under this dot: replicate the local copy as it is.
+    Resend(Dot),
+    /// Enough replicas have it: call `conclude`.
+    Answer,
     Fail(PutError),
     /// The put waits for no more replies.
     Close,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Phase {
-    Validating,
-    ReadingLocal,
-    /// In the merge queue: waits for the result of another put on this node that merges the same key.
-    InLine,
-    Merging(Merge),
-    /// The merged version waits for the bucket's validator.
-    ValidatingMerged {
-        store: Box<PendingWrite>,
-        fuel: u64,
-    },
-    Storing,
-    Replicating(Box<Coordinated>),
-    Done,
-}
-
-/// A put in flight.
-#[derive(Debug)]
-pub struct PutCoordinator {
-    /// The recipient of the outcome.
+/// A request, with the recipient of its outcome.
+#[derive(Debug, Clone)]
+pub struct ClientWrite {
     pub origin: PutOrigin,
     pub request: PutRequest,
     pub deadline: Millis,
-    /// When a guest was asked, and until when it is waited for.
-    slice: (Millis, Millis),
-    me: NodeId,
-    properties: Properties,
-    tracker: QuorumTracker,
-    owners: OwnersVersion,
-    replica_requests: Vec<ReplicaRequest>,
-    /// In which of its roles this node makes the dot.
-    place: ReplicaRole,
-    round: WaitRound,
-    /// Why the quorum cannot be reached any more. Silent replicas still get one wait round: they may have the write, and the
-    /// client is told how many have it.
-    shortage: Option<&'static str>,
-    /// Until when the put waits for all replicas after W acknowledgements: other nodes may read too few replicas to overlap W.
-    held_until: Option<Millis>,
-    /// The client has its answer; until when stragglers are waited for.
-    closes_at: Option<Millis>,
-    phase: Phase,
-    resolved: Resolved,
-    /// The warning from a validator in warn mode.
-    refused: Option<Warning>,
+}
+
+/// What this node has of a key.
+#[derive(Debug, Clone, Copy)]
+pub struct LocalCopy<'a> {
+    pub object: &'a Object,
+    pub recent: &'a RecentReceipts,
+    pub now: Now,
 }
 
 /// The rules of a put, and the nodes that it goes to.
@@ -116,7 +102,7 @@ pub struct OwnersVersion {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PutOrigin {
     Client(ClientId),
-    /// Forwarded by a node that keeps no copy of the key; it is not forwarded again.
+    /// Forwarded by another node; it is not forwarded again.
     Forwarded {
         from: NodeId,
         request_id: RequestId,
@@ -130,264 +116,251 @@ pub enum PutOrigin {
     },
 }
 
+/// How a write ended, for its origin.
+pub type PutConclusion = (PutOrigin, Result<Box<PutReply>, PutError>);
+
+impl PutOrigin {
+    /// Whether a client sent the write; otherwise it only merges stored versions.
+    fn is_client(&self) -> bool {
+        matches!(self, Self::Client(_) | Self::Forwarded { .. })
+    }
+}
+
 impl PutCoordinator {
-    /// A put that this node coordinates between now and its deadline.
-    pub fn start(
-        origin: PutOrigin,
-        request: PutRequest,
-        me: NodeId,
-        route: PutRoute,
-        now: Millis,
-        deadline: Millis,
-    ) -> Self {
-        Self {
-            origin,
-            request,
-            deadline,
-            slice: (now, deadline),
-            me,
-            properties: route.properties,
-            tracker: route.tracker,
-            owners: route.owners,
-            replica_requests: Vec::new(),
-            place: route.role,
-            round: WaitRound::starting(deadline, 0),
-            shortage: None,
-            held_until: None,
-            closes_at: None,
-            phase: Phase::Validating,
-            resolved: Resolved::Single,
-            refused: None,
-        }
-    }
-
-    fn w(&self) -> u8 {
-        self.request.w.unwrap_or(self.properties.w)
-    }
-
-    /// The acknowledgement mode required of a replica.
-    pub fn ack_of(&self, node: &NodeId) -> Ack {
-        self.tracker.ack_of(node)
-    }
-
-    /// The first step: deletes carry nothing to validate.
-    pub fn begin(&mut self) -> PutStep {
-        if self.tracker.verdict() == QuorumState::Impossible {
-            return self.fail(PutError::NotStored(self.shortage()));
-        }
-        match &self.properties.validator {
-            Some(binding) if !self.request.version.is_tombstone() => {
-                PutStep::Ask(Box::new(self.validation(binding, &self.request.version)))
-            }
-            _ => self.read_local(),
-        }
-    }
-
-    /// The acknowledgements that the put needs.
-    pub fn needed(&self) -> Needed {
-        self.tracker.needed()
-    }
-
-    /// Why the quorum cannot be reached.
-    fn shortage(&self) -> String {
-        let (replicas, w) = (self.tracker.slots(), self.w());
-        if replicas < usize::from(w) {
-            return format!("the cluster has {replicas} replicas of this key, w is {w}");
-        }
-        let reachable = self.tracker.primaries_possible();
-        let pw = self.tracker.needed().primaries;
-        format!("{reachable} of {replicas} primaries can be reached, pw is {pw}")
-    }
-
-    fn read_local(&mut self) -> PutStep {
-        self.phase = Phase::ReadingLocal;
-        PutStep::ReadLocal
-    }
-
-    /// Whether the put waits for `on_local`.
-    pub fn is_reading_local(&self) -> bool {
-        self.phase == Phase::ReadingLocal
-    }
-
-    /// With the local object in hand: store as it is, or merge first.
-    pub fn on_local(&mut self, local: &Object) -> PutStep {
-        if self.is_background() {
-            return self.converge(local);
-        }
-        if self.request.version.is_tombstone() {
-            let context = self.delete_context(local);
-            return self.store_plain(context);
-        }
-        self.request.version.lineage =
-            lineage_of(&self.request.context, local, self.properties.ancestors);
-        let mut uncovered = local.clone();
-        uncovered.discard(&self.request.context);
-        let now = self.request.version.written_at_ms;
-        if !self.properties.merge_on_put || uncovered.live(now).next().is_none() {
-            return self.store_plain(self.request.context.clone());
-        }
-        self.merge(local, &uncovered)
-    }
-
-    /// A delete without a context deletes what this node holds; a concurrent write survives it.
-    fn delete_context(&self, local: &Object) -> Context {
-        if self.request.context.is_absent() {
-            local.context()
+    /// A write that this node coordinates between now and its deadline.
+    pub fn start(write: ClientWrite, me: NodeId, route: PutRoute, wall_ms: u64) -> Self {
+        let work = if write.request.terms.is_operation {
+            Work::Operations(OperationBatch::new(write, route.properties, me))
         } else {
-            self.request.context.clone()
-        }
-    }
-
-    fn merge(&mut self, local: &Object, uncovered: &Object) -> PutStep {
-        let PutRequest {
-            key,
-            context,
-            version,
-            ..
-        } = &self.request;
-        let merge = Merge::of(version.clone(), context, local, uncovered)
-            .with_ancestors(local, self.properties.ancestors);
-        let merge = merge.at(&self.me, self.properties.activation.epoch);
-        if let Some(reason) = self.properties.paused() {
-            return self.keep_siblings(reason);
-        }
-        match &self.properties.policy {
-            Policy::Siblings => self.store_plain(context.clone()),
-            Policy::LastWriteWins => match merge.by_write_time(version.written_at_ms) {
-                Some(store) => self.store_merged(store, 0),
-                None => self.store_plain(context.clone()),
-            },
-            Policy::Resolver(binding) => {
-                let question = merge.question(key.clone(), binding.clone());
-                self.phase = Phase::Merging(merge);
-                PutStep::Ask(Box::new(question))
-            }
-        }
-    }
-
-    /// A guest has answered, or failed to.
-    pub fn on_answer(&mut self, answer: Answer) -> PutStep {
-        match std::mem::replace(&mut self.phase, Phase::Done) {
-            Phase::Validating => self.on_judged(answer),
-            Phase::Merging(merge) => self.on_merged(merge, answer),
-            Phase::ValidatingMerged { store, fuel } => self.on_merged_judged(*store, fuel, answer),
-            later => {
-                self.phase = later; // It answered after its time.
-                PutStep::Wait
-            }
-        }
-    }
-
-    fn on_merged(&mut self, merge: Merge, answer: Answer) -> PutStep {
-        let Policy::Resolver(binding) = &self.properties.policy else {
-            return self.keep_siblings("the bucket has no resolver".to_owned());
+            Work::Value(Preparation::new(write, route.properties, me, wall_ms))
         };
-        match merge.by_resolver(answer, binding, self.properties.value_bytes_max) {
-            Ok((store, fuel)) => self.check_merged(store, fuel),
-            Err(reason) => self.keep_siblings(reason),
+        Self {
+            work,
+            replication: Replication::new(route.tracker, route.owners, route.role),
         }
     }
 
-    /// The write is kept beside the siblings that it could not be merged with.
-    fn keep_siblings(&mut self, reason: String) -> PutStep {
-        if self.is_background() || matches!(self.origin, PutOrigin::Unmerge { .. }) {
-            return self.fail(PutError::NotStored(reason)); // The stored versions stay.
+    /// The request; of a batch, one that has its key and its quorums.
+    pub fn request(&self) -> &PutRequest {
+        match &self.work {
+            Work::Value(value) => &value.write().request,
+            Work::Operations(batch) => batch.template(),
         }
-        self.resolved = Resolved::Siblings { reason };
-        self.store_plain(self.request.context.clone())
     }
 
-    fn store_plain(&mut self, context: Context) -> PutStep {
-        self.phase = Phase::Storing;
-        PutStep::Store(Box::new(PendingWrite {
-            context,
-            version: self.request.version.clone(),
-            merge: None,
-        }))
+    /// The deadline; of a batch, the latest.
+    pub fn deadline(&self) -> Millis {
+        match &self.work {
+            Work::Value(value) => value.write().deadline,
+            Work::Operations(batch) => batch.deadline(),
+        }
     }
 
-    fn store_merged(&mut self, store: PendingWrite, fuel: u64) -> PutStep {
-        let by = store.merge.as_ref().and_then(|merge| merge.merged_by);
-        self.resolved = Resolved::Merged { by, fuel };
-        self.phase = Phase::Storing;
-        PutStep::Store(Box::new(store))
+    pub fn replication(&self) -> &Replication {
+        &self.replication
+    }
+
+    pub fn replication_mut(&mut self) -> &mut Replication {
+        &mut self.replication
+    }
+
+    /// Whether this is a background merge, for which no client waits.
+    pub fn is_background(&self) -> bool {
+        matches!(&self.work, Work::Value(value) if value.is_background())
     }
 
     /// Whether it brings a client's value, rather than a delete or a merge of stored versions.
     pub fn is_new_value(&self) -> bool {
-        let is_asked = matches!(
-            self.origin,
-            PutOrigin::Client(_) | PutOrigin::Forwarded { .. }
-        );
-        is_asked && !self.request.version.is_tombstone()
+        match &self.work {
+            Work::Value(value) => {
+                value.write().origin.is_client() && !self.request().version.is_tombstone()
+            }
+            Work::Operations(_) => true,
+        }
     }
 
-    pub fn owners(&self) -> OwnersVersion {
-        self.owners
+    /// The first step.
+    pub fn begin(&mut self) -> PutStep {
+        if let Err(error) = self.replication.check_possible() {
+            return PutStep::Fail(error);
+        }
+        match &mut self.work {
+            Work::Value(value) => value.begin(),
+            Work::Operations(_) => PutStep::ReadLocal,
+        }
     }
 
-    /// Handles a change of owners before any replica request was sent.
-    pub fn reroute(&mut self, tracker: QuorumTracker, owners: OwnersVersion) {
-        (self.tracker, self.owners) = (tracker, owners);
+    /// The first step of a put that undoes bad merges, with the merge that `unmerge` has planned.
+    pub fn begin_unmerge(&mut self, merge: Merge) -> PutStep {
+        match (self.replication.check_possible(), &mut self.work) {
+            (Err(error), _) => PutStep::Fail(error),
+            (Ok(()), Work::Value(value)) => value.begin_unmerge(merge),
+            (Ok(()), Work::Operations(_)) => unreachable!("an unmerge is no operation"),
+        }
     }
 
-    pub fn place(&self) -> &ReplicaRole {
-        &self.place
+    /// Takes in an operation, if this is a batch that has not started and has space for it.
+    pub fn try_join(&mut self, write: ClientWrite) -> Option<ClientWrite> {
+        match &mut self.work {
+            Work::Operations(batch) if batch.accepts(&write.request) => {
+                batch.join(write);
+                None
+            }
+            _ => Some(write),
+        }
     }
 
-    /// The engine failed half-way: the local copy may have the write.
-    pub fn on_maybe_stored(&mut self, reason: String) -> PutStep {
-        let error = self.unknown(UnknownCause::Shortage, reason);
-        self.fail(error)
+    /// The operations that a batch has left for the next turn of its key.
+    pub fn take_overflow(&mut self) -> Option<Self> {
+        let Work::Operations(batch) = &mut self.work else {
+            return None;
+        };
+        Some(Self {
+            work: Work::Operations(batch.take_overflow()?),
+            replication: self.replication.clone(),
+        })
+    }
+
+    /// The operations that have failed while the rest of their batch goes on.
+    pub fn take_failures(&mut self) -> Vec<(PutOrigin, PutError)> {
+        match &mut self.work {
+            Work::Value(_) => Vec::new(),
+            Work::Operations(batch) => batch.take_failures(),
+        }
+    }
+
+    /// Whether it must have its key's turn before it reads the local copy.
+    pub fn needs_turn(&self) -> bool {
+        match &self.work {
+            Work::Value(value) => value.needs_turn(),
+            Work::Operations(_) => true,
+        }
+    }
+
+    /// Whether the writes behind it have to wait.
+    ///
+    /// Two kinds keep the turn during the first wait round of their replication. Behind a batch, the next one fills. Behind a
+    /// conditional write, the losers wait until a get would show them the winner.
+    pub fn holds_turn(&self) -> bool {
+        match &self.work {
+            Work::Value(value) if value.is_merging() => true,
+            Work::Value(_) => {
+                self.request().terms.condition.is_some() && self.replication.is_in_first_round()
+            }
+            Work::Operations(batch) => {
+                batch.is_working() || (batch.can_grow() && self.replication.is_in_first_round())
+            }
+        }
+    }
+
+    /// Whether it is about to read the local copy, and has not been queued for its turn.
+    pub fn is_reading_local(&self) -> bool {
+        match &self.work {
+            Work::Value(value) => value.is_reading_local(),
+            Work::Operations(batch) => batch.is_reading_local(),
+        }
+    }
+
+    /// It was queued for its turn.
+    pub fn on_line(&mut self, now: Millis) {
+        match &mut self.work {
+            Work::Value(value) => value.on_line(now),
+            Work::Operations(batch) => batch.on_line(),
+        }
+    }
+
+    pub fn is_in_line(&self) -> bool {
+        match &self.work {
+            Work::Value(value) => value.is_in_line(),
+            Work::Operations(batch) => batch.is_in_line(),
+        }
+    }
+
+    /// Goes on with the local copy in hand. Only operations call `reserve`, for the dot that they will be stored under.
+    pub fn on_local<E>(
+        &mut self,
+        local: LocalCopy<'_>,
+        reserve: impl FnOnce() -> Result<Dot, E>,
+    ) -> Result<PutStep, E> {
+        Ok(match &mut self.work {
+            Work::Value(value) => value.on_local(local),
+            Work::Operations(batch) => batch.on_local(local, reserve()?),
+        })
+    }
+
+    /// R replicas were read, and the local copy has what they hold; or they could not be.
+    pub fn on_replicas(&mut self, found: Result<Object, PutError>, now: Millis) -> PutStep {
+        match &mut self.work {
+            Work::Value(value) => value.on_replicas(found.map(drop)),
+            Work::Operations(batch) => batch.on_replicas(found.ok(), now),
+        }
+    }
+
+    /// A guest was asked; returns its deadline.
+    pub fn on_asked(&mut self, now: Millis, question: &Question) -> Millis {
+        match &mut self.work {
+            Work::Value(value) => value.on_asked(now, question),
+            Work::Operations(batch) => batch.on_asked(now),
+        }
+    }
+
+    /// A guest has answered, or failed to.
+    pub fn on_answer(&mut self, answer: Answer, now: Millis) -> PutStep {
+        match &mut self.work {
+            Work::Value(value) => value.on_answer(answer),
+            Work::Operations(batch) => batch.on_answer(answer, now),
+        }
     }
 
     /// When `on_timer` is due.
     pub fn wakes_at(&self) -> Millis {
-        match &self.phase {
-            Phase::Validating | Phase::Merging(_) | Phase::ValidatingMerged { .. } => self.slice.1,
-            Phase::InLine => self.slice.1,
-            Phase::Replicating(_) => match self.closes_at {
-                Some(closes_at) => closes_at,
-                None => {
-                    let is_worth_it = self.shortage.is_some() || self.tracker.is_worth_waking();
-                    let late = Some(self.round.ends_at()).filter(|_| is_worth_it);
-                    let wakes = late.into_iter().chain(self.held_until);
-                    wakes.fold(self.deadline, Millis::min)
-                }
-            },
-            _ => self.deadline,
+        let replicas = self.replication.wakes_at(self.deadline());
+        match (&self.work, replicas) {
+            (Work::Value(_), Some(at)) => at,
+            (Work::Value(value), None) => value.wakes_at(),
+            (Work::Operations(batch), _) => {
+                let times = replicas.into_iter().chain(batch.wakes_at());
+                times.min().unwrap_or(self.deadline())
+            }
         }
     }
 
-    /// Handles a timeout. A late guest cancels the merge; late replicas get fallbacks, and at the deadline the outcome is
-    /// unknown.
+    /// Handles a timeout: of a guest, of a wait round, or a client's deadline.
     pub fn on_timer(&mut self, now: Millis) -> PutStep {
-        match &self.phase {
-            Phase::Validating | Phase::Merging(_) | Phase::ValidatingMerged { .. } => {
-                self.on_late_guest()
-            }
-            Phase::InLine => self.keep_siblings("other merges took too long".to_owned()),
-            Phase::Replicating(_) if self.closes_at.is_some() => PutStep::Close,
-            Phase::Replicating(_) if self.held_until.is_some_and(|until| now >= until) => {
-                self.let_go()
-            }
-            Phase::Replicating(_) if self.shortage.is_some() => self.end_short(),
-            Phase::Replicating(_) if now < self.deadline => {
-                self.round.restart(now);
-                self.replica_requests.extend(self.tracker.on_late());
+        let deadline = self.deadline();
+        match (&mut self.work, self.replication.wakes_at(deadline)) {
+            (Work::Value(value), None) => value.on_timer(),
+            (Work::Operations(batch), None) => batch.on_timer(now),
+            (Work::Operations(batch), Some(at)) if now < at => {
+                batch.expire(now, || self.replication.out_of_time());
                 PutStep::Wait
             }
-            Phase::Replicating(_) => {
-                let reason = "the deadline passed".to_owned();
-                PutStep::Fail(self.unknown(UnknownCause::Deadline, reason))
-            }
-            Phase::Done => PutStep::Wait,
-            _ => self.fail(PutError::too_late()),
+            (_, Some(_)) => self.replication.on_timer(now, deadline),
         }
     }
 
-    fn fail(&mut self, error: PutError) -> PutStep {
-        self.phase = Phase::Done;
-        PutStep::Fail(error)
+    /// The outcome for each origin that still waits: this error, or else success.
+    pub fn conclude(&mut self, error: Option<PutError>) -> Vec<PutConclusion> {
+        let stored = match (error, self.replication.stored()) {
+            (None, Some(stored)) => Ok(stored),
+            (Some(error), _) => Err(error),
+            (None, None) => unreachable!("only a stored write is acknowledged"),
+        };
+        let acks = self.replication.acknowledgements();
+        match &mut self.work {
+            Work::Value(value) => {
+                let reply = stored.map(|stored| Box::new(value.reply(stored, acks)));
+                vec![(value.write().origin.clone(), reply)]
+            }
+            Work::Operations(batch) => batch.conclude(stored, acks),
+        }
+    }
+
+    /// The requests of a write that has stored nothing, so that another node can take them.
+    pub fn into_writes(self) -> Vec<ClientWrite> {
+        match self.work {
+            Work::Value(value) => vec![value.into_write()],
+            Work::Operations(batch) => batch.into_writes(),
+        }
     }
 }

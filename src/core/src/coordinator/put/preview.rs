@@ -2,27 +2,26 @@
 //!
 //! Invariant: it has no replica store and sends nothing, so it cannot write.
 
-use super::{OwnersVersion, PutCoordinator, PutOrigin, PutRoute, PutStep};
+use super::preparation::Preparation;
+use super::receipts::RecentReceipts;
+use super::{ClientWrite, LocalCopy, PutOrigin, PutStep};
 use crate::bucket::Properties;
 use crate::causality::context::Context;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
-use crate::coordinator::quorum::Needed;
-use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::{PutError, PutRequest, Resolved};
 use crate::coordinator::warning::Warning;
-use crate::names::{ClientId, Millis, NodeId};
+use crate::names::{ClientId, Millis, NodeId, Now};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::Question;
-use crate::replica::layout::ReplicaRole;
-use crate::ring::placement::PreferenceList;
-use bytes::Bytes;
 
 /// A put that is only tried.
 #[derive(Debug)]
 pub struct PutPreview {
-    put: PutCoordinator,
+    put: Preparation,
     object: Object,
+    wall_ms: u64,
+    is_typed: bool,
 }
 
 /// What the caller has to do next.
@@ -56,29 +55,18 @@ impl PutPreview {
         wall_ms: u64,
     ) -> Result<Self, PutError> {
         request.version.check(properties.value_bytes_max)?;
-        request.stamp(wall_ms, properties.ttl_ms);
-        let alone = PreferenceList {
-            primaries: vec![me.clone()],
-            ..PreferenceList::default()
-        };
-        let route = PutRoute {
-            properties,
-            tracker: QuorumTracker::new(&alone, |_| false, Needed::new(1, 0)),
-            owners: OwnersVersion {
-                placement_hash: 0,
-                n: 1,
-            },
-            role: ReplicaRole::Home,
-        };
-        let put = PutCoordinator::start(
-            PutOrigin::Client(ClientId(0)),
+        request.terms.request_id.clear();
+        let write = ClientWrite {
+            origin: PutOrigin::Client(ClientId(0)),
             request,
-            me.clone(),
-            route,
-            Millis(0),
-            Millis(0),
-        );
-        Ok(Self { put, object })
+            deadline: Millis(0),
+        };
+        Ok(Self {
+            is_typed: properties.data_type.is_some(),
+            put: Preparation::new(write, properties, me.clone(), wall_ms),
+            object,
+            wall_ms,
+        })
     }
 
     /// The first step. An error is the one that the put would get.
@@ -95,30 +83,37 @@ impl PutPreview {
     fn follow(&mut self, step: PutStep) -> Result<PreviewStep, PutError> {
         match step {
             PutStep::Ask(question) => Ok(PreviewStep::Ask(question)),
-            PutStep::ReadLocal => {
-                let step = self.put.on_local(&self.object);
+            PutStep::ReadReplicas(_) | PutStep::ReadLocal => {
+                let step = self.put.on_local(LocalCopy {
+                    object: &self.object,
+                    recent: &RecentReceipts::default(),
+                    now: Now {
+                        monotonic: Millis(0),
+                        wall_ms: self.wall_ms,
+                    },
+                });
                 self.follow(step)
             }
             PutStep::Store(write) => {
                 let siblings =
                     self.uncovered(&write.context) + usize::from(!write.version.is_tombstone());
-                let mut warnings = Warning::of(
-                    &self.put.properties,
-                    write.version.bytes().map_or(0, Bytes::len),
-                    siblings,
-                );
-                warnings.extend(self.put.refused.take());
+                let request = &self.put.write().request;
+                let is_concurrent = if self.is_typed {
+                    self.uncovered(&Context::default()) > 0
+                } else {
+                    request.terms.condition.is_none() && self.uncovered(&request.context) > 0
+                };
                 Ok(PreviewStep::Done(Box::new(PreviewReply {
-                    is_concurrent: self.uncovered(&self.put.request.context) > 0,
-                    stored: write.version,
-                    resolved: self.put.resolved.clone(),
+                    is_concurrent,
+                    resolved: self.put.resolved().clone(),
                     siblings,
-                    warnings,
+                    warnings: self.put.warnings(&write.version, siblings),
+                    stored: write.version,
                 })))
             }
             PutStep::Fail(error) => Err(error),
-            PutStep::Wait | PutStep::Answer(_) | PutStep::Close => {
-                unreachable!("these steps follow the store")
+            PutStep::Wait | PutStep::Resend(_) | PutStep::Answer | PutStep::Close => {
+                unreachable!("these steps follow the store, or need a request id")
             }
         }
     }
@@ -126,6 +121,6 @@ impl PutPreview {
     fn uncovered(&self, context: &Context) -> usize {
         let mut object = self.object.clone();
         object.discard(context);
-        object.live(self.put.request.version.written_at_ms).count()
+        object.live(self.wall_ms).count()
     }
 }

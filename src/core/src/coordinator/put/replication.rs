@@ -1,75 +1,162 @@
-//! Replicates a locally stored put, counts the acknowledgements and answers the client (Dynamo 4.5, 4.6).
+//! Replicates a locally stored write, and counts the acknowledgements (Dynamo 4.5, 4.6).
 //!
-//! Invariant: the client gets one reply; later responses only show which replicas still lack the write.
+//! Knows nothing of what is written. After the answer it waits a little for the stragglers, so that missed writes can be stored
+//! as hints.
+//!
+//! Invariant: it decides once; later responses only show which replicas still lack the write.
 
-use super::{Phase, PutCoordinator, PutStep};
-use crate::causality::context::Context;
-use crate::coordinator::quorum::QuorumState;
-use crate::coordinator::quorum::WaitRound;
+use super::{OwnersVersion, PutStep};
+use crate::bucket::Ack;
+use crate::coordinator::quorum::{Needed, QuorumState, WaitRound};
+use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::replica_slot::ReplicaRequest;
-use crate::coordinator::request::{PutError, PutReply, Resolved, UnknownCause};
-use crate::coordinator::warning::Warning;
+use crate::coordinator::request::{PutError, UnknownCause};
 use crate::names::{Millis, NodeId};
+use crate::replica::layout::ReplicaRole;
 use crate::replica::store::Coordinated;
-use bytes::Bytes;
 
-impl PutCoordinator {
+/// The nodes that one write goes to, and their responses.
+#[derive(Debug, Clone)]
+pub struct Replication {
+    tracker: QuorumTracker,
+    owners: OwnersVersion,
+    role: ReplicaRole,
+    requests: Vec<ReplicaRequest>,
+    /// None until the local copy has the write.
+    sent: Option<Sent>,
+}
+
+#[derive(Debug, Clone)]
+struct Sent {
+    stored: Coordinated,
+    round: WaitRound,
+    is_first_round: bool,
+    /// Why the quorum cannot be reached any more. Silent replicas still get one wait round: they may have the write, and the
+    /// client is told how many have it.
+    shortage: Option<&'static str>,
+    /// Until when the put waits for all replicas after W acknowledgements: other nodes may read too few replicas to overlap W.
+    held_until: Option<Millis>,
+    /// The client has its answer; until when stragglers are waited for.
+    closes_at: Option<Millis>,
+}
+
+/// How many replicas have acknowledged a write.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Acknowledgements {
+    pub replicas: usize,
+    pub primaries: usize,
+    pub durable: usize,
+}
+
+impl Replication {
+    pub(super) fn new(tracker: QuorumTracker, owners: OwnersVersion, role: ReplicaRole) -> Self {
+        Self {
+            tracker,
+            owners,
+            role,
+            requests: Vec::new(),
+            sent: None,
+        }
+    }
+
+    /// The role in which this node makes the dot.
+    pub fn role(&self) -> &ReplicaRole {
+        &self.role
+    }
+
+    pub fn owners(&self) -> OwnersVersion {
+        self.owners
+    }
+
+    /// The acknowledgements that the write needs.
+    pub fn needed(&self) -> Needed {
+        self.tracker.needed()
+    }
+
+    /// The acknowledgement mode required of a replica.
+    pub fn ack_of(&self, node: &NodeId) -> Ack {
+        self.tracker.ack_of(node)
+    }
+
+    /// Fails if the quorum is out of reach from the start.
+    pub(super) fn check_possible(&self) -> Result<(), PutError> {
+        if self.tracker.verdict() != QuorumState::Impossible {
+            return Ok(());
+        }
+        let replicas = self.tracker.slots();
+        let w = self.needed().answers;
+        Err(PutError::NotStored(if replicas < usize::from(w) {
+            format!("the cluster has {replicas} replicas of this key, w is {w}")
+        } else {
+            let reachable = self.tracker.primaries_possible();
+            let pw = self.needed().primaries;
+            format!("{reachable} of {replicas} primaries can be reached, pw is {pw}")
+        }))
+    }
+
+    /// Handles a change of owners before any replica request was sent.
+    pub fn reroute(&mut self, tracker: QuorumTracker, owners: OwnersVersion) {
+        self.tracker = tracker;
+        self.owners = owners;
+    }
+
     /// The local copy has the write; the replica requests name its recipients.
-    pub fn on_stored(&mut self, coordinated: Coordinated, round: WaitRound) {
-        self.round = round;
-        self.replica_requests = self.tracker.replica_requests();
-        self.phase = Phase::Replicating(Box::new(coordinated));
+    pub fn on_stored(&mut self, stored: Coordinated, round: WaitRound) {
+        self.requests = self.tracker.replica_requests();
+        self.sent = Some(Sent {
+            stored,
+            round,
+            is_first_round: true,
+            shortage: None,
+            held_until: None,
+            closes_at: None,
+        });
+    }
+
+    /// The engine failed half-way: the local copy may have the write.
+    pub fn on_maybe_stored(&self, reason: String) -> PutStep {
+        PutStep::Fail(self.unknown(UnknownCause::Shortage, reason))
     }
 
     /// Delays the reply after W acknowledgements until all replicas have responded or the hold time ends. A sloppy put keeps half
     /// of its time for the answer (law 2); a put with PW would rather miss its deadline than be missed by a read.
-    pub fn hold(&mut self, now: Millis, hold_ms: u64) {
+    pub fn hold(&mut self, now: Millis, deadline: Millis, hold_ms: u64) {
         let hold_ms = match self.needed().primaries {
-            0 => hold_ms.min(self.deadline.since(now) / 2),
+            0 => hold_ms.min(deadline.since(now) / 2),
             _ => hold_ms,
         };
-        self.held_until = Some(now.after(hold_ms));
-    }
-
-    /// All replicas were waited for long enough.
-    pub(super) fn let_go(&mut self) -> PutStep {
-        self.held_until = None;
-        match self.tracker.verdict() {
-            QuorumState::Reached => self.answer(),
-            _ => PutStep::Wait,
+        if let Some(sent) = &mut self.sent {
+            sent.held_until = Some(now.after(hold_ms));
         }
     }
 
     /// What was stored, once it was.
     pub fn stored(&self) -> Option<&Coordinated> {
-        match &self.phase {
-            Phase::Replicating(coordinated) => Some(coordinated),
-            _ => None,
-        }
+        self.sent.as_ref().map(|sent| &sent.stored)
     }
 
     /// The replicas that the router must send requests to, without duplicates.
-    pub fn take_replica_requests(&mut self) -> Vec<ReplicaRequest> {
-        std::mem::take(&mut self.replica_requests)
+    pub fn take_requests(&mut self) -> Vec<ReplicaRequest> {
+        std::mem::take(&mut self.requests)
     }
 
     pub fn on_ack(&mut self, from: &NodeId) -> PutStep {
-        let verdict = self.tracker.on_answer(from, true);
-        match verdict {
-            QuorumState::Reached if self.is_open() && self.held_until.is_none() => self.answer(),
-            _ => self.end_if_short(),
+        let is_reached = self.tracker.on_answer(from, true) == QuorumState::Reached;
+        if is_reached && self.open().is_some_and(|sent| sent.held_until.is_none()) {
+            return PutStep::Answer;
         }
+        self.end_if_complete()
     }
 
     pub fn on_failure(&mut self, from: &NodeId) -> PutStep {
         let failed = self.tracker.on_failure(from);
-        self.on_lost(failed)
+        self.on_short(failed, "the others could not be reached")
     }
 
     /// A replica is overloaded.
     pub fn on_overloaded(&mut self, from: &NodeId) -> PutStep {
         let failed = self.tracker.on_overloaded(from);
-        self.on_lost(failed)
+        self.on_short(failed, "the others could not be reached")
     }
 
     /// A replica's disk is full.
@@ -78,53 +165,21 @@ impl PutCoordinator {
         self.on_short(failed, "the disks of others are full")
     }
 
-    fn on_lost(&mut self, failed: (QuorumState, Option<ReplicaRequest>)) -> PutStep {
-        self.on_short(failed, "the others could not be reached")
-    }
-
-    fn on_short(
-        &mut self,
-        (verdict, replica_request): (QuorumState, Option<ReplicaRequest>),
-        reason: &'static str,
-    ) -> PutStep {
-        self.replica_requests.extend(replica_request);
-        if verdict == QuorumState::Impossible {
-            self.shortage.get_or_insert(reason);
-        }
-        self.end_if_short()
-    }
-
-    /// Ends a put that is short of acknowledgements, or was held, once all contacted replicas have responded.
-    fn end_if_short(&mut self) -> PutStep {
-        match self.is_open() && self.tracker.is_complete() {
-            true if self.held_until.is_some() && self.tracker.verdict() == QuorumState::Reached => {
-                self.let_go()
-            }
-            true => self.end_short(),
-            false => PutStep::Wait,
-        }
-    }
-
-    pub(super) fn end_short(&self) -> PutStep {
-        match self.shortage {
-            Some(reason) => PutStep::Fail(self.unknown(UnknownCause::Shortage, reason.to_owned())),
-            None => PutStep::Wait,
-        }
-    }
-
-    /// Stored, and the client waits.
-    fn is_open(&self) -> bool {
-        self.stored().is_some() && self.closes_at.is_none()
-    }
-
     /// The client has its answer; stragglers are waited for until then.
     pub fn on_replied(&mut self, closes_at: Millis) {
-        self.closes_at = Some(closes_at);
+        if let Some(sent) = &mut self.sent {
+            sent.closes_at = Some(closes_at);
+        }
     }
 
     /// The client has its answer, and all contacted replicas have responded.
     pub fn is_over(&self) -> bool {
-        self.closes_at.is_some() && self.tracker.is_complete()
+        self.sent.is_some() && self.open().is_none() && self.tracker.is_complete()
+    }
+
+    /// Whether the client waits, and no replica is late yet.
+    pub(super) fn is_in_first_round(&self) -> bool {
+        self.open().is_some_and(|sent| sent.is_first_round)
     }
 
     /// The primaries for which neither the primary nor a fallback has the write.
@@ -134,93 +189,129 @@ impl PutCoordinator {
 
     /// The nodes that did not answer in time.
     pub fn silent(&self) -> Vec<NodeId> {
-        match self.phase {
-            Phase::Replicating(_) => self.tracker.silent(),
-            _ => Vec::new(),
+        match self.sent {
+            Some(_) => self.tracker.silent(),
+            None => Vec::new(),
         }
     }
 
     pub fn asks(&self, node: &NodeId) -> bool {
-        self.stored().is_some() && self.tracker.asks(node)
+        self.sent.is_some() && self.tracker.asks(node)
     }
 
-    fn answer(&mut self) -> PutStep {
-        let Phase::Replicating(coordinated) = &self.phase else {
-            return PutStep::Wait;
+    pub(super) fn acknowledgements(&self) -> Acknowledgements {
+        Acknowledgements {
+            replicas: self.tracker.answered(),
+            primaries: self.tracker.primaries_answered(),
+            durable: self.tracker.durable_answered(),
+        }
+    }
+
+    /// When `on_timer` is due; none before the write is stored.
+    pub(super) fn wakes_at(&self, deadline: Millis) -> Option<Millis> {
+        let sent = self.sent.as_ref()?;
+        sent.closes_at.or_else(|| {
+            let is_worth_it = sent.shortage.is_some() || self.tracker.is_worth_waking();
+            let late = is_worth_it.then_some(sent.round.ends_at());
+            let wakes = late.into_iter().chain(sent.held_until);
+            Some(wakes.fold(deadline, Millis::min))
+        })
+    }
+
+    /// Late replicas get fallbacks, and at the deadline the outcome is unknown.
+    pub(super) fn on_timer(&mut self, now: Millis, deadline: Millis) -> PutStep {
+        let Some(sent) = self.sent.as_mut().filter(|sent| sent.closes_at.is_none()) else {
+            return PutStep::Close;
         };
-        let object = &coordinated.object;
-        let siblings = object.live(self.request.version.written_at_ms).count();
-        let dot = coordinated.dot;
-        let merged = match &self.resolved {
-            Resolved::Merged { .. } => object.version(dot).cloned(),
-            Resolved::Single | Resolved::Siblings { .. } => None,
-        };
-        let stored = merged.as_ref().unwrap_or(&self.request.version);
-        let value_bytes = stored.bytes().map_or(0, Bytes::len);
-        let mut warnings = Warning::of(&self.properties, value_bytes, siblings);
-        warnings.extend(self.refused.take());
-        let mut context = self.seen(coordinated);
-        context.fastest = Some(self.me.clone());
-        // Only a get clears it: covering this write does not cover the one that was omitted before.
-        context.omits_own_write = self.request.context.omits_own_write
-            || (self.properties.ancestors > 0 && context.count_of(dot.actor) < dot.counter);
-        PutStep::Answer(Box::new(PutReply {
-            dot,
-            context,
-            siblings,
-            merged,
-            resolved: std::mem::replace(&mut self.resolved, Resolved::Single),
-            replicas_answered: self.tracker.answered(),
-            primaries_answered: self.tracker.primaries_answered(),
-            durable_answered: self.tracker.durable_answered(),
-            coordinator: self.me.clone(),
-            warnings,
-        }))
+        sent.is_first_round = false;
+        if sent.held_until.is_some_and(|until| now >= until) {
+            self.release()
+        } else if sent.shortage.is_some() {
+            self.end_short()
+        } else if now < deadline {
+            sent.round.restart(now);
+            self.requests.extend(self.tracker.on_late());
+            PutStep::Wait
+        } else {
+            PutStep::Fail(self.out_of_time())
+        }
     }
 
-    /// What the client has now seen: what it had seen before, and its own write where a clock can say so.
-    ///
-    /// Excludes the remaining siblings and the inputs of a merge: a client that builds its next value on its last one, without
-    /// looking at the reply, would drop them with the next put.
-    fn seen(&self, coordinated: &Coordinated) -> Context {
-        let Coordinated { dot, object, .. } = coordinated;
-        let mut context = self.request.context.clone();
-        if coordinated.replaced.is_some() {
-            return context;
-        }
-        if object.versions().count() == 1 {
-            return object.context();
-        }
-        if context.count_of(dot.actor).checked_add(1) == Some(dot.counter) {
-            context.join(&Context::from_clock([(dot.actor, dot.counter)].into_iter()));
-        }
-        context
+    /// The error of a client whose deadline passes now.
+    pub(super) fn out_of_time(&self) -> PutError {
+        self.unknown(UnknownCause::Deadline, "the deadline passed".to_owned())
     }
 
-    pub(super) fn unknown(&self, cause: UnknownCause, mut reason: String) -> PutError {
-        if self.held_until.is_some() && self.tracker.verdict() == QuorumState::Reached {
+    /// The write, if it is stored and its client waits.
+    fn open(&self) -> Option<&Sent> {
+        self.sent.as_ref().filter(|sent| sent.closes_at.is_none())
+    }
+
+    fn is_held_with_quorum(&self) -> bool {
+        self.open().is_some_and(|sent| sent.held_until.is_some())
+            && self.tracker.verdict() == QuorumState::Reached
+    }
+
+    fn on_short(
+        &mut self,
+        (verdict, request): (QuorumState, Option<ReplicaRequest>),
+        reason: &'static str,
+    ) -> PutStep {
+        self.requests.extend(request);
+        if let (QuorumState::Impossible, Some(sent)) = (verdict, &mut self.sent) {
+            sent.shortage.get_or_insert(reason);
+        }
+        self.end_if_complete()
+    }
+
+    /// Ends a put that is short of acknowledgements, or was held, once all contacted replicas have responded.
+    fn end_if_complete(&mut self) -> PutStep {
+        if self.open().is_none() || !self.tracker.is_complete() {
+            PutStep::Wait
+        } else if self.is_held_with_quorum() {
+            self.release()
+        } else {
+            self.end_short()
+        }
+    }
+
+    /// All replicas were waited for long enough.
+    fn release(&mut self) -> PutStep {
+        if let Some(sent) = &mut self.sent {
+            sent.held_until = None;
+        }
+        match self.tracker.verdict() {
+            QuorumState::Reached => PutStep::Answer,
+            _ => PutStep::Wait,
+        }
+    }
+
+    fn end_short(&self) -> PutStep {
+        match self.open().and_then(|sent| sent.shortage) {
+            Some(reason) => PutStep::Fail(self.unknown(UnknownCause::Shortage, reason.to_owned())),
+            None => PutStep::Wait,
+        }
+    }
+
+    fn unknown(&self, cause: UnknownCause, mut reason: String) -> PutError {
+        if self.is_held_with_quorum() {
             reason = format!(
                 "a put waits for all replicas while N, R or W of its bucket change, {reason}"
             );
         }
-        let pw = self.tracker.needed().primaries;
+        let acks = self.acknowledgements();
+        let pw = self.needed().primaries;
         if pw > 0 {
-            let primaries = self.tracker.primaries_answered();
-            reason = format!("{primaries} of {pw} needed primaries did, {reason}");
+            reason = format!("{} of {pw} needed primaries did, {reason}", acks.primaries);
         }
-        let durable = (
-            self.tracker.durable_answered(),
-            self.tracker.durable_needed(),
-        );
-        if self.tracker.answered() >= usize::from(self.w()) && durable.0 < durable.1 {
-            reason = format!(
-                "{} of {} needed durable ones did, {reason}",
-                durable.0, durable.1
-            );
+        let w = usize::from(self.needed().answers);
+        let dw = self.tracker.durable_needed();
+        if acks.replicas >= w && acks.durable < dw {
+            reason = format!("{} of {dw} needed durable ones did, {reason}", acks.durable);
         }
         PutError::Unknown {
-            acknowledged: self.tracker.answered(),
-            needed: usize::from(self.w()),
+            acknowledged: acks.replicas,
+            needed: w,
             cause,
             reason,
         }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a get ends in one reply, and then in at most one repair of each stale replica.
 
-use crate::bucket::Ack;
+use crate::bucket::{Ack, Policy};
 use crate::causality::object::Object;
 use crate::coordinator::get::{GetCoordinator, GetStep};
 use crate::coordinator::quorum::Needed;
@@ -13,9 +13,9 @@ use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{ClientId, Millis, NodeId, RequestId};
+use crate::names::{ClientId, Key, Millis, NodeId, RequestId};
 use crate::replica::merge_log::as_much_as_fits;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The open gets of a shard.
@@ -23,6 +23,9 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct Gets {
     open: BTreeMap<RequestId, Box<GetCoordinator>>,
     started: u64,
+    /// The write that each unanswered get without a client reads for.
+    writes: BTreeMap<RequestId, RequestId>,
+    finished_reads: VecDeque<(RequestId, Result<Object, GetError>)>,
 }
 
 impl Gets {
@@ -35,7 +38,7 @@ impl Gets {
         deadline: Millis,
     ) {
         self.started += 1;
-        match admit(cx, client, request, deadline, self.started) {
+        match admit(cx, Some(client), request, deadline, self.started) {
             Ok(get) => {
                 let id = cx.in_flight.open(InFlightKind::Get, deadline);
                 self.open.insert(id, Box::new(get));
@@ -49,6 +52,36 @@ impl Gets {
                 outcome: Err(error),
             }),
         }
+    }
+
+    /// Reads R replicas for a write. It ends in one result of `take_finished_read`, and asks no guest.
+    pub fn start_for_write(
+        &mut self,
+        cx: &mut ShardContext,
+        write: RequestId,
+        key: Key,
+        deadline: Millis,
+    ) {
+        self.started += 1;
+        let request = GetRequest {
+            key,
+            r: None,
+            pr: None,
+        };
+        match admit(cx, None, request, deadline, self.started) {
+            Ok(get) => {
+                let id = cx.in_flight.open(InFlightKind::Get, deadline);
+                self.open.insert(id, Box::new(get));
+                self.writes.insert(id, write);
+                self.step(cx, id, |get| get.check());
+            }
+            Err(error) => self.finished_reads.push_back((write, Err(error))),
+        }
+    }
+
+    /// A write, and all that its read has found.
+    pub fn take_finished_read(&mut self) -> Option<(RequestId, Result<Object, GetError>)> {
+        self.finished_reads.pop_front()
     }
 
     pub fn on_reply(
@@ -111,7 +144,8 @@ impl Gets {
         };
         let step = input(get);
         if get.expected_bytes() > 0 {
-            if !get.is_answered() && !cx.in_flight.may_hold(id) {
+            // A write that has started is not queued, and neither is its read.
+            if !get.is_answered() && !cx.in_flight.may_hold(id) && !self.writes.contains_key(&id) {
                 return self.requeue(cx, id);
             }
             cx.in_flight.hold(id, get.expected_bytes());
@@ -126,13 +160,25 @@ impl Gets {
                 if reply.context.is_absent() {
                     reply.context.fastest = Some(cx.view.me().clone());
                 }
-                let outcome = Ok(reply);
-                cx.outbox.push(Effect::ReplyGet { client, outcome });
+                if reply.versions.is_empty() {
+                    reply.context.note_no_value();
+                }
+                if let Some(write) = self.writes.remove(&id) {
+                    let siblings = std::mem::take(&mut reply.siblings);
+                    let found = Object::from_parts(&reply.context, siblings);
+                    self.finished_reads.push_back((write, Ok(found)));
+                } else {
+                    let outcome = Ok(reply);
+                    cx.outbox.push(Effect::ReplyGet { client, outcome });
+                }
                 cx.in_flight.set_timer(id, now.after(READ_REPAIR_WINDOW_MS));
                 cx.in_flight.on_answered(id);
             }
             GetStep::Fail(error) => {
                 self.close(cx, id);
+                if let Some(write) = self.writes.remove(&id) {
+                    return self.finished_reads.push_back((write, Err(error)));
+                }
                 let outcome = Err(error);
                 return cx.outbox.push(Effect::ReplyGet { client, outcome });
             }
@@ -188,9 +234,10 @@ impl Gets {
     }
 }
 
+/// Without a client, the get returns the stored versions as they are.
 fn admit(
     cx: &ShardContext,
-    client: ClientId,
+    client: Option<ClientId>,
     request: GetRequest,
     deadline: Millis,
     number: u64,
@@ -212,10 +259,15 @@ fn admit(
         .view
         .preference_list(cx.view.partition_of(&key), properties.n);
     let tracker = cx.peers.read_tracker(&list, properties, needed);
+    let mut properties = properties.clone();
+    if client.is_none() {
+        properties.policy = Policy::Siblings;
+        properties.data_type = None;
+    }
     let mut get = GetCoordinator::start(
-        client,
+        client.unwrap_or(ClientId(0)),
         key,
-        properties.clone(),
+        properties,
         tracker,
         cx.wait_round(),
         cx.now.wall_ms,

@@ -3,7 +3,9 @@
 //! Not in the paper. Two puts that merged the same siblings at once would be siblings themselves. Coordinators do not wait for
 //! each other, so a key has at most one merged sibling for each coordinator.
 //!
-//! Invariant: one put at a time merges under a key, in the order of arrival.
+//! Ordered writes take their turns here too.
+//!
+//! Invariant: one put at a time has the turn of a key, in the order of arrival.
 
 use crate::names::{Key, RequestId};
 use std::collections::{BTreeMap, VecDeque};
@@ -28,6 +30,23 @@ impl MergeQueue {
         self.waiting.insert(key.clone(), VecDeque::new());
         self.merging.insert(id, key.clone());
         true
+    }
+
+    /// Queues a put ahead of all others. Another one must have the key's turn.
+    pub fn enter_next(&mut self, key: &Key, id: RequestId) {
+        if let Some(waiting) = self.waiting.get_mut(key) {
+            waiting.push_front(id);
+        }
+    }
+
+    pub fn has_turn(&self, id: RequestId) -> bool {
+        self.merging.contains_key(&id)
+    }
+
+    /// The last put in a key's queue, and the length of the queue.
+    pub fn last(&self, key: &Key) -> Option<(RequestId, usize)> {
+        let waiting = self.waiting.get(key)?;
+        Some((*waiting.back()?, waiting.len()))
     }
 
     /// Ends a put's turn, if it has it. Returns the put whose turn it is now.

@@ -11,6 +11,7 @@ mod list;
 mod merge_queue;
 mod put;
 mod put_plan;
+mod put_store;
 mod restore;
 mod scan;
 mod unmerge;
@@ -110,7 +111,7 @@ impl ClientRequests {
                     Some(InFlightKind::Get) => self
                         .gets
                         .step(cx, request_id, |get| get.on_resolved(answer)),
-                    _ => self.puts.step(cx, request_id, |put| put.on_answer(answer)),
+                    _ => self.puts.on_answer(cx, request_id, answer),
                 }
             }
             _ => {}
@@ -179,7 +180,8 @@ impl ClientRequests {
             self.gets.step(cx, id, |get| get.on_failure(peer));
             self.listings
                 .step(cx, id, |listing| listing.on_failure(peer));
-            self.puts.step(cx, id, |put| put.on_failure(peer));
+            self.puts
+                .on_reply(cx, id, peer, Err(ReplicaFailure::Unreachable));
             self.restores
                 .on_reply(cx, id, peer, Err(ReplicaFailure::Unreachable));
         }
@@ -214,9 +216,14 @@ impl ClientRequests {
             .collect()
     }
 
-    /// Starts the first queued request, or frees memory by cutting an answered one short. Returns whether it did either.
+    /// Passes on a read that a write needs, starts the first queued request, or frees memory by cutting an answered one short.
+    /// Returns whether it did any of these.
     pub fn advance_queue(&mut self, cx: &mut ShardContext) -> bool {
-        if cx.in_flight.has_memory() {
+        if let Some((put, found)) = self.gets.take_finished_read() {
+            self.puts.on_replicas(cx, put, found);
+        } else if let Some((put, key, deadline)) = self.puts.take_wanted_read() {
+            self.gets.start_for_write(cx, put, key, deadline);
+        } else if cx.in_flight.has_memory() {
             // Requests that end within this step free their memory at once, so memory alone does not bound the step.
             if cx.in_flight.step_bytes() >= SHARD_TURN_BYTES {
                 return false;

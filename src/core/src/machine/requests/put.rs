@@ -1,32 +1,32 @@
 //! Coordinates puts and deletes: executes the steps of `coordinator::put` (Dynamo 4.5, 4.6).
 //!
-//! A put that this node does not keep, or cannot store, is forwarded.
+//! A put that this node does not keep, or cannot store, is forwarded. So is an ordered write while a primary ahead of this node
+//! can be reached.
 //!
-//! Invariant: the local replica has the write before it is sent to any other, and it is sent to the nodes that own the key at
-//! that moment.
+//! Invariant: an ordered write reads the local copy and stores its result in one turn of its key.
 
 use super::forward::{ForwardDedup, Forwards};
 use super::heavy_keys::HeavyKeys;
 use super::merge_queue::MergeQueue;
 use super::put_plan::PutPlan;
+use super::put_store::{read_local, resend, send_requests, store};
+use crate::causality::object::Object;
 use crate::coordinator::forward::{Forward, Resort};
-use crate::coordinator::put::{PutCoordinator, PutOrigin, PutRoute, PutStep};
-use crate::coordinator::replica_slot::ReplicaRequest;
-use crate::coordinator::request::{PutError, PutReply, PutRequest};
+use crate::coordinator::put::receipts::RecentReceipts;
+use crate::coordinator::put::{ClientWrite, PutCoordinator, PutOrigin, PutRoute, PutStep};
+use crate::coordinator::request::{GetError, PutError, PutReply, PutRequest};
 use crate::coordinator::unmerge::Unmerged;
-use crate::limits::{CONVERGE_TIMEOUT_MS, PUT_STRAGGLERS_MS, SHARD_TURN_BYTES, TRANSITION_HOLD_MS};
+use crate::limits::writes::KEY_QUEUE_MAX;
+use crate::limits::{CONVERGE_TIMEOUT_MS, PUT_STRAGGLERS_MS, SHARD_TURN_BYTES};
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::context::outbox::Notice;
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{ClientId, Key, Millis, NodeId, Now, RequestId};
+use crate::names::{ClientId, Key, Millis, NodeId, RequestId};
+use crate::reconcile::answer::Answer;
 use crate::replica::layout::ReplicaRole;
-use crate::replica::record::Record;
-use crate::replica::storage::StorageError;
-use crate::replica::store::CoordinateError;
-use crate::replica::store::{Coordinated, PendingWrite};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 type PutOutcome = Result<Box<PutReply>, PutError>;
 
@@ -38,6 +38,9 @@ pub struct Puts {
     heavy_keys: HeavyKeys,
     forwards: Forwards,
     dedup: ForwardDedup,
+    receipts: RecentReceipts,
+    /// The puts that need R replicas read, with their keys and the deadlines of the reads.
+    wanted_reads: VecDeque<(RequestId, Key, Millis)>,
 }
 
 impl Puts {
@@ -54,6 +57,7 @@ impl Puts {
             Ok(plan) => plan,
             Err(error) => return reply(cx, origin, Err(error)),
         };
+        let primaries = plan.primaries_ahead();
         if let Some(failure) = plan.lack_of_space() {
             let (primaries, resort) = (
                 plan.other_primaries(),
@@ -61,11 +65,10 @@ impl Puts {
             );
             let forward = Forward::start(client, request, primaries, resort, deadline);
             self.forward(cx, forward.for_want_of_room(), failure);
-        } else if plan.is_primary() {
+        } else if plan.is_primary() && primaries.is_empty() {
             let route = plan.checked_route(&origin);
             self.coordinate(cx, origin, request, route, deadline);
         } else {
-            let primaries = plan.other_primaries();
             let forward = Forward::start(client, request, primaries, Resort::Fallback, deadline);
             self.forward(cx, forward, "no replica could be reached".to_owned());
         }
@@ -137,16 +140,49 @@ impl Puts {
         outcome: Result<(), ReplicaFailure>,
     ) {
         self.step(cx, id, |put| match outcome {
-            Ok(()) => put.on_ack(from),
-            Err(ReplicaFailure::Overloaded) => put.on_overloaded(from),
-            Err(ReplicaFailure::Full) => put.on_full(from),
-            Err(_) => put.on_failure(from),
+            Ok(()) => put.replication_mut().on_ack(from),
+            Err(ReplicaFailure::Overloaded) => put.replication_mut().on_overloaded(from),
+            Err(ReplicaFailure::Full) => put.replication_mut().on_full(from),
+            Err(_) => put.replication_mut().on_failure(from),
         });
+    }
+
+    pub fn on_answer(&mut self, cx: &mut ShardContext, id: RequestId, answer: Answer) {
+        let now = cx.now.monotonic;
+        self.step(cx, id, |put| put.on_answer(answer, now));
+    }
+
+    pub fn take_wanted_read(&mut self) -> Option<(RequestId, Key, Millis)> {
+        self.wanted_reads.pop_front()
+    }
+
+    /// Syncs what R replicas hold into the local copy, and lets the put go on.
+    pub fn on_replicas(
+        &mut self,
+        cx: &mut ShardContext,
+        id: RequestId,
+        found: Result<Object, GetError>,
+    ) {
+        let Some(put) = self.open.get(&id) else {
+            return;
+        };
+        let found = found.map_err(PutError::from).and_then(|object| {
+            cx.write(
+                put.replication().role(),
+                &put.request().key,
+                object.clone(),
+                &[],
+            )
+            .map_err(|error| PutError::NotStored(error.to_string()))?;
+            Ok(object)
+        });
+        let now = cx.now.monotonic;
+        self.step(cx, id, |put| put.on_replicas(found, now));
     }
 
     pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) {
         if let Some(put) = self.open.get(&id) {
-            cx.on_silence(&put.silent());
+            cx.on_silence(&put.replication().silent());
         }
         let now = cx.now.monotonic;
         self.step(cx, id, |put| put.on_timer(now));
@@ -170,27 +206,22 @@ impl Puts {
     pub fn waiting_for(&self, peer: &NodeId) -> impl Iterator<Item = RequestId> {
         self.open
             .iter()
-            .filter_map(|(id, put)| put.asks(peer).then_some(*id))
+            .filter_map(|(id, put)| put.replication().asks(peer).then_some(*id))
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.open.values().map(|put| &put.request.key)
+        self.open.values().map(|put| &put.request().key)
     }
 
-    /// Opens a put and stamps its version. The caller gives it its first input.
+    /// Opens a put. The caller gives it its first input.
     pub fn open(
         &mut self,
         cx: &mut ShardContext,
-        origin: PutOrigin,
-        mut request: PutRequest,
+        write: ClientWrite,
         route: PutRoute,
-        deadline: Millis,
     ) -> RequestId {
-        let Now { monotonic, wall_ms } = cx.now;
-        request.stamp(wall_ms, route.properties.ttl_ms);
-        let me = cx.view.me().clone();
-        let put = PutCoordinator::start(origin, request, me, route, monotonic, deadline);
-        let id = cx.in_flight.open(InFlightKind::Put, deadline);
+        let put = PutCoordinator::start(write, cx.view.me().clone(), route, cx.now.wall_ms);
+        let id = cx.in_flight.open(InFlightKind::Put, put.deadline());
         self.open.insert(id, Box::new(put));
         id
     }
@@ -221,11 +252,39 @@ impl Puts {
             // Stamped now, it would count as newer than the writes that were acknowledged while it waited.
             Ok(_) if cx.now.monotonic >= deadline => reply(cx, origin, Err(PutError::too_late())),
             Ok(route) => {
-                let id = self.open(cx, origin, request, route, deadline);
-                self.step(cx, id, PutCoordinator::begin);
+                let write = ClientWrite {
+                    origin,
+                    request,
+                    deadline,
+                };
+                if let Some(write) = self.join_queue(cx, write) {
+                    let id = self.open(cx, write, route);
+                    self.step(cx, id, PutCoordinator::begin);
+                }
             }
             Err(error) => reply(cx, origin, Err(error)),
         }
+    }
+
+    /// Adds an operation to the batch at the end of its key's queue, or refuses an ordered write if that queue is full. Otherwise
+    /// returns the write.
+    fn join_queue(&mut self, cx: &mut ShardContext, mut write: ClientWrite) -> Option<ClientWrite> {
+        let Some((last, length)) = self.merge_queue.last(&write.request.key) else {
+            return Some(write);
+        };
+        if let Some(put) = self.open.get_mut(&last) {
+            let Some(refused) = put.try_join(write) else {
+                cx.in_flight.set_timer(last, put.wakes_at());
+                return None;
+            };
+            write = refused;
+        }
+        if length >= KEY_QUEUE_MAX && write.request.terms.is_ordered() {
+            let limit = KEY_QUEUE_MAX;
+            reply(cx, write.origin, Err(PutError::Overloaded { limit }));
+            return None;
+        }
+        Some(write)
     }
 
     fn forward(&mut self, cx: &mut ShardContext, forward: Forward, failure: String) {
@@ -253,10 +312,18 @@ impl Puts {
         // Valid for this call only: while the put waits for a guest, the record can change.
         let mut record = None;
         while let Some(put) = self.open.get_mut(&id) {
-            let replicas = put.take_replica_requests();
-            send_writes(cx, id, put, replicas);
+            send_requests(cx, id, put);
+            for (origin, error) in put.take_failures() {
+                reply(cx, origin, Err(error));
+            }
+            if let Some(rest) = put.take_overflow() {
+                let next = cx.in_flight.open(InFlightKind::Put, rest.wakes_at());
+                self.merge_queue.enter_next(&rest.request().key, next);
+                self.open.insert(next, Box::new(rest));
+                continue;
+            }
             let next = match step {
-                PutStep::Wait if !put.is_over() => {
+                PutStep::Wait if !put.replication().is_over() => {
                     return cx.in_flight.set_timer(id, put.wakes_at());
                 }
                 PutStep::Wait | PutStep::Close => return self.finish(cx, id),
@@ -265,36 +332,49 @@ impl Puts {
                     cx.ask_guest(id, *question, deadline);
                     Ok(PutStep::Wait)
                 }
+                PutStep::ReadReplicas(until) => {
+                    let key = put.request().key.clone();
+                    self.wanted_reads.push_back((id, key, until));
+                    Ok(PutStep::Wait)
+                }
+                // One that has the key's turn must not wait for a put that is queued behind it.
                 PutStep::ReadLocal
                     if put.is_reading_local()
-                        && !self.heavy_keys.enter(&put.request.key, id, now) =>
+                        && !self.merge_queue.has_turn(id)
+                        && !self.heavy_keys.enter(&put.request().key, id, now) =>
                 {
                     Ok(PutStep::Wait)
                 }
                 PutStep::ReadLocal
-                    if put.may_merge() && !self.merge_queue.enter(&put.request.key, id) =>
+                    if put.needs_turn() && !self.merge_queue.enter(&put.request().key, id) =>
                 {
                     put.on_line(now);
                     Ok(PutStep::Wait)
                 }
-                PutStep::ReadLocal => read_local(cx, id, put, &mut record, &mut self.heavy_keys),
-                PutStep::Store(write) => store(cx, id, put, *write, record.take()),
-                PutStep::Answer(reply) => Ok(answer(cx, id, put, Ok(reply))),
-                PutStep::Fail(error) => Ok(answer(cx, id, put, Err(error))),
+                PutStep::ReadLocal => {
+                    let heavy_keys = &mut self.heavy_keys;
+                    read_local(cx, id, put, &mut record, heavy_keys, &self.receipts)
+                }
+                PutStep::Store(write) => {
+                    store(cx, id, put, *write, record.take(), &mut self.receipts)
+                }
+                PutStep::Resend(dot) => resend(cx, id, put, dot),
+                PutStep::Answer => Ok(answer(cx, id, put, None)),
+                PutStep::Fail(error) => Ok(answer(cx, id, put, Some(error))),
             };
             match next {
                 Ok(next) => step = next,
-                Err(error) => return self.leave_to_others(cx, id, error.to_string()),
+                Err(error) => return self.leave_to_others(cx, id, &error.to_string()),
             }
         }
     }
 
-    /// Lets the next puts of a key merge, once this one does not merge any more.
+    /// Passes the turn of a key on, once this put does not need it any more.
     fn advance_merge_queue(&mut self, cx: &mut ShardContext, mut id: RequestId) {
-        while !self.open.get(&id).is_some_and(|put| put.is_merging())
+        while !self.open.get(&id).is_some_and(|put| put.holds_turn())
             && let Some(next) = self.merge_queue.leave(id)
         {
-            // A put that has waited too long has stored its value unmerged (law 2).
+            // A put that has waited too long has ended, or has stored its value unmerged (law 2).
             if self.open.get(&next).is_some_and(|put| put.is_in_line()) {
                 self.execute(cx, next, PutStep::ReadLocal);
             }
@@ -307,15 +387,15 @@ impl Puts {
         let Some(put) = self.close(cx, id) else {
             return;
         };
-        let Some(stored) = put.stored() else {
+        let Some(stored) = put.replication().stored() else {
             return;
         };
-        for home in put.missing() {
+        for home in put.replication().missing() {
             if home != *cx.view.me() {
                 // This hint was not acknowledged to anybody. If the quota refuses it, anti-entropy repairs the primary.
                 let _ = cx.write(
                     &ReplicaRole::Hint(home),
-                    &put.request.key,
+                    &put.request().key,
                     stored.object.clone(),
                     stored.replaced.as_slice(),
                 );
@@ -324,179 +404,33 @@ impl Puts {
     }
 
     /// This node cannot store the put, and has stored nothing. Another node may (law 2).
-    fn leave_to_others(&mut self, cx: &mut ShardContext, id: RequestId, failure: String) {
+    fn leave_to_others(&mut self, cx: &mut ShardContext, id: RequestId, failure: &str) {
         let Some(put) = self.close(cx, id) else {
             return;
         };
-        let (&PutOrigin::Client(client), Ok(plan)) =
-            (&put.origin, PutPlan::admit(cx, &put.request))
-        else {
-            return reply(cx, put.origin, Err(PutError::NotStored(failure)));
-        };
-        let (primaries, resort) = (
-            plan.other_primaries(),
-            Resort::Others(plan.other_fallbacks()),
-        );
-        let forward = Forward::start(client, put.request, primaries, resort, put.deadline);
-        self.forward(cx, forward, failure);
+        for write in put.into_writes() {
+            let (&PutOrigin::Client(client), Ok(plan)) =
+                (&write.origin, PutPlan::admit(cx, &write.request))
+            else {
+                reply(
+                    cx,
+                    write.origin,
+                    Err(PutError::NotStored(failure.to_owned())),
+                );
+                continue;
+            };
+            let primaries = plan.other_primaries();
+            let resort = Resort::Others(plan.other_fallbacks());
+            let forward = Forward::start(client, write.request, primaries, resort, write.deadline);
+            self.forward(cx, forward, failure.to_owned());
+        }
     }
 
     fn close(&mut self, cx: &mut ShardContext, id: RequestId) -> Option<Box<PutCoordinator>> {
         let put = self.open.remove(&id)?;
         cx.in_flight.close(id);
-        self.heavy_keys.leave(&put.request.key, id);
+        self.heavy_keys.leave(&put.request().key, id);
         Some(put)
-    }
-}
-
-/// Shows the put what this node has of its key. A primary's record is left in `record`, so that it is not read again.
-fn read_local(
-    cx: &mut ShardContext,
-    id: RequestId,
-    put: &mut PutCoordinator,
-    record: &mut Option<Record>,
-    heavy_keys: &mut HeavyKeys,
-) -> Result<PutStep, StorageError> {
-    let key = &put.request.key;
-    let partition = cx.view.partition_of(key);
-    let object = match put.place() {
-        ReplicaRole::Home => &record.insert(cx.store.record(partition, key)?).object,
-        ReplicaRole::Hint(_) => &cx.store.known(partition, key)?,
-    };
-    let bytes = object.size_bytes();
-    heavy_keys.on_read(key, id, bytes, cx.now.monotonic);
-    cx.in_flight.on_read(bytes);
-    Ok(put.on_local(object))
-}
-
-/// Stores the version locally and replicates it. After an error nothing is stored, and another node may try.
-fn store(
-    cx: &mut ShardContext,
-    id: RequestId,
-    put: &mut PutCoordinator,
-    write: PendingWrite,
-    record: Option<Record>,
-) -> Result<PutStep, StorageError> {
-    let refuse = |why| Ok(PutStep::Fail(PutError::NotStored(why)));
-    if cx.now.monotonic >= put.deadline {
-        return Ok(PutStep::Fail(PutError::too_late()));
-    }
-    let shortage = reroute(cx, put)?;
-    let (key, role) = (&put.request.key, put.place());
-    if *role != ReplicaRole::Home && cx.view.has_left() {
-        return refuse(format!(
-            "{} has left the cluster; ask a member",
-            cx.view.me()
-        ));
-    }
-    let partition = cx.view.partition_of(key);
-    let record = record.map_or_else(|| cx.store.record_at(role, partition, key), Ok)?;
-    // A background merge must never become a sibling of what a client wrote meanwhile (law 6).
-    if put.is_background() && record.object.context() != write.context {
-        return refuse("the key was written meanwhile".to_owned());
-    }
-    if let Some(error) = shortage {
-        return Ok(PutStep::Fail(error));
-    }
-    match cx.store.coordinate_on(role, partition, key, record, write) {
-        Ok(stored) => {
-            cx.outbox.note_stored(role);
-            if put.is_background() {
-                cx.outbox.notify(Notice::Merged);
-            }
-            replicate(cx, id, put, stored);
-            Ok(PutStep::Wait)
-        }
-        Err(CoordinateError::Storage(error)) => Err(error),
-        Err(CoordinateError::MaybeStored(reason)) => Ok(put.on_maybe_stored(reason)),
-        Err(error) => Ok(PutStep::Fail(PutError::TooLarge(error.to_string()))),
-    }
-}
-
-/// Follows the owners, which may have changed while a guest ran. Returns the shortage if too few of them can be reached now.
-fn reroute(cx: &ShardContext, put: &mut PutCoordinator) -> Result<Option<PutError>, StorageError> {
-    let Ok(plan) = PutPlan::new(cx, &put.request) else {
-        return Ok(None); // The bucket was removed; the store refuses the write.
-    };
-    let owners = plan.owners();
-    if put.owners() == owners {
-        return Ok(plan.check_reachable(put.needed()).err());
-    }
-    if !plan.allows(put.place()) {
-        let why = "this node has handed the partition over";
-        return Err(StorageError::ReadOnly(why.to_owned()));
-    }
-    let tracker = plan.tracker(put.place());
-    let shortage = plan.check_reachable(tracker.needed()).err();
-    put.reroute(tracker, owners);
-    Ok(shortage)
-}
-
-/// Sends the stored object to the replicas and to the pending owners. The local replica acknowledges like a remote one.
-fn replicate(
-    cx: &mut ShardContext,
-    request_id: RequestId,
-    put: &mut PutCoordinator,
-    stored: Coordinated,
-) {
-    cx.in_flight.hold(request_id, stored.object.size_bytes());
-    let me = cx.view.me().clone();
-    let ack = put.ack_of(&me);
-    put.on_stored(stored, cx.wait_round());
-    let properties = cx.view.properties(&put.request.key);
-    if properties.is_some_and(|known| known.may_be_read_by_fewer(cx.view.placement().nodes())) {
-        put.hold(cx.now.monotonic, TRANSITION_HOLD_MS);
-    }
-    let partition = cx.view.partition_of(&put.request.key);
-    let list = cx
-        .view
-        .preference_list(partition, properties.map_or(0, |known| known.n));
-    let replicas = put.take_replica_requests();
-    send_writes(cx, request_id, put, replicas);
-    // A pending owner may be a fallback as well. Its own copy goes under an id of no request, so that it does not count for W.
-    let uncounted = cx.in_flight.next_id();
-    let pending = list
-        .pending
-        .iter()
-        .cloned()
-        .map(|to| ReplicaRequest { to, hint_for: None });
-    send_writes(cx, uncounted, put, pending);
-    let outcome = Ok(());
-    cx.outbox.acknowledge(
-        me,
-        Message::WriteReply {
-            request_id,
-            outcome,
-        },
-        ack,
-    );
-}
-
-fn send_writes(
-    cx: &mut ShardContext,
-    request_id: RequestId,
-    put: &PutCoordinator,
-    replicas: impl IntoIterator<Item = ReplicaRequest>,
-) {
-    let Some(stored) = put.stored() else {
-        return;
-    };
-    for ReplicaRequest { to, hint_for } in replicas {
-        if to == *cx.view.me() {
-            continue;
-        }
-        cx.activity.fallbacks += u64::from(hint_for.is_some());
-        let message = Message::Write {
-            request_id,
-            key: put.request.key.clone(),
-            object: stored.object.clone(),
-            replaced: stored.replaced.as_slice().to_vec(),
-            ack: put.ack_of(&to),
-            hint_for,
-            placement_version: cx.view.placement().precedence(),
-            is_new: put.is_new_value(),
-        };
-        cx.outbox.send(to, message);
     }
 }
 
@@ -505,16 +439,19 @@ fn answer(
     cx: &mut ShardContext,
     id: RequestId,
     put: &mut PutCoordinator,
-    outcome: PutOutcome,
+    error: Option<PutError>,
 ) -> PutStep {
-    cx.activity.put_warnings += outcome
-        .as_ref()
-        .map_or(0, |reply| reply.warnings.len() as u64);
-    reply(cx, put.origin.clone(), outcome);
-    if put.stored().is_none() {
+    for (origin, outcome) in put.conclude(error) {
+        cx.activity.put_warnings += outcome
+            .as_ref()
+            .map_or(0, |reply| reply.warnings.len() as u64);
+        reply(cx, origin, outcome);
+    }
+    if put.replication().stored().is_none() {
         return PutStep::Close;
     }
-    put.on_replied(cx.now.monotonic.after(PUT_STRAGGLERS_MS));
+    let closes_at = cx.now.monotonic.after(PUT_STRAGGLERS_MS);
+    put.replication_mut().on_replied(closes_at);
     cx.in_flight.on_answered(id);
     PutStep::Wait
 }

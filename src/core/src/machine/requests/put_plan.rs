@@ -11,7 +11,7 @@ use crate::coordinator::durable::Durable;
 use crate::coordinator::put::{OwnersVersion, PutOrigin, PutRoute};
 use crate::coordinator::quorum::Needed;
 use crate::coordinator::quorum_tracker::QuorumTracker;
-use crate::coordinator::request::{PutError, PutRequest};
+use crate::coordinator::request::{PutError, PutRequest, Rejection};
 use crate::limits::SHARD_WAITING_MAX;
 use crate::machine::context::ShardContext;
 use crate::names::NodeId;
@@ -61,12 +61,45 @@ impl<'a> PutPlan<'a> {
         if let Some(dw) = request.dw {
             check_durable(dw, request.w.unwrap_or(properties.w))?;
         }
+        if request.terms.is_operation && properties.data_type.is_none() {
+            let name = request.key.bucket().plain();
+            return Err(Rejection::BucketNotTyped.error(format!(
+                "the bucket {name} has no type, so it takes no operations; put a value, or create a bucket with `--type`"
+            )));
+        }
         request.version.check(properties.value_bytes_max)?;
         Ok(plan)
     }
 
     pub fn is_primary(&self) -> bool {
         self.list.primaries.contains(self.cx.view.me())
+    }
+
+    /// Whether the key's first reachable primary is to coordinate. That is so for all writes of a typed bucket: an operation
+    /// that had not yet heard of an acknowledged delete would bring the old state back.
+    fn is_ordered(&self) -> bool {
+        self.request.terms.is_ordered() || self.properties.data_type.is_some()
+    }
+
+    /// The primaries that are asked to coordinate before this node does, in that order.
+    pub fn primaries_ahead(&self) -> Vec<NodeId> {
+        let primaries = &self.list.primaries;
+        match primaries.iter().position(|node| node == self.cx.view.me()) {
+            Some(own) if self.is_ordered() => self.candidates(&primaries[..own]),
+            Some(_) => Vec::new(),
+            None => self.candidates(primaries),
+        }
+    }
+
+    pub fn check_first_primary(&self) -> Result<(), PutError> {
+        match self.list.primaries.first() {
+            Some(first) if self.request.terms.require_first_primary && first != self.cx.view.me() => {
+                Err(Rejection::FirstPrimaryUnreachable.error(format!(
+                    "nothing was stored: {first}, the key's first primary, cannot take the write; retry, or let another node coordinate it"
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Whether this node may make the put's dot in a role.
@@ -106,9 +139,13 @@ impl<'a> PutPlan<'a> {
     /// The route of a put that this node coordinates, unless too few nodes are known to take it.
     pub fn checked_route(&self, origin: &PutOrigin) -> Result<PutRoute, PutError> {
         let (role, needed) = (self.role()?, self.needed());
+        self.check_first_primary()?;
         self.check_load(needed)?;
         self.check_disks(origin, needed)?;
-        self.check_reachable(needed)?;
+        // The read for a condition says more exactly what is missing, and the store checks again.
+        if self.request.terms.condition.is_none() {
+            self.check_reachable(needed)?;
+        }
         Ok(self.route(role))
     }
 
@@ -132,21 +169,29 @@ impl<'a> PutPlan<'a> {
         }
     }
 
-    /// The other primaries that are up, fastest first.
+    /// The other primaries that are up, in the order in which they are tried.
     pub fn other_primaries(&self) -> Vec<NodeId> {
-        self.by_speed(&self.list.primaries)
+        self.candidates(&self.list.primaries)
     }
 
-    /// The other fallbacks that are up, fastest first.
+    /// The other fallbacks that are up, in the order in which they are tried.
     pub fn other_fallbacks(&self) -> Vec<NodeId> {
-        self.by_speed(&self.list.fallbacks)
+        self.candidates(&self.list.fallbacks)
     }
 
-    fn by_speed(&self, nodes: &[NodeId]) -> Vec<NodeId> {
+    fn candidates(&self, nodes: &[NodeId]) -> Vec<NodeId> {
         let cx = self.cx;
         let others = nodes
             .iter()
             .filter(|node| *node != cx.view.me() && !cx.peers.is_down(node));
+        if self.is_ordered() {
+            let is_allowed = |node: &NodeId| {
+                !self.request.terms.require_first_primary
+                    || self.list.primaries.first() == Some(node)
+            };
+            let others = others.filter(|node| is_allowed(node) && !cx.peers.is_unreachable(node));
+            return others.cloned().collect();
+        }
         let fastest = self.request.context.fastest.as_ref();
         cx.peers
             .load

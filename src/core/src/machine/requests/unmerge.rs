@@ -8,8 +8,8 @@ use super::put::Puts;
 use super::put_plan::PutPlan;
 use crate::causality::context::Context;
 use crate::causality::version::Version;
-use crate::coordinator::put::PutOrigin;
-use crate::coordinator::request::{PutError, PutRequest, Ttl};
+use crate::coordinator::put::{ClientWrite, PutOrigin};
+use crate::coordinator::request::{PutError, PutRequest, Ttl, WriteTerms};
 use crate::coordinator::unmerge::{Effort, UnmergeError, UnmergePlan, UnmergeRequest, Unmerged};
 use crate::limits::IN_FLIGHT_MAX;
 use crate::machine::context::ShardContext;
@@ -69,13 +69,17 @@ fn try_start(
         dw: None,
         ack: None,
         ttl: Ttl::Never,
+        terms: WriteTerms::default(),
     };
     let plan = PutPlan::admit(cx, &put)?;
     plan.check_reachable(plan.needed())?;
     let route = plan.route(ReplicaRole::Home);
-    let origin = PutOrigin::Unmerge { client, is_whole };
-    let deadline = cx.deadline(timeout_ms);
-    let id = puts.open(cx, origin, put, route, deadline);
+    let write = ClientWrite {
+        origin: PutOrigin::Unmerge { client, is_whole },
+        request: put,
+        deadline: cx.deadline(timeout_ms),
+    };
+    let id = puts.open(cx, write, route);
     puts.step(cx, id, |put| put.begin_unmerge(*merge));
     Ok(None)
 }

@@ -12,7 +12,7 @@ use rejoin_core::causality::dot::Incarnation;
 use rejoin_core::causality::object::Object;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
-    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, Ttl,
+    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, Ttl, WriteTerms,
 };
 use rejoin_core::coordinator::unmerge::{UnmergeError, Unmerged};
 use rejoin_core::machine::effect::Effect;
@@ -600,6 +600,7 @@ impl Cluster {
             ack: None,
             dw: None,
             ttl,
+            terms: WriteTerms::default(),
         };
         let event = Event::Put {
             client: ClientId(self.clients),
@@ -621,6 +622,7 @@ impl Cluster {
             ack: None,
             dw: None,
             ttl: Ttl::Bucket,
+            terms: WriteTerms::default(),
         };
         let event = Event::Put {
             client: ClientId(self.clients),
@@ -678,6 +680,7 @@ impl Cluster {
             ack: None,
             dw: None,
             ttl: Ttl::Bucket,
+            terms: WriteTerms::default(),
         };
         let event = Event::Put {
             client: ClientId(self.clients),

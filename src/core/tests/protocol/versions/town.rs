@@ -12,7 +12,7 @@ use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::{
-    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, Ttl,
+    GetError, GetReply, GetRequest, PutError, PutReply, PutRequest, Ttl, WriteTerms,
 };
 use rejoin_core::coordinator::unmerge::{Effort, UnmergeError, UnmergeRequest, Unmerged};
 use rejoin_core::machine::event::Event;
@@ -309,6 +309,7 @@ impl Town {
             ack: None,
             dw: None,
             ttl: Ttl::default(),
+            terms: WriteTerms::default(),
         };
         let event = Event::Put {
             client,

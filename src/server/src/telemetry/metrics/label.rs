@@ -18,6 +18,7 @@ pub enum Operation {
     Put,
     Delete,
     Scan,
+    Apply,
 }
 
 /// How a request ended.
@@ -37,11 +38,12 @@ pub enum RequestOutcome {
 }
 
 /// All of them, in their order.
-pub const OPERATIONS: [Operation; 4] = [
+pub const OPERATIONS: [Operation; 5] = [
     Operation::Get,
     Operation::Put,
     Operation::Delete,
     Operation::Scan,
+    Operation::Apply,
 ];
 /// All of them, in their order.
 pub const OUTCOMES: [RequestOutcome; 6] = [
@@ -83,6 +85,7 @@ impl Label {
             Operation::Put => "put",
             Operation::Delete => "delete",
             Operation::Scan => "scan",
+            Operation::Apply => "apply",
         };
         Self::new("operation", operation)
     }

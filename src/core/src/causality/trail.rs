@@ -1,0 +1,170 @@
+//! What a version remembers of the requests behind it: marks, receipts and a checkpoint.
+//!
+//! Not in the paper. Only coordinators read it; `Object::sync`, resolvers and clients never do.
+//!
+//! Invariant: a mark is true of the value that carries it. Dropping one is always safe.
+
+use super::dot::Dot;
+use crate::codec::{DecodeError, Reader, Writer};
+use crate::limits::writes::{MARKS_MAX, RECEIPT_AGE_MS_MAX, RECEIPTS_MAX};
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+/// The cluster version from which writes are ordered, and versions may have a trail.
+pub const ORDERED_WRITES_SINCE: u32 = 6;
+
+/// The optional part of a version that operations and request ids need.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct Trail {
+    /// The value holds every operation of each dot's actor up to that dot. The latest writer comes first.
+    pub marks: Vec<Dot>,
+    /// The latest first.
+    pub receipts: Vec<Receipt>,
+    /// Set exactly if operations computed the value.
+    pub checkpoint: Option<Checkpoint>,
+}
+
+/// Hashes that recognise a repeated request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RequestTag {
+    /// Of the key and the request id.
+    pub id: u64,
+    /// Of what the request writes, to tell a repetition from a reused id.
+    pub content: u32,
+}
+
+/// A request that has been stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Receipt {
+    pub tag: RequestTag,
+    pub dot: Dot,
+    /// Wall clock of its coordinator. It only decides which receipts are dropped first.
+    pub at_ms: u64,
+}
+
+/// Where the merge log has an earlier state of a value that operations computed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Checkpoint {
+    /// The dot of the log entry; none if the operations began on a key without a value.
+    pub entry: Option<Dot>,
+    pub at_ms: u64,
+    /// The bucket's binding epoch in all operations since then.
+    pub epoch: u64,
+}
+
+const NO_CHECKPOINT: u8 = 0;
+const CHECKPOINT: u8 = 1;
+const CHECKPOINT_WITH_ENTRY: u8 = 2;
+
+impl Trail {
+    /// The trail of a merged value, given the marks of all values in it.
+    pub fn from_marks<'a>(marks: impl Iterator<Item = &'a Dot>) -> Self {
+        let mut trail = Self::default();
+        for mark in marks {
+            let known = trail.marks.iter().position(|dot| dot.actor == mark.actor);
+            match known {
+                Some(index) => trail.marks[index] = trail.marks[index].max(*mark),
+                None if trail.marks.len() < MARKS_MAX => trail.marks.push(*mark),
+                None => {}
+            }
+        }
+        trail
+    }
+
+    /// The form in which a version holds it: none if it is empty.
+    pub fn shared(self) -> Option<Arc<Self>> {
+        (self != Self::default()).then(|| Arc::new(self))
+    }
+
+    /// Notes that the value is stored under `dot`. It holds all of that actor's operations if this write has the first ones, or
+    /// if it held them all before.
+    pub fn mark(&mut self, dot: Dot) {
+        let follows = |mark: &Dot| mark.actor == dot.actor && mark.counter == dot.counter - 1;
+        if self.checkpoint.is_some() || self.marks.iter().any(follows) {
+            self.marks.retain(|mark| mark.actor != dot.actor);
+            self.marks.insert(0, dot);
+            self.marks.truncate(MARKS_MAX);
+        }
+    }
+
+    /// Sets the receipts: those of the requests that are stored under `dot` now, and the latest of the earlier ones.
+    pub fn set_receipts(
+        &mut self,
+        dot: Dot,
+        requests: &[RequestTag],
+        mut earlier: Vec<Receipt>,
+        wall_ms: u64,
+    ) {
+        earlier.retain(|receipt| wall_ms.saturating_sub(receipt.at_ms) <= RECEIPT_AGE_MS_MAX);
+        earlier.sort_by_key(|receipt| Reverse((receipt.at_ms, receipt.dot, receipt.tag)));
+        earlier.dedup();
+        let new = requests.iter().map(|&tag| Receipt {
+            tag,
+            dot,
+            at_ms: wall_ms,
+        });
+        self.receipts = new.chain(earlier).take(RECEIPTS_MAX).collect();
+    }
+
+    /// Bytes in memory, roughly; no fewer than when it is encoded.
+    pub fn size_bytes(&self) -> usize {
+        96 + 32 * self.marks.len() + 56 * self.receipts.len()
+    }
+
+    pub(super) fn encode(&self, writer: &mut Writer) {
+        writer.number(self.marks.len() as u64);
+        for mark in &self.marks {
+            mark.encode(writer);
+        }
+        writer.number(self.receipts.len() as u64);
+        for receipt in &self.receipts {
+            writer.fixed(receipt.tag.id);
+            writer.number(u64::from(receipt.tag.content));
+            receipt.dot.encode(writer);
+            writer.number(receipt.at_ms);
+        }
+        let Some(checkpoint) = self.checkpoint else {
+            return writer.byte(NO_CHECKPOINT);
+        };
+        match checkpoint.entry {
+            None => writer.byte(CHECKPOINT),
+            Some(entry) => {
+                writer.byte(CHECKPOINT_WITH_ENTRY);
+                entry.encode(writer);
+            }
+        }
+        writer.number(checkpoint.at_ms);
+        writer.number(checkpoint.epoch);
+    }
+
+    pub(super) fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let mut trail = Self::default();
+        for _ in 0..reader.number_max("marks", MARKS_MAX)? {
+            trail.marks.push(Dot::decode(reader)?);
+        }
+        let receipts = reader.number_max("receipts", RECEIPTS_MAX)?;
+        trail.receipts.reserve_exact(receipts);
+        for _ in 0..receipts {
+            trail.receipts.push(Receipt {
+                tag: RequestTag {
+                    id: reader.fixed()?,
+                    content: reader.number_max("a receipt's hash", u32::MAX as usize)? as u32,
+                },
+                dot: Dot::decode(reader)?,
+                at_ms: reader.number()?,
+            });
+        }
+        let entry = match reader.byte()? {
+            NO_CHECKPOINT => return Ok(trail),
+            CHECKPOINT => None,
+            CHECKPOINT_WITH_ENTRY => Some(Dot::decode(reader)?),
+            _ => return Err(DecodeError::Malformed("a checkpoint")),
+        };
+        trail.checkpoint = Some(Checkpoint {
+            entry,
+            at_ms: reader.number()?,
+            epoch: reader.number()?,
+        });
+        Ok(trail)
+    }
+}

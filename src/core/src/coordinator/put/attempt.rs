@@ -1,0 +1,202 @@
+//! One try at applying operations to the local copy of a key: who writes them, and what is stored for the result.
+//!
+//! Pure bookkeeping for `operations`; asks no guest and stores nothing.
+//!
+//! Invariant: the new version covers exactly the versions that were read, and holds all the live ones.
+
+use crate::bucket::{Binding, Properties};
+use crate::causality::context::Context;
+use crate::causality::dot::Dot;
+use crate::causality::object::Object;
+use crate::causality::trail::{Checkpoint, Trail};
+use crate::causality::version::Version;
+use crate::coordinator::merge::Merge;
+use crate::coordinator::request::{PutRequest, Ttl};
+use crate::limits::resolving::UPDATES_PER_CALL_MAX;
+use crate::limits::writes::{CHECKPOINT_SPACING_MS_MIN, EXACT_VALUE_PARTS};
+use crate::names::{Digest, Key, NodeId};
+use crate::reconcile::question::{Ask, Question, canonical_siblings};
+use crate::reconcile::update::{StateView, Update, UpdateWriter, updates_per_call};
+use crate::reconcile::verdict::merged_version;
+use crate::replica::store::PendingWrite;
+use bytes::Bytes;
+use xxhash_rust::xxh3::Xxh3;
+
+/// What operations are applied to, and the dot that their result will get.
+#[derive(Debug)]
+pub struct Attempt {
+    base: Object,
+    siblings: Vec<Version>,
+    dot: Dot,
+    wall_ms: u64,
+}
+
+impl Attempt {
+    pub fn new(base: &Object, dot: Dot, wall_ms: u64) -> Self {
+        Self {
+            siblings: canonical_siblings(base, wall_ms),
+            base: base.clone(),
+            dot,
+            wall_ms,
+        }
+    }
+
+    /// How many operations one call should apply to a state of this size.
+    pub fn capacity(&self) -> usize {
+        updates_per_call(&self.siblings)
+    }
+
+    /// Whether other replicas that hold `found` could add nothing.
+    pub fn has_seen(&self, found: &Object) -> bool {
+        self.base.descends(found)
+    }
+
+    /// Covers the versions that were read.
+    pub fn context(&self) -> Context {
+        self.base.context()
+    }
+
+    pub fn question<'a>(
+        &self,
+        key: &Key,
+        requests: impl Iterator<Item = &'a PutRequest>,
+        binding: &Binding,
+        properties: &Properties,
+    ) -> Question {
+        let is_exact = properties.is_exact();
+        let parts = if is_exact { EXACT_VALUE_PARTS } else { 1 };
+        let mut binding = binding.clone();
+        let limit = &mut binding.limits.output_bytes;
+        *limit = properties.value_bytes_max.min(*limit).div_ceil(parts);
+        let operations = requests
+            .zip(1..)
+            .map(|(request, number)| self.update(request, number, is_exact));
+        Question {
+            key: key.clone(),
+            binding,
+            ask: Ask::Apply {
+                siblings: self.siblings.clone(),
+                operations: operations.collect(),
+            },
+        }
+    }
+
+    /// The version for a new state. It keeps the siblings' expiry unless an operation names a time to live.
+    pub fn version(&self, state: Bytes, ttl: Ttl, by: Digest, properties: &Properties) -> Version {
+        let mut version = if self.siblings.is_empty() {
+            Version::value(state, self.wall_ms)
+        } else {
+            merged_version(state, &self.siblings)
+        };
+        if ttl != Ttl::Bucket || self.siblings.is_empty() {
+            version.expires_at_ms = ttl.expires_at_ms(self.wall_ms, properties.ttl_ms);
+        }
+        version.written_at_ms = self.wall_ms;
+        version.merged_by = Some(by);
+        version
+    }
+
+    /// The view of the siblings, if nothing new is stored.
+    pub fn unchanged(&self, view: StateView) -> Option<Version> {
+        let version =
+            (!self.siblings.is_empty()).then(|| merged_version(view.value, &self.siblings));
+        version.map(|version| Version {
+            content_type: view.content_type,
+            ..version
+        })
+    }
+
+    /// What to store for a version from [`Self::version`].
+    ///
+    /// An entry in the merge log for each operation would cost more than the operation, and a hot key would lose its undo at
+    /// once. So the earlier state is logged only as a checkpoint.
+    pub fn write(
+        &self,
+        mut version: Version,
+        fuel: u64,
+        properties: &Properties,
+        me: &NodeId,
+    ) -> PendingWrite {
+        let epoch = properties.activation.epoch;
+        let current = self.current_checkpoint(version.merged_by, properties);
+        let is_logged = current.is_none() && !self.siblings.is_empty();
+        let marks = self.base.live(self.wall_ms).flat_map(Version::marks);
+        let trail = Trail {
+            checkpoint: current.or(Some(Checkpoint {
+                entry: is_logged.then_some(self.dot),
+                at_ms: self.wall_ms,
+                epoch,
+            })),
+            ..Trail::from_marks(marks)
+        };
+        version.trail = trail.shared();
+        let merge = is_logged.then(|| {
+            let live = self
+                .base
+                .versions()
+                .filter(|(_, version)| version.is_live(self.wall_ms))
+                .map(|(dot, version)| (version.clone(), Some(dot)));
+            Merge::again(live.collect(), Context::default(), self.wall_ms)
+                .at(me, epoch)
+                .into_checkpoint(&version, fuel)
+        });
+        PendingWrite {
+            merge,
+            reserved: Some(self.dot),
+            ..PendingWrite::new(self.context(), version)
+        }
+    }
+
+    /// The checkpoint that can stay. A new one is due for siblings, for a value that a put or another binding made, and when
+    /// its share of the bucket's retention has passed.
+    fn current_checkpoint(
+        &self,
+        by: Option<Digest>,
+        properties: &Properties,
+    ) -> Option<Checkpoint> {
+        let mut live = self.base.live(self.wall_ms);
+        let (Some(only), None) = (live.next(), live.next()) else {
+            return None;
+        };
+        let retention = properties.retention;
+        let spacing_ms = retention.age_ms / retention.merges.max(1) as u64;
+        only.checkpoint().filter(|checkpoint| {
+            only.merged_by == by
+                && checkpoint.epoch == properties.activation.epoch
+                && self.wall_ms.abs_diff(checkpoint.at_ms)
+                    < spacing_ms.max(CHECKPOINT_SPACING_MS_MIN)
+        })
+    }
+
+    /// The operation with this number in its batch, counted from 1.
+    fn update(&self, request: &PutRequest, number: u64, is_exact: bool) -> Update {
+        let operation = request.version.bytes().cloned().unwrap_or_default();
+        let id = &request.terms.request_id;
+        let by = if is_exact && !id.is_empty() {
+            UpdateWriter {
+                actor: exact_actor(id, &operation),
+                counter: 1,
+                now_ms: self.wall_ms,
+            }
+        } else {
+            // Each dot has its own range of counters.
+            let earlier = (self.dot.counter - 1) * UPDATES_PER_CALL_MAX as u64;
+            UpdateWriter {
+                actor: self.dot.actor.to_string(),
+                counter: earlier + number,
+                now_ms: self.wall_ms,
+            }
+        };
+        Update { operation, by }
+    }
+}
+
+/// 96 bits of a hash, the same at every coordinator. It includes the operation: under an id that is reused after its receipt is
+/// gone, the plugin would take another operation for a retry, and drop it.
+fn exact_actor(request_id: &[u8], operation: &[u8]) -> String {
+    let mut hasher = Xxh3::new();
+    hasher.update(&(request_id.len() as u64).to_be_bytes());
+    hasher.update(request_id);
+    hasher.update(operation);
+    format!("{:024x}", hasher.digest128() >> 32)
+}

@@ -1,0 +1,477 @@
+//! Decides what a put or a delete stores: checks the value, its condition and its request id, and merges if asked to.
+//!
+//! Dynamo 4.4. Also prepares the two writes that only merge stored versions: a background merge (6.5), and an unmerge. Those
+//! store a merged value or nothing. Knows nothing of replicas.
+//!
+//! Invariant: a resolver that fails costs the merge, never a client's write (law 1): a guest has a share of the client's time, so
+//! that what is left is enough to store and replicate without it.
+
+use super::replication::Acknowledgements;
+use super::validation::{check_state, validate, weigh};
+use super::{ClientWrite, LocalCopy, PutOrigin, PutStep};
+use crate::bucket::{Policy, Properties};
+use crate::causality::ancestry::lineage_of;
+use crate::causality::context::Context;
+use crate::causality::object::Object;
+use crate::causality::version::Version;
+use crate::coordinator::guest_deadline::{judge_by, out_of_time, resolve_by};
+use crate::coordinator::merge::Merge;
+use crate::coordinator::request::{GetError, PutError, PutReply, Resolved};
+use crate::coordinator::warning::Warning;
+use crate::names::{Millis, NodeId};
+use crate::reconcile::answer::Answer;
+use crate::reconcile::question::{Ask, Question};
+use crate::replica::store::{Coordinated, PendingWrite};
+use bytes::Bytes;
+
+/// One put or delete, up to the point where it is stored.
+#[derive(Debug)]
+pub struct Preparation {
+    write: ClientWrite,
+    properties: Properties,
+    me: NodeId,
+    /// What the write replaces: the client's context, unless a condition or the bucket's type says otherwise.
+    context: Context,
+    /// When a guest was asked or the put was queued, and until when it waits.
+    wait: (Millis, Millis),
+    phase: Phase,
+    resolved: Resolved,
+    /// From a validator in warn mode.
+    warning: Option<Warning>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Phase {
+    /// The bucket's type is asked whether the value is a state.
+    CheckingState,
+    Validating,
+    ReadingReplicas,
+    ReadingLocal,
+    /// Waits for another write of this node to the same key.
+    InLine,
+    Merging(Merge),
+    /// The merged version waits for the bucket's validator.
+    ValidatingMerged {
+        store: Box<PendingWrite>,
+        fuel: u64,
+    },
+    /// The request id has a receipt.
+    Replayed,
+    Done,
+}
+
+impl Preparation {
+    /// Stamps the version with the coordinator's clock.
+    pub fn new(mut write: ClientWrite, properties: Properties, me: NodeId, wall_ms: u64) -> Self {
+        write.request.stamp(wall_ms, properties.ttl_ms);
+        Self {
+            context: write.request.context.clone(),
+            wait: (write.deadline, write.deadline),
+            write,
+            properties,
+            me,
+            phase: Phase::Validating,
+            resolved: Resolved::Single,
+            warning: None,
+        }
+    }
+
+    pub fn write(&self) -> &ClientWrite {
+        &self.write
+    }
+
+    pub fn into_write(self) -> ClientWrite {
+        self.write
+    }
+
+    pub fn is_background(&self) -> bool {
+        matches!(self.write.origin, PutOrigin::Background(_))
+    }
+
+    pub fn is_reading_local(&self) -> bool {
+        self.phase == Phase::ReadingLocal
+    }
+
+    pub fn is_in_line(&self) -> bool {
+        self.phase == Phase::InLine
+    }
+
+    /// Whether the put is merging, so that other puts wait for its result.
+    pub fn is_merging(&self) -> bool {
+        matches!(
+            self.phase,
+            Phase::Merging(_) | Phase::ValidatingMerged { .. }
+        )
+    }
+
+    /// Whether the put is ordered, or may call a resolver on the stored versions.
+    pub fn needs_turn(&self) -> bool {
+        let may_merge = self.properties.merge_on_put
+            && self.properties.policy.resolver().is_some()
+            && self.properties.paused().is_none()
+            && !self.version().is_tombstone();
+        may_merge || self.write.request.terms.is_ordered()
+    }
+
+    pub fn begin(&mut self) -> PutStep {
+        let data_type = self.properties.data_type.as_ref();
+        let plugin = data_type.and(self.properties.policy.resolver());
+        let Some((binding, state)) = plugin.zip(self.version().bytes()) else {
+            return self.validate();
+        };
+        let question = Question {
+            key: self.write.request.key.clone(),
+            binding: binding.clone(),
+            ask: Ask::View(state.clone()),
+        };
+        self.phase = Phase::CheckingState;
+        PutStep::Ask(Box::new(question))
+    }
+
+    /// Applies the bucket's current policy to the inputs of bad merges.
+    pub fn begin_unmerge(&mut self, merge: Merge) -> PutStep {
+        let merge = merge.at(&self.me, self.properties.activation.epoch);
+        if let Some(store) = merge.alone() {
+            return self.check_merged(store, 0);
+        }
+        if let Some(reason) = self.properties.paused() {
+            return self.keep_siblings(reason);
+        }
+        match &self.properties.policy {
+            Policy::Siblings => self.keep_siblings(
+                "the bucket has no resolver to put the inputs through; activate one first",
+            ),
+            Policy::LastWriteWins => match merge.by_write_time(self.version().written_at_ms) {
+                Some(store) => self.check_merged(store, 0),
+                None => self.keep_siblings("nothing of it is live"),
+            },
+            Policy::Resolver(_) => self.resolve(merge),
+        }
+    }
+
+    pub fn on_replicas(&mut self, outcome: Result<(), PutError>) -> PutStep {
+        match outcome {
+            Ok(()) => self.read_local(),
+            Err(error) => self.fail(error),
+        }
+    }
+
+    /// A put that only wants to merge waits as long as for its own merge. An ordered one cannot do without its turn.
+    pub fn on_line(&mut self, now: Millis) {
+        let deadline = self.write.deadline;
+        let until = match self.properties.policy.resolver() {
+            Some(binding) if !self.write.request.terms.is_ordered() => {
+                resolve_by(now, deadline, binding, std::slice::from_ref(self.version()))
+            }
+            _ => deadline,
+        };
+        self.wait = (now, until);
+        self.phase = Phase::InLine;
+    }
+
+    /// With the local object in hand: store as it is, or merge first.
+    pub fn on_local(&mut self, local: LocalCopy<'_>) -> PutStep {
+        let object = local.object;
+        if self.is_background() {
+            return self.converge(object);
+        }
+        let request = &self.write.request;
+        // Before the condition, which the request's own first attempt would fail.
+        match local.recent.find(request.tag(), object) {
+            Ok(None) => {}
+            Ok(Some(dot)) => {
+                self.phase = Phase::Replayed;
+                return PutStep::Resend(dot);
+            }
+            Err(error) => return self.fail(error),
+        }
+        if let Some(condition) = request.terms.condition {
+            match condition.check(&request.context, object, local.now.wall_ms) {
+                Ok(context) => self.context = context,
+                Err(failure) => return self.fail(failure.into()),
+            }
+        }
+        if self.version().is_tombstone() {
+            // A delete without a context deletes what this node holds; a concurrent write survives it.
+            let is_blind = self.context.is_absent();
+            return self.store_plain(is_blind.then(|| object.context()));
+        }
+        let wall_ms = self.version().written_at_ms;
+        if self.properties.data_type.is_some() {
+            self.context = match object.live(wall_ms).next() {
+                Some(_) => Context::default(),
+                None => object.context(),
+            };
+        }
+        self.write.request.version.lineage =
+            lineage_of(&self.context, object, self.properties.ancestors);
+        let mut uncovered = object.clone();
+        uncovered.discard(&self.context);
+        if !self.properties.merge_on_put || uncovered.live(wall_ms).next().is_none() {
+            return self.store_plain(None);
+        }
+        self.merge(object, &uncovered)
+    }
+
+    /// A guest was asked; returns its deadline.
+    pub fn on_asked(&mut self, now: Millis, question: &Question) -> Millis {
+        let deadline = self.write.deadline;
+        let until = match &question.ask {
+            Ask::Resolve(siblings) => resolve_by(now, deadline, &question.binding, siblings),
+            _ => judge_by(now, deadline),
+        };
+        self.wait = (now, until);
+        until
+    }
+
+    pub fn on_answer(&mut self, answer: Answer) -> PutStep {
+        match std::mem::replace(&mut self.phase, Phase::Done) {
+            Phase::CheckingState => match check_state(answer) {
+                Ok(()) => self.validate(),
+                Err(error) => self.fail(error),
+            },
+            Phase::Validating => match self.weigh(answer) {
+                Ok(()) => self.read(),
+                Err(error) => self.fail(error),
+            },
+            Phase::Merging(merge) => self.on_merged(merge, answer),
+            Phase::ValidatingMerged { store, fuel } => match self.weigh(answer) {
+                Ok(()) => self.store_merged(*store, fuel),
+                Err(error) => {
+                    self.keep_siblings(format!("the merged value was not taken: {error}"))
+                }
+            },
+            later => {
+                self.phase = later; // It answered after its time.
+                PutStep::Wait
+            }
+        }
+    }
+
+    pub fn wakes_at(&self) -> Millis {
+        match self.phase {
+            Phase::ReadingReplicas | Phase::ReadingLocal | Phase::Replayed | Phase::Done => {
+                self.write.deadline
+            }
+            _ => self.wait.1,
+        }
+    }
+
+    /// A late resolver cancels the merge; a late validator or type leaves the value without a verdict.
+    pub fn on_timer(&mut self) -> PutStep {
+        let guest = match self.phase {
+            Phase::CheckingState | Phase::Merging(_) => self.properties.policy.resolver(),
+            Phase::Validating | Phase::ValidatingMerged { .. } => {
+                self.properties.validator.as_ref()
+            }
+            Phase::InLine if !self.write.request.terms.is_ordered() => {
+                if self.properties.data_type.is_some() {
+                    self.context = Context::default();
+                }
+                return self.keep_siblings("other merges took too long");
+            }
+            Phase::ReadingReplicas => return self.fail(GetError::NoAnswer.into()),
+            _ => None,
+        };
+        match guest.map(|binding| out_of_time(binding, self.wait)) {
+            Some(failure) => self.on_answer(Answer::Failed(failure)),
+            None => self.fail(PutError::too_late()),
+        }
+    }
+
+    /// How the stored value came about.
+    pub fn resolved(&self) -> &Resolved {
+        &self.resolved
+    }
+
+    /// The warnings for storing this version with so many live siblings.
+    pub fn warnings(&self, stored: &Version, siblings: usize) -> Vec<Warning> {
+        let value_bytes = stored.bytes().map_or(0, Bytes::len);
+        let mut warnings = Warning::of(&self.properties, value_bytes, siblings);
+        warnings.extend(self.warning.clone());
+        warnings
+    }
+
+    pub fn reply(&self, stored: &Coordinated, acks: Acknowledgements) -> PutReply {
+        let Coordinated { dot, object, .. } = stored;
+        let siblings = object.live(self.version().written_at_ms).count();
+        let merged = match &self.resolved {
+            Resolved::Merged { .. } => object.version(*dot).cloned(),
+            Resolved::Single | Resolved::Siblings { .. } => None,
+        };
+        let mut context = self.seen(stored);
+        context.fastest = Some(self.me.clone());
+        context.saw_no_value = false;
+        // Only a get clears it: covering this write does not cover the one that was omitted before.
+        context.omits_own_write = self.context.omits_own_write
+            || (self.properties.ancestors > 0 && context.count_of(dot.actor) < dot.counter);
+        PutReply {
+            dot: *dot,
+            context,
+            siblings,
+            warnings: self.warnings(merged.as_ref().unwrap_or(self.version()), siblings),
+            merged,
+            view: None,
+            is_replayed: self.phase == Phase::Replayed,
+            resolved: self.resolved.clone(),
+            replicas_answered: acks.replicas,
+            primaries_answered: acks.primaries,
+            durable_answered: acks.durable,
+            coordinator: self.me.clone(),
+        }
+    }
+
+    /// What the client has now seen: what it had seen before, and its own write where a clock can say so.
+    ///
+    /// Excludes the remaining siblings and the inputs of a merge: a client that builds its next value on its last one, without
+    /// looking at the reply, would drop them with the next put.
+    fn seen(&self, stored: &Coordinated) -> Context {
+        let Coordinated { dot, object, .. } = stored;
+        let mut context = self.context.clone();
+        // A replayed write may have been merged or replaced since.
+        let own = object.version(*dot);
+        if stored.replaced.is_some() || own.is_some_and(|own| own.merged_by.is_some()) {
+            return context;
+        }
+        if own.is_some() && object.versions().count() == 1 {
+            return object.context();
+        }
+        let has_replaced_all =
+            self.write.request.terms.condition.is_some() && self.properties.data_type.is_none();
+        if has_replaced_all || context.count_of(dot.actor).checked_add(1) == Some(dot.counter) {
+            context.join(&Context::from_clock([(dot.actor, dot.counter)].into_iter()));
+        }
+        context
+    }
+
+    fn version(&self) -> &Version {
+        &self.write.request.version
+    }
+
+    /// Deletes carry nothing to validate.
+    fn validate(&mut self) -> PutStep {
+        self.phase = Phase::Validating;
+        match &self.properties.validator {
+            Some(validator) if !self.version().is_tombstone() => {
+                validate(&self.write.request.key, validator, self.version())
+            }
+            _ => self.read(),
+        }
+    }
+
+    fn weigh(&mut self, answer: Answer) -> Result<(), PutError> {
+        if let Some(warning) = weigh(answer, self.properties.validator_mode)? {
+            self.warning = Some(warning);
+        }
+        Ok(())
+    }
+
+    /// The replicas are read before the key's turn, so that a slow one holds up no other write. What the writes ahead in the
+    /// queue store meanwhile is in the local copy.
+    fn read(&mut self) -> PutStep {
+        if self.write.request.terms.condition.is_none() {
+            return self.read_local();
+        }
+        self.phase = Phase::ReadingReplicas;
+        PutStep::ReadReplicas(self.write.deadline)
+    }
+
+    fn read_local(&mut self) -> PutStep {
+        self.phase = Phase::ReadingLocal;
+        PutStep::ReadLocal
+    }
+
+    /// Merges the siblings that this node holds.
+    fn converge(&mut self, local: &Object) -> PutStep {
+        let policy = &self.properties.policy;
+        match Merge::within(local, policy, self.version().written_at_ms) {
+            Some(merge) if *policy != Policy::Siblings => self.apply_policy(merge, local),
+            _ => self.keep_siblings("there is nothing to merge"),
+        }
+    }
+
+    fn merge(&mut self, local: &Object, uncovered: &Object) -> PutStep {
+        if let Some(reason) = self.properties.paused() {
+            return self.keep_siblings(reason);
+        }
+        let merge = Merge::of(self.version().clone(), &self.context, local, uncovered);
+        self.apply_policy(merge, local)
+    }
+
+    fn apply_policy(&mut self, merge: Merge, local: &Object) -> PutStep {
+        let merge = merge
+            .with_ancestors(local, self.properties.ancestors)
+            .at(&self.me, self.properties.activation.epoch);
+        if self.properties.policy != Policy::LastWriteWins {
+            return self.resolve(merge);
+        }
+        match merge.by_write_time(self.version().written_at_ms) {
+            Some(store) => self.store_merged(store, 0),
+            None => self.keep_siblings("nothing won"),
+        }
+    }
+
+    fn resolve(&mut self, merge: Merge) -> PutStep {
+        let Some(binding) = self.properties.policy.resolver() else {
+            return self.keep_siblings("the bucket has no resolver");
+        };
+        let question = merge.question(self.write.request.key.clone(), binding.clone());
+        self.phase = Phase::Merging(merge);
+        PutStep::Ask(Box::new(question))
+    }
+
+    fn on_merged(&mut self, merge: Merge, answer: Answer) -> PutStep {
+        let Some(binding) = self.properties.policy.resolver() else {
+            return self.keep_siblings("the bucket has no resolver");
+        };
+        match merge.by_resolver(answer, binding, self.properties.value_bytes_max) {
+            Ok((store, fuel)) => self.check_merged(store, fuel),
+            Err(reason) => self.keep_siblings(reason),
+        }
+    }
+
+    fn check_merged(&mut self, store: PendingWrite, fuel: u64) -> PutStep {
+        match &self.properties.validator {
+            Some(validator) if !store.version.is_tombstone() => {
+                let step = validate(&self.write.request.key, validator, &store.version);
+                let store = Box::new(store);
+                self.phase = Phase::ValidatingMerged { store, fuel };
+                step
+            }
+            _ => self.store_merged(store, fuel),
+        }
+    }
+
+    /// A client's write is kept beside the siblings that it could not be merged with.
+    fn keep_siblings(&mut self, reason: impl Into<String>) -> PutStep {
+        let reason = reason.into();
+        if !self.write.origin.is_client() {
+            return self.fail(PutError::NotStored(reason)); // The stored versions stay.
+        }
+        self.resolved = Resolved::Siblings { reason };
+        self.store_plain(None)
+    }
+
+    /// Stores the client's version, with its own context unless another is given.
+    fn store_plain(&mut self, context: Option<Context>) -> PutStep {
+        let context = context.unwrap_or_else(|| self.context.clone());
+        self.store(PendingWrite::new(context, self.version().clone()))
+    }
+
+    fn store_merged(&mut self, store: PendingWrite, fuel: u64) -> PutStep {
+        let by = store.merge.as_ref().and_then(|merge| merge.merged_by);
+        self.resolved = Resolved::Merged { by, fuel };
+        self.store(store)
+    }
+
+    fn store(&mut self, mut store: PendingWrite) -> PutStep {
+        store.requests.extend(self.write.request.tag());
+        self.phase = Phase::Done;
+        PutStep::Store(Box::new(store))
+    }
+
+    fn fail(&mut self, error: PutError) -> PutStep {
+        self.phase = Phase::Done;
+        PutStep::Fail(error)
+    }
+}

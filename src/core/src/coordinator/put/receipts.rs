@@ -1,0 +1,71 @@
+//! Recognises a repeated request by its id.
+//!
+//! Receipts are stored with a key's versions. A hot key uses those up at once, so a shard also remembers its latest ones.
+//!
+//! Invariant: a request counts as stored only if the local copy knows of its dot, so replicating that copy acknowledges it.
+
+use crate::causality::dot::{Actor, Dot, Incarnation};
+use crate::causality::object::Object;
+use crate::causality::trail::RequestTag;
+use crate::coordinator::request::{PutError, Rejection};
+use crate::limits::writes::RECENT_RECEIPTS_MAX;
+use std::collections::{BTreeMap, VecDeque};
+
+/// The latest requests with an id that a shard has stored.
+#[derive(Debug, Default)]
+pub struct RecentReceipts {
+    /// The dot is part of the index because an id may have been used for the same key in several buckets.
+    contents: BTreeMap<(u64, Dot), u32>,
+    oldest_first: VecDeque<(u64, Dot)>,
+}
+
+const FIRST_DOT: Dot = Dot {
+    actor: Actor {
+        incarnation: Incarnation(0),
+        epoch: 0,
+    },
+    counter: 0,
+};
+
+impl RecentReceipts {
+    pub fn remember(&mut self, requests: &[RequestTag], dot: Dot) {
+        for tag in requests {
+            self.contents.insert((tag.id, dot), tag.content);
+            self.oldest_first.push_back((tag.id, dot));
+            if self.oldest_first.len() > RECENT_RECEIPTS_MAX
+                && let Some(oldest) = self.oldest_first.pop_front()
+            {
+                self.contents.remove(&oldest);
+            }
+        }
+    }
+
+    /// The dot under which this request went into `object`, if that is remembered here or in the object.
+    pub(super) fn find(
+        &self,
+        tag: Option<RequestTag>,
+        object: &Object,
+    ) -> Result<Option<Dot>, PutError> {
+        let Some(tag) = tag else {
+            return Ok(None);
+        };
+        let stored = object
+            .versions()
+            .flat_map(|(_, version)| version.receipts())
+            .filter(|receipt| receipt.tag.id == tag.id)
+            .map(|receipt| (receipt.dot, receipt.tag.content));
+        let recent = self
+            .contents
+            .range((tag.id, FIRST_DOT)..)
+            .take_while(|((id, _), _)| *id == tag.id)
+            .map(|((_, dot), content)| (*dot, *content))
+            .filter(|(dot, _)| object.count_of(dot.actor) >= dot.counter);
+        match stored.chain(recent).next() {
+            None => Ok(None),
+            Some((dot, content)) if content == tag.content => Ok(Some(dot)),
+            Some(_) => Err(Rejection::RequestIdReused.error(
+                "nothing was stored: this request id was used for a different write to the key; use a new id for each write",
+            )),
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! The steps of a put that touch the store: reads the local copy, writes it, and sends it to the replicas (Dynamo 4.5, 4.6).
+//!
+//! After a `StorageError` nothing is stored, and another node may try.
+//!
+//! Invariant: the local replica has the write before it is sent to any other, and it is sent to the nodes that own the key at
+//! that moment.
+
+use super::heavy_keys::HeavyKeys;
+use super::put_plan::PutPlan;
+use crate::causality::dot::Dot;
+use crate::coordinator::put::receipts::RecentReceipts;
+use crate::coordinator::put::{LocalCopy, PutCoordinator, PutStep};
+use crate::coordinator::replica_slot::ReplicaRequest;
+use crate::coordinator::request::PutError;
+use crate::limits::TRANSITION_HOLD_MS;
+use crate::machine::context::ShardContext;
+use crate::machine::context::outbox::Notice;
+use crate::machine::message::Message;
+use crate::names::RequestId;
+use crate::replica::layout::ReplicaRole;
+use crate::replica::record::Record;
+use crate::replica::storage::StorageError;
+use crate::replica::store::{CoordinateError, Coordinated, PendingWrite};
+
+/// Shows the put what this node has of its key. A primary's record is left in `record`, so that it is not read again.
+pub fn read_local(
+    cx: &mut ShardContext,
+    id: RequestId,
+    put: &mut PutCoordinator,
+    record: &mut Option<Record>,
+    heavy_keys: &mut HeavyKeys,
+    recent: &RecentReceipts,
+) -> Result<PutStep, StorageError> {
+    let key = put.request().key.clone();
+    let role = put.replication().role().clone();
+    let partition = cx.view.partition_of(&key);
+    let object = match role {
+        ReplicaRole::Home => {
+            let own = record.insert(cx.store.record(partition, &key)?);
+            own.object.clone()
+        }
+        ReplicaRole::Hint(_) => cx.store.known(partition, &key)?,
+    };
+    let bytes = object.size_bytes();
+    heavy_keys.on_read(&key, id, bytes, cx.now.monotonic);
+    cx.in_flight.on_read(bytes);
+    let local = LocalCopy {
+        object: &object,
+        recent,
+        now: cx.now,
+    };
+    put.on_local(local, || {
+        let own = match record {
+            Some(own) => own.clone(),
+            None => cx.store.record_at(&role, partition, &key)?,
+        };
+        Ok(cx.store.reserve_dot(&own, &object, cx.now.wall_ms))
+    })
+}
+
+/// Stores the version locally and replicates it.
+pub fn store(
+    cx: &mut ShardContext,
+    id: RequestId,
+    put: &mut PutCoordinator,
+    write: PendingWrite,
+    record: Option<Record>,
+    recent: &mut RecentReceipts,
+) -> Result<PutStep, StorageError> {
+    if let Some(error) = obstacle(cx, put)? {
+        return Ok(PutStep::Fail(error));
+    }
+    let key = &put.request().key;
+    let role = put.replication().role();
+    let partition = cx.view.partition_of(key);
+    let record = record.map_or_else(|| cx.store.record_at(role, partition, key), Ok)?;
+    // A background merge must never become a sibling of what a client wrote meanwhile (law 6).
+    if put.is_background() && record.object.context() != write.context {
+        let why = "the key was written meanwhile".to_owned();
+        return Ok(PutStep::Fail(PutError::NotStored(why)));
+    }
+    let requests = write.requests.clone();
+    match cx.store.coordinate_on(role, partition, key, record, write) {
+        Ok(stored) => {
+            recent.remember(&requests, stored.dot);
+            cx.outbox.note_stored(role);
+            if put.is_background() {
+                cx.outbox.notify(Notice::Merged);
+            }
+            replicate(cx, id, put, stored);
+            Ok(PutStep::Wait)
+        }
+        Err(CoordinateError::Overtaken) => Ok(PutStep::ReadLocal),
+        Err(CoordinateError::Storage(error)) => Err(error),
+        Err(CoordinateError::MaybeStored(reason)) => Ok(put.replication().on_maybe_stored(reason)),
+        Err(error) => Ok(PutStep::Fail(PutError::TooLarge(error.to_string()))),
+    }
+}
+
+/// Replicates the local copy for a repeated request: its first attempt may not have reached W replicas.
+pub fn resend(
+    cx: &mut ShardContext,
+    id: RequestId,
+    put: &mut PutCoordinator,
+    dot: Dot,
+) -> Result<PutStep, StorageError> {
+    if let Some(error) = obstacle(cx, put)? {
+        return Ok(PutStep::Fail(error));
+    }
+    let key = &put.request().key;
+    let partition = cx.view.partition_of(key);
+    let object = cx.store.known(partition, key)?;
+    // This node's own acknowledgement must stand for a copy in the role in which it counts.
+    if let Err(error) = cx.write(put.replication().role(), key, object.clone(), &[]) {
+        return Ok(PutStep::Fail(PutError::NotStored(error.to_string())));
+    }
+    let retained = cx.store.retained(partition, key)?;
+    let stored = Coordinated {
+        dot,
+        object,
+        replaced: retained.into_iter().find(|merge| merge.dot == dot),
+    };
+    replicate(cx, id, put, stored);
+    Ok(PutStep::Wait)
+}
+
+/// Sends the stored object to the replicas that have not been asked yet.
+pub fn send_requests(cx: &mut ShardContext, id: RequestId, put: &mut PutCoordinator) {
+    let replicas = put.replication_mut().take_requests();
+    send_writes(cx, id, put, replicas);
+}
+
+/// Why the put cannot be stored now, if it cannot. Follows the owners, which may have changed while a guest ran.
+fn obstacle(cx: &ShardContext, put: &mut PutCoordinator) -> Result<Option<PutError>, StorageError> {
+    if cx.now.monotonic >= put.deadline() {
+        return Ok(Some(PutError::too_late()));
+    }
+    let shortage = reroute(cx, put)?;
+    if *put.replication().role() != ReplicaRole::Home && cx.view.has_left() {
+        let why = format!("{} has left the cluster; ask a member", cx.view.me());
+        return Ok(Some(PutError::NotStored(why)));
+    }
+    Ok(shortage)
+}
+
+/// Returns the shortage if too few of the current owners can be reached.
+fn reroute(cx: &ShardContext, put: &mut PutCoordinator) -> Result<Option<PutError>, StorageError> {
+    let Ok(plan) = PutPlan::new(cx, put.request()) else {
+        return Ok(None); // The bucket was removed; the store refuses the write.
+    };
+    let owners = plan.owners();
+    let replication = put.replication();
+    if replication.owners() == owners {
+        return Ok(plan.check_reachable(replication.needed()).err());
+    }
+    if !plan.allows(replication.role()) {
+        let why = "this node has handed the partition over";
+        return Err(StorageError::ReadOnly(why.to_owned()));
+    }
+    let tracker = plan.tracker(replication.role());
+    let shortage = plan
+        .check_first_primary()
+        .and_then(|()| plan.check_reachable(tracker.needed()));
+    put.replication_mut().reroute(tracker, owners);
+    Ok(shortage.err())
+}
+
+/// Sends the stored object to the replicas and to the pending owners. The local replica acknowledges like a remote one.
+fn replicate(
+    cx: &mut ShardContext,
+    request_id: RequestId,
+    put: &mut PutCoordinator,
+    stored: Coordinated,
+) {
+    cx.in_flight.hold(request_id, stored.object.size_bytes());
+    let me = cx.view.me().clone();
+    let deadline = put.deadline();
+    let properties = cx.view.properties(&put.request().key);
+    let replication = put.replication_mut();
+    let ack = replication.ack_of(&me);
+    replication.on_stored(stored, cx.wait_round());
+    if properties.is_some_and(|known| known.may_be_read_by_fewer(cx.view.placement().nodes())) {
+        replication.hold(cx.now.monotonic, deadline, TRANSITION_HOLD_MS);
+    }
+    let partition = cx.view.partition_of(&put.request().key);
+    let list = cx
+        .view
+        .preference_list(partition, properties.map_or(0, |known| known.n));
+    send_requests(cx, request_id, put);
+    // A pending owner may be a fallback as well. Its own copy goes under an id of no request, so that it does not count for W.
+    let uncounted = cx.in_flight.next_id();
+    let pending = list
+        .pending
+        .iter()
+        .cloned()
+        .map(|to| ReplicaRequest { to, hint_for: None });
+    send_writes(cx, uncounted, put, pending);
+    let reply = Message::WriteReply {
+        request_id,
+        outcome: Ok(()),
+    };
+    cx.outbox.acknowledge(me, reply, ack);
+}
+
+fn send_writes(
+    cx: &mut ShardContext,
+    request_id: RequestId,
+    put: &PutCoordinator,
+    replicas: impl IntoIterator<Item = ReplicaRequest>,
+) {
+    let Some(stored) = put.replication().stored() else {
+        return;
+    };
+    for ReplicaRequest { to, hint_for } in replicas {
+        if to == *cx.view.me() {
+            continue;
+        }
+        cx.activity.fallbacks += u64::from(hint_for.is_some());
+        let message = Message::Write {
+            request_id,
+            key: put.request().key.clone(),
+            object: stored.object.clone(),
+            replaced: stored.replaced.as_slice().to_vec(),
+            ack: put.replication().ack_of(&to),
+            hint_for,
+            placement_version: cx.view.placement().precedence(),
+            is_new: put.is_new_value(),
+        };
+        cx.outbox.send(to, message);
+    }
+}

@@ -1,0 +1,97 @@
+//! Puts, operations and deletes: decodes one, passes it to the shard of its key, and encodes the answer.
+//!
+//! Invariant: a cluster below `ORDERED_WRITES_SINCE` is never given an ordered write, which its older nodes would misread.
+
+use super::condition;
+use crate::admission::deadline::Deadline;
+use crate::node::{Node, lookup};
+use crate::reason::Reason;
+use crate::status;
+use rejoin_core::bucket::Ack;
+use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
+use rejoin_core::coordinator::request::{PutReply, PutRequest};
+use rejoin_wire::key_value as wire;
+use rejoin_wire::proto::v1 as proto;
+use tonic::Status;
+
+pub async fn put(
+    node: &Node,
+    request: proto::PutRequest,
+    deadline: Deadline,
+) -> Result<proto::PutResponse, Status> {
+    let request = wire::decode_put(request).map_err(status::of_request)?;
+    let key = request.key.clone();
+    let reply = store(node, request, deadline).await?;
+    Ok(proto::PutResponse {
+        ring_hash: node.snapshot().placement.hash(),
+        ..wire::encode_put(&key, reply)
+    })
+}
+
+pub async fn apply(
+    node: &Node,
+    request: proto::ApplyRequest,
+    deadline: Deadline,
+) -> Result<proto::ApplyResponse, Status> {
+    let request = wire::decode_apply(request).map_err(status::of_request)?;
+    let key = request.key.clone();
+    let reply = store(node, request, deadline).await?;
+    Ok(proto::ApplyResponse {
+        ring_hash: node.snapshot().placement.hash(),
+        ..wire::encode_apply(&key, reply)
+    })
+}
+
+pub async fn delete(
+    node: &Node,
+    request: proto::DeleteRequest,
+    deadline: Deadline,
+) -> Result<proto::DeleteResponse, Status> {
+    let request = wire::decode_delete(request).map_err(status::of_request)?;
+    let key = request.key.clone();
+    let reply = store(node, request, deadline).await?;
+    Ok(proto::DeleteResponse {
+        ring_hash: node.snapshot().placement.hash(),
+        ..wire::encode_delete(&key, reply)
+    })
+}
+
+async fn store(
+    node: &Node,
+    mut request: PutRequest,
+    deadline: Deadline,
+) -> Result<PutReply, Status> {
+    let is_durable = request.ack == Some(Ack::Durable) || request.dw.is_some_and(|dw| dw > 0);
+    if is_durable && !node.store.is_durable() {
+        let error = "this node keeps its data in memory, or does not run on Linux, and cannot acknowledge durably; ask for `buffered`, and for no dw";
+        return Err(status::invalid(Reason::NotDurable, error));
+    }
+    if request.terms.is_ordered() && node.snapshot().cluster_version() < ORDERED_WRITES_SINCE {
+        request = without_order(node, request, deadline).await?;
+    }
+    let reply = node.shards.put(request, deadline.instant()).await;
+    Ok(*reply.map_err(|error| lookup::of_put(node, error))?)
+}
+
+/// The write as earlier releases make it: its condition is checked here, and its request id is ignored.
+async fn without_order(
+    node: &Node,
+    mut request: PutRequest,
+    deadline: Deadline,
+) -> Result<PutRequest, Status> {
+    let terms = std::mem::take(&mut request.terms);
+    let needs_order = match (terms.is_operation, terms.require_first_primary) {
+        (true, _) => Some("an operation"),
+        (_, true) => Some("requiring the first primary"),
+        _ => None,
+    };
+    if let Some(what) = needs_order {
+        node.snapshot()
+            .require(what, ORDERED_WRITES_SINCE)
+            .map_err(status::of_too_early)?;
+        request.terms = terms; // The last node has just been upgraded.
+    } else if let Some(condition) = terms.condition {
+        request.context = condition::check(node, &request, condition, deadline).await?;
+    }
+    Ok(request)
+}
