@@ -325,7 +325,7 @@ async fn what_only_a_fallback_keeps_is_in_the_backup_and_a_missing_node_has_to_b
     let created = &["create", "--out", path(&file), "--without", "n4"];
     rejoin(&harness, created).await.expect("a backup");
     let again = rejoin(&harness, created).await.expect_err("it is there");
-    assert!(again.contains("is there already"), "{again}");
+    assert!(again.contains("already exists"), "{again}");
     harness.restart(3).await;
     harness.end().await;
 

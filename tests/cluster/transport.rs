@@ -837,7 +837,7 @@ async fn rejoin_cert_replaces_nothing_and_keeps_keys_to_their_owner() {
         ]
     };
     let refused = fails(&node("n1")).await;
-    assert!(refused.contains("is there already"), "{refused}");
+    assert!(refused.contains("already exists"), "{refused}");
     assert_eq!(registry.text("n1/n1.key"), before);
     let refused = fails(&["cert", "authority", "--out", &authority]).await;
     assert!(refused.contains("nothing is replaced"), "{refused}");

@@ -77,7 +77,7 @@ impl Display for PreviewView {
             Some(merged) => write!(f, "would be merged into: {merged}"),
             None if self.is_concurrent => write!(
                 f,
-                "would meet concurrent values, and leave {} under the key",
+                "would conflict, and leave {} values under the key",
                 self.siblings
             ),
             None => write!(f, "would be stored without a conflict"),

@@ -103,7 +103,7 @@ fn check(file: &Path, format: Format) -> anyhow::Result<()> {
 views! {
     struct CheckView from (list: &AccessList) {
         callers: usize = list.callers(),
-    } => "{callers} callers; a node would take it"
+    } => "{callers} callers; the file is valid"
 }
 
 /// At most one byte more than the limit.
@@ -144,7 +144,7 @@ fn from_file(path: &Path) -> anyhow::Result<BearerToken> {
     let facts = std::fs::metadata(path).with_context(name)?;
     anyhow::ensure!(
         facts.permissions().mode() & 0o077 == 0,
-        "{}: others than its owner may read it; use `chmod 600`",
+        "{}: other users can read it; use `chmod 600`",
         name()
     );
     let secret = read(path, 2 * CREDENTIAL_BYTES_MAX)?.without_byte_order_mark();

@@ -249,7 +249,7 @@ pub struct PutArgs {
     /// Time to live; 0: no expiry [default: the bucket's setting].
     #[arg(long = "ttl", value_name = "DURATION", value_parser = millis)]
     pub ttl_ms: Option<u64>,
-    /// Only show what the put would do: whether it meets concurrent values, and the result of the merge.
+    /// Only show what the put would do: whether it conflicts with stored values, and the result of the merge.
     #[arg(long)]
     pub dry_run: bool,
     #[command(flatten)]

@@ -308,13 +308,13 @@ impl ChainFile {
         match block {
             Block::Plugin(digest, bytes) => anyhow::ensure!(
                 digest_of(bytes) == *digest,
-                "the plugin {digest} has other bytes"
+                "the plugin {digest} does not match its digest"
             ),
             Block::Records(records) | Block::Hints(records) => {
                 for BackupRecord { key, .. } in records {
                     anyhow::ensure!(
                         self.catalog.bucket(&key.bucket().of(0)).is_some(),
-                        "{key} is of a bucket that it does not describe"
+                        "{key} belongs to a bucket that it does not describe"
                     );
                 }
             }

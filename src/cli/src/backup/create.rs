@@ -57,7 +57,7 @@ async fn back_up(location: BackupLocation, create: Create, server: &Server) -> a
     let outline = outline(&connection).await?;
     if outline.partitions_moving > 0 && !create.while_members_change {
         anyhow::bail!(
-            "{} partitions move to other owners, and a key that moves might be missed; pass --wait to begin when none does, or --while-members-change",
+            "{} partitions are moving to other owners, so keys might be missed; pass --wait to start when they have finished, or --while-members-change",
             outline.partitions_moving
         );
     }
@@ -109,7 +109,7 @@ fn check_location(location: &BackupLocation, create: &Create) -> anyhow::Result<
     anyhow::ensure!(
         matches!(location, BackupLocation::Folder(_))
             || (!create.incremental && create.keep.is_none()),
-        "--incremental and --keep need a folder, and {} is none; end a path with `/` to create one",
+        "--incremental and --keep need a folder, and {} is not one; end a path with `/` to create one",
         create.out
     );
     anyhow::ensure!(
@@ -305,7 +305,7 @@ impl Run {
                 true => Ok(self.output.hint(record)?),
                 false => Ok(()),
             });
-            let why = || format!("reading what {} keeps for others", source.node);
+            let why = || format!("reading the hints of {}", source.node);
             read.await.with_context(why)?;
         }
         Ok(())
@@ -378,7 +378,11 @@ async fn plugin(
     for connection in std::iter::once(connection).chain(others) {
         match plugin_of(digest, connection).await {
             Ok(bytes) if digest_of(&bytes) == digest => return Ok(bytes),
-            Ok(_) => last = Some(anyhow::anyhow!("a node sent other bytes")),
+            Ok(_) => {
+                last = Some(anyhow::anyhow!(
+                    "a node sent bytes that do not match the digest"
+                ))
+            }
             Err(error) => last = Some(error),
         }
     }

@@ -33,14 +33,14 @@ const CHECKSUM_BYTES: usize = 8;
 pub enum BackupFileError {
     #[error("the file cannot be read: {0}")]
     Io(#[from] io::Error),
-    #[error("this is no backup of rejoin")]
+    #[error("this is not a Rejoin backup")]
     NotABackup,
     #[error(
         "it has backup format {found}, and this release reads formats up to {FORMAT}; use the release that wrote it, or a later one"
     )]
     LaterFormat { found: u8 },
     #[error(
-        "the file ends after {at} bytes, in the middle of the backup; it was cut, or not written to its end"
+        "the file ends after {at} bytes, in the middle of the backup; it was truncated, or never finished"
     )]
     Truncated { at: u64 },
     #[error(

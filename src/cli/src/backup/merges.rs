@@ -80,7 +80,7 @@ impl MergeCounts {
     pub fn verdict(&self) -> anyhow::Result<()> {
         anyhow::ensure!(
             self.different == 0,
-            "the file is whole and can be restored, but {} merges have another result here; `rejoin explain` shows their inputs and the node that made them",
+            "the file is intact and can be restored, but {} merges give a different result here; `rejoin explain` shows their inputs and the node that made them",
             self.different
         );
         Ok(())
@@ -93,7 +93,10 @@ impl MergeCounts {
             Some(false) => {
                 self.different += 1;
                 if self.different <= SHOWN_MAX {
-                    errln!("{key}: the merge {} has another result here", merge.dot);
+                    errln!(
+                        "{key}: the merge {} gives a different result here",
+                        merge.dot
+                    );
                 }
             }
         }

@@ -28,7 +28,7 @@ impl PartFile {
     pub fn claim(stem: &Path, file: PathBuf) -> anyhow::Result<Self> {
         anyhow::ensure!(
             !file.exists(),
-            "{} is there already; name another file, or move it away",
+            "{} already exists; name another file, or move it away",
             file.display()
         );
         let part = stem.with_added_extension("part");

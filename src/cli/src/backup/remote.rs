@@ -71,7 +71,7 @@ impl RemoteFolder {
                 Err(error) => Err(error),
             }
         })?;
-        anyhow::ensure!(!exists, "it is there already; choose another name");
+        anyhow::ensure!(!exists, "it already exists; choose another name");
         // A client of its own, because its deadline depends on the size of a part.
         let store = connect(&self.url, part_bytes)?;
         ObjectUpload::begin(&*store, &path, usize::try_from(part_bytes)?)

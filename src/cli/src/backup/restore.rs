@@ -65,7 +65,7 @@ pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> 
     let records = restore.records;
     outcome.with_context(|| {
         format!(
-            "{records} of {} records are restored; restore again, which repeats nothing that matters",
+            "{records} of {} records are restored; it is safe to restore again",
             verified.totals.records
         )
     })?;
@@ -201,7 +201,9 @@ impl Restore {
             Ok(found) => {
                 let found = found.into_inner().bucket.unwrap_or_default();
                 if found.properties.as_ref() != Some(&wanted) {
-                    errln!("the bucket {name} is there with other properties, which it keeps");
+                    errln!(
+                        "the bucket {name} already exists with other properties, and keeps them"
+                    );
                 }
                 return Ok(false);
             }

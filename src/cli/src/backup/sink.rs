@@ -18,7 +18,7 @@ impl Write for PipeSink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         streams::write(bytes);
         if streams::is_closed() {
-            let error = "standard output takes no more, so the backup is incomplete";
+            let error = "standard output was closed, so the backup is incomplete";
             return Err(io::Error::new(ErrorKind::BrokenPipe, error));
         }
         Ok(bytes.len())

@@ -127,7 +127,7 @@ impl BackupSource {
         let mut backups = self.connection.backups();
         let response = tokio::time::timeout(SILENCE_TIMEOUT, backups.read(request))
             .await
-            .context("the node is silent")??;
+            .context("the node stopped responding")??;
         match response.metadata().get(NODE_HEADER) {
             Some(answered) => WrongNode::check(&self.node, answered.to_str()?)?,
             // Nodes before 0.2.0 do not send the header.
@@ -187,7 +187,7 @@ impl BackupSource {
             StreamItem::Record(record) => {
                 if let Some(after) = &self.after {
                     let is_later = order(&record.key) > order(after);
-                    anyhow::ensure!(is_later, "its records are not in their order");
+                    anyhow::ensure!(is_later, "its records are out of order");
                 }
                 self.after = Some(record.key.clone());
                 Ok(Some(record))
@@ -208,7 +208,7 @@ async fn next(stream: &mut Streaming<proto::RecordPiece>) -> anyhow::Result<Stre
     let mut bytes = BytesMut::new();
     loop {
         let piece = tokio::time::timeout(SILENCE_TIMEOUT, stream.message()).await;
-        let piece = piece.context("the node is silent")??;
+        let piece = piece.context("the node stopped responding")??;
         let Some(piece) = piece else {
             anyhow::ensure!(bytes.is_empty(), "the stream ended within a record");
             return Ok(StreamItem::End);

@@ -47,7 +47,7 @@ impl MemberSurvey {
         for (node, url) in urls(entry, create, server)? {
             let why = || {
                 format!(
-                    "{node} cannot be read, and may have what no other node has; fix that, or pass --without {node}"
+                    "{node} cannot be read, and may hold data that no other node has; fix that, or pass --without {node}"
                 )
             };
             let connection = match url {
@@ -102,7 +102,7 @@ fn urls(
         let address = overrides.get(node).unwrap_or(address);
         anyhow::ensure!(
             !address.is_empty(),
-            "the address of {node} is not known, and it may have what no other node has; start it, or pass --without {node}"
+            "the address of {node} is not known, and it may hold data that no other node has; start it, or pass --without {node}"
         );
         let url = url(address, scheme_of(&server.server));
         if let Some(other) = nodes_by_url.insert(Arc::clone(&url), node) {

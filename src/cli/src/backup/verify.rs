@@ -133,7 +133,7 @@ impl Display for VerifyView {
         if let Some(merges) = &self.merges_repeated {
             writeln!(
                 f,
-                "merges made again: {} equal, {} different, {} skipped",
+                "merges replayed: {} equal, {} different, {} skipped",
                 merges.equal, merges.different, merges.skipped
             )?;
         }

@@ -93,7 +93,7 @@ impl Display for DryRunView {
         let (refused, judged) = (self.keys_refused, self.keys_judged);
         writeln!(f, "{refused} of {judged} existing keys would fail")?;
         if self.keys_unjudged > 0 {
-            writeln!(f, "{} more could not be judged", self.keys_unjudged)?;
+            writeln!(f, "{} more could not be validated", self.keys_unjudged)?;
         }
         for FindingView { key, code, message } in &self.findings {
             writeln!(f, "{key}  {} {}", one_line(code), one_line(message))?;

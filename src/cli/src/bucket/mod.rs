@@ -243,7 +243,7 @@ impl BucketProperties {
             || !self.resolver_limits.is_empty();
         anyhow::ensure!(
             self.resolver.is_some() || has_type || !is_for_resolver,
-            "params, fuel and limits of a resolver need one; give --resolver"
+            "params, fuel and limits need a resolver; give --resolver"
         );
         let is_for_validator = self.validator_params.is_some()
             || self.validator_fuel.is_some()
@@ -251,7 +251,7 @@ impl BucketProperties {
             || self.validator_warns;
         anyhow::ensure!(
             self.validator.is_some() || !is_for_validator,
-            "params, fuel, limits and warnings of a validator need one; give --validator"
+            "params, fuel, limits and warnings need a validator; give --validator"
         );
         Ok(())
     }

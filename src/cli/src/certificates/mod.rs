@@ -205,7 +205,7 @@ impl Files {
         for (file, _) in &self.0 {
             anyhow::ensure!(
                 !file.exists(),
-                "{} is there already, and nothing is replaced; choose another --out, or move it away",
+                "{} already exists, and was not replaced; choose another --out, or move it away",
                 file.display()
             );
         }
@@ -220,20 +220,6 @@ impl Files {
     }
 }
 
-/// The PEM parser would take a byte order mark for a part of the first line.
-fn pem(file: &Path, bytes: &[u8]) -> anyhow::Result<Vec<u8>> {
-    match rejoin_system::text::TextEncoding::detect(bytes) {
-        (_, 0) => Ok(bytes.to_vec()),
-        (encoding, mark) => {
-            let text = encoding.decode(&bytes[mark..]);
-            Ok(text
-                .with_context(|| file.display().to_string())?
-                .into_owned()
-                .into_bytes())
-        }
-    }
-}
-
 impl TlsArgs {
     /// What the command line says; none without an authority.
     pub fn load(&self) -> anyhow::Result<Option<Tls>> {
@@ -245,17 +231,15 @@ impl TlsArgs {
         let Some(ca) = &self.trusted_ca else {
             anyhow::ensure!(
                 certificate.is_none(),
-                "--cert is given without --ca; say whose servers may see it"
+                "--cert needs --ca, which names the servers to trust"
             );
             return Ok(None);
         };
-        let tls = Tls::trusting(pem(ca, &read(ca)?)?).with_context(|| ca.display().to_string())?;
+        let tls = Tls::trusting(read(ca)?).with_context(|| ca.display().to_string())?;
         match (certificate, key) {
             (Some(certificate), Some(key)) => {
-                let key = pem(key, &read_secret(key)?)?;
-                Ok(Some(
-                    tls.showing(pem(certificate, &read(certificate)?)?, key),
-                ))
+                let key = read_secret(key)?.into_bytes();
+                Ok(Some(tls.showing(read(certificate)?, key)))
             }
             _ => Ok(Some(tls)),
         }

@@ -27,7 +27,7 @@ pub fn run(which: &Which, folder: &Path, format: Format) -> anyhow::Result<()> {
         let file = certificate(folder, name(realm));
         anyhow::ensure!(
             file.exists(),
-            "{} is not there; give the folder that `rejoin cert authority` made",
+            "{} does not exist; give the folder that `rejoin cert authority` made",
             file.display()
         );
     }
@@ -79,7 +79,7 @@ impl Display for RevocationView {
         }
         write!(
             f,
-            "next: copy {} to every node, where `client_crl` and `peer_crl` say",
+            "next: copy {} to every node, at the paths in `client_crl` and `peer_crl`",
             self.lists.join(" and ")
         )
     }
@@ -93,7 +93,7 @@ fn found(which: &Which, folder: &Path, register: &mut Register) -> anyhow::Resul
         let serial = hex::decode(digits.replace(':', "")).ok();
         let serial = serial.filter(|serial| (1..=20).contains(&number(serial).len()));
         let serial = serial.with_context(|| {
-            format!("{digits:?} is no serial number; give up to 40 hexadecimal digits")
+            format!("{digits:?} is not a serial number; give up to 40 hexadecimal digits")
         })?;
         // The other authority gave this number to nobody.
         let serial = hex::encode(number(&serial));
@@ -115,7 +115,7 @@ fn found(which: &Which, folder: &Path, register: &mut Register) -> anyhow::Resul
         .collect();
     anyhow::ensure!(
         !found.is_empty(),
-        "`issued.jsonl` in {} knows no certificate of {command} {holder_name}; if an earlier release made it, give --certificate FILE or --serial",
+        "`issued.jsonl` in {} lists no certificate of {command} {holder_name}; if an earlier release made it, give --certificate FILE or --serial",
         folder.display()
     );
     Ok(found)

@@ -36,7 +36,7 @@ pub async fn settle(
             Ok(reply) => reply.into_inner(),
             Err(_) if last.as_ref().is_some_and(is_leaving_itself) => return Ok(()), // It has left, and ended.
             Err(error) if heard_at.elapsed() < AWAY_TIMEOUT && is_away(&error) => {
-                progress.pause("the asked node does not answer").await;
+                progress.pause("the node does not answer").await;
                 continue;
             }
             Err(error) => return Err(error.into()),
@@ -55,14 +55,14 @@ pub async fn settle(
         };
         anyhow::ensure!(
             moved_at.elapsed() < timeout,
-            "nothing has moved for {}, and the change is not over: {awaited}",
+            "nothing has moved for {}, and the change has not finished: {awaited}",
             duration(timeout.as_millis() as u64)
         );
         let moving = reply.partitions_moving;
         let how_far = match moving {
-            0 => "nodes that leave hand over the rest".to_owned(),
+            0 => "the leaving nodes are handing over their remaining data".to_owned(),
             _ => format!(
-                "{moving} of {} partitions still move; {awaited}",
+                "{moving} of {} partitions are still moving; {awaited}",
                 reply.partitions_total
             ),
         };
@@ -99,7 +99,7 @@ fn check_last(plan: Option<u64>, reply: &proto::MembersResponse) -> anyhow::Resu
     let later = reply.log.iter().filter(|entry| entry.version > plan);
     let later: Vec<&str> = later.map(|entry| entry.what.as_str()).collect();
     anyhow::bail!(
-        "change {plan} was followed by another one ({}); `rejoin cluster members` shows what came of both",
+        "change {plan} was followed by another one ({}); `rejoin cluster members` shows the outcome of both",
         later.join(", ")
     )
 }
@@ -123,7 +123,7 @@ pub fn awaited(reply: &proto::MembersResponse) -> Option<String> {
     let policy = reply.policy.unwrap_or_default();
     if policy.paused && reply.partitions_moving > 0 {
         return Some(
-            "they wait because the members are paused; `rejoin cluster policy --paused false` lets them go on"
+            "they wait because the members are paused; `rejoin cluster policy --paused false` resumes them"
                 .to_owned(),
         );
     }
@@ -136,7 +136,7 @@ pub fn awaited(reply: &proto::MembersResponse) -> Option<String> {
             format!(", or let {new} take its place with `rejoin cluster replace {first} {new}`")
         });
         return Some(format!(
-            "they wait for {}, which cannot be reached: start it again; if it will not come back, give it up with `rejoin cluster remove {first}`{}",
+            "they wait for {}, which cannot be reached: start it again; if it will not come back, remove it with `rejoin cluster remove {first}`{}",
             missed.join(" and "),
             replace.unwrap_or_default()
         ));

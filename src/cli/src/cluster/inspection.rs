@@ -100,7 +100,7 @@ impl Display for StatusView {
             true => (name.as_str(), size(*value)),
             false => (name.as_str(), value.to_string()),
         });
-        writeln!(f, "\ncounters that are not 0:")?;
+        writeln!(f, "\nnon-zero counters:")?;
         fields(f, &counters.collect::<Vec<_>>())
     }
 }

@@ -63,7 +63,7 @@ async fn change(
     if commit.wait {
         settle(Some(plan.version), connection, format).await?;
         if format == Format::Text {
-            outln!("done: nothing moves any more");
+            outln!("done: all partitions have moved");
         }
     }
     Ok(())
@@ -186,11 +186,11 @@ impl Display for PlanView {
             true if self.is_awaited => write!(f, "committed"),
             true => write!(
                 f,
-                "committed; `rejoin cluster members` shows how far it is, and with --wait waits for its end"
+                "committed; `rejoin cluster members` shows its progress, and --wait waits until it has finished"
             ),
             false => write!(
                 f,
-                "nothing is changed yet; to commit, add `--commit {plan}`"
+                "nothing has changed yet; to commit, add `--commit {plan}`"
             ),
         }
     }
@@ -221,7 +221,7 @@ impl Display for MembersView {
             0 => writeln!(f, "no partitions move")?,
             moving => writeln!(
                 f,
-                "change {plan}: {moving} of {total} partitions still move"
+                "change {plan}: {moving} of {total} partitions are still moving"
             )?,
         }
         if let Some(awaited) = &self.awaited {
@@ -230,7 +230,7 @@ impl Display for MembersView {
         if !self.nodes_draining.is_empty() {
             writeln!(
                 f,
-                "not settled: {} took part in a change that lost against another one, and hand over what they hold; keep them up",
+                "not settled: {} took part in a change that was overruled, and are handing over their data; keep them running",
                 self.nodes_draining.join(", ")
             )?;
         }

@@ -56,7 +56,7 @@ async fn when_staged(
 ) -> anyhow::Result<proto::ActivateResponse> {
     let begun = Instant::now();
     let mut progress = ProgressLine::new(format);
-    progress.show("the members try the plugin");
+    progress.show("the members are testing the plugin");
     loop {
         let request = connection.binding_request(wanted.clone());
         let status = match connection.plugins().activate(request).await {
@@ -196,7 +196,7 @@ impl Display for ActivationView {
         Table::new(headings, self.members.iter().map(MemberView::row)).fmt(f)?;
         let (bucket, plugin, epoch) = (&self.bucket, &self.digest, self.epoch);
         match self.dry_run {
-            true => write!(f, "a dry run: nothing was changed"),
+            true => write!(f, "dry run: nothing was changed"),
             false => write!(f, "{bucket}: {plugin:#} is active in epoch {epoch}"),
         }
     }
@@ -226,7 +226,7 @@ impl Display for HistoryView {
         let rows = std::iter::once(now).chain(self.past.iter().map(EpochView::row));
         Table::new(["EPOCH", "POLICY", "MERGE ON PUT", "VALIDATOR"], rows).fmt(f)?;
         if self.is_paused {
-            writeln!(f, "paused; to go on: rejoin plugin resume {}", self.bucket)?;
+            writeln!(f, "paused; to resume: rejoin plugin resume {}", self.bucket)?;
         }
         if let Some(shadow) = &self.shadow {
             writeln!(

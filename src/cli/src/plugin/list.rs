@@ -91,7 +91,7 @@ async fn lookup(wanted: &str, connection: &Connection) -> anyhow::Result<Option<
                 format!("{} ({})", reference(plugin), short(&plugin.digest))
             });
             anyhow::bail!(
-                "{wanted:?} fits several plugins; name one by its version or its digest: {}",
+                "{wanted:?} matches several plugins; name one by its version or its digest: {}",
                 plugins.join(", ")
             )
         }
@@ -208,7 +208,7 @@ impl Display for RemovalView {
         let (reference, digest) = (&self.plugin.reference, short(&self.plugin.digest));
         write!(
             f,
-            "removed {reference} ({digest}); {} of {} nodes know it",
+            "removed {reference} ({digest}); {} of {} nodes have the change",
             self.nodes_reached, self.nodes_total
         )
     }

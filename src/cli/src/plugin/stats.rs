@@ -29,7 +29,7 @@ pub async fn stats(
     format.print_table(
         &each(&reply.stats, |stats| StatsView::new(stats, node, &names)),
         StatsView::table,
-        format_args!("no plugin was asked on node {node} since it started"),
+        format_args!("no plugin has been called on node {node} since it started"),
     );
     Ok(())
 }
@@ -48,7 +48,7 @@ pub async fn logs(
     let node = &reply.node;
     format.print_all(
         reply.lines.iter().map(|line| LogLineView::new(line, node)),
-        format_args!("node {node} has no lines of this plugin"),
+        format_args!("node {node} has no log lines from this plugin"),
     );
     Ok(())
 }

@@ -47,7 +47,9 @@ pub async fn run(unmerge: Unmerge, connection: &Connection, format: Format) -> a
     let view = UnmergeView::new(&sum, unmerge.dry_run);
     format.print(&view);
     let token = view.token_hex;
-    end.with_context(|| format!("it broke off; go on with `--resume {token}`, or begin again"))?;
+    end.with_context(|| {
+        format!("the unmerge was interrupted; continue with `--resume {token}`, or start again")
+    })?;
     anyhow::ensure!(
         sum.failed == 0,
         "{} keys were left as they were",

@@ -117,7 +117,7 @@ async fn upload(
     loop {
         let waited = tokio::time::timeout(SILENCE_TIMEOUT, updates.message()).await;
         let message =
-            waited.context("the node says nothing any more; push again to join its work")?;
+            waited.context("the node stopped responding; push again to wait for its result")?;
         let progress =
             message?.context("the node ended the upload without a result; push again")?;
         on_progress(&progress);
