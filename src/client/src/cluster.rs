@@ -24,9 +24,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// A node compiles a plugin, and may check its laws, when it is first bound. That takes far longer than a request.
-const BINDING_TIMEOUT: Duration = Duration::from_secs(600);
-
 /// Client settings other than the seed addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
@@ -200,7 +197,8 @@ impl Client {
             || properties.resolver.is_some()
             || properties.validator.is_some();
         let timeout = if binds_plugin {
-            BINDING_TIMEOUT
+            // A node compiles a plugin, and may check its laws, when it is first bound.
+            upload::UPLOAD_TIMEOUT
         } else {
             self.deadline.min(Duration::from_millis(DEADLINE_MAX_MS))
         };

@@ -9,6 +9,7 @@ use crate::error::Error;
 use crate::membership::{Membership, within};
 use crate::nodes::NodeChannel;
 use crate::retry::{NO_SUCH_BUCKET, judge_get};
+use rejoin_core::collection::Separator;
 use rejoin_core::limits::CLIENT_BUCKETS_MAX;
 use rejoin_core::names::Key;
 use rejoin_wire::proto::v1 as proto;
@@ -22,7 +23,7 @@ const LIFETIME: Duration = Duration::from_secs(60);
 /// The fixed properties of a bucket. The default stands for a bucket that could not be described.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Description {
-    separator: String,
+    separator: Option<Separator>,
     pub is_typed: bool,
     pub is_exact: bool,
 }
@@ -37,16 +38,12 @@ pub(crate) struct Descriptions {
 impl Description {
     /// A key that the ring places where the bucket places `key`.
     pub fn placed_as(&self, key: &Key) -> Key {
-        let separator = self.separator.as_bytes();
-        if separator.is_empty() {
+        let Some(separator) = self.separator else {
             return key.clone();
-        }
-        let bytes = key.bytes();
-        bytes
-            .windows(separator.len())
-            .position(|window| window == separator)
-            .and_then(|end| Key::new(key.bucket().clone(), bytes.slice(..end)).ok())
-            .unwrap_or_else(|| key.clone())
+        };
+        let placed = key.bytes().slice_ref(separator.placed_part(key.bytes()));
+        // A collection without a name is no key. Its requests are forwarded.
+        Key::new(key.bucket().clone(), placed).unwrap_or_else(|_| key.clone())
     }
 }
 
@@ -77,7 +74,7 @@ impl Descriptions {
                 Description {
                     is_typed: !properties.r#type.is_empty(),
                     is_exact: properties.exact == Some(true),
-                    separator: properties.collection_separator,
+                    separator: Separator::new(&properties.collection_separator).ok(),
                 }
             }
             // A caller who may not describe the bucket does not ask again with every request.

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use tonic::Status;
 
 /// Plugins in interpreted languages take minutes to compile and check.
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
+pub const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 const CHUNK_BYTES: usize = 256 * 1024;
 
 pub async fn push(membership: &Membership, wasm: Bytes) -> Result<proto::Plugin, Error> {
