@@ -1,9 +1,12 @@
 """Translates the requests of the conformance script (clients/conformance) into calls of the blocking client.
 
-The blocking client runs the asynchronous one, so the script tests both.
+The blocking client runs the asynchronous one, so the script tests both. With `--forked` it runs in a child whose parent
+has used gRPC.
 """
 
+import contextlib
 import json
+import os
 import sys
 import threading
 from collections import defaultdict
@@ -36,6 +39,10 @@ def text(data: bytes) -> str:
     return data.decode("latin-1")
 
 
+def given(request: Json, names: str) -> Json:
+    return {name: request[name] for name in names.split() if name in request}
+
+
 def context_of(request: Json) -> bytes | None:
     return raw(request["context"]) if "context" in request else None
 
@@ -48,7 +55,8 @@ def reply_of(result: rejoin.Read | rejoin.Written | Exception) -> Json:
         first = result.values[:1]
         return reply | next(({"content_type": v.content_type, "metadata": v.metadata} for v in first), {})
     if isinstance(result, rejoin.RejoinError):
-        return {"error": CLASSES.get(type(result), "other"), "reason": result.reason, "message": str(result)}
+        failure = {"error": CLASSES.get(type(result), "other"), "reason": result.reason, "message": str(result)}
+        return failure | {"request_id": text(getattr(result, "request_id", None) or b"")}
     return {"error": "other", "message": repr(result)}
 
 
@@ -66,8 +74,11 @@ def serve(request: Json) -> Json:
             return {}
         case "create_bucket":
             client = clients[request["client"]]
-            client.create_bucket(request["bucket"], n=request.get("n"), resolver=request.get("resolver"))
+            client.create_bucket(request["bucket"], **given(request, "n resolver type exact collection_separator"))
             return {}
+        case "typed":
+            handle = getattr(clients[request["client"]], request["type"])(request["bucket"])
+            return {"view": getattr(handle, request["method"])(request["key"], *request.get("arguments", []))}
         case "push_plugin":
             plugin = clients[request["client"]].push_plugin(Path(request["file"]).read_bytes())
             return {"digest": plugin.digest, "name": plugin.name}
@@ -84,7 +95,16 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
     key = raw(request.get("key", ""))
     match request["op"]:
         case "get":
-            return reply_of(bucket.get(key, r=request.get("r")))
+            return reply_of(bucket.get(key, **given(request, "r raw")))
+        case "apply":
+            applied = bucket.apply(key, request["operation"], request_id=raw(request.get("request_id", "")))
+            return {"view": text(applied.view or b""), "replayed": applied.is_replayed}
+        case "count":
+            return {"unconditional": bucket.update(key, lambda count: str(int(count or 0) + 1)).is_unconditional}
+        case "scan":
+            bounds: Json = {name: raw(bound) for name, bound in given(request, "prefix start end").items()}
+            entries = bucket.scan(**bounds, **given(request, "reverse limit page_size keys_only raw"))
+            return {"items": [{"key": text(entry.key), **reply_of(entry.read)} for entry in entries]}
         case "put":
             written = bucket.put(
                 key,
@@ -93,12 +113,11 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
                 content_type=request.get("content_type", ""),
                 metadata=request.get("metadata"),
                 ttl=timedelta(milliseconds=request["ttl_ms"]) if "ttl_ms" in request else None,
-                condition="if-absent" if request.get("if_absent") else None,
-                w=request.get("w"),
+                **given(request, "condition require_first_primary w"),
             )
             return reply_of(written)
         case "delete":
-            return reply_of(bucket.delete(key, context=context_of(request)))
+            return reply_of(bucket.delete(key, context=context_of(request), **given(request, "condition")))
         case "update":
             return reply_of(bucket.update(key, lambda old: union([old or b"", raw(request["add"])]), merge=union))
         case "keys":
@@ -109,7 +128,7 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
             items = [rejoin.Item(raw(i["key"]), raw(i["value"]), context=context_of(i)) for i in request["items"]]
             return {"results": list(map(reply_of, bucket.batch_put(items)))}
         case "watch":
-            watches[request["watch"]] = bucket.watch()
+            watches[request["watch"]] = bucket.watch(request.get("prefix", ""))
             return {}
     raise ValueError(f"there is no operation {request['op']}")
 
@@ -124,6 +143,12 @@ def answer(request: Json) -> None:
 
 
 if __name__ == "__main__":
+    if "--forked" in sys.argv:
+        with contextlib.suppress(rejoin.UnavailableError):
+            rejoin.connect("127.0.0.1:1", timeout=0.1)
+        if child := os.fork():
+            os.waitpid(child, 0)
+            sys.exit()
     with ThreadPoolExecutor(16) as pool:
         for line in sys.stdin:
             pool.submit(answer, json.loads(line))

@@ -3,11 +3,14 @@
 import asyncio
 import os
 import signal
+import subprocess
+import sys
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from datetime import timedelta
+from pathlib import Path
 from typing import Any
 from unittest import mock
 from uuid import uuid4
@@ -15,7 +18,7 @@ from uuid import uuid4
 import pytest
 
 import rejoin
-from rejoin import aio
+from rejoin import _bucket, aio
 from rejoin.v1 import buckets_pb2, cluster_pb2
 
 NODES = os.environ["REJOIN_NODES"]
@@ -75,8 +78,17 @@ async def test_an_update_ends_although_every_round_is_overtaken() -> None:
             await bucket.put("k", "rival", w=3)
             return "mine"
 
-        await bucket.update("k", change, merge=min)
-        assert rounds == 8
+        # An update's own deadline is the first that it asks for. Those of its requests are not touched.
+        def hurried(timeout: float | None) -> float:
+            return deadlines.pop() if deadlines else time.monotonic() + 10
+
+        with mock.patch.object(bucket, "_deadline", hurried):
+            deadlines = [0.0]
+            with pytest.raises(rejoin.RefusedError, match="CONDITION_FAILED"):
+                await bucket.update("k", change, merge=min, strict=True)
+            deadlines = [0.0]
+            assert (await bucket.update("k", change, merge=min)).is_unconditional
+        assert rounds == 1 + _bucket.UPDATE_CONDITIONAL_PUTS_MIN + 1
         assert sorted(value.data for value in (await bucket.get("k")).values) == [b"mine", b"rival"]
 
 
@@ -119,6 +131,24 @@ async def test_a_batch_may_be_longer_than_one_stream_takes() -> None:
         assert [type(result) for result in written] == [rejoin.Written] * 300 + [rejoin.RefusedError]
         reads = await bucket.batch_get(keys)
         assert [read.value for read in reads if isinstance(read, rejoin.Read)] == [key.encode() for key in keys]
+
+
+def test_a_bucket_takes_a_resolver_by_name_and_its_settings_as_arguments() -> None:
+    with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
+        client.create_bucket("least", resolver="max", resolver_params={"keep": "min"}, ttl=timedelta(hours=1), w=3)
+        least = client.bucket("least")
+        for value in ("3", "7"):
+            least.put("k", value)
+        (found,) = least.get("k").values
+        assert found.data == b"3" and found.expires_at is not None
+        with pytest.raises(TypeError, match="no argument time_out"):
+            client.counter("least").increment("k", time_out=1)  # type: ignore[call-arg]
+
+
+def test_a_client_works_in_forked_children_and_still_in_its_parent() -> None:
+    program = Path(__file__).with_name("forking.py")
+    done = subprocess.run([sys.executable, program], capture_output=True, text=True, timeout=300)
+    assert done.returncode == 0, done.stderr
 
 
 @in_event_loop

@@ -4,22 +4,30 @@
 and stubs are in `rejoin.v1`.
 """
 
-from rejoin._blocking import Bucket, Client, Session, Watch, connect
+from rejoin import _fork  # noqa: F401 - it must come before anything imports gRPC
+from rejoin._blocking import Bucket, Cart, Client, Counter, Extreme, Map, Session, Set, Watch, connect
+from rejoin._connection import Tls
 from rejoin._errors import RefusedError, RejoinError, SiblingsError, UnavailableError, UnknownOutcomeError
-from rejoin._node import Tls
-from rejoin._values import Change, Item, Plugin, Read, Resync, Value, Written
+from rejoin._values import Applied, Change, Entry, Item, Plugin, Read, Resync, Value, Written
 
 __all__ = [
+    "Applied",
     "Bucket",
+    "Cart",
     "Change",
     "Client",
+    "Counter",
+    "Entry",
+    "Extreme",
     "Item",
+    "Map",
     "Plugin",
     "Read",
     "RefusedError",
     "RejoinError",
     "Resync",
     "Session",
+    "Set",
     "SiblingsError",
     "Tls",
     "UnavailableError",

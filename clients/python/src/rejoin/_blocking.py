@@ -9,17 +9,20 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import os
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from datetime import timedelta
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from rejoin import aio
-from rejoin._values import Change, Resync, Written
+from rejoin._types import Handle
+from rejoin._values import Change, Entry, Resync, Written
 
 P = ParamSpec("P")
 T = TypeVar("T")
 Inner = TypeVar("Inner")
+InnerHandle = TypeVar("InnerHandle", bound=Handle[Any])
 
 # Guards the start of the loop.
 _starting = threading.Lock()
@@ -30,6 +33,17 @@ def _start_loop() -> asyncio.AbstractEventLoop:
     loop = asyncio.new_event_loop()
     threading.Thread(target=loop.run_forever, name="rejoin", daemon=True).start()
     return loop
+
+
+def _forget_loop() -> None:
+    """A forked child lacks the loop's thread, and any other that held the lock."""
+    global _starting
+    _starting = threading.Lock()
+    _start_loop.cache_clear()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_forget_loop)
 
 
 def _wait(work: Coroutine[Any, Any, T]) -> T:
@@ -64,6 +78,18 @@ def _blocking(
     return call
 
 
+def _iterating(
+    method: Callable[Concatenate[Inner, P], AsyncIterator[Entry]],
+) -> Callable[Concatenate[_Wrapper[Inner], P], Iterator[Entry]]:
+    @functools.wraps(method)
+    def call(self: _Wrapper[Inner], /, *args: P.args, **kwargs: P.kwargs) -> Iterator[Entry]:
+        entries = method(self._inner, *args, **kwargs)
+        while (entry := _next(entries)) is not None:
+            yield entry
+
+    return call
+
+
 class Watch(_Wrapper[aio.Watch]):
     """An iterator of `Change` and `Resync`. Close it, or use it in `with`; closing ends a loop in another thread."""
 
@@ -91,6 +117,8 @@ class Bucket(_Wrapper[aio.Bucket]):
     get = _blocking(aio.Bucket.get)
     put = _blocking(aio.Bucket.put)
     delete = _blocking(aio.Bucket.delete)
+    apply = _blocking(aio.Bucket.apply)
+    scan = _iterating(aio.Bucket.scan)
     batch_get = _blocking(aio.Bucket.batch_get)
     batch_put = _blocking(aio.Bucket.batch_put)
 
@@ -105,6 +133,8 @@ class Bucket(_Wrapper[aio.Bucket]):
         *,
         merge: Callable[[list[bytes]], bytes] | None = None,
         ttl: timedelta | None = None,
+        strict: bool = False,
+        require_first_primary: bool = False,
         timeout: float | None = None,
     ) -> Written:
         """As `rejoin.aio.Bucket.update`. The functions run on another thread, and may use the client."""
@@ -114,6 +144,8 @@ class Bucket(_Wrapper[aio.Bucket]):
                 lambda value: asyncio.to_thread(change, value),
                 merge=None if merge is None else lambda values: asyncio.to_thread(merge, values),
                 ttl=ttl,
+                strict=strict,
+                require_first_primary=require_first_primary,
                 timeout=timeout,
             )
         )
@@ -126,9 +158,63 @@ class Bucket(_Wrapper[aio.Bucket]):
         while (key := _next(keys)) is not None:
             yield key
 
-    def watch(self) -> Watch:
-        """The changes of this bucket at all nodes, from now on."""
-        return Watch(_wait(self._inner.watch()))
+    def watch(self, prefix: str | bytes = b"") -> Watch:
+        """The changes of the keys with this prefix at all nodes, from now on."""
+        return Watch(_wait(self._inner.watch(prefix)))
+
+
+class _Handle(_Wrapper[InnerHandle]):
+    @property
+    def bucket(self) -> Bucket:
+        """For deletes, scans and raw gets."""
+        return Bucket(self._inner.bucket)
+
+
+class Counter(_Handle[aio.Counter]):
+    """As `rejoin.aio.Counter`."""
+
+    get = _blocking(aio.Counter.get)
+    apply = _blocking(aio.Counter.apply)
+    increment = _blocking(aio.Counter.increment)
+
+
+class Set(_Handle[aio.Set]):
+    """As `rejoin.aio.Set`."""
+
+    get = _blocking(aio.Set.get)
+    apply = _blocking(aio.Set.apply)
+    add = _blocking(aio.Set.add)
+    remove = _blocking(aio.Set.remove)
+
+
+class Map(_Handle[aio.Map]):
+    """As `rejoin.aio.Map`."""
+
+    get = _blocking(aio.Map.get)
+    apply = _blocking(aio.Map.apply)
+    set = _blocking(aio.Map.set)
+    remove = _blocking(aio.Map.remove)
+    increment = _blocking(aio.Map.increment)
+    add = _blocking(aio.Map.add)
+    discard = _blocking(aio.Map.discard)
+
+
+class Cart(_Handle[aio.Cart]):
+    """As `rejoin.aio.Cart`."""
+
+    get = _blocking(aio.Cart.get)
+    apply = _blocking(aio.Cart.apply)
+    add = _blocking(aio.Cart.add)
+    set = _blocking(aio.Cart.set)
+    remove = _blocking(aio.Cart.remove)
+
+
+class Extreme(_Handle[aio.Extreme]):
+    """As `rejoin.aio.Extreme`."""
+
+    get = _blocking(aio.Extreme.get)
+    apply = _blocking(aio.Extreme.apply)
+    offer = _blocking(aio.Extreme.offer)
 
 
 class Session(_Wrapper[aio.Session]):
@@ -155,6 +241,30 @@ class Client(_Wrapper[aio.Client]):
     def bucket(self, name: str) -> Bucket:
         """A handle to a bucket. Its existence is not checked until the first request."""
         return Bucket(self._inner.bucket(name))
+
+    def counter(self, bucket: str) -> Counter:
+        """A handle to a bucket of the type `counter`."""
+        return Counter(self._inner.counter(bucket))
+
+    def set(self, bucket: str) -> Set:
+        """A handle to a bucket of the type `set`."""
+        return Set(self._inner.set(bucket))
+
+    def map(self, bucket: str) -> Map:
+        """A handle to a bucket of the type `map`."""
+        return Map(self._inner.map(bucket))
+
+    def cart(self, bucket: str) -> Cart:
+        """A handle to a bucket of the type `cart`."""
+        return Cart(self._inner.cart(bucket))
+
+    def max(self, bucket: str) -> Extreme:
+        """A handle to a bucket of the type `max`."""
+        return Extreme(self._inner.max(bucket))
+
+    def min(self, bucket: str) -> Extreme:
+        """A handle to a bucket of the type `min`."""
+        return Extreme(self._inner.min(bucket))
 
     def session(self) -> Session:
         """A session that has seen nothing yet."""

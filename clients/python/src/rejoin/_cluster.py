@@ -18,8 +18,10 @@ from typing import TypeVar
 
 from grpc.aio import AioRpcError
 
+from rejoin import _fork
+from rejoin._connection import Security
 from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnavailableError, may_try_another_node
-from rejoin._node import Node, Security
+from rejoin._node import Node
 from rejoin.v1 import cluster_pb2
 
 ATTEMPTS_MAX = 16
@@ -63,6 +65,8 @@ class Cluster:
         self._ring = cluster_pb2.RingResponse()
         self._stale = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._generation = _fork.generation()
+        _fork.protect(self)
 
     async def start(self) -> None:
         await self._refresh()
@@ -70,10 +74,23 @@ class Cluster:
 
     async def close(self) -> None:
         self.is_closed = True
+        if self._generation != _fork.generation():
+            return
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await asyncio.gather(*(node.close() for node in self._nodes.values()))
+
+    def follow_fork(self) -> None:
+        """In a forked child, leaves the connections and tasks to the parent, and makes new ones."""
+        if self._generation == _fork.generation() or self.is_closed:
+            return
+        self._nodes = {address: Node(address, self._security) for address in self._nodes}
+        self.members = {name: self._nodes[node.address] for name, node in self.members.items()}
+        self._stale = asyncio.Event()
+        self._tasks = set()
+        self._generation = _fork.generation()
+        self.spawn(self._keep_fresh)
 
     def spawn(self, work: Callable[[], Awaitable[None]]) -> asyncio.Task[None]:
         """Starts a task that ends when the client is closed."""
@@ -110,6 +127,7 @@ class Cluster:
         """Tries nodes until one succeeds, an error forbids another attempt, or attempts or time are used up."""
         if self.is_closed:
             raise RuntimeError("the client is closed")
+        self.follow_fork()
         deadline = time.monotonic() + (self.timeout if timeout is None else timeout)
         error: RejoinError = UnavailableError("the time was up before a node was asked", "DEADLINE")
         untried: list[Node] = []

@@ -11,6 +11,7 @@ from __future__ import annotations
 from grpc.aio import AioRpcError
 
 from rejoin._cluster import Cluster
+from rejoin._connection import Connection
 from rejoin._errors import Effect, Failure, RefusedError, UnavailableError
 from rejoin._node import Node
 from rejoin.v1 import cluster_pb2
@@ -26,18 +27,18 @@ class Coverage:
         self._bucket = bucket
         self._answered: dict[Node, str] = {}
 
-    async def check(self, node: Node) -> None:
+    async def check(self, node: Node, connection: Connection) -> None:
         """Asks who answers. Refuses with `WRONG_NODE` if the watch would miss some keys of the bucket."""
         timeout = self._cluster.timeout
         try:
-            ring = await node.cluster.Ring(cluster_pb2.RingRequest(), timeout=timeout, metadata=node.metadata)
+            ring = await connection.cluster.Ring(cluster_pb2.RingRequest(), timeout=timeout, metadata=node.metadata)
             if ring.node not in self._cluster.members:
                 raise UnavailableError(f"{node.address} leads to {ring.node}, which is not a member")
             unreached = self._record(node, ring.node)
             if unreached == 0:
                 return
             request = cluster_pb2.PreferenceListRequest(bucket=self._bucket, key=b"any")
-            replicas = await node.cluster.PreferenceList(request, timeout=timeout, metadata=node.metadata)
+            replicas = await connection.cluster.PreferenceList(request, timeout=timeout, metadata=node.metadata)
         except AioRpcError as error:
             raise Failure.of_call(error).error(Effect.READ) from error
         if unreached >= replicas.n:

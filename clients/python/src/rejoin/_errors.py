@@ -62,6 +62,10 @@ class UnknownOutcomeError(RejoinError):
 
     _advice = "; the write may be stored: get the key before writing it again"
 
+    request_id: bytes | None = None
+    """That of an operation. Passing it to another attempt counts once in an `exact` bucket, and elsewhere only if the
+    coordinator still has the receipt of the first."""
+
 
 class SiblingsError(RejoinError):
     """One value was asked for, and the key has several. Nothing was stored."""
@@ -105,6 +109,9 @@ class Failure:
 
 
 def may_try_another_node(error: RejoinError) -> bool:
+    # The caller has asked to hear of it, not to wait for that node.
+    if error.reason == "FIRST_PRIMARY_UNREACHABLE":
+        return False
     return isinstance(error, UnavailableError) or (isinstance(error, RefusedError) and error.reason == NO_SUCH_BUCKET)
 
 

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import Literal
+from typing import Any, Literal, TypedDict
 
 from rejoin._errors import SiblingsError
 from rejoin.v1 import kv_pb2, plugins_pb2
 
 Ack = Literal["buffered", "durable"]
-Condition = Literal["if-absent", "if-context"]
+Condition = Literal["if-absent", "if-context", "if-present"]
 
 ACKS = {None: kv_pb2.ACK_UNSPECIFIED, "buffered": kv_pb2.ACK_BUFFERED, "durable": kv_pb2.ACK_DURABLE}
 CONDITIONS = {
     None: kv_pb2.CONDITION_UNSPECIFIED,
     "if-absent": kv_pb2.CONDITION_IF_ABSENT,
     "if-context": kv_pb2.CONDITION_IF_CONTEXT,
+    "if-present": kv_pb2.CONDITION_IF_PRESENT,
 }
 
 
@@ -29,6 +31,13 @@ def as_bytes(data: str | bytes) -> bytes:
     if not isinstance(data, bytes):
         raise TypeError(f"a key or a value must be str or bytes, not {type(data).__name__}")
     return data
+
+
+def as_document(document: Mapping[str, Any] | str | bytes) -> bytes:
+    """A mapping as JSON; text and bytes as they are."""
+    if isinstance(document, Mapping):
+        return json.dumps(dict(document), separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode()
+    return as_bytes(document)
 
 
 def as_ttl_ms(ttl: timedelta | None) -> int | None:
@@ -86,6 +95,8 @@ class Read:
     """Whether the bucket's policy merged siblings for this get."""
     reason: str
     """Why siblings were not merged."""
+    is_view: bool = False
+    """Whether the value is the view of a data type, which cannot be put back."""
 
     @property
     def value(self) -> bytes | None:
@@ -95,9 +106,49 @@ class Read:
         return self.values[0].data if self.values else None
 
     @classmethod
-    def _of(cls, reply: kv_pb2.GetResponse) -> Read:
+    def _of(cls, reply: kv_pb2.GetResponse | kv_pb2.ScanItem) -> Read:
         is_merged = reply.resolved.resolution == kv_pb2.RESOLUTION_MERGED
-        return cls(tuple(map(Value._of, reply.values)), reply.context, is_merged, reply.resolved.reason)
+        return cls(tuple(map(Value._of, reply.values)), reply.context, is_merged, reply.resolved.reason, reply.is_view)
+
+
+@dataclass(frozen=True)
+class Entry:
+    """One item of a scan."""
+
+    key: bytes
+    read: Read
+    """What a get would return; empty in a scan of keys only."""
+
+    @property
+    def value(self) -> bytes | None:
+        """As `Read.value`."""
+        return self.read.value
+
+
+class ApplyOptions(TypedDict, total=False):
+    """The keyword arguments of an operation. Most mean what those of `Bucket.put` do."""
+
+    request_id: str | bytes | None
+    """Up to 128 bytes in place of a random id. A node that remembers it does not apply the operation again."""
+    ttl: timedelta | None
+    """A new time to live. By default the key keeps its expiry."""
+    w: int | None
+    pw: int | None
+    ack: Ack | None
+    require_first_primary: bool
+    timeout: float | None
+
+
+@dataclass(frozen=True)
+class Applied:
+    """The answer to an operation."""
+
+    view: bytes | None
+    """Includes the operation, and perhaps later ones. None if the caller may not read."""
+    context: bytes
+    """For a delete of what the view shows."""
+    is_replayed: bool
+    """Whether the request id was known, so that nothing new was written."""
 
 
 @dataclass(frozen=True)
@@ -113,6 +164,8 @@ class Written:
     merged: Value | None = None
     """The value that was stored instead, if the bucket merged on put."""
     warnings: tuple[str, ...] = ()
+    is_unconditional: bool = False
+    """Whether an update met conflicts until its deadline, and then put without a condition."""
 
     @classmethod
     def _of(cls, reply: kv_pb2.PutResponse) -> Written:

@@ -13,7 +13,9 @@ from typing import Self
 
 from grpc.aio import AioRpcError
 
+from rejoin import _fork
 from rejoin._cluster import REFRESH_S_MIN, Cluster, backoff
+from rejoin._connection import Connection
 from rejoin._coverage import WRONG_NODE, Coverage
 from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnavailableError, may_try_another_node
 from rejoin._node import Node
@@ -33,7 +35,10 @@ class Watch:
     few of them (`WRONG_NODE`). A node that fails does not end it.
     """
 
-    def __init__(self, cluster: Cluster, bucket: str) -> None:
+    def __init__(self, cluster: Cluster, bucket: str, prefix: bytes) -> None:
+        cluster.follow_fork()
+        self._generation = _fork.generation()
+        self._prefix = prefix
         self._cluster = cluster
         self._bucket = bucket
         self._events: asyncio.Queue[Change | Resync | RejoinError | None] = asyncio.Queue(EVENTS_MAX)
@@ -50,8 +55,9 @@ class Watch:
 
     async def close(self) -> None:
         """Ends the watch, and with it any loop over it."""
-        self._task.cancel()
-        await asyncio.wait([self._task])
+        if self._generation == _fork.generation():
+            self._task.cancel()
+            await asyncio.wait([self._task])
 
     async def __aenter__(self) -> Self:
         return self
@@ -63,6 +69,8 @@ class Watch:
         return self
 
     async def __anext__(self) -> Change | Resync:
+        if self._generation != _fork.generation():
+            raise RuntimeError("this watch belongs to the parent process; start another one after the fork")
         event = None if self._task.done() else await self._events.get()
         if event is None:
             if not self._task.cancelled():
@@ -105,7 +113,7 @@ class Watch:
                 await asyncio.sleep(REFRESH_S_MIN)
 
     async def _follow(self, node: Node) -> None:
-        request = kv_pb2.WatchRequest(bucket=self._bucket)
+        request = kv_pb2.WatchRequest(bucket=self._bucket, prefix=self._prefix)
         failures = 0
         while True:
             position = request.position
@@ -121,18 +129,23 @@ class Watch:
     async def _listen(self, node: Node, request: kv_pb2.WatchRequest) -> RejoinError:
         """Forwards the events of one stream and advances the request's position. Returns why the stream ended."""
         try:
-            async with node.connected(self._cluster.timeout):
-                await self._coverage.check(node)
-                stream = node.kv.Watch(request, metadata=node.metadata)
+            async with node.watching(self._cluster.timeout) as connection:
+                await self._coverage.check(node, connection)
+                return await self._forward(node, connection, request)
         except RejoinError as error:
             return error
+
+    async def _forward(self, node: Node, connection: Connection, request: kv_pb2.WatchRequest) -> RejoinError:
+        stream = connection.kv.Watch(request, metadata=node.metadata)
         try:
             async for reply in stream:
                 self._on_opening(node, None)
                 # What this node stored between the start of the watch and its first event was not reported.
                 if (self._has_begun and not request.position) or reply.HasField("resync"):
                     await self._events.put(Resync())
-                if reply.HasField("changed") and self._is_news(reply.changed):
+                # Nodes before 0.2.0 ignore the prefix.
+                is_wanted = reply.HasField("changed") and reply.changed.key.startswith(self._prefix)
+                if is_wanted and self._is_news(reply.changed):
                     await self._events.put(Change(reply.changed.key, reply.changed.is_live, tuple(reply.changed.dots)))
                 request.position = reply.position
         except AioRpcError as error:

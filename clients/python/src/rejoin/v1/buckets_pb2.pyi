@@ -82,7 +82,9 @@ class Binding(_message.Message):
     PARAMS_FIELD_NUMBER: _builtins.int
     FUEL_FIELD_NUMBER: _builtins.int
     plugin: _builtins.str
-    """64 hexadecimal digits, as answered to the upload."""
+    """64 hexadecimal digits, as answered to the upload. A request may give a name instead, or `name@version`: an uploaded plugin
+    of that name, or else a shipped one.
+    """
     params: _builtins.bytes
     """Handed to every call; the plugin has to accept them."""
     fuel: _builtins.int
@@ -129,6 +131,9 @@ class Properties(_message.Message):
     RETAIN_MS_FIELD_NUMBER: _builtins.int
     RETAIN_BYTES_FIELD_NUMBER: _builtins.int
     ANCESTORS_FIELD_NUMBER: _builtins.int
+    TYPE_FIELD_NUMBER: _builtins.int
+    EXACT_FIELD_NUMBER: _builtins.int
+    COLLECTION_SEPARATOR_FIELD_NUMBER: _builtins.int
     n: _builtins.int
     """Replicas of each key; default 3."""
     r: _builtins.int
@@ -169,6 +174,24 @@ class Properties(_message.Message):
     """The maximum bytes per key, up to 33554432; default 4 MiB. The last merge is kept whatever its size."""
     ancestors: _builtins.int
     """Earlier values that each version retains for the resolver's three-way merges, 0 to 8; default 0."""
+    type: _builtins.str
+    """Makes the bucket hold a data type: `counter`, `set`, `map`, `cart`, `max`, `min`, or the name or digest of an uploaded plugin
+    that defines operations. That plugin becomes the resolver; `resolver` may give its params and fuel. Fixed when the bucket is
+    created, though newer versions of the plugin can be activated. Empty: values are opaque.
+    """
+    exact: _builtins.bool
+    """With a type: every retry of an operation counts once, even across a partition. Each operation then takes space in its key for
+    good, and a full key refuses more. Fixed when the bucket is created; default false.
+    """
+    collection_separator: _builtins.str
+    """One to four bytes of UTF-8. Keys are placed by their part before the first separator, so that a scan of such a collection reads
+    one range. A key without the separator is placed by all its bytes. Fixed when the bucket is created. Empty: no collections.
+
+    The rule for ring-aware clients: search the key's bytes for the first occurrence of the separator's bytes. The placed part is
+    what precedes it, which may be empty, or the whole key if there is none. The key's token is the MD5 of the bucket's name, a
+    zero byte and the placed part; its partition follows from the token as in any other bucket. With `/`, the keys `anna` and
+    `anna/7` of the bucket `feed` both have the token 4078a997374d43f06a85ebacaa41145d. A request to any other node succeeds too.
+    """
     @_builtins.property
     def resolver(self) -> Global___Binding: ...
     @_builtins.property
@@ -205,15 +228,20 @@ class Properties(_message.Message):
         retain_ms: _builtins.int | None = ...,
         retain_bytes: _builtins.int | None = ...,
         ancestors: _builtins.int | None = ...,
+        type: _builtins.str = ...,
+        exact: _builtins.bool | None = ...,
+        collection_separator: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_dw", b"_dw", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "ancestors", b"ancestors", "dw", b"dw", "merge_on_put", b"merge_on_put", "n", b"n", "pr", b"pr", "pw", b"pw", "r", b"r", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "validator", b"validator", "validator_limits", b"validator_limits", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_dw", b"_dw", "_exact", b"_exact", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "ancestors", b"ancestors", "dw", b"dw", "exact", b"exact", "merge_on_put", b"merge_on_put", "n", b"n", "pr", b"pr", "pw", b"pw", "r", b"r", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "validator", b"validator", "validator_limits", b"validator_limits", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_dw", b"_dw", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "ack", b"ack", "ancestors", b"ancestors", "dw", b"dw", "merge_on_put", b"merge_on_put", "n", b"n", "policy", b"policy", "pr", b"pr", "pw", b"pw", "r", b"r", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "validator", b"validator", "validator_limits", b"validator_limits", "validator_mode", b"validator_mode", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_dw", b"_dw", "_exact", b"_exact", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "ack", b"ack", "ancestors", b"ancestors", "collection_separator", b"collection_separator", "dw", b"dw", "exact", b"exact", "merge_on_put", b"merge_on_put", "n", b"n", "policy", b"policy", "pr", b"pr", "pw", b"pw", "r", b"r", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "type", b"type", "validator", b"validator", "validator_limits", b"validator_limits", "validator_mode", b"validator_mode", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ancestors: _TypeAlias = _typing.Literal["ancestors"]  # noqa: Y015
     _WhichOneofArgType__ancestors: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors"]  # noqa: Y015
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
+    _WhichOneofReturnType__exact: _TypeAlias = _typing.Literal["exact"]  # noqa: Y015
+    _WhichOneofArgType__exact: _TypeAlias = _typing.Literal["_exact", b"_exact"]  # noqa: Y015
     _WhichOneofReturnType__merge_on_put: _TypeAlias = _typing.Literal["merge_on_put"]  # noqa: Y015
     _WhichOneofArgType__merge_on_put: _TypeAlias = _typing.Literal["_merge_on_put", b"_merge_on_put"]  # noqa: Y015
     _WhichOneofReturnType__n: _TypeAlias = _typing.Literal["n"]  # noqa: Y015
@@ -242,6 +270,8 @@ class Properties(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__ancestors) -> _WhichOneofReturnType__ancestors | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__dw) -> _WhichOneofReturnType__dw | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__exact) -> _WhichOneofReturnType__exact | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__merge_on_put) -> _WhichOneofReturnType__merge_on_put | None: ...
     @_typing.overload
@@ -468,6 +498,7 @@ class Bucket(_message.Message):
     ACTIVATION_FIELD_NUMBER: _builtins.int
     TRANSITION_FIELD_NUMBER: _builtins.int
     INCIDENT_FIELD_NUMBER: _builtins.int
+    USAGE_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     @_builtins.property
     def properties(self) -> Global___Properties:
@@ -485,6 +516,10 @@ class Bucket(_message.Message):
     def incident(self) -> Global___ResolverIncident:
         """What running the resolver has shown against it. While there is one, `merge_on_put` is reported as false."""
 
+    @_builtins.property
+    def usage(self) -> Global___BucketUsage:
+        """Set by `Describe` and `List`."""
+
     def __init__(
         self,
         *,
@@ -493,14 +528,39 @@ class Bucket(_message.Message):
         activation: Global___Activation | None = ...,
         transition: Global___QuorumTransition | None = ...,
         incident: Global___ResolverIncident | None = ...,
+        usage: Global___BucketUsage | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "incident", b"incident", "properties", b"properties", "transition", b"transition"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "incident", b"incident", "properties", b"properties", "transition", b"transition", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "properties", b"properties", "transition", b"transition"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["activation", b"activation", "bucket", b"bucket", "incident", b"incident", "properties", b"properties", "transition", b"transition", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Bucket: _TypeAlias = Bucket  # noqa: Y015
+
+@_typing.final
+class BucketUsage(_message.Message):
+    """An estimate of what a bucket holds in the whole cluster, counting each key once. It costs no scan."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEYS_FIELD_NUMBER: _builtins.int
+    BYTES_FIELD_NUMBER: _builtins.int
+    keys: _builtins.int
+    bytes: _builtins.int
+    def __init__(
+        self,
+        *,
+        keys: _builtins.int = ...,
+        bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "keys", b"keys"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BucketUsage: _TypeAlias = BucketUsage  # noqa: Y015
 
 @_typing.final
 class ResolverIncident(_message.Message):

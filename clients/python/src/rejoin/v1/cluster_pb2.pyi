@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from rejoin.v1 import buckets_pb2 as _buckets_pb2
 from rejoin.v1 import kv_pb2 as _kv_pb2
 import builtins as _builtins
 import sys
@@ -172,6 +173,27 @@ class StatusResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class UsageEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> _buckets_pb2.BucketUsage: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _buckets_pb2.BucketUsage | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NODE_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     UPTIME_MS_FIELD_NUMBER: _builtins.int
@@ -183,6 +205,7 @@ class StatusResponse(_message.Message):
     COUNTERS_FIELD_NUMBER: _builtins.int
     DEPARTED_FIELD_NUMBER: _builtins.int
     SHORTAGES_FIELD_NUMBER: _builtins.int
+    USAGE_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     version: _builtins.str
     uptime_ms: _builtins.int
@@ -207,6 +230,10 @@ class StatusResponse(_message.Message):
         queried node does not reach them.
         """
 
+    @_builtins.property
+    def usage(self) -> _containers.MessageMap[_builtins.str, _buckets_pb2.BucketUsage]:
+        """What each bucket holds in the whole cluster, by name; only the buckets that the caller may see."""
+
     def __init__(
         self,
         *,
@@ -221,10 +248,11 @@ class StatusResponse(_message.Message):
         counters: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         departed: _builtins.str = ...,
         shortages: _abc.Iterable[Global___Shortage] | None = ...,
+        usage: _abc.Mapping[_builtins.str, _buckets_pb2.BucketUsage] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counters", b"counters", "departed", b"departed", "durable_available", b"durable_available", "metadata_hash", b"metadata_hash", "node", b"node", "peers", b"peers", "ring_hash", b"ring_hash", "shortages", b"shortages", "storage", b"storage", "uptime_ms", b"uptime_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counters", b"counters", "departed", b"departed", "durable_available", b"durable_available", "metadata_hash", b"metadata_hash", "node", b"node", "peers", b"peers", "ring_hash", b"ring_hash", "shortages", b"shortages", "storage", b"storage", "uptime_ms", b"uptime_ms", "usage", b"usage", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

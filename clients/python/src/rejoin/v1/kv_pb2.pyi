@@ -93,6 +93,8 @@ class _ConditionEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Condition.V
     """The key has no live value. The put covers the key's deletes and expired values."""
     CONDITION_IF_CONTEXT: _Condition.ValueType  # 2
     """The put's context covers every version of the key, both values and deletes."""
+    CONDITION_IF_PRESENT: _Condition.ValueType  # 3
+    """The key has a live value. The write covers all versions that were found."""
 
 class Condition(_Condition, metaclass=_ConditionEnumTypeWrapper):
     """The precondition of a put. The queried node gets the key from R replicas, compares, and only then puts: no lock is held between
@@ -111,6 +113,8 @@ CONDITION_IF_ABSENT: Condition.ValueType  # 1
 """The key has no live value. The put covers the key's deletes and expired values."""
 CONDITION_IF_CONTEXT: Condition.ValueType  # 2
 """The put's context covers every version of the key, both values and deletes."""
+CONDITION_IF_PRESENT: Condition.ValueType  # 3
+"""The key has a live value. The write covers all versions that were found."""
 Global___Condition: _TypeAlias = Condition  # noqa: Y015
 
 @_typing.final
@@ -122,6 +126,7 @@ class GetRequest(_message.Message):
     R_FIELD_NUMBER: _builtins.int
     WITH_SIBLINGS_FIELD_NUMBER: _builtins.int
     PR_FIELD_NUMBER: _builtins.int
+    RAW_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     """1 to 4096 bytes."""
@@ -131,6 +136,8 @@ class GetRequest(_message.Message):
     """Also return every stored version as it is, before any policy: deletes and expired values too."""
     pr: _builtins.int
     """How many of the answers must come from the key's N primaries, in place of the bucket's PR."""
+    raw: _builtins.bool
+    """In a bucket that has a type: return the stored state instead of its view."""
     def __init__(
         self,
         *,
@@ -139,10 +146,11 @@ class GetRequest(_message.Message):
         r: _builtins.int | None = ...,
         with_siblings: _builtins.bool = ...,
         pr: _builtins.int | None = ...,
+        raw: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_pr", b"_pr", "_r", b"_r", "pr", b"pr", "r", b"r"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_pr", b"_pr", "_r", b"_r", "bucket", b"bucket", "key", b"key", "pr", b"pr", "r", b"r", "with_siblings", b"with_siblings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_pr", b"_pr", "_r", b"_r", "bucket", b"bucket", "key", b"key", "pr", b"pr", "r", b"r", "raw", b"raw", "with_siblings", b"with_siblings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__pr: _TypeAlias = _typing.Literal["pr"]  # noqa: Y015
     _WhichOneofArgType__pr: _TypeAlias = _typing.Literal["_pr", b"_pr"]  # noqa: Y015
@@ -288,6 +296,7 @@ class GetResponse(_message.Message):
     PRIMARIES_ANSWERED_FIELD_NUMBER: _builtins.int
     RING_HASH_FIELD_NUMBER: _builtins.int
     ANCESTOR_FIELD_NUMBER: _builtins.int
+    IS_VIEW_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     """For the put or delete that follows. Opaque. Never empty, even if nothing was found."""
     replicas_answered: _builtins.int
@@ -297,6 +306,8 @@ class GetResponse(_message.Message):
     """The hash of the ring that the queried node uses; a client that knows another one asks for `Cluster.Ring` again."""
     ancestor: _builtins.bytes
     """With `siblings`: the value that all the live ones were made from, if the bucket has retained it."""
+    is_view: _builtins.bool
+    """`values` has the view of a data type, not its state. A view cannot be put back."""
     @_builtins.property
     def values(self) -> _containers.RepeatedCompositeFieldContainer[Global___Value]:
         """None: not found. Several: unresolved siblings."""
@@ -318,10 +329,11 @@ class GetResponse(_message.Message):
         primaries_answered: _builtins.int = ...,
         ring_hash: _builtins.int = ...,
         ancestor: _builtins.bytes | None = ...,
+        is_view: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "resolved", b"resolved"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "context", b"context", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "values", b"values"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "context", b"context", "is_view", b"is_view", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "values", b"values"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ancestor: _TypeAlias = _typing.Literal["ancestor"]  # noqa: Y015
     _WhichOneofArgType__ancestor: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor"]  # noqa: Y015
@@ -366,6 +378,8 @@ class PutRequest(_message.Message):
     CONDITION_FIELD_NUMBER: _builtins.int
     DW_FIELD_NUMBER: _builtins.int
     EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    REQUIRE_FIRST_PRIMARY_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     value: _builtins.bytes
@@ -394,6 +408,10 @@ class PutRequest(_message.Message):
     of the value that is replaced to keep its expiry, whatever the client's clock says. It overrides `ttl_ms`. Nodes before 0.2.0
     ignore it, so also send the time that is left as `ttl_ms`.
     """
+    request_id: _builtins.bytes
+    """Makes a repetition harmless, as in ApplyRequest. Empty: none."""
+    require_first_primary: _builtins.bool
+    """Fail with UNAVAILABLE (`FIRST_PRIMARY_UNREACHABLE`, `not-stored`) unless the key's first primary coordinates the write."""
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
@@ -412,10 +430,12 @@ class PutRequest(_message.Message):
         condition: Global___Condition.ValueType = ...,
         dw: _builtins.int | None = ...,
         expires_at_ms: _builtins.int | None = ...,
+        request_id: _builtins.bytes = ...,
+        require_first_primary: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "content_type", b"content_type", "context", b"context", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "key", b"key", "metadata", b"metadata", "pw", b"pw", "ttl_ms", b"ttl_ms", "value", b"value", "w", b"w"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "content_type", b"content_type", "context", b"context", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "key", b"key", "metadata", b"metadata", "pw", b"pw", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "value", b"value", "w", b"w"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
@@ -455,6 +475,7 @@ class PutResponse(_message.Message):
     RING_HASH_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     DURABLE_ANSWERED_FIELD_NUMBER: _builtins.int
+    REPLAYED_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     """Covers this write and what the client had seen, never siblings that it has not seen: a put or delete that
     passes it leaves them. Never empty, even if it covers nothing. See `siblings`.
@@ -470,6 +491,8 @@ class PutResponse(_message.Message):
     """As in GetResponse."""
     durable_answered: _builtins.int
     """Of the replicas that answered, those that have it on disk."""
+    replayed: _builtins.bool
+    """The request id was known: this is the outcome of the earlier request, and nothing new was written."""
     @_builtins.property
     def resolved(self) -> Global___Resolved:
         """What a merge on put did."""
@@ -498,14 +521,136 @@ class PutResponse(_message.Message):
         ring_hash: _builtins.int = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         durable_answered: _builtins.int = ...,
+        replayed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["merged", b"merged", "resolved", b"resolved"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "merged", b"merged", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "merged", b"merged", "primaries_answered", b"primaries_answered", "replayed", b"replayed", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PutResponse: _TypeAlias = PutResponse  # noqa: Y015
+
+@_typing.final
+class ApplyRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    OPERATION_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    W_FIELD_NUMBER: _builtins.int
+    ACK_FIELD_NUMBER: _builtins.int
+    PW_FIELD_NUMBER: _builtins.int
+    DW_FIELD_NUMBER: _builtins.int
+    TTL_MS_FIELD_NUMBER: _builtins.int
+    REQUIRE_FIRST_PRIMARY_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    key: _builtins.bytes
+    operation: _builtins.bytes
+    """In the format of the bucket's type; JSON for the shipped types."""
+    request_id: _builtins.bytes
+    """Up to 128 bytes that name this operation, such as 16 random ones. A coordinator that remembers the id does not apply it again,
+    and refuses it for another operation (`REQUEST_ID_REUSED`). In an `exact` bucket any retry counts once. Empty: none.
+    """
+    w: _builtins.int
+    """These four as in PutRequest."""
+    ack: Global___Ack.ValueType
+    pw: _builtins.int
+    dw: _builtins.int
+    ttl_ms: _builtins.int
+    """A new time to live; 0: no expiry. None: the key keeps its expiry, and a new key gets the bucket's."""
+    require_first_primary: _builtins.bool
+    """As in PutRequest."""
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        key: _builtins.bytes = ...,
+        operation: _builtins.bytes = ...,
+        request_id: _builtins.bytes = ...,
+        w: _builtins.int | None = ...,
+        ack: Global___Ack.ValueType = ...,
+        pw: _builtins.int | None = ...,
+        dw: _builtins.int | None = ...,
+        ttl_ms: _builtins.int | None = ...,
+        require_first_primary: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "dw", b"dw", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "dw", b"dw", "key", b"key", "operation", b"operation", "pw", b"pw", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "w", b"w"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
+    _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
+    _WhichOneofReturnType__pw: _TypeAlias = _typing.Literal["pw"]  # noqa: Y015
+    _WhichOneofArgType__pw: _TypeAlias = _typing.Literal["_pw", b"_pw"]  # noqa: Y015
+    _WhichOneofReturnType__ttl_ms: _TypeAlias = _typing.Literal["ttl_ms"]  # noqa: Y015
+    _WhichOneofArgType__ttl_ms: _TypeAlias = _typing.Literal["_ttl_ms", b"_ttl_ms"]  # noqa: Y015
+    _WhichOneofReturnType__w: _TypeAlias = _typing.Literal["w"]  # noqa: Y015
+    _WhichOneofArgType__w: _TypeAlias = _typing.Literal["_w", b"_w"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__dw) -> _WhichOneofReturnType__dw | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__pw) -> _WhichOneofReturnType__pw | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__ttl_ms) -> _WhichOneofReturnType__ttl_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__w) -> _WhichOneofReturnType__w | None: ...
+
+Global___ApplyRequest: _TypeAlias = ApplyRequest  # noqa: Y015
+
+@_typing.final
+class ApplyResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VIEW_FIELD_NUMBER: _builtins.int
+    CONTEXT_FIELD_NUMBER: _builtins.int
+    REPLAYED_FIELD_NUMBER: _builtins.int
+    REPLICAS_ANSWERED_FIELD_NUMBER: _builtins.int
+    PRIMARIES_ANSWERED_FIELD_NUMBER: _builtins.int
+    COORDINATOR_FIELD_NUMBER: _builtins.int
+    DOT_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    RING_HASH_FIELD_NUMBER: _builtins.int
+    DURABLE_ANSWERED_FIELD_NUMBER: _builtins.int
+    context: _builtins.bytes
+    """For a delete of what the view shows. Empty if the caller may not read."""
+    replayed: _builtins.bool
+    """As in PutResponse."""
+    replicas_answered: _builtins.int
+    primaries_answered: _builtins.int
+    coordinator: _builtins.str
+    dot: _builtins.str
+    ring_hash: _builtins.int
+    """As in GetResponse."""
+    durable_answered: _builtins.int
+    @_builtins.property
+    def view(self) -> Global___Value:
+        """The view of the coordinator's state, which includes the operation and may include later ones. None if the caller may not read."""
+
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        view: Global___Value | None = ...,
+        context: _builtins.bytes = ...,
+        replayed: _builtins.bool = ...,
+        replicas_answered: _builtins.int = ...,
+        primaries_answered: _builtins.int = ...,
+        coordinator: _builtins.str = ...,
+        dot: _builtins.str = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
+        ring_hash: _builtins.int = ...,
+        durable_answered: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["view", b"view"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "primaries_answered", b"primaries_answered", "replayed", b"replayed", "replicas_answered", b"replicas_answered", "ring_hash", b"ring_hash", "view", b"view", "warnings", b"warnings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ApplyResponse: _TypeAlias = ApplyResponse  # noqa: Y015
 
 @_typing.final
 class PreviewResponse(_message.Message):
@@ -560,6 +705,8 @@ class DeleteRequest(_message.Message):
     ACK_FIELD_NUMBER: _builtins.int
     PW_FIELD_NUMBER: _builtins.int
     DW_FIELD_NUMBER: _builtins.int
+    CONDITION_FIELD_NUMBER: _builtins.int
+    REQUIRE_FIRST_PRIMARY_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     context: _builtins.bytes
@@ -568,6 +715,10 @@ class DeleteRequest(_message.Message):
     ack: Global___Ack.ValueType
     pw: _builtins.int
     dw: _builtins.int
+    """As in PutRequest."""
+    condition: Global___Condition.ValueType
+    """CONDITION_IF_CONTEXT or CONDITION_IF_PRESENT. Nodes before 0.2.0 ignore it, and delete what the context covers."""
+    require_first_primary: _builtins.bool
     """As in PutRequest."""
     def __init__(
         self,
@@ -579,10 +730,12 @@ class DeleteRequest(_message.Message):
         ack: Global___Ack.ValueType = ...,
         pw: _builtins.int | None = ...,
         dw: _builtins.int | None = ...,
+        condition: Global___Condition.ValueType = ...,
+        require_first_primary: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_w", b"_w", "dw", b"dw", "pw", b"pw", "w", b"w"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "context", b"context", "dw", b"dw", "key", b"key", "pw", b"pw", "w", b"w"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "context", b"context", "dw", b"dw", "key", b"key", "pw", b"pw", "require_first_primary", b"require_first_primary", "w", b"w"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
@@ -700,6 +853,169 @@ class ListKeysResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ListKeysResponse: _TypeAlias = ListKeysResponse  # noqa: Y015
+
+@_typing.final
+class ScanRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    PREFIX_FIELD_NUMBER: _builtins.int
+    START_FIELD_NUMBER: _builtins.int
+    END_FIELD_NUMBER: _builtins.int
+    DESCENDING_FIELD_NUMBER: _builtins.int
+    PAGE_SIZE_FIELD_NUMBER: _builtins.int
+    PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    KEYS_ONLY_FIELD_NUMBER: _builtins.int
+    RAW_FIELD_NUMBER: _builtins.int
+    R_FIELD_NUMBER: _builtins.int
+    PR_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    prefix: _builtins.bytes
+    """Only keys that begin with it. It may be combined with the bounds."""
+    start: _builtins.bytes
+    """The lower bound, inclusive, in either direction. Empty: none."""
+    end: _builtins.bytes
+    """The upper bound, exclusive, in either direction. Empty: none."""
+    descending: _builtins.bool
+    """From the greatest key to the least."""
+    page_size: _builtins.int
+    """The most items of the page, 1 to 1000; none: 100."""
+    page_token: _builtins.bytes
+    """The token from the previous page, with the same bucket, range and direction. Opaque. Empty: the first page."""
+    keys_only: _builtins.bool
+    """Leave out values and contexts."""
+    raw: _builtins.bool
+    """These three as in GetRequest."""
+    r: _builtins.int
+    pr: _builtins.int
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        prefix: _builtins.bytes = ...,
+        start: _builtins.bytes = ...,
+        end: _builtins.bytes = ...,
+        descending: _builtins.bool = ...,
+        page_size: _builtins.int | None = ...,
+        page_token: _builtins.bytes = ...,
+        keys_only: _builtins.bool = ...,
+        raw: _builtins.bool = ...,
+        r: _builtins.int | None = ...,
+        pr: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "_pr", b"_pr", "_r", b"_r", "page_size", b"page_size", "pr", b"pr", "r", b"r"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "_pr", b"_pr", "_r", b"_r", "bucket", b"bucket", "descending", b"descending", "end", b"end", "keys_only", b"keys_only", "page_size", b"page_size", "page_token", b"page_token", "pr", b"pr", "prefix", b"prefix", "r", b"r", "raw", b"raw", "start", b"start"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__page_size: _TypeAlias = _typing.Literal["page_size"]  # noqa: Y015
+    _WhichOneofArgType__page_size: _TypeAlias = _typing.Literal["_page_size", b"_page_size"]  # noqa: Y015
+    _WhichOneofReturnType__pr: _TypeAlias = _typing.Literal["pr"]  # noqa: Y015
+    _WhichOneofArgType__pr: _TypeAlias = _typing.Literal["_pr", b"_pr"]  # noqa: Y015
+    _WhichOneofReturnType__r: _TypeAlias = _typing.Literal["r"]  # noqa: Y015
+    _WhichOneofArgType__r: _TypeAlias = _typing.Literal["_r", b"_r"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__page_size) -> _WhichOneofReturnType__page_size | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__pr) -> _WhichOneofReturnType__pr | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__r) -> _WhichOneofReturnType__r | None: ...
+
+Global___ScanRequest: _TypeAlias = ScanRequest  # noqa: Y015
+
+@_typing.final
+class ScanResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ITEMS_FIELD_NUMBER: _builtins.int
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    RING_HASH_FIELD_NUMBER: _builtins.int
+    next_page_token: _builtins.bytes
+    """For the next page; empty: this was the last."""
+    ring_hash: _builtins.int
+    """As in GetResponse."""
+    @_builtins.property
+    def items(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScanItem]:
+        """May be fewer than asked for, even none, while there are more pages: a page is bounded in bytes, fuel and time."""
+
+    def __init__(
+        self,
+        *,
+        items: _abc.Iterable[Global___ScanItem] | None = ...,
+        next_page_token: _builtins.bytes = ...,
+        ring_hash: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["items", b"items", "next_page_token", b"next_page_token", "ring_hash", b"ring_hash"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ScanResponse: _TypeAlias = ScanResponse  # noqa: Y015
+
+@_typing.final
+class ScanItem(_message.Message):
+    """A key that has a value. The other fields are as in GetResponse."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    VALUES_FIELD_NUMBER: _builtins.int
+    CONTEXT_FIELD_NUMBER: _builtins.int
+    RESOLVED_FIELD_NUMBER: _builtins.int
+    IS_VIEW_FIELD_NUMBER: _builtins.int
+    key: _builtins.bytes
+    context: _builtins.bytes
+    is_view: _builtins.bool
+    @_builtins.property
+    def values(self) -> _containers.RepeatedCompositeFieldContainer[Global___Value]: ...
+    @_builtins.property
+    def resolved(self) -> Global___Resolved: ...
+    def __init__(
+        self,
+        *,
+        key: _builtins.bytes = ...,
+        values: _abc.Iterable[Global___Value] | None = ...,
+        context: _builtins.bytes = ...,
+        resolved: Global___Resolved | None = ...,
+        is_view: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["resolved", b"resolved"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "is_view", b"is_view", "key", b"key", "resolved", b"resolved", "values", b"values"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ScanItem: _TypeAlias = ScanItem  # noqa: Y015
+
+@_typing.final
+class BatchApplyResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INDEX_FIELD_NUMBER: _builtins.int
+    RESPONSE_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    index: _builtins.int
+    """Index of the request in its stream, counted from 0."""
+    @_builtins.property
+    def response(self) -> Global___ApplyResponse: ...
+    @_builtins.property
+    def error(self) -> Global___ItemError: ...
+    def __init__(
+        self,
+        *,
+        index: _builtins.int = ...,
+        response: Global___ApplyResponse | None = ...,
+        error: Global___ItemError | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "outcome", b"outcome", "response", b"response"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "index", b"index", "outcome", b"outcome", "response", b"response"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "error"]  # noqa: Y015
+    _WhichOneofArgType_outcome: _TypeAlias = _typing.Literal["outcome", b"outcome"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_outcome) -> _WhichOneofReturnType_outcome | None: ...
+
+Global___BatchApplyResponse: _TypeAlias = BatchApplyResponse  # noqa: Y015
 
 @_typing.final
 class BatchGetResponse(_message.Message):
@@ -864,20 +1180,24 @@ class WatchRequest(_message.Message):
 
     BUCKET_FIELD_NUMBER: _builtins.int
     POSITION_FIELD_NUMBER: _builtins.int
+    PREFIX_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     position: _builtins.bytes
     """The position of the last event processed from this same node. Later changes are sent first, if the node still holds them.
     Empty: from now on.
     """
+    prefix: _builtins.bytes
+    """Only changes of keys that begin with it. Nodes before 0.2.0 ignore it."""
     def __init__(
         self,
         *,
         bucket: _builtins.str = ...,
         position: _builtins.bytes = ...,
+        prefix: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "position", b"position"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "position", b"position", "prefix", b"prefix"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

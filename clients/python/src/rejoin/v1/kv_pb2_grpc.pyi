@@ -42,6 +42,10 @@ class KvStub:
     """The value under a key, resolved by the bucket's policy. Stores nothing."""
     Put: _grpc.UnaryUnaryMultiCallable[_kv_pb2.PutRequest, _kv_pb2.PutResponse]
     """Stores a value. With the context of a get it replaces what that get saw; without a context it replaces nothing."""
+    Apply: _grpc.UnaryUnaryMultiCallable[_kv_pb2.ApplyRequest, _kv_pb2.ApplyResponse]
+    """Applies an operation to a key of a bucket that has a type, such as `{"increment": 1}` to a counter. It needs no context, and
+    loses no concurrent operation.
+    """
     Preview: _grpc.UnaryUnaryMultiCallable[_kv_pb2.PutRequest, _kv_pb2.PreviewResponse]
     """What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
     roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.
@@ -53,6 +57,10 @@ class KvStub:
     pages, acknowledged by W replicas with R + W > N, is in exactly one of them. One that is put or deleted meanwhile, or was
     deleted moments ago, may be there or not: use a get to check.
     """
+    Scan: _grpc.UnaryUnaryMultiCallable[_kv_pb2.ScanRequest, _kv_pb2.ScanResponse]
+    """Keys in byte order with their values, a page at a time. Each item is what a get from R replicas would return. A range inside
+    one collection is read from that collection's replicas alone; any other is merged from all partitions.
+    """
     BatchGet: _grpc.StreamStreamMultiCallable[_kv_pb2.GetRequest, _kv_pb2.BatchGetResponse]
     """Many gets over one stream. Up to 64 are in progress at a time; the replies come as they are ready, in any order. Each get has
     5 s from when it is taken up, or what is left of the call's own deadline, which may be of any length. An item that fails is a
@@ -62,6 +70,8 @@ class KvStub:
     """Many puts, each independent: the batch is not atomic, and they may be made in any order, also those of one key. A put without
     a reply, because the stream broke or its deadline passed, may be stored.
     """
+    BatchApply: _grpc.StreamStreamMultiCallable[_kv_pb2.ApplyRequest, _kv_pb2.BatchApplyResponse]
+    """Many operations, each independent, as in `BatchPut`."""
     Watch: _grpc.UnaryStreamMultiCallable[_kv_pb2.WatchRequest, _kv_pb2.WatchResponse]
     """Changes of the queried node's own copies of the keys of a bucket, as they happen.
 
@@ -84,6 +94,10 @@ class KvAsyncStub(KvStub):
     """The value under a key, resolved by the bucket's policy. Stores nothing."""
     Put: _aio.UnaryUnaryMultiCallable[_kv_pb2.PutRequest, _kv_pb2.PutResponse]  # type: ignore[assignment]
     """Stores a value. With the context of a get it replaces what that get saw; without a context it replaces nothing."""
+    Apply: _aio.UnaryUnaryMultiCallable[_kv_pb2.ApplyRequest, _kv_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Applies an operation to a key of a bucket that has a type, such as `{"increment": 1}` to a counter. It needs no context, and
+    loses no concurrent operation.
+    """
     Preview: _aio.UnaryUnaryMultiCallable[_kv_pb2.PutRequest, _kv_pb2.PreviewResponse]  # type: ignore[assignment]
     """What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
     roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.
@@ -95,6 +109,10 @@ class KvAsyncStub(KvStub):
     pages, acknowledged by W replicas with R + W > N, is in exactly one of them. One that is put or deleted meanwhile, or was
     deleted moments ago, may be there or not: use a get to check.
     """
+    Scan: _aio.UnaryUnaryMultiCallable[_kv_pb2.ScanRequest, _kv_pb2.ScanResponse]  # type: ignore[assignment]
+    """Keys in byte order with their values, a page at a time. Each item is what a get from R replicas would return. A range inside
+    one collection is read from that collection's replicas alone; any other is merged from all partitions.
+    """
     BatchGet: _aio.StreamStreamMultiCallable[_kv_pb2.GetRequest, _kv_pb2.BatchGetResponse]  # type: ignore[assignment]
     """Many gets over one stream. Up to 64 are in progress at a time; the replies come as they are ready, in any order. Each get has
     5 s from when it is taken up, or what is left of the call's own deadline, which may be of any length. An item that fails is a
@@ -104,6 +122,8 @@ class KvAsyncStub(KvStub):
     """Many puts, each independent: the batch is not atomic, and they may be made in any order, also those of one key. A put without
     a reply, because the stream broke or its deadline passed, may be stored.
     """
+    BatchApply: _aio.StreamStreamMultiCallable[_kv_pb2.ApplyRequest, _kv_pb2.BatchApplyResponse]  # type: ignore[assignment]
+    """Many operations, each independent, as in `BatchPut`."""
     Watch: _aio.UnaryStreamMultiCallable[_kv_pb2.WatchRequest, _kv_pb2.WatchResponse]  # type: ignore[assignment]
     """Changes of the queried node's own copies of the keys of a bucket, as they happen.
 
@@ -137,6 +157,16 @@ class KvServicer(metaclass=_abc_1.ABCMeta):
         """Stores a value. With the context of a get it replaces what that get saw; without a context it replaces nothing."""
 
     @_abc_1.abstractmethod
+    def Apply(
+        self,
+        request: _kv_pb2.ApplyRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_kv_pb2.ApplyResponse, _abc.Awaitable[_kv_pb2.ApplyResponse]]:
+        """Applies an operation to a key of a bucket that has a type, such as `{"increment": 1}` to a counter. It needs no context, and
+        loses no concurrent operation.
+        """
+
+    @_abc_1.abstractmethod
     def Preview(
         self,
         request: _kv_pb2.PutRequest,
@@ -166,6 +196,16 @@ class KvServicer(metaclass=_abc_1.ABCMeta):
         """
 
     @_abc_1.abstractmethod
+    def Scan(
+        self,
+        request: _kv_pb2.ScanRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_kv_pb2.ScanResponse, _abc.Awaitable[_kv_pb2.ScanResponse]]:
+        """Keys in byte order with their values, a page at a time. Each item is what a get from R replicas would return. A range inside
+        one collection is read from that collection's replicas alone; any other is merged from all partitions.
+        """
+
+    @_abc_1.abstractmethod
     def BatchGet(
         self,
         request_iterator: _MaybeAsyncIterator[_kv_pb2.GetRequest],
@@ -185,6 +225,14 @@ class KvServicer(metaclass=_abc_1.ABCMeta):
         """Many puts, each independent: the batch is not atomic, and they may be made in any order, also those of one key. A put without
         a reply, because the stream broke or its deadline passed, may be stored.
         """
+
+    @_abc_1.abstractmethod
+    def BatchApply(
+        self,
+        request_iterator: _MaybeAsyncIterator[_kv_pb2.ApplyRequest],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_kv_pb2.BatchApplyResponse], _abc.AsyncIterator[_kv_pb2.BatchApplyResponse]]:
+        """Many operations, each independent, as in `BatchPut`."""
 
     @_abc_1.abstractmethod
     def Watch(

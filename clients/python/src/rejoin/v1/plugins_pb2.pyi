@@ -185,7 +185,9 @@ class LawCheck(_message.Message):
     """The fuel of the median call and of the most expensive call."""
     fuel_most: _builtins.int
     finding: _builtins.str
-    """Why the grade is not higher, with the smallest counterexample; empty for 2."""
+    """Why the grade is not higher, with the smallest counterexample; empty for 2. For a plugin with operations, also why it
+    may not be a bucket's type, or not with `exact`.
+    """
     def __init__(
         self,
         *,
@@ -212,6 +214,7 @@ class PushResponse(_message.Message):
     NODES_TOTAL_FIELD_NUMBER: _builtins.int
     EVIDENCE_FIELD_NUMBER: _builtins.int
     COVERAGE_FIELD_NUMBER: _builtins.int
+    REMARKS_FIELD_NUMBER: _builtins.int
     nodes_ready: _builtins.int
     """Nodes that have the plugin compiled now, this one included; the others fetch it when they can be reached."""
     nodes_total: _builtins.int
@@ -225,6 +228,10 @@ class PushResponse(_message.Message):
     def evidence(self) -> _containers.RepeatedCompositeFieldContainer[Global___Evidence]:
         """For each law that it breaks a counterexample as a JSON file, for `rejoin plugin replay`; none if it was uploaded before."""
 
+    @_builtins.property
+    def remarks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For people, one line each: the verdict on a data type, and warnings. Empty for a plugin that was uploaded before."""
+
     def __init__(
         self,
         *,
@@ -233,10 +240,11 @@ class PushResponse(_message.Message):
         nodes_total: _builtins.int = ...,
         evidence: _abc.Iterable[Global___Evidence] | None = ...,
         coverage: _builtins.str = ...,
+        remarks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["plugin", b"plugin"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["coverage", b"coverage", "evidence", b"evidence", "nodes_ready", b"nodes_ready", "nodes_total", b"nodes_total", "plugin", b"plugin"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["coverage", b"coverage", "evidence", b"evidence", "nodes_ready", b"nodes_ready", "nodes_total", b"nodes_total", "plugin", b"plugin", "remarks", b"remarks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

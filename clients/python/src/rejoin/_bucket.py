@@ -1,0 +1,420 @@
+"""The requests of one bucket (Dynamo 4.1).
+
+Invariant: a write is sent a second time only if the first attempt stored nothing, or if it is an operation in an
+`exact` bucket.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import os
+import random
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any, Literal, TypeVar, Unpack
+
+from rejoin import _batch
+from rejoin._cluster import ATTEMPTS_MAX, Cluster, Send, backoff
+from rejoin._contexts import Contexts
+from rejoin._descriptions import Descriptions
+from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnknownOutcomeError
+from rejoin._node import Node
+from rejoin._values import (
+    ACKS,
+    CONDITIONS,
+    Ack,
+    Applied,
+    ApplyOptions,
+    Condition,
+    Entry,
+    Item,
+    Read,
+    Written,
+    as_bytes,
+    as_document,
+    as_ttl_ms,
+    kept_attributes,
+)
+from rejoin._watch import Watch
+from rejoin.v1 import kv_pb2
+
+# Conditional puts before an update may drop its condition, so that a slow machine is not taken for endless contention.
+UPDATE_CONDITIONAL_PUTS_MIN = 32
+# The longest pause after an update's first conflict. It doubles up to a short maximum, because a writer that rarely
+# tries is starved by those that have just succeeded and do not pause.
+UPDATE_PAUSE_S = 0.004
+UPDATE_PAUSE_S_MAX = 0.1
+# The nodes' default.
+SCAN_PAGE_SIZE = 100
+
+_T = TypeVar("_T")
+
+
+class Bucket:
+    """The requests of one bucket. Keys and values are bytes; a `str` stands for its UTF-8."""
+
+    def __init__(self, cluster: Cluster, descriptions: Descriptions, name: str, contexts: Contexts | None) -> None:
+        self.name = name
+        self._cluster = cluster
+        self._descriptions = descriptions
+        self._is_session = contexts is not None
+        self._contexts = contexts or Contexts(0)
+
+    async def get(
+        self,
+        key: str | bytes,
+        *,
+        r: int | None = None,
+        pr: int | None = None,
+        raw: bool = False,
+        timeout: float | None = None,
+    ) -> Read:
+        """The value of a key, or its siblings, with the context for a put that follows.
+
+        `r` and `pr` override the bucket's quorums. In a bucket that has a type the value is a view, unless `raw` asks
+        for the stored state.
+        """
+        request = kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), r=r, pr=pr, raw=raw)
+        return Read._of(await self._get(request, timeout))
+
+    async def _get(self, request: kv_pb2.GetRequest, timeout: float | None) -> kv_pb2.GetResponse:
+        async def send(node: Node, timeout: float) -> kv_pb2.GetResponse:
+            return await node.kv.Get(request, timeout=timeout, metadata=node.metadata)
+
+        reply = await self._call(Effect.READ, send, request.key, self._deadline(timeout))
+        if reply.is_view:
+            self._descriptions.on_view(self.name)
+        self._on_reply(request.key, reply)
+        return reply
+
+    async def put(
+        self,
+        key: str | bytes,
+        value: str | bytes,
+        *,
+        context: bytes | None = None,
+        content_type: str = "",
+        metadata: Mapping[str, str] | None = None,
+        ttl: timedelta | None = None,
+        condition: Condition | None = None,
+        w: int | None = None,
+        pw: int | None = None,
+        ack: Ack | None = None,
+        require_first_primary: bool = False,
+        timeout: float | None = None,
+    ) -> Written:
+        """Stores a value. It replaces the versions that the context covers, and is a sibling of all others.
+
+        In a session, the default context is the key's latest, and a bucket that has a type is refused with
+        `BUCKET_IS_TYPED`. `ttl`, `w`, `pw` and `ack` override the bucket's properties.
+
+        A `condition` that does not hold is refused with `CONDITION_FAILED`. Of concurrent conditional writes one wins
+        while the key's primaries are up; during a failure several may, as siblings. `require_first_primary` fails with
+        `FIRST_PRIMARY_UNREACHABLE` instead of letting another node coordinate.
+        """
+        item = Item(key, value, context=context, content_type=content_type, metadata=metadata or {}, ttl=ttl)
+        request = self._put_request(item)
+        request.MergeFrom(kv_pb2.PutRequest(condition=CONDITIONS[condition], w=w, pw=pw, ack=ACKS[ack]))
+        request.require_first_primary = require_first_primary
+        deadline = self._deadline(timeout)
+        if self._is_session and await self._descriptions.is_typed(self.name, deadline):
+            raise self._typed_refusal()
+        return await self._put(request, deadline)
+
+    async def _put(self, request: kv_pb2.PutRequest, deadline: float) -> Written:
+        async def send(node: Node, timeout: float) -> kv_pb2.PutResponse:
+            return await node.kv.Put(request, timeout=timeout, metadata=node.metadata)
+
+        reply = await self._call(Effect.WRITE, send, request.key, deadline)
+        self._on_reply(request.key, reply)
+        return Written._of(reply)
+
+    async def delete(
+        self,
+        key: str | bytes,
+        *,
+        context: bytes | None = None,
+        condition: Literal["if-context", "if-present"] | None = None,
+        w: int | None = None,
+        pw: int | None = None,
+        ack: Ack | None = None,
+        require_first_primary: bool = False,
+        timeout: float | None = None,
+    ) -> Written:
+        """Deletes the versions that the context covers; without any context, all that the coordinator holds.
+
+        The other arguments are those of `put`.
+        """
+        key = as_bytes(key)
+        context = self._context(key, context)
+        request = kv_pb2.DeleteRequest(bucket=self.name, key=key, context=context, w=w, pw=pw, ack=ACKS[ack])
+        request.condition = CONDITIONS[condition]
+        request.require_first_primary = require_first_primary
+
+        async def send(node: Node, timeout: float) -> kv_pb2.DeleteResponse:
+            return await node.kv.Delete(request, timeout=timeout, metadata=node.metadata)
+
+        reply = await self._call(Effect.WRITE, send, key, self._deadline(timeout))
+        self._on_reply(key, reply)
+        return Written(reply.context, reply.siblings, reply.dot)
+
+    async def apply(
+        self, key: str | bytes, operation: Mapping[str, Any] | str | bytes, **options: Unpack[ApplyOptions]
+    ) -> Applied:
+        """Applies an operation in the format of the bucket's type, such as `{"increment": 1}`. A mapping becomes JSON.
+
+        It is never counted twice. After an unknown outcome it is sent again only if the bucket is `exact`; otherwise
+        `UnknownOutcomeError` has its `request_id`.
+        """
+        if unknown_names := options.keys() - ApplyOptions.__optional_keys__:
+            raise TypeError(f"an operation takes no argument {', '.join(sorted(unknown_names))}")
+        request = kv_pb2.ApplyRequest(
+            bucket=self.name,
+            key=as_bytes(key),
+            operation=as_document(operation),
+            request_id=as_bytes(options.get("request_id") or os.urandom(16)),
+            w=options.get("w"),
+            pw=options.get("pw"),
+            ack=ACKS[options.get("ack")],
+            ttl_ms=as_ttl_ms(options.get("ttl")),
+            require_first_primary=options.get("require_first_primary", False),
+        )
+        reply = await self._apply(request, self._deadline(options.get("timeout")))
+        self._cluster.on_ring_hash(reply.ring_hash)
+        if reply.context:
+            self._contexts.put(self.name, request.key, reply.context)
+        return Applied(reply.view.value if reply.HasField("view") else None, reply.context, reply.replayed)
+
+    async def _apply(self, request: kv_pb2.ApplyRequest, deadline: float) -> kv_pb2.ApplyResponse:
+        # Where a retry is safe, a node that hangs must leave time for it.
+        share = 0.5 if (await self._descriptions.get(self.name, deadline)).is_exact else 1
+
+        async def send(node: Node, timeout: float) -> kv_pb2.ApplyResponse:
+            return await node.kv.Apply(request, timeout=timeout * share, metadata=node.metadata)
+
+        unknown: UnknownOutcomeError | None = None
+        for attempt in range(ATTEMPTS_MAX):
+            try:
+                return await self._call(Effect.WRITE, send, request.key, deadline)
+            except UnknownOutcomeError as error:
+                unknown = error
+                unknown.request_id = request.request_id
+            except RejoinError:
+                # That this attempt stored nothing says nothing of an earlier one.
+                if unknown is None:
+                    raise
+                break
+            # A remembered description may be that of an earlier bucket of this name.
+            if not (await self._descriptions.fetch(self.name, deadline)).is_exact:
+                break
+            await asyncio.sleep(min(backoff(attempt), deadline - time.monotonic()))
+        assert unknown is not None
+        raise unknown
+
+    async def update(
+        self,
+        key: str | bytes,
+        change: Callable[[bytes | None], str | bytes | Awaitable[str | bytes]],
+        *,
+        merge: Callable[[list[bytes]], bytes | Awaitable[bytes]] | None = None,
+        ttl: timedelta | None = None,
+        strict: bool = False,
+        require_first_primary: bool = False,
+        timeout: float | None = None,
+    ) -> Written:
+        """Gets the key, and puts what `change` makes of its value, or of None if it has none.
+
+        `merge` turns siblings into one value first; without it they raise `SiblingsError`. A bucket with a resolver
+        needs none. If another write comes between, the update starts again, so both functions may be called several
+        times. If one returns None, `TypeError` is raised and nothing is stored.
+
+        Conflicts are retried for `timeout`, which also bounds each request. After that, and after at least 32 of them,
+        the update puts without a condition and sets `is_unconditional` in its result. With `strict` it is refused with
+        `CONDITION_FAILED` instead. A bucket that has a type is refused with `BUCKET_IS_TYPED`: use `apply`.
+
+        The new value keeps the content type and metadata of the first value read. Unless `ttl` is given, it expires
+        when the last of the values read would have.
+        """
+        if not callable(change) or not (merge is None or callable(merge)):
+            raise TypeError("`change` and `merge` must be functions")
+        ttl_ms = as_ttl_ms(ttl)
+        deadline = self._deadline(timeout)
+        for conflicts in itertools.count():
+            is_last = not strict and conflicts >= UPDATE_CONDITIONAL_PUTS_MIN and time.monotonic() >= deadline
+            reply = await self._get(kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key)), timeout)
+            if reply.is_view or await self._descriptions.is_typed(self.name, self._deadline(timeout)):
+                raise self._typed_refusal()
+            read = Read._of(reply)
+            if merge is not None and len(read.values) > 1:
+                current: bytes | None = await _result_of("merge", merge([value.data for value in read.values]))
+            else:
+                current = read.value
+            request = self._put_request(Item(key, await _result_of("change", change(current)), context=read.context))
+            request.MergeFrom(kept_attributes(reply.values))
+            if ttl_ms is not None:
+                request.ttl_ms = ttl_ms
+                request.ClearField("expires_at_ms")
+            request.condition = CONDITIONS[None if is_last else "if-context"]
+            request.require_first_primary = require_first_primary
+            try:
+                written = await self._put(request, self._deadline(timeout))
+                break
+            except RefusedError as error:
+                if error.reason != "CONDITION_FAILED" or (strict and time.monotonic() >= deadline):
+                    raise
+            pause = random.uniform(0, min(UPDATE_PAUSE_S * (1 << min(conflicts, 16)), UPDATE_PAUSE_S_MAX))
+            await asyncio.sleep(min(pause, deadline - time.monotonic()))
+        return replace(written, is_unconditional=is_last)
+
+    async def scan(
+        self,
+        prefix: str | bytes = b"",
+        *,
+        start: str | bytes = b"",
+        end: str | bytes = b"",
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: bool = False,
+        raw: bool = False,
+        page_size: int | None = None,
+        r: int | None = None,
+        pr: int | None = None,
+        timeout: float | None = None,
+    ) -> AsyncIterator[Entry]:
+        """The keys with this prefix in byte order, each with what a get would return. Not a snapshot.
+
+        `start` is the lower bound, inclusive, and `end` the upper one, exclusive, in either direction. A scan inside
+        one collection reads only its replicas. `timeout` is per page. A session does not remember the contexts.
+        """
+        if limit is not None and limit < 0:
+            raise ValueError(f"the limit is negative: {limit}")
+        request = kv_pb2.ScanRequest(
+            bucket=self.name,
+            prefix=as_bytes(prefix),
+            start=as_bytes(start),
+            end=as_bytes(end),
+            descending=reverse,
+            keys_only=keys_only,
+            raw=raw,
+            page_size=SCAN_PAGE_SIZE if page_size is None else page_size,
+            r=r,
+            pr=pr,
+        )
+
+        async def send(node: Node, timeout: float) -> kv_pb2.ScanResponse:
+            return await node.kv.Scan(request, timeout=timeout, metadata=node.metadata)
+
+        while limit != 0:
+            if limit is not None:
+                request.page_size = min(request.page_size, limit)
+            page = await self._call(Effect.READ, send, request.prefix or request.start, self._deadline(timeout))
+            self._cluster.on_ring_hash(page.ring_hash)
+            items = page.items[:limit]
+            for item in items:
+                yield Entry(item.key, Read._of(item))
+            if not page.next_page_token:
+                return
+            request.page_token = page.next_page_token
+            if limit is not None:
+                limit -= len(items)
+
+    async def keys(
+        self, prefix: str | bytes = b"", *, page_size: int | None = None, timeout: float | None = None
+    ) -> AsyncIterator[bytes]:
+        """The keys with this prefix, in no order. Not a snapshot; reads all their records. `timeout` is per page."""
+        request = kv_pb2.ListKeysRequest(bucket=self.name, prefix=as_bytes(prefix), page_size=page_size)
+
+        async def send(node: Node, timeout: float) -> kv_pb2.ListKeysResponse:
+            return await node.kv.ListKeys(request, timeout=timeout, metadata=node.metadata)
+
+        while True:
+            page = await self._cluster.call(Effect.READ, send, timeout)
+            for key in page.keys:
+                yield key
+            if not page.next_page_token:
+                return
+            request.page_token = page.next_page_token
+
+    async def batch_get(self, keys: Iterable[str | bytes], *, timeout: float | None = None) -> list[Read | RejoinError]:
+        """Many gets over one stream: a result or an error for each key, in order. `timeout` is per 256 keys."""
+
+        async def stream(
+            node: Node, requests: Sequence[kv_pb2.GetRequest], timeout: float
+        ) -> AsyncIterator[tuple[int, Read | Failure]]:
+            async for reply in node.kv.BatchGet(iter(requests), timeout=timeout, metadata=node.metadata):
+                if reply.HasField("response"):
+                    self._on_reply(requests[reply.index].key, reply.response)
+                    yield reply.index, Read._of(reply.response)
+                else:
+                    yield reply.index, Failure.of_item(reply.error)
+
+        requests = [kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key)) for key in keys]
+        return await _batch.run(self._cluster, Effect.READ, stream, requests, timeout)
+
+    async def batch_put(self, items: Iterable[Item], *, timeout: float | None = None) -> list[Written | RejoinError]:
+        """Many independent puts over one stream: a result or an error for each item, in order.
+
+        The batch is not atomic, and the puts are made in any order. `timeout` is per 256 items.
+        """
+
+        async def stream(
+            node: Node, requests: Sequence[kv_pb2.PutRequest], timeout: float
+        ) -> AsyncIterator[tuple[int, Written | Failure]]:
+            async for reply in node.kv.BatchPut(iter(requests), timeout=timeout, metadata=node.metadata):
+                if reply.HasField("response"):
+                    self._on_reply(requests[reply.index].key, reply.response)
+                    yield reply.index, Written._of(reply.response)
+                else:
+                    yield reply.index, Failure.of_item(reply.error)
+
+        requests = list(map(self._put_request, items))
+        if self._is_session and await self._descriptions.is_typed(self.name, self._deadline(timeout)):
+            return [self._typed_refusal() for _ in requests]
+        return await _batch.run(self._cluster, Effect.WRITE, stream, requests, timeout)
+
+    async def watch(self, prefix: str | bytes = b"") -> Watch:
+        """The changes of the keys with this prefix at all nodes, from now on."""
+        watch = Watch(self._cluster, self.name, as_bytes(prefix))
+        await watch._begin()
+        return watch
+
+    def _deadline(self, timeout: float | None) -> float:
+        return time.monotonic() + (self._cluster.timeout if timeout is None else timeout)
+
+    async def _call(self, effect: Effect, send: Send[_T], key: bytes, deadline: float) -> _T:
+        """Sends a request to the key's owners by rank, so an ordered write goes straight to the first primary."""
+        route = self.name, (await self._descriptions.get(self.name, deadline)).placed_as(key)
+        return await self._cluster.call(effect, send, deadline - time.monotonic(), route)
+
+    def _typed_refusal(self) -> RefusedError:
+        message = f"the bucket {self.name} has a type, and a view cannot be put back; change its keys with `apply`"
+        return RefusedError(message, "BUCKET_IS_TYPED")
+
+    def _context(self, key: bytes, explicit: bytes | None) -> bytes:
+        return self._contexts.get(self.name, key) if explicit is None else explicit
+
+    def _put_request(self, item: Item) -> kv_pb2.PutRequest:
+        key = as_bytes(item.key)
+        return kv_pb2.PutRequest(
+            bucket=self.name,
+            key=key,
+            value=as_bytes(item.value),
+            context=self._context(key, item.context),
+            content_type=item.content_type,
+            metadata=item.metadata,
+            ttl_ms=as_ttl_ms(item.ttl),
+        )
+
+    def _on_reply(self, key: bytes, reply: kv_pb2.GetResponse | kv_pb2.PutResponse | kv_pb2.DeleteResponse) -> None:
+        self._cluster.on_ring_hash(reply.ring_hash)
+        self._contexts.put(self.name, key, reply.context)
+
+
+async def _result_of(function: str, result: _T | Awaitable[_T]) -> _T:
+    value = await result if isinstance(result, Awaitable) else result
+    if value is None:
+        raise TypeError(f"`{function}` returned None; it must return the new value")
+    return value

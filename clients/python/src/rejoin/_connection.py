@@ -1,0 +1,119 @@
+"""One connection to a node: its security and its stubs.
+
+Invariant: `connect` succeeds only on an established connection, so its failure proves that nothing was sent. gRPC's
+own error for a missing connection looks like that for a broken one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import os
+import ssl
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import cast
+from urllib.parse import urlsplit
+
+import grpc
+from grpc import ChannelConnectivity
+
+from rejoin import _fork
+from rejoin._forked_channel import ForkedChannel
+from rejoin.v1 import buckets_pb2_grpc, cluster_pb2_grpc, kv_pb2_grpc, plugins_pb2_grpc
+
+_CHANNEL_OPTIONS = (
+    # The siblings of a key have up to 48 MiB.
+    ("grpc.max_receive_message_length", 64 * 1024 * 1024),
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 2_000),
+    # Pings end the watch of a node whose machine is gone.
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_timeout_ms", 5_000),
+    # In gRPC's core this one bounds the wait for a ping's answer, and its default is a minute.
+    ("grpc.http2.ping_timeout_ms", 5_000),
+    ("grpc.http2.max_pings_without_data", 0),
+    # A retry policy in DNS must not repeat writes.
+    ("grpc.service_config_disable_resolution", 1),
+    ("grpc.use_local_subchannel_pool", 1),
+)
+
+
+@dataclass(frozen=True)
+class Tls:
+    """PEM files: the authorities that sign the nodes' certificates, and optionally a client certificate and its key."""
+
+    ca_file: str | os.PathLike[str]
+    cert_file: str | os.PathLike[str] | None = None
+    key_file: str | os.PathLike[str] | None = None
+
+    def _credentials(self) -> grpc.ChannelCredentials:
+        if (self.cert_file is None) != (self.key_file is None):
+            raise ValueError("a client certificate needs both `cert_file` and `key_file`")
+        files = (self.ca_file, self.key_file, self.cert_file)
+        return grpc.ssl_channel_credentials(*(None if file is None else Path(file).read_bytes() for file in files))
+
+    def _context(self) -> ssl.SSLContext:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(self.ca_file)
+        if self.cert_file is not None:
+            context.load_cert_chain(self.cert_file, self.key_file)
+        context.set_alpn_protocols(["h2"])
+        return context
+
+
+@dataclass(frozen=True)
+class Security:
+    """How all connections of a client are secured."""
+
+    tls: Tls | None
+    credentials: grpc.ChannelCredentials | None
+    token: str | None = field(repr=False)
+    is_network_private: bool
+
+    def exposes_token(self, address: str) -> bool:
+        is_protected = self.credentials is not None or self.is_network_private or _is_loopback(address)
+        return self.token is not None and not is_protected
+
+
+class Connection:
+    """A channel to `host:port`, which connects when it is first used."""
+
+    def __init__(self, address: str, security: Security) -> None:
+        self._channel: grpc.aio.Channel | ForkedChannel
+        if not _fork.start_grpc():
+            self._channel = ForkedChannel(address, None if security.tls is None else security.tls._context())
+        elif security.credentials is None:
+            self._channel = grpc.aio.insecure_channel(f"dns:///{address}", _CHANNEL_OPTIONS)
+        else:
+            self._channel = grpc.aio.secure_channel(f"dns:///{address}", security.credentials, _CHANNEL_OPTIONS)
+        channel = cast(grpc.aio.Channel, self._channel)
+        self.kv = kv_pb2_grpc.KvStub(channel)
+        self.buckets = buckets_pb2_grpc.BucketsStub(channel)
+        self.plugins = plugins_pb2_grpc.PluginsStub(channel)
+        self.cluster = cluster_pb2_grpc.ClusterStub(channel)
+
+    async def connect(self, timeout: float) -> bool:
+        """Whether the connection is established within the timeout."""
+        try:
+            async with asyncio.timeout(timeout):
+                if isinstance(self._channel, ForkedChannel):
+                    return await self._channel.connect()
+                state = self._channel.get_state(try_to_connect=True)
+                while state in (ChannelConnectivity.IDLE, ChannelConnectivity.CONNECTING):
+                    await self._channel.wait_for_state_change(state)
+                    state = self._channel.get_state(try_to_connect=True)
+                return state is ChannelConnectivity.READY
+        except TimeoutError:
+            return False
+
+    async def close(self) -> None:
+        await self._channel.close()
+
+
+def _is_loopback(address: str) -> bool:
+    host = urlsplit(f"//{address}").hostname or ""
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

@@ -1,0 +1,76 @@
+"""What a client remembers of each bucket's description: how its keys are placed, and whether it has a type.
+
+These properties are fixed when a bucket is created, but a bucket can be removed and created again.
+
+Invariant: a missing or stale description never fails a request. It is only sent to a node that has to forward it.
+"""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass, replace
+
+from rejoin._cluster import Cluster
+from rejoin._errors import NO_SUCH_BUCKET, Effect, RefusedError, UnavailableError
+from rejoin._node import Node
+from rejoin.v1 import buckets_pb2
+
+BUCKETS_MAX = 256
+# How long requests may be misrouted after a bucket was created again with another separator.
+LIFETIME_S = 60.0
+
+
+@dataclass(frozen=True)
+class Description:
+    """The default stands for a bucket that could not be described."""
+
+    separator: bytes = b""
+    is_typed: bool = False
+    is_exact: bool = False
+
+    def placed_as(self, key: bytes) -> bytes:
+        """The part of a key by which the ring places it."""
+        return key.partition(self.separator)[0] if self.separator else key
+
+
+class Descriptions:
+    """Each method takes the deadline of the request that waits for it, and leaves that request most of the time."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._known: dict[str, tuple[Description, float]] = {}
+
+    async def get(self, bucket: str, deadline: float) -> Description:
+        description, until = self._known.get(bucket, (Description(), 0.0))
+        return description if time.monotonic() < until else await self.fetch(bucket, deadline)
+
+    async def fetch(self, bucket: str, deadline: float) -> Description:
+        request = buckets_pb2.DescribeBucketRequest(bucket=bucket)
+
+        async def send(node: Node, timeout: float) -> buckets_pb2.DescribeBucketResponse:
+            return await node.buckets.Describe(request, timeout=timeout, metadata=node.metadata)
+
+        try:
+            found = (await self._cluster.call(Effect.READ, send, (deadline - time.monotonic()) / 4)).bucket.properties
+            description = Description(found.collection_separator.encode(), bool(found.type), found.exact)
+        except UnavailableError:
+            return Description()
+        except RefusedError as error:
+            # A caller who may not describe the bucket does not ask again with every request.
+            description = Description()
+            if error.reason == NO_SUCH_BUCKET:
+                return description
+        if len(self._known) >= BUCKETS_MAX:
+            self._known.clear()
+        self._known[bucket] = description, time.monotonic() + LIFETIME_S
+        return description
+
+    async def is_typed(self, bucket: str, deadline: float) -> bool:
+        """Asks again before it says yes: the remembered description may be that of an earlier bucket of this name."""
+        return (await self.get(bucket, deadline)).is_typed and (await self.fetch(bucket, deadline)).is_typed
+
+    def on_view(self, bucket: str) -> None:
+        """Records that a get returned a view. A description without a type is then one of an earlier bucket."""
+        if bucket in self._known:
+            description, until = self._known[bucket]
+            self._known[bucket] = replace(description, is_typed=True), until
