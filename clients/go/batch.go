@@ -53,6 +53,9 @@ func (b *Bucket) BatchGet(ctx context.Context, keys []string) []Result[Read] {
 // BatchPut returns a result for each item, in order. The batch is not atomic, and its puts are made in any order. The
 // client's timeout applies to each 256 items.
 func (b *Bucket) BatchPut(ctx context.Context, items []Item) []Result[Written] {
+	if b.session != nil && b.isTyped(ctx) {
+		return slices.Repeat([]Result[Written]{{Err: b.typedRefusal()}}, len(items))
+	}
 	var requests []*rejoinpb.PutRequest
 	for _, item := range items {
 		requests = append(requests, b.putRequest(item))

@@ -9,9 +9,6 @@ import (
 	"rejoin/rejoinpb"
 )
 
-// Conditional puts of one update; one more follows without a condition.
-const updateConditionalPuts = 7
-
 // Bucket is a handle to a bucket, optionally tied to a session. A key may be any bytes.
 type Bucket struct {
 	name    string
@@ -21,29 +18,43 @@ type Bucket struct {
 
 // Get returns the value of a key or its siblings, with the context for a put that follows. A missing key is no error.
 func (b *Bucket) Get(ctx context.Context, key string, options ...GetOption) (Read, error) {
-	request := &rejoinpb.GetRequest{Bucket: b.name, Key: []byte(key)}
-	for _, option := range options {
-		option(request)
-	}
-	reply, err := b.get(ctx, request)
+	reply, err := b.get(ctx, key, options)
 	if err != nil {
 		return Read{}, err
 	}
 	return readOf(reply), nil
 }
 
-func (b *Bucket) get(ctx context.Context, request *rejoinpb.GetRequest) (*rejoinpb.GetResponse, error) {
-	return callKey(ctx, b, reads, string(request.Key), func(ctx context.Context, n *node) (*rejoinpb.GetResponse, error) {
+func (b *Bucket) get(ctx context.Context, key string, options []GetOption) (*rejoinpb.GetResponse, error) {
+	request := b.getRequest(key, options)
+	reply, err := callKey(ctx, b, reads, key, func(ctx context.Context, n *node) (*rejoinpb.GetResponse, error) {
 		return n.kv.Get(ctx, request)
 	})
+	if reply.GetIsView() {
+		b.cluster.descriptions.onView(b.name)
+	}
+	return reply, err
+}
+
+func (b *Bucket) getRequest(key string, options []GetOption) *rejoinpb.GetRequest {
+	request := &rejoinpb.GetRequest{Bucket: b.name, Key: []byte(key)}
+	for _, option := range options {
+		option(request)
+	}
+	return request
 }
 
 // Put stores a value. It replaces the versions that its causal context covers, and is a sibling of all others. In a
-// session, the default context is the key's latest.
+// session, the default context is the key's latest, and a bucket that has a type is refused with BUCKET_IS_TYPED.
 func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...WriteOption) (Written, error) {
 	request := b.putRequest(Item{key, value, options})
 	if int64(request.GetTtlMs()) < 0 {
-		return Written{}, &Error{ErrRefused, "BAD_TTL", "the time to live is negative"}
+		return Written{}, errNegativeTTL()
+	}
+	ctx, cancel := context.WithTimeout(ctx, b.cluster.config.Timeout)
+	defer cancel()
+	if b.session != nil && b.isTyped(ctx) {
+		return Written{}, b.typedRefusal()
 	}
 	reply, err := callKey(ctx, b, writes, key, func(ctx context.Context, n *node) (*rejoinpb.PutResponse, error) {
 		return n.kv.Put(ctx, request)
@@ -57,10 +68,13 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...W
 // Delete deletes the versions that its causal context covers; without any context, all that the coordinator holds.
 func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption) (Written, error) {
 	put := b.putRequest(Item{Key: key, Options: options})
-	if put.ContentType != "" || put.Metadata != nil || put.TtlMs != nil || put.Condition != 0 {
-		return Written{}, &Error{Class: ErrRefused, Message: "a delete has no content type, metadata, TTL or condition"}
+	if put.ContentType != "" || put.Metadata != nil || put.TtlMs != nil || put.RequestId != nil {
+		return Written{}, &Error{Class: ErrRefused, Message: "a delete has no content type, metadata, TTL or request id"}
 	}
-	request := &rejoinpb.DeleteRequest{Bucket: b.name, Key: put.Key, Context: put.Context, W: put.W, Pw: put.Pw, Ack: put.Ack}
+	request := &rejoinpb.DeleteRequest{
+		Bucket: b.name, Key: put.Key, Context: put.Context, W: put.W, Pw: put.Pw, Ack: put.Ack,
+		Condition: put.Condition, RequireFirstPrimary: put.RequireFirstPrimary,
+	}
 	reply, err := callKey(ctx, b, writes, key, func(ctx context.Context, n *node) (*rejoinpb.DeleteResponse, error) {
 		return n.kv.Delete(ctx, request)
 	})
@@ -68,67 +82,6 @@ func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption)
 		return Written{}, err
 	}
 	return Written{Context: reply.Context, Siblings: int(reply.Siblings), Dot: reply.Dot}, nil
-}
-
-// A ChangeFunc returns the new value of a key. value is nil if the key has none. A result of nil is refused: an empty
-// value is []byte{}.
-type ChangeFunc func(value []byte) ([]byte, error)
-
-// A MergeFunc turns siblings into one value. A result of nil is refused.
-type MergeFunc func(siblings [][]byte) ([]byte, error)
-
-// Update gets the key, and puts what change makes of its value.
-//
-// Siblings go through merge first. If merge is nil they are an [ErrSiblings]; a bucket with a resolver needs none. If
-// another write comes between, the update starts again, so both functions may be called several times. Their errors
-// end the update and are returned. The new value keeps the content type and metadata of the first value read, and
-// expires when the last of the values read would have.
-func (b *Bucket) Update(ctx context.Context, key string, change ChangeFunc, merge MergeFunc) (Written, error) {
-	if change == nil {
-		return Written{}, &Error{Class: ErrRefused, Message: "an update needs a change function"}
-	}
-	for round := 0; ; round++ {
-		reply, err := b.get(ctx, &rejoinpb.GetRequest{Bucket: b.name, Key: []byte(key)})
-		if err != nil {
-			return Written{}, err
-		}
-		read := readOf(reply)
-		value, err := changed(read, change, merge)
-		if err != nil {
-			return Written{}, err
-		}
-		options := []WriteOption{WithCausalContext(read.Context), withAttributesOf(reply.Values)}
-		if round == updateConditionalPuts {
-			return b.Put(ctx, key, value, options...)
-		}
-		written, err := b.Put(ctx, key, value, append(options, WithCondition(rejoinpb.Condition_CONDITION_IF_CONTEXT))...)
-		if Reason(err) != "CONDITION_FAILED" {
-			return written, err
-		}
-	}
-}
-
-func changed(read Read, change ChangeFunc, merge MergeFunc) ([]byte, error) {
-	value, err := read.Value()
-	if len(read.Values) > 1 && merge != nil {
-		var siblings [][]byte
-		for _, sibling := range read.Values {
-			siblings = append(siblings, sibling.Data)
-		}
-		value, err = notNil(merge(siblings))
-	}
-	if err != nil {
-		return nil, err
-	}
-	return notNil(change(value))
-}
-
-// notNil refuses nil, which means "no value" to the functions of an update and would be stored as an empty one.
-func notNil(value []byte, err error) ([]byte, error) {
-	if value == nil && err == nil {
-		return nil, &Error{Class: ErrRefused, Message: "a function of the update returned nil; return []byte{} for an empty value"}
-	}
-	return value, err
 }
 
 // Keys yields the keys with a prefix, in no order, and ends after an error. A listing is not a snapshot, and reads
@@ -170,7 +123,7 @@ func (b *Bucket) putRequest(item Item) *rejoinpb.PutRequest {
 	return request
 }
 
-// keyReply is the reply to a get, a put or a delete.
+// keyReply is the reply to a request for one key.
 type keyReply interface {
 	GetContext() []byte
 	GetRingHash() uint64
@@ -178,14 +131,24 @@ type keyReply interface {
 
 func (b *Bucket) onReply(key string, reply keyReply) {
 	b.cluster.onRingHash(reply.GetRingHash())
-	b.session.remember(bucketKey{b.name, key}, reply.GetContext())
+	if len(reply.GetContext()) > 0 {
+		b.session.remember(bucketKey{b.name, key}, reply.GetContext())
+	}
+}
+
+// doNear sends a request to the key's owners by rank, so an ordered write goes straight to the first primary.
+func (b *Bucket) doNear(ctx context.Context, effect effect, key string, send func(context.Context, *node) error) error {
+	ctx, cancel := context.WithTimeout(ctx, b.cluster.config.Timeout)
+	defer cancel()
+	route := bucketKey{b.name, b.description(ctx).placedAs(key)}
+	return b.cluster.do(ctx, call{effect: effect, route: route}, send)
 }
 
 // callKey sends a request for one key, to its replicas first.
 func callKey[R keyReply](
 	ctx context.Context, b *Bucket, effect effect, key string, send func(context.Context, *node) (R, error),
 ) (reply R, err error) {
-	err = b.cluster.do(ctx, call{effect: effect, route: bucketKey{b.name, key}}, func(ctx context.Context, n *node) (err error) {
+	err = b.doNear(ctx, effect, key, func(ctx context.Context, n *node) (err error) {
 		if reply, err = send(ctx, n); err == nil {
 			b.onReply(key, reply)
 		}

@@ -2,7 +2,7 @@
 // that you upload.
 //
 // The client sends a request to a replica of its key, and tries other nodes until the request's deadline. It sends a
-// write a second time only if it is certain that the first attempt stored nothing. See [Error] for what remains.
+// write a second time only if it is certain that it cannot take effect twice. See [Error] for what remains.
 package rejoin
 
 import (
@@ -22,7 +22,7 @@ import (
 
 const (
 	defaultTimeout = 5 * time.Second
-	// The nodes compile and check a plugin while its upload waits.
+	// The nodes compile and check a plugin while its upload, or its first binding, waits.
 	uploadTimeout    = 10 * time.Minute
 	uploadChunkBytes = 256 << 10
 )
@@ -98,7 +98,11 @@ func (c *Client) Session() *Session {
 // refused with the reason BUCKET_EXISTS.
 func (c *Client) CreateBucket(ctx context.Context, name string, properties *rejoinpb.Properties) error {
 	request := &rejoinpb.CreateBucketRequest{Bucket: name, Properties: properties}
-	return c.cluster.do(ctx, call{effect: writes}, func(ctx context.Context, n *node) error {
+	creation := call{effect: writes}
+	if properties.GetType() != "" || properties.GetResolver() != nil || properties.GetValidator() != nil {
+		creation.timeout = uploadTimeout
+	}
+	return c.cluster.do(ctx, creation, func(ctx context.Context, n *node) error {
 		_, err := n.buckets.Create(ctx, request)
 		return err
 	})

@@ -45,10 +45,11 @@ type ring struct {
 }
 
 type cluster struct {
-	config Config
-	seeds  []*node
-	ring   atomic.Pointer[ring]
-	stale  chan struct{}
+	config       Config
+	seeds        []*node
+	ring         atomic.Pointer[ring]
+	stale        chan struct{}
+	descriptions descriptions
 	// All connections, by address. After the start, only keepFresh uses them.
 	nodes map[string]*node
 	// Ends when the client is closed.
@@ -139,7 +140,7 @@ func (c *cluster) attempt(ctx context.Context, n *node, effect effect, send func
 	case <-half.Done():
 		return unavailable("", "the time was up before the request could be sent to %s", n.address)
 	}
-	if failed := n.connect(half); failed != nil {
+	if failed := n.connect(half, n.connection, connectWait); failed != nil {
 		return failed
 	}
 	if effect == reads {
@@ -171,7 +172,7 @@ func (c *cluster) onFailure(ctx context.Context, n *node, err error) failure {
 func (c *cluster) candidates(route bucketKey) []*node {
 	ring := c.ring.Load()
 	var owners []*node
-	if route.key != "" && len(ring.partitions) > 0 {
+	if route.bucket != "" && len(ring.partitions) > 0 {
 		for _, name := range ring.partitions[route.partition(len(ring.partitions))].GetNodes() {
 			owners = append(owners, ring.members[name])
 		}

@@ -88,10 +88,15 @@ func TestAnUpdateEndsAlthoughEveryRoundIsOvertaken(t *testing.T) {
 		_, err := bucket.Put(ctx, "k", []byte("rival"), WithW(3))
 		return []byte("mine"), err
 	}
-	written, err := bucket.Update(ctx, "k", change, func(siblings [][]byte) ([]byte, error) { return siblings[0], nil })
+	first := func(siblings [][]byte) ([]byte, error) { return siblings[0], nil }
+	_, err := bucket.UpdateWith(ctx, "k", change, first, UpdateOptions{Timeout: time.Nanosecond, Strict: true})
+	if Reason(err) != "CONDITION_FAILED" {
+		t.Errorf("a strict update returned %v", err)
+	}
+	written, err := bucket.UpdateWith(ctx, "k", change, first, UpdateOptions{Timeout: time.Nanosecond})
 	must(t, err)
-	if rounds != 8 || written.Siblings != 2 {
-		t.Errorf("%d rounds left %d siblings", rounds, written.Siblings)
+	if rounds != 1+33 || written.Siblings != 2 || !written.IsUnconditional {
+		t.Errorf("%d rounds ended with %+v", rounds, written)
 	}
 }
 

@@ -28,10 +28,10 @@ type coverage struct {
 }
 
 // check asks who answers. It refuses with WRONG_NODE if the watch would miss some keys of the bucket.
-func (c *coverage) check(ctx context.Context, n *node) *Error {
+func (c *coverage) check(ctx context.Context, n *node, stub rejoinpb.ClusterClient) *Error {
 	ctx, cancel := context.WithTimeout(ctx, c.cluster.config.Timeout)
 	defer cancel()
-	reply, err := n.cluster.Ring(ctx, &rejoinpb.RingRequest{})
+	reply, err := stub.Ring(ctx, &rejoinpb.RingRequest{})
 	if err != nil {
 		return failureOf(err).classify(reads)
 	}
@@ -43,7 +43,7 @@ func (c *coverage) check(ctx context.Context, n *node) *Error {
 	if unreached == 0 {
 		return nil
 	}
-	replicas, err := n.cluster.PreferenceList(ctx, &rejoinpb.PreferenceListRequest{Bucket: c.bucket, Key: []byte("any")})
+	replicas, err := stub.PreferenceList(ctx, &rejoinpb.PreferenceListRequest{Bucket: c.bucket, Key: []byte("any")})
 	if err != nil {
 		return failureOf(err).classify(reads)
 	}

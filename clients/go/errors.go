@@ -63,8 +63,15 @@ func unavailable(reason, format string, arguments ...any) *Error {
 	return &Error{ErrUnavailable, reason, fmt.Sprintf(format, arguments...)}
 }
 
+func errNegativeTTL() *Error {
+	return &Error{ErrRefused, "BAD_TTL", "the time to live is negative"}
+}
+
 // allowsAnotherNode holds for a missing bucket too: the node may not have heard of a new one yet.
 func (e *Error) allowsAnotherNode() bool {
+	if e.Reason == "FIRST_PRIMARY_UNREACHABLE" {
+		return false // The caller has asked to hear of it, not to wait for that node.
+	}
 	return e.Class == ErrUnavailable || e.Class == ErrRefused && e.Reason == "NO_SUCH_BUCKET"
 }
 

@@ -29,7 +29,7 @@ const (
 	// How long a node is tried last after its first failure; twice as long after each further one.
 	avoidFirst = time.Second
 	avoidMax   = 16 * time.Second
-	// A node takes 64 requests on a connection; the rest is left for watches.
+	// Requests or watches on one connection; a node takes 64 streams.
 	requestsMax = 48
 	// The siblings of a key have up to 48 MiB.
 	replyBytesMax = 64 << 20
@@ -37,6 +37,7 @@ const (
 
 type node struct {
 	address      string
+	config       Config
 	exposesToken bool
 	connection   *grpc.ClientConn
 	kv           rejoinpb.KvClient
@@ -49,6 +50,8 @@ type node struct {
 	mutex        sync.Mutex // Guards the fields below.
 	failures     int
 	avoidedUntil time.Time
+	// The connections of watches, each with their number.
+	watching map[*grpc.ClientConn]int
 }
 
 func addressOf(url string) string {
@@ -57,23 +60,25 @@ func addressOf(url string) string {
 
 // newNode does not connect yet.
 func newNode(address string, config Config) (*node, error) {
-	connection, err := grpc.NewClient("dns:///"+address, dialOptions(config)...)
+	connection, err := dial(address, config)
 	if err != nil {
 		return nil, fmt.Errorf("rejoin: %q is no address: %w", address, err)
 	}
 	return &node{
 		address:      address,
+		config:       config,
 		exposesToken: config.Token != "" && config.TLS == nil && !config.PrivateNetwork && !isLoopback(address),
 		connection:   connection,
 		kv:           rejoinpb.NewKvClient(connection),
 		buckets:      rejoinpb.NewBucketsClient(connection),
 		plugins:      rejoinpb.NewPluginsClient(connection),
 		cluster:      rejoinpb.NewClusterClient(connection),
+		watching:     map[*grpc.ClientConn]int{},
 		slots:        make(chan struct{}, requestsMax),
 	}, nil
 }
 
-func dialOptions(config Config) []grpc.DialOption {
+func dial(address string, config Config) (*grpc.ClientConn, error) {
 	security := insecure.NewCredentials()
 	if config.TLS != nil {
 		security = credentials.NewTLS(config.TLS)
@@ -91,7 +96,7 @@ func dialOptions(config Config) []grpc.DialOption {
 	if config.Token != "" {
 		options = append(options, grpc.WithPerRPCCredentials(bearer(config.Token)))
 	}
-	return options
+	return grpc.NewClient("dns:///"+address, options...)
 }
 
 func isLoopback(address string) bool {
@@ -110,22 +115,54 @@ func (bearer) RequireTransportSecurity() bool {
 	return false
 }
 
-// connect waits until the connection is established.
-func (n *node) connect(ctx context.Context) *Error {
+// leaseForWatch returns a connection that carries only watches and has room for one more. A node limits the streams
+// of a connection, so watches that shared one with requests could block them.
+func (n *node) leaseForWatch() (*grpc.ClientConn, error) {
+	n.mutex.Lock()
+	defer n.mutex.Unlock()
+	for connection, watches := range n.watching {
+		if watches < requestsMax {
+			n.watching[connection]++
+			return connection, nil
+		}
+	}
+	connection, err := dial(n.address, n.config)
+	if err == nil {
+		n.watching[connection] = 1
+	}
+	return connection, err
+}
+
+// release closes a connection with its last watch.
+func (n *node) release(connection *grpc.ClientConn) {
+	n.mutex.Lock()
+	n.watching[connection]--
+	isIdle := n.watching[connection] == 0
+	if isIdle {
+		delete(n.watching, connection)
+	}
+	n.mutex.Unlock()
+	if isIdle {
+		connection.Close()
+	}
+}
+
+// connect waits until one of the node's connections is established.
+func (n *node) connect(ctx context.Context, connection *grpc.ClientConn, wait time.Duration) *Error {
 	if n.exposesToken {
 		message := "the token would travel to " + n.address + " in plain text; set Config.TLS or Config.PrivateNetwork"
 		return &Error{Class: ErrRefused, Message: message}
 	}
-	waiting, cancel := context.WithTimeout(ctx, connectWait)
+	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for {
-		state := n.connection.GetState()
+		state := connection.GetState()
 		if state == connectivity.Ready {
 			return nil
 		}
-		n.connection.Connect()
+		connection.Connect()
 		isConnecting := state == connectivity.Idle || state == connectivity.Connecting
-		if !isConnecting || !n.connection.WaitForStateChange(waiting, state) {
+		if !isConnecting || !connection.WaitForStateChange(waiting, state) {
 			n.onSilence()
 			return unavailable("UNREACHABLE", "no connection to %s; check the address, and the certificates if it uses TLS", n.address)
 		}

@@ -57,6 +57,8 @@ type Written struct {
 	// Merged is the value that was stored instead, if the bucket merged on put.
 	Merged   *Value
 	Warnings []string
+	// IsUnconditional says that an update met conflicts until its timeout, and then put without a condition.
+	IsUnconditional bool
 }
 
 func valueOf(value *rejoinpb.Value) Value {
@@ -75,10 +77,17 @@ func valueOf(value *rejoinpb.Value) Value {
 	return plain
 }
 
-func readOf(reply *rejoinpb.GetResponse) Read {
-	isMerged := reply.Resolved.GetResolution() == rejoinpb.Resolution_RESOLUTION_MERGED
-	read := Read{Context: reply.Context, IsMerged: isMerged, Reason: reply.Resolved.GetReason()}
-	for _, value := range reply.Values {
+// found is the reply to a get, or an item of a scan.
+type found interface {
+	GetValues() []*rejoinpb.Value
+	GetContext() []byte
+	GetResolved() *rejoinpb.Resolved
+}
+
+func readOf(reply found) Read {
+	isMerged := reply.GetResolved().GetResolution() == rejoinpb.Resolution_RESOLUTION_MERGED
+	read := Read{Context: reply.GetContext(), IsMerged: isMerged, Reason: reply.GetResolved().GetReason()}
+	for _, value := range reply.GetValues() {
 		read.Values = append(read.Values, valueOf(value))
 	}
 	return read
@@ -93,7 +102,7 @@ func writtenOf(reply *rejoinpb.PutResponse) Written {
 	return written
 }
 
-// A GetOption changes a get.
+// A GetOption changes a get or a scan.
 type GetOption func(*rejoinpb.GetRequest)
 
 // WithR sets the replicas to wait for, in place of the bucket's R.
@@ -106,7 +115,12 @@ func WithPR(pr uint32) GetOption {
 	return func(request *rejoinpb.GetRequest) { request.Pr = &pr }
 }
 
-// A WriteOption changes a put or a delete. A delete refuses the options that describe a value or a condition.
+// WithRaw returns the stored state of a data type instead of its view.
+func WithRaw() GetOption {
+	return func(request *rejoinpb.GetRequest) { request.Raw = true }
+}
+
+// A WriteOption changes a put, a delete or an operation. Each refuses the options that it has no use for.
 type WriteOption func(*rejoinpb.PutRequest)
 
 // WithCausalContext makes the write replace the versions that context covers, whatever a session remembers.
@@ -175,8 +189,20 @@ func withAttributesOf(values []*rejoinpb.Value) WriteOption {
 	}
 }
 
-// WithCondition refuses the put with the reason CONDITION_FAILED unless the condition holds. This is no
-// compare-and-swap: two concurrent puts may both succeed, as siblings.
+// WithRequestID names an operation or a put, in up to 128 bytes. A node that remembers the id does not write again.
+// An operation has a random id by default.
+func WithRequestID(id []byte) WriteOption {
+	return func(request *rejoinpb.PutRequest) { request.RequestId = id }
+}
+
+// WithFirstPrimary fails the write with the reason FIRST_PRIMARY_UNREACHABLE, and stores nothing, unless the key's
+// first primary coordinates it.
+func WithFirstPrimary() WriteOption {
+	return func(request *rejoinpb.PutRequest) { request.RequireFirstPrimary = true }
+}
+
+// WithCondition refuses a put or a delete with the reason CONDITION_FAILED unless the condition holds. Of concurrent
+// conditional writes one wins while the key's primaries are up; during a failure several may, as siblings.
 func WithCondition(condition rejoinpb.Condition) WriteOption {
 	return func(request *rejoinpb.PutRequest) { request.Condition = condition }
 }

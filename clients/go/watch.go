@@ -9,6 +9,7 @@ package rejoin
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -40,6 +41,7 @@ type Event struct {
 type Watch struct {
 	cluster *cluster
 	bucket  string
+	prefix  string
 	// Ends with the watch; its cause is what Next returns then.
 	lifetime context.Context
 	end      context.CancelCauseFunc
@@ -55,7 +57,13 @@ type Watch struct {
 
 // Watch follows the changes of this bucket at all nodes, from now on. ctx bounds only the start; close the watch.
 func (b *Bucket) Watch(ctx context.Context) (*Watch, error) {
-	w := &Watch{cluster: b.cluster, bucket: b.name, changes: make(chan *rejoinpb.Changed, eventsMax), dots: map[string]bool{}}
+	return b.WatchPrefix(ctx, "")
+}
+
+// WatchPrefix is like [Bucket.Watch], for the keys that begin with prefix.
+func (b *Bucket) WatchPrefix(ctx context.Context, prefix string) (*Watch, error) {
+	w := &Watch{cluster: b.cluster, bucket: b.name, prefix: prefix, dots: map[string]bool{}}
+	w.changes = make(chan *rejoinpb.Changed, eventsMax)
 	w.coverage = &coverage{cluster: b.cluster, bucket: b.name, answered: map[*node]string{}}
 	w.lifetime, w.end = context.WithCancelCause(b.cluster.lifetime)
 	if err := w.begin(ctx); err != nil {
@@ -177,14 +185,20 @@ func (w *Watch) follow(n *node, report func(*Error)) context.CancelFunc {
 
 // listen forwards the events of one stream, and returns why it ended.
 func (w *Watch) listen(ctx context.Context, n *node, position []byte, onPosition func([]byte)) *Error {
-	if failed := n.connect(ctx); failed != nil {
+	connection, err := n.leaseForWatch()
+	if err != nil {
+		return failureOf(err).classify(reads)
+	}
+	defer n.release(connection)
+	if failed := n.connect(ctx, connection, w.cluster.config.Timeout); failed != nil {
 		return failed
 	}
 	defer w.coverage.forget(n)
-	if failed := w.coverage.check(ctx, n); failed != nil {
+	if failed := w.coverage.check(ctx, n, rejoinpb.NewClusterClient(connection)); failed != nil {
 		return failed
 	}
-	stream, err := n.kv.Watch(ctx, &rejoinpb.WatchRequest{Bucket: w.bucket, Position: position})
+	request := &rejoinpb.WatchRequest{Bucket: w.bucket, Prefix: []byte(w.prefix), Position: position}
+	stream, err := rejoinpb.NewKvClient(connection).Watch(ctx, request)
 	for err == nil {
 		var reply *rejoinpb.WatchResponse
 		if reply, err = stream.Recv(); err != nil {
@@ -194,7 +208,8 @@ func (w *Watch) listen(ctx context.Context, n *node, position []byte, onPosition
 		if w.hasBegun.Load() && len(position) == 0 || reply.GetResync() != nil {
 			w.forward(ctx, nil)
 		}
-		if changed := reply.GetChanged(); changed != nil {
+		// Nodes before 0.2.0 ignore the prefix.
+		if changed := reply.GetChanged(); changed != nil && strings.HasPrefix(string(changed.Key), w.prefix) {
 			w.forward(ctx, changed)
 		}
 		position = reply.Position

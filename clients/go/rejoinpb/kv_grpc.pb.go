@@ -27,14 +27,17 @@ import (
 const _ = grpc.SupportPackageIsVersion8
 
 const (
-	Kv_Get_FullMethodName      = "/rejoin.v1.Kv/Get"
-	Kv_Put_FullMethodName      = "/rejoin.v1.Kv/Put"
-	Kv_Preview_FullMethodName  = "/rejoin.v1.Kv/Preview"
-	Kv_Delete_FullMethodName   = "/rejoin.v1.Kv/Delete"
-	Kv_ListKeys_FullMethodName = "/rejoin.v1.Kv/ListKeys"
-	Kv_BatchGet_FullMethodName = "/rejoin.v1.Kv/BatchGet"
-	Kv_BatchPut_FullMethodName = "/rejoin.v1.Kv/BatchPut"
-	Kv_Watch_FullMethodName    = "/rejoin.v1.Kv/Watch"
+	Kv_Get_FullMethodName        = "/rejoin.v1.Kv/Get"
+	Kv_Put_FullMethodName        = "/rejoin.v1.Kv/Put"
+	Kv_Apply_FullMethodName      = "/rejoin.v1.Kv/Apply"
+	Kv_Preview_FullMethodName    = "/rejoin.v1.Kv/Preview"
+	Kv_Delete_FullMethodName     = "/rejoin.v1.Kv/Delete"
+	Kv_ListKeys_FullMethodName   = "/rejoin.v1.Kv/ListKeys"
+	Kv_Scan_FullMethodName       = "/rejoin.v1.Kv/Scan"
+	Kv_BatchGet_FullMethodName   = "/rejoin.v1.Kv/BatchGet"
+	Kv_BatchPut_FullMethodName   = "/rejoin.v1.Kv/BatchPut"
+	Kv_BatchApply_FullMethodName = "/rejoin.v1.Kv/BatchApply"
+	Kv_Watch_FullMethodName      = "/rejoin.v1.Kv/Watch"
 )
 
 // KvClient is the client API for Kv service.
@@ -45,6 +48,9 @@ type KvClient interface {
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
 	// Stores a value. With the context of a get it replaces what that get saw; without a context it replaces nothing.
 	Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PutResponse, error)
+	// Applies an operation to a key of a bucket that has a type, such as `{"increment": 1}` to a counter. It needs no context, and
+	// loses no concurrent operation.
+	Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	// What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
 	// roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.
 	Preview(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PreviewResponse, error)
@@ -54,6 +60,9 @@ type KvClient interface {
 	// pages, acknowledged by W replicas with R + W > N, is in exactly one of them. One that is put or deleted meanwhile, or was
 	// deleted moments ago, may be there or not: use a get to check.
 	ListKeys(ctx context.Context, in *ListKeysRequest, opts ...grpc.CallOption) (*ListKeysResponse, error)
+	// Keys in byte order with their values, a page at a time. Each item is what a get from R replicas would return. A range inside
+	// one collection is read from that collection's replicas alone; any other is merged from all partitions.
+	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (*ScanResponse, error)
 	// Many gets over one stream. Up to 64 are in progress at a time; the replies come as they are ready, in any order. Each get has
 	// 5 s from when it is taken up, or what is left of the call's own deadline, which may be of any length. An item that fails is a
 	// reply like the others: the stream ends when all are answered, at the call's deadline, or when no request came for 30 s.
@@ -61,6 +70,8 @@ type KvClient interface {
 	// Many puts, each independent: the batch is not atomic, and they may be made in any order, also those of one key. A put without
 	// a reply, because the stream broke or its deadline passed, may be stored.
 	BatchPut(ctx context.Context, opts ...grpc.CallOption) (Kv_BatchPutClient, error)
+	// Many operations, each independent, as in `BatchPut`.
+	BatchApply(ctx context.Context, opts ...grpc.CallOption) (Kv_BatchApplyClient, error)
 	// Changes of the queried node's own copies of the keys of a bucket, as they happen.
 	//
 	// Guaranteed: while the stream is up, every change of a copy that this node keeps is reported at least once, by a `changed`
@@ -104,6 +115,16 @@ func (c *kvClient) Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOpt
 	return out, nil
 }
 
+func (c *kvClient) Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (*ApplyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApplyResponse)
+	err := c.cc.Invoke(ctx, Kv_Apply_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kvClient) Preview(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PreviewResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PreviewResponse)
@@ -128,6 +149,16 @@ func (c *kvClient) ListKeys(ctx context.Context, in *ListKeysRequest, opts ...gr
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListKeysResponse)
 	err := c.cc.Invoke(ctx, Kv_ListKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kvClient) Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (*ScanResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ScanResponse)
+	err := c.cc.Invoke(ctx, Kv_Scan_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -198,9 +229,41 @@ func (x *kvBatchPutClient) Recv() (*BatchPutResponse, error) {
 	return m, nil
 }
 
+func (c *kvClient) BatchApply(ctx context.Context, opts ...grpc.CallOption) (Kv_BatchApplyClient, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Kv_ServiceDesc.Streams[2], Kv_BatchApply_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &kvBatchApplyClient{ClientStream: stream}
+	return x, nil
+}
+
+type Kv_BatchApplyClient interface {
+	Send(*ApplyRequest) error
+	Recv() (*BatchApplyResponse, error)
+	grpc.ClientStream
+}
+
+type kvBatchApplyClient struct {
+	grpc.ClientStream
+}
+
+func (x *kvBatchApplyClient) Send(m *ApplyRequest) error {
+	return x.ClientStream.SendMsg(m)
+}
+
+func (x *kvBatchApplyClient) Recv() (*BatchApplyResponse, error) {
+	m := new(BatchApplyResponse)
+	if err := x.ClientStream.RecvMsg(m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
 func (c *kvClient) Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (Kv_WatchClient, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Kv_ServiceDesc.Streams[2], Kv_Watch_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Kv_ServiceDesc.Streams[3], Kv_Watch_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -239,6 +302,9 @@ type KvServer interface {
 	Get(context.Context, *GetRequest) (*GetResponse, error)
 	// Stores a value. With the context of a get it replaces what that get saw; without a context it replaces nothing.
 	Put(context.Context, *PutRequest) (*PutResponse, error)
+	// Applies an operation to a key of a bucket that has a type, such as `{"increment": 1}` to a counter. It needs no context, and
+	// loses no concurrent operation.
+	Apply(context.Context, *ApplyRequest) (*ApplyResponse, error)
 	// What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
 	// roles `write` and `read`. The put itself merges with what its coordinator holds then, which may be more or less.
 	Preview(context.Context, *PutRequest) (*PreviewResponse, error)
@@ -248,6 +314,9 @@ type KvServer interface {
 	// pages, acknowledged by W replicas with R + W > N, is in exactly one of them. One that is put or deleted meanwhile, or was
 	// deleted moments ago, may be there or not: use a get to check.
 	ListKeys(context.Context, *ListKeysRequest) (*ListKeysResponse, error)
+	// Keys in byte order with their values, a page at a time. Each item is what a get from R replicas would return. A range inside
+	// one collection is read from that collection's replicas alone; any other is merged from all partitions.
+	Scan(context.Context, *ScanRequest) (*ScanResponse, error)
 	// Many gets over one stream. Up to 64 are in progress at a time; the replies come as they are ready, in any order. Each get has
 	// 5 s from when it is taken up, or what is left of the call's own deadline, which may be of any length. An item that fails is a
 	// reply like the others: the stream ends when all are answered, at the call's deadline, or when no request came for 30 s.
@@ -255,6 +324,8 @@ type KvServer interface {
 	// Many puts, each independent: the batch is not atomic, and they may be made in any order, also those of one key. A put without
 	// a reply, because the stream broke or its deadline passed, may be stored.
 	BatchPut(Kv_BatchPutServer) error
+	// Many operations, each independent, as in `BatchPut`.
+	BatchApply(Kv_BatchApplyServer) error
 	// Changes of the queried node's own copies of the keys of a bucket, as they happen.
 	//
 	// Guaranteed: while the stream is up, every change of a copy that this node keeps is reported at least once, by a `changed`
@@ -281,6 +352,9 @@ func (UnimplementedKvServer) Get(context.Context, *GetRequest) (*GetResponse, er
 func (UnimplementedKvServer) Put(context.Context, *PutRequest) (*PutResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Put not implemented")
 }
+func (UnimplementedKvServer) Apply(context.Context, *ApplyRequest) (*ApplyResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Apply not implemented")
+}
 func (UnimplementedKvServer) Preview(context.Context, *PutRequest) (*PreviewResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Preview not implemented")
 }
@@ -290,11 +364,17 @@ func (UnimplementedKvServer) Delete(context.Context, *DeleteRequest) (*DeleteRes
 func (UnimplementedKvServer) ListKeys(context.Context, *ListKeysRequest) (*ListKeysResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method ListKeys not implemented")
 }
+func (UnimplementedKvServer) Scan(context.Context, *ScanRequest) (*ScanResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Scan not implemented")
+}
 func (UnimplementedKvServer) BatchGet(Kv_BatchGetServer) error {
 	return status.Errorf(codes.Unimplemented, "method BatchGet not implemented")
 }
 func (UnimplementedKvServer) BatchPut(Kv_BatchPutServer) error {
 	return status.Errorf(codes.Unimplemented, "method BatchPut not implemented")
+}
+func (UnimplementedKvServer) BatchApply(Kv_BatchApplyServer) error {
+	return status.Errorf(codes.Unimplemented, "method BatchApply not implemented")
 }
 func (UnimplementedKvServer) Watch(*WatchRequest, Kv_WatchServer) error {
 	return status.Errorf(codes.Unimplemented, "method Watch not implemented")
@@ -344,6 +424,24 @@ func _Kv_Put_Handler(srv interface{}, ctx context.Context, dec func(interface{})
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(KvServer).Put(ctx, req.(*PutRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Kv_Apply_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ApplyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KvServer).Apply(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kv_Apply_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KvServer).Apply(ctx, req.(*ApplyRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -402,6 +500,24 @@ func _Kv_ListKeys_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Kv_Scan_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ScanRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KvServer).Scan(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kv_Scan_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KvServer).Scan(ctx, req.(*ScanRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Kv_BatchGet_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(KvServer).BatchGet(&kvBatchGetServer{ServerStream: stream})
 }
@@ -454,6 +570,32 @@ func (x *kvBatchPutServer) Recv() (*PutRequest, error) {
 	return m, nil
 }
 
+func _Kv_BatchApply_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(KvServer).BatchApply(&kvBatchApplyServer{ServerStream: stream})
+}
+
+type Kv_BatchApplyServer interface {
+	Send(*BatchApplyResponse) error
+	Recv() (*ApplyRequest, error)
+	grpc.ServerStream
+}
+
+type kvBatchApplyServer struct {
+	grpc.ServerStream
+}
+
+func (x *kvBatchApplyServer) Send(m *BatchApplyResponse) error {
+	return x.ServerStream.SendMsg(m)
+}
+
+func (x *kvBatchApplyServer) Recv() (*ApplyRequest, error) {
+	m := new(ApplyRequest)
+	if err := x.ServerStream.RecvMsg(m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
 func _Kv_Watch_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(WatchRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -491,6 +633,10 @@ var Kv_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Kv_Put_Handler,
 		},
 		{
+			MethodName: "Apply",
+			Handler:    _Kv_Apply_Handler,
+		},
+		{
 			MethodName: "Preview",
 			Handler:    _Kv_Preview_Handler,
 		},
@@ -501,6 +647,10 @@ var Kv_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListKeys",
 			Handler:    _Kv_ListKeys_Handler,
+		},
+		{
+			MethodName: "Scan",
+			Handler:    _Kv_Scan_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
@@ -513,6 +663,12 @@ var Kv_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "BatchPut",
 			Handler:       _Kv_BatchPut_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "BatchApply",
+			Handler:       _Kv_BatchApply_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

@@ -11,6 +11,7 @@ import (
 	"log"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -54,7 +55,15 @@ type request struct {
 	TTLMs                                                     *time.Duration `json:"ttl_ms"`
 	CAFile                                                    string         `json:"ca_file"`
 	ContentType                                               string         `json:"content_type"`
-	IfAbsent                                                  bool           `json:"if_absent"`
+	Type, Method, Operation, Condition                        string
+	Start, End                                                latin1
+	Arguments                                                 []any
+	Exact, Raw, Reverse                                       bool
+	Limit                                                     uint32
+	KeysOnly                                                  bool   `json:"keys_only"`
+	RequestID                                                 latin1 `json:"request_id"`
+	Separator                                                 string `json:"collection_separator"`
+	RequireFirstPrimary                                       bool   `json:"require_first_primary"`
 }
 
 type reply map[string]any
@@ -102,7 +111,10 @@ func serve(r request) reply {
 	client := stored.(*rejoin.Client)
 	switch {
 	case r.Op == "create_bucket":
-		properties := &rejoinpb.Properties{N: r.N}
+		properties := &rejoinpb.Properties{N: r.N, Type: r.Type, CollectionSeparator: r.Separator}
+		if r.Exact {
+			properties.Exact = &r.Exact
+		}
 		if r.Resolver != "" {
 			properties.Resolver = &rejoinpb.Binding{Plugin: r.Resolver}
 		}
@@ -114,6 +126,9 @@ func serve(r request) reply {
 		}
 		plugin, err := client.PushPlugin(ctx, wasm)
 		return outcome(reply{"digest": plugin.GetDigest(), "name": plugin.GetName()}, err)
+	case r.Op == "typed":
+		view, err := serveTyped(client, r)
+		return outcome(reply{"view": view}, err)
 	case r.Session != "":
 		session, _ := sessions.LoadOrStore([2]string{r.Client, r.Session}, client.Session())
 		return serveInBucket(session.(*rejoin.Session).Bucket(r.Bucket), r)
@@ -140,7 +155,30 @@ func serveInBucket(bucket *rejoin.Bucket, r request) reply {
 	results := []reply{}
 	switch r.Op {
 	case "get":
-		return ofRead(bucket.Get(ctx, string(r.Key), optional(r.R, rejoin.WithR)...))
+		return ofRead(bucket.Get(ctx, string(r.Key), getOptions(r)...))
+	case "apply":
+		applied, err := bucket.Apply(ctx, string(r.Key), []byte(r.Operation), writeOptions(r)...)
+		return outcome(reply{"view": latin1(applied.View), "replayed": applied.IsReplayed}, err)
+	case "count":
+		written, err := bucket.Update(ctx, string(r.Key), plusOne, nil)
+		return outcome(reply{"unconditional": written.IsUnconditional}, err)
+	case "scan":
+		within := rejoin.Range{
+			Prefix: string(r.Prefix), Start: string(r.Start), End: string(r.End),
+			Reverse: r.Reverse, Limit: r.Limit, KeysOnly: r.KeysOnly,
+		}
+		if r.PageSize != nil {
+			within.PageSize = *r.PageSize
+		}
+		for entry, err := range bucket.Scan(ctx, within, getOptions(r)...) {
+			if err != nil {
+				return outcome(nil, err)
+			}
+			item := ofRead(entry.Read, nil)
+			item["key"] = latin1(entry.Key)
+			results = append(results, item)
+		}
+		return reply{"items": results}
 	case "put":
 		return ofWritten(bucket.Put(ctx, string(r.Key), []byte(r.Value), writeOptions(r)...))
 	case "delete":
@@ -176,7 +214,7 @@ func serveInBucket(bucket *rejoin.Bucket, r request) reply {
 		}
 		return reply{"results": results}
 	case "watch":
-		watch, err := bucket.Watch(ctx)
+		watch, err := bucket.WatchPrefix(ctx, string(r.Prefix))
 		watches.Store(r.Watch, watch)
 		return outcome(reply{}, err)
 	}
@@ -190,6 +228,14 @@ func optional[T, Option any](value *T, option func(T) Option) []Option {
 	return []Option{option(*value)}
 }
 
+func getOptions(r request) []rejoin.GetOption {
+	options := optional(r.R, rejoin.WithR)
+	if r.Raw {
+		options = append(options, rejoin.WithRaw())
+	}
+	return options
+}
+
 func writeOptions(r request) []rejoin.WriteOption {
 	options := append(optional(r.W, rejoin.WithW), rejoin.WithContentType(r.ContentType), rejoin.WithMetadata(r.Metadata))
 	if r.Context != nil {
@@ -198,10 +244,22 @@ func writeOptions(r request) []rejoin.WriteOption {
 	if r.TTLMs != nil {
 		options = append(options, rejoin.WithTTL(*r.TTLMs*time.Millisecond))
 	}
-	if r.IfAbsent {
-		options = append(options, rejoin.WithCondition(rejoinpb.Condition_CONDITION_IF_ABSENT))
+	if r.Condition != "" {
+		name := "CONDITION_" + strings.ToUpper(strings.ReplaceAll(r.Condition, "-", "_"))
+		options = append(options, rejoin.WithCondition(rejoinpb.Condition(rejoinpb.Condition_value[name])))
+	}
+	if r.RequestID != "" {
+		options = append(options, rejoin.WithRequestID([]byte(r.RequestID)))
+	}
+	if r.RequireFirstPrimary {
+		options = append(options, rejoin.WithFirstPrimary())
 	}
 	return options
+}
+
+func plusOne(value []byte) ([]byte, error) {
+	count, _ := strconv.Atoi(string(value))
+	return []byte(strconv.Itoa(count + 1)), nil
 }
 
 func union(sets [][]byte) ([]byte, error) {
@@ -233,5 +291,14 @@ func outcome(answer reply, err error) reply {
 	if err == nil {
 		return answer
 	}
-	return reply{"error": classes[errors.Unwrap(err)], "reason": rejoin.Reason(err), "message": err.Error()}
+	answer = reply{"error": "other", "reason": rejoin.Reason(err), "message": err.Error()}
+	var failed *rejoin.Error
+	if errors.As(err, &failed) {
+		answer["error"] = classes[failed.Class]
+	}
+	var unknown *rejoin.UnknownApplyError
+	if errors.As(err, &unknown) {
+		answer["request_id"] = latin1(unknown.RequestID)
+	}
+	return answer
 }

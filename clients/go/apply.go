@@ -1,0 +1,109 @@
+// Operations on the keys of a bucket that has a type.
+//
+// Invariant: an operation whose outcome is unknown is sent again only in an exact bucket. Elsewhere the next
+// coordinator may not have its receipt, and would apply it a second time.
+
+package rejoin
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"time"
+
+	"rejoin/rejoinpb"
+)
+
+// Applied is the answer to an operation.
+type Applied struct {
+	// View includes the operation, and perhaps later ones. It is nil if the caller may not read.
+	View []byte
+	// Context is for a delete of what the view shows.
+	Context CausalContext
+	// IsReplayed says that the request id was known, so that nothing new was written.
+	IsReplayed bool
+}
+
+// UnknownApplyError is an operation whose outcome is unknown. It wraps an [Error] of the class [ErrUnknownOutcome].
+type UnknownApplyError struct {
+	// RequestID is for [WithRequestID]. Another attempt with it counts once in an exact bucket, and elsewhere only if
+	// the coordinator still has the receipt of the first.
+	RequestID []byte
+	cause     error
+}
+
+func (e *UnknownApplyError) Error() string {
+	return e.cause.Error()
+}
+
+// Unwrap returns the [Error].
+func (e *UnknownApplyError) Unwrap() error {
+	return e.cause
+}
+
+// Apply applies an operation in the format of the bucket's type, such as {"increment": 1}. It needs no context, and is
+// never counted twice. Without [WithTTL] the key keeps its expiry.
+func (b *Bucket) Apply(ctx context.Context, key string, operation []byte, options ...WriteOption) (Applied, error) {
+	request, err := b.applyRequest(key, operation, options)
+	if err != nil {
+		return Applied{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, b.cluster.config.Timeout)
+	defer cancel()
+	isExact := b.description(ctx).isExact
+	var reply *rejoinpb.ApplyResponse
+	send := func(ctx context.Context, n *node) (err error) {
+		// Where a retry is safe, a node that hangs must leave time for it.
+		if deadline, _ := ctx.Deadline(); isExact {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+			defer cancel()
+		}
+		reply, err = n.kv.Apply(ctx, request)
+		return err
+	}
+	var unknown error
+	for attempt := range attemptsMax {
+		err := b.doNear(ctx, writes, key, send)
+		if err == nil {
+			b.onReply(key, reply)
+			return Applied{View: reply.GetView().GetValue(), Context: reply.Context, IsReplayed: reply.Replayed}, nil
+		}
+		if !errors.Is(err, ErrUnknownOutcome) {
+			if unknown == nil {
+				return Applied{}, err
+			}
+			break // That this attempt stored nothing says nothing of an earlier one.
+		}
+		unknown = err
+		// A remembered description may be that of an earlier bucket of this name.
+		if !b.describe(ctx).isExact {
+			break
+		}
+		sleep(ctx, doubled(backoffFirst, attempt, backoffMax))
+	}
+	return Applied{}, &UnknownApplyError{request.RequestId, unknown}
+}
+
+func (b *Bucket) applyRequest(key string, operation []byte, options []WriteOption) (*rejoinpb.ApplyRequest, error) {
+	put := &rejoinpb.PutRequest{}
+	for _, option := range options {
+		option(put)
+	}
+	if put.Context != nil || put.ContentType != "" || put.Metadata != nil || put.Condition != 0 {
+		return nil, &Error{Class: ErrRefused, Message: "an operation has no context, content type, metadata or condition"}
+	}
+	if int64(put.GetTtlMs()) < 0 {
+		return nil, errNegativeTTL()
+	}
+	if len(put.RequestId) == 0 {
+		put.RequestId = make([]byte, 16)
+		if _, err := rand.Read(put.RequestId); err != nil {
+			return nil, unavailable("", "no request id could be drawn: %v", err)
+		}
+	}
+	return &rejoinpb.ApplyRequest{
+		Bucket: b.name, Key: []byte(key), Operation: operation, RequestId: put.RequestId,
+		W: put.W, Pw: put.Pw, Dw: put.Dw, Ack: put.Ack, TtlMs: put.TtlMs, RequireFirstPrimary: put.RequireFirstPrimary,
+	}, nil
+}

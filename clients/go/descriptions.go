@@ -1,0 +1,109 @@
+// What a client remembers of each bucket's description: how its keys are placed, and whether it has a type.
+//
+// These properties are fixed when a bucket is created, but a bucket can be removed and created again.
+//
+// Invariant: a missing or stale description never fails a request. It is only sent to a node that has to forward it.
+
+package rejoin
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"time"
+
+	"rejoin/rejoinpb"
+)
+
+const (
+	descriptionsMax = 256
+	// How long requests may be misrouted after a bucket was created again with another separator.
+	descriptionLifetime = time.Minute
+)
+
+// The zero description stands for a bucket that could not be described.
+type description struct {
+	separator        string
+	isTyped, isExact bool
+	until            time.Time
+}
+
+// placedAs returns the part of a key by which the ring places it.
+func (d description) placedAs(key string) string {
+	if d.separator != "" {
+		key, _, _ = strings.Cut(key, d.separator)
+	}
+	return key
+}
+
+type descriptions struct {
+	mutex sync.Mutex // Guards the field below.
+	known map[string]description
+}
+
+func (d *descriptions) recall(bucket string) description {
+	d.mutex.Lock()
+	defer d.mutex.Unlock()
+	return d.known[bucket]
+}
+
+func (d *descriptions) remember(bucket string, found description) {
+	d.mutex.Lock()
+	defer d.mutex.Unlock()
+	if d.known == nil || len(d.known) >= descriptionsMax {
+		d.known = map[string]description{}
+	}
+	d.known[bucket] = found
+}
+
+// onView records that a get returned a view. A description without a type is then one of an earlier bucket.
+func (d *descriptions) onView(bucket string) {
+	if found := d.recall(bucket); !found.isTyped {
+		d.remember(bucket, description{})
+	}
+}
+
+// description returns the remembered description, or else a new one.
+func (b *Bucket) description(ctx context.Context) description {
+	if found := b.cluster.descriptions.recall(b.name); time.Now().Before(found.until) {
+		return found
+	}
+	return b.describe(ctx)
+}
+
+// describe asks a node, and leaves most of the time to the request that waits for it.
+func (b *Bucket) describe(ctx context.Context) description {
+	left := b.cluster.config.Timeout
+	if deadline, ok := ctx.Deadline(); ok {
+		left = min(left, time.Until(deadline))
+	}
+	var properties *rejoinpb.Properties
+	err := b.cluster.do(ctx, call{effect: reads, timeout: left / 4}, func(ctx context.Context, n *node) error {
+		reply, err := n.buckets.Describe(ctx, &rejoinpb.DescribeBucketRequest{Bucket: b.name})
+		properties = reply.GetBucket().GetProperties()
+		return err
+	})
+	// Another refusal is remembered, so that a caller who may not describe does not ask again with every request.
+	if errors.Is(err, ErrUnavailable) || Reason(err) == "NO_SUCH_BUCKET" {
+		return description{}
+	}
+	found := description{
+		separator: properties.GetCollectionSeparator(),
+		isTyped:   properties.GetType() != "",
+		isExact:   properties.GetExact(),
+		until:     time.Now().Add(descriptionLifetime),
+	}
+	b.cluster.descriptions.remember(b.name, found)
+	return found
+}
+
+// isTyped asks again before it says yes: the remembered description may be that of an earlier bucket of this name.
+func (b *Bucket) isTyped(ctx context.Context) bool {
+	return b.description(ctx).isTyped && b.describe(ctx).isTyped
+}
+
+func (b *Bucket) typedRefusal() *Error {
+	message := "the bucket " + b.name + " has a type, and a view cannot be put back; change its keys with Apply"
+	return &Error{ErrRefused, "BUCKET_IS_TYPED", message}
+}

@@ -1,0 +1,71 @@
+// The keys of a bucket in byte order, with their values, fetched a page at a time.
+
+package rejoin
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"math"
+
+	"rejoin/rejoinpb"
+)
+
+// The nodes' default.
+const scanPageSize = 100
+
+// Range says what a scan returns. The zero Range is the whole bucket.
+type Range struct {
+	Prefix string
+	// Start is the lower bound, inclusive, and End the upper one, exclusive, in either direction.
+	Start, End string
+	// Reverse goes from the greatest key to the least.
+	Reverse bool
+	// Limit is the most entries of the whole scan, unless it is 0.
+	Limit uint32
+	// PageSize is the most entries that one request fetches, up to 1,000; 100 by default.
+	PageSize uint32
+	// KeysOnly leaves out values and contexts.
+	KeysOnly bool
+}
+
+// Entry is one item of a scan: a key, and what a get would return. A session does not remember its context.
+type Entry struct {
+	Key string
+	Read
+}
+
+// Scan yields the keys of a range in byte order, and ends after an error. It is not a snapshot. A scan inside one
+// collection reads only its replicas. The client's timeout applies to each page.
+func (b *Bucket) Scan(ctx context.Context, within Range, options ...GetOption) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		get := b.getRequest("", options)
+		request := &rejoinpb.ScanRequest{
+			Bucket: b.name, Prefix: []byte(within.Prefix), Start: []byte(within.Start), End: []byte(within.End),
+			Descending: within.Reverse, KeysOnly: within.KeysOnly, Raw: get.Raw, R: get.R, Pr: get.Pr,
+		}
+		left := cmp.Or(uint64(within.Limit), math.MaxUint64)
+		for {
+			pageSize := uint32(min(uint64(cmp.Or(within.PageSize, scanPageSize)), left))
+			request.PageSize = &pageSize
+			var page *rejoinpb.ScanResponse
+			err := b.doNear(ctx, reads, cmp.Or(within.Prefix, within.Start), func(ctx context.Context, n *node) (err error) {
+				page, err = n.kv.Scan(ctx, request)
+				return err
+			})
+			if err != nil {
+				yield(Entry{}, err)
+				return
+			}
+			b.cluster.onRingHash(page.RingHash)
+			for _, item := range page.Items {
+				if left--; !yield(Entry{string(item.Key), readOf(item)}, nil) || left == 0 {
+					return
+				}
+			}
+			if request.PageToken = page.NextPageToken; len(request.PageToken) == 0 {
+				return
+			}
+		}
+	}
+}

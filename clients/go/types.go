@@ -1,0 +1,173 @@
+// Handles to buckets of the shipped data types: they write each type's operations, and read its view.
+//
+// Invariant: a handle never computes a state. An operation that was applied never fails because of its view.
+
+package rejoin
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+)
+
+// Handle is a bucket whose operations are JSON, and whose view is the JSON of a V. A number in an any is a
+// [json.Number]. A change returns the view that includes it, or the zero V if the caller may write but not read.
+type Handle[V any] struct {
+	// Bucket is for deletes, scans and raw gets.
+	Bucket *Bucket
+}
+
+// Get returns the view of a key; that of a missing key is the zero V. It is refused with NO_VIEW if the key has no
+// such view.
+func (h Handle[V]) Get(ctx context.Context, key string, options ...GetOption) (V, error) {
+	var none V
+	reply, err := h.Bucket.get(ctx, key, options)
+	if err != nil || len(reply.Values) == 0 {
+		return none, err
+	}
+	cause := "it has no type, or its plugin is not running"
+	if reply.IsView {
+		if view, ok := decodeView[V](reply.Values[0].Value); ok {
+			return view, nil
+		}
+		cause = "it has another type"
+	}
+	message := fmt.Sprintf("the bucket %s did not return the expected view: %s", h.Bucket.name, cause)
+	return none, &Error{ErrRefused, "NO_VIEW", message}
+}
+
+// Apply applies any operation of the type, such as several changes of a map at once.
+func (h Handle[V]) Apply(ctx context.Context, key string, operation any, options ...WriteOption) (V, error) {
+	encoded, err := json.Marshal(operation)
+	if err != nil {
+		var none V
+		return none, &Error{Class: ErrRefused, Message: "the operation has no form in JSON: " + err.Error()}
+	}
+	applied, err := h.Bucket.Apply(ctx, key, encoded, options...)
+	view, _ := decodeView[V](applied.View)
+	return view, err
+}
+
+func decodeView[V any](data []byte) (V, bool) {
+	var view, none V
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.UseNumber()
+	if decoder.Decode(&view) != nil {
+		return none, false
+	}
+	return view, true
+}
+
+type object = map[string]any
+
+// Counter is a bucket of the type counter.
+type Counter struct{ Handle[int64] }
+
+// Counter returns a handle to a bucket of the type counter.
+func (c *Client) Counter(bucket string) Counter {
+	return Counter{Handle[int64]{c.Bucket(bucket)}}
+}
+
+// Increment adds an amount, which may be negative.
+func (c Counter) Increment(ctx context.Context, key string, by int64, options ...WriteOption) (int64, error) {
+	return c.Apply(ctx, key, object{"increment": by}, options...)
+}
+
+// Set is a bucket of the type set. Its view has the members in order.
+type Set struct{ Handle[[]any] }
+
+// Set returns a handle to a bucket of the type set.
+func (c *Client) Set(bucket string) Set {
+	return Set{Handle[[]any]{c.Bucket(bucket)}}
+}
+
+// Add adds a member.
+func (s Set) Add(ctx context.Context, key string, member any, options ...WriteOption) ([]any, error) {
+	return s.Apply(ctx, key, object{"add": []any{member}}, options...)
+}
+
+// Remove removes a member. A concurrent add wins.
+func (s Set) Remove(ctx context.Context, key string, member any, options ...WriteOption) ([]any, error) {
+	return s.Apply(ctx, key, object{"remove": []any{member}}, options...)
+}
+
+// Map is a bucket of the type map.
+type Map struct{ Handle[map[string]any] }
+
+// Map returns a handle to a bucket of the type map.
+func (c *Client) Map(bucket string) Map {
+	return Map{Handle[map[string]any]{c.Bucket(bucket)}}
+}
+
+// Set sets a field.
+func (m Map) Set(ctx context.Context, key, field string, value any, options ...WriteOption) (map[string]any, error) {
+	return m.Apply(ctx, key, object{"set": object{field: value}}, options...)
+}
+
+// Remove removes a field.
+func (m Map) Remove(ctx context.Context, key, field string, options ...WriteOption) (map[string]any, error) {
+	return m.Apply(ctx, key, object{"remove": []string{field}}, options...)
+}
+
+// Increment adds an amount to the counter in a field.
+func (m Map) Increment(ctx context.Context, key, field string, by int64, options ...WriteOption) (map[string]any, error) {
+	return m.Apply(ctx, key, object{"increment": object{field: by}}, options...)
+}
+
+// Add adds a member to the set in a field.
+func (m Map) Add(ctx context.Context, key, field string, member any, options ...WriteOption) (map[string]any, error) {
+	return m.Apply(ctx, key, object{"add": object{field: []any{member}}}, options...)
+}
+
+// Discard removes a member from the set in a field.
+func (m Map) Discard(ctx context.Context, key, field string, member any, options ...WriteOption) (map[string]any, error) {
+	return m.Apply(ctx, key, object{"discard": object{field: []any{member}}}, options...)
+}
+
+// CartItems is the view of a cart.
+type CartItems struct {
+	// Items has the quantities by item.
+	Items map[string]uint64 `json:"items"`
+}
+
+// Cart is a bucket of the type cart.
+type Cart struct{ Handle[CartItems] }
+
+// Cart returns a handle to a bucket of the type cart.
+func (c *Client) Cart(bucket string) Cart {
+	return Cart{Handle[CartItems]{c.Bucket(bucket)}}
+}
+
+// Add adds to the quantity of an item.
+func (c Cart) Add(ctx context.Context, key, item string, quantity uint64, options ...WriteOption) (CartItems, error) {
+	return c.Apply(ctx, key, object{"add": object{item: quantity}}, options...)
+}
+
+// Set sets the quantity of an item.
+func (c Cart) Set(ctx context.Context, key, item string, quantity uint64, options ...WriteOption) (CartItems, error) {
+	return c.Apply(ctx, key, object{"set": object{item: quantity}}, options...)
+}
+
+// Remove removes an item.
+func (c Cart) Remove(ctx context.Context, key, item string, options ...WriteOption) (CartItems, error) {
+	return c.Apply(ctx, key, object{"remove": []string{item}}, options...)
+}
+
+// Extreme is a bucket of the type max or min.
+type Extreme struct{ Handle[any] }
+
+// Max returns a handle to a bucket of the type max.
+func (c *Client) Max(bucket string) Extreme {
+	return Extreme{Handle[any]{c.Bucket(bucket)}}
+}
+
+// Min returns a handle to a bucket of the type min.
+func (c *Client) Min(bucket string) Extreme {
+	return Extreme{Handle[any]{c.Bucket(bucket)}}
+}
+
+// Offer offers a number or a string. The key keeps the greatest one, or in a min bucket the least.
+func (e Extreme) Offer(ctx context.Context, key string, value any, options ...WriteOption) (any, error) {
+	return e.Apply(ctx, key, object{"offer": value}, options...)
+}

@@ -1,0 +1,116 @@
+// Read-modify-write: a get, the caller's function, and a put on the condition that nothing came between.
+//
+// Invariant: contention alone fails an update only if its caller has asked for that.
+
+package rejoin
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"rejoin/rejoinpb"
+)
+
+const (
+	// Conditional puts before the condition may be dropped, so that a slow machine is not taken for endless contention.
+	updateConditionalPutsMin = 32
+	// The longest pause after the first conflict. It doubles up to a short maximum, because a writer that rarely tries
+	// is starved by those that have just succeeded and do not pause.
+	updatePauseFirst = 4 * time.Millisecond
+	updatePauseMax   = 100 * time.Millisecond
+)
+
+// UpdateOptions are the options of [Bucket.UpdateWith].
+type UpdateOptions struct {
+	// Timeout is how long conflicts are retried; by default the client's.
+	Timeout time.Duration
+	// Strict refuses the update with CONDITION_FAILED after that, instead of putting without a condition.
+	Strict bool
+	// RequireFirstPrimary is as [WithFirstPrimary].
+	RequireFirstPrimary bool
+}
+
+// A ChangeFunc returns the new value of a key. value is nil if the key has none. A result of nil is refused: an empty
+// value is []byte{}.
+type ChangeFunc func(value []byte) ([]byte, error)
+
+// A MergeFunc turns siblings into one value. A result of nil is refused.
+type MergeFunc func(siblings [][]byte) ([]byte, error)
+
+// Update gets the key, and puts what change makes of its value.
+//
+// Siblings go through merge first. If merge is nil they are an [ErrSiblings]; a bucket with a resolver needs none. If
+// another write comes between, the update starts again, so both functions may be called several times. Their errors
+// end the update and are returned. The new value keeps the content type and metadata of the first value read, and
+// expires when the last of the values read would have.
+//
+// After the client's timeout and at least 32 conflicts, it puts without a condition and sets IsUnconditional in its
+// result. A bucket that has a type is refused with BUCKET_IS_TYPED: use [Bucket.Apply].
+func (b *Bucket) Update(ctx context.Context, key string, change ChangeFunc, merge MergeFunc) (Written, error) {
+	return b.UpdateWith(ctx, key, change, merge, UpdateOptions{})
+}
+
+// UpdateWith is [Bucket.Update] with options.
+func (b *Bucket) UpdateWith(ctx context.Context, key string, change ChangeFunc, merge MergeFunc, options UpdateOptions) (Written, error) {
+	if change == nil {
+		return Written{}, &Error{Class: ErrRefused, Message: "an update needs a change function"}
+	}
+	timeout := cmp.Or(options.Timeout, b.cluster.config.Timeout)
+	if end, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(end)/4*3) // The last round must end before ctx does.
+	}
+	deadline := time.Now().Add(timeout)
+	for conflicts := 0; ; conflicts++ {
+		isLast := !options.Strict && conflicts >= updateConditionalPutsMin && time.Now().After(deadline)
+		reply, err := b.get(ctx, key, nil)
+		if err != nil {
+			return Written{}, err
+		}
+		if reply.IsView || b.isTyped(ctx) {
+			return Written{}, b.typedRefusal()
+		}
+		read := readOf(reply)
+		value, err := changed(read, change, merge)
+		if err != nil {
+			return Written{}, err
+		}
+		put := []WriteOption{WithCausalContext(read.Context), withAttributesOf(reply.Values)}
+		if options.RequireFirstPrimary {
+			put = append(put, WithFirstPrimary())
+		}
+		if !isLast {
+			put = append(put, WithCondition(rejoinpb.Condition_CONDITION_IF_CONTEXT))
+		}
+		written, err := b.Put(ctx, key, value, put...)
+		if isLast || Reason(err) != "CONDITION_FAILED" || options.Strict && time.Now().After(deadline) {
+			written.IsUnconditional = isLast && err == nil
+			return written, err
+		}
+		sleep(ctx, min(rand.N(min(updatePauseFirst<<min(conflicts, 16), updatePauseMax)), time.Until(deadline)))
+	}
+}
+
+func changed(read Read, change ChangeFunc, merge MergeFunc) ([]byte, error) {
+	value, err := read.Value()
+	if len(read.Values) > 1 && merge != nil {
+		var siblings [][]byte
+		for _, sibling := range read.Values {
+			siblings = append(siblings, sibling.Data)
+		}
+		value, err = notNil(merge(siblings))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return notNil(change(value))
+}
+
+// notNil refuses nil, which means "no value" to the functions of an update and would be stored as an empty one.
+func notNil(value []byte, err error) ([]byte, error) {
+	if value == nil && err == nil {
+		return nil, &Error{Class: ErrRefused, Message: "a function of the update returned nil; return []byte{} for an empty value"}
+	}
+	return value, err
+}
