@@ -3,6 +3,7 @@
 export type { BatchResult } from "./batch.js";
 export type { Attributes, Bucket, KeysOptions, PutItem, ReadQuorum, WriteQuorum } from "./bucket.js";
 export type { DeleteOptions, GetOptions, PutOptions, UpdateOptions } from "./bucket.js";
+export type { ApplyOptions, RawOption, ScanOptions, WriteOptions } from "./bucket.js";
 export type { Token } from "./channel.js";
 export type { Binding, BucketOptions, Client, Session } from "./client.js";
 export { bytes, type Codec, json, text } from "./codec.js";
@@ -10,5 +11,6 @@ export { type Outcome, RefusedError, RejoinError, UnavailableError, UnknownOutco
 export type { ClusterOptions, RequestOptions } from "./nodes.js";
 export type { Plugin, ResolverModule } from "./plugins.js";
 export type { Effect } from "./retry.js";
-export type { Context, Key, Read, Stored, Version, Written } from "./values.js";
+export type { CartHandle, CounterHandle, ExtremeHandle, Handle, Json, MapHandle, SetHandle } from "./types.js";
+export type { Applied, Context, Entry, Key, Read, Stored, Version, Written } from "./values.js";
 export type { Watch, WatchEvent } from "./watch.js";

@@ -4,18 +4,23 @@
 
 import { create } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
+import { randomRequestId, sendOperation } from "./apply.js";
 import { type BatchResult, runBatch } from "./batch.js";
 import type { Attempt, Channel } from "./channel.js";
 import type { Codec } from "./codec.js";
+import { Descriptions } from "./descriptions.js";
 import { RefusedError } from "./errors.js";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
-import type { Nodes, RequestOptions } from "./nodes.js";
+import { type Deadline, type Nodes, type RequestOptions, sleep } from "./nodes.js";
 import { downloadResolver, type ResolverModule } from "./plugins.js";
+import type { Effect } from "./retry.js";
 import type { SessionContexts } from "./session.js";
-import type { Context, Key, Read, Stored, Written } from "./values.js";
+import type { Applied, Context, Entry, Key, Read, Stored, Written } from "./values.js";
 import {
+  appliedOf,
   encodeContext,
   encodeKey,
+  encodeOperation,
   encodeTtl,
   expiryOf,
   readOf,
@@ -26,11 +31,23 @@ import {
 } from "./values.js";
 import { Watch } from "./watch.js";
 
-/** The puts of one update. The last has no condition, so an update ends under any contention. */
-const UPDATE_ROUNDS_MAX = 8;
+/** Conditional puts before an update may drop its condition, so that a slow machine is not taken for endless contention. */
+const UPDATE_CONDITIONAL_PUTS_MIN = 32;
+/**
+ * The longest pause after an update's first conflict. It doubles up to a short maximum, because a writer that rarely
+ * tries is starved by those that have just succeeded and do not pause.
+ */
+const UPDATE_PAUSE_MS = 4;
+const UPDATE_PAUSE_MS_MAX = 100;
+/** The nodes' default. */
+const SCAN_PAGE_SIZE = 100;
 
 export const ACKS = { buffered: kv.Ack.BUFFERED, durable: kv.Ack.DURABLE };
-const CONDITIONS = { absent: kv.Condition.IF_ABSENT, unchanged: kv.Condition.IF_CONTEXT };
+const CONDITIONS = {
+  absent: kv.Condition.IF_ABSENT,
+  present: kv.Condition.IF_PRESENT,
+  unchanged: kv.Condition.IF_CONTEXT,
+};
 
 /** Overrides the bucket's settings for one read. */
 export interface ReadQuorum {
@@ -63,20 +80,39 @@ export interface Attributes {
 
 export interface GetOptions extends ReadQuorum, RequestOptions {}
 
-export interface DeleteOptions extends WriteQuorum, RequestOptions {
-  /** From the previous get or put of the key. Default: the session's latest, or none. */
-  context?: Context;
+export interface RawOption {
+  /** In a bucket that has a type: the stored state instead of its view. */
+  raw?: boolean;
 }
 
-export interface PutOptions extends DeleteOptions, Attributes {
+export interface WriteOptions extends WriteQuorum, RequestOptions {
+  /** Fail with `FIRST_PRIMARY_UNREACHABLE`, and store nothing, unless the key's first primary coordinates the write. */
+  requireFirstPrimary?: boolean;
+}
+
+export interface DeleteOptions extends WriteOptions {
+  /** From the previous get or put of the key. Default: the session's latest, or none. */
+  context?: Context;
   /**
-   * Fail with `CONDITION_FAILED` if the key has a value (`absent`), or a version that the context does not cover
-   * (`unchanged`). Not a compare-and-swap: two concurrent puts may both pass, and are then siblings.
+   * Fail with `CONDITION_FAILED` unless the key has a value (`present`), has none (`absent`, for puts), or has no version
+   * that the context does not cover (`unchanged`). Of concurrent conditional writes one wins while the key's primaries
+   * are up; during a failure several may, as siblings.
    */
   onlyIf?: keyof typeof CONDITIONS;
 }
 
-export interface UpdateOptions<T> extends ReadQuorum, WriteQuorum, Attributes, RequestOptions {
+export interface PutOptions extends DeleteOptions, Attributes {}
+
+export interface ApplyOptions extends WriteOptions {
+  /** Up to 128 bytes in place of a random id. A node that remembers it does not apply the operation again. */
+  requestId?: Key;
+  /** A new time to live; 0 is for ever. Default: the key keeps its expiry. */
+  ttlMs?: number;
+}
+
+export interface UpdateOptions<T> extends ReadQuorum, WriteOptions, Attributes {
+  /** Fail with `CONDITION_FAILED` when the time is up, instead of putting without a condition. */
+  strict?: boolean;
   /** Makes one value of two or more. Without it, siblings fail the update with the reason `SIBLINGS`. */
   merge?: (siblings: T[]) => T | Promise<T>;
 }
@@ -93,52 +129,124 @@ export interface KeysOptions extends RequestOptions {
   pageSize?: number;
 }
 
+export interface ScanOptions extends KeysOptions, ReadQuorum, RawOption {
+  /** The lower bound, inclusive, in either direction. */
+  start?: Key;
+  /** The upper bound, exclusive, in either direction. */
+  end?: Key;
+  /** From the greatest key to the least. */
+  reverse?: boolean;
+  /** The most entries of the whole scan. */
+  limit?: number;
+  /** Leaves out values and contexts. */
+  keysOnly?: boolean;
+}
+
+interface BucketParts<T> {
+  nodes: Nodes;
+  codec: Codec<T>;
+  descriptions?: Descriptions;
+  session?: SessionContexts;
+}
+
 /** A handle to a bucket. Making one sends nothing. */
 export class Bucket<T> {
   readonly #nodes: Nodes;
+  readonly #descriptions: Descriptions;
   readonly #codec: Codec<T>;
   readonly #session: SessionContexts | undefined;
 
   /** @internal */
   constructor(
     readonly name: string,
-    { nodes, codec, session }: { nodes: Nodes; codec: Codec<T>; session?: SessionContexts },
+    { nodes, codec, descriptions = new Descriptions(nodes), session }: BucketParts<T>,
   ) {
     this.#nodes = nodes;
+    this.#descriptions = descriptions;
     this.#codec = codec;
     this.#session = session;
   }
 
   /** Reads a key: nothing, one value or siblings, with the context for the write that follows. */
-  async get(key: Key, options: GetOptions = {}): Promise<Read<T>> {
-    const request = this.#getRequest(key, options);
-    const plan = { ...options, effect: "idempotent", key: request.key } as const;
-    const response = await this.#nodes.call(plan, (channel, attempt) => kvOf(channel).get(request, attempt));
-    return this.#remember(request.key, readOf(response, this.#codec));
+  async get(key: Key, options: GetOptions & RawOption = {}): Promise<Read<T>> {
+    return this.#remember(encodeKey(key), readOf(await this.#get(key, options), this.#codec));
   }
 
-  /** Stores a value. It replaces the versions that the context covers, and is a sibling of all others. */
+  /** @internal The view of a key, if it has a value. */
+  async view(key: Key, options: GetOptions): Promise<T | undefined> {
+    const { values, isView } = await this.#get(key, options);
+    if (!values[0]) return undefined;
+    if (isView) return this.#codec.decode(values[0].value);
+    const message = `the bucket ${this.name} returned no view: it has no type, or its plugin is not running`;
+    throw new RefusedError({ reason: "NO_VIEW", message });
+  }
+
+  async #get(key: Key, options: GetOptions & RawOption): Promise<kv.GetResponse> {
+    const request = { ...this.#getRequest(key, options), raw: options.raw ?? false };
+    const response = await this.#call("idempotent", request.key, this.#nodes.deadline(options), (channel, attempt) =>
+      kvOf(channel).get(request, attempt),
+    );
+    if (response.isView) this.#descriptions.onView(this.name);
+    return response;
+  }
+
+  /**
+   * Stores a value. It replaces the versions that the context covers, and is a sibling of all others. In a session, a
+   * bucket that has a type is refused with `BUCKET_IS_TYPED`.
+   */
   async put(key: Key, value: T, options: PutOptions = {}): Promise<Stored<T>> {
-    return this.#put(this.#putRequest({ ...options, key, value }), options);
+    const request = this.#putRequest({ ...options, key, value });
+    const deadline = this.#nodes.deadline(options);
+    if (this.#session && (await this.#descriptions.isTyped(this.name, deadline))) throw this.#typedRefusal();
+    return this.#put(request, deadline);
   }
 
-  async #put(request: kv.PutRequest, options: RequestOptions): Promise<Stored<T>> {
-    const plan = { ...options, effect: "write", key: request.key } as const;
-    const response = await this.#nodes.call(plan, (channel, attempt) => kvOf(channel).put(request, attempt));
+  async #put(request: kv.PutRequest, deadline: Deadline): Promise<Stored<T>> {
+    const response = await this.#call("write", request.key, deadline, (channel, attempt) =>
+      kvOf(channel).put(request, attempt),
+    );
     return this.#remember(request.key, storedOf(response, this.#codec));
   }
 
   /** Deletes the versions that the context covers. Without a context: all that the coordinator holds, seen or not. */
   async delete(key: Key, options: DeleteOptions = {}): Promise<Written> {
     const request = this.#writeFields(key, options);
-    const plan = { ...options, effect: "write", key: request.key } as const;
-    const response = await this.#nodes.call(plan, (channel, attempt) => kvOf(channel).delete(request, attempt));
+    const response = await this.#call("write", request.key, this.#nodes.deadline(options), (channel, attempt) =>
+      kvOf(channel).delete(request, attempt),
+    );
     return this.#remember(request.key, writtenOf(response));
   }
 
   /**
+   * Applies an operation in the format of the bucket's type, such as `{ increment: 1 }`. An object becomes JSON; text
+   * and bytes go as they are. The codec decodes the view.
+   *
+   * It is never counted twice. After an unknown outcome it is sent again only if the bucket is `exact`; otherwise
+   * `UnknownOutcomeError` has its `requestId`.
+   */
+  async apply(key: Key, operation: object | string | Uint8Array, options: ApplyOptions = {}): Promise<Applied<T>> {
+    const { requestId, w, pw, dw, ack, ttlMs, requireFirstPrimary } = options;
+    const request = create(kv.ApplyRequestSchema, {
+      ...{ bucket: this.name, w, pw, dw, requireFirstPrimary },
+      key: encodeKey(key),
+      operation: encodeOperation(operation),
+      requestId: encodeKey(requestId?.length ? requestId : randomRequestId()),
+      ack: choice("ack", ACKS, ack),
+      ttlMs: encodeTtl(ttlMs),
+    });
+    const deadline = this.#nodes.deadline(options);
+    const response = await sendOperation(request, { nodes: this.#nodes, descriptions: this.#descriptions, deadline });
+    const applied = appliedOf(response, this.#codec);
+    return applied.context ? this.#remember(request.key, applied) : applied;
+  }
+
+  /**
    * Reads the key, merges its siblings, and stores what `change` makes of the value. Starts again if another write
-   * came between, so `change` may run several times. `timeoutMs` is for each get and put.
+   * came between, so `change` may run several times.
+   *
+   * Conflicts are retried for `timeoutMs`, which also bounds each get and put. After that, and after at least 32 of
+   * them, it puts without a condition and sets `isUnconditional`. A bucket that has a type is refused with
+   * `BUCKET_IS_TYPED`: use `apply`.
    *
    * Unless the options say otherwise, the new value keeps the content type and metadata of the first value read, and
    * expires when the last of the values read would have. If `change` or `merge` returns `undefined`, the update fails
@@ -150,12 +258,18 @@ export class Bucket<T> {
     key: Key,
     change: (current: T | undefined) => T | Promise<T>,
     options: UpdateOptions<T> = {},
-  ): Promise<Stored<T> & { value: T }> {
+  ): Promise<Stored<T> & { value: T; isUnconditional: boolean }> {
     if (typeof change !== "function") throw new TypeError("`change` must be a function");
-    for (let round = 1; ; round++) {
-      const read = await this.get(key, options);
+    const deadline = this.#nodes.deadline(options);
+    for (let conflicts = 0; ; conflicts++) {
+      const isUnconditional = !options.strict && conflicts >= UPDATE_CONDITIONAL_PUTS_MIN && deadline.hasPassed;
+      const response = await this.#get(key, options);
+      if (response.isView || (await this.#descriptions.isTyped(this.name, this.#nodes.deadline(options)))) {
+        throw this.#typedRefusal();
+      }
+      const read = this.#remember(encodeKey(key), readOf(response, this.#codec));
       const value = defined("change", await change(await currentOf(read, options)));
-      const onlyIf = round < UPDATE_ROUNDS_MAX ? "unchanged" : undefined;
+      const onlyIf = isUnconditional ? undefined : "unchanged";
       const versions = versionsOf(read);
       const { contentType = versions[0]?.contentType, metadata = versions[0]?.metadata } = options;
       const request = this.#putRequest({
@@ -169,11 +283,41 @@ export class Bucket<T> {
       });
       if (versions.length > 0 && options.ttlMs === undefined) Object.assign(request, expiryOf(versions));
       try {
-        const stored = await this.#put(request, options);
-        return { ...stored, value: stored.merged ? stored.merged.value : value };
+        const stored = await this.#put(request, this.#nodes.deadline(options));
+        return { ...stored, value: stored.merged ? stored.merged.value : value, isUnconditional };
       } catch (error) {
         if (!(error instanceof RefusedError && error.reason === "CONDITION_FAILED")) throw error;
+        if (options.strict && deadline.hasPassed) throw error;
       }
+      const pauseMs = Math.random() * Math.min(UPDATE_PAUSE_MS * 2 ** conflicts, UPDATE_PAUSE_MS_MAX);
+      await sleep(Math.min(pauseMs, deadline.left().timeoutMs), options.signal);
+    }
+  }
+
+  /**
+   * The keys in byte order, each with what a get would return. Not a snapshot. A scan inside one collection reads only
+   * its replicas. `timeoutMs` is for each page. A session does not remember the contexts.
+   */
+  async *scan(options: ScanOptions = {}): AsyncGenerator<Entry<T>, void> {
+    const { prefix = "", start = "", end = "", reverse, keysOnly, raw, r, pr, pageSize = SCAN_PAGE_SIZE } = options;
+    let left = options.limit ?? Infinity;
+    if (!(left >= 0) || Math.floor(left) !== left) throw new RangeError(`limit must be a whole number, not ${left}`);
+    const request = create(kv.ScanRequestSchema, {
+      ...{ bucket: this.name, descending: reverse, keysOnly, raw, r, pr },
+      prefix: encodeKey(prefix),
+      start: encodeKey(start),
+      end: encodeKey(end),
+    });
+    const near = request.prefix.length > 0 ? request.prefix : request.start;
+    while (left > 0) {
+      request.pageSize = Math.min(pageSize, left);
+      const page = await this.#call("idempotent", near, this.#nodes.deadline(options), (channel, attempt) =>
+        kvOf(channel).scan(request, attempt),
+      );
+      for (const item of page.items.slice(0, left)) yield { key: textOrBytes(item.key), ...readOf(item, this.#codec) };
+      if (page.nextPageToken.length === 0) return;
+      left -= page.items.length;
+      request.pageToken = page.nextPageToken;
     }
   }
 
@@ -208,6 +352,9 @@ export class Bucket<T> {
     options: WriteQuorum & RequestOptions = {},
   ): Promise<BatchResult<Stored<T>>[]> {
     const requests = Array.from(items, (item) => this.#putRequest({ ...options, ...item }));
+    if (this.#session && (await this.#descriptions.isTyped(this.name, this.#nodes.deadline(options)))) {
+      return requests.map(() => ({ ok: false, error: this.#typedRefusal() }));
+    }
     const plan = { ...options, effect: "write" } as const;
     const results = await runBatch(this.#nodes, plan, {
       requests,
@@ -218,14 +365,29 @@ export class Bucket<T> {
     );
   }
 
-  /** Follows the changes of the whole bucket. Every change after this resolves is reported, so read only then. */
-  watch({ signal }: { signal?: AbortSignal } = {}): Promise<Watch> {
-    return Watch.start(this.#nodes, this.name, signal);
+  /** Follows the changes of the keys with a prefix. Every change after this resolves is reported, so read only then. */
+  watch({ prefix = "", signal }: { prefix?: Key; signal?: AbortSignal } = {}): Promise<Watch> {
+    return Watch.start(this.#nodes, { bucket: this.name, prefix: encodeKey(prefix) }, signal);
   }
 
   /** Downloads the bucket's resolver, if it has one, and checks its digest. For programs that merge offline. */
   resolver(options: RequestOptions = {}): Promise<ResolverModule | undefined> {
     return downloadResolver(this.#nodes, this.name, options);
+  }
+
+  async #call<Response>(
+    effect: Effect,
+    key: Uint8Array,
+    deadline: Deadline,
+    send: (channel: Channel, attempt: Attempt) => Promise<Response>,
+  ): Promise<Response> {
+    const route = await this.#descriptions.route(this.name, key, deadline);
+    return this.#nodes.call({ ...deadline.left(), ...route, effect }, send);
+  }
+
+  #typedRefusal(): RefusedError {
+    const message = `the bucket ${this.name} has a type, and a view cannot be put back; change its keys with \`apply\``;
+    return new RefusedError({ reason: "BUCKET_IS_TYPED", message });
   }
 
   #getRequest(key: Key, { r, pr }: ReadQuorum): kv.GetRequest {
@@ -241,14 +403,18 @@ export class Bucket<T> {
       contentType: put.contentType ?? this.#codec.contentType,
       metadata: put.metadata,
       ttlMs: encodeTtl(put.ttlMs),
-      condition: choice("onlyIf", CONDITIONS, put.onlyIf),
     });
   }
 
-  #writeFields(name: Key, { context, w, pw, dw, ack }: DeleteOptions) {
+  #writeFields(name: Key, { context, w, pw, dw, ack, onlyIf, requireFirstPrimary }: DeleteOptions) {
     const key = encodeKey(name);
     const seen = context ?? this.#session?.get(this.name, key) ?? "";
-    return { bucket: this.name, key, context: encodeContext(seen), w, pw, dw, ack: choice("ack", ACKS, ack) };
+    return {
+      ...{ bucket: this.name, key, w, pw, dw, requireFirstPrimary },
+      context: encodeContext(seen),
+      ack: choice("ack", ACKS, ack),
+      condition: choice("onlyIf", CONDITIONS, onlyIf),
+    };
   }
 
   #remember<Result extends { context: Context }>(key: Uint8Array, result: Result): Result {

@@ -20,6 +20,14 @@ export type BatchReply<Response> = { index: number } & ({ response: Response } |
 /** Rejects if the batch as a whole was refused. An error of the iterator says nothing about the unanswered items. */
 export type BatchReplies<Response> = Promise<AsyncIterable<BatchReply<Response>>>;
 
+/** Room for the stream of one watch. */
+export interface WatchLease {
+  readonly transport: Transport;
+  /** If the connection has no pings: how long the stream may be silent before it is opened again. */
+  readonly silenceMsMax?: number;
+  release(): void;
+}
+
 export interface Channel {
   readonly url: string;
   /** For unary and server-streaming methods. */
@@ -29,6 +37,7 @@ export interface Channel {
   batchGet(requests: GetRequest[], attempt: Attempt): BatchReplies<GetResponse>;
   batchPut(requests: PutRequest[], attempt: Attempt): BatchReplies<PutResponse>;
   push(wasm: Uint8Array, attempt: Attempt): Promise<PushResponse>;
+  leaseForWatch(): WatchLease;
   close(): void;
 }
 

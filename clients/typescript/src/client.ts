@@ -4,13 +4,15 @@ import type { DescService } from "@bufbuild/protobuf";
 import { type CallOptions, createClient, type Client as Stub } from "@connectrpc/connect";
 import { ACKS, Bucket, type ReadQuorum, type WriteQuorum } from "./bucket.js";
 import type { Channel } from "./channel.js";
-import { type Codec, text } from "./codec.js";
+import { type Codec, json, text } from "./codec.js";
+import { Descriptions } from "./descriptions.js";
 import { RefusedError } from "./errors.js";
 import { Buckets, Policy } from "./gen/rejoin/v1/buckets_pb.js";
 import { type ClusterOptions, Nodes, type RequestOptions } from "./nodes.js";
-import { digestOf, type Plugin, PLUGIN_TIMEOUT_MS, pushPlugin } from "./plugins.js";
+import { referenceOf, type Plugin, PLUGIN_TIMEOUT_MS, pushPlugin } from "./plugins.js";
 import type { Effect } from "./retry.js";
 import { SessionContexts } from "./session.js";
+import { CartHandle, CounterHandle, ExtremeHandle, type Json, MapHandle, SetHandle } from "./types.js";
 
 /** A plugin as a bucket uses it. */
 export interface Binding {
@@ -23,6 +25,12 @@ export interface Binding {
 
 /** The properties of a new bucket. `Client.call` reaches those that are not listed. */
 export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
+  /** A data type: `counter`, `set`, `map`, `cart`, `max`, `min`, or an uploaded plugin that defines operations. */
+  type?: string;
+  /** With a type: every retry of an operation counts once. Each operation then takes space in its key for good. */
+  exact?: boolean;
+  /** Places each key by its part before this separator, so that a scan of such a collection is cheap. */
+  collectionSeparator?: string;
   /** Replicas of each key. Default: 3. */
   n?: number;
   /** Merges siblings. A string is `{ plugin }`. */
@@ -43,24 +51,28 @@ export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
 /** Hands out buckets that remember the latest context of each key, and pass it to the key's next put or delete. */
 export class Session {
   readonly #nodes: Nodes;
+  readonly #descriptions: Descriptions;
   readonly #contexts = new SessionContexts();
 
   /** @internal */
-  constructor(nodes: Nodes) {
+  constructor(nodes: Nodes, descriptions: Descriptions) {
     this.#nodes = nodes;
+    this.#descriptions = descriptions;
   }
 
   bucket<T>(name: string, codec: Codec<T>): Bucket<T> {
-    return new Bucket(name, { nodes: this.#nodes, codec, session: this.#contexts });
+    return new Bucket(name, { nodes: this.#nodes, codec, descriptions: this.#descriptions, session: this.#contexts });
   }
 }
 
 /** Made by `connect`. Share one in a program: it holds one connection to each node. */
 export class Client {
   readonly #nodes: Nodes;
+  readonly #descriptions: Descriptions;
 
   private constructor(nodes: Nodes) {
     this.#nodes = nodes;
+    this.#descriptions = new Descriptions(nodes);
   }
 
   /** @internal */
@@ -77,26 +89,57 @@ export class Client {
 
   /** A bucket whose values the codec reads and writes: `bytes`, `text`, `json()` or your own. The caller passes the contexts. */
   bucket<T>(name: string, codec: Codec<T>): Bucket<T> {
-    return new Bucket(name, { nodes: this.#nodes, codec });
+    return new Bucket(name, { nodes: this.#nodes, codec, descriptions: this.#descriptions });
+  }
+
+  /** A handle to a bucket of the type `counter`. */
+  counter(bucket: string): CounterHandle {
+    return new CounterHandle(this.bucket(bucket, json<Json>()));
+  }
+
+  /** A handle to a bucket of the type `set`. */
+  set<Member extends Json = Json>(bucket: string): SetHandle<Member> {
+    return new SetHandle(this.bucket(bucket, json<Json>()));
+  }
+
+  /** A handle to a bucket of the type `map`. */
+  map(bucket: string): MapHandle {
+    return new MapHandle(this.bucket(bucket, json<Json>()));
+  }
+
+  /** A handle to a bucket of the type `cart`. */
+  cart(bucket: string): CartHandle {
+    return new CartHandle(this.bucket(bucket, json<Json>()));
+  }
+
+  /** A handle to a bucket of the type `max`. */
+  max(bucket: string): ExtremeHandle {
+    return new ExtremeHandle(this.bucket(bucket, json<Json>()));
+  }
+
+  /** A handle to a bucket of the type `min`. */
+  min(bucket: string): ExtremeHandle {
+    return new ExtremeHandle(this.bucket(bucket, json<Json>()));
   }
 
   /** Begins a session, for one user or task. Do not share it: a put would replace what only the other has read. */
   session(): Session {
-    return new Session(this.#nodes);
+    return new Session(this.#nodes, this.#descriptions);
   }
 
   /** Creates a bucket, or fails with `BUCKET_EXISTS`. Binding a plugin may check its laws again, which takes time. */
   async createBucket(bucket: string, options: BucketOptions = {}): Promise<void> {
     const { n, r, w, pr, pw, dw, ack, mergeOnPut, ancestors, ttlMs, resolver, validator, signal } = options;
+    const { type, exact, collectionSeparator } = options;
     const properties = {
-      ...{ n, r, w, pr, pw, dw, mergeOnPut, ancestors },
+      ...{ type, exact, collectionSeparator, n, r, w, pr, pw, dw, mergeOnPut, ancestors },
       ack: ack && ACKS[ack],
       ttlMs: ttlMs === undefined ? undefined : BigInt(Math.ceil(ttlMs)),
       policy: options.lastWriteWins ? Policy.LAST_WRITE_WINS : undefined,
       resolver: await this.#bind(resolver, options),
       validator: await this.#bind(validator, options),
     };
-    const timeoutMs = options.timeoutMs ?? (resolver || validator ? PLUGIN_TIMEOUT_MS : undefined);
+    const timeoutMs = options.timeoutMs ?? (type || resolver || validator ? PLUGIN_TIMEOUT_MS : undefined);
     const effect = options.ifAbsent ? "idempotent" : "write";
     try {
       await this.call(Buckets, (buckets, attempt) => buckets.create({ bucket, properties }, attempt), {
@@ -137,7 +180,7 @@ export class Client {
     if (binding === undefined) return undefined;
     const { plugin, params = "", fuel = 0 } = typeof binding === "string" ? { plugin: binding } : binding;
     return {
-      plugin: await digestOf(this.#nodes, plugin, options),
+      plugin: await referenceOf(this.#nodes, plugin, options),
       params: typeof params === "string" ? text.encode(params) : params,
       fuel: BigInt(fuel),
     };

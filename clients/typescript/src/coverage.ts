@@ -5,7 +5,7 @@
 //
 // Invariant: an address that does not answer counts as a member that is down, and never ends a watch.
 
-import { createClient } from "@connectrpc/connect";
+import { createClient, type Transport } from "@connectrpc/connect";
 import { text } from "./codec.js";
 import { RefusedError, UnavailableError } from "./errors.js";
 import { Cluster } from "./gen/rejoin/v1/cluster_pb.js";
@@ -23,8 +23,8 @@ export class Coverage {
   }
 
   /** Asks who answers. Refuses with `WRONG_NODE` if the watch would miss some keys of the bucket. */
-  async check(url: string, signal: AbortSignal): Promise<void> {
-    const cluster = createClient(Cluster, this.#nodes.channel(url).transport);
+  async check(url: string, transport: Transport, signal: AbortSignal): Promise<void> {
+    const cluster = createClient(Cluster, transport);
     const { node } = await cluster.ring({}, { signal });
     const { names, urls, count } = this.#nodes.roster;
     if (!names.includes(node)) {

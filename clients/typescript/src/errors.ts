@@ -48,6 +48,11 @@ export class UnavailableError extends RejoinError {
 export class UnknownOutcomeError extends RejoinError {
   override readonly name = "UnknownOutcomeError";
   readonly outcome = "unknown";
+  /**
+   * That of an operation. Passing it to another attempt counts once in an `exact` bucket, and elsewhere only if the
+   * coordinator still has the receipt of the first.
+   */
+  declare requestId?: string | Uint8Array;
 
   constructor(details: ErrorDetails) {
     super({ ...details, message: `${details.message}; the write may be stored: read before you write again` });

@@ -3,7 +3,7 @@
 import { fromJsonString } from "@bufbuild/protobuf";
 import { createClient, type Transport } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
-import { type Attempt, authorize, authorizer, type Channel, type Token } from "./channel.js";
+import { type Attempt, authorize, authorizer, type Channel, type Token, type WatchLease } from "./channel.js";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
 import type { GetRequest, PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import { PushResponseSchema } from "./gen/rejoin/v1/plugins_pb.js";
@@ -12,6 +12,9 @@ import { statusOf } from "./retry.js";
 
 /** For so long after its last answer, a node gets writes without being probed. */
 const REACHABLE_MS = 1_000;
+
+/** `fetch` cannot ping. A watch that has heard nothing for so long resumes from its position, in case its link is dead. */
+const WATCH_SILENCE_MS_MAX = 15_000;
 
 export class GrpcWebChannel implements Channel {
   readonly transport: Transport;
@@ -59,6 +62,10 @@ export class GrpcWebChannel implements Channel {
       attempt,
     );
     return fromJsonString(PushResponseSchema, response, { ignoreUnknownFields: true });
+  }
+
+  leaseForWatch(): WatchLease {
+    return { transport: this.transport, silenceMsMax: WATCH_SILENCE_MS_MAX, release() {} };
   }
 
   /** The platform owns the connections. */

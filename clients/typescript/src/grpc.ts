@@ -1,10 +1,10 @@
-// A channel over gRPC: one HTTP/2 connection to one node. For Node only.
+// A channel over gRPC: one HTTP/2 connection to one node for requests, and others for watches. For Node only.
 
 import { Code, createClient, type Transport } from "@connectrpc/connect";
 import { createAsyncIterable } from "@connectrpc/connect/protocol";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import type { SecureContextOptions } from "node:tls";
-import { type Attempt, authorizer, type BatchReply, type Channel, type Token } from "./channel.js";
+import { type Attempt, authorizer, type BatchReply, type Channel, type Token, type WatchLease } from "./channel.js";
 import { type GetRequest, type ItemError, Kv, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
 import { NodeStatus } from "./retry.js";
@@ -13,6 +13,8 @@ import { NodeStatus } from "./retry.js";
 const PINGS = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000 };
 /** A node accepts so many requests on a connection; further ones wait in this process. */
 const STREAMS_MAX = 64;
+/** Fewer than that, because a stream that has been cancelled counts until the node hears of it. */
+const WATCHES_MAX = 48;
 /** The largest reply of a node: all siblings of the largest object, twice. */
 const REPLY_MIB_MAX = 112;
 const PUSH_CHUNK_BYTES = 256 * 1024;
@@ -20,22 +22,27 @@ const PUSH_CHUNK_BYTES = 256 * 1024;
 /** PEM: `ca` signs the certificates of the nodes; `cert` and `key` identify this client. */
 export type TlsOptions = Pick<SecureContextOptions, "ca" | "cert" | "key">;
 
+interface Connection {
+  session: Http2SessionManager;
+  transport: Transport;
+  watches: number;
+}
+
 export class GrpcChannel implements Channel {
   readonly transport: Transport;
   readonly #session: Http2SessionManager;
+  readonly #security: { tls?: TlsOptions; token?: Token };
+  /** A node limits the streams of a connection, so watches that shared one with requests could block them. */
+  readonly #watching = new Set<Connection>();
 
   constructor(
     readonly url: string,
     { tls, token }: { tls?: TlsOptions; token?: Token },
   ) {
-    const limits = { peerMaxConcurrentStreams: STREAMS_MAX, maxSessionMemory: 2 * REPLY_MIB_MAX };
-    this.#session = new Http2SessionManager(url, PINGS, { ...tls, ...limits });
-    this.transport = createGrpcTransport({
-      baseUrl: url,
-      sessionManager: this.#session,
-      interceptors: [authorizer(token)],
-      readMaxBytes: REPLY_MIB_MAX * 2 ** 20,
-    });
+    this.#security = { tls, token };
+    const { session, transport } = this.#dial();
+    this.#session = session;
+    this.transport = transport;
   }
 
   open({ timeoutMs }: Attempt): Promise<void> {
@@ -68,8 +75,33 @@ export class GrpcChannel implements Channel {
     return response;
   }
 
+  leaseForWatch(): WatchLease {
+    const connection = [...this.#watching].find(({ watches }) => watches < WATCHES_MAX) ?? this.#dial();
+    this.#watching.add(connection);
+    connection.watches++;
+    const release = () => {
+      if (--connection.watches > 0) return;
+      this.#watching.delete(connection);
+      connection.session.abort();
+    };
+    return { transport: connection.transport, release };
+  }
+
   close(): void {
     this.#session.abort();
+    for (const { session } of this.#watching) session.abort();
+  }
+
+  #dial(): Connection {
+    const limits = { peerMaxConcurrentStreams: STREAMS_MAX, maxSessionMemory: 2 * REPLY_MIB_MAX };
+    const session = new Http2SessionManager(this.url, PINGS, { ...this.#security.tls, ...limits });
+    const transport = createGrpcTransport({
+      baseUrl: this.url,
+      sessionManager: session,
+      interceptors: [authorizer(this.#security.token)],
+      readMaxBytes: REPLY_MIB_MAX * 2 ** 20,
+    });
+    return { session, transport, watches: 0 };
   }
 }
 

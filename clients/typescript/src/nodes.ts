@@ -1,19 +1,22 @@
 // The nodes of a cluster, and how a request goes from one to the next until it has an answer.
 //
-// Does not compute the ring: any node accepts any request, and forwards a put to a replica (Dynamo 4.5).
+// A request goes to its key's owners by rank (Dynamo 6.4), so an ordered write reaches the first primary directly. Any
+// other node accepts it too, and forwards it.
 //
 // Invariant: a call ends by its deadline, and a write is in flight at one node at a time. A node that failed is tried
 // last for a while, but never excluded.
 
 import { createClient } from "@connectrpc/connect";
+import { md5 } from "@noble/hashes/legacy.js";
 import type { Attempt, Channel, Token } from "./channel.js";
+import { text } from "./codec.js";
 import { RefusedError, type RejoinError, UnavailableError } from "./errors.js";
 import { Cluster } from "./gen/rejoin/v1/cluster_pb.js";
 import { backoffMs, type Effect, judge, NotSent } from "./retry.js";
 
 const TIMEOUT_MS_DEFAULT = 5_000;
 /** The attempts of one call, at all nodes together. */
-const ATTEMPTS_MAX = 16;
+export const ATTEMPTS_MAX = 16;
 /** The longest wait for a connection. */
 const CONNECT_MS_MAX = 2_000;
 /** How long a node is avoided after its first failure. It doubles with each further one. */
@@ -41,10 +44,36 @@ export interface RequestOptions {
   signal?: AbortSignal;
 }
 
-export interface CallPlan extends RequestOptions {
+/** What places a request on the ring. */
+export interface Route {
+  bucket: string;
+  /** Without a ring, requests for one key still go to one node, so that a get tends to find the previous put. */
+  key: Uint8Array;
+}
+
+export interface CallPlan extends RequestOptions, Partial<Route> {
   effect: Effect;
-  /** Requests for one key go to one node while it is up, so that a get tends to find the previous put. */
-  key?: Uint8Array;
+}
+
+/** The end of a request that makes several calls. */
+export class Deadline {
+  readonly #at: number;
+
+  constructor(
+    timeoutMs: number,
+    readonly signal?: AbortSignal,
+  ) {
+    this.#at = performance.now() + timeoutMs;
+  }
+
+  get hasPassed(): boolean {
+    return performance.now() >= this.#at;
+  }
+
+  /** The limits of a call that may take this share of the remaining time. */
+  left(share = 1): Attempt {
+    return { timeoutMs: (this.#at - performance.now()) * share, signal: this.signal };
+  }
 }
 
 /** The members as the last refresh found them. */
@@ -69,6 +98,8 @@ export class Nodes {
   readonly #closed = new AbortController();
   #members: string[];
   #roster: Roster = { names: [], urls: [], count: 0 };
+  /** By partition, the addresses of its owners by rank. */
+  #owners: string[][] = [];
   #refreshedAt = performance.now();
 
   constructor(options: ClusterOptions, dial: (url: string) => Channel) {
@@ -86,6 +117,15 @@ export class Nodes {
     return this.#roster;
   }
 
+  /** Whether requests go to the owners of their keys. */
+  get isRouting(): boolean {
+    return this.#owners.length > 0;
+  }
+
+  deadline({ timeoutMs, signal }: RequestOptions): Deadline {
+    return new Deadline(timeoutMs ?? this.#options.timeoutMs ?? TIMEOUT_MS_DEFAULT, signal);
+  }
+
   /** Aborted when the client is closed. */
   get closed(): AbortSignal {
     return this.#closed.signal;
@@ -98,11 +138,14 @@ export class Nodes {
   /** Asks a node for the members. */
   async refresh(): Promise<void> {
     this.#refreshedAt = performance.now();
-    const members = await this.call({ effect: "idempotent" }, async ({ transport, url }, attempt) => {
-      const { members } = await createClient(Cluster, transport).ring({}, attempt);
+    const { members, partitions } = await this.call({ effect: "idempotent" }, async ({ transport, url }, attempt) => {
+      const { members, partitions } = await createClient(Cluster, transport).ring({}, attempt);
       // The scheme is the seeds', so a node cannot make a TLS client send its token in plain text.
       const scheme = new URL(url).protocol;
-      return members.map(({ node, address }) => ({ node, url: address && `${scheme}//${address}` }));
+      return {
+        partitions,
+        members: members.map(({ node, address }) => ({ node, url: address && `${scheme}//${address}` })),
+      };
     });
     const names = members.map(({ node }) => node);
     if (this.#options.discover === false || members.length === 0) {
@@ -113,6 +156,8 @@ export class Nodes {
     // A member whose address is not known yet is like one that is down.
     const urls = members.flatMap(({ url }) => (url ? new URL(url).origin : []));
     this.#roster = { names, urls, count: urls.length };
+    const addresses = new Map(members.map(({ node, url }) => [node, url && new URL(url).origin]));
+    this.#owners = partitions.map(({ nodes }) => nodes.flatMap((node) => addresses.get(node) || []));
     for (const [url, { channel }] of this.#connections) {
       if (this.#members.includes(url) || this.#seeds.includes(url)) continue;
       channel.close();
@@ -129,10 +174,10 @@ export class Nodes {
   /** Runs `send` at one node after another, until it succeeds or may not be repeated. */
   async call<T>(plan: CallPlan, send: (channel: Channel, attempt: Attempt) => Promise<T>): Promise<T> {
     this.refreshIfOld();
-    const deadline = performance.now() + (plan.timeoutMs ?? this.#options.timeoutMs ?? TIMEOUT_MS_DEFAULT);
-    const urls = this.#candidates(plan.key);
+    const deadline = this.deadline(plan);
+    const urls = this.#candidates(plan);
     let last: RejoinError | undefined;
-    for (let attempts = 1; attempts <= ATTEMPTS_MAX && performance.now() < deadline; attempts++) {
+    for (let attempts = 1; attempts <= ATTEMPTS_MAX && !deadline.hasPassed; attempts++) {
       plan.signal?.throwIfAborted();
       const connection = this.#connection(urls[(attempts - 1) % urls.length]!);
       try {
@@ -149,7 +194,7 @@ export class Nodes {
       }
       if (attempts < urls.length) continue;
       if (last instanceof RefusedError) break;
-      await sleep(Math.min(backoffMs(attempts - urls.length + 1), deadline - performance.now()), plan.signal);
+      await sleep(Math.min(backoffMs(attempts - urls.length + 1), deadline.left().timeoutMs), plan.signal);
     }
     throw last ?? new UnavailableError({ reason: "DEADLINE", message: "the time was up before a node was asked" });
   }
@@ -170,10 +215,11 @@ export class Nodes {
     return connection;
   }
 
-  /** The members, beginning with the key's; then the seeds; then the nodes that failed recently. */
-  #candidates(key: Uint8Array = new Uint8Array()): string[] {
+  /** The key's owners; then the other members; then the seeds; then the nodes that failed recently. */
+  #candidates({ bucket, key = new Uint8Array() }: Partial<Route>): string[] {
+    const owners = bucket === undefined ? [] : (this.#owners[partitionOf({ bucket, key }, this.#owners.length)] ?? []);
     const first = key.reduce((hash, byte) => (hash * 31 + byte) >>> 0, 0) % this.#members.length;
-    const urls = new Set([...this.#members.slice(first), ...this.#members.slice(0, first), ...this.#seeds]);
+    const urls = new Set([...owners, ...this.#members.slice(first), ...this.#members.slice(0, first), ...this.#seeds]);
     const now = performance.now();
     const isAvoided = (url: string) => (this.#connections.get(url)?.avoidedUntil ?? 0) > now;
     return [...urls].sort((a, b) => Number(isAvoided(a)) - Number(isAvoided(b)));
@@ -194,8 +240,8 @@ export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
 }
 
 /** The limits of the next attempt. Connects first if it is a write, because only then a failure proves anything. */
-async function begin(channel: Channel, { effect, signal }: CallPlan, deadline: number): Promise<Attempt> {
-  const leftMs = (share: number) => Math.max(1, Math.ceil((deadline - performance.now()) * share));
+async function begin(channel: Channel, { effect, signal }: CallPlan, deadline: Deadline): Promise<Attempt> {
+  const leftMs = (share: number) => Math.max(1, Math.ceil(deadline.left(share).timeoutMs));
   // Half of the time, so that a node that hangs leaves some for the next.
   if (effect === "idempotent") return { timeoutMs: leftMs(0.5), signal };
   try {
@@ -205,6 +251,15 @@ async function begin(channel: Channel, { effect, signal }: CallPlan, deadline: n
     throw new NotSent(cause);
   }
   return { timeoutMs: leftMs(1), signal };
+}
+
+function partitionOf({ bucket, key }: Route, partitions: number): number {
+  const digest = md5
+    .create()
+    .update(text.encode(`${bucket}\0`))
+    .update(key)
+    .digest();
+  return Number((new DataView(digest.buffer, digest.byteOffset).getBigUint64(0) * BigInt(partitions)) >> 64n);
 }
 
 function markUp(connection: Connection): void {

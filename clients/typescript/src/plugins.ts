@@ -3,7 +3,6 @@
 // Runs no plugin. `examples/notes` shows how to run a downloaded resolver in a browser.
 
 import { createClient } from "@connectrpc/connect";
-import { RefusedError } from "./errors.js";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
 import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
 import type { Nodes, RequestOptions } from "./nodes.js";
@@ -43,15 +42,13 @@ export async function pushPlugin(nodes: Nodes, wasm: Uint8Array, options: Reques
   });
 }
 
-/** The digest of `NAME`, `NAME@VERSION` or a digest. */
-export async function digestOf(nodes: Nodes, reference: string, { signal }: RequestOptions): Promise<string> {
+/** The digest of an uploaded plugin, which is all that nodes before 0.2.0 take. Any other name is left to the node. */
+export async function referenceOf(nodes: Nodes, reference: string, { signal }: RequestOptions): Promise<string> {
   if (/^[0-9a-f]{64}$/.test(reference)) return reference;
   const { plugins } = await nodes.call({ signal, effect: "idempotent" }, ({ transport }, attempt) =>
     createClient(Plugins, transport).list({}, attempt),
   );
-  const digest = plugins.find(({ references }) => references.includes(reference))?.plugin?.digest;
-  if (digest) return digest;
-  throw new RefusedError({ reason: "NO_SUCH_PLUGIN", message: `no plugin is called ${reference}; push it first` });
+  return plugins.find(({ references }) => references.includes(reference))?.plugin?.digest ?? reference;
 }
 
 export function downloadResolver(nodes: Nodes, bucket: string, options: RequestOptions) {

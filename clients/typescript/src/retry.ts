@@ -81,7 +81,12 @@ function judgeStatus(status: NodeStatus, effect: Effect, node: string): Verdict 
   }
   const isNodeBroken = code === Code.Internal && metadata.outcome !== "not-stored";
   if (isNodeBroken || TRANSIENT_CODES.includes(code) || TRANSIENT_REASONS.includes(reason)) {
-    return { error: new UnavailableError(details), mayRetry: true, isNodeDown: false };
+    // The caller has asked to hear of an unreachable first primary, not to wait for it.
+    return {
+      error: new UnavailableError(details),
+      mayRetry: reason !== "FIRST_PRIMARY_UNREACHABLE",
+      isNodeDown: false,
+    };
   }
   return { error: new RefusedError(details), mayRetry: reason === NO_SUCH_BUCKET, isNodeDown: false };
 }

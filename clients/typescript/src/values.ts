@@ -46,10 +46,36 @@ export interface Stored<T> extends Written {
   warnings: string[];
 }
 
+/** The answer to an operation. */
+export interface Applied<T> {
+  /** Includes the operation, and perhaps later ones. Missing if the caller may not read, or the codec cannot decode it. */
+  view: T | undefined;
+  /** For a delete of what the view shows. */
+  context: Context;
+  /** The request id was known, and nothing new was written. */
+  isReplayed: boolean;
+}
+
+/** One item of a scan: a key, and what a get would return. In a scan of keys only, `kind` is always `absent`. */
+export type Entry<T> = { key: Key } & Read<T>;
+
 export function encodeKey(key: Key): Uint8Array {
   if (typeof key === "string") return text.encode(key);
   if (!ArrayBuffer.isView(key)) throw new TypeError(`a key must be a string or a Uint8Array, not ${typeof key}`);
   return key;
+}
+
+/** An object as JSON; text and bytes as they are. */
+export function encodeOperation(operation: object | string | Uint8Array): Uint8Array {
+  if (operation instanceof Uint8Array) return operation;
+  return text.encode(typeof operation === "string" ? operation : JSON.stringify(operation, onlyJson));
+}
+
+/** `JSON.stringify` would drop `undefined` and turn `NaN` into `null`, which makes another operation. */
+function onlyJson(name: string, value: unknown): unknown {
+  const isLost = value === undefined || (typeof value === "number" && !Number.isFinite(value));
+  if (isLost) throw new TypeError(`an operation cannot hold ${value}, as "${name}" does`);
+  return value;
 }
 
 /** Rounds up, because 0 means that the value never expires. */
@@ -93,7 +119,10 @@ export function encodeContext(context: Context): Uint8Array {
   }
 }
 
-export function readOf<T>({ values, resolved, context: encoded }: kv.GetResponse, codec: Codec<T>): Read<T> {
+export function readOf<T>(
+  { values, resolved, context: encoded }: kv.GetResponse | kv.ScanItem,
+  codec: Codec<T>,
+): Read<T> {
   const context = base64Encode(encoded, "url");
   const siblings = values.map((value) => versionOf(value, codec));
   const [first] = siblings;
@@ -109,6 +138,16 @@ export function writtenOf({ context, siblings }: kv.PutResponse | kv.DeleteRespo
 export function storedOf<T>(response: kv.PutResponse, codec: Codec<T>): Stored<T> {
   const { merged, warnings } = response;
   return { ...writtenOf(response), merged: merged && versionOf(merged, codec), warnings };
+}
+
+export function appliedOf<T>({ view, context, replayed }: kv.ApplyResponse, codec: Codec<T>): Applied<T> {
+  const applied = { view: undefined, context: base64Encode(context, "url"), isReplayed: replayed };
+  try {
+    return { ...applied, view: view && codec.decode(view.value) };
+  } catch {
+    // An error would make the caller repeat an operation that was applied.
+    return applied;
+  }
 }
 
 function versionOf<T>({ value, contentType, metadata, writtenAtMs, expiresAtMs }: kv.Value, codec: Codec<T>) {

@@ -5,6 +5,7 @@
 // Invariant: each change of a replica on a member is reported at least once, or a `resync` stands in its place.
 
 import { createClient } from "@connectrpc/connect";
+import type { WatchLease } from "./channel.js";
 import { Coverage } from "./coverage.js";
 import { RefusedError, RejoinError } from "./errors.js";
 import { type Changed, Kv, type WatchResponse } from "./gen/rejoin/v1/kv_pb.js";
@@ -31,6 +32,7 @@ export type WatchEvent =
 export class Watch implements AsyncIterable<WatchEvent> {
   readonly #nodes: Nodes;
   readonly #bucket: string;
+  readonly #prefix: Uint8Array;
   readonly #coverage: Coverage;
   readonly #closed = new AbortController();
   readonly #followers = new Map<string, Follower>();
@@ -39,7 +41,8 @@ export class Watch implements AsyncIterable<WatchEvent> {
   #hasStarted = false;
   #failure: RejoinError | undefined;
 
-  private constructor(nodes: Nodes, bucket: string, signal?: AbortSignal) {
+  private constructor(nodes: Nodes, { bucket, prefix }: Watched, signal?: AbortSignal) {
+    this.#prefix = prefix;
     this.#nodes = nodes;
     this.#bucket = bucket;
     this.#coverage = new Coverage(nodes, bucket);
@@ -50,8 +53,8 @@ export class Watch implements AsyncIterable<WatchEvent> {
   }
 
   /** @internal Resolves when each member is followed or has failed once; rejects if none is followed. */
-  static async start(nodes: Nodes, bucket: string, signal?: AbortSignal): Promise<Watch> {
-    const watch = new Watch(nodes, bucket, signal);
+  static async start(nodes: Nodes, watched: Watched, signal?: AbortSignal): Promise<Watch> {
+    const watch = new Watch(nodes, watched, signal);
     const failures = await Promise.all(watch.#followNewMembers());
     watch.#hasStarted = true;
     if (watch.#failure || failures.every(Boolean)) {
@@ -118,14 +121,18 @@ export class Watch implements AsyncIterable<WatchEvent> {
   async #listen(follower: Follower): Promise<unknown> {
     const stream = new AbortController();
     follower.stopped.signal.addEventListener("abort", () => stream.abort(), { signal: stream.signal });
-    const timer = setTimeout(() => stream.abort(new Error(`no event within ${START_MS_MAX} ms`)), START_MS_MAX);
+    const abortAfter = (ms: number) => setTimeout(() => stream.abort(new Error(`no event within ${ms} ms`)), ms);
+    let timer = abortAfter(START_MS_MAX);
+    let lease: WatchLease | undefined;
     try {
-      await this.#coverage.check(follower.url, stream.signal);
-      const kv = createClient(Kv, this.#nodes.channel(follower.url).transport);
-      const request = { bucket: this.#bucket, position: follower.position };
+      lease = this.#nodes.channel(follower.url).leaseForWatch();
+      await this.#coverage.check(follower.url, lease.transport, stream.signal);
+      const kv = createClient(Kv, lease.transport);
+      const request = { bucket: this.#bucket, prefix: this.#prefix, position: follower.position };
       for await (const response of kv.watch(request, { signal: stream.signal })) {
         clearTimeout(timer);
         await this.#onResponse(follower, response);
+        if (lease.silenceMsMax) timer = abortAfter(lease.silenceMsMax);
       }
       return new Error("the stream ended");
     } catch (cause) {
@@ -133,6 +140,7 @@ export class Watch implements AsyncIterable<WatchEvent> {
     } finally {
       clearTimeout(timer);
       stream.abort();
+      lease?.release();
       this.#coverage.forget(follower.url);
     }
   }
@@ -143,7 +151,8 @@ export class Watch implements AsyncIterable<WatchEvent> {
     Object.assign(follower, { position, failures: 0, lacksBucket: false });
     follower.onAttempt(undefined);
     if (isLate || event.case === "resync") await this.#events.put({ kind: "resync" });
-    else if (event.case === "changed" && this.#isNews(event.value)) await this.#events.put(eventOf(event.value));
+    else if (event.case === "changed" && this.#isWanted(event.value) && this.#isNews(event.value))
+      await this.#events.put(eventOf(event.value));
   }
 
   /** A refusal ends the watch. That there is no such bucket takes most nodes: one may just not have heard of it. */
@@ -157,6 +166,11 @@ export class Watch implements AsyncIterable<WatchEvent> {
     this.close();
   }
 
+  /** Nodes before 0.2.0 ignore the prefix. */
+  #isWanted({ key }: Changed): boolean {
+    return this.#prefix.every((byte, index) => key[index] === byte);
+  }
+
   /** Whether the change names a dot that was not reported, or has more dots than it names. Remembers them. */
   #isNews({ dots, standing }: Changed): boolean {
     const isNews = dots.length === 0 || dots.length !== standing || dots.some((dot) => !this.#dots.has(dot));
@@ -164,6 +178,11 @@ export class Watch implements AsyncIterable<WatchEvent> {
     if (this.#dots.size > DOTS_MAX) this.#dots.clear();
     return isNews;
   }
+}
+
+interface Watched {
+  bucket: string;
+  prefix: Uint8Array;
 }
 
 /** One node that is followed. */

@@ -35,22 +35,56 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
     clients.set(
       client,
       await (isWeb
-        ? web.connect({ ...options, fetch: ca && fetchTrusting(ca) })
+        ? web.connect({ ...options, fetch: fetchTrusting(ca) })
         : grpc.connect({ ...options, tls: ca && { ca } })),
     );
   },
-  create_bucket: ({ client, bucket, n, resolver }) => clients.get(client)!.createBucket(bucket, { n, resolver }),
+  create_bucket: ({ client, bucket, n, resolver, type, exact, collection_separator: collectionSeparator }) =>
+    clients.get(client)!.createBucket(bucket, { n, resolver, type, exact, collectionSeparator }),
   push_plugin: async ({ client, file }) => clients.get(client)!.pushPlugin(await readFile(file)),
-  get: async (request) => readReply(await bucketOf(request).get(latin1.encode(request.key), { r: request.r })),
+  get: async (request) =>
+    readReply(await bucketOf(request).get(latin1.encode(request.key), { r: request.r, raw: request.raw })),
   async put(request) {
     const { key, value, context, w, content_type: contentType, metadata, ttl_ms: ttlMs } = request;
-    const onlyIf = request.if_absent ? "absent" : undefined;
     return writeReply(
-      await bucketOf(request).put(latin1.encode(key), value, { context, w, contentType, metadata, ttlMs, onlyIf }),
+      await bucketOf(request).put(latin1.encode(key), value, {
+        context,
+        w,
+        contentType,
+        metadata,
+        ttlMs,
+        ...orderOf(request),
+      }),
     );
   },
   delete: async (request) =>
-    writeReply(await bucketOf(request).delete(latin1.encode(request.key), { context: request.context })),
+    writeReply(
+      await bucketOf(request).delete(latin1.encode(request.key), { context: request.context, ...orderOf(request) }),
+    ),
+  async apply(request) {
+    const options = { requestId: request.request_id && latin1.encode(request.request_id), ...orderOf(request) };
+    const { view, isReplayed } = await bucketOf(request).apply(latin1.encode(request.key), request.operation, options);
+    return { view, replayed: isReplayed };
+  },
+  async typed({ client, bucket, key, type, method, arguments: given = [] }) {
+    const takesMembers = type === "set" ? method !== "get" : type === "map" && ["add", "discard"].includes(method);
+    const values = takesMembers ? [...given.slice(0, -1), given.slice(-1)] : given;
+    const handle: Request = clients.get(client)![type as "counter"](bucket);
+    return { view: (await handle[method](key, ...values)) ?? null };
+  },
+  async count(request) {
+    const updated = await bucketOf(request).update(request.key, (count = "0") => String(Number(count) + 1));
+    return { unconditional: updated.isUnconditional };
+  },
+  async scan(request) {
+    const { reverse, limit, raw, keys_only: keysOnly, page_size: pageSize } = request;
+    const [prefix, start, end] = ["prefix", "start", "end"].map((name) => latin1.encode(request[name] ?? ""));
+    const items = [];
+    for await (const entry of bucketOf(request).scan({ prefix, start, end, reverse, limit, raw, keysOnly, pageSize })) {
+      items.push({ key: keyReply(entry.key), ...readReply(entry) });
+    }
+    return { items };
+  },
   async update(request) {
     const insert = (set?: string) => union(set ? [set, request.add] : [request.add]);
     return writeReply(await bucketOf(request).update(latin1.encode(request.key), insert, { merge: union }));
@@ -68,7 +102,7 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
     return batchReply(await bucketOf(request).batchPut(items), writeReply);
   },
   async watch(request) {
-    watches.set(request.watch, (await bucketOf(request).watch())[Symbol.asyncIterator]());
+    watches.set(request.watch, (await bucketOf(request).watch({ prefix: request.prefix }))[Symbol.asyncIterator]());
   },
   async next({ watch }) {
     const event: WatchEvent = (await watches.get(watch)!.next()).value;
@@ -88,6 +122,11 @@ function bucketOf({ client, session, bucket }: Request) {
   const name = `${client} ${session}`;
   if (!sessions.has(name)) sessions.set(name, clients.get(client)!.session());
   return sessions.get(name)!.bucket(bucket, latin1);
+}
+
+function orderOf({ condition, require_first_primary: requireFirstPrimary }: Request) {
+  const conditions = { "if-absent": "absent", "if-present": "present", "if-context": "unchanged" } as const;
+  return { onlyIf: conditions[condition as keyof typeof conditions], requireFirstPrimary };
 }
 
 function union(sets: string[]): string {
@@ -114,5 +153,11 @@ function batchReply<T>(results: BatchResult<T>[], reply: (result: T) => object) 
 
 function errorReply(error: unknown) {
   if (!(error instanceof grpc.RejoinError)) throw error;
-  return { error: ERROR_CLASSES[error.name], reason: error.reason, message: error.message };
+  const id = error instanceof grpc.UnknownOutcomeError ? error.requestId : undefined;
+  return {
+    error: ERROR_CLASSES[error.name],
+    reason: error.reason,
+    message: error.message,
+    request_id: id && keyReply(id),
+  };
 }

@@ -106,10 +106,19 @@ for (const [name, connect] of Object.entries(transports)) {
       assert.deepEqual({ seen, value, siblings }, { seen: [undefined, 10], value: 11, siblings: 1 });
     });
 
-    test("an update ends when every round is overtaken, and leaves a sibling", async () => {
+    test("an update that is always overtaken fails if it is strict, and otherwise says that it left a sibling", async (t) => {
       const rival = client.session().bucket(name, json<number>());
-      const overtaken = () => rival.put("contended", 1, { w: 3 }).then(() => 2);
-      assert.equal((await numbers.update("contended", overtaken)).siblings, 2);
+      // The first round of each update uses up its time. That of a request is not touched.
+      const now = performance.now.bind(performance);
+      let rounds = 0;
+      t.mock.method(performance, "now", () => now() + Math.min(rounds, 2) * options.timeoutMs);
+      const overtaken = async () => {
+        await rival.put("contended", 1, { w: 3 });
+        return ++rounds;
+      };
+      await assert.rejects(numbers.update("contended", overtaken, { strict: true }), { reason: "CONDITION_FAILED" });
+      const { siblings, isUnconditional } = await numbers.update("contended", overtaken);
+      assert.deepEqual({ rounds, siblings, isUnconditional }, { rounds: 1 + 33, siblings: 2, isUnconditional: true });
     });
 
     test("an update changes the attributes that its options name, and keeps the others", async () => {
@@ -131,6 +140,7 @@ for (const [name, connect] of Object.entries(transports)) {
         await assert.rejects(bucket.put("kept", nothing), TypeError);
       }
       await assert.rejects(numbers.put("kept", 3, { ttlMs: -0.5 }), RangeError);
+      await assert.rejects(client.counter(name).increment("kept", NaN), TypeError);
       await assert.rejects(numbers.put("kept", 3, { onlyIf: "missing" as never }), TypeError);
       await numbers.put("kept", 2, { w: 3 });
       await assert.rejects(

@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file rejoin/v1/buckets.proto.
  */
 export const file_rejoin_v1_buckets: GenFile = /*@__PURE__*/
-  fileDesc("ChdyZWpvaW4vdjEvYnVja2V0cy5wcm90bxIJcmVqb2luLnYxIjcKB0JpbmRpbmcSDgoGcGx1Z2luGAEgASgJEg4KBnBhcmFtcxgCIAEoDBIMCgRmdWVsGAMgASgEIpAGCgpQcm9wZXJ0aWVzEg4KAW4YASABKA1IAIgBARIOCgFyGAIgASgNSAGIAQESDgoBdxgDIAEoDUgCiAEBEhsKA2FjaxgEIAEoDjIOLnJlam9pbi52MS5BY2sSIQoGcG9saWN5GAUgASgOMhEucmVqb2luLnYxLlBvbGljeRIkCghyZXNvbHZlchgGIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEiUKCXZhbGlkYXRvchgHIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEhkKDG1lcmdlX29uX3B1dBgIIAEoCEgDiAEBEhwKD3ZhbHVlX2J5dGVzX21heBgJIAEoBEgEiAEBEg8KAnByGAogASgNSAWIAQESDwoCcHcYCyABKA1IBogBARIdChB2YWx1ZV9ieXRlc193YXJuGAwgASgESAeIAQESEwoGdHRsX21zGA0gASgESAiIAQESDwoCZHcYFCABKA1ICYgBARIvCg9yZXNvbHZlcl9saW1pdHMYHiABKAsyFi5yZWpvaW4udjEuR3Vlc3RMaW1pdHMSMAoQdmFsaWRhdG9yX2xpbWl0cxgfIAEoCzIWLnJlam9pbi52MS5HdWVzdExpbWl0cxIwCg52YWxpZGF0b3JfbW9kZRggIAEoDjIYLnJlam9pbi52MS5WYWxpZGF0b3JNb2RlEhoKDXJldGFpbl9tZXJnZXMYISABKA1ICogBARIWCglyZXRhaW5fbXMYIiABKARIC4gBARIZCgxyZXRhaW5fYnl0ZXMYIyABKARIDIgBARIWCglhbmNlc3RvcnMYJCABKA1IDYgBAUIECgJfbkIECgJfckIECgJfd0IPCg1fbWVyZ2Vfb25fcHV0QhIKEF92YWx1ZV9ieXRlc19tYXhCBQoDX3ByQgUKA19wd0ITChFfdmFsdWVfYnl0ZXNfd2FybkIJCgdfdHRsX21zQgUKA19kd0IQCg5fcmV0YWluX21lcmdlc0IMCgpfcmV0YWluX21zQg8KDV9yZXRhaW5fYnl0ZXNCDAoKX2FuY2VzdG9ycyLfAQoLR3Vlc3RMaW1pdHMSGQoMbWVtb3J5X2J5dGVzGAEgASgESACIAQESFAoHd2FsbF9tcxgCIAEoBEgBiAEBEhkKDG91dHB1dF9ieXRlcxgDIAEoBEgCiAEBEhYKCWxvZ19saW5lcxgEIAEoBEgDiAEBEhwKD2Z1ZWxfcGVyX3NlY29uZBgFIAEoBEgEiAEBQg8KDV9tZW1vcnlfYnl0ZXNCCgoIX3dhbGxfbXNCDwoNX291dHB1dF9ieXRlc0IMCgpfbG9nX2xpbmVzQhIKEF9mdWVsX3Blcl9zZWNvbmQiZQoTQ3JlYXRlQnVja2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSKQoKcHJvcGVydGllcxgCIAEoCzIVLnJlam9pbi52MS5Qcm9wZXJ0aWVzEhMKB3JlcGxhY2UYAyABKAhCAhgBImUKFENyZWF0ZUJ1Y2tldFJlc3BvbnNlEiEKBmJ1Y2tldBgBIAEoCzIRLnJlam9pbi52MS5CdWNrZXQSFQoNbm9kZXNfcmVhY2hlZBgCIAEoDRITCgtub2Rlc190b3RhbBgDIAEoDSKBAQoTVXBkYXRlQnVja2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSKQoKcHJvcGVydGllcxgCIAEoCzIVLnJlam9pbi52MS5Qcm9wZXJ0aWVzEi8KC3VwZGF0ZV9tYXNrGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLkZpZWxkTWFzayKHAQoUVXBkYXRlQnVja2V0UmVzcG9uc2USIQoGYmVmb3JlGAEgASgLMhEucmVqb2luLnYxLkJ1Y2tldBIgCgVhZnRlchgCIAEoCzIRLnJlam9pbi52MS5CdWNrZXQSFQoNbm9kZXNfcmVhY2hlZBgDIAEoDRITCgtub2Rlc190b3RhbBgEIAEoDSLOAQoGQnVja2V0Eg4KBmJ1Y2tldBgBIAEoCRIpCgpwcm9wZXJ0aWVzGAIgASgLMhUucmVqb2luLnYxLlByb3BlcnRpZXMSKQoKYWN0aXZhdGlvbhgUIAEoCzIVLnJlam9pbi52MS5BY3RpdmF0aW9uEi8KCnRyYW5zaXRpb24YFSABKAsyGy5yZWpvaW4udjEuUXVvcnVtVHJhbnNpdGlvbhItCghpbmNpZGVudBgWIAEoCzIbLnJlam9pbi52MS5SZXNvbHZlckluY2lkZW50ImkKEFJlc29sdmVySW5jaWRlbnQSFQoNaXNfcXVhcmFudGluZRgBIAEoCBINCgVncmFkZRgCIAEoDRIMCgRub2RlGAMgASgJEhAKCGV2aWRlbmNlGAQgASgJEg8KB21lc3NhZ2UYBSABKAkieQoQUXVvcnVtVHJhbnNpdGlvbhIQCghyZXBsaWNhcxgBIAEoDRIPCgdhbnN3ZXJzGAIgASgNEhUKDW5vZGVzX2Fkb3B0ZWQYAyABKA0SFgoObm9kZXNfY29tcGxldGUYBCABKA0SEwoLbm9kZXNfdG90YWwYBSABKA0ikAEKCkFjdGl2YXRpb24SDQoFZXBvY2gYASABKAQSEQoJaXNfcGF1c2VkGAIgASgIEiIKBnNoYWRvdxgDIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEhYKDnNoYWRvd19wZXJjZW50GAQgASgNEiQKBHBhc3QYBSADKAsyFi5yZWpvaW4udjEuUGFzdEJpbmRpbmciogEKC1Bhc3RCaW5kaW5nEg0KBWVwb2NoGAEgASgEEiEKBnBvbGljeRgCIAEoDjIRLnJlam9pbi52MS5Qb2xpY3kSJAoIcmVzb2x2ZXIYAyABKAsyEi5yZWpvaW4udjEuQmluZGluZxIlCgl2YWxpZGF0b3IYBCABKAsyEi5yZWpvaW4udjEuQmluZGluZxIUCgxtZXJnZV9vbl9wdXQYBSABKAgiJwoVRGVzY3JpYmVCdWNrZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCSI7ChZEZXNjcmliZUJ1Y2tldFJlc3BvbnNlEiEKBmJ1Y2tldBgBIAEoCzIRLnJlam9pbi52MS5CdWNrZXQiFAoSTGlzdEJ1Y2tldHNSZXF1ZXN0IjkKE0xpc3RCdWNrZXRzUmVzcG9uc2USIgoHYnVja2V0cxgBIAMoCzIRLnJlam9pbi52MS5CdWNrZXQiNAoTUmVtb3ZlQnVja2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSDQoFZm9yY2UYAiABKAgiQgoUUmVtb3ZlQnVja2V0UmVzcG9uc2USFQoNbm9kZXNfcmVhY2hlZBgBIAEoDRITCgtub2Rlc190b3RhbBgCIAEoDSJgChRMaXN0Q29uZmxpY3RzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSFgoJcGFnZV9zaXplGAIgASgNSACIAQESEgoKcGFnZV90b2tlbhgDIAEoDEIMCgpfcGFnZV9zaXplIj4KFUxpc3RDb25mbGljdHNSZXNwb25zZRIMCgRrZXlzGAEgAygMEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDCKAAQoNRHJ5UnVuUmVxdWVzdBIOCgZidWNrZXQYASABKAkSJQoJdmFsaWRhdG9yGAIgASgLMhIucmVqb2luLnYxLkJpbmRpbmcSFgoJcGFnZV9zaXplGAMgASgNSACIAQESEgoKcGFnZV90b2tlbhgEIAEoDEIMCgpfcGFnZV9zaXplIpcBCg5EcnlSdW5SZXNwb25zZRITCgtrZXlzX2p1ZGdlZBgBIAEoBBIUCgxrZXlzX3JlZnVzZWQYAiABKAQSFQoNa2V5c191bmp1ZGdlZBgDIAEoBBIqCghmaW5kaW5ncxgEIAMoCzIYLnJlam9pbi52MS5EcnlSdW5GaW5kaW5nEhcKD25leHRfcGFnZV90b2tlbhgFIAEoDCI7Cg1EcnlSdW5GaW5kaW5nEgsKA2tleRgBIAEoDBIMCgRjb2RlGAIgASgJEg8KB21lc3NhZ2UYAyABKAkqZgoGUG9saWN5EhYKElBPTElDWV9VTlNQRUNJRklFRBAAEhMKD1BPTElDWV9TSUJMSU5HUxABEhoKFlBPTElDWV9MQVNUX1dSSVRFX1dJTlMQAhITCg9QT0xJQ1lfUkVTT0xWRVIQAypkCg1WYWxpZGF0b3JNb2RlEh4KGlZBTElEQVRPUl9NT0RFX1VOU1BFQ0lGSUVEEAASGgoWVkFMSURBVE9SX01PREVfRU5GT1JDRRABEhcKE1ZBTElEQVRPUl9NT0RFX1dBUk4QAjLVBAoHQnVja2V0cxJTCgZDcmVhdGUSHi5yZWpvaW4udjEuQ3JlYXRlQnVja2V0UmVxdWVzdBofLnJlam9pbi52MS5DcmVhdGVCdWNrZXRSZXNwb25zZSII6uAYBDgBKAESUwoGVXBkYXRlEh4ucmVqb2luLnYxLlVwZGF0ZUJ1Y2tldFJlcXVlc3QaHy5yZWpvaW4udjEuVXBkYXRlQnVja2V0UmVzcG9uc2UiCOrgGAQ4ASgBElcKCERlc2NyaWJlEiAucmVqb2luLnYxLkRlc2NyaWJlQnVja2V0UmVxdWVzdBohLnJlam9pbi52MS5EZXNjcmliZUJ1Y2tldFJlc3BvbnNlIgbq4BgCEAESTQoETGlzdBIdLnJlam9pbi52MS5MaXN0QnVja2V0c1JlcXVlc3QaHi5yZWpvaW4udjEuTGlzdEJ1Y2tldHNSZXNwb25zZSIG6uAYAggBElMKBlJlbW92ZRIeLnJlam9pbi52MS5SZW1vdmVCdWNrZXRSZXF1ZXN0Gh8ucmVqb2luLnYxLlJlbW92ZUJ1Y2tldFJlc3BvbnNlIgjq4BgEOAEoARJaCg1MaXN0Q29uZmxpY3RzEh8ucmVqb2luLnYxLkxpc3RDb25mbGljdHNSZXF1ZXN0GiAucmVqb2luLnYxLkxpc3RDb25mbGljdHNSZXNwb25zZSIG6uAYAhgBEkcKBkRyeVJ1bhIYLnJlam9pbi52MS5EcnlSdW5SZXF1ZXN0GhkucmVqb2luLnYxLkRyeVJ1blJlc3BvbnNlIgjq4BgEOAEYA2IGcHJvdG8z", [file_google_protobuf_field_mask, file_rejoin_v1_access, file_rejoin_v1_kv]);
+  fileDesc("ChdyZWpvaW4vdjEvYnVja2V0cy5wcm90bxIJcmVqb2luLnYxIjcKB0JpbmRpbmcSDgoGcGx1Z2luGAEgASgJEg4KBnBhcmFtcxgCIAEoDBIMCgRmdWVsGAMgASgEItoGCgpQcm9wZXJ0aWVzEg4KAW4YASABKA1IAIgBARIOCgFyGAIgASgNSAGIAQESDgoBdxgDIAEoDUgCiAEBEhsKA2FjaxgEIAEoDjIOLnJlam9pbi52MS5BY2sSIQoGcG9saWN5GAUgASgOMhEucmVqb2luLnYxLlBvbGljeRIkCghyZXNvbHZlchgGIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEiUKCXZhbGlkYXRvchgHIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEhkKDG1lcmdlX29uX3B1dBgIIAEoCEgDiAEBEhwKD3ZhbHVlX2J5dGVzX21heBgJIAEoBEgEiAEBEg8KAnByGAogASgNSAWIAQESDwoCcHcYCyABKA1IBogBARIdChB2YWx1ZV9ieXRlc193YXJuGAwgASgESAeIAQESEwoGdHRsX21zGA0gASgESAiIAQESDwoCZHcYFCABKA1ICYgBARIvCg9yZXNvbHZlcl9saW1pdHMYHiABKAsyFi5yZWpvaW4udjEuR3Vlc3RMaW1pdHMSMAoQdmFsaWRhdG9yX2xpbWl0cxgfIAEoCzIWLnJlam9pbi52MS5HdWVzdExpbWl0cxIwCg52YWxpZGF0b3JfbW9kZRggIAEoDjIYLnJlam9pbi52MS5WYWxpZGF0b3JNb2RlEhoKDXJldGFpbl9tZXJnZXMYISABKA1ICogBARIWCglyZXRhaW5fbXMYIiABKARIC4gBARIZCgxyZXRhaW5fYnl0ZXMYIyABKARIDIgBARIWCglhbmNlc3RvcnMYJCABKA1IDYgBARIMCgR0eXBlGCUgASgJEhIKBWV4YWN0GCYgASgISA6IAQESHAoUY29sbGVjdGlvbl9zZXBhcmF0b3IYJyABKAlCBAoCX25CBAoCX3JCBAoCX3dCDwoNX21lcmdlX29uX3B1dEISChBfdmFsdWVfYnl0ZXNfbWF4QgUKA19wckIFCgNfcHdCEwoRX3ZhbHVlX2J5dGVzX3dhcm5CCQoHX3R0bF9tc0IFCgNfZHdCEAoOX3JldGFpbl9tZXJnZXNCDAoKX3JldGFpbl9tc0IPCg1fcmV0YWluX2J5dGVzQgwKCl9hbmNlc3RvcnNCCAoGX2V4YWN0It8BCgtHdWVzdExpbWl0cxIZCgxtZW1vcnlfYnl0ZXMYASABKARIAIgBARIUCgd3YWxsX21zGAIgASgESAGIAQESGQoMb3V0cHV0X2J5dGVzGAMgASgESAKIAQESFgoJbG9nX2xpbmVzGAQgASgESAOIAQESHAoPZnVlbF9wZXJfc2Vjb25kGAUgASgESASIAQFCDwoNX21lbW9yeV9ieXRlc0IKCghfd2FsbF9tc0IPCg1fb3V0cHV0X2J5dGVzQgwKCl9sb2dfbGluZXNCEgoQX2Z1ZWxfcGVyX3NlY29uZCJlChNDcmVhdGVCdWNrZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIpCgpwcm9wZXJ0aWVzGAIgASgLMhUucmVqb2luLnYxLlByb3BlcnRpZXMSEwoHcmVwbGFjZRgDIAEoCEICGAEiZQoUQ3JlYXRlQnVja2V0UmVzcG9uc2USIQoGYnVja2V0GAEgASgLMhEucmVqb2luLnYxLkJ1Y2tldBIVCg1ub2Rlc19yZWFjaGVkGAIgASgNEhMKC25vZGVzX3RvdGFsGAMgASgNIoEBChNVcGRhdGVCdWNrZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIpCgpwcm9wZXJ0aWVzGAIgASgLMhUucmVqb2luLnYxLlByb3BlcnRpZXMSLwoLdXBkYXRlX21hc2sYAyABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrIocBChRVcGRhdGVCdWNrZXRSZXNwb25zZRIhCgZiZWZvcmUYASABKAsyES5yZWpvaW4udjEuQnVja2V0EiAKBWFmdGVyGAIgASgLMhEucmVqb2luLnYxLkJ1Y2tldBIVCg1ub2Rlc19yZWFjaGVkGAMgASgNEhMKC25vZGVzX3RvdGFsGAQgASgNIvUBCgZCdWNrZXQSDgoGYnVja2V0GAEgASgJEikKCnByb3BlcnRpZXMYAiABKAsyFS5yZWpvaW4udjEuUHJvcGVydGllcxIpCgphY3RpdmF0aW9uGBQgASgLMhUucmVqb2luLnYxLkFjdGl2YXRpb24SLwoKdHJhbnNpdGlvbhgVIAEoCzIbLnJlam9pbi52MS5RdW9ydW1UcmFuc2l0aW9uEi0KCGluY2lkZW50GBYgASgLMhsucmVqb2luLnYxLlJlc29sdmVySW5jaWRlbnQSJQoFdXNhZ2UYFyABKAsyFi5yZWpvaW4udjEuQnVja2V0VXNhZ2UiKgoLQnVja2V0VXNhZ2USDAoEa2V5cxgBIAEoBBINCgVieXRlcxgCIAEoBCJpChBSZXNvbHZlckluY2lkZW50EhUKDWlzX3F1YXJhbnRpbmUYASABKAgSDQoFZ3JhZGUYAiABKA0SDAoEbm9kZRgDIAEoCRIQCghldmlkZW5jZRgEIAEoCRIPCgdtZXNzYWdlGAUgASgJInkKEFF1b3J1bVRyYW5zaXRpb24SEAoIcmVwbGljYXMYASABKA0SDwoHYW5zd2VycxgCIAEoDRIVCg1ub2Rlc19hZG9wdGVkGAMgASgNEhYKDm5vZGVzX2NvbXBsZXRlGAQgASgNEhMKC25vZGVzX3RvdGFsGAUgASgNIpABCgpBY3RpdmF0aW9uEg0KBWVwb2NoGAEgASgEEhEKCWlzX3BhdXNlZBgCIAEoCBIiCgZzaGFkb3cYAyABKAsyEi5yZWpvaW4udjEuQmluZGluZxIWCg5zaGFkb3dfcGVyY2VudBgEIAEoDRIkCgRwYXN0GAUgAygLMhYucmVqb2luLnYxLlBhc3RCaW5kaW5nIqIBCgtQYXN0QmluZGluZxINCgVlcG9jaBgBIAEoBBIhCgZwb2xpY3kYAiABKA4yES5yZWpvaW4udjEuUG9saWN5EiQKCHJlc29sdmVyGAMgASgLMhIucmVqb2luLnYxLkJpbmRpbmcSJQoJdmFsaWRhdG9yGAQgASgLMhIucmVqb2luLnYxLkJpbmRpbmcSFAoMbWVyZ2Vfb25fcHV0GAUgASgIIicKFURlc2NyaWJlQnVja2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkiOwoWRGVzY3JpYmVCdWNrZXRSZXNwb25zZRIhCgZidWNrZXQYASABKAsyES5yZWpvaW4udjEuQnVja2V0IhQKEkxpc3RCdWNrZXRzUmVxdWVzdCI5ChNMaXN0QnVja2V0c1Jlc3BvbnNlEiIKB2J1Y2tldHMYASADKAsyES5yZWpvaW4udjEuQnVja2V0IjQKE1JlbW92ZUJ1Y2tldFJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg0KBWZvcmNlGAIgASgIIkIKFFJlbW92ZUJ1Y2tldFJlc3BvbnNlEhUKDW5vZGVzX3JlYWNoZWQYASABKA0SEwoLbm9kZXNfdG90YWwYAiABKA0iYAoUTGlzdENvbmZsaWN0c1JlcXVlc3QSDgoGYnVja2V0GAEgASgJEhYKCXBhZ2Vfc2l6ZRgCIAEoDUgAiAEBEhIKCnBhZ2VfdG9rZW4YAyABKAxCDAoKX3BhZ2Vfc2l6ZSI+ChVMaXN0Q29uZmxpY3RzUmVzcG9uc2USDAoEa2V5cxgBIAMoDBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAwigAEKDURyeVJ1blJlcXVlc3QSDgoGYnVja2V0GAEgASgJEiUKCXZhbGlkYXRvchgCIAEoCzISLnJlam9pbi52MS5CaW5kaW5nEhYKCXBhZ2Vfc2l6ZRgDIAEoDUgAiAEBEhIKCnBhZ2VfdG9rZW4YBCABKAxCDAoKX3BhZ2Vfc2l6ZSKXAQoORHJ5UnVuUmVzcG9uc2USEwoLa2V5c19qdWRnZWQYASABKAQSFAoMa2V5c19yZWZ1c2VkGAIgASgEEhUKDWtleXNfdW5qdWRnZWQYAyABKAQSKgoIZmluZGluZ3MYBCADKAsyGC5yZWpvaW4udjEuRHJ5UnVuRmluZGluZxIXCg9uZXh0X3BhZ2VfdG9rZW4YBSABKAwiOwoNRHJ5UnVuRmluZGluZxILCgNrZXkYASABKAwSDAoEY29kZRgCIAEoCRIPCgdtZXNzYWdlGAMgASgJKmYKBlBvbGljeRIWChJQT0xJQ1lfVU5TUEVDSUZJRUQQABITCg9QT0xJQ1lfU0lCTElOR1MQARIaChZQT0xJQ1lfTEFTVF9XUklURV9XSU5TEAISEwoPUE9MSUNZX1JFU09MVkVSEAMqZAoNVmFsaWRhdG9yTW9kZRIeChpWQUxJREFUT1JfTU9ERV9VTlNQRUNJRklFRBAAEhoKFlZBTElEQVRPUl9NT0RFX0VORk9SQ0UQARIXChNWQUxJREFUT1JfTU9ERV9XQVJOEAIy1QQKB0J1Y2tldHMSUwoGQ3JlYXRlEh4ucmVqb2luLnYxLkNyZWF0ZUJ1Y2tldFJlcXVlc3QaHy5yZWpvaW4udjEuQ3JlYXRlQnVja2V0UmVzcG9uc2UiCOrgGAQ4ASgBElMKBlVwZGF0ZRIeLnJlam9pbi52MS5VcGRhdGVCdWNrZXRSZXF1ZXN0Gh8ucmVqb2luLnYxLlVwZGF0ZUJ1Y2tldFJlc3BvbnNlIgjq4BgEOAEoARJXCghEZXNjcmliZRIgLnJlam9pbi52MS5EZXNjcmliZUJ1Y2tldFJlcXVlc3QaIS5yZWpvaW4udjEuRGVzY3JpYmVCdWNrZXRSZXNwb25zZSIG6uAYAhABEk0KBExpc3QSHS5yZWpvaW4udjEuTGlzdEJ1Y2tldHNSZXF1ZXN0Gh4ucmVqb2luLnYxLkxpc3RCdWNrZXRzUmVzcG9uc2UiBurgGAIIARJTCgZSZW1vdmUSHi5yZWpvaW4udjEuUmVtb3ZlQnVja2V0UmVxdWVzdBofLnJlam9pbi52MS5SZW1vdmVCdWNrZXRSZXNwb25zZSII6uAYBDgBKAESWgoNTGlzdENvbmZsaWN0cxIfLnJlam9pbi52MS5MaXN0Q29uZmxpY3RzUmVxdWVzdBogLnJlam9pbi52MS5MaXN0Q29uZmxpY3RzUmVzcG9uc2UiBurgGAIYARJHCgZEcnlSdW4SGC5yZWpvaW4udjEuRHJ5UnVuUmVxdWVzdBoZLnJlam9pbi52MS5EcnlSdW5SZXNwb25zZSII6uAYBDgBGANiBnByb3RvMw", [file_google_protobuf_field_mask, file_rejoin_v1_access, file_rejoin_v1_kv]);
 
 /**
  * An uploaded plugin as one bucket uses it.
@@ -26,7 +26,8 @@ export const file_rejoin_v1_buckets: GenFile = /*@__PURE__*/
  */
 export type Binding = Message<"rejoin.v1.Binding"> & {
   /**
-   * 64 hexadecimal digits, as answered to the upload.
+   * 64 hexadecimal digits, as answered to the upload. A request may give a name instead, or `name@version`: an uploaded plugin
+   * of that name, or else a shipped one.
    *
    * @generated from field: string plugin = 1;
    */
@@ -204,6 +205,36 @@ export type Properties = Message<"rejoin.v1.Properties"> & {
    * @generated from field: optional uint32 ancestors = 36;
    */
   ancestors?: number | undefined;
+
+  /**
+   * Makes the bucket hold a data type: `counter`, `set`, `map`, `cart`, `max`, `min`, or the name or digest of an uploaded plugin
+   * that defines operations. That plugin becomes the resolver; `resolver` may give its params and fuel. Fixed when the bucket is
+   * created, though newer versions of the plugin can be activated. Empty: values are opaque.
+   *
+   * @generated from field: string type = 37;
+   */
+  type: string;
+
+  /**
+   * With a type: every retry of an operation counts once, even across a partition. Each operation then takes space in its key for
+   * good, and a full key refuses more. Fixed when the bucket is created; default false.
+   *
+   * @generated from field: optional bool exact = 38;
+   */
+  exact?: boolean | undefined;
+
+  /**
+   * One to four bytes of UTF-8. Keys are placed by their part before the first separator, so that a scan of such a collection reads
+   * one range. A key without the separator is placed by all its bytes. Fixed when the bucket is created. Empty: no collections.
+   *
+   * The rule for ring-aware clients: search the key's bytes for the first occurrence of the separator's bytes. The placed part is
+   * what precedes it, which may be empty, or the whole key if there is none. The key's token is the MD5 of the bucket's name, a
+   * zero byte and the placed part; its partition follows from the token as in any other bucket. With `/`, the keys `anna` and
+   * `anna/7` of the bucket `feed` both have the token 4078a997374d43f06a85ebacaa41145d. A request to any other node succeeds too.
+   *
+   * @generated from field: string collection_separator = 39;
+   */
+  collectionSeparator: string;
 };
 
 /**
@@ -429,6 +460,13 @@ export type Bucket = Message<"rejoin.v1.Bucket"> & {
    * @generated from field: rejoin.v1.ResolverIncident incident = 22;
    */
   incident?: ResolverIncident | undefined;
+
+  /**
+   * Set by `Describe` and `List`.
+   *
+   * @generated from field: rejoin.v1.BucketUsage usage = 23;
+   */
+  usage?: BucketUsage | undefined;
 };
 
 /**
@@ -437,6 +475,30 @@ export type Bucket = Message<"rejoin.v1.Bucket"> & {
  */
 export const BucketSchema: GenMessage<Bucket> = /*@__PURE__*/
   messageDesc(file_rejoin_v1_buckets, 7);
+
+/**
+ * An estimate of what a bucket holds in the whole cluster, counting each key once. It costs no scan.
+ *
+ * @generated from message rejoin.v1.BucketUsage
+ */
+export type BucketUsage = Message<"rejoin.v1.BucketUsage"> & {
+  /**
+   * @generated from field: uint64 keys = 1;
+   */
+  keys: bigint;
+
+  /**
+   * @generated from field: uint64 bytes = 2;
+   */
+  bytes: bigint;
+};
+
+/**
+ * Describes the message rejoin.v1.BucketUsage.
+ * Use `create(BucketUsageSchema)` to create a new message.
+ */
+export const BucketUsageSchema: GenMessage<BucketUsage> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_buckets, 8);
 
 /**
  * A law that a resolver broke on live siblings, or a merge for which two nodes got different results.
@@ -485,7 +547,7 @@ export type ResolverIncident = Message<"rejoin.v1.ResolverIncident"> & {
  * Use `create(ResolverIncidentSchema)` to create a new message.
  */
 export const ResolverIncidentSchema: GenMessage<ResolverIncident> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 8);
+  messageDesc(file_rejoin_v1_buckets, 9);
 
 /**
  * The transition between two settings of n, r and w. Until it is over reads wait for more answers than r.
@@ -534,7 +596,7 @@ export type QuorumTransition = Message<"rejoin.v1.QuorumTransition"> & {
  * Use `create(QuorumTransitionSchema)` to create a new message.
  */
 export const QuorumTransitionSchema: GenMessage<QuorumTransition> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 9);
+  messageDesc(file_rejoin_v1_buckets, 10);
 
 /**
  * The plugins of a bucket over time.
@@ -583,7 +645,7 @@ export type Activation = Message<"rejoin.v1.Activation"> & {
  * Use `create(ActivationSchema)` to create a new message.
  */
 export const ActivationSchema: GenMessage<Activation> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 10);
+  messageDesc(file_rejoin_v1_buckets, 11);
 
 /**
  * @generated from message rejoin.v1.PastBinding
@@ -620,7 +682,7 @@ export type PastBinding = Message<"rejoin.v1.PastBinding"> & {
  * Use `create(PastBindingSchema)` to create a new message.
  */
 export const PastBindingSchema: GenMessage<PastBinding> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 11);
+  messageDesc(file_rejoin_v1_buckets, 12);
 
 /**
  * @generated from message rejoin.v1.DescribeBucketRequest
@@ -637,7 +699,7 @@ export type DescribeBucketRequest = Message<"rejoin.v1.DescribeBucketRequest"> &
  * Use `create(DescribeBucketRequestSchema)` to create a new message.
  */
 export const DescribeBucketRequestSchema: GenMessage<DescribeBucketRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 12);
+  messageDesc(file_rejoin_v1_buckets, 13);
 
 /**
  * @generated from message rejoin.v1.DescribeBucketResponse
@@ -654,7 +716,7 @@ export type DescribeBucketResponse = Message<"rejoin.v1.DescribeBucketResponse">
  * Use `create(DescribeBucketResponseSchema)` to create a new message.
  */
 export const DescribeBucketResponseSchema: GenMessage<DescribeBucketResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 13);
+  messageDesc(file_rejoin_v1_buckets, 14);
 
 /**
  * @generated from message rejoin.v1.ListBucketsRequest
@@ -667,7 +729,7 @@ export type ListBucketsRequest = Message<"rejoin.v1.ListBucketsRequest"> & {
  * Use `create(ListBucketsRequestSchema)` to create a new message.
  */
 export const ListBucketsRequestSchema: GenMessage<ListBucketsRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 14);
+  messageDesc(file_rejoin_v1_buckets, 15);
 
 /**
  * @generated from message rejoin.v1.ListBucketsResponse
@@ -684,7 +746,7 @@ export type ListBucketsResponse = Message<"rejoin.v1.ListBucketsResponse"> & {
  * Use `create(ListBucketsResponseSchema)` to create a new message.
  */
 export const ListBucketsResponseSchema: GenMessage<ListBucketsResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 15);
+  messageDesc(file_rejoin_v1_buckets, 16);
 
 /**
  * @generated from message rejoin.v1.RemoveBucketRequest
@@ -709,7 +771,7 @@ export type RemoveBucketRequest = Message<"rejoin.v1.RemoveBucketRequest"> & {
  * Use `create(RemoveBucketRequestSchema)` to create a new message.
  */
 export const RemoveBucketRequestSchema: GenMessage<RemoveBucketRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 16);
+  messageDesc(file_rejoin_v1_buckets, 17);
 
 /**
  * @generated from message rejoin.v1.RemoveBucketResponse
@@ -733,7 +795,7 @@ export type RemoveBucketResponse = Message<"rejoin.v1.RemoveBucketResponse"> & {
  * Use `create(RemoveBucketResponseSchema)` to create a new message.
  */
 export const RemoveBucketResponseSchema: GenMessage<RemoveBucketResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 17);
+  messageDesc(file_rejoin_v1_buckets, 18);
 
 /**
  * @generated from message rejoin.v1.ListConflictsRequest
@@ -764,7 +826,7 @@ export type ListConflictsRequest = Message<"rejoin.v1.ListConflictsRequest"> & {
  * Use `create(ListConflictsRequestSchema)` to create a new message.
  */
 export const ListConflictsRequestSchema: GenMessage<ListConflictsRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 18);
+  messageDesc(file_rejoin_v1_buckets, 19);
 
 /**
  * @generated from message rejoin.v1.ListConflictsResponse
@@ -788,7 +850,7 @@ export type ListConflictsResponse = Message<"rejoin.v1.ListConflictsResponse"> &
  * Use `create(ListConflictsResponseSchema)` to create a new message.
  */
 export const ListConflictsResponseSchema: GenMessage<ListConflictsResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 19);
+  messageDesc(file_rejoin_v1_buckets, 20);
 
 /**
  * @generated from message rejoin.v1.DryRunRequest
@@ -826,7 +888,7 @@ export type DryRunRequest = Message<"rejoin.v1.DryRunRequest"> & {
  * Use `create(DryRunRequestSchema)` to create a new message.
  */
 export const DryRunRequestSchema: GenMessage<DryRunRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 20);
+  messageDesc(file_rejoin_v1_buckets, 21);
 
 /**
  * @generated from message rejoin.v1.DryRunResponse
@@ -873,7 +935,7 @@ export type DryRunResponse = Message<"rejoin.v1.DryRunResponse"> & {
  * Use `create(DryRunResponseSchema)` to create a new message.
  */
 export const DryRunResponseSchema: GenMessage<DryRunResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 21);
+  messageDesc(file_rejoin_v1_buckets, 22);
 
 /**
  * @generated from message rejoin.v1.DryRunFinding
@@ -902,7 +964,7 @@ export type DryRunFinding = Message<"rejoin.v1.DryRunFinding"> & {
  * Use `create(DryRunFindingSchema)` to create a new message.
  */
 export const DryRunFindingSchema: GenMessage<DryRunFinding> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_buckets, 22);
+  messageDesc(file_rejoin_v1_buckets, 23);
 
 /**
  * How siblings are handled.

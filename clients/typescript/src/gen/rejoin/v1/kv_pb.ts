@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file rejoin/v1/kv.proto.
  */
 export const file_rejoin_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSJuCgpHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDgoBchgDIAEoDUgAiAEBEhUKDXdpdGhfc2libGluZ3MYBCABKAgSDwoCcHIYBSABKA1IAYgBAUIECgJfckIFCgNfcHIi1AEKBVZhbHVlEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIwCghtZXRhZGF0YRgDIAMoCzIeLnJlam9pbi52MS5WYWx1ZS5NZXRhZGF0YUVudHJ5EhUKDXdyaXR0ZW5fYXRfbXMYBCABKAQSGgoNZXhwaXJlc19hdF9tcxgFIAEoBEgAiAEBGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIQCg5fZXhwaXJlc19hdF9tcyJdCgdTaWJsaW5nEgsKA2RvdBgBIAEoCRIfCgV2YWx1ZRgCIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIRCgl0b21ic3RvbmUYAyABKAgSEQoJbWVyZ2VkX2J5GAQgASgJImMKCFJlc29sdmVkEikKCnJlc29sdXRpb24YASABKA4yFS5yZWpvaW4udjEuUmVzb2x1dGlvbhIOCgZwbHVnaW4YAiABKAkSDAoEZnVlbBgDIAEoBBIOCgZyZWFzb24YBCABKAki+wEKC0dldFJlc3BvbnNlEiAKBnZhbHVlcxgBIAMoCzIQLnJlam9pbi52MS5WYWx1ZRIPCgdjb250ZXh0GAIgASgMEiUKCHJlc29sdmVkGAMgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEiQKCHNpYmxpbmdzGAQgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSGQoRcmVwbGljYXNfYW5zd2VyZWQYBSABKA0SGgoScHJpbWFyaWVzX2Fuc3dlcmVkGAYgASgNEhEKCXJpbmdfaGFzaBgUIAEoBhIVCghhbmNlc3RvchgVIAEoDEgAiAEBQgsKCV9hbmNlc3RvciKhAwoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEjUKCG1ldGFkYXRhGAYgAygLMiMucmVqb2luLnYxLlB1dFJlcXVlc3QuTWV0YWRhdGFFbnRyeRIOCgF3GAcgASgNSACIAQESGwoDYWNrGAggASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgJIAEoDUgBiAEBEhMKBnR0bF9tcxgKIAEoBEgCiAEBEicKCWNvbmRpdGlvbhgLIAEoDjIULnJlam9pbi52MS5Db25kaXRpb24SDwoCZHcYFCABKA1IA4gBARIaCg1leHBpcmVzX2F0X21zGBUgASgESASIAQEaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgQKAl93QgUKA19wd0IJCgdfdHRsX21zQgUKA19kd0IQCg5fZXhwaXJlc19hdF9tcyKRAgoLUHV0UmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIZChFyZXBsaWNhc19hbnN3ZXJlZBgEIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBSABKA0SEwoLY29vcmRpbmF0b3IYBiABKAkSCwoDZG90GAcgASgJEiAKBm1lcmdlZBgIIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIRCglyaW5nX2hhc2gYFCABKAYSEAoId2FybmluZ3MYCSADKAkSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDSKVAQoPUHJldmlld1Jlc3BvbnNlEhUKDWlzX2NvbmN1cnJlbnQYASABKAgSEAoIc2libGluZ3MYAiABKA0SJQoIcmVzb2x2ZWQYAyABKAsyEy5yZWpvaW4udjEuUmVzb2x2ZWQSIAoGbWVyZ2VkGAQgASgLMhAucmVqb2luLnYxLlZhbHVlEhAKCHdhcm5pbmdzGAUgAygJIqABCg1EZWxldGVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDwoHY29udGV4dBgDIAEoDBIOCgF3GAQgASgNSACIAQESGwoDYWNrGAUgASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgGIAEoDUgBiAEBEg8KAmR3GBQgASgNSAKIAQFCBAoCX3dCBQoDX3B3QgUKA19kdyK5AQoORGVsZXRlUmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIZChFyZXBsaWNhc19hbnN3ZXJlZBgDIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBCABKA0SEwoLY29vcmRpbmF0b3IYBSABKAkSCwoDZG90GAYgASgJEhEKCXJpbmdfaGFzaBgUIAEoBhIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNImsKD0xpc3RLZXlzUmVxdWVzdBIOCgZidWNrZXQYASABKAkSDgoGcHJlZml4GAIgASgMEhYKCXBhZ2Vfc2l6ZRgDIAEoDUgAiAEBEhIKCnBhZ2VfdG9rZW4YBCABKAxCDAoKX3BhZ2Vfc2l6ZSI5ChBMaXN0S2V5c1Jlc3BvbnNlEgwKBGtleXMYASADKAwSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgMIn8KEEJhdGNoR2V0UmVzcG9uc2USDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuR2V0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIAEIJCgdvdXRjb21lIn8KEEJhdGNoUHV0UmVzcG9uc2USDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuUHV0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIAEIJCgdvdXRjb21lIoABCg1CYXRjaEdldFJlcGx5Eg0KBWluZGV4GAEgASgEEioKCHJlc3BvbnNlGAIgASgLMhYucmVqb2luLnYxLkdldFJlc3BvbnNlSAASJQoFZXJyb3IYAyABKAsyFC5yZWpvaW4udjEuSXRlbUVycm9ySAA6AhgBQgkKB291dGNvbWUigAEKDUJhdGNoUHV0UmVwbHkSDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuUHV0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIADoCGAFCCQoHb3V0Y29tZSJLCglJdGVtRXJyb3ISDAoEY29kZRgBIAEoBRIPCgdtZXNzYWdlGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIPCgdvdXRjb21lGAQgASgJIjAKDFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSEAoIcG9zaXRpb24YAiABKAwinQEKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAwSJQoHcmVhY2hlZBgCIAEoCzISLnJlam9pbi52MS5SZWFjaGVkSAASJQoHY2hhbmdlZBgDIAEoCzISLnJlam9pbi52MS5DaGFuZ2VkSAASIwoGcmVzeW5jGAQgASgLMhEucmVqb2luLnYxLlJlc3luY0gAQgcKBWV2ZW50IgkKB1JlYWNoZWQidQoHQ2hhbmdlZBILCgNrZXkYASABKAwSDAoEZG90cxgCIAMoCRIQCghzdGFuZGluZxgDIAEoDRIPCgdpc19saXZlGAQgASgIEhoKDWxpdmVfdW50aWxfbXMYBSABKARIAIgBAUIQCg5fbGl2ZV91bnRpbF9tcyIICgZSZXN5bmMqbwoKUmVzb2x1dGlvbhIaChZSRVNPTFVUSU9OX1VOU1BFQ0lGSUVEEAASFQoRUkVTT0xVVElPTl9TSU5HTEUQARIVChFSRVNPTFVUSU9OX01FUkdFRBACEhcKE1JFU09MVVRJT05fU0lCTElOR1MQAyo9CgNBY2sSEwoPQUNLX1VOU1BFQ0lGSUVEEAASEAoMQUNLX0JVRkZFUkVEEAESDwoLQUNLX0RVUkFCTEUQAipZCglDb25kaXRpb24SGQoVQ09ORElUSU9OX1VOU1BFQ0lGSUVEEAASFwoTQ09ORElUSU9OX0lGX0FCU0VOVBABEhgKFENPTkRJVElPTl9JRl9DT05URVhUEAIyuwQKAkt2EjwKA0dldBIVLnJlam9pbi52MS5HZXRSZXF1ZXN0GhYucmVqb2luLnYxLkdldFJlc3BvbnNlIgbq4BgCGAESPAoDUHV0EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaFi5yZWpvaW4udjEuUHV0UmVzcG9uc2UiBurgGAIYAhJHCgdQcmV2aWV3EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaGi5yZWpvaW4udjEuUHJldmlld1Jlc3BvbnNlIgnq4BgFMgECGAESRQoGRGVsZXRlEhgucmVqb2luLnYxLkRlbGV0ZVJlcXVlc3QaGS5yZWpvaW4udjEuRGVsZXRlUmVzcG9uc2UiBurgGAIYAhJLCghMaXN0S2V5cxIaLnJlam9pbi52MS5MaXN0S2V5c1JlcXVlc3QaGy5yZWpvaW4udjEuTGlzdEtleXNSZXNwb25zZSIG6uAYAhgBEkoKCEJhdGNoR2V0EhUucmVqb2luLnYxLkdldFJlcXVlc3QaGy5yZWpvaW4udjEuQmF0Y2hHZXRSZXNwb25zZSIG6uAYAhgBKAEwARJKCghCYXRjaFB1dBIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhsucmVqb2luLnYxLkJhdGNoUHV0UmVzcG9uc2UiBurgGAIYAigBMAESRAoFV2F0Y2gSFy5yZWpvaW4udjEuV2F0Y2hSZXF1ZXN0GhgucmVqb2luLnYxLldhdGNoUmVzcG9uc2UiBurgGAIYATABYgZwcm90bzM", [file_rejoin_v1_access]);
+  fileDesc("ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSJ7CgpHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDgoBchgDIAEoDUgAiAEBEhUKDXdpdGhfc2libGluZ3MYBCABKAgSDwoCcHIYBSABKA1IAYgBARILCgNyYXcYBiABKAhCBAoCX3JCBQoDX3ByItQBCgVWYWx1ZRINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSMAoIbWV0YWRhdGEYAyADKAsyHi5yZWpvaW4udjEuVmFsdWUuTWV0YWRhdGFFbnRyeRIVCg13cml0dGVuX2F0X21zGAQgASgEEhoKDWV4cGlyZXNfYXRfbXMYBSABKARIAIgBARovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCEAoOX2V4cGlyZXNfYXRfbXMiXQoHU2libGluZxILCgNkb3QYASABKAkSHwoFdmFsdWUYAiABKAsyEC5yZWpvaW4udjEuVmFsdWUSEQoJdG9tYnN0b25lGAMgASgIEhEKCW1lcmdlZF9ieRgEIAEoCSJjCghSZXNvbHZlZBIpCgpyZXNvbHV0aW9uGAEgASgOMhUucmVqb2luLnYxLlJlc29sdXRpb24SDgoGcGx1Z2luGAIgASgJEgwKBGZ1ZWwYAyABKAQSDgoGcmVhc29uGAQgASgJIowCCgtHZXRSZXNwb25zZRIgCgZ2YWx1ZXMYASADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgCIAEoDBIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIkCghzaWJsaW5ncxgEIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAUgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgGIAEoDRIRCglyaW5nX2hhc2gYFCABKAYSFQoIYW5jZXN0b3IYFSABKAxIAIgBARIPCgdpc192aWV3GBYgASgIQgsKCV9hbmNlc3RvciLUAwoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEjUKCG1ldGFkYXRhGAYgAygLMiMucmVqb2luLnYxLlB1dFJlcXVlc3QuTWV0YWRhdGFFbnRyeRIOCgF3GAcgASgNSACIAQESGwoDYWNrGAggASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgJIAEoDUgBiAEBEhMKBnR0bF9tcxgKIAEoBEgCiAEBEicKCWNvbmRpdGlvbhgLIAEoDjIULnJlam9pbi52MS5Db25kaXRpb24SDwoCZHcYFCABKA1IA4gBARIaCg1leHBpcmVzX2F0X21zGBUgASgESASIAQESEgoKcmVxdWVzdF9pZBgWIAEoDBIdChVyZXF1aXJlX2ZpcnN0X3ByaW1hcnkYFyABKAgaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgQKAl93QgUKA19wd0IJCgdfdHRsX21zQgUKA19kd0IQCg5fZXhwaXJlc19hdF9tcyKjAgoLUHV0UmVzcG9uc2USDwoHY29udGV4dBgBIAEoDBIQCghzaWJsaW5ncxgCIAEoDRIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIZChFyZXBsaWNhc19hbnN3ZXJlZBgEIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBSABKA0SEwoLY29vcmRpbmF0b3IYBiABKAkSCwoDZG90GAcgASgJEiAKBm1lcmdlZBgIIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIRCglyaW5nX2hhc2gYFCABKAYSEAoId2FybmluZ3MYCSADKAkSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDRIQCghyZXBsYXllZBgWIAEoCCL0AQoMQXBwbHlSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSEQoJb3BlcmF0aW9uGAMgASgMEhIKCnJlcXVlc3RfaWQYBCABKAwSDgoBdxgFIAEoDUgAiAEBEhsKA2FjaxgGIAEoDjIOLnJlam9pbi52MS5BY2sSDwoCcHcYByABKA1IAYgBARIPCgJkdxgIIAEoDUgCiAEBEhMKBnR0bF9tcxgJIAEoBEgDiAEBEh0KFXJlcXVpcmVfZmlyc3RfcHJpbWFyeRgKIAEoCEIECgJfd0IFCgNfcHdCBQoDX2R3QgkKB190dGxfbXMi6gEKDUFwcGx5UmVzcG9uc2USHgoEdmlldxgBIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIPCgdjb250ZXh0GAIgASgMEhAKCHJlcGxheWVkGAMgASgIEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAQgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgFIAEoDRITCgtjb29yZGluYXRvchgGIAEoCRILCgNkb3QYByABKAkSEAoId2FybmluZ3MYCSADKAkSEQoJcmluZ19oYXNoGBQgASgGEhgKEGR1cmFibGVfYW5zd2VyZWQYFSABKA0ilQEKD1ByZXZpZXdSZXNwb25zZRIVCg1pc19jb25jdXJyZW50GAEgASgIEhAKCHNpYmxpbmdzGAIgASgNEiUKCHJlc29sdmVkGAMgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEiAKBm1lcmdlZBgEIAEoCzIQLnJlam9pbi52MS5WYWx1ZRIQCgh3YXJuaW5ncxgFIAMoCSLoAQoNRGVsZXRlUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg8KB2NvbnRleHQYAyABKAwSDgoBdxgEIAEoDUgAiAEBEhsKA2FjaxgFIAEoDjIOLnJlam9pbi52MS5BY2sSDwoCcHcYBiABKA1IAYgBARIPCgJkdxgUIAEoDUgCiAEBEicKCWNvbmRpdGlvbhgVIAEoDjIULnJlam9pbi52MS5Db25kaXRpb24SHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GBYgASgIQgQKAl93QgUKA19wd0IFCgNfZHciuQEKDkRlbGV0ZVJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSEAoIc2libGluZ3MYAiABKA0SGQoRcmVwbGljYXNfYW5zd2VyZWQYAyABKA0SGgoScHJpbWFyaWVzX2Fuc3dlcmVkGAQgASgNEhMKC2Nvb3JkaW5hdG9yGAUgASgJEgsKA2RvdBgGIAEoCRIRCglyaW5nX2hhc2gYFCABKAYSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDSJrCg9MaXN0S2V5c1JlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBIWCglwYWdlX3NpemUYAyABKA1IAIgBARISCgpwYWdlX3Rva2VuGAQgASgMQgwKCl9wYWdlX3NpemUiOQoQTGlzdEtleXNSZXNwb25zZRIMCgRrZXlzGAEgAygMEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDCLlAQoLU2NhblJlcXVlc3QSDgoGYnVja2V0GAEgASgJEg4KBnByZWZpeBgCIAEoDBINCgVzdGFydBgDIAEoDBILCgNlbmQYBCABKAwSEgoKZGVzY2VuZGluZxgFIAEoCBIWCglwYWdlX3NpemUYBiABKA1IAIgBARISCgpwYWdlX3Rva2VuGAcgASgMEhEKCWtleXNfb25seRgIIAEoCBILCgNyYXcYCSABKAgSDgoBchgKIAEoDUgBiAEBEg8KAnByGAsgASgNSAKIAQFCDAoKX3BhZ2Vfc2l6ZUIECgJfckIFCgNfcHIiXgoMU2NhblJlc3BvbnNlEiIKBWl0ZW1zGAEgAygLMhMucmVqb2luLnYxLlNjYW5JdGVtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDBIRCglyaW5nX2hhc2gYFCABKAYiggEKCFNjYW5JdGVtEgsKA2tleRgBIAEoDBIgCgZ2YWx1ZXMYAiADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgDIAEoDBIlCghyZXNvbHZlZBgEIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIPCgdpc192aWV3GAUgASgIIoMBChJCYXRjaEFwcGx5UmVzcG9uc2USDQoFaW5kZXgYASABKAQSLAoIcmVzcG9uc2UYAiABKAsyGC5yZWpvaW4udjEuQXBwbHlSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hHZXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5HZXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hQdXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUigAEKDUJhdGNoR2V0UmVwbHkSDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuR2V0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIADoCGAFCCQoHb3V0Y29tZSKAAQoNQmF0Y2hQdXRSZXBseRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAOgIYAUIJCgdvdXRjb21lIksKCUl0ZW1FcnJvchIMCgRjb2RlGAEgASgFEg8KB21lc3NhZ2UYAiABKAkSDgoGcmVhc29uGAMgASgJEg8KB291dGNvbWUYBCABKAkiQAoMV2F0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDBIOCgZwcmVmaXgYAyABKAwinQEKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAwSJQoHcmVhY2hlZBgCIAEoCzISLnJlam9pbi52MS5SZWFjaGVkSAASJQoHY2hhbmdlZBgDIAEoCzISLnJlam9pbi52MS5DaGFuZ2VkSAASIwoGcmVzeW5jGAQgASgLMhEucmVqb2luLnYxLlJlc3luY0gAQgcKBWV2ZW50IgkKB1JlYWNoZWQidQoHQ2hhbmdlZBILCgNrZXkYASABKAwSDAoEZG90cxgCIAMoCRIQCghzdGFuZGluZxgDIAEoDRIPCgdpc19saXZlGAQgASgIEhoKDWxpdmVfdW50aWxfbXMYBSABKARIAIgBAUIQCg5fbGl2ZV91bnRpbF9tcyIICgZSZXN5bmMqbwoKUmVzb2x1dGlvbhIaChZSRVNPTFVUSU9OX1VOU1BFQ0lGSUVEEAASFQoRUkVTT0xVVElPTl9TSU5HTEUQARIVChFSRVNPTFVUSU9OX01FUkdFRBACEhcKE1JFU09MVVRJT05fU0lCTElOR1MQAyo9CgNBY2sSEwoPQUNLX1VOU1BFQ0lGSUVEEAASEAoMQUNLX0JVRkZFUkVEEAESDwoLQUNLX0RVUkFCTEUQAipzCglDb25kaXRpb24SGQoVQ09ORElUSU9OX1VOU1BFQ0lGSUVEEAASFwoTQ09ORElUSU9OX0lGX0FCU0VOVBABEhgKFENPTkRJVElPTl9JRl9DT05URVhUEAISGAoUQ09ORElUSU9OX0lGX1BSRVNFTlQQAzKSBgoCS3YSPAoDR2V0EhUucmVqb2luLnYxLkdldFJlcXVlc3QaFi5yZWpvaW4udjEuR2V0UmVzcG9uc2UiBurgGAIYARI8CgNQdXQSFS5yZWpvaW4udjEuUHV0UmVxdWVzdBoWLnJlam9pbi52MS5QdXRSZXNwb25zZSIG6uAYAhgCEkIKBUFwcGx5EhcucmVqb2luLnYxLkFwcGx5UmVxdWVzdBoYLnJlam9pbi52MS5BcHBseVJlc3BvbnNlIgbq4BgCGAISRwoHUHJldmlldxIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhoucmVqb2luLnYxLlByZXZpZXdSZXNwb25zZSIJ6uAYBTIBAhgBEkUKBkRlbGV0ZRIYLnJlam9pbi52MS5EZWxldGVSZXF1ZXN0GhkucmVqb2luLnYxLkRlbGV0ZVJlc3BvbnNlIgbq4BgCGAISSwoITGlzdEtleXMSGi5yZWpvaW4udjEuTGlzdEtleXNSZXF1ZXN0GhsucmVqb2luLnYxLkxpc3RLZXlzUmVzcG9uc2UiBurgGAIYARI/CgRTY2FuEhYucmVqb2luLnYxLlNjYW5SZXF1ZXN0GhcucmVqb2luLnYxLlNjYW5SZXNwb25zZSIG6uAYAhgBEkoKCEJhdGNoR2V0EhUucmVqb2luLnYxLkdldFJlcXVlc3QaGy5yZWpvaW4udjEuQmF0Y2hHZXRSZXNwb25zZSIG6uAYAhgBKAEwARJKCghCYXRjaFB1dBIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhsucmVqb2luLnYxLkJhdGNoUHV0UmVzcG9uc2UiBurgGAIYAigBMAESUAoKQmF0Y2hBcHBseRIXLnJlam9pbi52MS5BcHBseVJlcXVlc3QaHS5yZWpvaW4udjEuQmF0Y2hBcHBseVJlc3BvbnNlIgbq4BgCGAIoATABEkQKBVdhdGNoEhcucmVqb2luLnYxLldhdGNoUmVxdWVzdBoYLnJlam9pbi52MS5XYXRjaFJlc3BvbnNlIgbq4BgCGAEwAWIGcHJvdG8z", [file_rejoin_v1_access]);
 
 /**
  * @generated from message rejoin.v1.GetRequest
@@ -57,6 +57,13 @@ export type GetRequest = Message<"rejoin.v1.GetRequest"> & {
    * @generated from field: optional uint32 pr = 5;
    */
   pr?: number | undefined;
+
+  /**
+   * In a bucket that has a type: return the stored state instead of its view.
+   *
+   * @generated from field: bool raw = 6;
+   */
+  raw: boolean;
 };
 
 /**
@@ -240,6 +247,13 @@ export type GetResponse = Message<"rejoin.v1.GetResponse"> & {
    * @generated from field: optional bytes ancestor = 21;
    */
   ancestor?: Uint8Array | undefined;
+
+  /**
+   * `values` has the view of a data type, not its state. A view cannot be put back.
+   *
+   * @generated from field: bool is_view = 22;
+   */
+  isView: boolean;
 };
 
 /**
@@ -336,6 +350,20 @@ export type PutRequest = Message<"rejoin.v1.PutRequest"> & {
    * @generated from field: optional uint64 expires_at_ms = 21;
    */
   expiresAtMs?: bigint | undefined;
+
+  /**
+   * Makes a repetition harmless, as in ApplyRequest. Empty: none.
+   *
+   * @generated from field: bytes request_id = 22;
+   */
+  requestId: Uint8Array;
+
+  /**
+   * Fail with UNAVAILABLE (`FIRST_PRIMARY_UNREACHABLE`, `not-stored`) unless the key's first primary coordinates the write.
+   *
+   * @generated from field: bool require_first_primary = 23;
+   */
+  requireFirstPrimary: boolean;
 };
 
 /**
@@ -421,6 +449,13 @@ export type PutResponse = Message<"rejoin.v1.PutResponse"> & {
    * @generated from field: uint32 durable_answered = 21;
    */
   durableAnswered: number;
+
+  /**
+   * The request id was known: this is the outcome of the earlier request, and nothing new was written.
+   *
+   * @generated from field: bool replayed = 22;
+   */
+  replayed: boolean;
 };
 
 /**
@@ -429,6 +464,149 @@ export type PutResponse = Message<"rejoin.v1.PutResponse"> & {
  */
 export const PutResponseSchema: GenMessage<PutResponse> = /*@__PURE__*/
   messageDesc(file_rejoin_v1_kv, 6);
+
+/**
+ * @generated from message rejoin.v1.ApplyRequest
+ */
+export type ApplyRequest = Message<"rejoin.v1.ApplyRequest"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * @generated from field: bytes key = 2;
+   */
+  key: Uint8Array;
+
+  /**
+   * In the format of the bucket's type; JSON for the shipped types.
+   *
+   * @generated from field: bytes operation = 3;
+   */
+  operation: Uint8Array;
+
+  /**
+   * Up to 128 bytes that name this operation, such as 16 random ones. A coordinator that remembers the id does not apply it again,
+   * and refuses it for another operation (`REQUEST_ID_REUSED`). In an `exact` bucket any retry counts once. Empty: none.
+   *
+   * @generated from field: bytes request_id = 4;
+   */
+  requestId: Uint8Array;
+
+  /**
+   * These four as in PutRequest.
+   *
+   * @generated from field: optional uint32 w = 5;
+   */
+  w?: number | undefined;
+
+  /**
+   * @generated from field: rejoin.v1.Ack ack = 6;
+   */
+  ack: Ack;
+
+  /**
+   * @generated from field: optional uint32 pw = 7;
+   */
+  pw?: number | undefined;
+
+  /**
+   * @generated from field: optional uint32 dw = 8;
+   */
+  dw?: number | undefined;
+
+  /**
+   * A new time to live; 0: no expiry. None: the key keeps its expiry, and a new key gets the bucket's.
+   *
+   * @generated from field: optional uint64 ttl_ms = 9;
+   */
+  ttlMs?: bigint | undefined;
+
+  /**
+   * As in PutRequest.
+   *
+   * @generated from field: bool require_first_primary = 10;
+   */
+  requireFirstPrimary: boolean;
+};
+
+/**
+ * Describes the message rejoin.v1.ApplyRequest.
+ * Use `create(ApplyRequestSchema)` to create a new message.
+ */
+export const ApplyRequestSchema: GenMessage<ApplyRequest> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_kv, 7);
+
+/**
+ * @generated from message rejoin.v1.ApplyResponse
+ */
+export type ApplyResponse = Message<"rejoin.v1.ApplyResponse"> & {
+  /**
+   * The view of the coordinator's state, which includes the operation and may include later ones. None if the caller may not read.
+   *
+   * @generated from field: rejoin.v1.Value view = 1;
+   */
+  view?: Value | undefined;
+
+  /**
+   * For a delete of what the view shows. Empty if the caller may not read.
+   *
+   * @generated from field: bytes context = 2;
+   */
+  context: Uint8Array;
+
+  /**
+   * As in PutResponse.
+   *
+   * @generated from field: bool replayed = 3;
+   */
+  replayed: boolean;
+
+  /**
+   * @generated from field: uint32 replicas_answered = 4;
+   */
+  replicasAnswered: number;
+
+  /**
+   * @generated from field: uint32 primaries_answered = 5;
+   */
+  primariesAnswered: number;
+
+  /**
+   * @generated from field: string coordinator = 6;
+   */
+  coordinator: string;
+
+  /**
+   * @generated from field: string dot = 7;
+   */
+  dot: string;
+
+  /**
+   * @generated from field: repeated string warnings = 9;
+   */
+  warnings: string[];
+
+  /**
+   * As in GetResponse.
+   *
+   * @generated from field: fixed64 ring_hash = 20;
+   */
+  ringHash: bigint;
+
+  /**
+   * @generated from field: uint32 durable_answered = 21;
+   */
+  durableAnswered: number;
+};
+
+/**
+ * Describes the message rejoin.v1.ApplyResponse.
+ * Use `create(ApplyResponseSchema)` to create a new message.
+ */
+export const ApplyResponseSchema: GenMessage<ApplyResponse> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_kv, 8);
 
 /**
  * @generated from message rejoin.v1.PreviewResponse
@@ -475,7 +653,7 @@ export type PreviewResponse = Message<"rejoin.v1.PreviewResponse"> & {
  * Use `create(PreviewResponseSchema)` to create a new message.
  */
 export const PreviewResponseSchema: GenMessage<PreviewResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 7);
+  messageDesc(file_rejoin_v1_kv, 9);
 
 /**
  * @generated from message rejoin.v1.DeleteRequest
@@ -519,6 +697,20 @@ export type DeleteRequest = Message<"rejoin.v1.DeleteRequest"> & {
    * @generated from field: optional uint32 dw = 20;
    */
   dw?: number | undefined;
+
+  /**
+   * CONDITION_IF_CONTEXT or CONDITION_IF_PRESENT. Nodes before 0.2.0 ignore it, and delete what the context covers.
+   *
+   * @generated from field: rejoin.v1.Condition condition = 21;
+   */
+  condition: Condition;
+
+  /**
+   * As in PutRequest.
+   *
+   * @generated from field: bool require_first_primary = 22;
+   */
+  requireFirstPrimary: boolean;
 };
 
 /**
@@ -526,7 +718,7 @@ export type DeleteRequest = Message<"rejoin.v1.DeleteRequest"> & {
  * Use `create(DeleteRequestSchema)` to create a new message.
  */
 export const DeleteRequestSchema: GenMessage<DeleteRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 8);
+  messageDesc(file_rejoin_v1_kv, 10);
 
 /**
  * @generated from message rejoin.v1.DeleteResponse
@@ -584,7 +776,7 @@ export type DeleteResponse = Message<"rejoin.v1.DeleteResponse"> & {
  * Use `create(DeleteResponseSchema)` to create a new message.
  */
 export const DeleteResponseSchema: GenMessage<DeleteResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 9);
+  messageDesc(file_rejoin_v1_kv, 11);
 
 /**
  * @generated from message rejoin.v1.ListKeysRequest
@@ -622,7 +814,7 @@ export type ListKeysRequest = Message<"rejoin.v1.ListKeysRequest"> & {
  * Use `create(ListKeysRequestSchema)` to create a new message.
  */
 export const ListKeysRequestSchema: GenMessage<ListKeysRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 10);
+  messageDesc(file_rejoin_v1_kv, 12);
 
 /**
  * @generated from message rejoin.v1.ListKeysResponse
@@ -648,7 +840,198 @@ export type ListKeysResponse = Message<"rejoin.v1.ListKeysResponse"> & {
  * Use `create(ListKeysResponseSchema)` to create a new message.
  */
 export const ListKeysResponseSchema: GenMessage<ListKeysResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 11);
+  messageDesc(file_rejoin_v1_kv, 13);
+
+/**
+ * @generated from message rejoin.v1.ScanRequest
+ */
+export type ScanRequest = Message<"rejoin.v1.ScanRequest"> & {
+  /**
+   * @generated from field: string bucket = 1;
+   */
+  bucket: string;
+
+  /**
+   * Only keys that begin with it. It may be combined with the bounds.
+   *
+   * @generated from field: bytes prefix = 2;
+   */
+  prefix: Uint8Array;
+
+  /**
+   * The lower bound, inclusive, in either direction. Empty: none.
+   *
+   * @generated from field: bytes start = 3;
+   */
+  start: Uint8Array;
+
+  /**
+   * The upper bound, exclusive, in either direction. Empty: none.
+   *
+   * @generated from field: bytes end = 4;
+   */
+  end: Uint8Array;
+
+  /**
+   * From the greatest key to the least.
+   *
+   * @generated from field: bool descending = 5;
+   */
+  descending: boolean;
+
+  /**
+   * The most items of the page, 1 to 1000; none: 100.
+   *
+   * @generated from field: optional uint32 page_size = 6;
+   */
+  pageSize?: number | undefined;
+
+  /**
+   * The token from the previous page, with the same bucket, range and direction. Opaque. Empty: the first page.
+   *
+   * @generated from field: bytes page_token = 7;
+   */
+  pageToken: Uint8Array;
+
+  /**
+   * Leave out values and contexts.
+   *
+   * @generated from field: bool keys_only = 8;
+   */
+  keysOnly: boolean;
+
+  /**
+   * These three as in GetRequest.
+   *
+   * @generated from field: bool raw = 9;
+   */
+  raw: boolean;
+
+  /**
+   * @generated from field: optional uint32 r = 10;
+   */
+  r?: number | undefined;
+
+  /**
+   * @generated from field: optional uint32 pr = 11;
+   */
+  pr?: number | undefined;
+};
+
+/**
+ * Describes the message rejoin.v1.ScanRequest.
+ * Use `create(ScanRequestSchema)` to create a new message.
+ */
+export const ScanRequestSchema: GenMessage<ScanRequest> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_kv, 14);
+
+/**
+ * @generated from message rejoin.v1.ScanResponse
+ */
+export type ScanResponse = Message<"rejoin.v1.ScanResponse"> & {
+  /**
+   * May be fewer than asked for, even none, while there are more pages: a page is bounded in bytes, fuel and time.
+   *
+   * @generated from field: repeated rejoin.v1.ScanItem items = 1;
+   */
+  items: ScanItem[];
+
+  /**
+   * For the next page; empty: this was the last.
+   *
+   * @generated from field: bytes next_page_token = 2;
+   */
+  nextPageToken: Uint8Array;
+
+  /**
+   * As in GetResponse.
+   *
+   * @generated from field: fixed64 ring_hash = 20;
+   */
+  ringHash: bigint;
+};
+
+/**
+ * Describes the message rejoin.v1.ScanResponse.
+ * Use `create(ScanResponseSchema)` to create a new message.
+ */
+export const ScanResponseSchema: GenMessage<ScanResponse> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_kv, 15);
+
+/**
+ * A key that has a value. The other fields are as in GetResponse.
+ *
+ * @generated from message rejoin.v1.ScanItem
+ */
+export type ScanItem = Message<"rejoin.v1.ScanItem"> & {
+  /**
+   * @generated from field: bytes key = 1;
+   */
+  key: Uint8Array;
+
+  /**
+   * @generated from field: repeated rejoin.v1.Value values = 2;
+   */
+  values: Value[];
+
+  /**
+   * @generated from field: bytes context = 3;
+   */
+  context: Uint8Array;
+
+  /**
+   * @generated from field: rejoin.v1.Resolved resolved = 4;
+   */
+  resolved?: Resolved | undefined;
+
+  /**
+   * @generated from field: bool is_view = 5;
+   */
+  isView: boolean;
+};
+
+/**
+ * Describes the message rejoin.v1.ScanItem.
+ * Use `create(ScanItemSchema)` to create a new message.
+ */
+export const ScanItemSchema: GenMessage<ScanItem> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_kv, 16);
+
+/**
+ * @generated from message rejoin.v1.BatchApplyResponse
+ */
+export type BatchApplyResponse = Message<"rejoin.v1.BatchApplyResponse"> & {
+  /**
+   * Index of the request in its stream, counted from 0.
+   *
+   * @generated from field: uint64 index = 1;
+   */
+  index: bigint;
+
+  /**
+   * @generated from oneof rejoin.v1.BatchApplyResponse.outcome
+   */
+  outcome: {
+    /**
+     * @generated from field: rejoin.v1.ApplyResponse response = 2;
+     */
+    value: ApplyResponse;
+    case: "response";
+  } | {
+    /**
+     * @generated from field: rejoin.v1.ItemError error = 3;
+     */
+    value: ItemError;
+    case: "error";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message rejoin.v1.BatchApplyResponse.
+ * Use `create(BatchApplyResponseSchema)` to create a new message.
+ */
+export const BatchApplyResponseSchema: GenMessage<BatchApplyResponse> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_kv, 17);
 
 /**
  * @generated from message rejoin.v1.BatchGetResponse
@@ -684,7 +1067,7 @@ export type BatchGetResponse = Message<"rejoin.v1.BatchGetResponse"> & {
  * Use `create(BatchGetResponseSchema)` to create a new message.
  */
 export const BatchGetResponseSchema: GenMessage<BatchGetResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 12);
+  messageDesc(file_rejoin_v1_kv, 18);
 
 /**
  * @generated from message rejoin.v1.BatchPutResponse
@@ -720,7 +1103,7 @@ export type BatchPutResponse = Message<"rejoin.v1.BatchPutResponse"> & {
  * Use `create(BatchPutResponseSchema)` to create a new message.
  */
 export const BatchPutResponseSchema: GenMessage<BatchPutResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 13);
+  messageDesc(file_rejoin_v1_kv, 19);
 
 /**
  * Deprecated: use `BatchGetResponse`, which has the same encoding.
@@ -759,7 +1142,7 @@ export type BatchGetReply = Message<"rejoin.v1.BatchGetReply"> & {
  * @deprecated
  */
 export const BatchGetReplySchema: GenMessage<BatchGetReply> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 14);
+  messageDesc(file_rejoin_v1_kv, 20);
 
 /**
  * Deprecated: use `BatchPutResponse`, which has the same encoding.
@@ -798,7 +1181,7 @@ export type BatchPutReply = Message<"rejoin.v1.BatchPutReply"> & {
  * @deprecated
  */
 export const BatchPutReplySchema: GenMessage<BatchPutReply> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 15);
+  messageDesc(file_rejoin_v1_kv, 21);
 
 /**
  * The status that the request alone would have ended with.
@@ -838,7 +1221,7 @@ export type ItemError = Message<"rejoin.v1.ItemError"> & {
  * Use `create(ItemErrorSchema)` to create a new message.
  */
 export const ItemErrorSchema: GenMessage<ItemError> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 16);
+  messageDesc(file_rejoin_v1_kv, 22);
 
 /**
  * @generated from message rejoin.v1.WatchRequest
@@ -856,6 +1239,13 @@ export type WatchRequest = Message<"rejoin.v1.WatchRequest"> & {
    * @generated from field: bytes position = 2;
    */
   position: Uint8Array;
+
+  /**
+   * Only changes of keys that begin with it. Nodes before 0.2.0 ignore it.
+   *
+   * @generated from field: bytes prefix = 3;
+   */
+  prefix: Uint8Array;
 };
 
 /**
@@ -863,7 +1253,7 @@ export type WatchRequest = Message<"rejoin.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 17);
+  messageDesc(file_rejoin_v1_kv, 23);
 
 /**
  * @generated from message rejoin.v1.WatchResponse
@@ -905,7 +1295,7 @@ export type WatchResponse = Message<"rejoin.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 18);
+  messageDesc(file_rejoin_v1_kv, 24);
 
 /**
  * All changes of this bucket up to the position have been sent. The first event of a stream, and one from time to time while only
@@ -921,7 +1311,7 @@ export type Reached = Message<"rejoin.v1.Reached"> & {
  * Use `create(ReachedSchema)` to create a new message.
  */
 export const ReachedSchema: GenMessage<Reached> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 19);
+  messageDesc(file_rejoin_v1_kv, 25);
 
 /**
  * This node's copy of a key changed.
@@ -969,7 +1359,7 @@ export type Changed = Message<"rejoin.v1.Changed"> & {
  * Use `create(ChangedSchema)` to create a new message.
  */
 export const ChangedSchema: GenMessage<Changed> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 20);
+  messageDesc(file_rejoin_v1_kv, 26);
 
 /**
  * Unknown changes were missed: list the keys. Later changes are reported.
@@ -984,7 +1374,7 @@ export type Resync = Message<"rejoin.v1.Resync"> & {
  * Use `create(ResyncSchema)` to create a new message.
  */
 export const ResyncSchema: GenMessage<Resync> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_kv, 21);
+  messageDesc(file_rejoin_v1_kv, 27);
 
 /**
  * How the result was produced.
@@ -1092,6 +1482,13 @@ export enum Condition {
    * @generated from enum value: CONDITION_IF_CONTEXT = 2;
    */
   IF_CONTEXT = 2,
+
+  /**
+   * The key has a live value. The write covers all versions that were found.
+   *
+   * @generated from enum value: CONDITION_IF_PRESENT = 3;
+   */
+  IF_PRESENT = 3,
 }
 
 /**
@@ -1123,6 +1520,17 @@ export const Kv: GenService<{
     methodKind: "unary";
     input: typeof PutRequestSchema;
     output: typeof PutResponseSchema;
+  },
+  /**
+   * Applies an operation to a key of a bucket that has a type, such as `{"increment": 1}` to a counter. It needs no context, and
+   * loses no concurrent operation.
+   *
+   * @generated from rpc rejoin.v1.Kv.Apply
+   */
+  apply: {
+    methodKind: "unary";
+    input: typeof ApplyRequestSchema;
+    output: typeof ApplyResponseSchema;
   },
   /**
    * What a put would do to the versions on R replicas now: its validation, its merge, its siblings. Stores nothing. Needs the
@@ -1158,6 +1566,17 @@ export const Kv: GenService<{
     output: typeof ListKeysResponseSchema;
   },
   /**
+   * Keys in byte order with their values, a page at a time. Each item is what a get from R replicas would return. A range inside
+   * one collection is read from that collection's replicas alone; any other is merged from all partitions.
+   *
+   * @generated from rpc rejoin.v1.Kv.Scan
+   */
+  scan: {
+    methodKind: "unary";
+    input: typeof ScanRequestSchema;
+    output: typeof ScanResponseSchema;
+  },
+  /**
    * Many gets over one stream. Up to 64 are in progress at a time; the replies come as they are ready, in any order. Each get has
    * 5 s from when it is taken up, or what is left of the call's own deadline, which may be of any length. An item that fails is a
    * reply like the others: the stream ends when all are answered, at the call's deadline, or when no request came for 30 s.
@@ -1179,6 +1598,16 @@ export const Kv: GenService<{
     methodKind: "bidi_streaming";
     input: typeof PutRequestSchema;
     output: typeof BatchPutResponseSchema;
+  },
+  /**
+   * Many operations, each independent, as in `BatchPut`.
+   *
+   * @generated from rpc rejoin.v1.Kv.BatchApply
+   */
+  batchApply: {
+    methodKind: "bidi_streaming";
+    input: typeof ApplyRequestSchema;
+    output: typeof BatchApplyResponseSchema;
   },
   /**
    * Changes of the queried node's own copies of the keys of a bucket, as they happen.

@@ -1,0 +1,46 @@
+// Sends an operation to a key of a bucket that has a type.
+//
+// Invariant: an operation whose outcome is unknown is sent again only in an `exact` bucket. Elsewhere the next
+// coordinator may not have its receipt, and would apply it a second time.
+
+import { createClient } from "@connectrpc/connect";
+import type { Descriptions } from "./descriptions.js";
+import { UnknownOutcomeError } from "./errors.js";
+import { type ApplyRequest, type ApplyResponse, Kv } from "./gen/rejoin/v1/kv_pb.js";
+import { ATTEMPTS_MAX, type Deadline, type Nodes, sleep } from "./nodes.js";
+import { backoffMs } from "./retry.js";
+import { type Key, textOrBytes } from "./values.js";
+
+/** Text, so that it can travel in JSON or as an `Idempotency-Key`. */
+export function randomRequestId(): Key {
+  return Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+export async function sendOperation(
+  request: ApplyRequest,
+  { nodes, descriptions, deadline }: { nodes: Nodes; descriptions: Descriptions; deadline: Deadline },
+): Promise<ApplyResponse> {
+  // Where a retry is safe, a node that hangs must leave time for it.
+  const share = (await descriptions.get(request.bucket, deadline)).isExact ? 0.5 : 1;
+  const route = await descriptions.route(request.bucket, request.key, deadline);
+  let unknown: UnknownOutcomeError | undefined;
+  for (let attempts = 1; attempts <= ATTEMPTS_MAX; attempts++) {
+    try {
+      return await nodes.call(
+        { ...deadline.left(), ...route, effect: "write" },
+        ({ transport }, { timeoutMs, signal }) =>
+          createClient(Kv, transport).apply(request, { timeoutMs: Math.ceil(timeoutMs * share), signal }),
+      );
+    } catch (error) {
+      // That this attempt stored nothing says nothing of an earlier one.
+      if (!(error instanceof UnknownOutcomeError)) throw unknown ?? error;
+      unknown = error;
+      unknown.requestId = textOrBytes(request.requestId);
+    }
+    // A remembered description may be that of an earlier bucket of this name.
+    const current = await descriptions.fetch(request.bucket, deadline).catch(() => undefined);
+    if (!current?.isExact) break;
+    await sleep(Math.min(backoffMs(attempts), deadline.left().timeoutMs), deadline.signal);
+  }
+  throw unknown;
+}

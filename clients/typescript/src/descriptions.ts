@@ -1,0 +1,78 @@
+// What a client remembers of each bucket's description: how its keys are placed, and whether it has a type.
+//
+// These properties are fixed when a bucket is created, but a bucket can be removed and created again.
+//
+// Invariant: a missing or stale description never fails a request. It is only sent to a node that has to forward it.
+
+import { createClient } from "@connectrpc/connect";
+import { text } from "./codec.js";
+import { RefusedError, RejoinError } from "./errors.js";
+import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
+import type { Deadline, Nodes, Route } from "./nodes.js";
+import { NO_SUCH_BUCKET } from "./retry.js";
+
+const BUCKETS_MAX = 256;
+/** How long requests may be misrouted after a bucket was created again with another separator. */
+const LIFETIME_MS = 60_000;
+
+export interface Description {
+  separator: Uint8Array;
+  isTyped: boolean;
+  isExact: boolean;
+}
+
+/** Stands for a bucket that could not be described. */
+const UNKNOWN: Description = { separator: new Uint8Array(), isTyped: false, isExact: false };
+
+/** Each method takes the deadline of the request that waits for it, and leaves that request most of the time. */
+export class Descriptions {
+  readonly #nodes: Nodes;
+  readonly #known = new Map<string, Description & { until: number }>();
+
+  constructor(nodes: Nodes) {
+    this.#nodes = nodes;
+  }
+
+  async get(bucket: string, deadline: Deadline): Promise<Description> {
+    const known = this.#known.get(bucket);
+    return known && performance.now() < known.until ? known : this.fetch(bucket, deadline);
+  }
+
+  async fetch(bucket: string, deadline: Deadline): Promise<Description> {
+    let description = UNKNOWN;
+    try {
+      const described = await this.#nodes.call(
+        { ...deadline.left(0.25), effect: "idempotent" },
+        ({ transport }, attempt) => createClient(Buckets, transport).describe({ bucket }, attempt),
+      );
+      const { collectionSeparator = "", type, exact = false } = described.bucket?.properties ?? {};
+      description = { separator: text.encode(collectionSeparator), isTyped: Boolean(type), isExact: exact };
+    } catch (error) {
+      if (!(error instanceof RejoinError)) throw error;
+      // Another refusal is remembered, so that a caller who may not describe does not ask again with every request.
+      if (!(error instanceof RefusedError) || error.reason === NO_SUCH_BUCKET) return UNKNOWN;
+    }
+    if (this.#known.size >= BUCKETS_MAX) this.#known.clear();
+    this.#known.set(bucket, { ...description, until: performance.now() + LIFETIME_MS });
+    return description;
+  }
+
+  /** Asks again before it says yes: the remembered description may be that of an earlier bucket of this name. */
+  async isTyped(bucket: string, deadline: Deadline): Promise<boolean> {
+    return (await this.get(bucket, deadline)).isTyped && (await this.fetch(bucket, deadline)).isTyped;
+  }
+
+  /** Records that a get returned a view. A description without a type is then one of an earlier bucket. */
+  onView(bucket: string): void {
+    const known = this.#known.get(bucket);
+    if (known) known.isTyped = true;
+  }
+
+  /** Where the ring places a key: by its part before the bucket's first separator. */
+  async route(bucket: string, key: Uint8Array, deadline: Deadline): Promise<Route> {
+    const { separator } = this.#nodes.isRouting ? await this.get(bucket, deadline) : UNKNOWN;
+    if (separator.length === 0) return { bucket, key };
+    const end = key.findIndex((_, start) => separator.every((byte, offset) => key[start + offset] === byte));
+    return { bucket, key: end < 0 ? key : key.subarray(0, end) };
+  }
+}
