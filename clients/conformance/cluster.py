@@ -28,6 +28,7 @@ import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 NAMES = ("n1", "n2", "n3")
 START_TIMEOUT_S = 120
@@ -122,6 +123,11 @@ class Cluster:
         values: list[dict[str, object]] = json.loads(found)["values"]
         return values
 
+    def forwards(self) -> int:
+        """How many writes the nodes have passed on to another."""
+        statuses = (self._status(node) for node in self.nodes.values())
+        return sum(int(status["counters"]["forwards"]) for status in statuses)
+
     def log(self, name: str) -> str:
         return (self.folder / f"{name}.log").read_text(errors="replace")
 
@@ -202,8 +208,11 @@ class Cluster:
                 time.sleep(0.1)
 
     def _peers_of(self, node: Node) -> set[str]:
-        status = json.loads(self._run("--server", self._url(node.port), "--json", "cluster", "status"))
-        return {peer["node"] for peer in status["peers"] if peer["is_connected"] and not peer["is_suspected"]}
+        peers = self._status(node)["peers"]
+        return {peer["node"] for peer in peers if peer["is_connected"] and not peer["is_suspected"]}
+
+    def _status(self, node: Node) -> Any:
+        return json.loads(self._run("--server", self._url(node.port), "--json", "cluster", "status"))
 
 
 def _without_settings() -> dict[str, str]:

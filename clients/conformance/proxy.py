@@ -1,9 +1,8 @@
-"""A TCP proxy in front of a node, which breaks the connection when a chosen request passes.
+"""A TCP proxy in front of a node, which breaks the connection when a chosen request or reply passes, or lets it go silent.
 
 Knows neither gRPC nor HTTP: it looks for a marker in the bytes, so it serves every client that speaks plain text.
 
-Invariant: the client has sent the request that is cut, and the node has not received it. The client cannot tell this
-from a lost reply.
+Invariant: what is cut has been sent, and is not received. The client cannot tell a lost request from a lost reply.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ CHUNK_BYTES = 64 * 1024
 
 
 class Trap:
-    """Counts the requests that contain a marker, at all proxies together. The first one is cut."""
+    """Counts the messages that contain a marker, at all proxies together. The first one is cut."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -39,9 +38,11 @@ class Trap:
 class Proxy:
     """Forwards connections from one loopback port to another, until it is closed."""
 
-    def __init__(self, port: int, node_port: int, trap: Trap) -> None:
+    def __init__(self, port: int, node_port: int, trap: Trap, reply_trap: Trap) -> None:
         self._node_port = node_port
         self._trap = trap
+        self._reply_trap = reply_trap
+        self._silenced = threading.Event()
         self._listener = socket.create_server(("127.0.0.1", port))
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -49,6 +50,11 @@ class Proxy:
         """Refuses new connections, as the port of a dead node does. Open ones end when the node ends them."""
         _shut_down(self._listener)
         self._listener.close()
+
+    def silence(self) -> None:
+        """The connections that are open now stay so, and carry nothing any more. New ones work."""
+        silenced, self._silenced = self._silenced, threading.Event()
+        silenced.set()
 
     def _accept(self) -> None:
         with contextlib.suppress(OSError):
@@ -60,20 +66,23 @@ class Proxy:
         with contextlib.suppress(OSError), client, socket.create_connection(("127.0.0.1", self._node_port)) as node:
             for end in (client, node):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            replies = threading.Thread(target=_forward, args=(node, client, Trap()), daemon=True)
+            silenced = self._silenced
+            replies = threading.Thread(target=_forward, args=(node, client, self._reply_trap, silenced), daemon=True)
             replies.start()
-            _forward(client, node, self._trap)
+            _forward(client, node, self._trap, silenced)
             replies.join()
 
 
-def _forward(source: socket.socket, sink: socket.socket, trap: Trap) -> None:
+def _forward(source: socket.socket, sink: socket.socket, trap: Trap, silenced: threading.Event) -> None:
     before = b""
     with contextlib.suppress(OSError):
         while (chunk := source.recv(CHUNK_BYTES)) and not trap.cuts(before, chunk):
-            sink.sendall(chunk)
+            if not silenced.is_set():
+                sink.sendall(chunk)
             before = chunk
     _shut_down(source)
-    _shut_down(sink)
+    if not silenced.is_set():
+        _shut_down(sink)
 
 
 def _shut_down(end: socket.socket) -> None:
