@@ -67,36 +67,38 @@ test("additions and removals of two devices are merged", async () => {
   await laptop.getByLabel("Work offline").uncheck();
   for (const device of [laptop, phone]) await shows(device, "Saved", ["1 × Coffee", "2 × Eggs"]);
   assert.deepEqual(await laptop.locator("#merge td").allTextContents(), ["Eggs", "0 → 2", "Milk", "1 → 0"]);
-  assert.deepEqual((await carts.load("anna")).items, { coffee: 1, eggs: 2 });
+  assert.deepEqual(await carts.load("anna"), { coffee: 1, eggs: 2 });
 
   for (const [name, page] of Object.entries(process.env.SCREENSHOTS ? { laptop, phone } : {})) {
     await page.screenshot({ path: `${process.env.SCREENSHOTS}/cart-${name}.png`, fullPage: true });
   }
 });
 
-test("a save whose answer is lost is not counted twice, and can be undone", async () => {
+test("a click whose answer is lost is not counted twice", async () => {
   const page = await openDevice("ben");
   await page.route("**/api/carts/ben", async (route) => {
     await route.fetch();
     await route.abort();
   });
   await click(page, "Add Milk");
-  while (!(await carts.load("ben")).items.milk) await shows(page, "Offline, not saved", ["1 × Milk"]);
-  await click(page, "Remove Milk", "Add Eggs");
+  while (!(await carts.load("ben")).milk) await shows(page, "Offline, not saved", ["1 × Milk"]);
+  await click(page, "Add Eggs");
   await page.unrouteAll({ behavior: "wait" });
-  await shows(page, "Saved", ["1 × Eggs"]);
-  assert.deepEqual((await carts.load("ben")).items, { eggs: 1 });
+  await shows(page, "Saved", ["1 × Eggs", "1 × Milk"]);
+  assert.deepEqual(await carts.load("ben"), { eggs: 1, milk: 1 });
 });
 
 test("a change is announced to the pages of its cart", { timeout: WAIT_MS_MAX }, async () => {
   const events = (await fetch(`${url}/api/carts/carl/events`)).body!.pipeThrough(new TextDecoderStream()).getReader();
-  await carts.save("carl", { items: { milk: 1 }, context: "" });
+  await carts.change("carl", { id: "first", action: "add", sku: "milk", quantity: 1 });
   assert.match((await events.read()).value ?? "", /^data: changed\n\n/);
   await events.cancel();
 });
 
-test("the server refuses what is not a cart", async () => {
-  for (const body of ["{", "null", '{"items":{"milk":-1},"context":""}', '{"items":{"gold":1},"context":""}']) {
-    assert.equal((await fetch(`${url}/api/carts/dora`, { method: "PUT", body })).status, 400, body);
+test("the server refuses what is not a click", async () => {
+  const click = { id: "first", action: "add", sku: "milk", quantity: 1 };
+  const wrong = [{ quantity: -1 }, { sku: "gold" }, { action: "apply" }, { id: "" }];
+  for (const body of ["{", "null", ...wrong.map((fields) => JSON.stringify({ ...click, ...fields }))]) {
+    assert.equal((await fetch(`${url}/api/carts/dora`, { method: "PATCH", body })).status, 400, body);
   }
 });

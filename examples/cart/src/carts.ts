@@ -1,43 +1,37 @@
-// Carts in a Rejoin bucket. There is no merge logic here: the bucket's resolver has it.
+// Carts in a Rejoin bucket of the type `cart`. There is no merge logic here, and no context: the cluster has both.
 
 import { EventEmitter } from "node:events";
-import { readFile } from "node:fs/promises";
-import { type Bucket, type Client, json, type Watch } from "rejoin-client";
-import type { Items, Snapshot } from "./shop.ts";
+import type { CartHandle, Client, Watch } from "rejoin-client";
+import type { Click, Items } from "./shop.ts";
 
 const BUCKET = "carts";
-const RESOLVER = new URL("../../../plugins/bin/shopping-cart.wasm", import.meta.url);
 
-/** Uploads the resolver and creates the bucket. A deployment does this once, with an administrator's token. */
+/** Creates the bucket. A deployment does this once, with an administrator's token. */
 export async function install(client: Client): Promise<void> {
-  const { digest } = await client.pushPlugin(await readFile(RESOLVER));
-  // With the cart that both devices started from, the resolver can tell a removal from an addition.
-  await client.createBucket(BUCKET, { resolver: digest, ancestors: 8, ifAbsent: true });
+  // With `exact`, a click that is sent again counts once, whichever node gets it.
+  await client.createBucket(BUCKET, { type: "cart", exact: true, ifAbsent: true });
 }
 
 export class Carts {
-  readonly #bucket: Bucket<{ items: Items }>;
+  readonly #carts: CartHandle;
   readonly #changes = new EventEmitter().setMaxListeners(0);
 
-  private constructor(bucket: Bucket<{ items: Items }>) {
-    this.#bucket = bucket;
+  private constructor(carts: CartHandle) {
+    this.#carts = carts;
   }
 
   static async open(client: Client): Promise<Carts> {
-    const carts = new Carts(client.bucket(BUCKET, json()));
-    void carts.#announce(await carts.#bucket.watch());
+    const carts = new Carts(client.cart(BUCKET));
+    void carts.#announce(await carts.#carts.bucket.watch());
     return carts;
   }
 
-  async load(id: string): Promise<Snapshot> {
-    const read = await this.#bucket.get(id);
-    if (read.kind === "siblings") throw new Error(`the cart ${id} cannot be merged now: ${read.reason}`);
-    return { items: read.kind === "value" ? read.value.items : {}, context: read.context };
+  load(id: string): Promise<Items> {
+    return this.#carts.get(id);
   }
 
-  /** Replaces the cart that the context came from. The cluster merges it with what others have saved since. */
-  async save(id: string, { items, context }: Snapshot): Promise<void> {
-    await this.#bucket.put(id, { items }, { context });
+  async change(id: string, { id: requestId, action, sku, quantity }: Click): Promise<void> {
+    await this.#carts[action](id, sku, quantity, { requestId });
   }
 
   /** Calls the listener when the cart may have changed. Returns a function that stops this. */

@@ -1,7 +1,7 @@
 // The shop's web server: the page, and an API with three routes.
 //
-//   GET /api/carts/ID          the cart and its context
-//   PUT /api/carts/ID          a changed cart, with that context
+//   GET /api/carts/ID          the cart's items
+//   PATCH /api/carts/ID        one click
 //   GET /api/carts/ID/events   server-sent events that say "read it again"
 //
 // Has no accounts: whoever knows the random id of a cart may change it.
@@ -13,7 +13,7 @@ import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 import { RefusedError } from "rejoin-client";
 import type { Carts } from "./carts.ts";
-import { isSnapshot } from "./shop.ts";
+import { isClick } from "./shop.ts";
 
 const WEB = new URL("../web/", import.meta.url);
 const BODY_BYTES_MAX = 32 * 1024;
@@ -39,11 +39,11 @@ async function serveApi(carts: Carts, request: IncomingMessage, response: Server
       const body = JSON.stringify(await carts.load(id));
       return response.writeHead(200, { "content-type": "application/json" }).end(body);
     }
-    case "PUT": {
+    case "PATCH": {
       const isSmall = Number(request.headers["content-length"]) <= BODY_BYTES_MAX;
-      const snapshot = isSmall && (await json(request).catch(() => undefined));
-      if (!isSnapshot(snapshot)) return response.writeHead(400).end();
-      await carts.save(id, snapshot);
+      const click = isSmall && (await json(request).catch(() => undefined));
+      if (!isClick(click)) return response.writeHead(400).end();
+      await carts.change(id, click);
       return response.writeHead(204).end();
     }
     case "GET/events": {

@@ -1,4 +1,4 @@
-// What the server and the page agree on: the products, and the form of a cart.
+// What the server and the page agree on: the products, and the form of a cart and of a click.
 
 export const PRODUCTS = [
   { sku: "apples", name: "Apples", unit: "1 kg", cents: 290, color: "#d9534a" },
@@ -14,18 +14,24 @@ export const QUANTITY_MAX = 99;
 /** Quantities by sku. */
 export type Items = Record<string, number>;
 
-/** A cart with the context of the read that it came from. The context goes back with the next change. */
-export interface Snapshot {
-  items: Items;
-  context: string;
+/** One change of a cart: `add` raises a quantity, and `set` replaces it. A quantity of 0 removes the item. */
+export interface Click {
+  /** Drawn by the page, so that it can send the click again when an answer is lost. */
+  id: string;
+  action: "add" | "set";
+  sku: string;
+  quantity: number;
 }
 
-export function isSnapshot(value: unknown): value is Snapshot {
-  const { items, context } = Object(value) as Partial<Snapshot>;
-  const isItem = ([sku, quantity]: [string, number]) =>
+export function isClick(value: unknown): value is Click {
+  const { id, action, sku, quantity = NaN } = Object(value) as Partial<Click>;
+  return (
+    typeof id === "string" &&
+    /^[\w-]{1,64}$/.test(id) &&
+    (action === "add" || action === "set") &&
     PRODUCTS.some((product) => product.sku === sku) &&
     Number.isInteger(quantity) &&
-    quantity > 0 &&
-    quantity <= QUANTITY_MAX;
-  return typeof context === "string" && items?.constructor === Object && Object.entries(items).every(isItem);
+    quantity >= (action === "add" ? 1 : 0) &&
+    quantity <= QUANTITY_MAX
+  );
 }

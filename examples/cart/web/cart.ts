@@ -1,17 +1,12 @@
-// A device's copy of a cart: the last snapshot from the server, and the clicks since then.
+// A device's copy of a cart: the last items from the server, and the clicks that it has not acknowledged.
 //
-// Merges nothing. It sends its whole cart with the snapshot's context, and shows what the cluster made of it.
+// Merges nothing. It sends its clicks in order, and shows what the cluster made of them.
 //
-// Invariant: a context goes out with one cart only, however often that is repeated. The three-way merge relies on it.
+// Invariant: a click keeps its id however often it is sent, so it counts once.
 
-import { type Items, QUANTITY_MAX, type Snapshot } from "../src/shop.ts";
+import { type Click, type Items, QUANTITY_MAX } from "../src/shop.ts";
 
 const REQUEST_MS_MAX = 10_000;
-
-interface Click {
-  sku: string;
-  by: number;
-}
 
 export class Cart extends EventTarget {
   /** The latest save that came back different: another device had changed the cart too. */
@@ -19,12 +14,9 @@ export class Cart extends EventTarget {
   /** Whether the last request failed. */
   isUnreachable = false;
   #isPaused = false;
-  /** Has no context before the first read, and between a save and the read that follows it. */
-  #base: { items: Items; context?: string } = { items: {} };
+  #base: Items = {};
   #clicks: Click[] = [];
-  /** How many of the clicks are in a save that has not been acknowledged. */
-  #clicksSent = 0;
-  #sent: Items | undefined;
+  #state: "new" | "saved" | "read" = "new";
   #isSyncing = false;
   #isSyncWanted = false;
 
@@ -33,11 +25,11 @@ export class Cart extends EventTarget {
   }
 
   get items(): Items {
-    return apply(this.#base.items, this.#clicks);
+    return this.#clicks.reduce(preview, this.#base);
   }
 
   get isSaved(): boolean {
-    return this.#clicks.length === 0 && this.#base.context !== undefined;
+    return this.#clicks.length === 0 && this.#state === "read";
   }
 
   get isPaused(): boolean {
@@ -50,7 +42,13 @@ export class Cart extends EventTarget {
   }
 
   add(sku: string, by: number): void {
-    this.#clicks.push({ sku, by });
+    const quantity = (this.items[sku] ?? 0) + by;
+    if (quantity < 0 || (by > 0 && quantity > QUANTITY_MAX)) return;
+    const change =
+      by > 0
+        ? ({ action: "add", quantity: by } as const)
+        : ({ action: "set", quantity: Math.min(quantity, QUANTITY_MAX) } as const);
+    this.#clicks.push({ id: crypto.randomUUID(), sku, ...change });
     this.merge = undefined;
     void this.sync();
   }
@@ -64,7 +62,7 @@ export class Cart extends EventTarget {
     try {
       while (!this.#isPaused && (this.#isSyncWanted || !this.isSaved)) {
         this.#isSyncWanted = false;
-        if (this.#clicks.length > 0 && this.#base.context !== undefined) await this.#save();
+        while (this.#clicks[0]) await this.#save(this.#clicks[0]);
         await this.#read();
         this.isUnreachable = false;
       }
@@ -75,24 +73,20 @@ export class Cart extends EventTarget {
     this.dispatchEvent(new Event("change"));
   }
 
-  /** A save that failed may be stored. Sending the same cart again is harmless: merged with itself, it is unchanged. */
-  async #save(): Promise<void> {
-    this.#clicksSent ||= this.#clicks.length;
-    const items = apply(this.#base.items, this.#clicks.slice(0, this.#clicksSent));
-    await this.#fetch({ method: "PUT", body: JSON.stringify({ items, context: this.#base.context }) });
-    this.#clicks.splice(0, this.#clicksSent);
-    this.#clicksSent = 0;
-    this.#base = { items };
-    this.#sent = items;
+  async #save(click: Click): Promise<void> {
+    await this.#fetch({ method: "PATCH", body: JSON.stringify(click) });
+    this.#clicks.shift();
+    this.#base = preview(this.#base, click);
+    this.#state = "saved";
   }
 
   async #read(): Promise<void> {
-    const snapshot: Snapshot = await (await this.#fetch({ method: "GET" })).json();
-    const [sent, merged] = [this.#sent, snapshot.items];
-    if (sent && Object.keys({ ...sent, ...merged }).some((sku) => sent[sku] !== merged[sku]))
-      this.merge = { sent, merged };
-    this.#sent = undefined;
-    this.#base = snapshot;
+    const merged: Items = await (await this.#fetch({ method: "GET" })).json();
+    const sent = this.#base;
+    const differs = Object.keys({ ...sent, ...merged }).some((sku) => sent[sku] !== merged[sku]);
+    if (this.#state === "saved" && differs) this.merge = { sent, merged };
+    this.#base = merged;
+    this.#state = "read";
   }
 
   async #fetch(init: RequestInit): Promise<Response> {
@@ -102,12 +96,9 @@ export class Cart extends EventTarget {
   }
 }
 
-function apply(base: Items, clicks: Click[]): Items {
-  const items = { ...base };
-  for (const { sku, by } of clicks) {
-    const quantity = Math.min((items[sku] ?? 0) + by, QUANTITY_MAX);
-    if (quantity > 0) items[sku] = quantity;
-    else delete items[sku];
-  }
+/** What the page shows until the server has answered. It is never sent. */
+function preview({ ...items }: Items, { action, sku, quantity }: Click): Items {
+  items[sku] = quantity + (action === "add" ? (items[sku] ?? 0) : 0);
+  if (items[sku] === 0) delete items[sku];
   return items;
 }
