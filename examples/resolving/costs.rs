@@ -191,7 +191,7 @@ pub async fn of_uploading(town: &Town, uploads: u32) -> anyhow::Result<()> {
 /// The cart under another version: the same code, and for a cluster another plugin.
 fn of_version(version: &str) -> anyhow::Result<Bytes> {
     let mut bytes = cart_plugin().to_vec();
-    let found = bytes.windows(5).position(|window| window == b"1.1.0");
+    let found = bytes.windows(5).position(|window| window == b"1.1.1");
     let place = found.context("the plugin does not carry its version as text")?;
     bytes[place..place + 5].copy_from_slice(version.as_bytes());
     Ok(bytes.into())

@@ -436,7 +436,7 @@ async fn the_text_names_plugins_and_its_tables_fit_a_narrow_terminal() {
     ] {
         harness.run(0, line).await.expect(line);
     }
-    let plugin = "shopping-cart@1.1.0";
+    let plugin = "shopping-cart@1.1.1";
     for (line, expected) in [
         ("bucket list", [plugin, "90m"]),
         ("bucket describe carts", [plugin, "64MiB"]),

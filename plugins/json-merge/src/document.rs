@@ -121,7 +121,7 @@ impl<'a> Document<'a> {
                     "`{STAMPS}` has a time for {name:?}, whose rule knows no times"
                 ));
             }
-            // A field that was deleted, unless nothing was ever said of it.
+            // A field that was deleted, unless its time was taken above or nothing was ever said of it.
             if stamp > 0 {
                 fields.push((name, Field::LastWrite(stamp, None)));
             }
@@ -359,9 +359,11 @@ fn take_stamps<'a>(members: &mut Members<'a>) -> Result<Stamps<'a>, String> {
 }
 
 /// Zero if there is none: any write with a time wins over it.
+///
+/// Leaves a zero behind, because removing the entry would make reading a document quadratic in its fields.
 fn take_stamp(stamps: &mut Stamps, name: &str) -> u64 {
     match stamps.binary_search_by(|(stamped, _)| stamped.as_ref().cmp(name)) {
-        Ok(place) => stamps.remove(place).1,
+        Ok(place) => std::mem::take(&mut stamps[place].1),
         Err(_) => 0,
     }
 }

@@ -50,6 +50,13 @@ impl<'a> Number<'a> {
         self.0.parse().ok()
     }
 
+    /// The sign, the length before the point and the text, which order numbers without exponents, and without allocating.
+    fn plain_rank(&self) -> Option<(bool, usize, &[u8])> {
+        let text = self.0.as_bytes();
+        let whole = text.iter().take_while(|byte| **byte != b'.').count();
+        (!text.contains(&b'e')).then_some((text.starts_with(b"-"), whole, text))
+    }
+
     /// As in JSON Schema: `2.0` is an integer.
     pub fn is_integer(&self) -> bool {
         Decimal::read(&self.0).is_some_and(|decimal| decimal.point >= decimal.digits.len() as i64)
@@ -72,6 +79,14 @@ impl Ord for Number<'_> {
     fn cmp(&self, other: &Self) -> Ordering {
         if self.0 == other.0 {
             return Ordering::Equal;
+        }
+        if let (Some(one), Some(other)) = (self.plain_rank(), other.plain_rank()) {
+            return match (one.0, other.0) {
+                (true, true) => other.cmp(&one),
+                (false, false) => one.cmp(&other),
+                (true, false) => Ordering::Less,
+                (false, true) => Ordering::Greater,
+            };
         }
         match (Decimal::read(&self.0), Decimal::read(&other.0)) {
             (Some(one), Some(other)) => one.compare(&other),

@@ -57,7 +57,8 @@ pub(super) fn read(text: &[u8]) -> Result<Json<'_>, Fault> {
     let mut reader = Reader {
         text,
         bytes: text.as_bytes(),
-        at: 0,
+        // Some editors and shells begin a text with a byte order mark.
+        at: text.len() - text.strip_prefix('\u{feff}').unwrap_or(text).len(),
         depth: 0,
     };
     let value = reader.value()?;

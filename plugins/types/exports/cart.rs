@@ -1,0 +1,3 @@
+//! The plugin `cart`.
+
+types::export_type!(types::cart::Cart);

@@ -1,0 +1,3 @@
+//! The plugin `counter`.
+
+types::export_type!(types::counter::Counter);

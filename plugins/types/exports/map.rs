@@ -1,0 +1,3 @@
+//! The plugin `map`.
+
+types::export_type!(types::map::Map);

@@ -1,0 +1,3 @@
+//! The plugin `max-type`.
+
+types::export_type!(types::extreme::Max);

@@ -1,0 +1,3 @@
+//! The plugin `min`.
+
+types::export_type!(types::extreme::Min);

@@ -1,0 +1,3 @@
+//! The plugin `set`.
+
+types::export_type!(types::set::Set);

@@ -1,0 +1,99 @@
+//! The data types that Rejoin ships: `counter`, `set`, `map`, `cart`, `max` and `min`.
+//!
+//! Each implements [`DataType`], which knows nothing of plugins; `plugin` answers the contract with it. Operations and views are
+//! JSON. States are binary, and begin with a byte that no JSON text has, so a view is never a state.
+//!
+//! Invariant: equal states have equal bytes, and bytes that are not exactly those of a state are refused.
+
+#[cfg(target_family = "wasm")]
+pub mod allocator;
+pub mod cart;
+mod codec;
+pub mod counter;
+mod entries;
+pub mod extreme;
+mod fields;
+pub mod map;
+mod operation;
+pub mod plugin;
+pub mod set;
+
+/// A type of value with operations and a view.
+pub trait DataType {
+    /// The name of its plugin.
+    const NAME: &'static str;
+    /// The valid operations, for the message of a refusal.
+    const USAGE: &'static str;
+    /// Typical operations, for the law check.
+    const OPERATIONS: &'static [&'static str];
+
+    /// Must be commutative, associative and idempotent.
+    fn join(one: &[u8], other: &[u8]) -> Result<Vec<u8>, Refusal>;
+
+    fn apply(state: Option<&[u8]>, operation: &[u8], by: Dot) -> Result<Delta, Refusal>;
+
+    /// The JSON that a reader sees.
+    fn view(state: &[u8]) -> Result<Vec<u8>, Refusal>;
+}
+
+/// Names one operation for ever. The counters of one actor only grow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Dot<'a> {
+    pub actor: &'a [u8],
+    pub counter: u64,
+}
+
+/// A state that holds at least the effect of an operation.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Delta {
+    pub state: Vec<u8>,
+    /// Whether the operation removes or replaces something, and so should see all earlier operations.
+    pub needs_latest: bool,
+}
+
+/// Why an operation or a state is not accepted.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// The operation has this member, which the type does not know.
+    Unknown(String),
+    Malformed(String),
+    /// The field holds a value that the operation does not apply to.
+    WrongType(String),
+    /// A number would leave the range of 64-bit integers.
+    Overflow,
+    /// A name, a nesting or the result is beyond a limit.
+    TooLarge(&'static str),
+    InvalidState,
+}
+
+impl Refusal {
+    /// Stable, for programs.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::Unknown(_) => "unknown-operation",
+            Self::Malformed(_) => "malformed-operation",
+            Self::WrongType(_) => "wrong-type",
+            Self::Overflow => "overflow",
+            Self::TooLarge(_) => "too-large",
+            Self::InvalidState => "invalid-state",
+        }
+    }
+
+    /// For people.
+    pub fn message<T: DataType>(&self) -> String {
+        let parts: &[&str] = match self {
+            Self::Unknown(name) => &[name, " is not an operation; valid operations: ", T::USAGE],
+            Self::Malformed(why) => &[why, "; valid operations: ", T::USAGE],
+            Self::WrongType(why) => &[why, "; remove or replace the field first"],
+            Self::Overflow => {
+                &["the result would be outside -9223372036854775808 to 9223372036854775807"]
+            }
+            Self::TooLarge(why) => &[why],
+            Self::InvalidState => &[
+                "these bytes are not a state of this type, such as a raw get returns; to change the value, apply an operation: ",
+                T::USAGE,
+            ],
+        };
+        parts.concat()
+    }
+}

@@ -1,0 +1,94 @@
+//! The type `map`: a JSON object whose fields hold plain values, counters, sets and further maps.
+//!
+//! Invariant: an operation is applied whole or refused whole, and removes or replaces only what it saw.
+
+use crate::entries::Entries;
+use crate::fields::{self, Edit, Path};
+use crate::{DataType, Delta, Dot, Refusal, operation};
+use mergeable::json::Json;
+
+const KIND: u8 = b'm';
+const PARTS: [&str; 6] = ["remove", "discard", "set", "increment", "add", "update"];
+
+pub struct Map;
+
+impl DataType for Map {
+    const NAME: &'static str = "map";
+    const USAGE: &'static str = concat!(
+        r#"{"set": {"FIELD": VALUE}}, {"remove": ["FIELD"]}, {"increment": {"FIELD": INTEGER}}, {"add": {"FIELD": [VALUE, ...]}}, "#,
+        r#"{"discard": {"FIELD": [VALUE, ...]}}, {"update": {"FIELD": OPERATION}}, or several in one object"#
+    );
+    const OPERATIONS: &'static [&'static str] = &[
+        r#"{"set":{"name":"Ann"},"increment":{"visits":1}}"#,
+        r#"{"add":{"tags":["a","b"]}}"#,
+        r#"{"set":{"address":{"city":"Bergen","zip":5003}}}"#,
+        r#"{"set":{"address":{"street":"Storgata"}}}"#,
+        r#"{"update":{"address":{"set":{"city":"Oslo"}}}}"#,
+        r#"{"increment":{"visits":-4}}"#,
+        r#"{"remove":["address","tags","visits"]}"#,
+        r#"{"discard":{"tags":["b"]}}"#,
+        r#"{"set":{"name":"Bob"}}"#,
+        r#"{"set":{"visits":100}}"#,
+    ];
+
+    fn join(one: &[u8], other: &[u8]) -> Result<Vec<u8>, Refusal> {
+        Entries::join(KIND, one, other)
+    }
+
+    fn apply(state: Option<&[u8]>, operation: &[u8], by: Dot) -> Result<Delta, Refusal> {
+        let parts = operation::read(operation, PARTS)?;
+        Edit::run(KIND, state, by, |edit| {
+            update(edit, &Path::default(), parts)
+        })
+    }
+
+    fn view(state: &[u8]) -> Result<Vec<u8>, Refusal> {
+        let entries = fields::decode(KIND, state)?.entries;
+        for entry in &entries {
+            if fields::check(entry)? == 0 {
+                return Err(Refusal::InvalidState);
+            }
+        }
+        let mut view = Vec::with_capacity(state.len());
+        fields::write_map(&entries, 0, &mut view)?;
+        Ok(view)
+    }
+}
+
+/// Applies the parts of an operation to the map at a path. Removals come first, so that one operation can replace a field.
+fn update(edit: &mut Edit, map: &Path, parts: [Option<Json>; 6]) -> Result<(), Refusal> {
+    let [remove, discard, set, increment, add, nested] = parts;
+    let set = operation::members("set", set)?;
+    let increment = operation::members("increment", increment)?;
+    let add = operation::members("add", add)?;
+    let nested = operation::members("update", nested)?;
+    operation::check_distinct(&[&set, &increment, &add, &nested])?;
+
+    edit.remove_fields(map, remove)?;
+    for (name, members) in operation::members("discard", discard)? {
+        let field = map.field(&name)?;
+        edit.expect_set(&field, &name)?;
+        edit.remove_members(&field, &operation::elements(&name, Some(members))?)?;
+    }
+    for (name, value) in set {
+        edit.set(&map.field(&name)?, &value)?;
+    }
+    for (name, amount) in increment {
+        edit.increment(
+            &map.field(&name)?,
+            &name,
+            operation::integer(&name, Some(&amount))?,
+        )?;
+    }
+    for (name, members) in add {
+        let field = map.field(&name)?;
+        edit.expect_set(&field, &name)?;
+        edit.add_members(&field, &operation::elements(&name, Some(members))?)?;
+    }
+    for (name, inner) in nested {
+        let field = map.field(&name)?;
+        edit.expect_map(&field, &name)?;
+        update(edit, &field, operation::parts(inner, PARTS)?)?;
+    }
+    Ok(())
+}
