@@ -713,14 +713,14 @@ fn bad_properties(resolver: &str) -> Vec<(proto::Properties, &'static str)> {
         ),
         (
             P {
-                resolver: bind("xyz"),
+                resolver: bind("x y"),
                 ..fine()
             },
-            "the resolver's plugin is \"xyz\"; give the 64",
+            "the resolver's plugin is \"x y\"; give the 64",
         ),
         (
             P {
-                validator: bind(&resolver[1..]),
+                validator: bind(&format!("{resolver}0")),
                 ..fine()
             },
             "give the 64 hexadecimal digits",

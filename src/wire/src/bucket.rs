@@ -4,7 +4,9 @@ use crate::guests;
 use crate::proto::v1 as proto;
 use rejoin_core::bucket::activation::Retention;
 use rejoin_core::bucket::check_binding;
-use rejoin_core::bucket::{Ack, Binding, GuestLimits, Policy, Properties, PropertiesError};
+use rejoin_core::bucket::{
+    Ack, Binding, DataType, GuestLimits, Policy, Properties, PropertiesError,
+};
 use rejoin_core::collection::{Separator, SeparatorError};
 use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::names::Digest;
@@ -26,7 +28,7 @@ pub enum PropertiesDecodeError {
         fix: &'static str,
     },
     #[error(
-        "the {role}'s plugin is {found:?}; give the 64 hexadecimal digits that the upload answered"
+        "the {role}'s plugin is {found:?}; give the 64 hexadecimal digits that the upload answered, or the plugin's name"
     )]
     Digest { role: &'static str, found: String },
     #[error("the policy is `resolver`, but no resolver is given; upload one and bind its digest")]
@@ -45,6 +47,14 @@ pub enum PropertiesDecodeError {
         "the bucket has a resolver, which this policy does not use; name `resolver` in the update as well, to unbind it"
     )]
     StillBound,
+    #[error(
+        "`exact` is set, but the bucket has no type; give a type such as `counter`, or leave `exact` out"
+    )]
+    ExactWithoutType,
+    #[error(
+        "the type and `exact` are fixed when a bucket is created; for others, create another bucket"
+    )]
+    TypeIsFixed,
 }
 
 /// What an operator asks for, with the defaults of what was left out.
@@ -81,6 +91,7 @@ pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDec
         ttl_ms: properties.ttl_ms.filter(|ms| *ms > 0),
         generation: defaults.generation,
         collection_separator: Separator::optional(&properties.collection_separator)?,
+        data_type: decode_type(&properties)?,
         retention: decode_retention(&properties),
         ancestors: number("ancestors", properties.ancestors)?.unwrap_or(defaults.ancestors),
         ..Properties::default()
@@ -93,6 +104,18 @@ pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDec
     guests::decode_onto(&mut decoded, &properties).ok_or_else(unknown_mode)?;
     decoded.check()?;
     Ok(decoded)
+}
+
+fn decode_type(properties: &proto::Properties) -> Result<Option<DataType>, PropertiesDecodeError> {
+    let is_exact = properties.exact.unwrap_or(false);
+    match properties.r#type.as_str() {
+        "" if is_exact => Err(PropertiesDecodeError::ExactWithoutType),
+        "" => Ok(None),
+        name => Ok(Some(DataType {
+            name: name.to_owned(),
+            is_exact,
+        })),
+    }
 }
 
 /// How much is to be kept of what merges replaced; out of bounds is seen by the check of the properties.
@@ -138,6 +161,15 @@ pub fn encode(properties: &Properties) -> proto::Properties {
             .collection_separator
             .map(|separator| separator.to_string())
             .unwrap_or_default(),
+        r#type: properties
+            .data_type
+            .as_ref()
+            .map(|data_type| data_type.name.clone())
+            .unwrap_or_default(),
+        exact: properties
+            .data_type
+            .as_ref()
+            .map(|data_type| data_type.is_exact),
         ..proto::Properties::default()
     };
     guests::encode_onto(&mut encoded, properties);

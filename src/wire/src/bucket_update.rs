@@ -40,6 +40,13 @@ pub fn update(
         };
         take(&mut wanted, given, path).ok_or_else(unknown)?;
     }
+    let type_before = before
+        .data_type
+        .as_ref()
+        .map_or("", |data_type| &data_type.name);
+    if wanted.r#type != type_before || wanted.exact.unwrap_or(false) != before.is_exact() {
+        return Err(PropertiesDecodeError::TypeIsFixed);
+    }
     if names("resolver") && !names("policy") {
         wanted.policy = match wanted.resolver {
             Some(_) => proto::Policy::Resolver.into(),
@@ -108,6 +115,8 @@ fn take(wanted: &mut proto::Properties, given: &proto::Properties, path: &str) -
         "retain_ms" => wanted.retain_ms = given.retain_ms,
         "retain_bytes" => wanted.retain_bytes = given.retain_bytes,
         "collection_separator" => wanted.collection_separator = given.collection_separator.clone(),
+        "type" => wanted.r#type.clone_from(&given.r#type),
+        "exact" => wanted.exact = given.exact,
         _ => return take_part(wanted, given, path),
     }
     Some(())

@@ -8,7 +8,7 @@ use crate::arguments::{BucketCommand, BucketProperties, CreateBucket, Server, Se
 use crate::connection::Connection;
 use crate::key_value::ack_choice;
 use crate::output::{Format, each, warn_unreached};
-use crate::plugin::list::{binding, find_or_shipped};
+use crate::plugin::list::binding;
 use crate::progress::ProgressLine;
 use rejoin_wire::proto::v1 as proto;
 use views::{BucketView, ChangesView, CreationView, RemovalView};
@@ -265,8 +265,13 @@ pub(crate) async fn new_properties(
 ) -> anyhow::Result<proto::Properties> {
     given.check_bound(data_type.is_some())?;
     let mut properties = properties(given, connection).await?;
+    // The node finds the plugin, because it skips a plain resolver that has the name of a shipped type.
     if let Some(data_type) = data_type {
-        properties.r#type = find_or_shipped(&data_type, connection).await?;
+        anyhow::ensure!(
+            !data_type.is_empty(),
+            "--type is empty; give a type such as `counter`"
+        );
+        properties.r#type = data_type;
     }
     Ok(properties)
 }

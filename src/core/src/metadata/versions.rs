@@ -6,9 +6,13 @@ use super::catalog::Catalog;
 use super::row::PluginFacts;
 use crate::limits::versions::DIGEST_PREFIX_MIN;
 use crate::metadata::incident::IncidentScope;
-use crate::metadata::row::Subject;
+use crate::metadata::row::{Fact, Subject};
 use crate::names::Digest;
 use std::cmp::Reverse;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The author of a plugin that a node took from its own binary. No caller can have this name.
+pub const SHIPPED_AUTHOR: &str = "\0shipped";
 
 /// Why no plugin was found.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -30,12 +34,16 @@ impl Catalog {
         holder.map_or_else(|| find(wanted, self.plugins()), Ok)
     }
 
-    /// The same, but a name alone means its newest version that is not quarantined, if one author has uploaded them all.
+    /// The same, but a name alone means its newest version that is not quarantined, if one author has uploaded them all. An
+    /// uploaded plugin wins over a shipped one.
     pub fn find_newest(&self, wanted: &str) -> Result<Digest, FindError> {
-        let named: Vec<_> = self
+        let mut named: Vec<_> = self
             .plugins()
             .filter(|(_, facts)| facts.name == wanted)
             .collect();
+        if named.iter().any(|(digest, _)| !self.is_shipped(*digest)) {
+            named.retain(|(digest, _)| !self.is_shipped(*digest));
+        }
         let author = |digest| self.fact(&Subject::Author(digest));
         let has_one_author = named
             .windows(2)
@@ -47,6 +55,12 @@ impl Catalog {
             Some((digest, _)) if has_one_author => Ok(*digest),
             _ => self.find_plugin(wanted),
         }
+    }
+
+    /// Whether a node took this plugin from its own binary.
+    pub fn is_shipped(&self, digest: Digest) -> bool {
+        self.fact(&Subject::Author(digest))
+            == Some(&Fact::Author(xxh3_64(SHIPPED_AUTHOR.as_bytes())))
     }
 
     /// Finds a plugin that may have made merges, including a removed one. Undoing its merges does not need its code.

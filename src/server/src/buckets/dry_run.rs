@@ -48,10 +48,12 @@ pub async fn page(
     };
     let turn = Arc::new(turn);
     let until = Instant::now() + Duration::from_millis(timeout_ms);
-    let validator = asked.validator.unwrap_or_default();
+    let mut validator = asked.validator.unwrap_or_default();
+    host.checks().name_to_digest(Some(&mut validator))?;
     let is_fuel_open = validator.fuel == 0;
     let validator = decode_unbound("validator", &validator);
     let mut binding = validator.map_err(status::of_properties)?;
+    host.checks().provide(binding.digest).await?;
     if is_fuel_open {
         binding.fuel = node.membership.catalog().fuel_for(binding.digest, None);
     }

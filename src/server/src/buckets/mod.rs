@@ -43,14 +43,8 @@ impl Buckets for BucketsService {
         lookup::check_editable(&self.node)?;
         let request = request.into_inner();
         let name = bucket_name(&request.bucket)?;
-        let asked = request.properties.unwrap_or_default();
-        let merge_on_put = asked.merge_on_put;
-        let mut properties = wire::decode(asked.clone()).map_err(status::of_properties)?;
-        grant_new(&self.node.membership.catalog(), &asked, &mut properties);
-        self.host.checks().check(&properties).await?;
-        self.host
-            .checks()
-            .check_laws(&name, merge_on_put, &mut properties)
+        let properties = self
+            .checked(&name, request.properties.unwrap_or_default())
             .await?;
         #[allow(deprecated)]
         let may_replace = request.replace;
@@ -75,16 +69,31 @@ impl Buckets for BucketsService {
         lookup::check_editable(&self.node)?;
         let request = request.into_inner();
         let (name, before) = known_bucket(&self.node, &request.bucket)?;
-        let given = request.properties.unwrap_or_default();
+        let mut given = request.properties.unwrap_or_default();
         let paths = request.update_mask.unwrap_or_default().paths;
+        let checks = self.host.checks();
+        for (role, binding) in [
+            ("resolver", &mut given.resolver),
+            ("validator", &mut given.validator),
+        ] {
+            let plugin = format!("{role}.plugin");
+            if paths.iter().any(|path| path == role || *path == plugin) {
+                checks.name_to_digest(binding.as_mut())?;
+            }
+        }
         let update = update(&before, &given, &paths).map_err(status::of_properties)?;
         let mut wanted = update.properties;
+        for digest in Vec::from_iter(wanted.plugins()) {
+            if !before.plugins().any(|bound| bound == digest) {
+                checks.provide(digest).await?;
+            }
+        }
         let catalog = self.node.membership.catalog();
         grant_updated(&catalog, &before, (&given, &paths), &mut wanted);
         self.check_change(&before, &wanted).await?;
+        checks.check_same_type(&name, &before, &wanted).await?;
         if update.touches_merging {
-            self.host
-                .checks()
+            checks
                 .check_laws(&name, update.merge_on_put, &mut wanted)
                 .await?;
         }
@@ -180,6 +189,39 @@ impl Buckets for BucketsService {
 }
 
 impl BucketsService {
+    /// The properties that a request asks for, with their plugins in the cluster and checked.
+    async fn checked(
+        &self,
+        name: &BucketName,
+        mut asked: proto::Properties,
+    ) -> Result<Properties, Status> {
+        let checks = self.host.checks();
+        // A restore names the type's plugin, and turns merging off if today's check faults it. The bucket then serves reads and
+        // refuses operations (invariant 10).
+        let names_plugin = asked
+            .resolver
+            .as_ref()
+            .is_some_and(|resolver| !resolver.plugin.is_empty());
+        let is_restored_unchecked = names_plugin && asked.merge_on_put == Some(false);
+        checks.name_to_digest(asked.resolver.as_mut())?;
+        checks.name_to_digest(asked.validator.as_mut())?;
+        checks.bind_type(&mut asked).await?;
+        let mut properties = wire::decode(asked.clone()).map_err(status::of_properties)?;
+        lookup::check_durability(&self.node, &properties)?;
+        lookup::check_version(&self.node, &properties)?;
+        for digest in Vec::from_iter(properties.plugins()) {
+            checks.provide(digest).await?;
+        }
+        grant_new(&self.node.membership.catalog(), &asked, &mut properties);
+        checks.check(&properties).await?;
+        if !is_restored_unchecked {
+            checks
+                .check_laws(name, asked.merge_on_put, &mut properties)
+                .await?;
+        }
+        Ok(properties)
+    }
+
     /// Gives a bucket these properties, whether it exists or not. Returns them, and how many nodes have them now.
     async fn create_or_replace(
         &self,
@@ -201,6 +243,10 @@ impl BucketsService {
                     after.collection_separator =
                         after.collection_separator.or(before.collection_separator);
                     check_separator(&before, &after)?;
+                    self.host
+                        .checks()
+                        .check_same_type(name, &before, &after)
+                        .await?;
                     membership.edit_bucket(name, &before, after).await
                 }
             };

@@ -7,6 +7,7 @@ mod condition;
 pub mod listing;
 mod preview;
 mod scan;
+mod view;
 pub mod watch;
 mod write;
 
@@ -34,6 +35,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::Semaphore;
 use tonic::{Code, Request, Response, Status, Streaming};
+use view::Viewer;
 use watch::WatchEvents;
 
 /// Gets, puts, deletes, listings and batches.
@@ -287,11 +289,32 @@ impl KvService {
     ) -> Result<proto::GetResponse, Status> {
         self.check_cluster()?;
         let with_siblings = request.with_siblings;
+        let is_raw = request.raw;
         let request = wire::decode_get(request).map_err(status::of_request)?;
         let key = request.key.clone();
+        let begun = Instant::now();
         let reply = self.node.shards.get(request, timeout_ms).await;
-        let reply = reply.map_err(|error| lookup::of_get(&self.node, error))?;
+        let mut reply = reply.map_err(|error| lookup::of_get(&self.node, error))?;
+        let viewer = if is_raw {
+            None
+        } else {
+            Viewer::new(&self.node, key.bucket())
+        };
+        if let Some(viewer) = &viewer {
+            let left_ms = timeout_ms.saturating_sub(begun.elapsed().as_millis() as u64);
+            let reply = &mut *reply;
+            viewer
+                .show(
+                    &self.host,
+                    &key,
+                    &mut reply.versions,
+                    &mut reply.resolved,
+                    left_ms,
+                )
+                .await?;
+        }
         Ok(proto::GetResponse {
+            is_view: viewer.is_some(),
             ring_hash: self.node.snapshot().placement.hash(),
             ..wire::encode_get(&key, *reply, with_siblings)
         })

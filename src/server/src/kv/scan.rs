@@ -4,12 +4,15 @@
 //!
 //! Invariant: the token of a page names the last key that the page has dealt with, also if the page is cut short here.
 
+use super::view::Viewer;
 use crate::admission::deadline::Deadline;
 use crate::node::{Node, lookup};
 use crate::plugins::host::PluginHost;
 use crate::reason::Reason;
 use crate::status;
+use prost::Message as _;
 use rejoin_core::coordinator::scan::{SCANS_SINCE, ScanRequest, ScannedKey, ScannedPage};
+use rejoin_core::limits::scans::SCAN_PAGE_BYTES;
 use rejoin_core::names::Key;
 use rejoin_wire::key_value::{encode_resolved, encode_value};
 use rejoin_wire::proto::v1 as proto;
@@ -26,8 +29,13 @@ pub async fn page(
     let (request, tokens) = decode_scan(&asked).map_err(refusal)?;
     let bucket = request.bucket.clone();
     let page = read(node, request, deadline).await?;
-    let mut items = Vec::with_capacity(page.items.len());
-    for scanned in page.items {
+    let viewer = Viewer::new(node, &bucket).filter(|_| !asked.raw);
+    // Views get half of the time that is left, so that a slow type shortens the page instead of failing it.
+    let reserve_ms = deadline.left_ms() / 2;
+    let mut resume_after = page.resume_after;
+    let mut items: Vec<proto::ScanItem> = Vec::with_capacity(page.items.len());
+    let mut bytes = 0;
+    for mut scanned in page.items {
         if asked.keys_only {
             items.push(proto::ScanItem {
                 key: scanned.key,
@@ -37,9 +45,36 @@ pub async fn page(
         }
         let key = Key::new(bucket.clone(), scanned.key.clone());
         let key = key.map_err(|error| status::internal(error.to_string()))?;
-        items.push(encode_item(&key, scanned));
+        let Some(viewer) = &viewer else {
+            items.push(encode_item(&key, scanned));
+            continue;
+        };
+        let shown = &mut scanned.shown;
+        let viewed = viewer
+            .show(
+                host,
+                &key,
+                &mut shown.versions,
+                &mut shown.resolved,
+                deadline.left_ms(),
+            )
+            .await;
+        let item = proto::ScanItem {
+            is_view: true,
+            ..encode_item(&key, scanned)
+        };
+        bytes += item.encoded_len();
+        // A key whose view fails begins the next page, and fails that one.
+        if let Some(last) = items.last()
+            && (viewed.is_err() || bytes > SCAN_PAGE_BYTES || deadline.left_ms() < reserve_ms)
+        {
+            resume_after = Some(last.key.clone());
+            break;
+        }
+        viewed?;
+        items.push(item);
     }
-    let next_page_token = page.resume_after.map(|key| tokens.encode(&key));
+    let next_page_token = resume_after.map(|key| tokens.encode(&key));
     Ok(proto::ScanResponse {
         items,
         next_page_token: next_page_token.unwrap_or_default(),

@@ -8,6 +8,7 @@
 use super::Node;
 use crate::reason::{Outcome, Reason};
 use crate::status;
+use rejoin_core::bucket::fixed::DATA_TYPES_SINCE;
 use rejoin_core::bucket::{Ack, Properties};
 use rejoin_core::collection::COLLECTIONS_SINCE;
 use rejoin_core::coordinator::request::{GetError, GetReply, GetRequest, PutError};
@@ -198,6 +199,12 @@ pub fn check_durability(node: &Node, properties: &Properties) -> Result<(), Stat
 
 /// An earlier release could read neither the bucket nor its versions.
 pub fn check_version(node: &Node, properties: &Properties) -> Result<(), Status> {
+    if properties.data_type.is_some() {
+        let able = node
+            .snapshot()
+            .require("a bucket with a type", DATA_TYPES_SINCE);
+        able.map_err(status::of_too_early)?;
+    }
     if properties.collection_separator.is_some() {
         let able = node
             .snapshot()

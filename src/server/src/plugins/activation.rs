@@ -6,6 +6,7 @@
 //! task that writes it compares.
 
 use super::host::PluginHost;
+use super::shipped;
 use super::stage::{StageError, Staged, judge, stage_everywhere};
 use crate::node::lookup::known_bucket;
 use crate::node::{Node, lookup};
@@ -26,13 +27,15 @@ pub async fn activate(
 ) -> Result<proto::ActivateResponse, Status> {
     let node = &host.node;
     let (name, before) = known_bucket(node, &request.bucket)?;
-    let digest = find(node, &request.plugin)?;
+    let digest = find(host, &request.plugin).await?;
     let mut wanted = bound(node, &request, digest, &before)?;
     let checks = host.checks();
     checks.check(&wanted).await?;
-    let had_resolver = before.policy.resolver().is_some();
+    checks.check_same_type(&name, &before, &wanted).await?;
+    // A lawful version of a type turns merge on put back on.
+    let keeps_choice = before.policy.resolver().is_some() && before.data_type.is_none();
     let merge_on_put = request.merge_on_put;
-    let merge_on_put = merge_on_put.or(had_resolver.then_some(before.merge_on_put));
+    let merge_on_put = merge_on_put.or(keeps_choice.then_some(before.merge_on_put));
     checks.check_laws(&name, merge_on_put, &mut wanted).await?;
     let binding = match wanted.policy.resolver() {
         Some(binding) if binding.digest == digest => binding.clone(),
@@ -193,11 +196,11 @@ pub async fn edit(
     Ok((after, nodes_reached as u32))
 }
 
-/// Resolves a user's reference to a plugin into its digest.
-#[allow(clippy::result_large_err)] // Its callers return it as it is.
-pub fn find(node: &Node, wanted: &str) -> Result<Digest, Status> {
-    let found = node.membership.catalog().find_newest(wanted);
-    found.map_err(|error| status::missing(Reason::NoSuchPlugin, error))
+/// Resolves a user's reference into the digest of a plugin that the cluster then has.
+pub async fn find(host: &PluginHost, wanted: &str) -> Result<Digest, Status> {
+    let digest = shipped::find(&host.node.membership.catalog(), wanted)?;
+    host.checks().provide(digest).await?;
+    Ok(digest)
 }
 
 #[allow(clippy::result_large_err)] // Its caller returns it as it is.

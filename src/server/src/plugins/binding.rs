@@ -3,6 +3,7 @@
 //! Invariant: a resolver is checked with the bucket's params, fuel and validator, and on the bucket's stored values.
 
 use super::distribution::Plugins;
+use super::shipped::ShippedPlugin;
 use crate::node::{Node, lookup};
 use crate::reason::Reason;
 use crate::runtime::store::Store;
@@ -12,7 +13,7 @@ use rejoin_core::bucket::{Binding, Policy, Properties};
 use rejoin_core::limits::versions::STAGE_TIMEOUT_MS;
 use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::metadata::grade::Action;
-use rejoin_core::names::{BucketId, BucketName};
+use rejoin_core::names::{BucketId, BucketName, Digest};
 use rejoin_core::reconcile::answer::GuestFailure;
 use rejoin_core::replica::layout::{ReplicaRole, keys_range};
 use rejoin_core::replica::record::Record;
@@ -47,6 +48,7 @@ impl BindingChecks<'_> {
         if let Policy::Resolver(binding) = &properties.policy {
             self.check_binding("resolver", binding).await?;
         }
+        self.check_type(properties)?;
         match &properties.validator {
             Some(binding) => self.check_binding("validator", binding).await,
             None => Ok(()),
@@ -60,6 +62,9 @@ impl BindingChecks<'_> {
         merge_on_put: Option<bool>,
         properties: &mut Properties,
     ) -> Result<(), Status> {
+        if properties.data_type.is_some() {
+            return self.check_type_laws(bucket, merge_on_put, properties).await;
+        }
         if merge_on_put == Some(false) {
             return Ok(()); // A merge that is shown but not stored needs no laws.
         }
@@ -101,6 +106,79 @@ impl BindingChecks<'_> {
         Ok(())
     }
 
+    /// Operations are merges on put, so a type has to be lawful.
+    async fn check_type_laws(
+        &self,
+        bucket: &BucketName,
+        merge_on_put: Option<bool>,
+        properties: &mut Properties,
+    ) -> Result<(), Status> {
+        let Some(resolver) = properties
+            .policy
+            .resolver()
+            .filter(|_| merge_on_put != Some(false))
+        else {
+            let error = "a bucket with a type always merges on put; to stop operations, use `rejoin plugin pause`";
+            return Err(status::invalid(Reason::BadProperties, error));
+        };
+        let unfit = |finding: &str| {
+            let error =
+                format!("this plugin cannot be the type of this bucket. Law check: {finding}");
+            status::not_now(Reason::UnlawfulResolver, error)
+        };
+        let catalog = self.node.membership.catalog();
+        if let Some((_, incident)) = catalog.incident_of(resolver) {
+            return Err(unfit(&incident.finding));
+        }
+        let is_as_shipped = ShippedPlugin::by_digest(resolver.digest)
+            .is_some_and(|shipped| shipped.type_name.is_some() && resolver.fuel >= shipped.fuel())
+            && resolver.params.is_empty()
+            && properties.validator.is_none();
+        if !is_as_shipped {
+            let report = match self.check_resolver(bucket, properties).await {
+                Ok(report) => report,
+                Err(error @ UploadError::LawsUnchecked { .. }) => {
+                    return Err(status::unchecked(&error));
+                }
+                Err(error) if error.is_hosts_fault() => return Err(status::of_upload(error)),
+                Err(error) => return Err(unfit(&error.to_string())),
+            };
+            if let Some(finding) =
+                report.and_then(|report| report.type_refusal(properties.is_exact()))
+            {
+                return Err(unfit(&finding));
+            }
+        }
+        properties.merge_on_put = true;
+        Ok(())
+    }
+
+    /// Adds a shipped plugin to the cluster, and waits until the reachable nodes can run it. Does nothing for an uploaded one.
+    pub async fn provide(&self, digest: Digest) -> Result<(), Status> {
+        let is_listed = || self.node.membership.catalog().plugin(digest).is_some();
+        let is_uploaded = is_listed() && !self.node.membership.catalog().is_shipped(digest);
+        let Some(shipped) = ShippedPlugin::by_digest(digest).filter(|_| !is_uploaded) else {
+            return Ok(());
+        };
+        lookup::check_editable(self.node)?;
+        let limit = Duration::from_millis(STAGE_TIMEOUT_MS);
+        match tokio::time::timeout(limit, self.plugins.install(shipped)).await {
+            Ok(Ok(installed)) => Ok(installed?),
+            Ok(Err(error)) => Err(status::internal(error.to_string())),
+            // Only other nodes are late, and they go on by themselves.
+            Err(_) if is_listed() => Ok(()),
+            Err(_) => Err(still_compiling()),
+        }
+    }
+
+    /// Makes a plugin of the cluster ready on this node.
+    pub(super) async fn stage(&self, digest: Digest) -> Result<(), Status> {
+        let limit = Duration::from_millis(STAGE_TIMEOUT_MS);
+        let stage = tokio::time::timeout(limit, self.plugins.stage(digest)).await;
+        let stage = stage.map_err(|_| still_compiling())?;
+        stage.map_err(|error| status::internal(format!("{error:#}")))
+    }
+
     pub async fn check_binding(&self, role: &str, binding: &Binding) -> Result<(), Status> {
         let digest = binding.digest;
         let catalog = self.node.membership.catalog();
@@ -120,13 +198,7 @@ impl BindingChecks<'_> {
             );
             return Err(status::invalid(Reason::WrongRole, error));
         }
-        let limit = Duration::from_millis(STAGE_TIMEOUT_MS);
-        let stage = tokio::time::timeout(limit, self.plugins.stage(digest)).await;
-        let Ok(stage) = stage else {
-            let error = "this node is still compiling the plugin, which goes on; try again";
-            return Err(status::not_now(Reason::Staging, error));
-        };
-        stage.map_err(|error| status::internal(format!("{error:#}")))?;
+        self.stage(digest).await?;
         // An earlier release would merge without upgrading, and get other bytes (law 7).
         let library = self.plugins.library();
         if library
@@ -202,6 +274,11 @@ impl BindingChecks<'_> {
         let checked = self.plugins.law_checks().check_binding(terms, live).await;
         checked.map(Some)
     }
+}
+
+fn still_compiling() -> Status {
+    let error = "this node is still compiling the plugin, which goes on; try again";
+    status::not_now(Reason::Staging, error)
 }
 
 /// A bounded sample of sibling sets from all partitions. Reads this node's storage directly, not through the shards.

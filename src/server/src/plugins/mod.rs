@@ -14,6 +14,8 @@ pub mod law_check;
 pub(crate) mod monitor;
 pub mod service;
 pub mod shadow;
+pub mod shipped;
 pub mod stage;
+mod typing;
 pub(crate) mod unmerge;
 pub mod upload;

@@ -62,7 +62,7 @@ async fn tried(
         let error = format!("{name} has no resolver to compare with; activate one first");
         return Err(status::not_now(Reason::NoResolver, error));
     };
-    let digest = find(node, &request.plugin)?;
+    let digest = find(host, &request.plugin).await?;
     let binding = Binding {
         digest,
         params: request.params.unwrap_or_else(|| bound.params.clone()),

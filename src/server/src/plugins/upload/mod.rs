@@ -8,11 +8,13 @@
 pub(crate) mod rpc;
 
 use super::distribution::{Plugins, PushError};
+use super::shipped::ShippedPlugin;
 use crate::peers::client::client;
 use bytes::Bytes;
 use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::limits::versions::{STAGE_TIMEOUT_MS, UPLOAD_STAGE_MS_MAX};
 use rejoin_core::metadata::row::PluginFacts;
+use rejoin_core::metadata::versions::SHIPPED_AUTHOR;
 use rejoin_core::names::{Digest, NodeId};
 use rejoin_sandbox::laws::evidence::Evidence;
 use rejoin_sandbox::laws::report::{LawReport, SearchCoverage};
@@ -96,6 +98,24 @@ impl Plugins {
         Upload { progress, end }
     }
 
+    /// Starts processing a plugin from this binary. It needs no permit, because its bytes are in memory anyway.
+    pub(super) fn install(
+        self: &Arc<Self>,
+        shipped: &'static ShippedPlugin,
+    ) -> JoinHandle<Result<(), PushError>> {
+        let plugins = Arc::clone(self);
+        for_request("installing a shipped plugin", async move {
+            let uploader = Uploader {
+                author: SHIPPED_AUTHOR.into(),
+                origin: Origin::Stored,
+            };
+            let told = watch::Sender::default();
+            plugins
+                .take_in(Bytes::from_static(shipped.bytes), &uploader, &told)
+                .await
+        })
+    }
+
     /// Checks a plugin and its laws, makes it known, and waits for the nodes that can be reached.
     async fn take_in(
         &self,
@@ -145,18 +165,30 @@ impl Plugins {
             }
             return Err(taken);
         }
-        let graded = match self.law_checks().check_upload(admitted.clone()).await {
-            Err(error) if uploader.origin == Origin::Stored && !error.is_hosts_fault() => {
-                tracing::warn!(%digest, %error, "a restored plugin fails today's check and gets no grade");
-                Ok(None)
-            }
-            graded => graded.map(Some),
+        // A shipped type that comes back from a backup has its recorded grade too.
+        let is_restored = uploader.origin == Origin::Stored;
+        let shipped = ShippedPlugin::by_digest(digest).filter(|shipped| {
+            &*uploader.author == SHIPPED_AUTHOR || (is_restored && shipped.type_name.is_some())
+        });
+        let graded = match shipped {
+            Some(_) => Ok(None),
+            None => match self.law_checks().check_upload(admitted.clone()).await {
+                Err(error) if is_restored && !error.is_hosts_fault() => {
+                    tracing::warn!(%digest, %error, "a restored plugin fails today's check and gets no grade");
+                    Ok(None)
+                }
+                graded => graded.map(Some),
+            },
         };
         if graded.is_err() && known.is_none() {
             self.forget(digest).await?;
         }
         let report = graded?;
-        let facts = facts(admitted, report.as_ref());
+        let mut facts = facts(admitted, report.as_ref());
+        if let Some(shipped) = shipped {
+            facts.graded = shipped.graded();
+            facts.fuel = shipped.fuel();
+        }
         {
             let _naming = self.naming.lock().await;
             // Another push may have taken the name during the check.

@@ -1,0 +1,226 @@
+//! Finds the plugins that a request for a bucket names, and decides whether a plugin can be a bucket's type.
+//!
+//! `binding` runs the law check.
+//!
+//! Invariant: the resolver of a typed bucket defines operations, has the name of the type, and reads the states that the
+//! resolver before it made.
+
+use super::binding::BindingChecks;
+use super::shipped::{SHIPPED, ShippedPlugin, find};
+use crate::reason::Reason;
+use crate::status;
+use bytes::Bytes;
+use rejoin_core::bucket::{Binding, Properties};
+use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
+use rejoin_core::metadata::catalog::Catalog;
+use rejoin_core::names::{BucketName, Digest, Key};
+use rejoin_core::reconcile::answer::Answer;
+use rejoin_core::reconcile::question::{Ask, Question};
+use rejoin_core::reconcile::update::{Update, UpdateWriter};
+use rejoin_sandbox::library::Library;
+use rejoin_wire::bucket::PropertiesDecodeError;
+use rejoin_wire::proto::v1 as proto;
+use tonic::Status;
+
+impl BindingChecks<'_> {
+    /// Replaces the name of a plugin in a request by its digest. Decoding refuses what is neither.
+    #[allow(clippy::result_large_err)] // Its callers return it as it is.
+    pub fn name_to_digest(&self, binding: Option<&mut proto::Binding>) -> Result<(), Status> {
+        if let Some(binding) = binding.filter(|binding| is_reference(&binding.plugin)) {
+            binding.plugin = find(&self.node.membership.catalog(), &binding.plugin)?.to_string();
+        }
+        Ok(())
+    }
+
+    /// Makes the plugin of a new bucket's type its resolver, and gives the type its plain name.
+    pub async fn bind_type(&self, asked: &mut proto::Properties) -> Result<(), Status> {
+        if asked.r#type.is_empty() {
+            return Ok(());
+        }
+        if !matches!(
+            asked.policy(),
+            proto::Policy::Unspecified | proto::Policy::Resolver
+        ) {
+            let error = "a bucket with a type merges by that type; leave the policy out";
+            return Err(status::invalid(Reason::BadProperties, error));
+        }
+        let catalog = self.node.membership.catalog();
+        let resolver = asked.resolver.get_or_insert_default();
+        let given = Digest::parse(&resolver.plugin);
+        // A backup or a description has both the type's name and the digest of one of its versions.
+        let digest = match given {
+            Some(given) if type_name(&catalog, given).as_ref() == Some(&asked.r#type) => given,
+            _ => self.find_type(&asked.r#type).await?,
+        };
+        if !resolver.plugin.is_empty() && given != Some(digest) {
+            let error =
+                "the type's plugin is the bucket's resolver; leave the resolver's plugin out";
+            return Err(status::invalid(Reason::BadProperties, error));
+        }
+        resolver.plugin = digest.to_string();
+        asked.r#type = type_name(&catalog, digest).unwrap_or_default();
+        Ok(())
+    }
+
+    /// Refuses a plugin without operations as the resolver of a typed bucket. The plugin has to be ready.
+    #[allow(clippy::result_large_err)] // Its callers return it as it is.
+    pub fn check_type(&self, properties: &Properties) -> Result<(), Status> {
+        let Some((data_type, resolver)) = properties
+            .data_type
+            .as_ref()
+            .zip(properties.policy.resolver())
+        else {
+            return Ok(());
+        };
+        if self.is_updater(resolver.digest) {
+            return Ok(());
+        }
+        let error = format!(
+            "the plugin {} defines no operations, so a bucket of the type `{}` cannot use it; give one that exports `rejoin:updater`",
+            resolver.digest, data_type.name
+        );
+        Err(status::invalid(Reason::WrongRole, error))
+    }
+
+    /// Checks that an edit leaves the bucket's type as it is, and its states readable. The plugins have to be ready.
+    pub async fn check_same_type(
+        &self,
+        bucket: &BucketName,
+        before: &Properties,
+        wanted: &Properties,
+    ) -> Result<(), Status> {
+        if before.data_type != wanted.data_type {
+            return Err(status::of_properties(PropertiesDecodeError::TypeIsFixed));
+        }
+        let (Some(data_type), Some(old), Some(new)) = (
+            &before.data_type,
+            before.policy.resolver(),
+            wanted.policy.resolver(),
+        ) else {
+            return Ok(());
+        };
+        if old.digest == new.digest && old.params == new.params {
+            return Ok(());
+        }
+        self.check_type(wanted)?;
+        let name = &data_type.name;
+        if type_name(&self.node.membership.catalog(), new.digest).as_ref() != Some(name) {
+            let error = format!(
+                "the bucket has the type `{name}`, so only another version of that plugin can be its resolver"
+            );
+            return Err(status::invalid(Reason::BadProperties, error));
+        }
+        let key = Key::new(bucket.clone(), Bytes::from_static(b"sample"));
+        let key = key.map_err(|error| status::internal(error.to_string()))?;
+        let (old, new) = (old.clone(), new.clone());
+        let tried = self
+            .plugins
+            .law_checks()
+            .in_turn(move |library| unreadable(library, key, old, new));
+        match tried
+            .await
+            .map_err(|error| status::internal(error.to_string()))?
+        {
+            None => Ok(()),
+            Some(why) => {
+                let error = format!(
+                    "this version of `{name}` cannot read the states of the active one ({why}); add an upcaster to it, or use a new bucket"
+                );
+                Err(status::invalid(Reason::BadProperties, error))
+            }
+        }
+    }
+
+    /// An uploaded plugin wins only if it is a type: a plain resolver may well be called `max` or `counter`.
+    async fn find_type(&self, wanted: &str) -> Result<Digest, Status> {
+        let catalog = self.node.membership.catalog();
+        let found = find(&catalog, wanted);
+        let Some(shipped) = ShippedPlugin::by_type(wanted).and_then(ShippedPlugin::digest) else {
+            return found.map_err(|status| {
+                let types: Vec<_> = SHIPPED
+                    .iter()
+                    .filter_map(|plugin| plugin.type_name)
+                    .collect();
+                let error = format!(
+                    "{}; the shipped types are {}",
+                    status.message(),
+                    types.join(", ")
+                );
+                status::missing(Reason::NoSuchPlugin, error)
+            });
+        };
+        let found = found.or_else(|status| {
+            if wanted.contains('@') {
+                Ok(shipped)
+            } else {
+                Err(status)
+            }
+        })?;
+        if ShippedPlugin::by_digest(found).is_none() {
+            self.stage(found).await?;
+            if self.is_updater(found) {
+                return Ok(found);
+            }
+        }
+        Ok(shipped)
+    }
+
+    fn is_updater(&self, digest: Digest) -> bool {
+        let admitted = self.plugins.library().admitted(digest);
+        admitted.is_ok_and(|admitted| admitted.is_updater)
+    }
+}
+
+/// Whether the text can be a name, `name@version` or the beginning of a digest.
+fn is_reference(text: &str) -> bool {
+    let name = text.split_once('@').map_or(text, |(name, _)| name);
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    (1..=PLUGIN_NAME_BYTES_MAX).contains(&name.len())
+        && name.bytes().all(is_allowed)
+        && Digest::parse(text).is_none()
+}
+
+/// The name of the type that a plugin defines, which all its versions share.
+fn type_name(catalog: &Catalog, digest: Digest) -> Option<String> {
+    let name = match catalog.plugin(digest) {
+        Some(facts) => facts.name.as_str(),
+        None => ShippedPlugin::by_digest(digest)?.name,
+    };
+    let shipped = ShippedPlugin::by_type(name).and_then(|plugin| plugin.type_name);
+    Some(shipped.unwrap_or(name).to_owned())
+}
+
+/// Why `new` refuses a state that the typical operations of `old` lead to. A fault of `old` is no reason to keep it.
+fn unreadable(library: &Library, key: Key, old: Binding, new: Binding) -> Option<String> {
+    let mut question = Question {
+        key,
+        binding: old,
+        ask: Ask::View(Bytes::new()),
+    };
+    let typical = library.operations(&question).result.ok()?;
+    let operations = typical
+        .into_iter()
+        .zip(1..)
+        .map(|(operation, counter)| Update {
+            operation,
+            by: UpdateWriter {
+                actor: "sample".to_owned(),
+                counter,
+                now_ms: 0,
+            },
+        });
+    question.ask = Ask::Apply {
+        siblings: Vec::new(),
+        operations: operations.collect(),
+    };
+    let Answer::Applied { state, .. } = library.answer(&question).answer else {
+        return None;
+    };
+    question.binding = new;
+    question.ask = Ask::View(state?);
+    match library.answer(&question).answer {
+        Answer::Viewed { view, .. } => view.err().map(|refusal| refusal.to_string()),
+        Answer::Failed(failure) => Some(failure.to_string()),
+        _ => None,
+    }
+}
