@@ -81,6 +81,7 @@ mod replacing;
 mod resolving;
 mod returning;
 mod rollback;
+mod scans;
 mod scrubbing;
 mod settings;
 mod shared;

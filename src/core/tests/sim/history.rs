@@ -63,6 +63,8 @@ pub enum Check {
     Conflicted,
     /// A disk is taken to have gone backwards although it has not, or its node never serves again.
     Rollback,
+    /// A page of a scan is out of order or out of range, or skips a key that has a value.
+    Scanned,
 }
 
 #[derive(Debug, Clone)]
@@ -504,8 +506,28 @@ impl History {
 
     /// The writes of a key that were acknowledged so far.
     pub fn acknowledged(&self, key: usize) -> Marks {
+        self.acknowledged_as(key, |_| true)
+    }
+
+    /// The deletes of a key that were stored so far, and all that they had seen.
+    pub fn deleted(&self, key: usize) -> Marks {
+        let history = &self.keys[key];
         let mut marks = Marks::default();
-        let puts = self.attempts.iter().filter(|put| put.key == key);
+        for (place, buried) in &history.buried {
+            marks.insert(*place);
+            marks.join(buried);
+            marks.join(&history.writes[*place].past);
+        }
+        marks
+    }
+
+    /// The writes of a key that were acknowledged so far, of those that asked for a certain quorum.
+    pub fn acknowledged_as(&self, key: usize, counts: impl Fn(&Meant) -> bool) -> Marks {
+        let mut marks = Marks::default();
+        let puts = self
+            .attempts
+            .iter()
+            .filter(|put| put.key == key && counts(&put.meant));
         let puts = puts.filter(|put| matches!(put.fate, Fate::Acknowledged { .. }));
         puts.filter_map(|put| put.dots.first())
             .for_each(|place| marks.insert(*place));

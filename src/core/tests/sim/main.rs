@@ -33,6 +33,7 @@ mod replies;
 mod returning;
 mod rollback;
 mod run;
+mod scanning;
 #[allow(dead_code, reason = "the testkit itself would bring the whole server")]
 #[path = "../../../testkit/src/suite.rs"]
 mod suite;

@@ -150,7 +150,7 @@ impl World {
             let buckets = plan.buckets.iter();
             rows.extend(buckets.map(|(name, properties)| {
                 (
-                    Subject::Bucket(name.clone()),
+                    Subject::Bucket(name.of(0)),
                     Fact::Bucket(properties.clone()),
                 )
             }));

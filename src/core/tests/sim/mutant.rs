@@ -69,6 +69,10 @@ pub enum Mutant {
     ComparesObjectsAlone,
     /// Nodes keep no ledger, so a restored disk is taken for the current one.
     ForgetsDisks,
+    /// Replicas leave deleted keys out of their answers to scans.
+    ScansNoTombstones,
+    /// Replicas do not say that they stopped before the end of a scan's range.
+    ScansClaimTheEnd,
 }
 
 /// The batch, with one version less in every object that has several.

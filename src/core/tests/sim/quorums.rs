@@ -41,7 +41,7 @@ impl World {
         let membership = self.nodes[speaker].member.membership.as_ref();
         let membership = membership.filter(|membership| membership.check_heard().is_ok()); // Others are refused.
         let catalog = membership.map(|membership| Arc::clone(&membership.snapshot().catalog));
-        let known = catalog.and_then(|catalog| catalog.bucket(bucket).cloned());
+        let known = catalog.and_then(|catalog| catalog.bucket(&bucket.of(0)).cloned());
         let Some(known) = known else {
             return; // It has lost its disk, and heard of nothing yet.
         };
@@ -76,7 +76,7 @@ impl World {
                 meant.dw = meant.dw.min(usize::from(w));
             }
         }
-        let rows = vec![(Subject::Bucket(bucket.clone()), Fact::Bucket(after))];
+        let rows = vec![(Subject::Bucket(bucket.of(0)), Fact::Bucket(after))];
         self.with_membership(speaker, |membership, now, effects| {
             membership
                 .edit(now, rows, effects)

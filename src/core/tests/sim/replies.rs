@@ -136,7 +136,7 @@ impl World {
     }
 
     /// The values of a reply are those of its siblings, or what a lawful policy makes of them.
-    fn check_view(&mut self, (node, key): (usize, usize), reply: &GetReply) {
+    pub fn check_view(&mut self, (node, key): (usize, usize), reply: &GetReply) {
         let siblings = reply.siblings.iter().map(|(_, version)| version);
         let wall_ms = self.nodes[node].now(self.now_ms).wall_ms;
         let live: Vec<&Version> = siblings

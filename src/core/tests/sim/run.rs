@@ -15,7 +15,7 @@ use rejoin_core::causality::object::Object;
 use rejoin_core::repair::hints::HintBacklog;
 
 /// Longer than any run takes: clients x requests x the longest timeout.
-const WORK_MS_MAX: u64 = 3_600_000;
+pub const WORK_MS_MAX: u64 = 3_600_000;
 /// Longer than any request lives.
 const SETTLE_MS: u64 = 30_000;
 /// Rounds of reads after which the replicas have to be equal.
@@ -51,23 +51,7 @@ pub fn run_plan(plan: Plan, mutant: Mutant, trace: Trace) -> Report {
     while !world.clients.are_done() && world.now_ms < WORK_MS_MAX && !world.is_idle() {
         world.run_to(world.now_ms + 1_000);
     }
-    world.make_peace();
-    world.reunite();
-    world.settle();
-    world.compare_unread();
-    if mutant == Mutant::LosesDisks {
-        let disks = world.nodes.iter().map(|node| &node.disk);
-        disks.for_each(|disk| disk.borrow_mut().wipe());
-    }
-    if mutant == Mutant::SwallowsWrites {
-        for node in &world.nodes {
-            node.disk.borrow_mut().defect = Defect::Swallows;
-        }
-        world.nodes[0].disk.borrow_mut().wipe();
-    }
-    world.converge();
-    world.rest();
-    world.judge();
+    world.finish();
     Report {
         background_merges: world.background_merges(),
         violations: world.history.violations,
@@ -117,6 +101,27 @@ pub fn run_unread_with(plan: Plan, mutant: Mutant, trace: Trace) -> Report {
 }
 
 impl World {
+    /// Heals the cluster, reads everything and judges it.
+    pub fn finish(&mut self) {
+        self.make_peace();
+        self.reunite();
+        self.settle();
+        self.compare_unread();
+        if self.mutant == Mutant::LosesDisks {
+            let disks = self.nodes.iter().map(|node| &node.disk);
+            disks.for_each(|disk| disk.borrow_mut().wipe());
+        }
+        if self.mutant == Mutant::SwallowsWrites {
+            for node in &self.nodes {
+                node.disk.borrow_mut().defect = Defect::Swallows;
+            }
+            self.nodes[0].disk.borrow_mut().wipe();
+        }
+        self.converge();
+        self.rest();
+        self.judge();
+    }
+
     /// Everything that is under way comes to its end, and nothing else happens.
     pub fn settle(&mut self) {
         self.run_to(self.now_ms + SETTLE_MS);
@@ -283,7 +288,7 @@ impl World {
     /// Whether the bucket of a key went with the disks of all founders. Its records can be neither read nor repaired.
     pub fn is_bucket_lost(&self, key: usize) -> bool {
         let plan = &self.setup.plan;
-        let bucket = plan.keys[key].bucket();
+        let bucket = &plan.keys[key].bucket().of(0);
         plan.changes_members
             && self.nodes[..plan.founders]
                 .iter()

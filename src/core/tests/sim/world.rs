@@ -14,6 +14,7 @@ use super::mutant::Mutant;
 use super::network::{Network, Route};
 use super::node::{Held, Node};
 use super::plan::{Fault, Manners, Plan};
+use super::scanning::{Scanners, distorted};
 use super::trace::Trace;
 use bytes::Bytes;
 use rand::{Rng, RngExt, SeedableRng};
@@ -136,6 +137,7 @@ pub struct World {
     pub nodes: Vec<Node>,
     pub network: Network,
     pub clients: Clients,
+    pub scanners: Scanners,
     pub history: History,
     pub trace: Trace,
 }
@@ -237,6 +239,7 @@ impl World {
                 plan.delay_ms_max,
             ),
             clients: Clients::new(plan),
+            scanners: Scanners::default(),
             history: History::new(
                 plan.nodes.len(),
                 (0..plan.keys.len())
@@ -625,7 +628,7 @@ impl World {
                     true => super::clocks::without_merges(message),
                     false => message,
                 };
-                self.send(node, &to, message);
+                self.send(node, &to, distorted(message, self.mutant));
             }
             Effect::SendOnceSynced { to, message } => self.hold(node, to, message),
             Effect::Ask {
@@ -656,7 +659,7 @@ impl World {
             Effect::ReplyPut { client, outcome } => self.on_put_reply(client, outcome),
             Effect::ReplyRestore { .. } => unreachable!("no client of this world restores"),
             Effect::ReplyList { .. } => unreachable!("no client of this world lists keys"),
-            Effect::ReplyScan { .. } => unreachable!("no client of this world scans"),
+            Effect::ReplyScan { client, outcome } => self.on_scan_reply(client, outcome),
             Effect::ReplyUnmerge { .. } => unreachable!("nobody undoes merges here"),
             Effect::Progress {
                 change,

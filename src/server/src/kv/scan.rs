@@ -12,7 +12,7 @@ use crate::reason::Reason;
 use crate::status;
 use prost::Message as _;
 use rejoin_core::coordinator::scan::{SCANS_SINCE, ScanRequest, ScannedKey, ScannedPage};
-use rejoin_core::limits::scans::SCAN_PAGE_BYTES;
+use rejoin_core::limits::scans::{SCAN_PAGE_BYTES, SCAN_PAGE_FUEL};
 use rejoin_core::names::Key;
 use rejoin_wire::key_value::{encode_resolved, encode_value};
 use rejoin_wire::proto::v1 as proto;
@@ -35,6 +35,7 @@ pub async fn page(
     let mut resume_after = page.resume_after;
     let mut items: Vec<proto::ScanItem> = Vec::with_capacity(page.items.len());
     let mut bytes = 0;
+    let mut fuel = 0;
     for mut scanned in page.items {
         if asked.keys_only {
             items.push(proto::ScanItem {
@@ -49,6 +50,12 @@ pub async fn page(
             items.push(encode_item(&key, scanned));
             continue;
         };
+        if let Some(last) = items.last()
+            && (fuel >= SCAN_PAGE_FUEL || deadline.left_ms() < reserve_ms)
+        {
+            resume_after = Some(last.key.clone());
+            break;
+        }
         let shown = &mut scanned.shown;
         let viewed = viewer
             .show(
@@ -66,12 +73,12 @@ pub async fn page(
         bytes += item.encoded_len();
         // A key whose view fails begins the next page, and fails that one.
         if let Some(last) = items.last()
-            && (viewed.is_err() || bytes > SCAN_PAGE_BYTES || deadline.left_ms() < reserve_ms)
+            && (viewed.is_err() || bytes > SCAN_PAGE_BYTES)
         {
             resume_after = Some(last.key.clone());
             break;
         }
-        viewed?;
+        fuel += viewed?;
         items.push(item);
     }
     let next_page_token = resume_after.map(|key| tokens.encode(&key));

@@ -40,7 +40,7 @@ impl Viewer {
         })
     }
 
-    /// Replaces the values that a read found, if any, by one view.
+    /// Replaces the values that a read found, if any, by one view. Returns the fuel that it took.
     pub async fn show(
         &self,
         host: &PluginHost,
@@ -48,7 +48,7 @@ impl Viewer {
         values: &mut Vec<Version>,
         resolved: &mut Resolved,
         timeout_ms: u64,
-    ) -> Result<(), Status> {
+    ) -> Result<u64, Status> {
         let states = canonical(
             values
                 .iter()
@@ -57,7 +57,7 @@ impl Viewer {
                 .collect(),
         );
         let Some(first) = states.first().and_then(Version::bytes) else {
-            return Ok(());
+            return Ok(0);
         };
         // A pause stops merges, and a quarantine all calls.
         let needs_merge = states.len() > 1;
@@ -82,7 +82,9 @@ impl Viewer {
             binding: self.binding.clone(),
             ask,
         };
-        let view = match host.guests.ask(question, timeout_ms).await {
+        let answer = host.guests.ask(question, timeout_ms).await;
+        let used = answer.fuel().unwrap_or(0);
+        let view = match answer {
             Answer::Viewed { view: Ok(view), .. } => view,
             Answer::Applied {
                 view: Some(view),
@@ -118,7 +120,7 @@ impl Viewer {
             content_type: view.content_type,
             ..shown
         }];
-        Ok(())
+        Ok(used)
     }
 }
 
