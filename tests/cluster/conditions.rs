@@ -1,7 +1,10 @@
-//! Conditional puts: a courtesy among clients that costs availability, and never a write.
+//! Conditional puts: one winner on a healthy cluster, at the cost of availability and never of a write.
 
-use super::harness::{Harness, Node, error_info, putting, texts};
+use super::harness::{Harness, Node, error_info, putting, texts, until};
+use super::shared;
 use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use rejoin_testkit::suite;
 use rejoin_wire::proto::v1 as proto;
 use tonic::{Code, Status};
 
@@ -11,6 +14,16 @@ async fn notes() -> (Harness, Vec<Node>) {
     nodes[0].create("notes", proto::Properties::default()).await;
     harness.all_agree().await;
     (harness, nodes)
+}
+
+/// The indexes of a key's three primaries, in the order of its preference list.
+pub async fn primaries(harness: &Harness, bucket: &str, key: &str) -> [usize; 3] {
+    let listed = harness.node(0).await.preference(bucket, key).await;
+    std::array::from_fn(|rank| {
+        let mut names = harness.cluster.names();
+        let index = names.position(|name| name == listed.nodes[rank]);
+        index.expect("a member")
+    })
 }
 
 async fn put_if(
@@ -65,7 +78,7 @@ async fn a_put_if_absent_is_made_once_and_again_after_a_delete_or_an_expiry() {
         ..putting("notes", "key", "short")
     };
     nodes[0].try_put(short).await.expect("the put");
-    super::harness::until("it expires", async || {
+    until("it expires", async || {
         nodes[1].get("notes", "key").await.values.is_empty()
     })
     .await;
@@ -96,51 +109,120 @@ async fn a_put_if_context_is_made_only_by_who_has_seen_all_that_stands() {
 }
 
 #[tokio::test]
-async fn puts_if_absent_at_the_same_time_lose_nothing_that_was_acknowledged() {
-    let (harness, nodes) = notes().await;
-    let mut rounds = Vec::new();
-    for round in 0..10 {
+async fn exactly_one_of_two_simultaneous_puts_if_absent_wins() {
+    let harness = shared::cluster().await;
+    let nodes = harness.nodes().await;
+    nodes[0]
+        .create_again("notes", proto::Properties::default())
+        .await;
+    harness.all_agree().await;
+    let race = async |round: usize| {
         let key = format!("key-{round}");
-        let put = async |node: &Node, value: &str| {
+        let put = async |node: usize, value: &str| {
             let asked = proto::PutRequest {
                 condition: proto::Condition::IfAbsent.into(),
+                // On a busy machine a node may be taken for down, and then a second coordinator would be allowed.
+                require_first_primary: true,
+                request_id: value.to_owned().into(),
                 ..putting("notes", &key, value)
             };
-            node.try_put(asked).await
+            let mut outcome = nodes[node % 3].try_put(asked.clone()).await;
+            until("the put has a definite outcome", async || {
+                let is_open = outcome
+                    .as_ref()
+                    .is_err_and(|status| status.code() != Code::FailedPrecondition);
+                if is_open {
+                    outcome = nodes[node % 3].try_put(asked.clone()).await;
+                }
+                !is_open
+            })
+            .await;
+            outcome
         };
-        let (a, b) = tokio::join!(put(&nodes[0], "a"), put(&nodes[1], "b"));
-        let mut stored = Vec::new();
-        for (outcome, value) in [(a, "a"), (b, "b")] {
-            match outcome {
-                Ok(_) => stored.push(value),
-                Err(status) => assert_eq!(status.code(), Code::FailedPrecondition),
-            }
-        }
-        assert!(!stored.is_empty(), "one of them was first");
-        let found = texts(&nodes[2].get("notes", &key).await);
-        assert_eq!(
-            found, stored,
-            "what was acknowledged stands, and nothing else"
-        );
-        rounds.push(stored.len());
+        let (winner, loser) = match tokio::join!(put(round, "a"), put(round + 1, "b")) {
+            (Ok(_), loser) => ("a", loser),
+            (loser, Ok(_)) => ("b", loser),
+            neither => panic!("{key}: {neither:?}"),
+        };
+        refused(loser);
+        assert_eq!(texts(&nodes[2].get("notes", &key).await), [winner]);
+    };
+    let rounds = stream::iter(0..suite::size(1_000));
+    rounds.for_each_concurrent(4, race).await;
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn conditional_delete_and_repeated_put_take_effect_once() {
+    let harness = shared::cluster().await;
+    let nodes = harness.nodes().await;
+    nodes[0]
+        .create_again("notes", proto::Properties::default())
+        .await;
+    harness.all_agree().await;
+    let original = proto::PutRequest {
+        condition: proto::Condition::IfAbsent.into(),
+        request_id: "first".into(),
+        ..putting("notes", "key", "first")
+    };
+    let first = nodes[0].try_put(original.clone()).await.expect("absent");
+    for node in &nodes {
+        let again = node.try_put(original.clone()).await.expect("a replay");
+        assert!(again.replayed && !first.replayed);
+        assert_eq!((again.dot, again.siblings), (first.dot.clone(), 1));
     }
-    println!("acknowledged per round: {rounds:?}");
+    let second = put_if(
+        &nodes[1],
+        proto::Condition::IfPresent,
+        "second",
+        &Bytes::new(),
+    )
+    .await;
+    let second = second.expect("present");
+    let delete = async |node: &Node, condition: proto::Condition, context: &Bytes| {
+        let asked = proto::DeleteRequest {
+            bucket: "notes".to_owned(),
+            key: "key".into(),
+            context: context.clone(),
+            condition: condition.into(),
+            ..proto::DeleteRequest::default()
+        };
+        let reply = node.connection.kv().delete(asked).await;
+        reply.map(drop).map_err(|status| error_info(&status).0)
+    };
+    for node in &nodes {
+        let stale = delete(node, proto::Condition::IfContext, &first.context).await;
+        assert_eq!(stale, Err("CONDITION_FAILED".to_owned()));
+    }
+    let absurd = delete(&nodes[0], proto::Condition::IfAbsent, &Bytes::new()).await;
+    assert_eq!(absurd, Err("BAD_CONDITION".to_owned()));
+    assert_eq!(texts(&nodes[2].get("notes", "key").await), ["second"]);
+    assert_eq!(
+        delete(&nodes[2], proto::Condition::IfContext, &second.context).await,
+        Ok(())
+    );
+    let gone = delete(&nodes[0], proto::Condition::IfPresent, &Bytes::new()).await;
+    assert_eq!(gone, Err("CONDITION_FAILED".to_owned()));
     harness.end().await;
 }
 
 #[tokio::test]
 async fn a_condition_that_cannot_be_checked_stores_nothing() {
     let (mut harness, nodes) = notes().await;
-    harness.kill(1).await;
-    harness.kill(2).await;
-    let status = put_if_absent(&nodes[0], "value").await.expect_err("no R");
+    // A write that is forwarded to a node in the moment of its death would have an unknown outcome.
+    let [first, second, third] = primaries(&harness, "notes", "key").await;
+    harness.kill(second).await;
+    harness.kill(third).await;
+    let status = put_if_absent(&nodes[first], "value")
+        .await
+        .expect_err("no R");
     assert_eq!(status.code(), Code::Unavailable, "{status}");
     let (reason, metadata) = error_info(&status);
     assert_eq!(reason, "TOO_FEW_REPLICAS");
     assert_eq!(metadata["outcome"], "not-stored");
-    let record = nodes[0].record("notes", "key").await;
+    let record = nodes[first].record("notes", "key").await;
     assert!(record.siblings.is_empty(), "nothing was stored");
-    harness.restart(1).await;
-    harness.restart(2).await;
+    harness.restart(second).await;
+    harness.restart(third).await;
     harness.end().await;
 }

@@ -62,6 +62,7 @@ mod names;
 mod nemesis;
 mod odd_requests;
 #[cfg(feature = "otlp")]
+mod operations;
 mod otlp;
 mod overload;
 mod previews;

@@ -21,7 +21,7 @@ fn speak(harness: &Harness, place: usize, version: u32) {
 }
 
 /// Waits until it and so many others reach each other again.
-async fn restart_speaking(harness: &mut Harness, place: usize, version: u32, others: usize) {
+pub async fn restart_speaking(harness: &mut Harness, place: usize, version: u32, others: usize) {
     speak(harness, place, version);
     let stopped = harness.cluster.stop_node(place).await;
     assert!(stopped.expect("it can be stopped"));
@@ -40,7 +40,7 @@ async fn explain(node: &Node, key: &str) -> Result<proto::ExplainResponse, Statu
     Ok(node.connection.cluster().explain(asked).await?.into_inner())
 }
 
-async fn cluster_works_by(nodes: &[Node], version: u32) {
+pub async fn cluster_works_by(nodes: &[Node], version: u32) {
     until(
         &format!("the cluster works by version {version}"),
         async || {

@@ -16,4 +16,5 @@ mod gossip_network;
 mod membership;
 mod memory;
 mod repair;
+mod trails;
 mod versions;

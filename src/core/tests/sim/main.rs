@@ -26,6 +26,7 @@ mod mutant;
 mod nemesis;
 mod network;
 mod node;
+mod ordered;
 mod plan;
 mod quorums;
 mod reaping;

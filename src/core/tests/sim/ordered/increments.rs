@@ -1,0 +1,173 @@
+//! Clients that increment one counter, retry, delete it and let it expire; and the check of what is left.
+
+use super::cluster::{Cluster, Outcome, counter_bucket, delete, increment, is_unknown};
+use super::counter::{ActorChoice, Counter, INCREMENTS, count_in, is_refused, sum_in};
+use rand::RngExt as _;
+use rejoin_core::coordinator::request::{PutError, PutReply, PutRequest, Ttl};
+use rejoin_core::names::ClientId;
+use std::collections::BTreeMap;
+
+const CLIENTS: u64 = 5;
+/// Fewer than an octal digit can count.
+const ATTEMPTS_MAX: u8 = 4;
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Increment {
+    attempts: u8,
+    /// Attempts that were not told that nothing was stored.
+    may_count: u8,
+    is_acknowledged: bool,
+    /// A delete has seen it, or it was part of a value that has expired.
+    may_vanish: bool,
+}
+
+struct Run {
+    cluster: Cluster,
+    /// Each increment counts once at most: the bucket is exact, or one node sees all attempts.
+    is_once: bool,
+    has_faults: bool,
+    deletes: bool,
+    expires: bool,
+    increments: Vec<Increment>,
+    /// The increment that each client is sending; it is deleting if it has none.
+    sending: BTreeMap<ClientId, u8>,
+}
+
+pub fn run(seed: u64, choice: ActorChoice) -> Result<(), String> {
+    let is_exact = seed.is_multiple_of(3);
+    let has_faults = !seed.is_multiple_of(7);
+    let mut cluster = Cluster::new(seed, counter_bucket(is_exact), choice, has_faults);
+    let mut run = Run {
+        deletes: cluster.rng.random(),
+        expires: cluster.rng.random_ratio(1, 3),
+        cluster,
+        is_once: is_exact || !has_faults,
+        has_faults,
+        increments: Vec::new(),
+        sending: BTreeMap::new(),
+    };
+    (0..CLIENTS).for_each(|client| run.pause(ClientId(client)));
+    let mut busy = CLIENTS;
+    while busy > 0 {
+        match run.cluster.next_outcome() {
+            (_, Outcome::Woken) if run.increments.len() == usize::from(INCREMENTS) => busy -= 1,
+            (client, Outcome::Woken) => run.begin(client),
+            (client, Outcome::Got(Some(found))) => {
+                let seen = Counter::merged(found.siblings.iter().map(|(_, version)| version));
+                run.excuse(seen.sum());
+                let request = PutRequest {
+                    context: found.context,
+                    ..delete()
+                };
+                run.cluster.write(client, request);
+            }
+            (client, Outcome::Put(outcome)) if run.sending.contains_key(&client) => {
+                run.on_outcome(client, outcome)?
+            }
+            (client, _) => run.pause(client),
+        }
+    }
+    run.check_end()
+}
+
+impl Run {
+    fn pause(&mut self, client: ClientId) {
+        let longest_ms = if self.cluster.rng.random() { 2 } else { 120 };
+        let after_ms = self.cluster.rng.random_range(0..longest_ms);
+        self.cluster.wake(client, after_ms);
+    }
+
+    fn begin(&mut self, client: ClientId) {
+        if self.deletes && self.cluster.rng.random_ratio(1, 6) {
+            return self.cluster.get(client);
+        }
+        self.increments.push(Increment::default());
+        self.send(client, self.increments.len() as u8 - 1);
+    }
+
+    fn send(&mut self, client: ClientId, number: u8) {
+        let record = &mut self.increments[usize::from(number)];
+        record.attempts += 1;
+        record.may_count += 1;
+        self.sending.insert(client, number);
+        let mut request = increment(number);
+        if self.expires && number % 10 == 3 {
+            request.ttl = Ttl::Of(80);
+        }
+        if self.has_faults && self.cluster.rng.random_ratio(1, 8) {
+            let timeout_ms = self.cluster.rng.random_range(1..12);
+            self.cluster.write_within(client, request, timeout_ms);
+        } else {
+            self.cluster.write(client, request);
+        }
+    }
+
+    fn on_outcome(
+        &mut self,
+        client: ClientId,
+        outcome: Result<Box<PutReply>, PutError>,
+    ) -> Result<(), String> {
+        let number = self.sending.remove(&client).expect("it is sending");
+        let record = &mut self.increments[usize::from(number)];
+        let may_retry = record.attempts < ATTEMPTS_MAX && !is_refused(number);
+        match &outcome {
+            Ok(reply) => {
+                record.is_acknowledged = true;
+                let view = reply.view.as_ref().and_then(|view| view.bytes());
+                let sum = view.map_or(0, |view| sum_in(view));
+                if !reply.is_replayed && count_in(sum, number) == 0 {
+                    return Err(format!("increment {number} is missing from its own view"));
+                }
+                self.check_counts(sum)?;
+            }
+            Err(error) if !self.has_faults && !is_refused(number) => {
+                return Err(format!(
+                    "increment {number} failed without a fault: {error}"
+                ));
+            }
+            Err(error) => record.may_count -= u8::from(!is_unknown(error)),
+        }
+        // A client also retries if the acknowledgement was lost on its way.
+        if may_retry && (outcome.is_err() || self.cluster.rng.random_ratio(1, 8)) {
+            self.send(client, number);
+        } else {
+            self.pause(client);
+        }
+        Ok(())
+    }
+
+    fn excuse(&mut self, sum: u128) {
+        for (record, number) in self.increments.iter_mut().zip(0..) {
+            record.may_vanish |= count_in(sum, number) > 0;
+        }
+    }
+
+    fn check_counts(&self, sum: u128) -> Result<(), String> {
+        for (record, number) in self.increments.iter().zip(0..) {
+            let count = count_in(sum, number);
+            if count > record.may_count || (self.is_once && count > 1) {
+                return Err(format!(
+                    "increment {number} counts {count} times: {record:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_end(&mut self) -> Result<(), String> {
+        let (object, wall_ms) = self.cluster.stored();
+        let mut expired = std::mem::take(&mut self.cluster.expiring);
+        expired.retain(|version| version.is_expired(wall_ms));
+        expired.dedup();
+        for version in &expired {
+            self.excuse(Counter::merged([version]).sum());
+        }
+        let sum = Counter::merged(object.live(wall_ms)).sum();
+        for (record, number) in self.increments.iter().zip(0..) {
+            if record.is_acknowledged && !record.may_vanish && count_in(sum, number) == 0 {
+                return Err(format!("increment {number} was acknowledged, and is lost"));
+            }
+        }
+        self.check_counts(sum)
+    }
+}

@@ -1,0 +1,72 @@
+//! Ordered writes under faults: operations on a model counter, and conditional puts.
+//!
+//! A scenario of its own, on a fixed ring. It draws from no random stream of the main simulation, whose kept seeds therefore
+//! replay as before.
+
+mod cluster;
+mod conditions;
+mod counter;
+mod increments;
+mod scripted;
+
+use super::{number, suite};
+use counter::ActorChoice;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+const SEEDS_DEFAULT: u64 = 600;
+/// Runs in which a broken variant has to be caught.
+const BROKEN_SEEDS: u64 = 400;
+
+/// Runs fresh seeds, or the one in `REJOIN_SEED`.
+fn survey(name: &str, run: impl Fn(u64) -> Result<(), String>) {
+    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now = since_1970.expect("after 1970").as_nanos() as u64;
+    let base = number("REJOIN_SEED_BASE").unwrap_or(now);
+    let count = number("REJOIN_SEEDS").unwrap_or(suite::size(SEEDS_DEFAULT));
+    let (base, count) = number("REJOIN_SEED").map_or((base, count), |seed| (seed, 1));
+    println!("{name}: {count} seeds from {base} on");
+    for seed in (0..count).map(|index| base.wrapping_add(index)) {
+        if let Err(violation) = run(seed) {
+            panic!("{violation}\nreplay: REJOIN_SEED={seed} cargo test --test sim {name}");
+        }
+    }
+}
+
+#[track_caller]
+fn assert_caught(wanted: &str, run: impl Fn(u64) -> Result<(), String>) {
+    let is_caught = |seed| run(seed).is_err_and(|violation| violation.contains(wanted));
+    assert!((0..BROKEN_SEEDS).any(is_caught), "no run says `{wanted}`");
+}
+
+#[test]
+fn survey_loses_no_increment_and_doubles_no_exact_one() {
+    survey("survey_loses_no_increment", |seed| {
+        increments::run(seed, ActorChoice::Given)
+    });
+}
+
+#[test]
+fn survey_finds_one_winner_for_each_condition() {
+    survey("survey_finds_one_winner", |seed| {
+        conditions::run(seed, true)
+    });
+}
+
+#[test]
+fn node_name_as_actor_is_caught() {
+    assert_caught("is lost", |seed| {
+        increments::run(seed, ActorChoice::NodeName)
+    });
+}
+
+#[test]
+fn actor_reused_after_a_delete_is_caught() {
+    assert_caught("is lost", |seed| {
+        increments::run(seed, ActorChoice::ReusedAfterDelete)
+    });
+}
+
+#[test]
+fn puts_without_their_condition_are_caught() {
+    assert_caught("both won", |seed| conditions::run(seed, false));
+}
