@@ -69,6 +69,7 @@ const WRITTEN: &[(&str, &[Kind])] = &[
     ("/rejoin.v1.Kv/Get", &[Kind::Reader, Kind::Admin]),
     ("/rejoin.v1.Kv/BatchGet", &[Kind::Reader, Kind::Admin]),
     ("/rejoin.v1.Kv/ListKeys", &[Kind::Reader, Kind::Admin]),
+    ("/rejoin.v1.Kv/Scan", &[Kind::Reader, Kind::Admin]),
     ("/rejoin.v1.Kv/Watch", &[Kind::Reader, Kind::Admin]),
     (
         "/rejoin.v1.Cluster/LocalRecord",

@@ -117,7 +117,7 @@ reasons! {
         BadTtl = "BAD_TTL", [InvalidArgument], [NotStored], "The time to live is over ten years.", "Shorten it, or use 0 for no expiry.";
         BadCondition = "BAD_CONDITION", [InvalidArgument], [NotStored], "The condition has an unknown value, or a delete has if-absent.", "Use if-absent, if-context or if-present.";
         BadRequestId = "BAD_REQUEST_ID", [InvalidArgument], [NotStored], "The request id has more than 128 bytes.", "Shorten it.";
-        BadPrefix = "BAD_PREFIX", [InvalidArgument], [NotStored], "The prefix of a listing is longer than a key can be.", "Shorten it.";
+        BadPrefix = "BAD_PREFIX", [InvalidArgument], [NotStored], "A prefix or a bound is longer than a key can be, or a scan's `start` is greater than its `end`.", "Shorten it, or swap the bounds.";
         BadPageSize = "BAD_PAGE_SIZE", [InvalidArgument], [NotStored], "The page size is out of range.", "Use 1 to 1,000.";
         BadPageToken = "BAD_PAGE_TOKEN", [InvalidArgument], [NotStored], "The page token is damaged, or belongs to another listing.", "Start again without a token.";
         BatchIdle = "BATCH_IDLE", [Cancelled], [NotStored, Unknown], "A batch received no request for 30 s.", "Open a new batch.";

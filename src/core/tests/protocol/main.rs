@@ -12,6 +12,7 @@
 )]
 
 mod causality;
+mod collections;
 mod gossip_network;
 mod membership;
 mod memory;
