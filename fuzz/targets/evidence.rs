@@ -1,7 +1,7 @@
 //! Files of counterexamples, which travel by mail: read, written again, and replayed with a plugin that answers anything.
 
 use rejoin_core::names::Digest;
-use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
+use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_sandbox::laws::evidence::Evidence;
 use rejoin_sandbox::laws::examiner::GuestRunner;
@@ -48,6 +48,10 @@ impl GuestRunner for Longest {
                 };
                 Answer::Judged { judgement, fuel: 5 }
             }
+            Ask::Apply { .. } | Ask::View(_) => Answer::Failed(GuestFailure::WrongRole {
+                digest: question.binding.digest,
+                role: "updater",
+            }),
         };
         (answer, 5)
     }
