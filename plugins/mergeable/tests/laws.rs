@@ -104,3 +104,9 @@ proptest! {
         check_laws(pn_counter::merge, &texts)?;
     }
 }
+
+#[test]
+fn byte_order_mark_is_ignored() {
+    let merged = mergeable::grow_only_set::merge(&["\u{feff}[1]\r\n".as_bytes(), b"[2]"]);
+    assert_eq!(merged.unwrap(), b"[1,2]");
+}
