@@ -96,6 +96,7 @@ mod terminal;
 mod three_way;
 mod top;
 mod transport;
+mod typed_buckets;
 mod unread;
 mod updating;
 mod upgrading;

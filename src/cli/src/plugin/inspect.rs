@@ -56,6 +56,8 @@ views! {
         plugin: PluginView = PluginView::new(plugin),
         samples: usize = admitted.description.samples.len(),
         native_bytes: usize,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        is_updater: bool,
     }
 
     struct StatusView from (status: &proto::PluginStatus) {
@@ -70,10 +72,13 @@ views! {
 
 impl Display for FileView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let more = vec![
+        let mut more = vec![
             ("samples", self.samples.to_string()),
             ("native code", size(self.native_bytes as u64)),
         ];
+        if self.is_updater {
+            more.push(("data type", "yes, with operations and a view".to_owned()));
+        }
         write_plugin(f, &self.plugin, more)
     }
 }

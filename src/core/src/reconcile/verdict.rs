@@ -103,7 +103,7 @@ pub fn merged_version(bytes: Bytes, siblings: &[Version]) -> Version {
     inherit(Content::Value(bytes), siblings)
 }
 
-pub fn merged(content: Content, binding: &Binding, siblings: &[Version]) -> Version {
+fn merged(content: Content, binding: &Binding, siblings: &[Version]) -> Version {
     Version {
         merged_by: Some(binding.digest),
         ..inherit(content, siblings)

@@ -9,12 +9,12 @@ use crate::plugins::host::PluginHost;
 use crate::reason::{Outcome, Reason};
 use crate::status;
 use rejoin_core::bucket::{Binding, Properties};
-use rejoin_core::causality::version::{Content, Version};
+use rejoin_core::causality::version::Version;
 use rejoin_core::coordinator::request::Resolved;
 use rejoin_core::names::{BucketName, Key};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
-use rejoin_core::reconcile::verdict::merged;
+use rejoin_core::reconcile::verdict::merged_version;
 use tonic::{Code, Status};
 
 /// Makes the views of one bucket.
@@ -108,18 +108,16 @@ impl Viewer {
                 ));
             }
         };
-        let content = Content::Value(view.value);
-        let shown = match &states[..] {
-            [state] => Version {
-                content,
-                ..state.clone()
+        let shown = Version {
+            merged_by: if needs_merge {
+                Some(self.binding.digest)
+            } else {
+                states[0].merged_by
             },
-            _ => merged(content, &self.binding, &states),
-        };
-        *values = vec![Version {
             content_type: view.content_type,
-            ..shown
-        }];
+            ..merged_version(view.value, &states)
+        };
+        *values = vec![shown];
         Ok(used)
     }
 }

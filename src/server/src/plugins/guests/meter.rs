@@ -167,7 +167,7 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// Records the result of a call in this role, `resolver` or `validator`.
+    /// Records the result of a call in this role, `resolver`, `validator` or `updater`.
     pub fn on_report(&mut self, tenant: &Tenant, role: &'static str, report: &CallReport) {
         let tenant = (tenant.clone(), role);
         let has_room =

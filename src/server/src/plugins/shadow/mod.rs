@@ -263,7 +263,10 @@ impl Shadows {
             ..question.clone()
         };
         if let Ask::Apply { .. } = asked.ask {
-            asked.binding.limits.output_bytes = shadow.limits.output_bytes.min(value_bytes_max);
+            asked.binding.limits.output_bytes = shadow
+                .limits
+                .output_bytes
+                .min(question.binding.limits.output_bytes);
         }
         let deadline = Instant::now() + Duration::from_millis(2 * asked.allowance().wall_ms);
         let answer = workers.ask(asked, Some(deadline)).await.answer;

@@ -74,7 +74,7 @@ impl Label {
         Self::new("plugin", digest.as_deref().unwrap_or(OTHER))
     }
 
-    /// `resolver` or `validator`.
+    /// `resolver`, `validator` or `updater`.
     pub fn role(role: &'static str) -> Self {
         Self::new("role", role)
     }

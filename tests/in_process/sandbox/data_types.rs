@@ -1,0 +1,142 @@
+//! The plugins inside the binary: their recorded grades, and the types on full states.
+//!
+//! What the types mean is tested natively, in `plugins/types`.
+
+use super::laws::on_a_thread;
+use super::plugins::TempLibrary;
+use super::updater::applying;
+use bytes::Bytes;
+use rejoin_core::bucket::Scaling;
+use rejoin_core::limits::VALUE_BYTES_MAX;
+use rejoin_core::reconcile::answer::{Answer, GuestFailure};
+use rejoin_core::reconcile::question::Question;
+use rejoin_core::reconcile::update::UpdateOutcome;
+use rejoin_sandbox::laws::admission::examine_upload;
+use rejoin_sandbox::library::digest_of;
+use rejoin_server::plugins::shipped::{SHIPPED, ShippedPlugin};
+use rejoin_testkit::suite;
+
+#[test]
+fn every_committed_plugin_is_in_the_binary_under_its_digest() {
+    for plugin in &SHIPPED {
+        assert_eq!(
+            plugin.digest(),
+            Some(digest_of(plugin.bytes)),
+            "{}",
+            plugin.name
+        );
+    }
+    let sums = include_str!("../../../plugins/bin/SHA256SUMS");
+    let components = sums.lines().filter(|line| !line.ends_with(".core.wasm"));
+    assert_eq!(components.count(), SHIPPED.len());
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn recorded_grades_are_those_of_the_law_check() {
+    let temp = TempLibrary::open();
+    for plugin in suite::sample(SHIPPED.iter()) {
+        let name = plugin.name;
+        let digest = temp.admit(plugin.bytes.to_vec()).await;
+        let admitted = temp.library.admitted(digest).expect("it is loaded");
+        let description = &admitted.description;
+        assert_eq!(description.name, name);
+        assert_eq!(description.version.split('+').next(), Some(plugin.version));
+        assert_eq!(admitted.is_updater, plugin.type_name.is_some(), "{name}");
+        let report = on_a_thread(|| examine_upload(&temp.library, &admitted)).expect("a report");
+        let found = report.graded();
+        println!("{name}: {found:?} {:?}", report.remarks());
+        assert_eq!(
+            found.map(|it| it.grade),
+            plugin.graded().map(|it| it.grade),
+            "{name}"
+        );
+        assert!(report.fuel_most() <= plugin.fuel(), "{name}");
+        if admitted.is_updater {
+            assert_eq!(report.type_refusal(true), None, "{name}");
+        }
+    }
+}
+
+/// Applies one operation with the default limits. A busy machine may run out of time, which says nothing about them.
+fn applied(temp: &TempLibrary, mut question: Question) -> (Bytes, u64) {
+    let binding = &mut question.binding;
+    binding.fuel = ShippedPlugin::by_digest(binding.digest)
+        .expect("it is shipped")
+        .fuel();
+    binding.scaling = Scaling::FuelAndMemory;
+    for _ in 0..20 {
+        match temp.library.answer(&question).answer {
+            Answer::Failed(GuestFailure::OutOfTime { .. }) => {}
+            Answer::Applied {
+                state: Some(state),
+                outcomes,
+                fuel,
+                ..
+            } if matches!(outcomes[..], [UpdateOutcome::Accepted { .. }]) => return (state, fuel),
+            Answer::Applied { outcomes, .. } => panic!("{outcomes:?}"),
+            other => panic!("{other:?}"),
+        }
+    }
+    panic!("it never ended in time");
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn types_work_on_a_full_state_with_default_limits() {
+    let list =
+        |count: usize, item: fn(usize) -> String| Vec::from_iter((0..count).map(item)).join(",");
+    let long = format!(r#"{{"offer":"{}"}}"#, "m".repeat(VALUE_BYTES_MAX - 100));
+    let cases = [
+        (
+            "set",
+            format!(r#"{{"add":[{}]}}"#, list(110_000, |n| n.to_string())),
+            r#"{"add":["x"],"remove":[7]}"#,
+        ),
+        (
+            "cart",
+            format!(
+                r#"{{"add":{{{}}}}}"#,
+                list(72_000, |n| format!(r#""{n}":1"#))
+            ),
+            r#"{"add":{"7":1}}"#,
+        ),
+        (
+            "map",
+            format!(
+                r#"{{"set":{{{}}}}}"#,
+                list(85_000, |n| format!(r#""{n}":1"#))
+            ),
+            r#"{"increment":{"7":1}}"#,
+        ),
+        ("max-type", long.clone(), r#"{"offer":"a"}"#),
+        ("min", long, r#"{"offer":"z"}"#),
+        ("counter", String::new(), r#"{"increment":1}"#),
+    ];
+    let temp = TempLibrary::open();
+    for (name, fill, operation) in cases {
+        let plugin = SHIPPED
+            .iter()
+            .find(|plugin| plugin.name == name)
+            .expect(name);
+        let digest = temp.admit(plugin.bytes.to_vec()).await;
+        let (_, small_fuel) = applied(&temp, applying(digest, &[], &[operation]));
+        let state = if name == "counter" {
+            // Only actors make a counter grow: each has a name, the counter 1 and the total 1.
+            let shares = (0..95_000).flat_map(|n| format!("\x08{n:08}\x01\x04").into_bytes());
+            b"\xFFc\x01".iter().copied().chain(shares).collect()
+        } else {
+            applied(&temp, applying(digest, &[], &[&fill])).0
+        };
+        assert!(
+            state.len() > VALUE_BYTES_MAX * 9 / 10,
+            "{name}: {}",
+            state.len()
+        );
+        let (_, fuel) = applied(&temp, applying(digest, &[&state, &state], &[operation]));
+        println!(
+            "{name}: {small_fuel} fuel on a new key, {fuel} on two siblings of {} bytes",
+            state.len()
+        );
+    }
+}
