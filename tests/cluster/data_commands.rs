@@ -234,6 +234,16 @@ async fn shipped_plugin_is_bound_by_name_with_params_that_have_a_byte_order_mark
     let shell = shell_with(&harness, &bucket).await;
     let described = shell.line(&words("bucket describe docs")).await;
     assert_eq!(described["resolver"]["params_hex"], hex::encode("{}\r\n"));
+
+    shell_with(&harness, "notes").await;
+    for value in ["1", "2"] {
+        shell.text(&["put", "notes", "key", value]).await;
+    }
+    let resolve = words("inbox resolve notes key --plugin max --dry-run");
+    until("the shipped plugin resolves the conflict", async || {
+        stdout(&shell.run(&resolve, "").await) == "would store: 2\n"
+    })
+    .await;
     harness.end().await;
 }
 

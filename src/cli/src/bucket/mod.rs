@@ -264,16 +264,11 @@ pub(crate) async fn new_properties(
     connection: &Connection,
 ) -> anyhow::Result<proto::Properties> {
     given.check_bound(data_type.is_some())?;
-    let mut properties = properties(given, connection).await?;
-    // The node finds the plugin, because it skips a plain resolver that has the name of a shipped type.
-    if let Some(data_type) = data_type {
-        anyhow::ensure!(
-            !data_type.is_empty(),
-            "--type is empty; give a type such as `counter`"
-        );
-        properties.r#type = data_type;
-    }
-    Ok(properties)
+    Ok(proto::Properties {
+        // The node finds the plugin, because it skips a plain resolver that has the name of a shipped type.
+        r#type: data_type.unwrap_or_default(),
+        ..properties(given, connection).await?
+    })
 }
 
 async fn properties(

@@ -354,7 +354,10 @@ impl InboxService {
     }
 
     async fn resolver(&self, given: &proto::Binding) -> Result<Binding, Status> {
-        let mut binding = decode_unbound("resolver", given).map_err(status::of_properties)?;
+        let mut given = given.clone();
+        self.host.checks().name_to_digest(Some(&mut given))?;
+        let mut binding = decode_unbound("resolver", &given).map_err(status::of_properties)?;
+        self.host.checks().provide(binding.digest).await?;
         let catalog = self.node.membership.catalog();
         if catalog
             .incident(binding.digest, IncidentScope::Quarantine)
