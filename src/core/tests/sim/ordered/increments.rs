@@ -29,6 +29,8 @@ struct Run {
     deletes: bool,
     expires: bool,
     increments: Vec<Increment>,
+    /// They are sent from the largest down, so that an actor's old total would swallow a new one.
+    unsent: u8,
     /// The increment that each client is sending; it is deleting if it has none.
     sending: BTreeMap<ClientId, u8>,
 }
@@ -43,14 +45,15 @@ pub fn run(seed: u64, choice: ActorChoice) -> Result<(), String> {
         cluster,
         is_once: is_exact || !has_faults,
         has_faults,
-        increments: Vec::new(),
+        increments: vec![Increment::default(); INCREMENTS.into()],
+        unsent: INCREMENTS,
         sending: BTreeMap::new(),
     };
     (0..CLIENTS).for_each(|client| run.pause(ClientId(client)));
     let mut busy = CLIENTS;
     while busy > 0 {
         match run.cluster.next_outcome() {
-            (_, Outcome::Woken) if run.increments.len() == usize::from(INCREMENTS) => busy -= 1,
+            (_, Outcome::Woken) if run.unsent == 0 => busy -= 1,
             (client, Outcome::Woken) => run.begin(client),
             (client, Outcome::Got(Some(found))) => {
                 let seen = Counter::merged(found.siblings.iter().map(|(_, version)| version));
@@ -81,8 +84,8 @@ impl Run {
         if self.deletes && self.cluster.rng.random_ratio(1, 6) {
             return self.cluster.get(client);
         }
-        self.increments.push(Increment::default());
-        self.send(client, self.increments.len() as u8 - 1);
+        self.unsent -= 1;
+        self.send(client, self.unsent);
     }
 
     fn send(&mut self, client: ClientId, number: u8) {
