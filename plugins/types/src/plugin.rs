@@ -4,7 +4,8 @@
 
 use crate::{DataType, Dot};
 use bindings::exports::rejoin::updater::updater::{Applied, Guest, Refusal, Shown, Writer};
-use contract::{Merge, Sample};
+use contract::exports::rejoin::plugin::{about, resolver};
+use contract::{Merge, Plugin, Sample};
 use std::marker::PhantomData;
 
 pub mod bindings {
@@ -28,8 +29,7 @@ macro_rules! export_type {
             static ALLOCATOR: $crate::allocator::Allocator = $crate::allocator::Allocator::empty();
 
             type Updater = $crate::plugin::TypePlugin<$type>;
-            type Resolver = contract::Plugin<Updater>;
-            contract::export!(Resolver with_types_in contract);
+            contract::export!(Updater with_types_in contract);
             bindings::export_updater!(Updater with_types_in bindings);
         }
     };
@@ -70,6 +70,34 @@ impl<T: DataType> Merge for TypePlugin<T> {
 
     fn merge(values: &[&[u8]], _params: &[u8]) -> Result<Vec<u8>, String> {
         join_all::<T>(values).map_err(|_| ["a sibling is not a state of ", T::NAME].concat())
+    }
+}
+
+impl<T: DataType> about::Guest for TypePlugin<T> {
+    fn describe() -> about::Description {
+        let mut description = Plugin::<Self>::describe();
+        if !T::IS_SERIAL {
+            description.extras.push(about::Extra {
+                name: "not-serial".into(),
+                value: Vec::new(),
+            });
+        }
+        description
+    }
+
+    fn check_params(params: Vec<u8>) -> Result<(), String> {
+        Plugin::<Self>::check_params(params)
+    }
+}
+
+impl<T: DataType> resolver::Guest for TypePlugin<T> {
+    fn resolve(
+        key: Vec<u8>,
+        siblings: Vec<resolver::Sibling>,
+        extras: Vec<resolver::Extra>,
+        params: Vec<u8>,
+    ) -> resolver::Resolution {
+        Plugin::<Self>::resolve(key, siblings, extras, params)
     }
 }
 
