@@ -42,9 +42,9 @@ extern "C" fn export_describe() -> &'static Description {
 #[unsafe(export_name = "cm32p2|rejoin:plugin/about@1|check-params")]
 unsafe extern "C" fn check_params(params: *const u8, length: usize) -> &'static Answer {
     let variant = unsafe { variant(params, length) };
-    let mut lines = include_str!("variants.txt").split('\n');
-    let is_known = lines.any(|line| line.split(' ').next() == Some(variant));
-    result(is_known.then(|| (String::new(), [0; 2])), "no such variant")
+    let is_known =
+        ["counter", "cart", "stock", "set", "register"].contains(&crate::family(variant));
+    result(is_known.then(|| (String::new(), [0; 2])), "no such family")
 }
 
 /// Without params it is the plain counter.

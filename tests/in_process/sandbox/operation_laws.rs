@@ -17,8 +17,8 @@ use rejoin_testkit::suite;
 
 /// Each variant with its grade, and with the law that decides it or an empty string.
 fn variants() -> impl Iterator<Item = [&'static str; 3]> {
-    let lines = include_str!("../../../plugins/corpus/types/variants.txt").lines();
-    lines.map(|line| {
+    let text = std::fs::read_to_string("plugins/corpus/types/variants.txt").expect("the list");
+    text.leak().lines().map(|line| {
         let mut words = line.split(' ');
         [(); 3].map(|()| words.next().unwrap_or(""))
     })
