@@ -12,7 +12,8 @@ use rejoin_core::causality::version::Version;
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::metadata::grade::Grade;
 use rejoin_sandbox::laws::admission::{
-    LiveSet, Terms, examine_binding, examine_live, examine_upload, examine_upload_with, refused,
+    LiveSet, Terms, examine_binding, examine_live, examine_upload, examine_upload_with,
+    examine_without_search, refused,
 };
 use rejoin_sandbox::laws::equation::{Equation, Term};
 use rejoin_sandbox::laws::evidence::{Evidence, EvidenceReplay};
@@ -368,9 +369,48 @@ async fn no_good_resolver_is_graded_down() {
             report.fuel_most()
         );
         assert_eq!(report.failures, [], "{file}");
+        assert_eq!(report.constant_result, None, "{file}");
         assert_eq!(report.grade(), Some(grade), "{file}");
         assert_eq!(report.cases_run, report.cases_total, "{file}");
     }
+}
+
+#[tokio::test]
+async fn resolver_that_always_returns_an_empty_value_keeps_its_grade_with_a_warning() {
+    let node = Node::open();
+    let text = Text::resolver("(call $answer (i32.const 0) (i32.const 0) (i32.const 0))");
+    let admitted = node
+        .library
+        .admit(text.component().into())
+        .await
+        .expect("a plugin");
+    let terms = terms(Binding::new(admitted.digest), None);
+    let report =
+        on_a_thread(|| examine_without_search(&node.library, &admitted, &terms)).expect("a report");
+    assert_eq!(
+        (report.grade(), report.finding()),
+        (Some(Grade::Lawful), None)
+    );
+    let remarks = report.remarks().concat();
+    assert!(
+        remarks.contains("discards data") && remarks.contains("an empty value"),
+        "{remarks}"
+    );
+}
+
+#[tokio::test]
+async fn counterexample_shows_a_difference_beyond_the_start_of_long_values() {
+    let node = Node::open();
+    let report = node.examine(&of_corpus("first-wins")).await;
+    let value = |end: &str| TrialOutcome::One(Version::value("x".repeat(100) + end, 0));
+    let found = Counterexample {
+        expected: value("apple"),
+        got: value("avocado"),
+        ..report.failures[0].clone()
+    };
+    let difference = r#"first difference at offset 101: expected …"xxxxxxxxxxxapple", got …"xxxxxxxxxxxavocado""#;
+    assert!(found.to_string().contains(difference), "{found}");
+    assert!(!report.failures[0].to_string().contains("first difference"));
 }
 
 #[tokio::test]

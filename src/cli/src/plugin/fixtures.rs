@@ -15,7 +15,7 @@ use rejoin_core::names::{BucketName, Digest, Key};
 use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_core::reconcile::update::{Update, UpdateOutcome, UpdateWriter};
-use rejoin_sandbox::laws::outcome::shown;
+use rejoin_sandbox::laws::outcome::{first_difference, shown};
 use rejoin_sandbox::laws::written::{JsonBytes, WrittenSibling};
 use rejoin_sandbox::library::Library;
 use serde::{Deserialize, Serialize};
@@ -251,7 +251,19 @@ fn compare(
         }
         _ => false,
     };
-    let got = got(question, answer);
+    let mut got = got(question, answer);
+    if let (
+        Expect::Merged(wanted),
+        Answer::Resolved {
+            resolution: Resolution::Merged(merged),
+            ..
+        },
+    ) = (expect, answer)
+        && let Some(difference) =
+            first_difference(&wanted.bytes().map_err(anyhow::Error::msg)?, merged)
+    {
+        got += &format!("; {difference}");
+    }
     Ok((!is_as_expected).then(|| format!("expected {}, got {got}", wanted(expect))))
 }
 

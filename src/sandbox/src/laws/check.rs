@@ -9,14 +9,14 @@ use super::bounds::{CHECK_CALLS_MAX, CHECK_FUEL_MAX, ORDERS_MAX, PERMUTED_SIBLIN
 use super::case::{Case, CaseOrigin};
 use super::examiner::{Candidate, CheckAbort, Examiner, Frame, GuestRunner};
 use super::law::Law;
-use super::outcome::Finding;
+use super::outcome::{Finding, TrialOutcome};
 use super::report::{Counterexample, LawReport};
 use super::rng::SplitMix64;
 use super::search::SuspectCase;
 use super::shrinking::{Broken, shrink};
 use super::trial::try_law;
 use crate::laws::bounds::LIVE_CHECK_FUEL;
-use rejoin_core::causality::version::Version;
+use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::metadata::grade::Grade;
 use rejoin_core::reconcile::question::canonical;
 use std::collections::BTreeMap;
@@ -43,6 +43,7 @@ pub(super) fn check(
         }
     }
     let mut report = check.report;
+    report.constant_result = check.results.constant();
     report.needs_typed_bucket = check.examiner.has_excused;
     report.fuels = check.examiner.fuels;
     report.fuels.sort_unstable();
@@ -117,6 +118,31 @@ pub(super) fn first_violation(
 struct Check<'a> {
     examiner: Examiner<'a>,
     report: LawReport,
+    results: MergeResults,
+}
+
+/// What the cases merged to, as far as it shows whether the resolver ignores its siblings.
+#[derive(Default)]
+struct MergeResults {
+    first: Option<Content>,
+    has_other: bool,
+    /// Merges whose result was none of their siblings.
+    unrelated: usize,
+}
+
+impl MergeResults {
+    /// A correct resolver with few samples may give one result by chance, but hardly this often.
+    const UNRELATED_MIN: usize = 8;
+
+    fn add(&mut self, siblings: &[Version], result: &Content) {
+        self.has_other |= self.first.get_or_insert_with(|| result.clone()) != result;
+        self.unrelated += usize::from(siblings.iter().all(|sibling| sibling.content != *result));
+    }
+
+    fn constant(self) -> Option<Content> {
+        self.first
+            .filter(|_| !self.has_other && self.unrelated >= Self::UNRELATED_MIN)
+    }
 }
 
 impl<'a> Check<'a> {
@@ -135,8 +161,13 @@ impl<'a> Check<'a> {
             coverage: None,
             operations: None,
             needs_typed_bucket: false,
+            constant_result: None,
         };
-        Self { examiner, report }
+        Self {
+            examiner,
+            report,
+            results: MergeResults::default(),
+        }
     }
 
     /// Nothing that could still be found would lower the grade.
@@ -156,6 +187,9 @@ impl<'a> Check<'a> {
             return Ok(());
         }
         self.attempt(case, Law::Total, &list)?;
+        if let Some(TrialOutcome::One(merged)) = self.examiner.remembered(&list) {
+            self.results.add(&list, &merged.content);
+        }
         self.attempt(case, Law::Deterministic, &list)?;
         self.attempt(case, Law::Stable, &list)?;
         for order in orders(&list) {

@@ -251,7 +251,10 @@ impl std::fmt::Display for EvidenceReplay {
         match self {
             Self::Same => f.write_str("it fails in the same way"),
             Self::Otherwise { expected, got } => {
-                write!(f, "it fails in another way: expected {expected}; got {got}")
+                write!(f, "it fails in another way: expected {expected}; got {got}")?;
+                expected
+                    .first_difference(got)
+                    .map_or(Ok(()), |difference| write!(f, "; {difference}"))
             }
             Self::Holds => f.write_str("it does not fail: the law holds for these siblings"),
         }

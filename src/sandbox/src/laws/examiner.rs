@@ -140,6 +140,11 @@ impl<'a> Examiner<'a> {
         self.has_met_a_limit = false;
     }
 
+    /// The outcome for these siblings, if the current case has asked for it.
+    pub fn remembered(&self, siblings: &[Version]) -> Option<&TrialOutcome> {
+        self.known.get(siblings)
+    }
+
     /// Whether a call on the current case ran out of fuel, memory, stack or room for its answer.
     pub fn has_met_a_limit(&self) -> bool {
         self.has_met_a_limit

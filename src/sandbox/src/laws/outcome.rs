@@ -21,6 +21,21 @@ pub enum TrialOutcome {
     Priced(Box<TrialOutcome>, u64),
 }
 
+impl TrialOutcome {
+    /// Where this expected outcome and another first differ, if both are values and `shown` cuts that off.
+    pub fn first_difference(&self, got: &Self) -> Option<String> {
+        first_difference(self.value()?, got.value()?)
+    }
+
+    fn value(&self) -> Option<&[u8]> {
+        match self {
+            Self::One(version) => version.bytes().map(|bytes| &bytes[..]),
+            Self::Priced(outcome, _) => outcome.value(),
+            _ => None,
+        }
+    }
+}
+
 /// What became of one law on one list.
 #[expect(clippy::large_enum_variant, reason = "one lives at a time")]
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,6 +75,27 @@ impl std::fmt::Display for TrialOutcome {
             Self::Priced(outcome, fuel) => write!(f, "{outcome} with {fuel} units of fuel"),
         }
     }
+}
+
+/// Where two values first differ, with the bytes around that. `None` if they are equal, or if `shown` has the difference.
+pub fn first_difference(expected: &[u8], got: &[u8]) -> Option<String> {
+    let common = expected
+        .iter()
+        .zip(got)
+        .take_while(|(left, right)| left == right)
+        .count();
+    if common < SHOWN_BYTES_MAX || expected == got {
+        return None;
+    }
+    let start = common - SHOWN_BYTES_MAX / 4;
+    let [expected, got] = [expected, got].map(|value| {
+        let end = value.len().min(common + SHOWN_BYTES_MAX / 2);
+        let rest = if end < value.len() { "…" } else { "" };
+        format!("…\"{}\"{rest}", value[start..end].escape_ascii())
+    });
+    Some(format!(
+        "first difference at offset {common}: expected {expected}, got {got}"
+    ))
 }
 
 /// A version in a few words: the value, and whatever else it has.

@@ -8,7 +8,7 @@ use super::examiner::{Candidate, Frame};
 use super::law::Law;
 use super::operations::report::{OperationReport, TypeGrade};
 use super::outcome::{TrialOutcome, shown};
-use rejoin_core::causality::version::Version;
+use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::limits::{FUEL_DEFAULT, FUEL_GRANTED_MAX, FUEL_TIMES_MOST};
 use rejoin_core::metadata::grade::{Grade, Graded};
 use rejoin_core::names::Digest;
@@ -50,6 +50,8 @@ pub struct LawReport {
     pub operations: Option<OperationReport>,
     /// The resolver breaks a law on bytes that its `view` refuses. So the grade holds only in a typed bucket, which stores none.
     pub needs_typed_bucket: bool,
+    /// What all merges gave, if that was one result whatever the siblings. The laws allow it, but it loses data.
+    pub constant_result: Option<Content>,
 }
 
 /// How much of a plugin a search has seen. The totals include code that `resolve` cannot reach, such as `describe`.
@@ -167,6 +169,17 @@ impl LawReport {
                 operations.histories
             ));
         }
+        if let Some(content) = &self.constant_result {
+            let result = match content {
+                Content::Tombstone => "a delete".to_owned(),
+                Content::Value(bytes) if bytes.is_empty() => "an empty value".to_owned(),
+                Content::Value(bytes) => format!(
+                    "\"{}\"",
+                    bytes[..bytes.len().min(SHOWN_BYTES_MAX)].escape_ascii()
+                ),
+            };
+            remarks.push(format!("warning: the resolver discards data: every merge of the check gave {result}, whatever the siblings were"));
+        }
         remarks
     }
 
@@ -228,6 +241,9 @@ impl std::fmt::Display for Counterexample {
         match self.law {
             Law::Total => write!(f, "got: {got}")?,
             _ => write!(f, "expected: {expected}; got: {got}")?,
+        }
+        if let Some(difference) = expected.first_difference(got) {
+            write!(f, "; {difference}")?;
         }
         if self.origin == CaseOrigin::Generated {
             let key = &self.frame.key;
