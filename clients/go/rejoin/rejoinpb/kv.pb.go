@@ -138,24 +138,28 @@ func (Ack) EnumDescriptor() ([]byte, []int) {
 	return file_rejoin_v1_kv_proto_rawDescGZIP(), []int{1}
 }
 
-// The precondition of a put. The queried node gets the key from R replicas, compares, and only then puts: no lock is held between
-// the two. So it is a best-effort check, not a compare-and-swap: two puts that are made at the same time can both find their
-// condition fulfilled. Then both are stored as siblings, none is lost, and `siblings` in the reply of the later one is above 1.
-// It also costs the availability of a get: where fewer than R replicas can be reached, it fails and stores nothing. After an
-// unknown outcome a retry may find its own first write.
+// The precondition of a put or delete. The key's first reachable primary reads R replicas, then compares and stores while the key's
+// other conditional writes wait. Of simultaneous writers exactly one wins, if R + W > N, the same primaries stay up, and all
+// writers of the key use conditions. This is not consensus: during a failure, a partition or a change of owners two writers may
+// both win, and both values are kept as siblings. So they may in a cluster with a node before 0.2.0. See docs/conditions.md.
+//
+// A condition costs the availability of a get: where fewer than R replicas can be reached, the write fails and stores nothing.
+// After an unknown outcome, retry a put with the same `request_id`; without one, the retry may fail on its own first attempt.
 //
 // A failed condition returns FAILED_PRECONDITION, reason CONDITION_FAILED, outcome `not-stored`; the metadata of the ErrorInfo
-// has the number of live values found, `live`, and some of the conflicting dots, `dots`.
+// has the number of live values found, `live`, and some of the conflicting dots, `dots`. A write whose condition holds replaces
+// all versions that were found.
 type Condition int32
 
 const (
 	// None.
 	Condition_CONDITION_UNSPECIFIED Condition = 0
-	// The key has no live value. The put covers the key's deletes and expired values.
+	// The key has no live value.
 	Condition_CONDITION_IF_ABSENT Condition = 1
-	// The put's context covers every version of the key, both values and deletes.
+	// The key has not changed since the context was made: the context covers every live value, or the key had no value then and has
+	// none now. It fails if the value that the caller saw has been deleted or has expired.
 	Condition_CONDITION_IF_CONTEXT Condition = 2
-	// The key has a live value. The write covers all versions that were found.
+	// The key has a live value.
 	Condition_CONDITION_IF_PRESENT Condition = 3
 )
 
