@@ -22,6 +22,8 @@ const (
 	descriptionsMax = 256
 	// How long requests may be misrouted after a bucket was created again with another separator.
 	descriptionLifetime = time.Minute
+	// How long a client does without a new description after no node gave one in time, so that not every request waits.
+	descriptionRetryAfter = 5 * time.Second
 )
 
 // The zero description stands for a bucket that could not be described.
@@ -86,6 +88,11 @@ func (b *Bucket) describe(ctx context.Context) description {
 		properties = reply.GetBucket().GetProperties()
 		return err
 	})
+	if errors.Is(err, ErrUnavailable) && ctx.Err() == nil {
+		old := b.cluster.descriptions.recall(b.name)
+		old.until = time.Now().Add(descriptionRetryAfter)
+		b.cluster.descriptions.remember(b.name, old)
+	}
 	// Another refusal is remembered, so that a caller who may not describe does not ask again with every request.
 	if errors.Is(err, ErrUnavailable) || Reason(err) == "NO_SUCH_BUCKET" {
 		return description{}

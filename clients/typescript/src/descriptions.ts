@@ -14,6 +14,8 @@ import { NO_SUCH_BUCKET } from "./retry.js";
 const BUCKETS_MAX = 256;
 /** How long requests may be misrouted after a bucket was created again with another separator. */
 const LIFETIME_MS = 60_000;
+/** How long a client does without a new description after no node gave one in time, so that not every request waits. */
+const RETRY_AFTER_MS = 5_000;
 
 export interface Description {
   separator: Uint8Array;
@@ -49,12 +51,17 @@ export class Descriptions {
       description = { separator: text.encode(collectionSeparator), isTyped: Boolean(type), isExact: exact };
     } catch (error) {
       if (!(error instanceof RejoinError)) throw error;
+      if (!(error instanceof RefusedError)) this.#remember(bucket, this.#known.get(bucket) ?? UNKNOWN, RETRY_AFTER_MS);
       // Another refusal is remembered, so that a caller who may not describe does not ask again with every request.
       if (!(error instanceof RefusedError) || error.reason === NO_SUCH_BUCKET) return UNKNOWN;
     }
-    if (this.#known.size >= BUCKETS_MAX) this.#known.clear();
-    this.#known.set(bucket, { ...description, until: performance.now() + LIFETIME_MS });
+    this.#remember(bucket, description, LIFETIME_MS);
     return description;
+  }
+
+  #remember(bucket: string, description: Description, lifetimeMs: number): void {
+    if (this.#known.size >= BUCKETS_MAX) this.#known.clear();
+    this.#known.set(bucket, { ...description, until: performance.now() + lifetimeMs });
   }
 
   /** Asks again before it says yes: the remembered description may be that of an earlier bucket of this name. */

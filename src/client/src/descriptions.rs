@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 
 /// How long requests may be misrouted after a bucket was created again with another separator.
 const LIFETIME: Duration = Duration::from_secs(60);
+/// How long a client does without a new description after no node gave one in time, so that not every request waits.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// The fixed properties of a bucket. The default stands for a bucket that could not be described.
 #[derive(Debug, Clone, Default)]
@@ -28,7 +30,7 @@ pub(crate) struct Description {
     pub is_exact: bool,
 }
 
-/// Descriptions by bucket, each with the time at which it was fetched.
+/// Descriptions by bucket, each with the time until which it is used.
 #[derive(Debug, Default)]
 pub(crate) struct Descriptions {
     /// Never held over an await.
@@ -52,7 +54,7 @@ impl Descriptions {
     pub async fn get(&self, membership: &Membership, bucket: &str, end: Instant) -> Description {
         let known = self.known().get(bucket).cloned();
         match known {
-            Some((description, since)) if since.elapsed() < LIFETIME => description,
+            Some((description, until)) if Instant::now() < until => description,
             _ => self.fetch(membership, bucket, end).await,
         }
     }
@@ -81,14 +83,23 @@ impl Descriptions {
             Err(Error::Refused { reason, .. }) if reason != NO_SUCH_BUCKET => {
                 Description::default()
             }
-            Err(_) => return Description::default(),
+            Err(Error::Refused { .. }) => return Description::default(),
+            Err(_) => {
+                let old = self.known().get(bucket).map(|(old, _)| old.clone());
+                self.remember(bucket, old.unwrap_or_default(), RETRY_AFTER);
+                return Description::default();
+            }
         };
+        self.remember(bucket, description.clone(), LIFETIME);
+        description
+    }
+
+    fn remember(&self, bucket: &str, description: Description, lifetime: Duration) {
         let mut known = self.known();
         if known.len() >= CLIENT_BUCKETS_MAX {
             known.clear();
         }
-        known.insert(bucket.to_owned(), (description.clone(), now));
-        description
+        known.insert(bucket.to_owned(), (description, Instant::now() + lifetime));
     }
 
     /// Records that a get returned a view. A description without a type is then one of an earlier bucket.

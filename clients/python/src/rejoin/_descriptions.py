@@ -18,6 +18,8 @@ from rejoin.v1 import buckets_pb2
 BUCKETS_MAX = 256
 # How long requests may be misrouted after a bucket was created again with another separator.
 LIFETIME_S = 60.0
+# How long a client does without a new description after no node gave one in time, so that not every request waits.
+RETRY_AFTER_S = 5.0
 
 
 @dataclass(frozen=True)
@@ -54,16 +56,21 @@ class Descriptions:
             found = (await self._cluster.call(Effect.READ, send, (deadline - time.monotonic()) / 4)).bucket.properties
             description = Description(found.collection_separator.encode(), bool(found.type), found.exact)
         except UnavailableError:
+            old, _ = self._known.get(bucket, (Description(), 0.0))
+            self._remember(bucket, old, RETRY_AFTER_S)
             return Description()
         except RefusedError as error:
             # A caller who may not describe the bucket does not ask again with every request.
             description = Description()
             if error.reason == NO_SUCH_BUCKET:
                 return description
+        self._remember(bucket, description, LIFETIME_S)
+        return description
+
+    def _remember(self, bucket: str, description: Description, lifetime: float) -> None:
         if len(self._known) >= BUCKETS_MAX:
             self._known.clear()
-        self._known[bucket] = description, time.monotonic() + LIFETIME_S
-        return description
+        self._known[bucket] = description, time.monotonic() + lifetime
 
     async def is_typed(self, bucket: str, deadline: float) -> bool:
         """Asks again before it says yes: the remembered description may be that of an earlier bucket of this name."""
