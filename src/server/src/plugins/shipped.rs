@@ -45,21 +45,21 @@ macro_rules! shipped {
 /// All of them. `rejoin plugin test FILE` prints the figures.
 #[rustfmt::skip]
 pub static SHIPPED: [ShippedPlugin; 15] = [
-    shipped!("counter", "1.0.0", Some("counter"), Some((0, 0, 0))),
-    shipped!("set", "1.0.0", Some("set"), Some((0, 0, 0))),
-    shipped!("map", "1.0.0", Some("map"), Some((0, 0, 0))),
-    shipped!("cart", "1.0.0", Some("cart"), Some((0, 0, 0))),
-    shipped!("max-type", "1.0.0", Some("max"), Some((0, 0, 0))),
-    shipped!("min", "1.0.0", Some("min"), Some((0, 0, 0))),
-    shipped!("automerge-document", "1.0.0", None, Some((0, 0, 0))),
+    shipped!("counter", "1.0.0", Some("counter"), Some((7_649, 11_797, 53_183))),
+    shipped!("set", "1.0.0", Some("set"), Some((6_763, 24_405, 229_506))),
+    shipped!("map", "1.0.0", Some("map"), Some((6_594, 35_258, 325_371))),
+    shipped!("cart", "1.0.0", Some("cart"), Some((6_769, 20_997, 211_726))),
+    shipped!("max-type", "1.0.0", Some("max"), Some((8_737, 9_959, 66_292))),
+    shipped!("min", "1.0.0", Some("min"), Some((8_910, 9_715, 66_286))),
+    shipped!("automerge-document", "1.0.0", None, Some((1_508, 12_565, 5_735_326))),
     shipped!("cart-validator", "1.1.1", None, None),
-    shipped!("grow-only-set", "1.0.1", None, Some((0, 0, 0))),
-    shipped!("json-merge", "1.1.1", None, Some((0, 0, 0))),
-    shipped!("last-writer", "1.0.0", None, Some((0, 0, 0))),
-    shipped!("max", "1.0.0", None, Some((0, 0, 0))),
-    shipped!("observed-remove-set", "1.0.1", None, Some((0, 0, 0))),
-    shipped!("pn-counter", "1.0.1", None, Some((0, 0, 0))),
-    shipped!("shopping-cart", "1.1.1", None, Some((0, 0, 0))),
+    shipped!("grow-only-set", "1.0.1", None, Some((3_278, 8_451, 37_014))),
+    shipped!("json-merge", "1.1.1", None, Some((4_322, 30_200, 165_240))),
+    shipped!("last-writer", "1.0.0", None, Some((4_386, 510, 46_383))),
+    shipped!("max", "1.1.0", None, Some((13_738, 2_265, 5_058))),
+    shipped!("observed-remove-set", "1.0.1", None, Some((4_116, 8_998, 108_895))),
+    shipped!("pn-counter", "1.0.1", None, Some((3_772, 10_321, 52_905))),
+    shipped!("shopping-cart", "1.1.1", None, Some((4_494, 13_644, 39_546))),
 ];
 
 impl ShippedPlugin {
