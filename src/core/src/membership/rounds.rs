@@ -263,7 +263,8 @@ impl MembershipNode {
     fn forget_closed_reports(&mut self) {
         let catalog = &self.snapshot.catalog;
         self.reports.retain(|(bucket, transition, _)| {
-            let open = catalog.bucket(bucket).and_then(Properties::open_transition);
+            let known = catalog.bucket(&bucket.of(0)); // Shards report under the stored name.
+            let open = known.and_then(Properties::open_transition);
             open.is_some_and(|open| open.id == *transition)
         });
     }

@@ -153,7 +153,7 @@ fn no_member(me: &NodeId) -> Status {
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 fn check_heard(node: &Node, bucket: &BucketName) -> Result<(), Status> {
     check_takes_part(node)?;
-    let is_known = node.membership.catalog().bucket(bucket).is_some();
+    let is_known = node.membership.catalog().bucket(&bucket.of(0)).is_some();
     match node.membership.has_heard() && !is_known {
         true => Ok(()),
         false => Err(no_news()),
