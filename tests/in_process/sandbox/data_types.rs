@@ -43,6 +43,10 @@ async fn recorded_grades_are_those_of_the_law_check() {
         assert_eq!(description.name, name);
         assert_eq!(description.version.split('+').next(), Some(plugin.version));
         assert_eq!(admitted.is_updater, plugin.type_name.is_some(), "{name}");
+        assert_eq!(admitted.roles.resolver, plugin.graded().is_some(), "{name}");
+        if !admitted.is_updater {
+            continue; // `laws::no_good_resolver_is_graded_down` requires the highest grade of these.
+        }
         let report = on_a_thread(|| examine_upload(&temp.library, &admitted)).expect("a report");
         let found = report.graded();
         println!("{name}: {found:?} {:?}", report.remarks());
@@ -52,9 +56,7 @@ async fn recorded_grades_are_those_of_the_law_check() {
             "{name}"
         );
         assert!(report.fuel_most() <= plugin.fuel(), "{name}");
-        if admitted.is_updater {
-            assert_eq!(report.type_refusal(true), None, "{name}");
-        }
+        assert_eq!(report.type_refusal(true), None, "{name}");
     }
 }
 
