@@ -436,6 +436,11 @@ async fn the_text_names_plugins_and_its_tables_fit_a_narrow_terminal() {
     ] {
         harness.run(0, line).await.expect(line);
     }
+    until("the estimate of the usage has settled", async || {
+        let described = harness.run(0, "bucket describe carts").await;
+        described.expect("the bucket")[0]["usage"]["keys"] == 1
+    })
+    .await;
     let plugin = "shopping-cart@1.1.1";
     for (line, expected) in [
         ("bucket list", [plugin, "90m"]),
