@@ -22,6 +22,18 @@ const PUSH_CHUNK_BYTES = 256 * 1024;
 /** PEM: `ca` signs the certificates of the nodes; `cert` and `key` identify this client. */
 export type TlsOptions = Pick<SecureContextOptions, "ca" | "cert" | "key">;
 
+/** The library stops listening to a session that it has given up, and an error that nobody hears ends the process. */
+class SessionManager extends Http2SessionManager {
+  override async request(...request: Parameters<Http2SessionManager["request"]>) {
+    const stream = await super.request(...request);
+    if (!stream.session?.listeners("error").includes(ignore)) stream.session?.on("error", ignore);
+    return stream;
+  }
+}
+
+/** The streams of a session report its error. */
+function ignore(): void {}
+
 interface Connection {
   session: Http2SessionManager;
   transport: Transport;
@@ -94,7 +106,7 @@ export class GrpcChannel implements Channel {
 
   #dial(): Connection {
     const limits = { peerMaxConcurrentStreams: STREAMS_MAX, maxSessionMemory: 2 * REPLY_MIB_MAX };
-    const session = new Http2SessionManager(this.url, PINGS, { ...this.#security.tls, ...limits });
+    const session = new SessionManager(this.url, PINGS, { ...this.#security.tls, ...limits });
     const transport = createGrpcTransport({
       baseUrl: this.url,
       sessionManager: session,
