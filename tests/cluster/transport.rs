@@ -840,7 +840,7 @@ async fn rejoin_cert_replaces_nothing_and_keeps_keys_to_their_owner() {
     assert!(refused.contains("already exists"), "{refused}");
     assert_eq!(registry.text("n1/n1.key"), before);
     let refused = fails(&["cert", "authority", "--out", &authority]).await;
-    assert!(refused.contains("nothing is replaced"), "{refused}");
+    assert!(refused.contains("was not replaced"), "{refused}");
     let refused = fails(&node("N1")).await;
     assert!(refused.contains("lower-case letters"), "{refused}");
     let client = [

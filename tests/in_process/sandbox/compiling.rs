@@ -49,10 +49,27 @@ fn budget_of(error: UploadError) -> String {
     }
 }
 
+/// The address space that the binary's own segments take. Unoptimised, that is most of what the compiler needs.
+fn program_bytes() -> u64 {
+    const LOADED_SEGMENT: u64 = 1;
+    let elf = std::fs::read(compiler()).expect("the binary");
+    let number = |at: u64, length: usize| {
+        let bytes = elf[at as usize..][..length].iter().rev();
+        bytes.fold(0, |number, byte| (number << 8) | u64::from(*byte))
+    };
+    // The offsets are those of a little-endian ELF64 file.
+    let (first, size, count) = (number(32, 8), number(54, 2), number(56, 2));
+    (0..count)
+        .map(|index| first + index * size)
+        .filter(|header| number(*header, 4) == LOADED_SEGMENT)
+        .map(|header| number(header + 40, 8))
+        .sum()
+}
+
 #[tokio::test]
-async fn a_plain_plugin_compiles_within_a_tenth_of_the_memory() {
+async fn a_plain_plugin_compiles_within_32_mib_beside_the_program() {
     let mut budget = patient();
-    budget.memory_bytes /= 10;
+    budget.memory_bytes = program_bytes() + (32 << 20);
     let component = Text::resolver(PICK_FIRST).component();
     compile(&component, budget)
         .await
