@@ -262,10 +262,11 @@ async fn types_wait_until_all_nodes_are_upgraded() {
 #[tokio::test]
 #[ignore = "long"]
 async fn shipped_plugins_are_bound_by_name_unless_an_upload_has_it() {
-    let harness = Harness::of(1).await;
+    let harness = Harness::of(3).await;
     let node = harness.node(0).await;
     let resolver_of = async |bucket: &str, name: &str| {
         node.create_resolved(bucket, name).await;
+        harness.all_agree().await;
         let properties = node.properties(bucket).await.expect("it is there");
         properties.resolver.expect("a resolver").plugin
     };

@@ -3,18 +3,21 @@
 //! What the types mean is tested natively, in `plugins/types`.
 
 use super::laws::on_a_thread;
-use super::plugins::TempLibrary;
+use super::plugins::{TempLibrary, settings};
 use super::updater::applying;
 use bytes::Bytes;
 use rejoin_core::bucket::Scaling;
 use rejoin_core::limits::VALUE_BYTES_MAX;
-use rejoin_core::reconcile::answer::{Answer, GuestFailure};
+use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::Question;
 use rejoin_core::reconcile::update::UpdateOutcome;
 use rejoin_sandbox::laws::admission::examine_upload;
 use rejoin_sandbox::library::digest_of;
 use rejoin_server::plugins::shipped::{SHIPPED, ShippedPlugin};
 use rejoin_testkit::suite;
+
+/// Fuel has to decide, not the clock of a busy machine.
+const PATIENT_MS: u64 = 120_000;
 
 #[test]
 fn every_committed_plugin_is_in_the_binary_under_its_digest() {
@@ -60,27 +63,24 @@ async fn recorded_grades_are_those_of_the_law_check() {
     }
 }
 
-/// Applies one operation with the default limits. A busy machine may run out of time, which says nothing about them.
+/// Applies one operation with the default fuel and memory.
 fn applied(temp: &TempLibrary, mut question: Question) -> (Bytes, u64) {
     let binding = &mut question.binding;
     binding.fuel = ShippedPlugin::by_digest(binding.digest)
         .expect("it is shipped")
         .fuel();
     binding.scaling = Scaling::FuelAndMemory;
-    for _ in 0..20 {
-        match temp.library.answer(&question).answer {
-            Answer::Failed(GuestFailure::OutOfTime { .. }) => {}
-            Answer::Applied {
-                state: Some(state),
-                outcomes,
-                fuel,
-                ..
-            } if matches!(outcomes[..], [UpdateOutcome::Accepted { .. }]) => return (state, fuel),
-            Answer::Applied { outcomes, .. } => panic!("{outcomes:?}"),
-            other => panic!("{other:?}"),
-        }
+    binding.limits.wall_ms = PATIENT_MS;
+    match temp.library.answer(&question).answer {
+        Answer::Applied {
+            state: Some(state),
+            outcomes,
+            fuel,
+            ..
+        } if matches!(outcomes[..], [UpdateOutcome::Accepted { .. }]) => (state, fuel),
+        Answer::Applied { outcomes, .. } => panic!("{outcomes:?}"),
+        other => panic!("{other:?}"),
     }
-    panic!("it never ended in time");
 }
 
 #[tokio::test]
@@ -115,7 +115,9 @@ async fn types_work_on_a_full_state_with_default_limits() {
         ("min", long, r#"{"offer":"z"}"#),
         ("counter", String::new(), r#"{"increment":1}"#),
     ];
-    let temp = TempLibrary::open();
+    let mut settings = settings();
+    settings.guest_wall_ms = PATIENT_MS;
+    let temp = TempLibrary::with(settings);
     for (name, fill, operation) in cases {
         let plugin = SHIPPED
             .iter()
