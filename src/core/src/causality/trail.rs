@@ -21,7 +21,7 @@ pub struct Trail {
     /// The latest first.
     pub receipts: Vec<Receipt>,
     /// Set exactly if operations computed the value.
-    pub checkpoint: Option<Checkpoint>,
+    pub checkpoint: Option<StateCheckpoint>,
 }
 
 /// Hashes that recognise a repeated request.
@@ -44,7 +44,7 @@ pub struct Receipt {
 
 /// Where the merge log has an earlier state of a value that operations computed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Checkpoint {
+pub struct StateCheckpoint {
     /// The dot of the log entry; none if the operations began on a key without a value.
     pub entry: Option<Dot>,
     pub at_ms: u64,
@@ -160,7 +160,7 @@ impl Trail {
             CHECKPOINT_WITH_ENTRY => Some(Dot::decode(reader)?),
             _ => return Err(DecodeError::Malformed("a checkpoint")),
         };
-        trail.checkpoint = Some(Checkpoint {
+        trail.checkpoint = Some(StateCheckpoint {
             entry,
             at_ms: reader.number()?,
             epoch: reader.number()?,

@@ -10,7 +10,7 @@
 
 use super::dot::Dot;
 use super::lineage::Lineage;
-use super::trail::{Checkpoint, Receipt, Trail};
+use super::trail::{Receipt, StateCheckpoint, Trail};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{
     CONTENT_TYPE_BYTES_MAX, METADATA_BYTES_MAX, METADATA_ENTRIES_MAX, VALUE_BYTES_MAX,
@@ -120,7 +120,7 @@ impl Version {
     }
 
     /// Where its earlier state is kept, if operations computed it.
-    pub fn checkpoint(&self) -> Option<Checkpoint> {
+    pub fn checkpoint(&self) -> Option<StateCheckpoint> {
         self.trail.as_ref()?.checkpoint
     }
 

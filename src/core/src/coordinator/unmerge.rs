@@ -10,7 +10,7 @@ use super::request::PutError;
 use crate::bucket::activation::Blame;
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
-use crate::causality::trail::Checkpoint;
+use crate::causality::trail::StateCheckpoint;
 use crate::causality::version::Version;
 use crate::names::Key;
 use crate::replica::record::MergeLogEntry;
@@ -133,7 +133,7 @@ impl Walk<'_> {
 
     /// A state that operations computed is the only record of them, so it stays. If a bad plugin made it or one of its earlier
     /// states, the checkpoints go in beside it: they bring back what that plugin dropped, and the undo is never whole.
-    fn visit_operations(&mut self, dot: Dot, version: &Version, checkpoint: Checkpoint) {
+    fn visit_operations(&mut self, dot: Dot, version: &Version, checkpoint: StateCheckpoint) {
         let is_bad = self.blame.covers(version.merged_by, Some(checkpoint.epoch));
         self.inputs.push((version.clone(), Some(dot)));
         let kept = self.inputs.len();

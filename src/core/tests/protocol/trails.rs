@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use rejoin_core::causality::context::Context;
 use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
-use rejoin_core::causality::trail::{Checkpoint, Receipt, RequestTag, Trail};
+use rejoin_core::causality::trail::{Receipt, RequestTag, StateCheckpoint, Trail};
 use rejoin_core::causality::version::Version;
 use rejoin_core::codec::{Reader, Writer};
 use rejoin_core::coordinator::request::PutRequest;
@@ -43,7 +43,7 @@ fn version_with_a_trail_has_its_golden_bytes() {
             dot: dot(3),
             at_ms: 7,
         }],
-        checkpoint: Some(Checkpoint {
+        checkpoint: Some(StateCheckpoint {
             entry: Some(dot(2)),
             at_ms: 5,
             epoch: 1,

@@ -8,7 +8,7 @@ use crate::bucket::{Binding, Properties};
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
-use crate::causality::trail::{Checkpoint, Trail};
+use crate::causality::trail::{StateCheckpoint, Trail};
 use crate::causality::version::Version;
 use crate::coordinator::merge::Merge;
 use crate::coordinator::request::{PutRequest, Ttl};
@@ -24,14 +24,14 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// What operations are applied to, and the dot that their result will get.
 #[derive(Debug)]
-pub struct Attempt {
+pub struct ApplyAttempt {
     base: Object,
     siblings: Vec<Version>,
     dot: Dot,
     wall_ms: u64,
 }
 
-impl Attempt {
+impl ApplyAttempt {
     pub fn new(base: &Object, dot: Dot, wall_ms: u64) -> Self {
         Self {
             siblings: canonical_siblings(base, wall_ms),
@@ -122,7 +122,7 @@ impl Attempt {
         let is_logged = current.is_none() && !self.siblings.is_empty();
         let marks = self.base.live(self.wall_ms).flat_map(Version::marks);
         let trail = Trail {
-            checkpoint: current.or(Some(Checkpoint {
+            checkpoint: current.or(Some(StateCheckpoint {
                 entry: is_logged.then_some(self.dot),
                 at_ms: self.wall_ms,
                 epoch,
@@ -153,7 +153,7 @@ impl Attempt {
         &self,
         by: Option<Digest>,
         properties: &Properties,
-    ) -> Option<Checkpoint> {
+    ) -> Option<StateCheckpoint> {
         let mut live = self.base.live(self.wall_ms);
         let (Some(only), None) = (live.next(), live.next()) else {
             return None;

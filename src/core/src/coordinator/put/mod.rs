@@ -12,23 +12,20 @@ mod preparation;
 pub mod preview;
 pub mod receipts;
 pub mod replication;
+pub mod step;
 mod validation;
 
 use super::merge::Merge;
-use super::quorum_tracker::QuorumTracker;
-use super::request::{PutError, PutReply, PutRequest};
-use crate::bucket::Properties;
+use super::request::{PutError, PutRequest};
 use crate::causality::dot::Dot;
 use crate::causality::object::Object;
-use crate::names::{ClientId, Key, Millis, NodeId, Now, RequestId};
+use crate::names::{Millis, NodeId};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::Question;
-use crate::replica::layout::ReplicaRole;
-use crate::replica::store::PendingWrite;
 use operations::OperationBatch;
 use preparation::Preparation;
-use receipts::RecentReceipts;
 use replication::Replication;
+use step::{ClientWrite, LocalCopy, PutConclusion, PutOrigin, PutRoute, PutStep};
 
 /// A write in flight.
 #[derive(Debug)]
@@ -38,92 +35,9 @@ pub struct PutCoordinator {
 }
 
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "the coordinator is boxed")]
 enum Work {
     Value(Preparation),
     Operations(OperationBatch),
-}
-
-/// What the router has to do next.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PutStep {
-    Wait,
-    /// Ask the guest, then call `on_answer`.
-    Ask(Box<Question>),
-    /// Read R replicas until this time, sync them into the local copy, and call `on_replicas`.
-    ReadReplicas(Millis),
-    /// Read the local record and call `on_local`.
-    ReadLocal,
-    /// Coordinate this version on the local copy, and replicate it.
-    Store(Box<PendingWrite>),
-    /// The request was stored before, under this dot: replicate the local copy as it is.
-    Resend(Dot),
-    /// Enough replicas have it: call `conclude`.
-    Answer,
-    Fail(PutError),
-    /// The put waits for no more replies.
-    Close,
-}
-
-/// A request, with the recipient of its outcome.
-#[derive(Debug, Clone)]
-pub struct ClientWrite {
-    pub origin: PutOrigin,
-    pub request: PutRequest,
-    pub deadline: Millis,
-}
-
-/// What this node has of a key.
-#[derive(Debug, Clone, Copy)]
-pub struct LocalCopy<'a> {
-    pub object: &'a Object,
-    pub recent: &'a RecentReceipts,
-    pub now: Now,
-}
-
-/// The rules of a put, and the nodes that it goes to.
-#[derive(Debug)]
-pub struct PutRoute {
-    pub properties: Properties,
-    pub tracker: QuorumTracker,
-    pub owners: OwnersVersion,
-    /// The role in which this node makes the dot.
-    pub role: ReplicaRole,
-}
-
-/// Changes whenever the owners of a key may have changed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OwnersVersion {
-    pub placement_hash: u64,
-    pub n: u8,
-}
-
-/// Where a put came from.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PutOrigin {
-    Client(ClientId),
-    /// Forwarded by another node; it is not forwarded again.
-    Forwarded {
-        from: NodeId,
-        request_id: RequestId,
-    },
-    /// A background merge of the key's siblings by this node.
-    Background(Key),
-    /// The undoing of bad merges: it is stored merged, or not at all.
-    Unmerge {
-        client: ClientId,
-        is_whole: bool,
-    },
-}
-
-/// How a write ended, for its origin.
-pub type PutConclusion = (PutOrigin, Result<Box<PutReply>, PutError>);
-
-impl PutOrigin {
-    /// Whether a client sent the write; otherwise it only merges stored versions.
-    fn is_client(&self) -> bool {
-        matches!(self, Self::Client(_) | Self::Forwarded { .. })
-    }
 }
 
 impl PutCoordinator {

@@ -4,10 +4,10 @@
 //!
 //! Invariant: an operation that has failed before the store is not part of what is stored.
 
-use super::attempt::Attempt;
+use super::attempt::ApplyAttempt;
 use super::replication::Acknowledgements;
+use super::step::{ClientWrite, LocalCopy, PutConclusion, PutOrigin, PutStep};
 use super::validation::{type_failure, validate, weigh};
-use super::{ClientWrite, LocalCopy, PutConclusion, PutOrigin, PutStep};
 use crate::bucket::{Binding, Properties};
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
@@ -58,9 +58,9 @@ enum Phase {
     ReadingLocal,
     InLine,
     /// With the number of members when the guest was asked.
-    Applying(Attempt, usize),
+    Applying(ApplyAttempt, usize),
     /// The result stands unless the replicas hold more.
-    ReadingReplicas(Attempt, usize, Applied),
+    ReadingReplicas(ApplyAttempt, usize, Applied),
     Validating(Box<PendingWrite>, Shown),
     Prepared(Shown),
 }
@@ -195,7 +195,7 @@ impl OperationBatch {
     /// Starts an attempt, whose result is to be stored under `dot`.
     pub fn on_local(&mut self, local: LocalCopy<'_>, dot: Dot) -> PutStep {
         self.expire(local.now.monotonic, PutError::too_late);
-        let attempt = Attempt::new(local.object, dot, local.now.wall_ms);
+        let attempt = ApplyAttempt::new(local.object, dot, local.now.wall_ms);
         let size = attempt.capacity().min(self.size_max);
         if self.members.len() > size {
             self.overflow = self.members.split_off(size);
@@ -377,7 +377,7 @@ impl OperationBatch {
     }
 
     /// The whole call failed, and any of the operations may be the cause.
-    fn on_failed_call(&mut self, attempt: &Attempt, failure: &GuestFailure) -> PutStep {
+    fn on_failed_call(&mut self, attempt: &ApplyAttempt, failure: &GuestFailure) -> PutStep {
         match self.members.as_slice() {
             [only] if only.replayed.is_some() => self.settle(attempt, Applied::default()),
             [_] => PutStep::Fail(type_failure(failure)),
@@ -392,7 +392,7 @@ impl OperationBatch {
 
     fn on_applied(
         &mut self,
-        attempt: Attempt,
+        attempt: ApplyAttempt,
         asked: usize,
         applied: Applied,
         now: Millis,
@@ -411,7 +411,7 @@ impl OperationBatch {
     }
 
     /// Fails the operations that were not accepted, and stores the state for the others.
-    fn settle(&mut self, attempt: &Attempt, applied: Applied) -> PutStep {
+    fn settle(&mut self, attempt: &ApplyAttempt, applied: Applied) -> PutStep {
         let state_bytes = applied.state.as_ref().map_or(0, |(state, _)| state.len());
         let mut outcomes = applied.outcomes.into_iter();
         self.fail_where(|member| match member.replayed {

@@ -7,8 +7,8 @@
 //! that what is left is enough to store and replicate without it.
 
 use super::replication::Acknowledgements;
+use super::step::{ClientWrite, LocalCopy, PutOrigin, PutStep};
 use super::validation::{check_state, validate, weigh};
-use super::{ClientWrite, LocalCopy, PutOrigin, PutStep};
 use crate::bucket::{Policy, Properties};
 use crate::causality::ancestry::lineage_of;
 use crate::causality::context::Context;

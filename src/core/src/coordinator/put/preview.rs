@@ -4,7 +4,7 @@
 
 use super::preparation::Preparation;
 use super::receipts::RecentReceipts;
-use super::{ClientWrite, LocalCopy, PutOrigin, PutStep};
+use super::step::{ClientWrite, LocalCopy, PutOrigin, PutStep};
 use crate::bucket::Properties;
 use crate::causality::context::Context;
 use crate::causality::object::Object;

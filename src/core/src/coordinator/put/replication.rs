@@ -5,7 +5,7 @@
 //!
 //! Invariant: it decides once; later responses only show which replicas still lack the write.
 
-use super::{OwnersVersion, PutStep};
+use super::step::{OwnersVersion, PutStep};
 use crate::bucket::Ack;
 use crate::coordinator::quorum::{Needed, QuorumState, WaitRound};
 use crate::coordinator::quorum_tracker::QuorumTracker;

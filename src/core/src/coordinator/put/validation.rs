@@ -4,6 +4,7 @@
 //!
 //! Invariant: without a usable verdict nothing is stored, unless the bucket's validator is in warn mode.
 
+use super::step::PutStep;
 use crate::bucket::{Binding, ValidatorMode};
 use crate::causality::version::Version;
 use crate::coordinator::request::{PutError, Rejection};
@@ -11,8 +12,6 @@ use crate::coordinator::warning::Warning;
 use crate::names::Key;
 use crate::reconcile::answer::{Answer, GuestFailure, Judgement, shown};
 use crate::reconcile::question::{Ask, Question};
-
-use super::PutStep;
 
 /// Asks a validator about a version.
 pub fn validate(key: &Key, validator: &Binding, version: &Version) -> PutStep {
@@ -58,7 +57,7 @@ pub fn check_state(answer: Answer) -> Result<(), PutError> {
         _ => "the plugin answered another question".to_owned(),
     };
     Err(Rejection::InvalidState.error(format!(
-        "the value is not a state of the bucket's type ({why}); apply an operation, or put what a raw get returned"
+        "the value is not a state of the bucket's type: {why}"
     )))
 }
 

@@ -21,7 +21,7 @@ use super::context::in_flight::{InFlightKind, QueuedRequest};
 use super::effect::Effect;
 use super::event::Event;
 use super::message::{Message, ReplicaFailure};
-use crate::coordinator::put::PutStep;
+use crate::coordinator::put::step::PutStep;
 use crate::coordinator::request::{GetError, PutError};
 use crate::limits::SHARD_TURN_BYTES;
 use crate::names::{Key, Millis, NodeId, RequestId};

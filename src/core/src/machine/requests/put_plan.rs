@@ -8,7 +8,7 @@
 use crate::bucket::Properties;
 use crate::bucket::check_durable;
 use crate::coordinator::durable::Durable;
-use crate::coordinator::put::{OwnersVersion, PutOrigin, PutRoute};
+use crate::coordinator::put::step::{OwnersVersion, PutOrigin, PutRoute};
 use crate::coordinator::quorum::Needed;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::{PutError, PutRequest, Rejection};

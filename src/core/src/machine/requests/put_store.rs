@@ -8,8 +8,9 @@
 use super::heavy_keys::HeavyKeys;
 use super::put_plan::PutPlan;
 use crate::causality::dot::Dot;
+use crate::coordinator::put::PutCoordinator;
 use crate::coordinator::put::receipts::RecentReceipts;
-use crate::coordinator::put::{LocalCopy, PutCoordinator, PutStep};
+use crate::coordinator::put::step::{LocalCopy, PutStep};
 use crate::coordinator::replica_slot::ReplicaRequest;
 use crate::coordinator::request::PutError;
 use crate::limits::TRANSITION_HOLD_MS;

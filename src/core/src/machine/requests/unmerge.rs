@@ -8,7 +8,7 @@ use super::put::Puts;
 use super::put_plan::PutPlan;
 use crate::causality::context::Context;
 use crate::causality::version::Version;
-use crate::coordinator::put::{ClientWrite, PutOrigin};
+use crate::coordinator::put::step::{ClientWrite, PutOrigin};
 use crate::coordinator::request::{PutError, PutRequest, Ttl, WriteTerms};
 use crate::coordinator::unmerge::{Effort, UnmergeError, UnmergePlan, UnmergeRequest, Unmerged};
 use crate::limits::IN_FLIGHT_MAX;
