@@ -316,6 +316,15 @@ async fn a_refusal_says_what_is_missing_and_what_is_not_the_callers_business_is_
     };
     let refused = writer.try_put(conditional).await.unwrap_err();
     assert_eq!(error_info(&refused).1["role"], "read");
+    let conditional = proto::DeleteRequest {
+        bucket: "mine".to_owned(),
+        key: "k".into(),
+        condition: proto::Condition::IfPresent.into(),
+        ..proto::DeleteRequest::default()
+    };
+    let conditional = writer.connection.request(conditional);
+    let refused = writer.connection.kv().delete(conditional).await;
+    assert_eq!(error_info(&refused.unwrap_err()).1["role"], "read");
     // A bucket that is not there reads like one that is not the caller's.
     let refused = writer
         .try_put(putting("nowhere", "k", "v"))
@@ -356,6 +365,31 @@ async fn a_refusal_says_what_is_missing_and_what_is_not_the_callers_business_is_
     assert!(secured.node(Kind::Reader).await.plugins().await.is_empty());
     let seen = secured.node(Kind::Author).await.plugins().await;
     assert_eq!(seen[0].plugin.as_ref().expect("a plugin").digest, digest);
+    secured.end().await;
+}
+
+#[tokio::test]
+async fn view_of_an_operation_goes_only_to_a_caller_who_may_read() {
+    let secured = SecuredNode::open(&[]).await;
+    let admin = secured.node(Kind::Admin).await;
+    let writer = secured.node(Kind::Writer).await;
+    let counter = proto::Properties {
+        r#type: "counter".to_owned(),
+        resolver_limits: super::harness::most_time(),
+        ..callers::of_one_node()
+    };
+    admin.create("mine-counted", counter).await;
+    for (node, may_read) in [(&writer, false), (&admin, true)] {
+        let asked = node.connection.request(proto::ApplyRequest {
+            bucket: "mine-counted".to_owned(),
+            key: "k".into(),
+            operation: r#"{"increment": 1}"#.into(),
+            ..proto::ApplyRequest::default()
+        });
+        let reply = node.connection.kv().apply(asked).await.unwrap();
+        assert_eq!(reply.get_ref().view.is_some(), may_read);
+        assert_eq!(reply.get_ref().context.is_empty(), !may_read);
+    }
     secured.end().await;
 }
 

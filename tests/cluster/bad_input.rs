@@ -217,7 +217,7 @@ async fn puts(table: &mut Table, contexts: &[(Bytes, &str)]) {
         condition: proto::Condition::IfAbsent.into(),
         ..putting("notes", "key", "value")
     };
-    let hint = "nothing was stored: the key was to be absent, but 1 versions were in the way";
+    let hint = "nothing was stored: the key has a value already";
     table.row(
         "put if absent what is there",
         node.try_put(asked).await,

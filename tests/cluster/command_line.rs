@@ -170,7 +170,7 @@ async fn keys_are_listed_one_in_a_line_and_puts_can_be_conditional_and_temporary
     let refused = shell
         .error(exit::REFUSED, &["put", "notes", "anna", "w", "--if-absent"])
         .await;
-    assert!(refused.contains("the key was to be absent"), "{refused}");
+    assert!(refused.contains("the key has a value already"), "{refused}");
     shell
         .line(&[
             "put",

@@ -9,6 +9,7 @@ pub mod v1 {
 
 /// Between nodes.
 #[allow(missing_docs)]
+#[allow(clippy::large_enum_variant)] // As above.
 pub mod peer {
     tonic::include_proto!("rejoin.peer.v1");
 }

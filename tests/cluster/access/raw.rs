@@ -23,21 +23,8 @@ pub fn naming(field: Option<u32>, bucket: &str) -> Bytes {
 pub async fn call(url: &str, path: &str, asked: Bytes, authorization: Option<String>) -> Code {
     let called = tokio::time::timeout(WAIT_MAX, try_call(url, path, asked, authorization)).await;
     match called.unwrap_or_else(|_| panic!("{path} was not answered")) {
-        Ok(Some(item)) if path.ends_with("/BatchGet") => {
-            let reply = proto::BatchGetResponse::decode(item).expect("a reply");
-            match reply.outcome.expect("an outcome") {
-                proto::batch_get_response::Outcome::Response(_) => Code::Ok,
-                proto::batch_get_response::Outcome::Error(error) => error.code.into(),
-            }
-        }
-        Ok(Some(item)) if path.ends_with("/BatchPut") => {
-            let reply = proto::BatchPutResponse::decode(item).expect("a reply");
-            match reply.outcome.expect("an outcome") {
-                proto::batch_put_response::Outcome::Response(_) => Code::Ok,
-                proto::batch_put_response::Outcome::Error(error) => error.code.into(),
-            }
-        }
-        Ok(_) => Code::Ok,
+        Ok(Some(item)) => item_error(path, item).map_or(Code::Ok, |error| error.code.into()),
+        Ok(None) => Code::Ok,
         Err(status) => status.code(),
     }
 }
@@ -47,23 +34,32 @@ pub async fn refusal(url: &str, path: &str, asked: Bytes) -> Option<(Code, Strin
     let called = tokio::time::timeout(WAIT_MAX, try_call(url, path, asked, None)).await;
     let error = match called.unwrap_or_else(|_| panic!("{path} was not answered")) {
         Err(status) => return Some((status.code(), error_info(&status).0)),
-        Ok(Some(item)) if path.ends_with("/BatchGet") => {
-            let reply = proto::BatchGetResponse::decode(item).expect("a reply");
-            match reply.outcome.expect("an outcome") {
-                proto::batch_get_response::Outcome::Response(_) => None,
-                proto::batch_get_response::Outcome::Error(error) => Some(error),
-            }
-        }
-        Ok(Some(item)) if path.ends_with("/BatchPut") => {
-            let reply = proto::BatchPutResponse::decode(item).expect("a reply");
-            match reply.outcome.expect("an outcome") {
-                proto::batch_put_response::Outcome::Response(_) => None,
-                proto::batch_put_response::Outcome::Error(error) => Some(error),
-            }
-        }
-        Ok(_) => None,
+        Ok(item) => item_error(path, item?),
     };
     error.map(|error| (error.code.into(), error.reason))
+}
+
+/// The error in one reply of a batch.
+fn item_error(path: &str, item: Bytes) -> Option<proto::ItemError> {
+    if path.ends_with("/BatchGet") {
+        let reply = proto::BatchGetResponse::decode(item).expect("a reply");
+        match reply.outcome.expect("an outcome") {
+            proto::batch_get_response::Outcome::Response(_) => None,
+            proto::batch_get_response::Outcome::Error(error) => Some(error),
+        }
+    } else if path.ends_with("/BatchApply") {
+        let reply = proto::BatchApplyResponse::decode(item).expect("a reply");
+        match reply.outcome.expect("an outcome") {
+            proto::batch_apply_response::Outcome::Response(_) => None,
+            proto::batch_apply_response::Outcome::Error(error) => Some(error),
+        }
+    } else {
+        let reply = proto::BatchPutResponse::decode(item).expect("a reply");
+        match reply.outcome.expect("an outcome") {
+            proto::batch_put_response::Outcome::Response(_) => None,
+            proto::batch_put_response::Outcome::Error(error) => Some(error),
+        }
+    }
 }
 
 /// How a request ends whose every answer is read, with these headers of who asks; none: well.

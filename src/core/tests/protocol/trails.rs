@@ -28,7 +28,7 @@ fn dot(counter: u64) -> Dot {
 }
 
 fn key() -> Key {
-    Key::new(BucketName::new("b").unwrap(), "k".into()).unwrap()
+    Key::new(BucketName::new("b").expect("a name"), "k".into()).expect("a key")
 }
 
 #[test]

@@ -38,14 +38,18 @@ fn wait(cluster: &mut Cluster, ms: u64) {
 }
 
 fn view(cluster: &mut Cluster, request: PutRequest) -> (u128, Option<u64>) {
-    let view = write(cluster, request).unwrap().view.unwrap();
-    (sum_in(view.bytes().unwrap()), view.expires_at_ms)
+    let view = write(cluster, request)
+        .expect("stored")
+        .view
+        .expect("a view");
+    (sum_in(view.bytes().expect("a value")), view.expires_at_ms)
 }
 
 /// With the context as a client would pass it back.
 fn provided(condition: WriteCondition, context: &Context, mut request: PutRequest) -> PutRequest {
     request.terms.condition = Some(condition);
-    request.context = Context::decode(context.encode(&request.key), &request.key).unwrap();
+    request.context =
+        Context::decode(context.encode(&request.key), &request.key).expect("a context");
     request
 }
 
