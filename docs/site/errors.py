@@ -17,7 +17,7 @@ SERVER = sorted((REPOSITORY / "src/server/src").rglob("*.rs"))
 NAMING = [
     REPOSITORY / "src/security/src/caller.rs",
     REPOSITORY / "src/sandbox/src/upload_error.rs",
-    REPOSITORY / "src/core/src/reconcile/answer.rs",
+    REPOSITORY / "src/core/src/reconcile/failure.rs",
 ]
 
 USE = re.compile(

@@ -5,6 +5,7 @@
 //!
 //! Invariant: a bucket without these properties is encoded as in earlier releases.
 
+use super::data_type::DataType;
 use super::{Properties, PropertiesError};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::collection::Separator;
@@ -13,15 +14,6 @@ use crate::names::BucketName;
 
 /// The cluster version from which a bucket may have a type.
 pub const DATA_TYPES_SINCE: u32 = 6;
-
-/// The data type of a bucket. The bucket's resolver is the plugin that defines it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DataType {
-    /// The name of that plugin.
-    pub name: String,
-    /// Whether each operation has its request id as actor, so that any retry counts once.
-    pub is_exact: bool,
-}
 
 const TYPED: u8 = 1;
 const EXACT: u8 = 2;

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 pub mod activation;
 pub mod allowance;
 pub mod binding;
+mod data_type;
 pub mod fixed;
 mod grants;
 mod guests;
@@ -28,7 +29,7 @@ pub mod transition;
 
 pub use allowance::Allowance;
 pub use binding::{Binding, Policy, Scaling};
-pub use fixed::DataType;
+pub use data_type::DataType;
 
 use activation::{Activation, Retention, RetentionError};
 use binding::decode_flag;

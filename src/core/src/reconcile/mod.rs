@@ -6,6 +6,7 @@
 //! Invariant: no answer, and no missing answer, ever drops a sibling from the stored object (law 1).
 
 pub mod answer;
+mod failure;
 pub mod question;
 pub mod update;
 pub mod verdict;

@@ -4,7 +4,7 @@
 //!
 //! Invariant: an operation that is not accepted leaves no trace in the state.
 
-use super::answer::GuestFailure;
+use super::failure::GuestFailure;
 use crate::bucket::allowance::input_bytes;
 use crate::causality::version::Version;
 use crate::codec::{DecodeError, Reader, Writer};
