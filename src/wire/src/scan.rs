@@ -11,7 +11,7 @@ use rejoin_core::codec::Writer;
 use rejoin_core::coordinator::scan::ScanRequest;
 use rejoin_core::limits::KEY_BYTES_MAX;
 use rejoin_core::names::{BucketName, NameError};
-use rejoin_core::replica::key_span::KeySpan;
+use rejoin_core::replica::key_span::ScanSpan;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The tokens of listings have format 1.
@@ -90,7 +90,7 @@ pub fn decode_scan(
         return Err(ScanDecodeError::Reversed);
     }
     let tokens = ScanTokens::new(request);
-    let mut span = KeySpan::new(prefix, start, end, decode_order(request.descending));
+    let mut span = ScanSpan::new(prefix, start, end, decode_order(request.descending));
     if !request.page_token.is_empty() {
         let last = tokens.decode(&request.page_token);
         span.skip_through(&last.ok_or(ScanDecodeError::Token)?);

@@ -13,7 +13,7 @@ use rejoin_core::limits::scans::SCAN_ROUND_KEYS_MAX;
 use rejoin_core::limits::{KEY_BYTES_MAX, PARTITIONS_MAX};
 use rejoin_core::names::{BucketName, NodeId};
 use rejoin_core::owned_bytes::OwnedBytes;
-use rejoin_core::replica::key_span::KeySpan;
+use rejoin_core::replica::key_span::ScanSpan;
 use rejoin_core::replica::span_read::{HeldCopy, SpanItems, SpanPart};
 use rejoin_core::replica::storage::KeyOrder;
 use rejoin_core::ring::partition::PartitionId;
@@ -52,7 +52,7 @@ pub fn decode_query(scan: proto::Scan) -> Result<ScanQuery, DecodeError> {
     let bucket = BucketName::stored(&scan.bucket);
     Ok(ScanQuery {
         bucket: bucket.map_err(|_| DecodeError::Malformed("a bucket name"))?,
-        span: KeySpan {
+        span: ScanSpan {
             start: scan.start,
             end: scan.end,
             order: decode_order(scan.descending),

@@ -11,14 +11,14 @@ use std::ops::Range;
 
 /// The keys from `start` up to, but not including, `end`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeySpan {
+pub struct ScanSpan {
     pub start: Bytes,
     /// None: there is no upper bound.
     pub end: Option<Bytes>,
     pub order: KeyOrder,
 }
 
-impl KeySpan {
+impl ScanSpan {
     /// The keys that begin with `prefix` and lie between the bounds. An empty bound is none.
     pub fn new(prefix: &Bytes, start: &Bytes, end: &Bytes, order: KeyOrder) -> Self {
         let end = (!end.is_empty()).then(|| end.clone());
@@ -100,7 +100,7 @@ mod tests {
             is_ascending: bool,
         ) {
             let order = if is_ascending { KeyOrder::Ascending } else { KeyOrder::Descending };
-            let mut span = KeySpan::new(&prefix, &start, &end, order);
+            let mut span = ScanSpan::new(&prefix, &start, &end, order);
             let is_inside = key.starts_with(&prefix) && key >= start && (end.is_empty() || key < end);
             prop_assert_eq!(span.contains(&key), is_inside);
             let stored = Bytes::from([&b"o\xff"[..], &key[..]].concat());
@@ -128,7 +128,7 @@ mod tests {
             ("", "anna/1", "ben/1", None),
         ] {
             let order = KeyOrder::Descending;
-            let span = KeySpan::new(&prefix.into(), &start.into(), &end.into(), order);
+            let span = ScanSpan::new(&prefix.into(), &start.into(), &end.into(), order);
             assert_eq!(span.collection(separator), collection.map(Bytes::from));
         }
     }

@@ -5,7 +5,7 @@
 //! Invariant: the result has every key that the partitions hold, up to its last one. The memory that it takes follows the limit,
 //! not the number of partitions.
 
-use super::key_span::KeySpan;
+use super::key_span::ScanSpan;
 use super::layout::ReplicaRole;
 use super::record::Record;
 use super::storage::{KeyOrder, ReadLimit, Storage, StorageError};
@@ -59,7 +59,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         &self,
         bucket: &BucketName,
         parts: &[SpanPart],
-        span: &KeySpan,
+        span: &ScanSpan,
         limit: ReadLimit,
     ) -> Result<SpanItems, StorageError> {
         let mut cursors: VecDeque<SpanCursor> = VecDeque::new();
@@ -120,7 +120,7 @@ struct SpanCursor {
 /// The first keys among those seen so far.
 struct SpanWindow {
     /// Ends before the first key that did not fit.
-    span: KeySpan,
+    span: ScanSpan,
     limit: ReadLimit,
     entries: BTreeMap<Bytes, WindowEntry>,
     bytes: usize,
@@ -135,7 +135,7 @@ struct WindowEntry {
 }
 
 impl SpanWindow {
-    fn new(span: KeySpan, limit: ReadLimit) -> Self {
+    fn new(span: ScanSpan, limit: ReadLimit) -> Self {
         Self {
             span,
             limit,

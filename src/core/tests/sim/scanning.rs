@@ -24,7 +24,7 @@ use rejoin_core::coordinator::scan::{ScanRequest, ScannedKey, ScannedPage};
 use rejoin_core::machine::event::Event;
 use rejoin_core::machine::message::Message;
 use rejoin_core::names::{ClientId, Key};
-use rejoin_core::replica::key_span::KeySpan;
+use rejoin_core::replica::key_span::ScanSpan;
 use rejoin_core::replica::layout::object_at;
 use rejoin_core::replica::record::Record;
 use rejoin_core::replica::span_read::HeldCopy;
@@ -293,7 +293,7 @@ fn first_page(plan: &Plan, rng: &mut ChaCha8Rng) -> ScanRequest {
     let order = [KeyOrder::Ascending, KeyOrder::Descending][rng.random_range(0..2)];
     ScanRequest {
         bucket: plan.keys[0].bucket().of(0),
-        span: KeySpan::new(&prefix.into(), &start.into(), &end.into(), order),
+        span: ScanSpan::new(&prefix.into(), &start.into(), &end.into(), order),
         items_max: *[1, 2, 3, 20].choose(rng).expect("not empty"),
         r: None,
         pr: None,

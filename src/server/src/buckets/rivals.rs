@@ -9,11 +9,12 @@
 
 use crate::node::{Node, usage};
 use crate::runtime::inbox::Input;
-use anyhow::Context as _;
+use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::limits::DEADLINE_MAX_MS;
 use rejoin_core::names::BucketName;
 use rejoin_core::replica::backup_record::copies_page;
 use rejoin_core::replica::layout::ReplicaRole;
+use rejoin_core::replica::storage::StorageError;
 use rejoin_core::ring::partition::PartitionId;
 use rejoin_system::supervisor::blocking;
 use std::sync::Arc;
@@ -21,6 +22,17 @@ use std::time::Duration;
 
 /// The time between two checks, each of which asks every shard for its counts.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Why some records stay where they are until the next check.
+#[derive(Debug, thiserror::Error)]
+enum MoveError {
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
+    #[error("the node is stopping")]
+    Stopping,
+}
 
 /// Runs until it is dropped.
 pub async fn move_records(node: Arc<Node>) {
@@ -37,8 +49,7 @@ pub async fn move_records(node: Arc<Node>) {
             if has_lost(&node, &bucket)
                 && let Err(error) = move_bucket(&node, &bucket).await
             {
-                let error = format!("{error:#}");
-                tracing::warn!(%bucket, error, "keys written with another separator are not moved yet");
+                tracing::warn!(%bucket, %error, "keys written with another separator are not moved yet");
             }
         }
     }
@@ -51,7 +62,7 @@ fn has_lost(node: &Node, stored: &BucketName) -> bool {
     })
 }
 
-async fn move_bucket(node: &Node, bucket: &BucketName) -> anyhow::Result<()> {
+async fn move_bucket(node: &Node, bucket: &BucketName) -> Result<(), MoveError> {
     for partition in node.snapshot().placement.partitions().all() {
         move_partition(node, bucket, partition).await?;
     }
@@ -62,14 +73,14 @@ async fn move_partition(
     node: &Node,
     bucket: &BucketName,
     partition: PartitionId,
-) -> anyhow::Result<()> {
+) -> Result<(), MoveError> {
     let mut next = Some(ReplicaRole::Home.head(partition, bucket));
     while next.is_some() {
         let store = node.store.clone();
         let read = blocking("reading a bucket", move || {
             copies_page(&store, partition, next)
         });
-        let page = read.await??;
+        let page = read.await.map_err(|_| MoveError::Stopping)??;
         next = page.next;
         for record in page.items {
             // The winner may be removed meanwhile, and a later bucket of its name must not get the records.
@@ -83,7 +94,7 @@ async fn move_partition(
             let restored = node.shards.restore(node.id(), record, DEADLINE_MAX_MS);
             restored.await?;
             let sent = node.shards.of_partition(partition).send(moved).await;
-            sent.ok().context("the node is stopping")?;
+            sent.map_err(|_| MoveError::Stopping)?;
         }
     }
     Ok(())

@@ -8,6 +8,7 @@
 
 pub mod lookup;
 pub mod usage;
+pub mod usage_estimate;
 
 use crate::admission::budget::ListenerBudgets;
 use crate::admission::slots::ListenerSlots;
@@ -67,7 +68,7 @@ pub struct NodeState {
     pub unread: ListenerBudgets,
     pub slots: ListenerSlots,
     pub shards: ShardRouter,
-    pub(crate) usage: usage::UsageCache,
+    pub(crate) usage: usage_estimate::UsageCache,
     pub(crate) failed: watch::Receiver<Option<NodeFailure>>,
     /// Supervises all threads and tasks of the node.
     pub supervisor: Supervisor,

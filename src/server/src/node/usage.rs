@@ -7,6 +7,7 @@
 //! Invariant: an estimate reads no record, and no caller waits for it longer than `REPORT_TIMEOUT`.
 
 use super::Node;
+use super::usage_estimate::UsageEstimate;
 use crate::peers::client::client;
 use crate::runtime::inbox::Input;
 use futures_util::future::join_all;
@@ -14,11 +15,8 @@ use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::{BucketName, NodeId};
 use rejoin_core::replica::usage::{Usage, UsageTable};
 use rejoin_wire::proto::peer;
-use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::Mutex;
 
 /// The protocol version from which nodes report their counts.
 const USAGE_SINCE: u32 = 6;
@@ -26,30 +24,6 @@ const USAGE_SINCE: u32 = 6;
 const ESTIMATE_LIFE: Duration = Duration::from_secs(1);
 /// How long a node has to report. Clients describe a bucket before they use it, so a stalled node must cost them little.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(200);
-
-/// The last estimate of a node.
-#[derive(Default)]
-pub struct UsageCache(Mutex<Option<(Instant, UsageEstimate)>>);
-
-/// What the buckets hold in the whole cluster.
-#[derive(Clone, Default)]
-pub struct UsageEstimate(Arc<UsageTable>);
-
-impl UsageEstimate {
-    /// The usage of the bucket with this stored name.
-    pub fn of_bucket(&self, stored: &BucketName) -> proto::BucketUsage {
-        let Usage { keys, bytes, .. } = self.0.get(stored).copied().unwrap_or_default();
-        proto::BucketUsage { keys, bytes }
-    }
-
-    /// The usage of every bucket, by the name that clients know.
-    pub fn by_name(&self, snapshot: &Snapshot) -> Vec<(BucketName, proto::BucketUsage)> {
-        let buckets = snapshot.catalog.buckets();
-        buckets
-            .map(|(name, properties)| (name.clone(), self.of_bucket(&properties.stored_name(name))))
-            .collect()
-    }
-}
 
 /// An estimate that is at most a second old.
 pub async fn estimate(node: &Node) -> UsageEstimate {
@@ -133,7 +107,7 @@ fn combine(snapshot: &Snapshot, reports: Vec<(NodeId, UsageTable)>) -> UsageEsti
             estimate.insert(stored, total.scaled(u64::from(partitions.count()), copies));
         }
     }
-    UsageEstimate(Arc::new(estimate))
+    UsageEstimate::new(estimate)
 }
 
 fn sum(tables: Vec<UsageTable>) -> UsageTable {

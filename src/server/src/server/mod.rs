@@ -25,7 +25,7 @@ use crate::membership::rollback::{RollbackIo, RollbackTask};
 use crate::membership::streams::PeerContext;
 use crate::membership::suspects::report_suspects;
 use crate::membership::task::MembershipTask;
-use crate::node::usage::UsageCache;
+use crate::node::usage_estimate::UsageCache;
 use crate::node::{Node, NodeState};
 use crate::ops::scrub::Scrubber;
 use crate::peers::certificates::keep_fresh;

@@ -21,7 +21,7 @@ use crate::limits::scans::{
 use crate::names::{BucketName, Key, Millis, NodeId, Now};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::{Ask, Question};
-use crate::replica::key_span::KeySpan;
+use crate::replica::key_span::ScanSpan;
 use crate::ring::partition::{PartitionId, Partitions, Token};
 use bytes::Bytes;
 use round::{RoundKeys, ScanRound};
@@ -37,7 +37,7 @@ const ACTOR_BYTES: usize = 28;
 pub struct ScanRequest {
     pub bucket: BucketName,
     /// Without the keys of earlier pages.
-    pub span: KeySpan,
+    pub span: ScanSpan,
     pub items_max: usize,
     /// These two as in a get, for each partition.
     pub r: Option<u8>,
@@ -166,7 +166,7 @@ impl ScanCoordinator {
     }
 
     /// The keys that the page has not examined.
-    pub fn rest(&self) -> KeySpan {
+    pub fn rest(&self) -> ScanSpan {
         let mut span = self.request.span.clone();
         if let Some(last) = &self.page.resume_after {
             span.skip_through(last);

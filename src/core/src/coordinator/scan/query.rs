@@ -9,7 +9,7 @@ use crate::limits::scans::{
     SCAN_PAGE_BYTES, SCAN_ROUND_KEYS_MAX, SCAN_SHARE_BYTES_MIN, SCAN_SPARE_KEYS,
 };
 use crate::names::BucketName;
-use crate::replica::key_span::KeySpan;
+use crate::replica::key_span::ScanSpan;
 use crate::replica::span_read::{SpanItems, SpanPart};
 use crate::replica::storage::ReadLimit;
 use crate::ring::partition::PartitionId;
@@ -18,7 +18,7 @@ use crate::ring::partition::PartitionId;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScanQuery {
     pub bucket: BucketName,
-    pub span: KeySpan,
+    pub span: ScanSpan,
     pub parts: Vec<SpanPart>,
     /// The keys that the coordinator wants from all partitions together.
     pub keys: usize,

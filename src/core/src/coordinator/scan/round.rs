@@ -13,7 +13,7 @@ use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::replica_slot::{ReplicaRequest, Standing};
 use crate::coordinator::request::GetError;
 use crate::names::{Millis, NodeId};
-use crate::replica::key_span::KeySpan;
+use crate::replica::key_span::ScanSpan;
 use crate::replica::span_read::{HeldCopy, SpanItems, SpanPart};
 use crate::ring::partition::PartitionId;
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// A round in flight.
 #[derive(Debug)]
 pub struct ScanRound {
-    span: KeySpan,
+    span: ScanSpan,
     /// The partitions that have no quorum yet.
     open: BTreeMap<PartitionId, PartQuorum>,
     /// What the router has yet to ask each node.
@@ -63,7 +63,7 @@ struct GatheredKey {
 }
 
 impl ScanRound {
-    pub fn new(span: KeySpan, wait: WaitRound, hedge_until: Millis) -> Self {
+    pub fn new(span: ScanSpan, wait: WaitRound, hedge_until: Millis) -> Self {
         Self {
             span,
             open: BTreeMap::new(),
