@@ -75,7 +75,9 @@ export class GrpcWebChannel implements Channel {
     try {
       const response = await this.#platformFetch.call(undefined, input, init);
       this.#reachableUntil = performance.now() + REACHABLE_MS;
-      return response;
+      if (!response.body || !init?.signal) return response;
+      // Node's `fetch` can lose the signal to garbage collection while the body is read, and then never ends a stream.
+      return new Response(response.body.pipeThrough(new TransformStream(), { signal: init.signal }), response);
     } catch (error) {
       this.#reachableUntil = 0;
       throw error;
