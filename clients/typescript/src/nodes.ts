@@ -96,6 +96,8 @@ export class Nodes {
   readonly #seeds: string[];
   readonly #connections = new Map<string, Connection>();
   readonly #closed = new AbortController();
+  /** Not listeners of the signal, because Node warns of more than ten. */
+  readonly #closers = new Set<() => void>();
   #members: string[];
   #roster: Roster = { names: [], urls: [], count: 0 };
   /** By partition, the addresses of its owners by rank. */
@@ -126,9 +128,11 @@ export class Nodes {
     return new Deadline(timeoutMs ?? this.#options.timeoutMs ?? TIMEOUT_MS_DEFAULT, signal);
   }
 
-  /** Aborted when the client is closed. */
-  get closed(): AbortSignal {
-    return this.#closed.signal;
+  /** Calls `close` when the client is closed, unless the signal is aborted before. */
+  onClose(close: () => void, until: AbortSignal): void {
+    this.#closed.signal.throwIfAborted();
+    this.#closers.add(close);
+    until.addEventListener("abort", () => this.#closers.delete(close));
   }
 
   channel(url: string): Channel {
@@ -201,11 +205,12 @@ export class Nodes {
 
   close(): void {
     this.#closed.abort(new RefusedError({ reason: "CLOSED", message: "the client is closed; connect again" }));
+    for (const close of this.#closers) close();
     for (const { channel } of this.#connections.values()) channel.close();
   }
 
   #connection(url: string): Connection {
-    this.closed.throwIfAborted();
+    this.#closed.signal.throwIfAborted();
     let connection = this.#connections.get(url);
     if (!connection) {
       checkTokenIsProtected(url, this.#options);

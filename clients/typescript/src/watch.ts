@@ -46,10 +46,9 @@ export class Watch implements AsyncIterable<WatchEvent> {
     this.#nodes = nodes;
     this.#bucket = bucket;
     this.#coverage = new Coverage(nodes, bucket);
-    for (const outer of [nodes.closed, signal]) {
-      outer?.throwIfAborted();
-      outer?.addEventListener("abort", () => this.close(), { signal: this.#closed.signal });
-    }
+    signal?.throwIfAborted();
+    nodes.onClose(() => this.close(), this.#closed.signal);
+    signal?.addEventListener("abort", () => this.close(), { signal: this.#closed.signal });
   }
 
   /** @internal Resolves when each member is followed or has failed once; rejects if none is followed. */
