@@ -42,7 +42,7 @@ KEYS = {
     "tuned": ["lasting"],
 }
 # Fields that describe a process, a moment or a text for people, and not what is stored.
-VOLATILE = {"finding", "is_ready"}
+VOLATILE = {"finding", "is_ready", "usage"}
 
 
 def fill(cluster: Cluster, commit: str) -> dict[str, str]:
