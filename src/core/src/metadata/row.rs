@@ -48,6 +48,10 @@ pub enum Subject {
 
 /// What a row says.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "a catalog is small, and bucket rows are read on every request"
+)]
 pub enum Fact {
     Bucket(Properties),
     /// The bucket is removed, and those of the generations before it.
