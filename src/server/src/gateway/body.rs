@@ -65,7 +65,17 @@ impl<S: Sync> FromRequest<S> for BodyReader {
 
     async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
         let (parts, body) = request.into_parts();
-        check_codings(&parts.headers)?;
+        if parts.headers.contains_key(header::CONTENT_RANGE) {
+            let error = "Content-Range is not supported; send the whole body in one request";
+            return Err(status::invalid(Reason::BadHeader, error).into());
+        }
+        if let Err(refusal) = check_codings(&parts.headers) {
+            let accepted = [(
+                header::ACCEPT_ENCODING,
+                HeaderValue::from_static("identity"),
+            )];
+            return Err(Problem::from(refusal).with(HeaderMap::from_iter(accepted)));
+        }
         let arrived = parts.extensions.get::<Arrived>();
         let account = Arc::clone(&arrived.ok_or_else(status::uncounted)?.account);
         let expectation = parts.headers.get(header::EXPECT);
@@ -259,11 +269,7 @@ fn too_slow() -> Status {
     status::expired(error, Some(Outcome::NotStored))
 }
 
-fn check_codings(headers: &HeaderMap) -> Result<(), Problem> {
-    if headers.contains_key(header::CONTENT_RANGE) {
-        let error = "Content-Range is not supported; send the whole body in one request";
-        return Err(status::invalid(Reason::BadHeader, error).into());
-    }
+fn check_codings(headers: &HeaderMap) -> Result<(), Status> {
     for (name, harmless) in CODINGS {
         for value in headers.get_all(name) {
             let codings = String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase();
@@ -272,12 +278,7 @@ fn check_codings(headers: &HeaderMap) -> Result<(), Problem> {
                 let error = format!(
                     "`{name}: {codings}` is not supported; send the body without that coding"
                 );
-                let accepted = [(
-                    header::ACCEPT_ENCODING,
-                    HeaderValue::from_static("identity"),
-                )];
-                let refusal = Problem::from(status::invalid(Reason::UnsupportedBody, error));
-                return Err(refusal.with(HeaderMap::from_iter(accepted)));
+                return Err(status::invalid(Reason::UnsupportedBody, error));
             }
         }
     }
