@@ -64,7 +64,7 @@ fn wasmtime_is_built_with_gc_and_without_a_second_compiler_or_text() {
 }
 
 fn is_ours(name: &str) -> bool {
-    const OURS: [&str; 11] = [
+    const OURS: [&str; 12] = [
         "rejoin",
         "automerge-document",
         "cart-validator",
@@ -75,6 +75,7 @@ fn is_ours(name: &str) -> bool {
         "observed-remove-set",
         "pn-counter",
         "shopping-cart",
+        "types",
         "wrap",
     ];
     OURS.contains(&name) || name.starts_with("rejoin-")

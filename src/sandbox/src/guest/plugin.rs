@@ -6,7 +6,6 @@
 
 use super::host::{self, Host};
 use super::report::Description;
-use super::updater::UpdaterExports;
 use super::wit_types::{
     ApplyGiven, ApplyTaken, DescriptionTaken, RefusalTaken, ResolutionTaken, ResolveGiven,
     ValidateGiven, ViewGiven, ViewTaken,
@@ -21,6 +20,13 @@ use wasmtime::Store;
 use wasmtime::component::{
     Component, ComponentExportIndex, ComponentNamedList, Instance, InstancePre, Lift, Linker, Lower,
 };
+
+/// The functions of a plugin that defines a data type.
+pub(crate) struct UpdaterExports {
+    pub(super) apply: ComponentExportIndex,
+    pub(super) view: ComponentExportIndex,
+    pub(super) operations: ComponentExportIndex,
+}
 
 /// What a node says of a plugin that it has.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,6 +6,7 @@
 //! Invariant: an operation that is refused or fails changes neither the state nor another operation's outcome.
 
 use super::host::{Budget, Host};
+use super::plugin::UpdaterExports;
 use super::wit_types::{
     ApplyGiven, ApplyTaken, ResolutionTaken, ViewGiven, ViewTaken, WriterGiven,
 };
@@ -36,13 +37,6 @@ pub struct TypeCall<R> {
     /// Fuel of starting the instance.
     pub start_fuel: u64,
     pub memory_bytes: usize,
-}
-
-/// The functions of a plugin that defines a data type.
-pub(crate) struct UpdaterExports {
-    pub(super) apply: ComponentExportIndex,
-    pub(super) view: ComponentExportIndex,
-    pub(super) operations: ComponentExportIndex,
 }
 
 impl<R> TypeCall<R> {
