@@ -3,16 +3,21 @@
 pub mod demo;
 
 use crate::arguments::Dev;
+use crate::connection::Connection;
 use crate::output::Format;
 use crate::serve::Signals;
 use anyhow::Context as _;
 use rejoin_server::config::StorageEngine;
 use rejoin_system::platform::HAS_DURABLE_WRITES;
 use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring, nodes_in};
+use rejoin_wire::proto::v1 as proto;
+use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const PLUGIN_FILE: &str = "shopping-cart.wasm";
+const MEETING_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
     if dev.demo {
@@ -37,6 +42,8 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
         std::fs::write(&plugin, demo::CART_PLUGIN)
             .with_context(|| format!("writing {}", plugin.display()))?;
     }
+    // Best effort: a node that has left the cluster never agrees with the others.
+    let _ = tokio::time::timeout(MEETING_TIMEOUT, met(&cluster)).await;
     format.print(&DevView::new(&cluster, &folder, program()?));
     let failed_node = loop {
         let ended = tokio::select! {
@@ -60,6 +67,28 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
     match failed_node {
         None => Ok(()),
         Some(ended) => anyhow::bail!("{ended}; see the logs in {}", folder.display()),
+    }
+}
+
+/// Waits until the nodes know each other. Before that they refuse what needs the cluster's version, such as a data type.
+async fn met(cluster: &LocalCluster) -> anyhow::Result<()> {
+    let mut nodes = Vec::new();
+    for place in 0..cluster.names().count() {
+        nodes.push(Connection::to(&cluster.url(place), MEETING_TIMEOUT).await?);
+    }
+    loop {
+        let mut catalogs = BTreeSet::new();
+        let mut is_connected = true;
+        for node in &nodes {
+            let request = node.request(proto::StatusRequest {});
+            let status = node.cluster().status(request).await?.into_inner();
+            catalogs.insert(status.metadata_hash);
+            is_connected &= status.peers.iter().all(|peer| peer.is_connected);
+        }
+        if is_connected && catalogs.len() == 1 {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
