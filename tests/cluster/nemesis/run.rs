@@ -248,11 +248,8 @@ async fn create_buckets(faults: &mut Faults) {
 /// The same set, which says that it is the version after.
 fn next_version() -> bytes::Bytes {
     let mut bytes = plugin_bytes("grow-only-set.wasm").to_vec();
-    // The contract has the same version, behind an `@`.
-    let at = bytes
-        .windows(6)
-        .position(|window| window[0] != b'@' && window.ends_with(b"1.0.0"));
-    bytes[at.expect("its version is in its data") + 5] = b'1';
+    let at = bytes.windows(5).position(|window| window == b"1.0.1");
+    bytes[at.expect("its version is in its data") + 4] = b'2';
     bytes.into()
 }
 
