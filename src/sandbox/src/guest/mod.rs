@@ -6,17 +6,16 @@
 //! Invariant: the same question to the same plugin gives the same answer and the same fuel, or a failure
 //! that says that it is this node's own (law 7).
 
+mod dispatch;
 mod failure;
 mod host;
 mod plugin;
 mod report;
-mod updater;
+pub mod updater;
 mod wit_types;
 
 pub use host::{GuestLog, LogLine};
 pub use report::{CallReport, Description, Laws, ParamsError, ReportSource, Sample};
-pub(crate) use updater::TypeCaller;
-pub use updater::{TypeCall, UpdateDelta};
 pub use wit_types::Level;
 
 pub(crate) use plugin::Plugin;
@@ -93,26 +92,6 @@ pub(super) fn introduce(
 }
 
 impl Caller<'_> {
-    /// Puts a question of the core.
-    pub(super) fn answer(&self, question: &Question) -> CallReport {
-        let answered = match &question.ask {
-            Ask::Resolve(siblings) => self.resolve(question, siblings),
-            Ask::Validate(incoming) => self.validate(question, incoming),
-            Ask::Apply {
-                siblings,
-                operations,
-            } => Ok(
-                TypeCaller::new(self, question).map_or_else(CallReport::failed, |caller| {
-                    caller.apply_all(siblings, operations)
-                }),
-            ),
-            Ask::View(state) => Ok(TypeCaller::new(self, question)
-                .map_or_else(CallReport::failed, |caller| caller.view(state))),
-        };
-        let digest = self.plugin.digest;
-        answered.unwrap_or_else(|role| CallReport::failed(GuestFailure::WrongRole { digest, role }))
-    }
-
     fn resolve(
         &self,
         question: &Question,

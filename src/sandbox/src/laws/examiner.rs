@@ -6,7 +6,7 @@
 
 use super::bounds::CALL_OVERHEAD_FUEL;
 use super::outcome::TrialOutcome;
-use crate::guest::{TypeCall, UpdateDelta};
+use crate::guest::updater::{TypeCall, UpdateDelta};
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, GuestLimits, Scaling};
 use rejoin_core::causality::ancestry::assume_ancestor;

@@ -1,0 +1,29 @@
+//! Chooses the export that answers a question of the core.
+
+use super::Caller;
+use super::report::CallReport;
+use super::updater::TypeCaller;
+use rejoin_core::reconcile::answer::GuestFailure;
+use rejoin_core::reconcile::question::{Ask, Question};
+
+impl Caller<'_> {
+    /// Puts a question of the core.
+    pub(crate) fn answer(&self, question: &Question) -> CallReport {
+        let answered = match &question.ask {
+            Ask::Resolve(siblings) => self.resolve(question, siblings),
+            Ask::Validate(incoming) => self.validate(question, incoming),
+            Ask::Apply {
+                siblings,
+                operations,
+            } => Ok(
+                TypeCaller::new(self, question).map_or_else(CallReport::failed, |caller| {
+                    caller.apply_all(siblings, operations)
+                }),
+            ),
+            Ask::View(state) => Ok(TypeCaller::new(self, question)
+                .map_or_else(CallReport::failed, |caller| caller.view(state))),
+        };
+        let digest = self.plugin.digest;
+        answered.unwrap_or_else(|role| CallReport::failed(GuestFailure::WrongRole { digest, role }))
+    }
+}
