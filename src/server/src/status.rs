@@ -279,8 +279,12 @@ pub fn not_empty(bucket: &BucketName, key: &[u8]) -> Status {
     let error = format!(
         "bucket {bucket} still holds keys, e.g. `{key}`; delete them, or pass `force` to remove it with all of them"
     );
-    let (code, reason) = (Code::FailedPrecondition, Reason::BucketNotEmpty);
-    new(code, reason, Some(Outcome::NotStored), error)
+    new(
+        Code::FailedPrecondition,
+        Reason::BucketNotEmpty,
+        Some(Outcome::NotStored),
+        error,
+    )
 }
 
 /// A batch whose deadline passed with `unanswered` requests still in flight.

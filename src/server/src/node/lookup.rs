@@ -113,8 +113,12 @@ pub fn check_takes_part(node: &Node) -> Result<(), Status> {
             "{me} left the cluster and serves no keys before it has joined again (`rejoin cluster join {me}`); ask a member"
         ),
     };
-    let (code, reason) = (Code::FailedPrecondition, Reason::Departed);
-    Err(status::new(code, reason, Some(Outcome::NotStored), error))
+    Err(status::new(
+        Code::FailedPrecondition,
+        Reason::Departed,
+        Some(Outcome::NotStored),
+        error,
+    ))
 }
 
 /// A disk that is older than a tombstone proof may hold deleted keys.
@@ -179,8 +183,12 @@ pub fn check_editable(node: &Node) -> Result<(), Status> {
         return Ok(());
     }
     let error = "this node belongs to no cluster yet, so it creates no buckets and takes no plugins; wait until it has joined (look at its seeds and its join token), or ask a member";
-    let (code, reason) = (Code::FailedPrecondition, Reason::NoCluster);
-    Err(status::new(code, reason, Some(Outcome::NotStored), error))
+    Err(status::new(
+        Code::FailedPrecondition,
+        Reason::NoCluster,
+        Some(Outcome::NotStored),
+        error,
+    ))
 }
 
 /// A node that keeps its data in memory, or does not run on Linux, cannot acknowledge durably.

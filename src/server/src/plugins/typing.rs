@@ -112,7 +112,8 @@ impl BindingChecks<'_> {
         }
         let key = Key::new(bucket.clone(), Bytes::from_static(b"sample"));
         let key = key.map_err(|error| status::internal(error.to_string()))?;
-        let (old, new) = (old.clone(), new.clone());
+        let old = old.clone();
+        let new = new.clone();
         let tried = self
             .plugins
             .law_checks()
