@@ -50,8 +50,9 @@ async fn the_command_line_says_of_the_whole_corpus_what_a_node_says() {
     for file in suite::sample(files) {
         let path = file.to_str().expect("a plain path");
         let bytes = std::fs::read(&file).expect("a plugin").into();
-        let pushed = push(bytes, &nodes[0].connection).await;
-        let (tested, _, errors) = offline(&["test", path]).await;
+        let command = ["test", path];
+        let (pushed, (tested, _, errors)) =
+            tokio::join!(push(bytes, &nodes[0].connection), offline(&command));
         match pushed {
             Ok(pushed) => {
                 let check = pushed.plugin.expect("a plugin").law_check.expect("a grade");
