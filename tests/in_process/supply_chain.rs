@@ -1,4 +1,4 @@
-//! Where dependencies come from, in all three workspaces, and how Wasmtime is built.
+//! Where dependencies come from, in every workspace, and how Wasmtime is built.
 //!
 //! Licences, banned crates, minimum versions and advisories are in `deny.toml`, which `.ci/run` checks with cargo-deny.
 
@@ -18,7 +18,12 @@ struct Package {
 
 #[test]
 fn every_dependency_comes_from_crates_io() {
-    for file in ["Cargo.lock", "fuzz/Cargo.lock", "plugins/Cargo.lock"] {
+    for file in [
+        "Cargo.lock",
+        "fuzz/Cargo.lock",
+        "plugins/Cargo.lock",
+        "plugins/libraries/Cargo.lock",
+    ] {
         for package in packages(file) {
             let Package { name, version, .. } = &package;
             match &package.source {
@@ -64,7 +69,7 @@ fn wasmtime_is_built_with_gc_and_without_a_second_compiler_or_text() {
 }
 
 fn is_ours(name: &str) -> bool {
-    const OURS: [&str; 12] = [
+    const OURS: [&str; 17] = [
         "rejoin",
         "automerge-document",
         "cart-validator",
@@ -77,6 +82,11 @@ fn is_ours(name: &str) -> bool {
         "shopping-cart",
         "types",
         "wrap",
+        "document",
+        "automerge-plugin",
+        "json-schema-plugin",
+        "loro-plugin",
+        "yjs-plugin",
     ];
     OURS.contains(&name) || name.starts_with("rejoin-")
 }
