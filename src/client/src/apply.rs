@@ -32,7 +32,7 @@ pub struct Apply<V = Bytes> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AppliedView<V = Bytes> {
-    /// Includes the operation, and perhaps later ones. None if the caller may not read, or the view is no `V`.
+    /// Includes the operation, and perhaps later ones. None if the caller may not read, asked for none, or the view is no `V`.
     pub view: Option<V>,
     /// For a delete of what the view shows.
     pub context: OpaqueContext,
@@ -129,6 +129,12 @@ impl<V> Apply<V> {
         self
     }
 
+    /// Leaves the view out of the answer. Its context then covers nothing, and a session keeps the context that it had.
+    pub fn omit_value(mut self) -> Self {
+        self.request.omit_value = true;
+        self
+    }
+
     /// Overrides the client's deadline; 10 s at most.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.bucket.deadline = deadline;
@@ -186,7 +192,7 @@ async fn send(
         let error = match calls::write(membership, &route, end, &attempt).await {
             Ok((reply, target)) => {
                 calls::on_written(membership, &target, &reply.coordinator, reply.ring_hash);
-                if !reply.context.is_empty() {
+                if !reply.context.is_empty() && !request.omit_value {
                     bucket.remember(&key, &OpaqueContext(reply.context.clone()));
                 }
                 return Ok((reply, target.url.to_string()));

@@ -316,6 +316,12 @@ impl Put {
         self
     }
 
+    /// Leaves [`Written::merged`] out of the answer, which keeps it small when a small update is merged into a large value.
+    pub fn omit_value(mut self) -> Self {
+        self.asked.omit_value = true;
+        self
+    }
+
     /// The value's media type.
     pub fn content_type(mut self, content_type: impl Into<String>) -> Self {
         self.asked.content_type = content_type.into();

@@ -6,9 +6,10 @@ use super::body::BodyReader;
 use super::call::{Answered, GrpcCall};
 use super::entity_tag::Representation;
 use super::headers;
-use super::json::{self, ApplyJson, RESULT_JSON, ack_number};
+use super::json::{self, ApplyJson, RESULT_JSON, ack_number, encode_token};
 use super::keys::{self, WriteQuery};
 use super::preconditions::Preconditions;
+use super::prefer;
 use super::problem::Problem;
 use super::target::{Addressed, QueryString};
 use crate::reason::Reason;
@@ -35,6 +36,7 @@ const FOREIGN_FORMATS: [&str; 2] = [
     params(
         WriteQuery,
         ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Up to 128 bytes that name this operation, so that a repetition is not applied again"),
+        ("Prefer" = Option<String>, Header, nullable = false, description = "`return=minimal` leaves the view out of the response, whose context then covers nothing"),
     ),
     request_body(content = Object, content_type = "application/json", description = "The operation, in the format of the bucket's type"),
     responses(
@@ -42,7 +44,9 @@ const FOREIGN_FORMATS: [&str; 2] = [
             ("Rejoin-Context" = String, description = "For a delete of what the view shows; also the `ETag`"),
             ("Idempotent-Replayed" = String, description = "`true` if the `Idempotency-Key` was known, and nothing new was applied"),
         ), content((ApplyJson = "application/vnd.rejoin+json"), ("*/*"))),
-        (status = 204, description = "It was applied, and there is no view for this caller"),
+        (status = 204, description = "It was applied, and the caller may not read the view or preferred none", headers(
+            ("Preference-Applied" = String, description = "`return=minimal` if the request preferred that"),
+        )),
     ),
 )]
 pub async fn apply(
@@ -53,6 +57,7 @@ pub async fn apply(
     body: BodyReader,
 ) -> Result<Response, Problem> {
     check_headers(&asked, &addressed)?;
+    let is_minimal = prefer::is_minimal(&asked);
     let request = proto::ApplyRequest {
         bucket: addressed.bucket.clone(),
         key: addressed.key.clone(),
@@ -64,6 +69,7 @@ pub async fn apply(
         ack: ack_number(query.ack),
         ttl_ms: query.ttl_ms()?,
         require_first_primary: query.require_first_primary.unwrap_or_default(),
+        omit_value: is_minimal,
     };
     let request = async move {
         let operation = without_byte_order_mark(body.whole(VALUE_BYTES_MAX).await?);
@@ -78,9 +84,19 @@ pub async fn apply(
         content: mut applied,
     } = answered;
     let is_json_form = json::accepts(&asked, RESULT_JSON);
-    let shown = Representation::new(applied.view.as_slice(), is_json_form);
-    applied.context = shown.tag(applied.context, &addressed);
-    headers::add_tag(&mut headers, &applied.context);
+    if is_minimal {
+        // No `ETag`: it would name a representation, and the caller was shown none.
+        headers::add(
+            &mut headers,
+            headers::CONTEXT,
+            &encode_token(&applied.context),
+        );
+    } else {
+        let shown = Representation::new(applied.view.as_slice(), is_json_form);
+        applied.context = shown.tag(applied.context, &addressed);
+        headers::add_tag(&mut headers, &applied.context);
+    }
+    prefer::add_applied(&mut headers, is_minimal);
     headers::add_replayed(&mut headers, applied.replayed);
     headers::add_warnings(&mut headers, &applied.warnings);
     let body = if is_json_form {

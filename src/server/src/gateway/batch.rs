@@ -8,6 +8,7 @@ use super::batch_replies::{BatchReply, LineNumbers, ReplyLine, respond};
 use super::body::{BodyLine, BodyReader};
 use super::call::GrpcCall;
 use super::json::{self, AckJson, ack_number, decode_bytes, decode_context};
+use super::prefer;
 use super::problem::Problem;
 use super::target::Addressed;
 use crate::reason::Reason;
@@ -28,10 +29,12 @@ use utoipa::ToSchema;
 /// A line of a batch.
 trait RequestLine: DeserializeOwned + 'static {
     const METHOD: &'static str;
+    const IS_WRITE: bool;
     type Request: Message + 'static;
     type Reply: BatchReply;
 
-    fn into_request(self, bucket: String) -> Result<Self::Request, Status>;
+    /// `is_minimal`: the batch prefers replies without values.
+    fn into_request(self, bucket: String, is_minimal: bool) -> Result<Self::Request, Status>;
 }
 
 /// A line of a batch of gets: one of `key` and `key_base64`.
@@ -71,6 +74,8 @@ struct PutLine {
     request_id_base64: Option<String>,
     #[serde(default)]
     require_first_primary: bool,
+    /// Leave `merged` out of the reply. Overrides the header `Prefer`.
+    omit_value: Option<bool>,
 }
 
 /// A line of a batch of operations: one of `key` and `key_base64`, and one of `operation` and `operation_base64`.
@@ -94,6 +99,8 @@ struct ApplyLine {
     ack: Option<AckJson>,
     #[serde(default)]
     require_first_primary: bool,
+    /// Leave `view` out of the reply, whose context then covers nothing. Overrides the header `Prefer`.
+    omit_value: Option<bool>,
 }
 
 /// Get many keys
@@ -119,6 +126,7 @@ pub async fn get(
 ///
 /// The puts are independent, and made in any order. A put without a reply may be stored.
 #[utoipa::path(post, path = "/v1/buckets/{bucket}/batch/put", operation_id = "batch_put", tag = "keys",
+    params(("Prefer" = Option<String>, Header, nullable = false, description = "`return=minimal` sets `omit_value` for every line")),
     request_body(content = PutLine, content_type = "application/x-ndjson"),
     responses(
         (status = 200, description = "A line for each request", body = ReplyLine, content_type = "application/x-ndjson"),
@@ -138,6 +146,7 @@ pub async fn put(
 ///
 /// The operations are independent, and applied in any order. One without a reply may have been applied.
 #[utoipa::path(post, path = "/v1/buckets/{bucket}/batch/apply", operation_id = "batch_apply", tag = "keys",
+    params(("Prefer" = Option<String>, Header, nullable = false, description = "`return=minimal` sets `omit_value` for every line")),
     request_body(content = ApplyLine, content_type = "application/x-ndjson"),
     responses(
         (status = 200, description = "A line for each request", body = ReplyLine, content_type = "application/x-ndjson"),
@@ -162,31 +171,40 @@ async fn run<L: RequestLine>(
     let numbers = LineNumbers::default();
     let taken = numbers.clone();
     let is_streamed = body.length().is_none();
+    let is_minimal = L::IS_WRITE && prefer::is_minimal(&asked);
     let requests = body.lines().enumerate().map(move |(index, line)| {
         let line = line?;
-        let request = parse::<L>(&line, &bucket)?;
+        let request = parse::<L>(&line, &bucket, is_minimal)?;
         taken.insert(index as u64, line.number);
         Ok(request)
     });
-    let answered = call.open(L::METHOD, requests).await?;
+    let mut answered = call.open(L::METHOD, requests).await?;
+    prefer::add_applied(&mut answered.headers, is_minimal);
     respond::<L::Reply>(answered, numbers, &asked, is_streamed).await
 }
 
-fn parse<L: RequestLine>(line: &BodyLine, bucket: &str) -> Result<L::Request, Status> {
+fn parse<L: RequestLine>(
+    line: &BodyLine,
+    bucket: &str,
+    is_minimal: bool,
+) -> Result<L::Request, Status> {
     let parsed: L = json::parse_line(line.number, &line.text)?;
-    parsed.into_request(bucket.to_owned()).map_err(|error| {
-        let message = format!("line {}: {}", line.number, error.message());
-        let reason = Reason::from_name(&status::of_item(&error).reason);
-        status::invalid(reason.unwrap_or(Reason::BadJson), message)
-    })
+    parsed
+        .into_request(bucket.to_owned(), is_minimal)
+        .map_err(|error| {
+            let message = format!("line {}: {}", line.number, error.message());
+            let reason = Reason::from_name(&status::of_item(&error).reason);
+            status::invalid(reason.unwrap_or(Reason::BadJson), message)
+        })
 }
 
 impl RequestLine for GetLine {
     const METHOD: &'static str = "Kv/BatchGet";
+    const IS_WRITE: bool = false;
     type Request = proto::GetRequest;
     type Reply = proto::BatchGetResponse;
 
-    fn into_request(self, bucket: String) -> Result<proto::GetRequest, Status> {
+    fn into_request(self, bucket: String, _: bool) -> Result<proto::GetRequest, Status> {
         Ok(proto::GetRequest {
             bucket,
             key: required("key", self.key, self.key_base64)?,
@@ -200,10 +218,11 @@ impl RequestLine for GetLine {
 
 impl RequestLine for PutLine {
     const METHOD: &'static str = "Kv/BatchPut";
+    const IS_WRITE: bool = true;
     type Request = proto::PutRequest;
     type Reply = proto::BatchPutResponse;
 
-    fn into_request(self, bucket: String) -> Result<proto::PutRequest, Status> {
+    fn into_request(self, bucket: String, is_minimal: bool) -> Result<proto::PutRequest, Status> {
         let request_id = decode_bytes("request_id", self.request_id, self.request_id_base64)?;
         Ok(proto::PutRequest {
             bucket,
@@ -221,16 +240,18 @@ impl RequestLine for PutLine {
             condition: proto::Condition::Unspecified.into(),
             request_id: request_id.unwrap_or_default(),
             require_first_primary: self.require_first_primary,
+            omit_value: self.omit_value.unwrap_or(is_minimal),
         })
     }
 }
 
 impl RequestLine for ApplyLine {
     const METHOD: &'static str = "Kv/BatchApply";
+    const IS_WRITE: bool = true;
     type Request = proto::ApplyRequest;
     type Reply = proto::BatchApplyResponse;
 
-    fn into_request(self, bucket: String) -> Result<proto::ApplyRequest, Status> {
+    fn into_request(self, bucket: String, is_minimal: bool) -> Result<proto::ApplyRequest, Status> {
         // The text as it was sent, so that no number is rounded.
         let operation = self.operation.map(|json| json.get().to_owned());
         let request_id = decode_bytes("request_id", self.request_id, self.request_id_base64)?;
@@ -245,6 +266,7 @@ impl RequestLine for ApplyLine {
             dw: self.dw,
             ack: ack_number(self.ack),
             require_first_primary: self.require_first_primary,
+            omit_value: self.omit_value.unwrap_or(is_minimal),
         })
     }
 }

@@ -256,7 +256,7 @@ impl From<proto::PutResponse> for PutJson {
 /// The result of an operation.
 #[derive(Serialize, ToSchema)]
 pub struct ApplyJson {
-    /// The view after the operation; missing if the caller may not read.
+    /// The view after the operation; missing if the caller may not read, or asked for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     view: Option<ValueJson>,
     /// For a delete of what the view shows; empty if the caller may not read.

@@ -10,6 +10,7 @@ use super::json::{
     self, AckJson, GetJson, JSON, PutJson, RESULT_JSON, ResolvedJson, ack_number, encode_token,
 };
 use super::preconditions::Preconditions;
+use super::prefer;
 use super::problem::Problem;
 use super::target::{Addressed, QueryString};
 use crate::reason::Reason;
@@ -185,10 +186,12 @@ impl WriteQuery {
         ("If-None-Match" = Option<String>, Header, nullable = false, description = "`*`, or ETags; fails with 412 if the key has such a value"),
         ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Up to 128 bytes that name this put, so that a repetition stores nothing new"),
         ("Rejoin-Metadata" = Option<String>, Header, nullable = false, description = "`name=value&name=value`, percent-encoded"),
+        ("Prefer" = Option<String>, Header, nullable = false, description = "`return=minimal` leaves `merged` out of the response"),
     ),
     request_body(content = String, content_type = "application/octet-stream", description = "The value, of any content type"),
     responses((status = 200, description = "W replicas have the value", body = PutJson, headers(
         ("Idempotent-Replayed" = String, description = "`true` if the `Idempotency-Key` was known, and nothing new was stored"),
+        ("Preference-Applied" = String, description = "`return=minimal` if the request preferred that"),
     ))),
 )]
 pub async fn put(
@@ -205,6 +208,7 @@ pub async fn put(
     };
     let ttl_ms = query.ttl_ms()?;
     let request_id = headers::request_id(&asked)?;
+    let is_minimal = prefer::is_minimal(&asked);
     if let Some(length) = body.awaiting_continue() {
         check_length(&mut call, &addressed.bucket, length).await?;
     }
@@ -226,6 +230,7 @@ pub async fn put(
         condition: guard.condition.into(),
         request_id,
         require_first_primary: query.require_first_primary.unwrap_or_default(),
+        omit_value: is_minimal,
     };
     let (report, reported) = oneshot::channel();
     let request = async move {
@@ -247,6 +252,7 @@ pub async fn put(
     put.context = stored.tag(put.context, &addressed);
     headers::add_tag(&mut headers, &put.context);
     headers::add_replayed(&mut headers, put.replayed);
+    prefer::add_applied(&mut headers, is_minimal);
     Ok((headers, json::respond(JSON, &PutJson::from(put))).into_response())
 }
 

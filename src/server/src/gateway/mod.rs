@@ -22,6 +22,7 @@ mod metadata;
 mod openapi;
 pub mod origins;
 mod preconditions;
+mod prefer;
 mod problem;
 mod routes;
 mod rpc;

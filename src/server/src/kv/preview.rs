@@ -22,6 +22,7 @@ pub async fn preview(
     let (name, properties) = lookup::known_bucket(node, &request.bucket)?;
     let mut properties = node.membership.catalog().restricted(&properties);
     node.snapshot().scale_bucket(&mut properties);
+    let omit_value = request.omit_value;
     let mut request = wire::decode_put(request).map_err(status::of_request)?;
     let found = lookup::get(node, &request.key, deadline.left_ms()).await?;
     let object = Object::from_parts(&found.context, found.siblings);
@@ -52,7 +53,7 @@ pub async fn preview(
     Ok(proto::PreviewResponse {
         is_concurrent: reply.is_concurrent,
         siblings: reply.siblings as u32,
-        merged: is_merged.then(|| wire::encode_value(reply.stored)),
+        merged: (is_merged && !omit_value).then(|| wire::encode_value(reply.stored)),
         resolved: Some(wire::encode_resolved(reply.resolved)),
         warnings: reply.warnings.iter().map(ToString::to_string).collect(),
     })

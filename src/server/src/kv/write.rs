@@ -1,6 +1,8 @@
 //! Puts, operations and deletes: decodes one, passes it to the shard of its key, and encodes the answer.
 //!
 //! Invariant: a cluster below `ORDERED_WRITES_SINCE` is never given an ordered write, which its older nodes would misread.
+//!
+//! `omit_value` is applied here, by the node that was asked, so it holds whichever node coordinates, and of whichever release.
 
 use super::condition;
 use crate::admission::deadline::Deadline;
@@ -8,6 +10,7 @@ use crate::node::{Node, lookup};
 use crate::reason::Reason;
 use crate::status;
 use rejoin_core::bucket::Ack;
+use rejoin_core::causality::context::Context;
 use rejoin_core::causality::trail::ORDERED_WRITES_SINCE;
 use rejoin_core::coordinator::request::{PutReply, PutRequest};
 use rejoin_wire::key_value as wire;
@@ -19,9 +22,13 @@ pub async fn put(
     request: proto::PutRequest,
     deadline: Deadline,
 ) -> Result<proto::PutResponse, Status> {
+    let omit_value = request.omit_value;
     let request = wire::decode_put(request).map_err(status::of_request)?;
     let key = request.key.clone();
-    let reply = store(node, request, deadline).await?;
+    let mut reply = store(node, request, deadline).await?;
+    if omit_value {
+        reply.merged = None; // The context of a put never covers what a merge took in.
+    }
     Ok(proto::PutResponse {
         ring_hash: node.snapshot().placement.hash(),
         ..wire::encode_put(&key, reply)
@@ -33,9 +40,13 @@ pub async fn apply(
     request: proto::ApplyRequest,
     deadline: Deadline,
 ) -> Result<proto::ApplyResponse, Status> {
+    let omit_value = request.omit_value;
     let request = wire::decode_apply(request).map_err(status::of_request)?;
     let key = request.key.clone();
-    let reply = store(node, request, deadline).await?;
+    let mut reply = store(node, request, deadline).await?;
+    if omit_value {
+        omit_view(&mut reply);
+    }
     Ok(proto::ApplyResponse {
         ring_hash: node.snapshot().placement.hash(),
         ..wire::encode_apply(&key, reply)
@@ -54,6 +65,14 @@ pub async fn delete(
         ring_hash: node.snapshot().placement.hash(),
         ..wire::encode_delete(&key, reply)
     })
+}
+
+/// The context of an operation covers its view, so it goes with the view (invariant 9).
+fn omit_view(reply: &mut PutReply) {
+    reply.view = None;
+    reply.context = Context::default();
+    // Without a name it would be no context at all, and a delete that passed it would be blind.
+    reply.context.fastest = Some(reply.coordinator.clone());
 }
 
 async fn store(
