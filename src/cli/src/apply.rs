@@ -33,6 +33,7 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
         ack: ack_choice(apply.write.ack).into(),
         ttl_ms: apply.ttl_ms,
         require_first_primary: apply.write.require_first_primary,
+        omit_value: apply.omit_value,
         ..proto::ApplyRequest::default()
     };
     if let Some(file) = &apply.batch {
@@ -146,7 +147,7 @@ views! {
     struct AppliedView from (reply: &proto::ApplyResponse, request: &proto::ApplyRequest) {
         #[serde(flatten)]
         key: BytesView = BytesView::key(&request.key),
-        /// None if the caller may not read the bucket.
+        /// None if the caller may not read the bucket, or asked for none.
         view: Option<ValueView> = reply.view.as_ref().map(ValueView::new),
         context: String = hex::encode(&reply.context),
         request_id: String = escape(&request.request_id),

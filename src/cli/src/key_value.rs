@@ -174,6 +174,7 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         ttl_ms: put.ttl_ms,
         condition: condition.into(),
         require_first_primary: put.write.require_first_primary,
+        omit_value: put.omit_value,
         ..proto::PutRequest::default()
     };
     let format = server.format();

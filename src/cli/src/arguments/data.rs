@@ -55,6 +55,9 @@ pub struct ApplyArgs {
     /// A new time to live; 0: no expiry [default: the key keeps its expiry].
     #[arg(long = "ttl", value_name = "DURATION", value_parser = millis)]
     pub ttl_ms: Option<u64>,
+    /// Do not fetch or print the key's new value.
+    #[arg(long)]
+    pub omit_value: bool,
     #[command(flatten)]
     pub write: WriteArgs,
 }

@@ -249,8 +249,11 @@ pub struct PutArgs {
     /// Time to live; 0: no expiry [default: the bucket's setting].
     #[arg(long = "ttl", value_name = "DURATION", value_parser = millis)]
     pub ttl_ms: Option<u64>,
-    /// Only show what the put would do: whether it conflicts with stored values, and the result of the merge.
+    /// Do not fetch or print the result of a merge on put.
     #[arg(long)]
+    pub omit_value: bool,
+    /// Only show what the put would do: whether it conflicts with stored values, and the result of the merge.
+    #[arg(long, conflicts_with = "omit_value")]
     pub dry_run: bool,
     #[command(flatten)]
     pub write: WriteArgs,

@@ -232,6 +232,7 @@ impl Importer<'_> {
             dw: write.dw,
             ack: ack_choice(write.ack).into(),
             require_first_primary: write.require_first_primary,
+            omit_value: true,
             ..proto::PutRequest::default()
         }
     }
