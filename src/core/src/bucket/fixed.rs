@@ -8,7 +8,7 @@
 use super::data_type::DataType;
 use super::{Properties, PropertiesError};
 use crate::codec::{DecodeError, Reader, Writer};
-use crate::collection::Separator;
+use crate::collection::{COLLECTIONS_SINCE, Separator};
 use crate::limits::{PLUGIN_NAME_BYTES_MAX, SEPARATOR_BYTES_MAX};
 use crate::names::BucketName;
 
@@ -40,6 +40,12 @@ impl Properties {
     /// Whether any of the fixed properties is set.
     pub fn has_fixed(&self) -> bool {
         self.fixed_flags() != 0
+    }
+
+    /// The lowest peer protocol version whose nodes understand the fixed properties; 0 without any.
+    pub fn protocol_needed(&self) -> u32 {
+        let typed = self.data_type.as_ref().map_or(0, |_| DATA_TYPES_SINCE);
+        typed.max(self.collection_separator.map_or(0, |_| COLLECTIONS_SINCE))
     }
 
     pub fn encode_fixed(&self, writer: &mut Writer) {

@@ -11,6 +11,7 @@ use crate::limits::{
     CHANGE_TEXT_BYTES_MAX, CHANGES_INTERRUPTED_MAX, CHANGES_REMEMBERED_MAX, DEPARTURES_MAX,
 };
 use crate::metadata::catalog::Catalog;
+use crate::metadata::catalog::protocol::NodeTooOld;
 use crate::names::NodeId;
 use crate::ring::change::{ChangeId, ChangeLogEntry, Interrupted, RingChange};
 use crate::ring::member::{Member, MembersError, check_members};
@@ -91,6 +92,8 @@ pub enum PlanError {
     NobodyLeft(NodeId),
     #[error(transparent)]
     Members(#[from] MembersError),
+    #[error(transparent)]
+    TooOld(#[from] NodeTooOld),
 }
 
 /// A change that has not been committed, and what it would cost.
@@ -282,6 +285,7 @@ fn newcomer(catalog: &Catalog, node: &NodeId) -> Result<Member, PlanError> {
         Some(_) => return Err(PlanError::Draining(node.clone())),
         None => {}
     }
+    catalog.check_protocol(node, facts.speaks.max)?;
     Ok(Member {
         id: node.clone(),
         weight: facts.weight.max(1),

@@ -324,6 +324,7 @@ impl MembershipNode {
             facts.wants_to_join
                 && catalog.departure(node, facts.disk).is_none()
                 && !members.iter().any(|member| member.id == **node)
+                && catalog.check_protocol(node, facts.speaks.max).is_ok()
         });
         let wanting: BTreeSet<NodeId> = wanting.map(|(node, _)| node.clone()).collect();
         self.knocked.retain(|node, _| wanting.contains(node));

@@ -19,6 +19,9 @@ pub const WHOLE_KEY: &[u8] = b"m/catalog";
 const ROW_PREFIX: &[u8] = b"m/row/";
 /// After all of them: `0` comes after `/`.
 const ROWS_END: &[u8] = b"m/row0";
+/// Precedes the full copy while a bucket has a type or collections. Earlier releases take it for a newer format and do not
+/// start, instead of treating that bucket's keys as damaged.
+const FORMAT_GUARDED: u8 = 3;
 
 /// What is to be done under a key: a value to put there, or none to delete it.
 pub type StoredItem = (Bytes, Option<Bytes>);
@@ -27,6 +30,8 @@ pub type StoredItem = (Bytes, Option<Bytes>);
 #[derive(Debug, Default)]
 pub struct CatalogJournal {
     whole_bytes: usize,
+    /// The full copy begins with [`FORMAT_GUARDED`].
+    is_guarded: bool,
     /// The keys of the separate rows.
     rows: BTreeSet<Bytes>,
     row_bytes: usize,
@@ -43,11 +48,13 @@ impl CatalogJournal {
         whole: Bytes,
         rows: impl IntoIterator<Item = (Bytes, Bytes)>,
     ) -> Result<(Self, Catalog), DecodeError> {
+        let is_guarded = whole.first() == Some(&FORMAT_GUARDED);
         let mut journal = Self {
             whole_bytes: whole.len(),
+            is_guarded,
             ..Self::default()
         };
-        let mut catalog = Catalog::decode(whole)?;
+        let mut catalog = Catalog::decode(whole.slice(usize::from(is_guarded)..))?;
         let mut beside = Catalog::default();
         for (key, row) in rows {
             journal.note(key, row.len());
@@ -63,7 +70,7 @@ impl CatalogJournal {
         let written = now.written_since(before);
         let row_bytes = self.row_bytes + written.size_bytes();
         let is_small = now.size_bytes() <= CATALOG_WHOLE_BYTES_MAX;
-        if is_small || row_bytes > self.whole_bytes {
+        if is_small || row_bytes > self.whole_bytes || needs_guard(now) != self.is_guarded {
             return self.write_whole(now);
         }
         let rows = written.single_rows();
@@ -86,7 +93,11 @@ impl CatalogJournal {
 
     /// Writes a full copy without separate rows, the form that earlier releases read.
     pub fn write_whole(&mut self, now: &Catalog) -> Vec<StoredItem> {
-        let whole = now.encode();
+        let mut whole = now.encode();
+        self.is_guarded = needs_guard(now);
+        if self.is_guarded {
+            whole = [&[FORMAT_GUARDED][..], &whole[..]].concat().into();
+        }
         self.whole_bytes = whole.len();
         self.row_bytes = 0;
         let rows = std::mem::take(&mut self.rows).into_iter();
@@ -103,6 +114,11 @@ impl CatalogJournal {
         self.row_bytes += bytes;
         self.rows.insert(key);
     }
+}
+
+fn needs_guard(catalog: &Catalog) -> bool {
+    let mut buckets = catalog.buckets();
+    buckets.any(|(_, properties)| properties.has_fixed())
 }
 
 #[cfg(test)]

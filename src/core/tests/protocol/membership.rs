@@ -9,6 +9,8 @@ use crate::gossip_network::GossipNetwork;
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use rejoin_core::bucket::Properties;
+use rejoin_core::collection::Separator;
 use rejoin_core::membership::gossip::{Gossip, Reply};
 use rejoin_core::membership::node::MembershipNode;
 use rejoin_core::membership::plan::{PlanError, Requester, Wish, plan};
@@ -20,8 +22,9 @@ use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::metadata::facts::{
     MembershipPolicy, NodeFacts, PROTOCOL_MAX, PROTOCOL_MIN, Speaks,
 };
+use rejoin_core::metadata::journal::{CatalogJournal, WHOLE_KEY};
 use rejoin_core::metadata::row::{Fact, Subject};
-use rejoin_core::names::{NodeId, Now};
+use rejoin_core::names::{BucketName, NodeId, Now};
 use rejoin_core::ring::change::{ChangeProgress, RingChange};
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::{PartitionId, Partitions};
@@ -300,10 +303,13 @@ impl Town {
     }
 
     fn set_policy(&mut self, at: usize, policy: MembershipPolicy) {
+        self.edit(at, vec![(Subject::Policy, Fact::Policy(policy))]);
+    }
+
+    fn edit(&mut self, at: usize, rows: Vec<(Subject, Fact)>) {
         let mut effects = Vec::new();
         let now = self.now();
         let membership = self.memberships.get_mut(&node(at)).expect("it runs");
-        let rows = vec![(Subject::Policy, Fact::Policy(policy))];
         membership.edit(now, rows, &mut effects).expect("in bounds");
         self.carry_out(&node(at), effects);
     }
@@ -888,6 +894,64 @@ fn pause_is_where_protocol_4_reads_it_and_outlasts_the_upgrade() {
         town.set_policy(0, paused(false));
         town.run(5_000);
         assert!(!read(&town).1);
+    }
+}
+
+fn bucket_row(name: &str, fact: Fact) -> (Subject, Fact) {
+    let name = BucketName::new(name).expect("a good name");
+    (Subject::Bucket(name), fact)
+}
+
+fn with_collections() -> Fact {
+    Fact::Bucket(Properties {
+        collection_separator: Separator::new("/").ok(),
+        ..Properties::default()
+    })
+}
+
+#[test]
+fn old_node_cannot_join_while_a_bucket_has_collections_and_holds_up_no_other() {
+    let mut town = Town::of(11, 3);
+    town.edit(0, vec![bucket_row("feed", with_collections())]);
+    town.run(5_000);
+    town.protocols.insert(node(3), 5);
+    town.arrive(3, Some(TOKEN));
+    town.arrive(4, Some(TOKEN));
+    town.run(30_000);
+    assert_eq!(town.member_names(0), ["n0", "n1", "n2", "n4"]);
+    let replace = Wish::Replace {
+        gone: node(2),
+        new: node(3),
+    };
+    for wish in [Wish::Join([node(3)].into()), replace] {
+        let refused = town.force(0, &wish);
+        let Err(CommitError::Plan(PlanError::TooOld(error))) = refused else {
+            panic!("{refused:?}");
+        };
+        assert_eq!((error.found, error.needed), (5, 6));
+    }
+    town.edit(0, vec![bucket_row("feed", Fact::Removed { generation: 0 })]);
+    town.run(30_000);
+    assert_eq!(town.member_names(0), ["n0", "n1", "n2", "n3", "n4"]);
+}
+
+#[test]
+fn stored_catalog_has_format_3_exactly_while_a_bucket_has_collections() {
+    // The larger catalog is usually stored row by row.
+    for plain in [0, 2_000] {
+        let mut town = Town::of(11, 1);
+        let row = |index| bucket_row(&format!("b{index}"), Fact::Bucket(Properties::default()));
+        town.edit(0, (0..plain).map(row).collect());
+        for (fact, head) in [
+            (with_collections(), &[3, 2][..]),
+            (Fact::Removed { generation: 0 }, &[2]),
+        ] {
+            town.edit(0, vec![bucket_row("feed", fact)]);
+            let whole = town.disks[&node(0)][WHOLE_KEY].clone();
+            assert!(whole.starts_with(head), "{plain} buckets");
+            let (_, read) = CatalogJournal::read(whole, []).expect("readable");
+            assert_eq!(read, *town.memberships[&node(0)].snapshot().catalog);
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
 use rejoin_core::bucket::BucketTable;
+use rejoin_core::bucket::Properties;
 use rejoin_core::machine::event::Event;
 use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::membership::node::MembershipNode;
@@ -84,13 +85,15 @@ impl World {
         let catalog = self.stored_catalog(node);
         let disk = self.stored_disk(node);
         let catalog = catalog.unwrap_or_else(|| self.founding_catalog(node));
+        let plan = &self.setup.plan;
+        let needs_newest = plan.guards_disks || plan.buckets.values().any(Properties::has_fixed);
         let identity = NodeIdentity {
             me: self.nodes[node].id.clone(),
             facts: NodeFacts {
                 peer_address: format!("n{node}:7101"),
                 weight: 1,
                 disk,
-                speaks: if self.setup.plan.guards_disks {
+                speaks: if needs_newest {
                     Speaks::upto(PROTOCOL_MAX)
                 } else {
                     Speaks::default()

@@ -28,6 +28,7 @@ mod bounds;
 mod departures;
 mod incidents;
 pub mod plugins;
+pub mod protocol;
 mod reach;
 mod rows;
 mod transitions;
