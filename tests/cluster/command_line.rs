@@ -488,6 +488,41 @@ async fn dev_ends_well_on_ctrl_c_and_takes_its_folder_up_again() {
 }
 
 #[tokio::test]
+async fn dev_with_faults_cuts_and_heals_links_and_outlives_its_input() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let mut child = Command::new(rejoin_binary())
+        .args(["dev", "--faults", "--json", "--data"])
+        .arg(folder.path())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .process_group(0)
+        .spawn()
+        .expect("it starts");
+    let mut input = child.stdin.take().expect("its input");
+    let mut lines = BufReader::new(child.stdout.take().expect("its output")).lines();
+    let mut answer_to = async |command: &str| -> Value {
+        input.write_all(command.as_bytes()).await.expect("it reads");
+        let line = timeout(WAIT_MAX, lines.next_line()).await.expect("in time");
+        serde_json::from_str(&line.expect("its output").expect("a line")).expect("JSON")
+    };
+    let started = answer_to("").await;
+    let url = started["urls"][2].as_str().expect("a URL").to_owned();
+    let third = Node::at(&url).await;
+    third.reaches(2).await;
+
+    let refusal = json!({"error": "no such node; the nodes are n1, n2, n3"});
+    assert_eq!(answer_to("isolate n4\n").await, refusal);
+    assert!(answer_to("heal n3\n").await["error"].is_string());
+    assert!(answer_to("isolate n3\r\n").await["done"].is_string());
+    third.reaches(0).await;
+    assert!(answer_to("heal\n").await["done"].is_string());
+    drop(input);
+    third.reaches(2).await;
+    Dev { child, url }.interrupt().await;
+}
+
+#[tokio::test]
 async fn dev_in_the_folder_of_a_running_cluster_touches_nothing_of_it() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let dev = Dev::start(folder.path()).await;

@@ -15,20 +15,26 @@ export interface DevClusterOptions {
   binary?: string;
   /** The origins of pages that may call the nodes. */
   corsOrigins?: string[];
+  /** Allows `isolate` and `heal`. */
+  faults?: boolean;
 }
 
 export interface DevCluster {
   /** The URLs of its three nodes. */
   nodes: string[];
+  /** Cuts `n1`, `n2` or `n3` off from the other nodes. Clients still reach it. */
+  isolate(node: string): Promise<void>;
+  /** Restores all links. The nodes reconnect soon after. */
+  heal(): Promise<void>;
   /** Ends the nodes and removes their data. */
   stop(): Promise<void>;
 }
 
 export async function startDevCluster(options: DevClusterOptions = {}): Promise<DevCluster> {
-  const { binary = process.env.REJOIN ?? "rejoin", corsOrigins } = options;
+  const { binary = process.env.REJOIN ?? "rejoin", corsOrigins, faults } = options;
   const folder = mkdtempSync(join(tmpdir(), "rejoin-dev-"));
-  const child = spawn(binary, ["dev", "--port", "0", "--json", "--data", folder], {
-    stdio: ["ignore", "pipe", "inherit"],
+  const child = spawn(binary, ["dev", faults ? "--faults" : "--port=0", "--json", "--data", folder], {
+    stdio: ["pipe", "pipe", "inherit"],
     env: { ...process.env, REJOIN_CORS_ORIGINS: corsOrigins?.join(",") },
   });
   const end = () => child.kill();
@@ -40,13 +46,29 @@ export async function startDevCluster(options: DevClusterOptions = {}): Promise<
     process.off("exit", end);
     rmSync(folder, { recursive: true, force: true });
   });
-  const firstLine = new Promise<string>((resolve) => createInterface(child.stdout).once("line", resolve));
-  const line = await Promise.race([firstLine, ended]);
+  // A command that could not be written is reported by its missing answer.
+  child.stdin.on("error", () => {});
+  const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+  const nextLine = () => Promise.race([lines.next().then(({ value }): string | undefined => value), ended]);
+  const line = await nextLine();
   clearTimeout(timer);
-  if (!line)
+  if (!line) {
+    await ended;
     throw new Error(`\`${binary} dev\` did not start; set REJOIN to the path of the binary`, { cause: failure });
+  }
+
+  async function inject(command: string): Promise<void> {
+    if (!faults) throw new Error("the links of this cluster cannot be cut; start it with `faults: true`");
+    child.stdin.write(`${command.replace(/\s/g, " ")}\n`);
+    const answer = await nextLine();
+    const { error } = answer ? (JSON.parse(answer) as { error?: string }) : { error: "the cluster has ended" };
+    if (error) throw new Error(`${command}: ${error}`);
+  }
+
   return {
     nodes: (JSON.parse(line) as { urls: string[] }).urls,
+    isolate: (node) => inject(`isolate ${node}`),
+    heal: () => inject("heal"),
     stop() {
       end();
       return ended;

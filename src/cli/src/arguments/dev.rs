@@ -10,6 +10,9 @@ pub struct Dev {
     /// Run a demo and exit: a counter and a shopping cart stay writable during a partition, and are merged afterwards.
     #[arg(long)]
     pub demo: bool,
+    /// Read `isolate NODE` and `heal` from standard input, to cut the links between nodes and restore them. Uses free ports.
+    #[arg(long, conflicts_with = "demo")]
+    pub faults: bool,
     /// Folder for the nodes' data; created if missing, reused if it exists.
     /// [default: ./rejoin-dev, or with --demo a temporary one]
     #[arg(long, value_name = "FOLDER")]

@@ -23,6 +23,7 @@ pub fn warnings(root: &ArgMatches) -> Vec<String> {
             &[("nodes", "--nodes"), ("port", "--port"), ("json", "--json")],
             "with --demo",
         ),
+        "dev" if is_given("faults") => (&[("port", "--port")], "with --faults"),
         "put" if is_given("dry_run") => (
             &[("require_first_primary", "--require-first-primary")],
             "with --dry-run",

@@ -1,6 +1,7 @@
 //! `rejoin dev`: a cluster on this machine, to try things out.
 
 pub mod demo;
+mod faults;
 
 use crate::arguments::Dev;
 use crate::connection::Connection;
@@ -25,9 +26,10 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
     }
     let folder = dev.data.unwrap_or_else(|| PathBuf::from("rejoin-dev"));
     let folder = std::path::absolute(folder).context("finding the folder")?;
-    let wiring = match dev.port {
-        0 => Wiring::Links,
-        port => Wiring::Ports(port),
+    let wiring = if dev.faults || dev.port == 0 {
+        Wiring::Links
+    } else {
+        Wiring::Ports(dev.port)
     };
     let mut signals = Signals::listen()?;
     let nodes = match (dev.nodes, nodes_in(&folder)) {
@@ -45,10 +47,19 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
     // Best effort: a node that has left the cluster never agrees with the others.
     let _ = tokio::time::timeout(MEETING_TIMEOUT, met(&cluster)).await;
     format.print(&DevView::new(&cluster, &folder, program()?));
+    let mut commands = None;
+    if dev.faults {
+        format.note("Type `isolate n1` to cut a node off from the others, and `heal` to undo it.");
+        commands = Some(faults::read_commands()?);
+    }
     let failed_node = loop {
         let ended = tokio::select! {
             _ = signals.received() => break None,
             ended = cluster.ended() => ended?,
+            Some(command) = async { commands.as_mut()?.recv().await } => {
+                faults::execute(command, &cluster, format);
+                continue;
+            }
         };
         if !ended.status.success() {
             break Some(ended);

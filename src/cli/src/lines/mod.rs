@@ -5,7 +5,7 @@
 //! Invariant: lines of the same key are sent one after the other, and all outcomes are reported in the order of their lines.
 
 pub mod fields;
-mod reader;
+pub mod reader;
 
 use crate::failure::{CommandEffect, FailureKind, FailureView};
 use crate::input;
