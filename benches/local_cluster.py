@@ -85,13 +85,15 @@ class Cluster:
     def bench(self, options):
         return self.run(f"bench --warm-up 300ms {options}")
 
-    def http(self, method, path, body=None):
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", PORT)) as connection:
+    def http(self, method, path, body=None, place=0):
+        """The body of the response."""
+        with contextlib.closing(http.client.HTTPConnection(self.urls[place].removeprefix("http://"))) as connection:
             connection.request(method, path, body)
             response = connection.getresponse()
             content = response.read()
         if response.status >= 400:
             raise SystemExit(f"{method} {path}: {response.status} {content.decode()}")
+        return content
 
     def cpu_seconds(self):
         """Of all threads of all nodes, by the scheduler's own count."""
