@@ -2,10 +2,14 @@
 //!
 //! Does not compile anything and does not run the guest. A module that already carries the
 //! description of its world (wit-bindgen leaves one) and one that only exports the canonical-ABI
-//! names (`cm32p2|rejoin:plugin/resolver@1|resolve`, ...) are both accepted.
+//! names (`cm32p2|rejoin:plugin/resolver@1|resolve`, ...) are both accepted. A library's
+//! imports from a browser are stubbed first, as `rejoin plugin build` does.
 //!
 //! Invariant: what is written imports nothing but the contract's `log` and its `types`, and the
 //! same module always gives the same bytes.
+
+#[path = "../../../src/sandbox/src/stubbing.rs"]
+mod stubbing;
 
 use std::path::Path;
 use std::{env, fs};
@@ -23,7 +27,8 @@ fn main() -> Result<()> {
         bail!("usage: wrap WIT_FOLDER WORLD CORE_MODULE COMPONENT");
     };
     let module = fs::read(core).with_context(|| format!("cannot read {core}"))?;
-    let wrapped = wrap(Path::new(wit), world, module)
+    let module = stubbing::stub_imports(&module).with_context(|| format!("cannot stub {core}"))?;
+    let wrapped = wrap(Path::new(wit), world, module.into_owned())
         .with_context(|| format!("{core} is not a module of the world {world}"))?;
     check_imports(&wrapped).with_context(|| format!("{core} asks for too much"))?;
     fs::write(component, wrapped).with_context(|| format!("cannot write {component}"))

@@ -79,6 +79,18 @@ impl ProgressLine {
             }
         }
     }
+
+    /// Like `during`, for work that can take minutes: the line also counts the seconds.
+    pub async fn counting<T>(&mut self, what: &str, answer: impl Future<Output = T>) -> T {
+        let started = Instant::now();
+        let mut answer = std::pin::pin!(answer);
+        loop {
+            self.show(&format!("{what} ({} s)", started.elapsed().as_secs()));
+            if let Ok(answer) = tokio::time::timeout(LAST_PAUSE, &mut answer).await {
+                return answer;
+            }
+        }
+    }
 }
 
 impl Drop for ProgressLine {

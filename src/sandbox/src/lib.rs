@@ -24,6 +24,7 @@ pub mod library;
 pub mod local;
 mod plugin_store;
 pub mod sample_run;
+pub mod stubbing;
 mod turns;
 pub mod upload_error;
 pub mod workers;

@@ -11,13 +11,16 @@ use super::offline::read;
 use super::recipe;
 use crate::arguments::author::BuildPlugin;
 use crate::output::Format;
+use crate::progress::ProgressLine;
 use crate::readable::{duration, size};
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use rejoin_core::limits::{PLUGIN_BYTES_DEFAULT, PLUGIN_BYTES_MAX};
 use rejoin_sandbox::inspection::{Names, inspect};
 use rejoin_sandbox::library::{Admitted, Library, LibrarySettings};
+use rejoin_sandbox::stubbing::stub_imports;
 use rejoin_sandbox::upload_error::UploadError;
+use std::borrow::Cow;
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use std::sync::Arc;
@@ -41,7 +44,10 @@ pub async fn run(build: &BuildPlugin, format: Format) -> anyhow::Result<()> {
             (built, default, Some(manifest))
         }
     };
-    let component = check(&read(&built)?).await?;
+    let module = read(&built)?;
+    // The check says better what is wrong with a file that cannot be parsed.
+    let module = stub_imports(&module).unwrap_or(Cow::Borrowed(&module));
+    let component = check_with_progress(&module, format).await?;
     if let Some(manifest) = &manifest {
         compare(manifest, &component.admitted)?;
     }
@@ -69,6 +75,13 @@ struct Component {
     plugin_bytes_max: usize,
     /// Inspection, compilation and description, here.
     admission_ms: u128,
+}
+
+async fn check_with_progress(bytes: &[u8], format: Format) -> anyhow::Result<Component> {
+    let compiling = format!("compiling {} as a node would", size(bytes.len() as u64));
+    ProgressLine::new(format)
+        .counting(&compiling, check(bytes))
+        .await
 }
 
 /// Tries the default limit first, and then larger ones as long as a limit is what is wrong.

@@ -6,12 +6,14 @@
 //! Invariant: what is written lies in the folder `build`, in cargo's target folder, or is a missing file of the contract.
 
 use super::manifest::Manifest;
-use super::template::{TYPE_WIT, TYPE_WORLD};
+use super::template::{RUSTC_WRAPPER, TYPE_WIT, TYPE_WORLD};
 use super::tool::{
     ASC, COMPONENTIZE_PY, GO, JCO, TSC, ToolCommand, WASM_CARGO, WASM_MERGE, WAT, ZIG,
 };
 use crate::arguments::author::Language;
 use anyhow::{Context as _, ensure};
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -64,7 +66,23 @@ fn rust(folder: &Path, manifest: &Manifest) -> anyhow::Result<PathBuf> {
         None => folder.join("target"),
     };
     let shown = target.display().to_string();
-    cargo.run(folder, &["--release", "--target-dir", &shown])?;
+    let mut arguments = vec!["--release", "--target-dir", &shown];
+    let lock = std::fs::read_to_string(folder.join("Cargo.lock")).unwrap_or_default();
+    if lock.contains("name = \"getrandom\"") {
+        // Cargo does not know that the wrapper changes this crate. With a setting of its own, what a plain `cargo build`
+        // left is not reused.
+        arguments.extend([
+            "--config",
+            "profile.release.package.getrandom.codegen-units=2",
+        ]);
+    }
+    let wrapper = write_rustc_wrapper(folder)?;
+    let authors_wrapper = std::env::var("RUSTC_WRAPPER").unwrap_or_default();
+    let variables = [
+        ("RUSTC_WRAPPER", wrapper.as_str()),
+        ("REJOIN_RUSTC_WRAPPER", authors_wrapper.as_str()),
+    ];
+    cargo.run_with(folder, &arguments, &variables)?;
     let crate_name = manifest.name.replace('-', "_");
     let built = target.join(format!("wasm32-unknown-unknown/release/{crate_name}.wasm"));
     ensure!(
@@ -74,6 +92,15 @@ fn rust(folder: &Path, manifest: &Manifest) -> anyhow::Result<PathBuf> {
         manifest.name
     );
     Ok(built)
+}
+
+/// The script that makes getrandom ask for the random bytes which `stub_imports` supplies.
+fn write_rustc_wrapper(folder: &Path) -> anyhow::Result<String> {
+    let path = folder.join("build/rustc-wrapper");
+    std::fs::write(&path, RUSTC_WRAPPER)
+        .and_then(|()| std::fs::set_permissions(&path, Permissions::from_mode(0o755)))
+        .with_context(|| format!("writing {}", path.display()))?;
+    Ok(path.display().to_string())
 }
 
 /// Without the target cargo fails with a hundred lines about `core`.

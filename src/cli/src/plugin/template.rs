@@ -51,6 +51,8 @@ macro_rules! text {
     };
 }
 
+pub const RUSTC_WRAPPER: &str = text!("plugins/templates/support/rustc-wrapper");
+
 const SHARED: &[TemplateFile] = &[
     (".gitignore", text!("plugins/templates/shared/gitignore")),
     (

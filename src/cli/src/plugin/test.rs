@@ -40,9 +40,8 @@ pub async fn run(test: TestPlugin, format: Format) -> anyhow::Result<()> {
         .map_or(Ok(PLUGIN_BYTES_DEFAULT), usize::try_from)?;
     let offline = OfflineLibrary::open(bytes_max)?;
     let mut progress = ProgressLine::new(format);
-    progress.show("compiling");
     let started = Instant::now();
-    let admitted = offline.admit(&file).await?;
+    let admitted = progress.counting("compiling", offline.admit(&file)).await?;
     let compiled_in = started.elapsed();
     let params = match &test.params {
         Some(file) => plugin_input(file)?,
