@@ -59,6 +59,7 @@ struct Request {
     request_id: Option<String>,
     condition: Option<String>,
     require_first_primary: bool,
+    omit_value: bool,
     raw: bool,
     start: String,
     end: String,
@@ -169,13 +170,14 @@ async fn serve_in_bucket(bucket: &Bucket, request: &Request) -> anyhow::Result<J
                 request.request_id.as_deref().map(raw),
                 Apply::request_id,
             );
+            let apply = flagged(apply, request.omit_value, Apply::omit_value);
             let applied = flagged(
                 apply,
                 request.require_first_primary,
                 Apply::require_first_primary,
             )
             .await?;
-            json!({"view": applied.view.as_deref().map(text), "replayed": applied.is_replayed})
+            json!({"view": text(&applied.view.unwrap_or_default()), "replayed": applied.is_replayed})
         }
         "count" => {
             let updated = bucket
@@ -318,6 +320,7 @@ impl Request {
         put = optional(put, self.ttl_ms.map(Duration::from_millis), Put::ttl);
         put = optional(put, self.condition(), Put::condition);
         put = flagged(put, self.require_first_primary, Put::require_first_primary);
+        put = flagged(put, self.omit_value, Put::omit_value);
         for (name, value) in &self.metadata {
             put = put.metadata(name, value);
         }
@@ -380,7 +383,7 @@ fn of_read(read: Read) -> Json {
 }
 
 fn of_written(written: Written) -> Json {
-    json!({"context": text(&written.context.0), "siblings": written.siblings})
+    json!({"context": text(&written.context.0), "siblings": written.siblings, "merged": written.merged.is_some()})
 }
 
 fn of_batch<T>(results: Vec<Result<T, Error>>, of_one: fn(T) -> Json) -> Json {

@@ -16,7 +16,7 @@ import (
 
 // Applied is the answer to an operation.
 type Applied struct {
-	// View includes the operation, and perhaps later ones. It is nil if the caller may not read.
+	// View includes the operation, and perhaps later ones. It is nil if the caller may not read, or asked for none.
 	View []byte
 	// Context is for a delete of what the view shows.
 	Context CausalContext
@@ -66,7 +66,11 @@ func (b *Bucket) Apply(ctx context.Context, key string, operation []byte, option
 	for attempt := range attemptsMax {
 		err := b.doNear(ctx, writes, key, send)
 		if err == nil {
-			b.onReply(key, reply)
+			if request.OmitValue {
+				b.cluster.onRingHash(reply.RingHash)
+			} else {
+				b.onReply(key, reply)
+			}
 			return Applied{View: reply.GetView().GetValue(), Context: reply.Context, IsReplayed: reply.Replayed}, nil
 		}
 		if !errors.Is(err, ErrUnknownOutcome) {
@@ -105,5 +109,6 @@ func (b *Bucket) applyRequest(key string, operation []byte, options []WriteOptio
 	return &rejoinpb.ApplyRequest{
 		Bucket: b.name, Key: []byte(key), Operation: operation, RequestId: put.RequestId,
 		W: put.W, Pw: put.Pw, Dw: put.Dw, Ack: put.Ack, TtlMs: put.TtlMs, RequireFirstPrimary: put.RequireFirstPrimary,
+		OmitValue: put.OmitValue,
 	}, nil
 }

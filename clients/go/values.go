@@ -201,6 +201,12 @@ func WithFirstPrimary() WriteOption {
 	return func(request *rejoinpb.PutRequest) { request.RequireFirstPrimary = true }
 }
 
+// WithOmitValue leaves the merged value out of the answer to a put, and the view out of the answer to an operation. The
+// context of such an operation covers nothing, and a session keeps the one that it had.
+func WithOmitValue() WriteOption {
+	return func(request *rejoinpb.PutRequest) { request.OmitValue = true }
+}
+
 // WithCondition refuses a put or a delete with the reason CONDITION_FAILED unless the condition holds. Of concurrent
 // conditional writes one wins while the key's primaries are up; during a failure several may, as siblings.
 func WithCondition(condition rejoinpb.Condition) WriteOption {

@@ -49,7 +49,7 @@ def context_of(request: Json) -> bytes | None:
 
 def reply_of(result: rejoin.Read | rejoin.Written | Exception) -> Json:
     if isinstance(result, rejoin.Written):
-        return {"context": text(result.context), "siblings": result.siblings}
+        return {"context": text(result.context), "siblings": result.siblings, "merged": result.merged is not None}
     if isinstance(result, rejoin.Read):
         reply = {"values": [text(value.data) for value in result.values], "context": text(result.context)}
         first = result.values[:1]
@@ -97,7 +97,8 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
         case "get":
             return reply_of(bucket.get(key, **given(request, "r raw")))
         case "apply":
-            applied = bucket.apply(key, request["operation"], request_id=raw(request.get("request_id", "")))
+            request_id = raw(request.get("request_id", ""))
+            applied = bucket.apply(key, request["operation"], request_id=request_id, **given(request, "omit_value"))
             return {"view": text(applied.view or b""), "replayed": applied.is_replayed}
         case "count":
             return {"unconditional": bucket.update(key, lambda count: str(int(count or 0) + 1)).is_unconditional}
@@ -113,7 +114,7 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
                 content_type=request.get("content_type", ""),
                 metadata=request.get("metadata"),
                 ttl=timedelta(milliseconds=request["ttl_ms"]) if "ttl_ms" in request else None,
-                **given(request, "condition require_first_primary w"),
+                **given(request, "condition require_first_primary omit_value w"),
             )
             return reply_of(written)
         case "delete":
@@ -125,7 +126,10 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
         case "batch_get":
             return {"results": list(map(reply_of, bucket.batch_get(map(raw, request["keys"]))))}
         case "batch_put":
-            items = [rejoin.Item(raw(i["key"]), raw(i["value"]), context=context_of(i)) for i in request["items"]]
+            items = [
+                rejoin.Item(raw(item["key"]), raw(item["value"]), context=context_of(item), **given(item, "omit_value"))
+                for item in request["items"]
+            ]
             return {"results": list(map(reply_of, bucket.batch_put(items)))}
         case "watch":
             watches[request["watch"]] = bucket.watch(request.get("prefix", ""))

@@ -101,9 +101,17 @@ export interface DeleteOptions extends WriteOptions {
   onlyIf?: keyof typeof CONDITIONS;
 }
 
-export interface PutOptions extends DeleteOptions, Attributes {}
+export interface OmitValueOption {
+  /**
+   * Leaves `merged` out of the answer to a put, and `view` out of the answer to an operation. The context of such an
+   * operation covers nothing, and a session keeps the one that it had.
+   */
+  omitValue?: boolean;
+}
 
-export interface ApplyOptions extends WriteOptions {
+export interface PutOptions extends DeleteOptions, Attributes, OmitValueOption {}
+
+export interface ApplyOptions extends WriteOptions, OmitValueOption {
   /** Up to 128 bytes in place of a random id. A node that remembers it does not apply the operation again. */
   requestId?: Key;
   /** A new time to live; 0 is for ever. Default: the key keeps its expiry. */
@@ -117,7 +125,7 @@ export interface UpdateOptions<T> extends ReadQuorum, WriteOptions, Attributes {
   merge?: (siblings: T[]) => T | Promise<T>;
 }
 
-export interface PutItem<T> extends Attributes {
+export interface PutItem<T> extends Attributes, OmitValueOption {
   key: Key;
   value: T;
   context?: Context;
@@ -225,9 +233,9 @@ export class Bucket<T> {
    * `UnknownOutcomeError` has its `requestId`.
    */
   async apply(key: Key, operation: object | string | Uint8Array, options: ApplyOptions = {}): Promise<Applied<T>> {
-    const { requestId, w, pw, dw, ack, ttlMs, requireFirstPrimary } = options;
+    const { requestId, w, pw, dw, ack, ttlMs, requireFirstPrimary, omitValue } = options;
     const request = create(kv.ApplyRequestSchema, {
-      ...{ bucket: this.name, w, pw, dw, requireFirstPrimary },
+      ...{ bucket: this.name, w, pw, dw, requireFirstPrimary, omitValue },
       key: encodeKey(key),
       operation: encodeOperation(operation),
       requestId: encodeKey(requestId?.length ? requestId : randomRequestId()),
@@ -237,7 +245,7 @@ export class Bucket<T> {
     const deadline = this.#nodes.deadline(options);
     const response = await sendOperation(request, { nodes: this.#nodes, descriptions: this.#descriptions, deadline });
     const applied = appliedOf(response, this.#codec);
-    return applied.context ? this.#remember(request.key, applied) : applied;
+    return applied.context && !omitValue ? this.#remember(request.key, applied) : applied;
   }
 
   /**
@@ -280,6 +288,7 @@ export class Bucket<T> {
         metadata,
         context: read.context,
         onlyIf,
+        omitValue: false, // The result is the merged value, if there is one.
       });
       if (versions.length > 0 && options.ttlMs === undefined) Object.assign(request, expiryOf(versions));
       try {
@@ -349,7 +358,7 @@ export class Bucket<T> {
   /** Stores many values: not atomically, and in any order. Otherwise like `batchGet`. */
   async batchPut(
     items: Iterable<PutItem<T>>,
-    options: WriteQuorum & RequestOptions = {},
+    options: WriteQuorum & RequestOptions & OmitValueOption = {},
   ): Promise<BatchResult<Stored<T>>[]> {
     const requests = Array.from(items, (item) => this.#putRequest({ ...options, ...item }));
     if (this.#session && (await this.#descriptions.isTyped(this.name, this.#nodes.deadline(options)))) {
@@ -403,6 +412,7 @@ export class Bucket<T> {
       contentType: put.contentType ?? this.#codec.contentType,
       metadata: put.metadata,
       ttlMs: encodeTtl(put.ttlMs),
+      omitValue: put.omitValue,
     });
   }
 

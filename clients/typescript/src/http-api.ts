@@ -48,7 +48,7 @@ export function encodeBatchGet(requests: kv.GetRequest[]) {
 }
 
 export function encodeBatchPut(requests: kv.PutRequest[]) {
-  const lines = requests.map(({ key, value, context, contentType, metadata, ttlMs, w, pw, dw, ack }) => ({
+  const lines = requests.map(({ key, value, context, contentType, metadata, ttlMs, w, pw, dw, ack, omitValue }) => ({
     ...encodeBytes("key", key),
     ...encodeBytes("value", value),
     ...{ metadata, w, pw, dw },
@@ -56,6 +56,7 @@ export function encodeBatchPut(requests: kv.PutRequest[]) {
     content_type: contentType,
     ttl_ms: ttlMs === undefined ? undefined : Number(ttlMs),
     ack: ack === kv.Ack.UNSPECIFIED ? undefined : kv.Ack[ack].toLowerCase(),
+    omit_value: omitValue || undefined,
   }));
   return { path: `${bucketPath(requests)}/batch/put`, body: encodeLines(lines) };
 }

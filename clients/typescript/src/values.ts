@@ -48,7 +48,10 @@ export interface Stored<T> extends Written {
 
 /** The answer to an operation. */
 export interface Applied<T> {
-  /** Includes the operation, and perhaps later ones. Missing if the caller may not read, or the codec cannot decode it. */
+  /**
+   * Includes the operation, and perhaps later ones. Missing if the caller may not read or asked for none, or if the codec
+   * cannot decode it.
+   */
   view: T | undefined;
   /** For a delete of what the view shows. */
   context: Context;

@@ -53,6 +53,7 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
         contentType,
         metadata,
         ttlMs,
+        omitValue: request.omit_value,
         ...orderOf(request),
       }),
     );
@@ -62,9 +63,10 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
       await bucketOf(request).delete(latin1.encode(request.key), { context: request.context, ...orderOf(request) }),
     ),
   async apply(request) {
-    const options = { requestId: request.request_id && latin1.encode(request.request_id), ...orderOf(request) };
+    const requestId = request.request_id && latin1.encode(request.request_id);
+    const options = { requestId, omitValue: request.omit_value, ...orderOf(request) };
     const { view, isReplayed } = await bucketOf(request).apply(latin1.encode(request.key), request.operation, options);
-    return { view, replayed: isReplayed };
+    return { view: view ?? "", replayed: isReplayed };
   },
   async typed({ client, bucket, key, type, method, arguments: given = [] }) {
     const takesMembers = type === "set" ? method !== "get" : type === "map" && ["add", "discard"].includes(method);
@@ -98,7 +100,11 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
   batch_get: async (request) =>
     batchReply(await bucketOf(request).batchGet(request.keys.map(latin1.encode)), readReply),
   async batch_put(request) {
-    const items = request.items.map((item: Request) => ({ ...item, key: latin1.encode(item.key) }));
+    const items = request.items.map((item: Request) => ({
+      ...item,
+      key: latin1.encode(item.key),
+      omitValue: item.omit_value,
+    }));
     return batchReply(await bucketOf(request).batchPut(items), writeReply);
   },
   async watch(request) {
@@ -143,8 +149,8 @@ function readReply(read: Read<string>) {
   return { values, context: read.context, content_type: versions[0]?.contentType, metadata: versions[0]?.metadata };
 }
 
-function writeReply({ context, siblings }: Written) {
-  return { context, siblings };
+function writeReply({ context, siblings, merged }: Written & { merged?: object }) {
+  return { context, siblings, merged: merged !== undefined };
 }
 
 function batchReply<T>(results: BatchResult<T>[], reply: (result: T) => object) {

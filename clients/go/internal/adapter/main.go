@@ -64,6 +64,7 @@ type request struct {
 	RequestID                                                 latin1 `json:"request_id"`
 	Separator                                                 string `json:"collection_separator"`
 	RequireFirstPrimary                                       bool   `json:"require_first_primary"`
+	OmitValue                                                 bool   `json:"omit_value"`
 }
 
 type reply map[string]any
@@ -254,6 +255,9 @@ func writeOptions(r request) []rejoin.WriteOption {
 	if r.RequireFirstPrimary {
 		options = append(options, rejoin.WithFirstPrimary())
 	}
+	if r.OmitValue {
+		options = append(options, rejoin.WithOmitValue())
+	}
 	return options
 }
 
@@ -284,7 +288,8 @@ func ofRead(read rejoin.Read, err error) reply {
 }
 
 func ofWritten(written rejoin.Written, err error) reply {
-	return outcome(reply{"context": latin1(written.Context), "siblings": written.Siblings}, err)
+	answer := reply{"context": latin1(written.Context), "siblings": written.Siblings, "merged": written.Merged != nil}
+	return outcome(answer, err)
 }
 
 func outcome(answer reply, err error) reply {

@@ -104,12 +104,14 @@ class Bucket:
         pw: int | None = None,
         ack: Ack | None = None,
         require_first_primary: bool = False,
+        omit_value: bool = False,
         timeout: float | None = None,
     ) -> Written:
         """Stores a value. It replaces the versions that the context covers, and is a sibling of all others.
 
         In a session, the default context is the key's latest, and a bucket that has a type is refused with
-        `BUCKET_IS_TYPED`. `ttl`, `w`, `pw` and `ack` override the bucket's properties.
+        `BUCKET_IS_TYPED`. `ttl`, `w`, `pw` and `ack` override the bucket's properties. `omit_value` leaves `merged`
+        out of the result, which keeps the reply small when a small update is merged into a large value.
 
         A `condition` that does not hold is refused with `CONDITION_FAILED`. Of concurrent conditional writes one wins
         while the key's primaries are up; during a failure several may, as siblings. `require_first_primary` fails with
@@ -119,6 +121,7 @@ class Bucket:
         request = self._put_request(item)
         request.MergeFrom(kv_pb2.PutRequest(condition=CONDITIONS[condition], w=w, pw=pw, ack=ACKS[ack]))
         request.require_first_primary = require_first_primary
+        request.omit_value = omit_value
         deadline = self._deadline(timeout)
         if self._is_session and await self._descriptions.is_typed(self.name, deadline):
             raise self._typed_refusal()
@@ -181,10 +184,11 @@ class Bucket:
             ack=ACKS[options.get("ack")],
             ttl_ms=as_ttl_ms(options.get("ttl")),
             require_first_primary=options.get("require_first_primary", False),
+            omit_value=options.get("omit_value", False),
         )
         reply = await self._apply(request, self._deadline(options.get("timeout")))
         self._cluster.on_ring_hash(reply.ring_hash)
-        if reply.context:
+        if reply.context and not request.omit_value:
             self._contexts.put(self.name, request.key, reply.context)
         return Applied(reply.view.value if reply.HasField("view") else None, reply.context, reply.replayed)
 
@@ -406,6 +410,7 @@ class Bucket:
             content_type=item.content_type,
             metadata=item.metadata,
             ttl_ms=as_ttl_ms(item.ttl),
+            omit_value=item.omit_value,
         )
 
     def _on_reply(self, key: bytes, reply: kv_pb2.GetResponse | kv_pb2.PutResponse | kv_pb2.DeleteResponse) -> None:

@@ -136,6 +136,8 @@ class ApplyOptions(TypedDict, total=False):
     pw: int | None
     ack: Ack | None
     require_first_primary: bool
+    omit_value: bool
+    """Leave the view out of the answer. Its context then covers nothing, and a session keeps the one that it had."""
     timeout: float | None
 
 
@@ -144,7 +146,7 @@ class Applied:
     """The answer to an operation."""
 
     view: bytes | None
-    """Includes the operation, and perhaps later ones. None if the caller may not read."""
+    """Includes the operation, and perhaps later ones. None if the caller may not read, or asked for none."""
     context: bytes
     """For a delete of what the view shows."""
     is_replayed: bool
@@ -184,6 +186,7 @@ class Item:
     content_type: str = ""
     metadata: Mapping[str, str] = field(default_factory=dict)
     ttl: timedelta | None = None
+    omit_value: bool = False
 
 
 @dataclass(frozen=True)

@@ -387,6 +387,7 @@ class PutRequest(_message.Message):
     EXPIRES_AT_MS_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     REQUIRE_FIRST_PRIMARY_FIELD_NUMBER: _builtins.int
+    OMIT_VALUE_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     value: _builtins.bytes
@@ -419,6 +420,8 @@ class PutRequest(_message.Message):
     """Makes a repetition harmless, as in ApplyRequest. Empty: none."""
     require_first_primary: _builtins.bool
     """Fail with UNAVAILABLE (`FIRST_PRIMARY_UNREACHABLE`, `not-stored`) unless the key's first primary coordinates the write."""
+    omit_value: _builtins.bool
+    """Leave `merged` out of the response, here and in a preview. The context is the same either way. Nodes before 0.2.0 ignore it."""
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
@@ -439,10 +442,11 @@ class PutRequest(_message.Message):
         expires_at_ms: _builtins.int | None = ...,
         request_id: _builtins.bytes = ...,
         require_first_primary: _builtins.bool = ...,
+        omit_value: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "content_type", b"content_type", "context", b"context", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "key", b"key", "metadata", b"metadata", "pw", b"pw", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "value", b"value", "w", b"w"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "content_type", b"content_type", "context", b"context", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "key", b"key", "metadata", b"metadata", "omit_value", b"omit_value", "pw", b"pw", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "value", b"value", "w", b"w"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
@@ -507,7 +511,7 @@ class PutResponse(_message.Message):
     @_builtins.property
     def merged(self) -> Global___Value:
         """The value stored in place of the value that was put, if a merge on put made it. The context does not cover what it was merged
-        with, so a client that does not look here loses nothing with its next put.
+        with, so a client that does not look here loses nothing with its next put. None with `omit_value`.
         """
 
     @_builtins.property
@@ -552,6 +556,7 @@ class ApplyRequest(_message.Message):
     DW_FIELD_NUMBER: _builtins.int
     TTL_MS_FIELD_NUMBER: _builtins.int
     REQUIRE_FIRST_PRIMARY_FIELD_NUMBER: _builtins.int
+    OMIT_VALUE_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     operation: _builtins.bytes
@@ -569,6 +574,8 @@ class ApplyRequest(_message.Message):
     """A new time to live; 0: no expiry. None: the key keeps its expiry, and a new key gets the bucket's."""
     require_first_primary: _builtins.bool
     """As in PutRequest."""
+    omit_value: _builtins.bool
+    """Leave `view` out of the response. Its context then covers nothing, because the caller has seen nothing."""
     def __init__(
         self,
         *,
@@ -582,10 +589,11 @@ class ApplyRequest(_message.Message):
         dw: _builtins.int | None = ...,
         ttl_ms: _builtins.int | None = ...,
         require_first_primary: _builtins.bool = ...,
+        omit_value: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "dw", b"dw", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "dw", b"dw", "key", b"key", "operation", b"operation", "pw", b"pw", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "w", b"w"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "dw", b"dw", "key", b"key", "omit_value", b"omit_value", "operation", b"operation", "pw", b"pw", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "w", b"w"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
@@ -633,7 +641,9 @@ class ApplyResponse(_message.Message):
     durable_answered: _builtins.int
     @_builtins.property
     def view(self) -> Global___Value:
-        """The view of the coordinator's state, which includes the operation and may include later ones. None if the caller may not read."""
+        """The view of the coordinator's state, which includes the operation and may include later ones. None if the caller may not read,
+        or with `omit_value`.
+        """
 
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...

@@ -639,7 +639,7 @@ class GuestStats(_message.Message):
     bucket: _builtins.str
     plugin: _builtins.str
     role: _builtins.str
-    """`resolver` or `validator`."""
+    """The interface that was called: `resolver`, `validator`, `updater`, `equality` or `editor`."""
     calls: _builtins.int
     """Guests that ran."""
     remembered: _builtins.int

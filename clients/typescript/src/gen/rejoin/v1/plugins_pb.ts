@@ -605,7 +605,7 @@ export type GuestStats = Message<"rejoin.v1.GuestStats"> & {
   plugin: string;
 
   /**
-   * `resolver` or `validator`.
+   * The interface that was called: `resolver`, `validator`, `updater`, `equality` or `editor`.
    *
    * @generated from field: string role = 3;
    */
