@@ -8,6 +8,7 @@
 use rejoin_core::limits::transport::{
     CLIENT_CONNECTION_WINDOW_BYTES, CLIENT_STREAM_WINDOW_BYTES, KEY_FILE_BYTES_MAX,
 };
+use rejoin_core::pem::normalized;
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use std::fmt;
 use std::fs::File;
@@ -61,7 +62,8 @@ pub enum AddressError {
 impl Tls {
     /// Trusts servers whose certificates these authorities have signed; PEM, one or several.
     pub fn trusting(authorities: impl Into<Vec<u8>>) -> Result<Self, AddressError> {
-        let authorities = authorities.into();
+        let saved: Vec<u8> = authorities.into();
+        let authorities = normalized(&saved);
         let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&authorities).collect();
         match found.is_ok_and(|found| !found.is_empty()) {
             true => Ok(Self {
@@ -100,8 +102,11 @@ impl Tls {
 
     /// Adds a client certificate; PEM, with its chain.
     pub fn showing(self, certificate: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Self {
+        let certificate: Vec<u8> = certificate.into();
+        let saved_key: Zeroizing<Vec<u8>> = Zeroizing::new(key.into());
+        let key = Zeroizing::new(normalized(&saved_key));
         Self {
-            shown: Some((certificate.into(), Zeroizing::new(key.into()))),
+            shown: Some((normalized(&certificate), key)),
             ..self
         }
     }
@@ -197,6 +202,48 @@ mod tests {
         assert!(refused("http://localhost:1", Some(&tls)).contains("use https://"));
         assert!(refused("https://localhost:1", None).contains("--ca"));
         assert!(refused("not an address", None).contains("is not an address"));
+    }
+
+    #[tokio::test]
+    async fn files_as_editors_save_them_give_the_same_certificates() {
+        let made = || generate_simple_self_signed(vec!["localhost".to_owned()]).expect("made");
+        let (first, second) = (made(), made());
+        let spellings: [fn(&str) -> Vec<u8>; 6] = [
+            |text| format!("\u{feff}{text}").into(),
+            |text| text.replace('\n', "\r\n").into(),
+            |text| text.trim_end().into(),
+            |text| format!("Issued to Zo\u{eb}\n{text}").into(),
+            |text| utf16(text).flat_map(u16::to_le_bytes).collect(),
+            |text| utf16(text.trim_end()).flat_map(u16::to_be_bytes).collect(),
+        ];
+        let folder = tempfile::tempdir().expect("a folder");
+        for (index, spell) in spellings.into_iter().enumerate() {
+            let save = |name: &str, texts: &[String]| {
+                let file = folder.path().join(name);
+                let bytes: Vec<u8> = texts.iter().flat_map(|text| spell(text)).collect();
+                std::fs::write(&file, bytes).expect("written");
+                let private = std::fs::Permissions::from_mode(0o600);
+                std::fs::set_permissions(&file, private).expect("set");
+                file
+            };
+            let files = TlsFiles {
+                authorities: save("ca.pem", &[first.cert.pem(), second.cert.pem()]),
+                shown: Some((
+                    save("client.pem", &[first.cert.pem()]),
+                    save("client.key", &[first.signing_key.serialize_pem()]),
+                )),
+            };
+            let tls = Tls::from_files(files).unwrap_or_else(|error| panic!("{index}: {error}"));
+            let trusted: Vec<_> = CertificateDer::pem_slice_iter(&tls.authorities)
+                .flatten()
+                .collect();
+            let wanted = [first.cert.der().clone(), second.cert.der().clone()];
+            assert_eq!(trusted, wanted, "spelling {index}");
+        }
+    }
+
+    fn utf16(text: &str) -> impl Iterator<Item = u16> {
+        std::iter::once(0xfeff).chain(text.encode_utf16())
     }
 
     #[tokio::test]

@@ -26,6 +26,7 @@ pub mod membership;
 pub mod metadata;
 pub mod names;
 pub mod owned_bytes;
+pub mod pem;
 pub mod reconcile;
 pub mod repair;
 pub mod replica;

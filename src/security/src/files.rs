@@ -6,6 +6,7 @@
 
 use crate::secret::Secret;
 use rejoin_core::limits::transport::KEY_FILE_BYTES_MAX;
+use rejoin_core::pem::normalized;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::os::unix::fs::PermissionsExt as _;
@@ -32,7 +33,7 @@ pub enum PemError {
 
 /// The bytes of a file of certificates.
 pub fn read(file: &Path) -> Result<Vec<u8>, PemError> {
-    Ok(normalized(&watched(file)?).into_bytes())
+    Ok(normalized(&watched(file)?))
 }
 
 /// The bytes of the file of a private key, which only its owner may read.
@@ -47,24 +48,7 @@ pub fn read_secret(file: &Path) -> Result<Secret, PemError> {
             file: file.to_owned(),
         });
     }
-    Ok(normalized(&watched(file)?))
-}
-
-/// Undoes what editors and `cat` do to PEM. The parser would silently skip a section whose first line does not begin with
-/// its boundary: after a byte order mark, or after a file without a last line feed.
-fn normalized(bytes: &Secret) -> Secret {
-    const MARK: &[u8] = "\u{feff}".as_bytes();
-    const BEGIN: &[u8] = b"-----BEGIN ";
-    let text = bytes.without_byte_order_mark();
-    // Allocate enough at once: a buffer that grows leaves a copy of a key behind.
-    let mut pem = Vec::with_capacity(2 * text.len());
-    for (index, &byte) in text.iter().enumerate() {
-        if text[index..].starts_with(BEGIN) && (pem.ends_with(MARK) || pem.ends_with(b"-----")) {
-            pem.push(b'\n');
-        }
-        pem.push(byte);
-    }
-    pem.into()
+    Ok(normalized(&watched(file)?).into())
 }
 
 /// Reads any of these files to detect changes. The bytes are secret because the file may be a private key.

@@ -76,7 +76,7 @@ const SERVER: &[&[&str]] = &[
 /// The core from the ground up. Membership changes catalogs, so it is above them; shards know nothing of it.
 const CORE: &[&[&str]] = &[
     &["limits"],
-    &["escape", "collection"],
+    &["escape", "collection", "pem"],
     &["owned_bytes"],
     &["names"],
     &["codec"],
