@@ -3,6 +3,7 @@
 //! Invariant: at most one disk of a run loses synced data, so a write that two nodes have acknowledged survives.
 
 use super::counter::{ActorChoice, CounterType};
+use super::membership::Membership;
 use crate::disk::{Defect, Image};
 use crate::node::Node;
 use bytes::Bytes;
@@ -22,15 +23,13 @@ use rejoin_core::names::{BucketName, ClientId, Digest, Key, NodeId};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure};
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::replica::backup_record::hints_of;
-use rejoin_core::ring::member::Member;
-use rejoin_core::ring::partition::Partitions;
-use rejoin_core::ring::placement::Placement;
-use rejoin_core::ring::preference::Ring;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub const NODES: usize = 5;
 const TIMEOUT_MS: u64 = 300;
+/// Every node learns of a placement within this time, each at its own moment.
+const GOSSIP_MS: u64 = 40;
 
 /// What a client learns.
 pub enum Outcome {
@@ -48,6 +47,10 @@ enum Happening {
     Client(ClientId, Outcome),
     Fault,
     Restart(usize),
+    ChangeMembers,
+    LearnPlacement(usize),
+    /// All nodes have learnt of the placement with this hash.
+    Agree(u64),
 }
 
 pub struct Cluster {
@@ -56,8 +59,9 @@ pub struct Cluster {
     /// The versions with an expiry that were sent to a replica.
     pub expiring: Vec<Version>,
     pub guest_calls: usize,
+    pub membership: Membership,
     nodes: Vec<Node>,
-    view: (Arc<Placement>, Arc<BucketTable>),
+    buckets: Arc<BucketTable>,
     settings: RepairSettings,
     plugin: CounterType,
     has_faults: bool,
@@ -128,9 +132,7 @@ impl Cluster {
                 Node::new(id, (skew_ms, 0), Defect::None)
             })
             .collect();
-        let members = nodes.iter().map(|node| Member::new(node.id.clone()));
-        let ring = Ring::new(Partitions::new(8).expect("a count"), members.collect());
-        let placement = Placement::still(ring.expect("a ring"));
+        let ids: Vec<NodeId> = nodes.iter().map(|node| node.id.clone()).collect();
         let buckets = BucketTable::from([(key().bucket().clone(), properties)]);
         let mut cluster = Self {
             settings: RepairSettings {
@@ -149,7 +151,8 @@ impl Cluster {
             expiring: Vec::new(),
             guest_calls: 0,
             nodes,
-            view: (Arc::new(placement), Arc::new(buckets)),
+            membership: Membership::new(&ids),
+            buckets: Arc::new(buckets),
             plugin: CounterType::new(choice),
             has_faults,
             sides: [false; NODES],
@@ -165,6 +168,12 @@ impl Cluster {
             cluster.schedule(20, Happening::Fault);
         }
         cluster
+    }
+
+    /// From now on, one node after the other leaves and joins again.
+    pub fn keep_changing_members(&mut self) {
+        let after_ms = self.rng.random_range(0..200);
+        self.schedule(after_ms, Happening::ChangeMembers);
     }
 
     pub fn wake(&mut self, client: ClientId, after_ms: u64) {
@@ -211,10 +220,10 @@ impl Cluster {
 
     /// Changes the bucket on all nodes at once.
     pub fn edit(&mut self, change: impl FnOnce(&mut Properties)) {
-        let buckets = Arc::make_mut(&mut self.view.1);
+        let buckets = Arc::make_mut(&mut self.buckets);
         change(buckets.values_mut().next().expect("one bucket"));
         for node in 0..NODES {
-            self.step(node, Event::Buckets(self.view.1.clone()));
+            self.step(node, Event::Buckets(self.buckets.clone()));
         }
     }
 
@@ -250,7 +259,16 @@ impl Cluster {
                     self.nodes[node].disk.borrow_mut().sync_to(batches);
                     self.send(node, &to, message);
                 }
-                Happening::Input(..) | Happening::Synced(..) => {}
+                Happening::LearnPlacement(node) if self.nodes[node].is_up() => {
+                    self.step(node, Event::Placement(self.membership.placement.clone()))
+                }
+                Happening::Input(..) | Happening::Synced(..) | Happening::LearnPlacement(_) => {}
+                Happening::ChangeMembers => {
+                    let leaver = self.rng.random_range(0..NODES);
+                    self.membership.change(self.nodes[leaver].id.clone());
+                    self.gossip();
+                }
+                Happening::Agree(hash) => self.agree(hash),
                 Happening::Fault => self.inject_fault(),
                 Happening::Restart(node) => self.start(node),
             }
@@ -261,7 +279,7 @@ impl Cluster {
     pub fn stored(&mut self) -> (Object, u64) {
         let mut object = Object::default();
         let homes: Vec<NodeId> = self.nodes.iter().map(|node| node.id.clone()).collect();
-        let partition = self.view.0.partition_of(&key());
+        let partition = self.membership.placement.partition_of(&key());
         for node in 0..NODES {
             if !self.nodes[node].is_up() {
                 self.start(node);
@@ -290,19 +308,43 @@ impl Cluster {
         self.agenda.insert(at, happening);
     }
 
+    fn gossip(&mut self) {
+        for node in 0..NODES {
+            let after_ms = self.rng.random_range(1..GOSSIP_MS);
+            self.schedule(after_ms, Happening::LearnPlacement(node));
+        }
+        let hash = self.membership.placement.hash();
+        self.schedule(GOSSIP_MS, Happening::Agree(hash));
+    }
+
+    /// Former owners drop their copies only under a placement that all nodes are known to use.
+    fn agree(&mut self, hash: u64) {
+        let placement = &mut self.membership.placement;
+        if placement.hash() != hash || placement.is_agreed() {
+            return;
+        }
+        *placement = Arc::new(placement.agreed());
+        if placement.is_settled() {
+            self.keep_changing_members();
+        }
+        self.gossip();
+    }
+
     fn runs(&self, node: usize, life: u64) -> bool {
         self.nodes[node].is_up() && self.nodes[node].life == life
     }
 
     fn start(&mut self, node: usize) {
         let incarnation = self.rng.random();
-        let view = self.view.clone();
+        let view = (self.membership.placement.clone(), self.buckets.clone());
         let effects = self.nodes[node].start(incarnation, view, self.settings, self.now_ms);
         self.execute(node, effects);
     }
 
     fn submit(&mut self, client: ClientId, event: Event, is_write: bool) {
-        let up: Vec<usize> = (0..NODES).filter(|it| self.nodes[*it].is_up()).collect();
+        let members = self.membership.placement.nodes();
+        let serves = |node: &Node| node.is_up() && members.contains(&node.id);
+        let up: Vec<usize> = (0..NODES).filter(|it| serves(&self.nodes[*it])).collect();
         let node = up[self.rng.random_range(0..up.len())];
         self.waiting.insert(client, (node, is_write));
         self.step(node, event);
@@ -353,6 +395,17 @@ impl Cluster {
                 Effect::ReplyPut { client, outcome } => self.tell(client, Outcome::Put(outcome)),
                 Effect::ReplyUnmerge { client, outcome } => {
                     self.tell(client, Outcome::Unmerged(outcome.expect("no faults")))
+                }
+                Effect::Progress {
+                    change,
+                    partition,
+                    stage,
+                } => {
+                    let id = self.nodes[node].id.clone();
+                    let is_new = self.membership.on_progress(id, change, partition, stage);
+                    if is_new {
+                        self.gossip();
+                    }
                 }
                 _ => {}
             }

@@ -28,6 +28,7 @@ struct Run {
     has_faults: bool,
     deletes: bool,
     expires: bool,
+    changes_members: bool,
     increments: Vec<Increment>,
     /// They are sent from the largest down, so that an actor's old total would swallow a new one.
     unsent: u8,
@@ -35,11 +36,17 @@ struct Run {
     sending: BTreeMap<ClientId, u8>,
 }
 
-pub fn run(seed: u64, choice: ActorChoice) -> Result<(), String> {
+/// Returns the number of joins and departures that ended during the run.
+pub fn run(seed: u64, choice: ActorChoice) -> Result<usize, String> {
     let is_exact = seed.is_multiple_of(3);
     let has_faults = !seed.is_multiple_of(7);
     let mut cluster = Cluster::new(seed, counter_bucket(is_exact), choice, has_faults);
+    let changes_members = has_faults && seed.is_multiple_of(2);
+    if changes_members {
+        cluster.keep_changing_members();
+    }
     let mut run = Run {
+        changes_members,
         deletes: cluster.rng.random(),
         expires: cluster.rng.random_ratio(1, 3),
         cluster,
@@ -70,12 +77,19 @@ pub fn run(seed: u64, choice: ActorChoice) -> Result<(), String> {
             (client, _) => run.pause(client),
         }
     }
-    run.check_end()
+    run.check_end()?;
+    Ok(run.cluster.membership.completed)
 }
 
 impl Run {
     fn pause(&mut self, client: ClientId) {
-        let longest_ms = if self.cluster.rng.random() { 2 } else { 120 };
+        // A transfer that meets a fault is retried after a second, so runs with changes must last several.
+        let long_ms = if self.changes_members { 1_500 } else { 120 };
+        let longest_ms = if self.cluster.rng.random() {
+            2
+        } else {
+            long_ms
+        };
         let after_ms = self.cluster.rng.random_range(0..longest_ms);
         self.cluster.wake(client, after_ms);
     }

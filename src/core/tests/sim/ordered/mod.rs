@@ -1,12 +1,12 @@
 //! Ordered writes under faults: operations on a model counter, and conditional puts.
 //!
-//! A scenario of its own, on a fixed ring. It draws from no random stream of the main simulation, whose kept seeds therefore
-//! replay as before.
+//! A scenario of its own. It draws from no random stream of the main simulation, whose kept seeds therefore replay as before.
 
 mod cluster;
 mod conditions;
 mod counter;
 mod increments;
+mod membership;
 mod scripted;
 
 use super::{number, suite};
@@ -18,7 +18,7 @@ const SEEDS_DEFAULT: u64 = 600;
 const BROKEN_SEEDS: u64 = 400;
 
 /// Runs fresh seeds, or the one in `REJOIN_SEED`.
-fn survey(name: &str, run: impl Fn(u64) -> Result<(), String>) {
+fn survey<T>(name: &str, run: impl Fn(u64) -> Result<T, String>) {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = since_1970.expect("after 1970").as_nanos() as u64;
     let base = number("REJOIN_SEED_BASE").unwrap_or(now);
@@ -33,7 +33,7 @@ fn survey(name: &str, run: impl Fn(u64) -> Result<(), String>) {
 }
 
 #[track_caller]
-fn assert_caught(wanted: &str, run: impl Fn(u64) -> Result<(), String>) {
+fn assert_caught<T>(wanted: &str, run: impl Fn(u64) -> Result<T, String>) {
     let is_caught = |seed| run(seed).is_err_and(|violation| violation.contains(wanted));
     assert!((0..BROKEN_SEEDS).any(is_caught), "no run says `{wanted}`");
 }
@@ -50,6 +50,17 @@ fn survey_finds_one_winner_for_each_condition() {
     survey("survey_finds_one_winner", |seed| {
         conditions::run(seed, true)
     });
+}
+
+#[test]
+fn nodes_leave_and_join_again_during_increments() {
+    let changes = (0..40).map(|seed| increments::run(seed, ActorChoice::Given));
+    let changes: Vec<usize> = changes.collect::<Result<_, _>>().expect("no violation");
+    let with_both = changes.iter().filter(|count| **count >= 2).count();
+    assert!(
+        with_both >= 4,
+        "changes that ended in each run: {changes:?}"
+    );
 }
 
 #[test]
