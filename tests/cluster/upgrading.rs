@@ -116,3 +116,33 @@ async fn a_rolling_upgrade_goes_through_a_mixed_cluster_that_serves_repairs_and_
     .await;
     harness.end().await;
 }
+
+#[tokio::test]
+async fn older_node_neither_joins_nor_replaces_a_member_once_a_bucket_has_collections() {
+    let mut harness = Harness::with_spares(StorageEngine::Sled, 2, 1).await;
+    harness
+        .edit("bucket create feed --n 2 --collection-separator /")
+        .await;
+    let first = harness.node(0).await;
+    let refusal = |node: usize| format!("node n{} speaks version 5", node + 1);
+
+    speak(&harness, 2, 5);
+    harness.restart(2).await;
+    harness.logs(0, &refusal(2)).await;
+    assert_eq!(first.members().await.nodes.len(), 2);
+    speak(&harness, 2, PROTOCOL_MAX);
+    harness.kill(2).await;
+    harness.restart(2).await;
+    first.settles_with(3).await;
+
+    // A member does not start on its data, and is not let in without it.
+    harness.kill(1).await;
+    speak(&harness, 1, 5);
+    harness.cluster.start_node(1).await.expect_err("too old");
+    harness.logs(1, "the bucket feed needs version 6").await;
+    std::fs::remove_dir_all(harness.cluster.folder(1)).expect("removed");
+    harness.restart(1).await;
+    harness.logs(0, &refusal(1)).await;
+    assert_eq!(first.members().await.cluster_version, PROTOCOL_MAX);
+    harness.end().await;
+}

@@ -3,7 +3,7 @@
 usage: rolling.py OLD_BINARY NEW_BINARY ENGINE
 
 The nodes keep their configuration files. While both releases are in the cluster, the pause and a change of the members
-are checked too.
+are checked too, and afterwards that a downgrade is refused.
 
 Invariant: every acknowledged write is read back, at once from another node, and at the end from all replicas.
 """
@@ -93,6 +93,31 @@ def check_change(cluster: Cluster) -> None:
         require("upgrade them first" in done.stderr and "force" not in done.stderr, f"the change says: {done.stderr}")
 
 
+def check_downgrade(cluster: Cluster, old: Path, new: Path) -> None:
+    """Once a bucket has collections, the old release neither opens a member's folder nor takes its place."""
+    first, _, last = cluster.nodes
+    dataclasses.replace(first, command=new).lines("bucket create feed --collection-separator /")
+    cluster.settle()
+    dataclasses.replace(first, command=new).lines("put feed anna/1 hello --w 3")
+    last.stop()
+    last.start(old)
+    until("the old release ends", lambda: last.process and last.process.poll() is not None)
+    require("is of format 3" in last.log.read_text(errors="replace"), "the old release ended for another reason")
+
+    folder = cluster.folder / last.name
+    kept = folder.rename(folder.with_name("kept"))
+    last.start(old)
+    until("the old release is refused", lambda: f"node {last.name} speaks" in first.log.read_text(errors="replace"))
+    last.kill()
+    shutil.rmtree(folder)
+    kept.rename(folder)
+    last.start(new)
+    last.wait_until_up()
+    cluster.settle()
+    read = dataclasses.replace(last, command=new).run("get feed anna/1 --r 3")
+    require(texts(read.stdout) == ["hello"], f"after the attempts, the key reads {read.stdout}{read.stderr}")
+
+
 def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
     first, _, last = cluster.nodes
     cluster.configure(old, engine)
@@ -137,6 +162,7 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
     require(not lost, f"acknowledged, and lost: {lost}")
     highest = texts(last.run("get scores highest --r 3").stdout)
     require(len(highest) == 1 and int(highest[0]) >= writer.highest, f"{writer.highest} was merged into {highest}")
+    check_downgrade(cluster, old, new)
     for node in cluster.nodes:
         node.stop()
     print(

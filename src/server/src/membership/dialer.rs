@@ -5,7 +5,7 @@
 //! Invariant: a peer counts as connected only after both sides have identified themselves (`handshake`).
 
 use super::handle::Hearing;
-use super::streams::{PeerContext, PeerFilter};
+use super::streams::{PeerContext, PeerFilter, check_protocol, until_too_old};
 use crate::peers::certificates::{connect, peer_url};
 use crate::peers::client::{client, frames, messages};
 use crate::peers::handshake::{PeerProcess, check_named};
@@ -190,6 +190,7 @@ impl PeerContext {
         if let Hearing::Departed = self.membership.hearing(&peer, process.disk) {
             anyhow::bail!("{peer} has left the cluster with disk {}", process.disk);
         }
+        check_protocol(&self.membership, &process)?;
         self.rollback.check(&process)?;
         let mut claim = link.claim(&process, |disk| self.membership.has_departed(&peer, disk))?;
         let (channel, shard_router) = (opened.channel, &self.shard_router);
@@ -213,6 +214,7 @@ impl PeerContext {
             () = claim.displaced() => "another process has taken its name".to_owned(),
             () = self.rollback.held() => "the disk of this node went backwards".to_owned(),
             why = self.changed(&process, opened.disk) => why,
+            too_old = until_too_old(&self.membership, &process) => too_old.to_string(),
         };
         tracing::info!(%peer, reason, "disconnected");
         Ok(Dialled::Served)

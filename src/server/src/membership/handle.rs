@@ -532,6 +532,14 @@ impl From<MembershipError> for Status {
                 Outcome::NotStored,
             ),
             MembershipError::Storage(_) => (Code::Internal, Reason::Storage, Outcome::Unknown),
+            MembershipError::Plan(PlanError::TooOld(_))
+            | MembershipError::Commit(
+                CommitError::TooEarly(_) | CommitError::Plan(PlanError::TooOld(_)),
+            ) => (
+                Code::FailedPrecondition,
+                Reason::ClusterVersion,
+                Outcome::NotStored,
+            ),
             MembershipError::Plan(_) | MembershipError::Commit(CommitError::Plan(_)) => (
                 Code::FailedPrecondition,
                 Reason::NoSuchChange,
@@ -545,11 +553,6 @@ impl From<MembershipError> for Status {
             MembershipError::Commit(CommitError::Minority { .. }) => (
                 Code::FailedPrecondition,
                 Reason::Minority,
-                Outcome::NotStored,
-            ),
-            MembershipError::Commit(CommitError::TooEarly(_)) => (
-                Code::FailedPrecondition,
-                Reason::ClusterVersion,
                 Outcome::NotStored,
             ),
             MembershipError::Commit(CommitError::Busy(_)) => {

@@ -19,6 +19,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use rejoin_core::limits::transport::PEER_STREAM_WINDOW_BYTES;
 use rejoin_core::machine::message::Message;
 use rejoin_core::membership::gossip::Gossip;
+use rejoin_core::metadata::catalog::protocol::NodeTooOld;
 use rejoin_core::names::NodeId;
 use rejoin_security::access::Access;
 use rejoin_security::connection::ConnectionInfo;
@@ -45,6 +46,30 @@ pub struct PeerContext {
     pub access: Arc<Access>,
 }
 
+/// Checks that a peer understands every bucket. The catalog may still list a downgraded member with its earlier version.
+pub(super) fn check_protocol(
+    membership: &MembershipHandle,
+    peer: &PeerProcess,
+) -> Result<(), NodeTooOld> {
+    let snapshot = membership.snapshot();
+    snapshot
+        .catalog
+        .check_protocol(&peer.node, peer.protocol_max)
+}
+
+/// Resolves when a bucket appears that a connected peer does not understand.
+pub(super) async fn until_too_old(membership: &MembershipHandle, peer: &PeerProcess) -> NodeTooOld {
+    let mut published = membership.watch();
+    loop {
+        if let Err(too_old) = check_protocol(membership, peer) {
+            return too_old;
+        }
+        if published.changed().await.is_err() {
+            std::future::pending::<()>().await; // The node is going down.
+        }
+    }
+}
+
 /// Serves a stream that a peer dialled.
 pub async fn accept(
     context: &PeerContext,
@@ -66,6 +91,11 @@ pub async fn accept(
                 .access
                 .refused_peer(connection.remote, refusal.message());
         })?;
+    }
+    if let Err(too_old) = check_protocol(&context.membership, &peer) {
+        let why = too_old.to_string();
+        context.access.refused_peer(connection.remote, &why);
+        return Err(Status::failed_precondition(why));
     }
     context
         .rollback
@@ -109,6 +139,7 @@ pub async fn accept(
         tokio::select! {
             () = receive(incoming, &replies, reception) => {}
             () = displaced => {}
+            _ = until_too_old(&membership, &peer) => {}
             () = rollback.held() => {}
             _ = closed => {}
         }

@@ -35,6 +35,8 @@ pub struct PeerIdentity {
 pub struct PeerProcess {
     pub node: NodeId,
     pub disk: DiskId,
+    /// The highest protocol version that it speaks.
+    pub protocol_max: u32,
     /// 0 if the handshake has no process id.
     pub process: u64,
     pub takes_over_ms: u64,
@@ -82,6 +84,7 @@ impl PeerIdentity {
                 hello.partitions
             )));
         }
+        let protocol_max = speaks_of(&hello).max;
         let ledger = if hello.ledger.is_empty() {
             Ledger::default()
         } else {
@@ -93,6 +96,7 @@ impl PeerIdentity {
         Ok(PeerProcess {
             node: node.map_err(|error| Status::invalid_argument(error.to_string()))?,
             disk: DiskId(hello.disk),
+            protocol_max,
             process: hello.process,
             takes_over_ms: hello.takes_over_ms,
             ledger: Arc::new(ledger),

@@ -625,6 +625,7 @@ mod tests {
 
     fn process(process: u64, takes_over_ms: u64) -> PeerProcess {
         PeerProcess {
+            protocol_max: rejoin_core::metadata::facts::PROTOCOL_MAX,
             node: node("n2"),
             disk: DiskId(process),
             process,

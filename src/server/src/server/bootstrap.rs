@@ -81,6 +81,8 @@ impl Bootstrap {
             Some(catalog) => catalog,
             None => (CatalogJournal::default(), founding_catalog(config)?),
         };
+        let understood = catalog.1.check_protocol(&me, config.protocol_max);
+        understood.context("`protocol_max` is too low")?;
         let identity = NodeIdentity {
             me: me.clone(),
             facts: NodeFacts {
