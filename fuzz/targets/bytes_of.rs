@@ -155,6 +155,7 @@ pub fn catalog() -> Catalog {
         laws: vec!["commutative".to_owned()],
         graded: None,
         fuel: FUEL_DEFAULT,
+        is_editor: false,
     };
     let gone = BucketName::new("gone").expect("a good name");
     let incident = Incident {

@@ -48,10 +48,12 @@ impl GuestRunner for Longest {
                 };
                 Answer::Judged { judgement, fuel: 5 }
             }
-            Ask::Apply { .. } | Ask::View(_) => Answer::Failed(GuestFailure::WrongRole {
-                digest: question.binding.digest,
-                role: "updater",
-            }),
+            Ask::Apply { .. } | Ask::View(_) | Ask::Parse(_) => {
+                Answer::Failed(GuestFailure::WrongRole {
+                    digest: question.binding.digest,
+                    role: "updater",
+                })
+            }
         };
         (answer, 5)
     }

@@ -13,6 +13,7 @@ use crate::compiler::{CompileBudget, Compiler};
 use crate::engine::{EngineError, GuestEngine};
 use crate::guest::Plugin;
 use crate::guest::introduce;
+use crate::guest::library_calls::{EditRequest, LibraryCaller};
 use crate::guest::updater::{TypeCall, TypeCaller, UpdateDelta};
 use crate::guest::{CallReport, Caller, ParamsError};
 use crate::inspection::{StructureLimits, inspect};
@@ -264,6 +265,32 @@ impl Library {
         self.call_type(question, |caller| caller.operations())
     }
 
+    /// The fingerprint of a value, under the key and binding of a question, on this thread.
+    pub fn fingerprint(&self, question: &Question, value: &Bytes) -> TypeCall<Bytes> {
+        self.call_library(question, |caller| caller.fingerprint(value))
+    }
+
+    /// What a client would put after one edit, under the key and binding of a question, on this thread.
+    pub fn edit(
+        &self,
+        question: &Question,
+        state: Option<&Bytes>,
+        request: EditRequest,
+    ) -> TypeCall<Option<Bytes>> {
+        self.call_library(question, |caller| caller.edit(state, request))
+    }
+
+    fn call_library<R>(
+        &self,
+        question: &Question,
+        call: impl FnOnce(&LibraryCaller) -> TypeCall<R>,
+    ) -> TypeCall<R> {
+        match self.ready(question.binding.digest) {
+            Ok(loaded) => call(&LibraryCaller::new(&self.caller(&loaded.plugin), question)),
+            Err(failure) => TypeCall::failed(failure),
+        }
+    }
+
     fn call_type<R>(
         &self,
         question: &Question,
@@ -308,6 +335,7 @@ impl Library {
             .transpose()?;
         if let (Some(copy), Some(plain)) = (&mut copy, self.loaded(digest)) {
             copy.is_three_way = plain.plugin.is_three_way;
+            copy.limits = plain.plugin.limits;
         }
         Ok(InstrumentedPlugin { code, copy })
     }
@@ -539,6 +567,9 @@ impl Library {
         // Sound native code that does not load wants more instances or tables than the pool has.
         let component = component.map_err(|message| UploadError::CompileRefused { message })?;
         let (plugin, description) = introduce(&self.engine, digest, &component)?;
+        if let (Some(message), Origin::Upload) = (description.limits_error.clone(), origin) {
+            return Err(UploadError::Description { message });
+        }
         if description.samples_ignored > 0 {
             let ignored = description.samples_ignored;
             tracing::warn!(%digest, ignored, "only the first {DESCRIPTION_SAMPLES_MAX} samples of a plugin are used");
@@ -551,6 +582,8 @@ impl Library {
             native_bytes: native.len(),
             is_upcaster: plugin.upgrade.is_some(),
             is_updater: plugin.updater.is_some(),
+            has_equality: plugin.fingerprint.is_some(),
+            is_editor: plugin.editor.is_some(),
         };
         Ok(Loaded {
             plugin,

@@ -53,12 +53,6 @@ impl LocalResolver {
             .resolver()
             .filter(|binding| binding.digest == digest_of(bytes));
         let mut binding = binding.ok_or(LocalResolverError::OtherPlugin)?.clone();
-        // The properties do not say whether the bucket chose its fuel. An amount that can be a default is taken for one, so that
-        // this merges whatever a node merges.
-        binding.scaling = match binding.fuel {
-            FUEL_DEFAULT..=FUEL_GRANTED_MAX => Scaling::FuelAndMemory,
-            _ => Scaling::Memory,
-        };
         let engine = GuestEngine::start(1, &Supervisor::of_library())?;
         let limits = StructureLimits::for_stored();
         let component = Component::from_binary(engine.wasmtime(), &inspect(bytes, &limits)?);
@@ -66,6 +60,13 @@ impl LocalResolver {
             message: format!("{error:#}"),
         })?;
         let (plugin, _) = introduce(&engine, binding.digest, &component)?;
+        // The properties do not say whether the bucket chose its fuel. An amount that can be a default is taken for one, so that
+        // this merges whatever a node merges.
+        binding.scaling = match binding.fuel {
+            FUEL_DEFAULT..=FUEL_GRANTED_MAX => Scaling::FuelAndMemory,
+            fuel if plugin.limits.fuel == Some(fuel) => Scaling::FuelAndMemory,
+            _ => Scaling::Memory,
+        };
         Ok(Self {
             plugin,
             engine,

@@ -103,7 +103,7 @@ reasons! {
         OperationRefused = "OPERATION_REFUSED", [InvalidArgument], [NotStored], "The bucket's type refused the operation.", "Fix the operation; the message has the plugin's code and text.";
         BucketNotTyped = "BUCKET_NOT_TYPED", [FailedPrecondition], [NotStored], "An operation was sent to a bucket that has no type.", "Use a put, or a bucket created with `--type`.";
         ViewFailed = "VIEW_FAILED", [FailedPrecondition, Unavailable], [NotStored], "The bucket's type could not make the view of a key.", "Retry if it is `UNAVAILABLE`. Otherwise fix or resume the plugin; a raw get returns the state.";
-        InvalidState = "INVALID_STATE", [InvalidArgument], [NotStored], "The value of a put is not a state of the bucket's type.", "Apply an operation, or put a state that a raw get returned.";
+        InvalidState = "INVALID_STATE", [InvalidArgument], [NotStored], "The value of a put is not a state of the bucket's type, or the bucket's resolver cannot parse it.", "Apply an operation, or put what the library's client or a raw get returned.";
         RequestIdReused = "REQUEST_ID_REUSED", [InvalidArgument], [NotStored], "The request id was already used for a different write to this key.", "Use a new id for each write, and repeat it only in retries.";
         TypeFailed = "TYPE_FAILED", [FailedPrecondition], [NotStored], "The plugin of the bucket's type failed on this input, or is paused.", "See [failed plugin calls](#failed-plugin-calls).";
         KeyFull = "KEY_FULL", [ResourceExhausted], [NotStored], "The operation would make the key's state too large. In an exact bucket every operation adds to it.", "Continue under another key.";

@@ -584,10 +584,12 @@ fn answer(mood: &str, question: &Question) -> Answer {
             judgement: Judgement::Accepted,
             fuel: 1,
         },
-        (_, Ask::Apply { .. } | Ask::View(_)) => Answer::Failed(GuestFailure::WrongRole {
-            digest,
-            role: "updater",
-        }),
+        (_, Ask::Apply { .. } | Ask::View(_) | Ask::Parse(_)) => {
+            Answer::Failed(GuestFailure::WrongRole {
+                digest,
+                role: "updater",
+            })
+        }
         (_, Ask::Resolve(siblings)) => {
             let values = siblings.iter().filter_map(Version::bytes);
             let words: Vec<_> = values.map(|bytes| String::from_utf8_lossy(bytes)).collect();

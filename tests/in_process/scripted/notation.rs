@@ -79,6 +79,7 @@ impl Names {
                 operations.len(),
                 self.versions(siblings)
             ),
+            Ask::Parse(_) => "the resolver to parse a value".to_owned(),
             Ask::View(_) => "the type for a view".to_owned(),
         }
     }

@@ -86,6 +86,8 @@ pub struct Properties {
     pub data_type: Option<DataType>,
     /// Keys are placed by their part before it; none: by all their bytes. Fixed when the bucket is created.
     pub collection_separator: Option<Separator>,
+    /// The resolver has to parse each value that a client puts. Derived from the plugin's row on each node, and never stored.
+    pub parses_puts: bool,
 }
 
 impl Default for Properties {
@@ -113,6 +115,7 @@ impl Default for Properties {
             ancestors: 0,
             data_type: None,
             collection_separator: None,
+            parses_puts: false,
         }
     }
 }
@@ -353,6 +356,7 @@ impl Properties {
             ancestors: 0,
             data_type: None,
             collection_separator: None,
+            parses_puts: false,
         };
         if tag & TAG_GRANTS != 0 {
             properties.grant(Granted::decode(reader)?);

@@ -288,7 +288,7 @@ pub enum UnknownCause {
 pub enum Rejection {
     OperationRefused,
     BucketNotTyped,
-    /// The value of a put is not a state of the bucket's type.
+    /// The value of a put is not a state of the bucket's type, or the bucket's resolver cannot parse it.
     InvalidState,
     RequestIdReused,
     KeyFull,

@@ -99,7 +99,7 @@ impl Snapshot {
         let mut table = self.catalog.bucket_table();
         table
             .values_mut()
-            .for_each(|bucket| self.scale_bucket(bucket));
+            .for_each(|bucket| self.apply_plugin_facts(bucket));
         table
     }
 
@@ -110,8 +110,9 @@ impl Snapshot {
         }
     }
 
-    /// The same for the resolver, the validator and the shadow of a bucket.
-    pub fn scale_bucket(&self, bucket: &mut Properties) {
+    /// Adds to a bucket what follows from the rows of its plugins: whether puts are parsed, and which limits grow.
+    pub fn apply_plugin_facts(&self, bucket: &mut Properties) {
+        bucket.parses_puts = self.catalog.parses_puts(bucket);
         if let Policy::Resolver(resolver) = &mut bucket.policy {
             self.scale(resolver);
         }

@@ -19,7 +19,7 @@ pub const WHOLE_KEY: &[u8] = b"m/catalog";
 const ROW_PREFIX: &[u8] = b"m/row/";
 /// After all of them: `0` comes after `/`.
 const ROWS_END: &[u8] = b"m/row0";
-/// Precedes the full copy while a bucket has a type or collections. Earlier releases take it for a newer format and do not
+/// Precedes the full copy while a bucket has a type, collections or an editor. Earlier releases take it for a newer format and do not
 /// start, instead of treating that bucket's keys as damaged.
 const FORMAT_GUARDED: u8 = 3;
 
@@ -118,7 +118,7 @@ impl CatalogJournal {
 
 fn needs_guard(catalog: &Catalog) -> bool {
     let mut buckets = catalog.buckets();
-    buckets.any(|(_, properties)| properties.has_fixed())
+    buckets.any(|(_, properties)| properties.has_fixed() || catalog.parses_puts(properties))
 }
 
 #[cfg(test)]

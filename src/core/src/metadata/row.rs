@@ -89,6 +89,8 @@ pub struct PluginFacts {
     pub graded: Option<Graded>,
     /// The fuel of a call in a bucket without a fuel setting, based on the calls measured at upload.
     pub fuel: u64,
+    /// It exports `editor`, so its grade holds only for values that its `parse` accepts.
+    pub is_editor: bool,
 }
 
 /// A plugin that was removed. What was known of it stays for a while: merges that it made can still be undone under its
@@ -115,6 +117,9 @@ pub struct Row {
     /// Fields that a later release appends to the fact.
     pub more: OwnedBytes,
 }
+
+/// The cluster version from which a resolver may export `equality` or `editor`, or declare its limits.
+pub const LIBRARIES_SINCE: u32 = 6;
 
 const TEXT_BYTES_MAX: usize = 256;
 const LAWS_MAX: usize = 16;
@@ -392,12 +397,14 @@ impl Fact {
                 writer.number(*generation);
             }
             Self::Plugin(facts) => {
-                writer.byte(b'p');
+                // An earlier release would merge without parsing, so it must see no plugin in such a row.
+                writer.byte(if facts.is_editor { b'e' } else { b'p' });
                 facts.encode(writer);
                 facts.encode_more(writer);
             }
             Self::RemovedPlugin(removed) => {
-                writer.byte(b'x'); // An earlier release keeps it as it is, and has no such plugin.
+                // An earlier release keeps it as it is, and has no such plugin.
+                writer.byte(if removed.facts.is_editor { b'z' } else { b'x' });
                 writer.number(removed.number);
                 removed.facts.encode(writer);
                 removed.facts.encode_more(writer);
@@ -486,10 +493,16 @@ impl Fact {
             b'r' => Ok(Self::Removed {
                 generation: reader.number()?,
             }),
-            b'p' => Ok(Self::Plugin(PluginFacts::decode(reader)?)),
-            b'x' => Ok(Self::RemovedPlugin(RemovedPlugin {
+            kind @ (b'p' | b'e') => Ok(Self::Plugin(PluginFacts {
+                is_editor: kind == b'e',
+                ..PluginFacts::decode(reader)?
+            })),
+            kind @ (b'x' | b'z') => Ok(Self::RemovedPlugin(RemovedPlugin {
                 number: reader.number()?,
-                facts: PluginFacts::decode(reader)?,
+                facts: PluginFacts {
+                    is_editor: kind == b'z',
+                    ..PluginFacts::decode(reader)?
+                },
             })),
             b'n' => Ok(Self::Node(NodeFacts::decode(reader)?)),
             b'c' => Ok(Self::Change(Box::new(RingChange::decode(reader)?))),
@@ -553,6 +566,7 @@ impl PluginFacts {
                 _ => Some(Graded::decode(reader)?),
             },
             fuel: FUEL_DEFAULT,
+            is_editor: false,
         })
     }
 
@@ -590,6 +604,7 @@ mod tests {
             laws: Vec::new(),
             graded,
             fuel: FUEL_DEFAULT,
+            is_editor: false,
         }
     }
 
@@ -632,6 +647,32 @@ mod tests {
             row.encode(&mut writer);
             let read = Row::decode(&mut Reader::new(writer.finish()), &subject);
             assert_eq!(read, Ok(row));
+        }
+    }
+
+    #[test]
+    fn plugin_with_an_editor_has_row_kinds_that_earlier_releases_do_not_know() {
+        let facts = PluginFacts {
+            is_editor: true,
+            ..facts(None)
+        };
+        let removed = RemovedPlugin {
+            number: 3,
+            facts: facts.clone(),
+        };
+        let golden: [(Fact, &'static [u8]); 2] = [
+            (Fact::Plugin(facts), b"e\x03max\x051.0.0\x07\x01\x00"),
+            (
+                Fact::RemovedPlugin(removed),
+                b"z\x03\x03max\x051.0.0\x07\x01\x00",
+            ),
+        ];
+        for (fact, bytes) in golden {
+            let mut writer = Writer::default();
+            fact.encode(&mut writer);
+            assert_eq!(writer.finish(), bytes);
+            let mut reader = Reader::new(Bytes::from_static(bytes));
+            assert_eq!(Fact::decode(&mut reader), Ok(fact));
         }
     }
 

@@ -152,6 +152,7 @@ mod tests {
                 laws: Vec::new(),
                 graded: None,
                 fuel: FUEL_DEFAULT,
+                is_editor: false,
             };
             let subject = Subject::Plugin(Digest([*digest; 32]));
             let by = NodeId::new("a").expect("a good name");

@@ -1,4 +1,4 @@
-//! What a guest is asked: to resolve siblings, to validate one new version, or to update or show a data type's state.
+//! What a guest is asked: to resolve siblings, to validate or parse one new version, or to update or show a data type's state.
 //!
 //! Invariant: siblings are values in canonical order, so two nodes that hold the same siblings ask the
 //! same question, byte for byte (law 7).
@@ -44,6 +44,8 @@ pub enum Ask {
     },
     /// What a reader sees of a state. Also tells whether these bytes are a state at all.
     View(Bytes),
+    /// Whether a client could have written this value, by the resolver's `editor`. Answered like `Validate`.
+    Parse(Bytes),
 }
 
 impl Question {
@@ -57,7 +59,7 @@ impl Question {
         match &self.ask {
             // Resolving the siblings and showing the state are steps too.
             Ask::Apply { operations, .. } => operations.len() + 2,
-            Ask::Resolve(_) | Ask::Validate(_) | Ask::View(_) => 1,
+            Ask::Resolve(_) | Ask::Validate(_) | Ask::View(_) | Ask::Parse(_) => 1,
         }
     }
 
@@ -78,7 +80,7 @@ impl Question {
                 let sizes = operations.iter().map(|update| update.operation.len());
                 input_bytes(siblings) + sizes.sum::<usize>()
             }
-            Ask::View(state) => state.len(),
+            Ask::View(value) | Ask::Parse(value) => value.len(),
         }
     }
 

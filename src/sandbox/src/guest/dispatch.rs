@@ -1,6 +1,7 @@
 //! Chooses the export that answers a question of the core.
 
 use super::Caller;
+use super::library_calls::LibraryCaller;
 use super::report::CallReport;
 use super::updater::TypeCaller;
 use rejoin_core::reconcile::answer::GuestFailure;
@@ -12,6 +13,7 @@ impl Caller<'_> {
         let answered = match &question.ask {
             Ask::Resolve(siblings) => self.resolve(question, siblings),
             Ask::Validate(incoming) => self.validate(question, incoming),
+            Ask::Parse(value) => LibraryCaller::new(self, question).parse(value),
             Ask::Apply {
                 siblings,
                 operations,

@@ -6,17 +6,20 @@
 //! Invariant: the same question to the same plugin gives the same answer and the same fuel, or a failure
 //! that says that it is this node's own (law 7).
 
+mod declared_limits;
 mod dispatch;
 mod failure;
 mod host;
+pub mod library_calls;
 mod plugin;
 mod report;
 pub mod updater;
 mod wit_types;
 
+pub use declared_limits::DeclaredLimits;
 pub use host::{GuestLog, LogLine};
 pub use report::{CallReport, Description, Laws, ParamsError, ReportSource, Sample};
-pub use wit_types::Level;
+pub use wit_types::{EditKind, Level};
 
 pub(crate) use plugin::Plugin;
 pub use plugin::{Admitted, Roles};
@@ -88,6 +91,7 @@ pub(super) fn introduce(
     }
     .describe()?;
     plugin.is_three_way = description.is_three_way;
+    plugin.limits = description.limits;
     Ok((plugin, description))
 }
 
@@ -270,7 +274,11 @@ impl Caller<'_> {
     /// Asks the plugin whether it can work with these params.
     pub(super) fn check_params(&self, params: &[u8]) -> Result<(), ParamsError> {
         let function = &self.plugin.check_params;
-        let budget = self.budget(FUEL_DEFAULT, RESOLVED_SLACK_BYTES);
+        let declared = self.plugin.limits;
+        let budget = Budget {
+            memory_bytes: declared.memory_bytes.unwrap_or(GUEST_MEMORY_BYTES_MAX),
+            ..self.budget(declared.fuel_or_default(), RESOLVED_SLACK_BYTES)
+        };
         let ran = self.run(&budget, async |store, instance| {
             let check = instance
                 .get_typed_func::<(&[u8],), (Result<(), String>,)>(&mut *store, function)?;
@@ -289,7 +297,7 @@ impl Caller<'_> {
         let allowance = question.allowance();
         let granted = Budget {
             wall_ms: self.wall_ms.min(allowance.wall_ms),
-            memory_bytes: allowance.memory_bytes,
+            memory_bytes: self.plugin.limits.memory_for(&question.binding, &allowance),
             log_lines: question.binding.limits.log_lines,
             ..self.budget(allowance.fuel / question.steps() as u64, output_bytes)
         };

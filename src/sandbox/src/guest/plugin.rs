@@ -4,11 +4,12 @@
 //!
 //! Invariant: a loaded plugin has described itself sanely, and its functions are those of the contract.
 
+use super::declared_limits::DeclaredLimits;
 use super::host::{self, Host};
 use super::report::Description;
 use super::wit_types::{
-    ApplyGiven, ApplyTaken, DescriptionTaken, RefusalTaken, ResolutionTaken, ResolveGiven,
-    ValidateGiven, ViewGiven, ViewTaken,
+    ApplyGiven, ApplyTaken, DescriptionTaken, EditGiven, RefusalTaken, ResolutionTaken,
+    ResolveGiven, ValidateGiven, ValueGiven, ViewGiven, ViewTaken,
 };
 use crate::engine::GuestEngine;
 use crate::guest::wit_types::UpgradeGiven;
@@ -28,6 +29,12 @@ pub(crate) struct UpdaterExports {
     pub(super) operations: ComponentExportIndex,
 }
 
+/// The functions of a plugin that can play a client.
+pub(crate) struct EditorExports {
+    pub(super) parse: ComponentExportIndex,
+    pub(super) edit: ComponentExportIndex,
+}
+
 /// What a node says of a plugin that it has.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Admitted {
@@ -42,6 +49,18 @@ pub struct Admitted {
     pub is_upcaster: bool,
     /// It defines a data type: operations and a view.
     pub is_updater: bool,
+    /// Its laws are checked on fingerprints.
+    pub has_equality: bool,
+    /// It parses each put, and makes the values that its laws are checked on.
+    pub is_editor: bool,
+}
+
+impl Admitted {
+    /// Whether a release before `LIBRARIES_SINCE` would give it another grade.
+    pub fn is_graded_as_library(&self) -> bool {
+        let has_limits = self.description.limits != DeclaredLimits::default();
+        self.has_equality || self.is_editor || (self.roles.resolver && has_limits)
+    }
 }
 
 /// What a plugin can be asked to do.
@@ -61,6 +80,10 @@ pub(crate) struct Plugin {
     pub(super) validate: Option<ComponentExportIndex>,
     pub(crate) upgrade: Option<ComponentExportIndex>,
     pub(crate) updater: Option<UpdaterExports>,
+    pub(crate) fingerprint: Option<ComponentExportIndex>,
+    pub(crate) editor: Option<EditorExports>,
+    /// From its description.
+    pub(crate) limits: DeclaredLimits,
     /// From its description. Other plugins get no ancestor, because their laws were not checked with one.
     pub(crate) is_three_way: bool,
 }
@@ -102,6 +125,16 @@ impl Plugin {
                 });
             }
         };
+        let editor = match ["parse", "edit"].map(|name| find("library/editor", name)) {
+            [None, None] => None,
+            [Some(parse), Some(edit)] if resolve.is_some() => Some(EditorExports { parse, edit }),
+            _ => {
+                return Err(UploadError::WrongShape {
+                    function: "editor",
+                    message: "an editor must export `parse` and `edit`, and a resolver".to_owned(),
+                });
+            }
+        };
         Ok(Self {
             digest,
             pre: Opaque::new(pre),
@@ -111,6 +144,9 @@ impl Plugin {
             validate: find("plugin/validator", "validate"),
             upgrade: find("upcaster/upcaster", "upgrade"),
             updater,
+            fingerprint: find("library/equality", "fingerprint"),
+            editor,
+            limits: DeclaredLimits::default(),
             is_three_way: false,
         })
     }
@@ -143,6 +179,13 @@ impl Plugin {
             at = shape::<ApplyGiven, ApplyTaken>(at, &updater.apply, "updater.apply")?;
             at = shape::<ViewGiven, ViewTaken>(at, &updater.view, "updater.view")?;
             at = shape::<(&[u8],), (Vec<Vec<u8>>,)>(at, &updater.operations, "updater.operations")?;
+        }
+        if let Some(fingerprint) = &self.fingerprint {
+            at = shape::<ValueGiven, (Vec<u8>,)>(at, fingerprint, "equality.fingerprint")?;
+        }
+        if let Some(editor) = &self.editor {
+            at = shape::<ValueGiven, Checked>(at, &editor.parse, "editor.parse")?;
+            at = shape::<EditGiven, (Option<Vec<u8>>,)>(at, &editor.edit, "editor.edit")?;
         }
         if let Some(validate) = &self.validate {
             shape::<ValidateGiven, Judged>(at, validate, "validator.validate")?;

@@ -4,6 +4,7 @@
 //!
 //! Invariant: everything that a guest wrote in here was bounded before it was copied out of the guest.
 
+use super::declared_limits::DeclaredLimits;
 use super::host::GuestLog;
 use super::wit_types::{DescriptionTaken, LawsTaken, SampleTaken};
 use rejoin_core::causality::version::Version;
@@ -88,6 +89,10 @@ pub struct Description {
     pub is_three_way: bool,
     /// As a data type it keeps the law `serial`, unless it has the extra `not-serial`.
     pub is_serial: bool,
+    /// From the extra `limits`; none if that is missing or malformed.
+    pub limits: DeclaredLimits,
+    /// What is wrong with that extra. It refuses only a new upload (invariant 10).
+    pub limits_error: Option<String>,
 }
 
 /// Laws of a resolver.
@@ -132,7 +137,11 @@ pub enum ParamsError {
 
 impl From<DescriptionTaken> for Description {
     fn from(taken: DescriptionTaken) -> Self {
+        let limits = taken.extras.iter().find(|extra| extra.name == "limits");
+        let limits = limits.map(|extra| DeclaredLimits::parse(&extra.value));
         Self {
+            limits: limits.clone().and_then(Result::ok).unwrap_or_default(),
+            limits_error: limits.and_then(Result::err),
             is_three_way: taken.extras.iter().any(|extra| extra.name == "three-way"),
             is_serial: !taken.extras.iter().any(|extra| extra.name == "not-serial"),
             name: taken.name,

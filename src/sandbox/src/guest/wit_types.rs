@@ -161,6 +161,38 @@ pub(crate) struct ShownTaken {
     pub(super) content_type: String,
 }
 
+/// `equality.fingerprint` and `editor.parse`: key, value, params.
+pub(crate) type ValueGiven<'a> = (&'a [u8], &'a [u8], &'a [u8]);
+
+/// The kind of an edit that a plugin's `editor` makes.
+#[derive(
+    ComponentType,
+    Lower,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    serde::Serialize,
+    serde::Deserialize,
+)]
+#[component(enum)]
+#[serde(rename_all = "snake_case")]
+#[repr(u8)]
+pub enum EditKind {
+    #[component(name = "add")]
+    Add,
+    #[component(name = "remove")]
+    Remove,
+    #[component(name = "replace")]
+    Replace,
+}
+
+/// `editor.edit`: key, state, actor, kind, seed, params.
+pub(crate) type EditGiven<'a> = (&'a [u8], Option<&'a [u8]>, u32, EditKind, u64, &'a [u8]);
+
 pub(super) fn judgement(taken: Result<(), RefusalTaken>) -> Judgement {
     match taken {
         Ok(()) => Judgement::Accepted,
@@ -186,8 +218,7 @@ flags! {
 #[component(record)]
 pub(crate) struct ExtraTaken {
     pub(super) name: String,
-    #[expect(dead_code, reason = "no known extra has a value")]
-    value: Vec<u8>,
+    pub(super) value: Vec<u8>,
 }
 
 #[derive(ComponentType, Lift)]

@@ -15,6 +15,7 @@ use wit_parser::Resolve;
 const CONTRACT: &str = include_str!("../../wit/v1/plugin.wit");
 const UPCASTER: &str = include_str!("../../wit/upcaster-v1/plugin.wit");
 const UPDATER: &str = include_str!("../../wit/updater-v1/plugin.wit");
+const LIBRARY: &str = include_str!("../../wit/library-v1/plugin.wit");
 /// The contract's mangled names, and those that wit-bindgen's Rust emits today.
 const MANGLED: [&str; 2] = ["cm32p2|rejoin:plugin/", "rejoin:plugin/"];
 
@@ -29,6 +30,7 @@ pub(super) fn wrap(module: &[u8]) -> Result<Vec<u8>, UploadError> {
     if exports.iter().any(|name| name.contains("rejoin:updater/")) {
         worlds.push((UPDATER, "updater-plugin"));
     }
+    worlds.extend(library_world(&exports).map(|world| (LIBRARY, world)));
     let plain = without_world(module)?;
     // The encoder is a build tool and was not written for hostile input; what it asserts must not
     // take the node down. It keeps no state that a panic could spoil.
@@ -89,6 +91,19 @@ fn world(exports: &[String]) -> Result<&'static str, UploadError> {
         (false, true) => Ok("validator-plugin"),
         (false, false) if has("about@") => Err(UploadError::NoRole),
         (false, false) => Err(UploadError::PlainCore),
+    }
+}
+
+fn library_world(exports: &[String]) -> Option<&'static str> {
+    let has = |interface: &str| exports.iter().any(|name| name.contains(interface));
+    match (
+        has("rejoin:library/equality@"),
+        has("rejoin:library/editor@"),
+    ) {
+        (true, true) => Some("library-plugin"),
+        (true, false) => Some("equality-plugin"),
+        (false, true) => Some("editor-plugin"),
+        (false, false) => None,
     }
 }
 

@@ -27,7 +27,7 @@ impl Name {
                 siblings,
                 operations,
             } if operations.is_empty() => (b'a', &siblings[..], &[][..]),
-            Ask::Apply { .. } | Ask::Validate(_) => return None,
+            Ask::Apply { .. } | Ask::Validate(_) | Ask::Parse(_) => return None,
         };
         let bytes = input_bytes(siblings) + state.len();
         if bytes > MEMO_QUESTION_BYTES_MAX {

@@ -95,7 +95,7 @@ impl Tenants {
             Ask::Apply { operations, .. } => {
                 !operations.is_empty() && rate != GUEST_FUEL_PER_SECOND_DEFAULT
             }
-            Ask::Validate(_) | Ask::View(_) => false,
+            Ask::Validate(_) | Ask::View(_) | Ask::Parse(_) => false,
         };
         if !known.budget.admit(rate, now_ms) && is_limited {
             return Err(GuestFailure::OverBudget {

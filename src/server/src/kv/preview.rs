@@ -21,7 +21,7 @@ pub async fn preview(
     let node = &host.node;
     let (name, properties) = lookup::known_bucket(node, &request.bucket)?;
     let mut properties = node.membership.catalog().restricted(&properties);
-    node.snapshot().scale_bucket(&mut properties);
+    node.snapshot().apply_plugin_facts(&mut properties);
     let omit_value = request.omit_value;
     let mut request = wire::decode_put(request).map_err(status::of_request)?;
     let found = lookup::get(node, &request.key, deadline.left_ms()).await?;

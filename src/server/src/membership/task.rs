@@ -550,6 +550,7 @@ pub(crate) mod tests {
             laws: Vec::new(),
             graded: None,
             fuel: FUEL_DEFAULT,
+            is_editor: false,
         };
         membership
             .add_plugin(digest, facts, "")

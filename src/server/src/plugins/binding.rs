@@ -130,9 +130,9 @@ impl BindingChecks<'_> {
         if let Some((_, incident)) = catalog.incident_of(resolver) {
             return Err(unfit(&incident.finding));
         }
-        let is_as_shipped = ShippedPlugin::by_digest(resolver.digest)
-            .is_some_and(|shipped| shipped.type_name.is_some() && resolver.fuel >= shipped.fuel())
-            && resolver.params.is_empty()
+        let is_as_shipped = ShippedPlugin::by_digest(resolver.digest).is_some_and(|shipped| {
+            shipped.type_name.is_some() && resolver.fuel >= catalog.fuel_for(resolver.digest, None)
+        }) && resolver.params.is_empty()
             && properties.validator.is_none();
         if !is_as_shipped {
             let report = match self.check_resolver(bucket, properties).await {
@@ -199,8 +199,19 @@ impl BindingChecks<'_> {
             return Err(status::invalid(Reason::WrongRole, error));
         }
         self.stage(digest).await?;
-        // An earlier release would merge without upgrading, and get other bytes (law 7).
         let library = self.plugins.library();
+        if let Ok(admitted) = library.admitted(digest) {
+            self.plugins.check_cluster_version(&admitted)?;
+            // Its row decides whether puts are parsed, and the law check relies on that.
+            if admitted.is_editor && !facts.is_editor {
+                let error = format!(
+                    "the plugin {} was uploaded to an earlier release, which ignored its `editor`; push it again",
+                    facts.name
+                );
+                return Err(status::invalid(Reason::WrongRole, error));
+            }
+        }
+        // An earlier release would merge without upgrading, and get other bytes (law 7).
         if library
             .admitted(digest)
             .is_ok_and(|admitted| admitted.is_upcaster)

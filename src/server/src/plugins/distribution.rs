@@ -18,6 +18,7 @@ use bytes::{Bytes, BytesMut};
 use rejoin_core::codec::Reader;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_core::limits::versions::UPLOADS_MAX;
+use rejoin_core::membership::snapshot::TooEarly;
 use rejoin_core::metadata::incident::{Incident, IncidentScope};
 use rejoin_core::names::{BucketName, Digest};
 use rejoin_sandbox::library::{Library, Origin, name_of};
@@ -62,6 +63,8 @@ pub enum PushError {
     Upload(#[from] UploadError),
     #[error(transparent)]
     Registry(#[from] crate::membership::handle::MembershipError),
+    #[error(transparent)]
+    TooEarly(#[from] TooEarly),
     /// Nothing was begun.
     #[error(
         "this node has {UPLOADS_MAX} uploads under way; retry when one has ended, or push at another node"
@@ -275,6 +278,7 @@ impl From<PushError> for Status {
         match error {
             PushError::Upload(error) => status::of_upload(error),
             PushError::Registry(error) => error.into(),
+            PushError::TooEarly(error) => status::of_too_early(error),
             PushError::TooMany => status::too_many(Reason::Uploads, error),
             PushError::Taken { .. } => status::new(
                 Code::AlreadyExists,
@@ -358,6 +362,7 @@ mod tests {
             laws: Vec::new(),
             graded: None,
             fuel: rejoin_core::limits::FUEL_DEFAULT,
+            is_editor: false,
         };
         let added = membership.add_plugin(digest_of(b"cart"), facts, "");
         added.await.expect("within bounds");

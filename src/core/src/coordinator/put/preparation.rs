@@ -8,7 +8,7 @@
 
 use super::replication::Acknowledgements;
 use super::step::{ClientWrite, LocalCopy, PutOrigin, PutStep};
-use super::validation::{check_state, validate, weigh};
+use super::validation::{check_parsed, check_state, validate, weigh};
 use crate::bucket::{Policy, Properties};
 use crate::causality::ancestry::lineage_of;
 use crate::causality::context::Context;
@@ -42,6 +42,8 @@ pub struct Preparation {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Phase {
+    /// The bucket's resolver is asked whether a client could have written the value.
+    Parsing,
     /// The bucket's type is asked whether the value is a state.
     CheckingState,
     Validating,
@@ -114,18 +116,11 @@ impl Preparation {
     }
 
     pub fn begin(&mut self) -> PutStep {
-        let data_type = self.properties.data_type.as_ref();
-        let plugin = data_type.and(self.properties.policy.resolver());
-        let Some((binding, state)) = plugin.zip(self.version().bytes()) else {
-            return self.validate();
-        };
-        let question = Question {
-            key: self.write.request.key.clone(),
-            binding: binding.clone(),
-            ask: Ask::View(state.clone()),
-        };
-        self.phase = Phase::CheckingState;
-        PutStep::Ask(Box::new(question))
+        if self.properties.parses_puts {
+            self.ask_about_value(Ask::Parse, Phase::Parsing)
+        } else {
+            self.check_state()
+        }
     }
 
     /// Applies the bucket's current policy to the inputs of bad merges.
@@ -226,6 +221,10 @@ impl Preparation {
 
     pub fn on_answer(&mut self, answer: Answer) -> PutStep {
         match std::mem::replace(&mut self.phase, Phase::Done) {
+            Phase::Parsing => match check_parsed(answer) {
+                Ok(()) => self.check_state(),
+                Err(error) => self.fail(error),
+            },
             Phase::CheckingState => match check_state(answer) {
                 Ok(()) => self.validate(),
                 Err(error) => self.fail(error),
@@ -260,7 +259,9 @@ impl Preparation {
     /// A late resolver cancels the merge; a late validator or type leaves the value without a verdict.
     pub fn on_timer(&mut self) -> PutStep {
         let guest = match self.phase {
-            Phase::CheckingState | Phase::Merging(_) => self.properties.policy.resolver(),
+            Phase::Parsing | Phase::CheckingState | Phase::Merging(_) => {
+                self.properties.policy.resolver()
+            }
             Phase::Validating | Phase::ValidatingMerged { .. } => {
                 self.properties.validator.as_ref()
             }
@@ -346,6 +347,29 @@ impl Preparation {
 
     fn version(&self) -> &Version {
         &self.write.request.version
+    }
+
+    fn check_state(&mut self) -> PutStep {
+        if self.properties.data_type.is_some() {
+            self.ask_about_value(Ask::View, Phase::CheckingState)
+        } else {
+            self.validate()
+        }
+    }
+
+    /// Asks the bucket's resolver about the client's value, if there is one.
+    fn ask_about_value(&mut self, ask: fn(Bytes) -> Ask, phase: Phase) -> PutStep {
+        let resolver = self.properties.policy.resolver();
+        let Some((binding, value)) = resolver.zip(self.version().bytes()) else {
+            return self.validate();
+        };
+        let question = Question {
+            key: self.write.request.key.clone(),
+            binding: binding.clone(),
+            ask: ask(value.clone()),
+        };
+        self.phase = phase;
+        PutStep::Ask(Box::new(question))
     }
 
     /// Deletes carry nothing to validate.

@@ -46,6 +46,21 @@ pub fn weigh(answer: Answer, mode: ValidatorMode) -> Result<Option<Warning>, Put
     }
 }
 
+/// Whether the bucket's resolver could parse the value of a put.
+pub fn check_parsed(answer: Answer) -> Result<(), PutError> {
+    let why = match answer {
+        Answer::Judged { judgement, .. } => match judgement {
+            Judgement::Accepted => return Ok(()),
+            Judgement::Refused { message, .. } => shown(&message),
+        },
+        Answer::Failed(failure) => return Err(type_failure(&failure)),
+        _ => "the plugin answered another question".to_owned(),
+    };
+    Err(Rejection::InvalidState.error(format!(
+        "nothing was stored: the bucket's resolver cannot parse the value: {why}"
+    )))
+}
+
 /// Whether a data type could show the value of a put.
 pub fn check_state(answer: Answer) -> Result<(), PutError> {
     let why = match answer {

@@ -112,6 +112,14 @@ impl Catalog {
         }
     }
 
+    /// Whether the bucket's resolver has to parse each value that a client puts.
+    pub fn parses_puts(&self, bucket: &Properties) -> bool {
+        let resolver = bucket.policy.resolver();
+        resolver
+            .and_then(|resolver| self.plugin(resolver.digest))
+            .is_some_and(|facts| facts.is_editor)
+    }
+
     /// Whether the plugin was removed, and no bucket uses it.
     pub fn has_removed_plugin(&self, digest: Digest) -> bool {
         let fact = self.fact(&Subject::Plugin(digest));
@@ -212,6 +220,7 @@ mod tests {
             laws: Vec::new(),
             graded: None,
             fuel: FUEL_DEFAULT,
+            is_editor: false,
         }
     }
 

@@ -70,7 +70,7 @@ fn union(question: &Question) -> Answer {
             judgement: Judgement::Accepted,
             fuel: 1,
         },
-        Ask::Apply { .. } | Ask::View(_) => panic!("the bucket has no type"),
+        Ask::Apply { .. } | Ask::View(_) | Ask::Parse(_) => panic!("the bucket has no type"),
     }
 }
 

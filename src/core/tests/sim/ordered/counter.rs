@@ -113,7 +113,7 @@ impl CounterType {
                 view: Ok(Counter::merged([&Version::value(state.clone(), 0)]).view()),
                 fuel: 1,
             },
-            Ask::Validate(_) => panic!("the bucket has no validator"),
+            Ask::Validate(_) | Ask::Parse(_) => panic!("the bucket has no validator and no editor"),
         }
     }
 

@@ -98,6 +98,7 @@ fn role(question: &Question) -> &'static str {
     match question.ask {
         Ask::Resolve(_) => "resolver",
         Ask::Validate(_) => "validator",
+        Ask::Parse(_) => "editor",
         Ask::Apply { .. } | Ask::View(_) => "updater",
     }
 }

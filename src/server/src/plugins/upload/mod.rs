@@ -13,7 +13,7 @@ use crate::peers::client::client;
 use bytes::Bytes;
 use rejoin_core::limits::FUEL_DEFAULT;
 use rejoin_core::limits::versions::{STAGE_TIMEOUT_MS, UPLOAD_STAGE_MS_MAX};
-use rejoin_core::metadata::row::PluginFacts;
+use rejoin_core::metadata::row::{LIBRARIES_SINCE, PluginFacts};
 use rejoin_core::metadata::versions::SHIPPED_AUTHOR;
 use rejoin_core::names::{Digest, NodeId};
 use rejoin_sandbox::laws::evidence::Evidence;
@@ -147,7 +147,15 @@ impl Plugins {
     ) -> Result<Accepted, PushError> {
         let digest = admitted.digest;
         let known = self.membership.catalog().plugin(digest).cloned();
+        if let Err(too_early) = self.check_cluster_version(admitted) {
+            if !was_here {
+                self.forget(digest).await?;
+            }
+            return Err(too_early);
+        }
+        // An earlier release may have accepted it without noticing its editor.
         if let Some(facts) = &known
+            && facts.is_editor == admitted.is_editor
             && (facts.graded.is_some() || !facts.is_resolver)
         {
             let (facts, evidence) = (facts.clone(), Vec::new());
@@ -187,7 +195,7 @@ impl Plugins {
         let mut facts = facts(admitted, report.as_ref());
         if let Some(shipped) = shipped {
             facts.graded = shipped.graded();
-            facts.fuel = shipped.fuel();
+            facts.fuel = admitted.description.limits.fuel.unwrap_or(shipped.fuel());
         }
         {
             let _naming = self.naming.lock().await;
@@ -223,6 +231,15 @@ impl Plugins {
     async fn forget(&self, digest: Digest) -> Result<(), PushError> {
         let is_unused = || self.membership.catalog().plugin(digest).is_none();
         Ok(self.library().remove_if(digest, is_unused).await?)
+    }
+
+    /// Every node has to give a plugin the same grade (invariant 15).
+    pub(super) fn check_cluster_version(&self, admitted: &Admitted) -> Result<(), PushError> {
+        if admitted.is_graded_as_library() {
+            let what = "a resolver with `equality`, `editor` or declared limits";
+            self.membership.snapshot().require(what, LIBRARIES_SINCE)?;
+        }
+        Ok(())
     }
 
     /// A name and version name one plugin for good.
@@ -287,6 +304,11 @@ fn facts(admitted: &Admitted, report: Option<&LawReport>) -> PluginFacts {
         is_validator: admitted.roles.validator,
         laws: admitted.description.laws.names(),
         graded: report.and_then(LawReport::graded),
-        fuel: report.map_or(FUEL_DEFAULT, LawReport::fuel_granted),
+        fuel: admitted
+            .description
+            .limits
+            .fuel
+            .unwrap_or_else(|| report.map_or(FUEL_DEFAULT, LawReport::fuel_granted)),
+        is_editor: admitted.is_editor,
     }
 }
