@@ -21,7 +21,7 @@ fn separated_by(separator: &str) -> proto::Properties {
     }
 }
 
-fn scanning(bucket: &str, prefix: &str) -> proto::ScanRequest {
+pub fn scanning(bucket: &str, prefix: &str) -> proto::ScanRequest {
     proto::ScanRequest {
         bucket: bucket.to_owned(),
         prefix: prefix.to_owned().into(),
@@ -33,13 +33,13 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).expect("text")
 }
 
-async fn page(node: &Node, request: proto::ScanRequest) -> Result<proto::ScanResponse, Status> {
+pub async fn page(node: &Node, request: proto::ScanRequest) -> Result<proto::ScanResponse, Status> {
     let request = node.connection.request(request);
     Ok(node.connection.kv().scan(request).await?.into_inner())
 }
 
 /// All pages, each from another node.
-async fn pages(nodes: &[Node], mut request: proto::ScanRequest) -> Vec<Vec<proto::ScanItem>> {
+pub async fn pages(nodes: &[Node], mut request: proto::ScanRequest) -> Vec<Vec<proto::ScanItem>> {
     let mut pages = Vec::new();
     for node in nodes.iter().cycle() {
         let reply = page(node, request.clone()).await.expect("a page");

@@ -3,9 +3,11 @@
 use crate::harness::{
     Harness, Node, bound, error_info, getting, most_time, plugin_bytes, putting, texts, until,
 };
+use crate::scans::{page, pages, scanning};
 use crate::shared;
 use crate::written_plugins::{KEEP, resolver};
 use bytes::Bytes;
+use rejoin_core::limits::scans::SCAN_PAGE_BYTES;
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use tonic::Status;
@@ -242,6 +244,97 @@ async fn view_that_fails_is_an_error_and_the_state_stays_readable() {
         ..getting("likes", "k")
     };
     assert_eq!(node.try_get(raw).await.expect("the state").values.len(), 1);
+
+    let failed = page(&node, scanning("likes", ""))
+        .await
+        .expect_err("no fuel");
+    assert_eq!(reason(&failed), "VIEW_FAILED");
+    let raw = proto::ScanRequest {
+        raw: true,
+        ..scanning("likes", "")
+    };
+    assert_eq!(page(&node, raw).await.expect("the state").items.len(), 1);
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn scan_shows_the_views_that_gets_show_and_states_on_request() {
+    let harness = shared::cluster().await;
+    let nodes = harness.nodes().await;
+    let properties = proto::Properties {
+        collection_separator: "/".to_owned(),
+        ..typed("counter")
+    };
+    nodes[0].create("likes", properties).await;
+    harness.all_agree().await;
+    for (node, amount) in nodes.iter().zip(1..) {
+        let operation = format!(r#"{{"increment": {amount}}}"#);
+        for key in &["anna/1", "anna/2", "bert/1", "bert/2"][amount..] {
+            apply(node, "likes", key, &operation).await.expect(key);
+        }
+        apply(node, "likes", "anna/1", &operation)
+            .await
+            .expect("one");
+    }
+    nodes[0].delete("likes", "bert/1", &Bytes::new()).await;
+
+    for raw in [false, true] {
+        let request = proto::ScanRequest {
+            raw,
+            page_size: Some(2),
+            ..scanning("likes", "")
+        };
+        let items = pages(&nodes, request).await.concat();
+        let expected = [("anna/1", "6"), ("anna/2", "1"), ("bert/2", "6")];
+        assert_eq!(items.len(), expected.len());
+        for (item, (key, view)) in items.iter().zip(expected) {
+            let get = proto::GetRequest {
+                raw,
+                ..getting("likes", key)
+            };
+            let got = nodes[1].try_get(get).await.expect("the get");
+            assert_eq!(item.key, key);
+            assert_eq!(item.values, got.values);
+            assert_eq!(item.is_view, !raw);
+            assert_eq!(item.values[0].value == view, !raw, "{item:?}");
+        }
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn expensive_views_end_a_page_before_its_bytes_do() {
+    const KEYS: usize = 24;
+    let harness = Harness::of(1).await;
+    let nodes = harness.nodes().await;
+    let properties = proto::Properties {
+        n: Some(1),
+        ..typed("set")
+    };
+    nodes[0].create("sets", properties).await;
+    let members = Vec::from_iter(0..4_000);
+    let operation = serde_json::json!({ "add": members }).to_string();
+    for key in 0..KEYS {
+        let applied = apply(&nodes[0], "sets", &format!("{key:02}"), &operation).await;
+        applied.expect("the operation");
+    }
+    let raw = proto::ScanRequest {
+        raw: true,
+        ..scanning("sets", "")
+    };
+    let states = pages(&nodes, raw).await.concat();
+    let bytes: usize = states.iter().map(|item| item.values[0].value.len()).sum();
+    assert!(bytes < SCAN_PAGE_BYTES / 2, "{bytes} bytes");
+
+    let viewed = pages(&nodes, scanning("sets", "")).await;
+    assert!(viewed.len() > 1, "one page has all views");
+    let items = viewed.concat();
+    assert_eq!(items.len(), KEYS);
+    for (item, state) in items.iter().zip(&states) {
+        let view: Vec<u32> = serde_json::from_slice(&item.values[0].value).expect("an array");
+        assert!(item.key == state.key && view == members, "{:?}", item.key);
+    }
     harness.end().await;
 }
 

@@ -17,5 +17,6 @@ mod gossip_network;
 mod membership;
 mod memory;
 mod repair;
+mod scan_pages;
 mod trails;
 mod versions;

@@ -1,0 +1,176 @@
+//! A page of a scan ends when its resolver has used the page's fuel or time, and the next page goes on from there.
+
+use crate::memory::Memory;
+use bytes::Bytes;
+use rejoin_core::bucket::{Binding, BucketTable, Policy, Properties};
+use rejoin_core::causality::dot::Incarnation;
+use rejoin_core::causality::version::Version;
+use rejoin_core::coordinator::request::PutRequest;
+use rejoin_core::coordinator::scan::{ScanRequest, ScannedPage};
+use rejoin_core::limits::scans::SCAN_PAGE_FUEL;
+use rejoin_core::machine::effect::Effect;
+use rejoin_core::machine::event::Event;
+use rejoin_core::machine::router::Machine;
+use rejoin_core::names::{BucketName, ClientId, Digest, Key, Millis, NodeId, Now};
+use rejoin_core::reconcile::answer::{Answer, GuestFailure, Resolution};
+use rejoin_core::repair::settings::RepairSettings;
+use rejoin_core::replica::key_span::ScanSpan;
+use rejoin_core::replica::storage::KeyOrder;
+use rejoin_core::ring::partition::Partitions;
+use rejoin_core::ring::placement::Placement;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+const KEYS: u8 = 10;
+const TIMEOUT_MS: u64 = 1_000;
+
+/// One node whose keys each have two siblings.
+struct OneNode {
+    me: NodeId,
+    bucket: BucketName,
+    machine: Machine<Memory>,
+    now_ms: u64,
+    /// What the resolver answers, and after how long. None: it never does.
+    resolver: Option<(Answer, u64)>,
+}
+
+impl OneNode {
+    fn new(resolver: Option<(Answer, u64)>) -> Self {
+        let me = NodeId::new("n1").expect("a name");
+        let bucket = BucketName::new("feed").expect("a name");
+        let placement = Placement::alone(Partitions::new(8).expect("a count"), me.clone());
+        let storage = Memory::default();
+        let mut node = Self {
+            machine: Machine::new(me.clone(), Incarnation(1), storage, Arc::new(placement)),
+            me,
+            bucket: bucket.clone(),
+            now_ms: 0,
+            resolver,
+        };
+        let properties = Properties {
+            n: 1,
+            r: 1,
+            w: 1,
+            policy: Policy::Resolver(Binding {
+                fuel: SCAN_PAGE_FUEL / 2,
+                ..Binding::new(Digest([1; 32]))
+            }),
+            merge_on_put: false,
+            ..Properties::default()
+        };
+        node.run(Event::Settings(RepairSettings {
+            converge_quiet_ms: 0,
+            ..RepairSettings::default()
+        }));
+        let buckets = BucketTable::from([(bucket.clone(), properties)]);
+        node.run(Event::Buckets(Arc::new(buckets)));
+        for (number, value) in (0..KEYS).flat_map(|number| [(number, "a"), (number, "b")]) {
+            let key = Key::new(bucket.clone(), vec![number].into()).expect("a key");
+            node.run(Event::Put {
+                client: ClientId(0),
+                request: Box::new(PutRequest {
+                    version: Version::value(value, 0),
+                    ..PutRequest::background(key, 0)
+                }),
+                timeout_ms: TIMEOUT_MS,
+            });
+        }
+        node
+    }
+
+    /// Handles an event and all that follows from it without a timer.
+    fn run(&mut self, event: Event) -> Option<Box<ScannedPage>> {
+        let mut events = VecDeque::from([event]);
+        let mut page = None;
+        while let Some(event) = events.pop_front() {
+            let now = Now {
+                monotonic: Millis(self.now_ms),
+                wall_ms: self.now_ms,
+            };
+            let mut effects = Vec::new();
+            self.machine.step(now, event, &mut effects);
+            for effect in effects {
+                match effect {
+                    Effect::Send { message, .. } | Effect::SendOnceSynced { message, .. } => {
+                        let from = self.me.clone();
+                        events.push_back(Event::Message { from, message });
+                    }
+                    Effect::Ask { request_id, .. } => {
+                        if let Some((answer, after_ms)) = self.resolver.clone() {
+                            self.now_ms += after_ms;
+                            events.push_back(Event::Answered { request_id, answer });
+                        }
+                    }
+                    Effect::ReplyPut { outcome, .. } => drop(outcome.expect("stored")),
+                    Effect::ReplyScan { outcome, .. } => page = Some(outcome.expect("a page")),
+                    _ => {}
+                }
+            }
+        }
+        page
+    }
+
+    /// Checks that the pages come in time and have every key once. Returns their lengths.
+    fn page_lengths(&mut self, values_of_a_key: usize) -> Vec<usize> {
+        let none = Bytes::new();
+        let mut span = ScanSpan::new(&none, &none, &none, KeyOrder::Ascending);
+        let mut keys = Vec::new();
+        let mut lengths = Vec::new();
+        loop {
+            let deadline_ms = self.now_ms + TIMEOUT_MS;
+            let mut page = self.run(Event::Scan {
+                client: ClientId(0),
+                request: Box::new(ScanRequest {
+                    bucket: self.bucket.clone(),
+                    span: span.clone(),
+                    items_max: 100,
+                    r: None,
+                    pr: None,
+                }),
+                timeout_ms: TIMEOUT_MS,
+            });
+            while page.is_none() && self.now_ms < deadline_ms {
+                self.now_ms += 10;
+                page = self.run(Event::Tick);
+            }
+            assert!(self.now_ms < deadline_ms, "the page is late");
+            let page = page.expect("a reply");
+            lengths.push(page.items.len());
+            for item in page.items {
+                assert_eq!(item.shown.versions.len(), values_of_a_key);
+                keys.push(item.key[0]);
+            }
+            let Some(last) = page.resume_after else { break };
+            span.skip_through(&last);
+        }
+        assert_eq!(keys, Vec::from_iter(0..KEYS));
+        lengths
+    }
+}
+
+fn merged(fuel: u64) -> Answer {
+    let resolution = Resolution::Merged("ab".into());
+    Answer::Resolved { resolution, fuel }
+}
+
+#[test]
+fn page_ends_when_its_fuel_is_used() {
+    let lengths = |fuel| OneNode::new(Some((merged(fuel), 0))).page_lengths(1);
+    assert_eq!(lengths(1), [10]);
+    assert_eq!(lengths(SCAN_PAGE_FUEL / 4), [4, 4, 2]);
+    assert_eq!(lengths(2 * SCAN_PAGE_FUEL), [1; 10]);
+}
+
+#[test]
+fn failed_call_counts_with_all_its_fuel() {
+    let failed = Answer::Failed(GuestFailure::Busy);
+    assert_eq!(OneNode::new(Some((failed, 0))).page_lengths(2), [2; 5]);
+}
+
+#[test]
+fn page_ends_at_half_of_its_deadline() {
+    let mut slow = OneNode::new(Some((merged(1), TIMEOUT_MS / 8)));
+    assert_eq!(slow.page_lengths(1), [4, 4, 2]);
+    let silent = OneNode::new(None).page_lengths(2);
+    assert!(silent.len() > 1 && !silent.contains(&0), "{silent:?}");
+}
