@@ -86,20 +86,16 @@ function isState(rows: unknown): rows is Row[] {
   return Array.isArray(rows) && rows.every(isRow);
 }
 
-/** JSON in UTF-8, or undefined. The engine has no TextDecoder. */
+/** JSON in UTF-8, or undefined. */
 function parse(value: Uint8Array): unknown {
-  let binary = "";
-  for (let start = 0; start < value.length; start += 4096) {
-    binary += String.fromCharCode(...value.subarray(start, start + 4096));
-  }
   try {
-    return JSON.parse(decodeURIComponent(escape(binary)));
+    return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(value));
   } catch {
     return undefined;
   }
 }
 
-/** Text as UTF-8. The engine has no TextEncoder. */
+/** Text as UTF-8. */
 function bytes(text: string): Uint8Array {
-  return Uint8Array.from(unescape(encodeURIComponent(text)), (character) => character.charCodeAt(0));
+  return new TextEncoder().encode(text);
 }

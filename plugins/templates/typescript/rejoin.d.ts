@@ -61,3 +61,21 @@ export interface Updater {
   view(key: Uint8Array, state: Uint8Array, params: Uint8Array): { value: Uint8Array; contentType: string };
   operations(params: Uint8Array): Uint8Array[];
 }
+
+/** Only a resolver of the world `library-plugin` exports it, together with `Editor`. */
+export interface Equality {
+  fingerprint(key: Uint8Array, value: Uint8Array, params: Uint8Array): Uint8Array;
+}
+
+export interface Editor {
+  /** Throws a string if no client could have written the value. */
+  parse(key: Uint8Array, value: Uint8Array, params: Uint8Array): void;
+  edit(
+    key: Uint8Array,
+    state: Uint8Array | null,
+    actor: number,
+    kind: "add" | "remove" | "replace",
+    seed: number,
+    params: Uint8Array,
+  ): Uint8Array | null;
+}

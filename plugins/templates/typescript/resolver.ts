@@ -1,14 +1,14 @@
 // The resolver `line-union`: the union of the lines of all siblings, sorted, each once.
 //
 // Invariant: the answer depends on the bytes of the siblings alone, never on their order. There is no
-// clock and no randomness here: `Date.now()` and `Math.random()` must not be asked.
+// clock and no randomness here: `Date.now()` is 0, and `Math.random()` follows a fixed sequence.
 
 import type { About, Resolver, Sample } from "./rejoin";
 
 const NEWLINE = 10;
 
 // A line as a string with one character per byte, so that comparing strings compares bytes. Values
-// need not be UTF-8, and the engine has no TextDecoder.
+// need not be UTF-8.
 function lines(value: Uint8Array): string[] {
   const found: string[] = [];
   let line = "";
@@ -28,9 +28,8 @@ function lines(value: Uint8Array): string[] {
 const rawBytes = (line: string): Uint8Array => Uint8Array.from(line, (character) => character.charCodeAt(0));
 
 // Text as UTF-8, and back. `text` throws if the value is not UTF-8.
-const bytes = (string: string): Uint8Array => rawBytes(unescape(encodeURIComponent(string)));
-const text = (value: Uint8Array): string =>
-  decodeURIComponent(escape(Array.from(value, (byte) => String.fromCharCode(byte)).join("")));
+const bytes = (string: string): Uint8Array => new TextEncoder().encode(string);
+const text = (value: Uint8Array): string => new TextDecoder("utf-8", { fatal: true }).decode(value);
 
 export const resolver: Resolver = {
   resolve(_key, siblings, _extras, _params) {

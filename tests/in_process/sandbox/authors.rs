@@ -59,6 +59,10 @@ impl Workdir {
         fs::read(self.path(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
     }
 
+    fn text(&self, name: &str) -> String {
+        String::from_utf8(self.read(name)).expect("text")
+    }
+
     fn rejoin(&self, arguments: &[&str]) -> Output {
         let mut rejoin = Command::new(env!("CARGO_BIN_EXE_rejoin"));
         rejoin.args(arguments).current_dir(self.folder.path());
@@ -162,6 +166,102 @@ fn new_data_type_has_the_updater_contract_or_is_refused_for_its_language() {
             include_str!("../../../wit/updater-v1/plugin.wit")
         );
     }
+}
+
+#[test]
+fn new_library_project_has_the_library_contract_or_is_refused_for_its_language() {
+    let workdir = Workdir::new();
+    for lang in ["rust", "js"] {
+        workdir.done(&["plugin", "new", lang, "--lang", lang, "--library"]);
+        let manifest = workdir.text(&format!("{lang}/rejoin-plugin.toml"));
+        assert!(
+            manifest.contains("world = \"library-plugin\""),
+            "{manifest}"
+        );
+        assert_eq!(
+            workdir.text(&format!("{lang}/wit/deps/library.wit")),
+            include_str!("../../../wit/library-v1/plugin.wit")
+        );
+    }
+    let error = workdir.error(&["plugin", "new", "c", "--lang", "c", "--library"]);
+    assert!(error.contains("take rust or js"), "{error}");
+    assert!(!workdir.path("c").exists());
+}
+
+/// `.ci/languages` installs what the page prints, so it tests the versions that the templates pin.
+#[test]
+fn manual_installs_the_versions_that_the_templates_pin() {
+    let page = include_str!("../../../docs/languages.md");
+    let workdir = Workdir::new();
+    for lang in LANGUAGES {
+        workdir.done(&["plugin", "new", lang, "--lang", lang]);
+        let manifest: toml::Table = workdir
+            .text(&format!("{lang}/rejoin-plugin.toml"))
+            .parse()
+            .expect("TOML");
+        let pins = manifest["tools"].as_table().expect("a table");
+        assert_eq!(pins.is_empty(), lang == "wat");
+        let row = page
+            .lines()
+            .find(|line| line.contains(&format!("| `{lang}` |")))
+            .expect("a row");
+        for version in pins.values() {
+            assert!(
+                row.contains(version.as_str().expect("text")),
+                "{version} is not in {row}"
+            );
+        }
+    }
+}
+
+#[test]
+fn tool_of_another_version_than_the_pin_builds_with_a_warning() {
+    let workdir = Workdir::new();
+    workdir.done(&["plugin", "new", "line-union", "--lang", "assemblyscript"]);
+    workdir.write(
+        "line-union/ready.wasm",
+        wat::parse_str(TEXT).expect("the template is well formed"),
+    );
+    workdir.write(
+        "asc",
+        "if [ \"$1\" = --version ]; then echo Version 0.27.3; else cp ready.wasm build/line-union.core.wasm; fi",
+    );
+    let unpinned = "name = \"line-union\"\nversion = \"0.1.0\"\nlang = \"assemblyscript\"\n";
+    let cases = [
+        ("", true),
+        ("[tools]\nassemblyscript = \"0.2\"\n", true),
+        ("[tools]\nassemblyscript = \"0.27\"\n", false),
+    ];
+    for (pins, warns) in cases {
+        workdir.write("line-union/rejoin-plugin.toml", format!("{unpinned}{pins}"));
+        let output = Command::new(env!("CARGO_BIN_EXE_rejoin"))
+            .args(["plugin", "build"])
+            .current_dir(workdir.path("line-union"))
+            .env("REJOIN_ASC", "sh ../asc")
+            .output()
+            .expect("it starts");
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{said}");
+        assert_eq!(
+            said.contains("warning: assemblyscript is version 0.27.3"),
+            warns,
+            "{pins}: {said}"
+        );
+    }
+}
+
+#[test]
+fn build_takes_a_module_with_imports_of_wasm_bindgen() {
+    let workdir = Workdir::new();
+    let import =
+        r#"(module (import "__wbindgen_placeholder__" "__wbindgen_throw" (func (param i32 i32)))"#;
+    let module = wat::parse_str(TEXT.replace("(module", import)).expect("it is well formed");
+    workdir.write("core.wasm", module);
+    let said = workdir.done(&["plugin", "build", "core.wasm"]);
+    assert_eq!(
+        said["imports"],
+        serde_json::json!(["rejoin:plugin/types@1.0.0"])
+    );
 }
 
 #[test]

@@ -23,4 +23,5 @@ mod refusals;
 mod running;
 mod shipped;
 mod stored;
+mod stubbing;
 mod updater;

@@ -16,6 +16,9 @@ pub struct NewPlugin {
     /// Write a data type, with operations and a view, instead of a resolver (rust, js, ts, python and go).
     #[arg(long = "type")]
     pub is_type: bool,
+    /// Write a resolver that is ready to wrap a library, with the exports `equality` and `editor` (rust and js).
+    #[arg(long, conflicts_with = "is_type")]
+    pub library: bool,
     /// Where to create the folder [default: the current folder].
     #[arg(long, value_name = "FOLDER")]
     pub into: Option<PathBuf>,

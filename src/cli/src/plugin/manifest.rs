@@ -5,10 +5,11 @@
 //! Invariant: a manifest that is read has a good name and a known language.
 
 use super::new::check_name;
-use super::template::{RESOLVER_WORLD, TYPE_WORLD};
+use super::template::{LIBRARY_WORLD, RESOLVER_WORLD, TYPE_WORLD};
 use crate::arguments::author::Language;
 use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// The file that makes a folder a plugin's.
@@ -24,6 +25,9 @@ pub struct Manifest {
     /// World of the contract, for the tools that ask for it.
     #[serde(default = "resolver_plugin")]
     pub world: String,
+    /// The version of each build tool that the project expects.
+    #[serde(default)]
+    pub tools: BTreeMap<String, String>,
     /// What runs in place of the language's own command.
     pub build: Option<BuildCommand>,
 }
@@ -61,6 +65,7 @@ impl Manifest {
             "validator-plugin",
             "full-plugin",
             TYPE_WORLD,
+            LIBRARY_WORLD,
         ];
         let world = &self.world;
         ensure!(

@@ -12,6 +12,7 @@ pub(crate) mod list;
 mod manifest;
 mod new;
 pub(crate) mod offline;
+mod pin;
 mod recipe;
 mod replay;
 mod shadow;

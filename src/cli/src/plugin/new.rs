@@ -4,7 +4,7 @@
 //!
 //! Invariant: nothing that is there is written to; a refused name or folder leaves nothing behind.
 
-use super::template::{DATA_TYPE, ProjectKind, RESOLVER, Template};
+use super::template::{DATA_TYPE, LIBRARY, ProjectKind, RESOLVER, Template};
 use crate::arguments::author::NewPlugin;
 use crate::output::{Format, each};
 use anyhow::{Context as _, bail, ensure};
@@ -15,11 +15,19 @@ use std::path::{Path, PathBuf};
 pub fn run(new: &NewPlugin, format: Format) -> anyhow::Result<()> {
     check_name(&new.name)?;
     let template = Template::of(new.lang);
-    let kind = if new.is_type { &DATA_TYPE } else { &RESOLVER };
+    let kind = if new.is_type {
+        &DATA_TYPE
+    } else if new.library {
+        &LIBRARY
+    } else {
+        &RESOLVER
+    };
     let Some(files) = template.files(kind, new.lang, &new.name) else {
         bail!(
-            "there is no template for a data type in {}; take rust, js, ts, python or go",
-            template.language
+            "there is no template for {} in {}; take {}",
+            kind.what,
+            template.language,
+            kind.languages
         );
     };
     let folder = match &new.into {
@@ -52,15 +60,20 @@ views! {
         #[serde(skip)]
         language: &'static str,
         #[serde(skip)]
-        needs: &'static str,
+        needs: String = template.needs(),
         #[serde(skip)]
         what: &'static str = kind.what,
         #[serde(skip)]
         example: &'static str = kind.example,
+        #[serde(skip)]
+        fixtures: String = if new.library {
+            String::new()
+        } else {
+            format!("  {}/fixtures  what is asked, and what has to come out\n", folder.display())
+        },
     } => "{folder} has {what} in {language}: {example}\n  \
-          {source}  the rule\n  \
-          {folder}/fixtures  what is asked, and what has to come out\n\
-          the build needs {needs}"
+          {source}  the rule\n\
+          {fixtures}the build needs {needs}"
 }
 
 /// Names become folders, crates and rows of listings.

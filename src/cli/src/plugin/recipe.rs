@@ -6,9 +6,9 @@
 //! Invariant: what is written lies in the folder `build`, in cargo's target folder, or is a missing file of the contract.
 
 use super::manifest::Manifest;
-use super::template::{RUSTC_WRAPPER, TYPE_WIT, TYPE_WORLD};
+use super::template::{JAVASCRIPT_ENTRY, JAVASCRIPT_SUPPORT, RUSTC_WRAPPER, further_wit};
 use super::tool::{
-    ASC, COMPONENTIZE_PY, GO, JCO, TSC, ToolCommand, WASM_CARGO, WASM_MERGE, WAT, ZIG,
+    ASC, COMPONENTIZE_PY, GO, JCO, RUSTC, TSC, ToolCommand, WASM_CARGO, WASM_MERGE, WAT, ZIG,
 };
 use crate::arguments::author::Language;
 use anyhow::{Context as _, ensure};
@@ -20,9 +20,7 @@ use std::process::{Command, Stdio};
 /// Builds a project and says where its module or component is.
 pub fn follow(folder: &Path, manifest: &Manifest) -> anyhow::Result<PathBuf> {
     std::fs::create_dir_all(folder.join("build")).context("making the folder build")?;
-    if manifest.world == TYPE_WORLD {
-        add_type_wit(folder)?;
-    }
+    add_further_wit(folder, &manifest.world)?;
     if let Some(own) = &manifest.build {
         ToolCommand::named(&own.command).run(folder, &[])?;
         return Ok(folder.join(&own.output));
@@ -30,21 +28,21 @@ pub fn follow(folder: &Path, manifest: &Manifest) -> anyhow::Result<PathBuf> {
     let core = format!("build/{}.core.wasm", manifest.name);
     let built = match manifest.language()? {
         Language::Rust => return rust(folder, manifest),
-        Language::C => c(folder, &core)?,
-        Language::Zig => zig(folder, &core)?,
-        Language::Assemblyscript => assemblyscript(folder, &core)?,
+        Language::C => c(folder, manifest, &core)?,
+        Language::Zig => zig(folder, manifest, &core)?,
+        Language::Assemblyscript => assemblyscript(folder, manifest, &core)?,
         Language::JavaScript => javascript(folder, manifest, "resolver.js")?,
         Language::TypeScript => typescript(folder, manifest)?,
         Language::Python => python(folder, manifest)?,
-        Language::Wat => wat(folder, &core)?,
-        Language::Go => go(folder, &core)?,
+        Language::Wat => wat(folder, manifest, &core)?,
+        Language::Go => go(folder, manifest, &core)?,
     };
     Ok(folder.join(built))
 }
 
-/// A project that began as a resolver lacks the contract of a data type.
-fn add_type_wit(folder: &Path) -> anyhow::Result<()> {
-    for (path, text) in TYPE_WIT {
+/// A project that began as a resolver lacks the contract of a data type or a wrapped library.
+fn add_further_wit(folder: &Path, world: &str) -> anyhow::Result<()> {
+    for (path, text) in further_wit(world) {
         let path = folder.join(path);
         if !path.exists() {
             let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
@@ -57,9 +55,10 @@ fn add_type_wit(folder: &Path) -> anyhow::Result<()> {
 }
 
 fn rust(folder: &Path, manifest: &Manifest) -> anyhow::Result<PathBuf> {
-    let cargo = WASM_CARGO.find(folder)?;
+    let cargo = WASM_CARGO.find(folder, &manifest.tools)?;
     if WASM_CARGO.replaced().is_none() {
         check_rust_target(folder)?;
+        RUSTC.find(folder, &manifest.tools)?;
     }
     let target = match std::env::var_os("CARGO_TARGET_DIR") {
         Some(target) => std::path::absolute(target).context("CARGO_TARGET_DIR")?,
@@ -96,11 +95,10 @@ fn rust(folder: &Path, manifest: &Manifest) -> anyhow::Result<PathBuf> {
 
 /// The script that makes getrandom ask for the random bytes which `stub_imports` supplies.
 fn write_rustc_wrapper(folder: &Path) -> anyhow::Result<String> {
-    let path = folder.join("build/rustc-wrapper");
-    std::fs::write(&path, RUSTC_WRAPPER)
-        .and_then(|()| std::fs::set_permissions(&path, Permissions::from_mode(0o755)))
-        .with_context(|| format!("writing {}", path.display()))?;
-    Ok(path.display().to_string())
+    let path = write_file(folder, "build/rustc-wrapper", RUSTC_WRAPPER)?;
+    std::fs::set_permissions(&path, Permissions::from_mode(0o755))
+        .with_context(|| format!("making {path} executable"))?;
+    Ok(path)
 }
 
 /// Without the target cargo fails with a hundred lines about `core`.
@@ -133,6 +131,9 @@ const ASSEMBLYSCRIPT: &str =
 /// QuickJS, with all of WASI replaced by functions that trap.
 const JAVASCRIPT: &str =
     "--wit wit --backend qjs --backend-qjs-stub-wasi --backend-qjs-disable-async";
+const BUNDLE: &str = "--bundle --bundle-config build/bundle.mjs";
+/// From this version on, jco can bundle for QuickJS, and a u64 is a BigInt.
+const JCO_BUNDLES_SINCE: [u64; 2] = [1, 40];
 const GO_MODULE: &str = "build -buildmode=c-shared -trimpath -ldflags=-s -o build/go.wasm .";
 /// `wasi.wat` answers with constants what Go's runtime asks; after the merge nothing is imported.
 const GO_MERGE: &str = "--enable-bulk-memory --enable-bulk-memory-opt --enable-sign-ext --enable-nontrapping-float-to-int --enable-mutable-globals build/go.wasm go wasi.wat wasi_snapshot_preview1";
@@ -142,38 +143,59 @@ fn words<'a>(fixed: &'a str, more: &[&'a str]) -> Vec<&'a str> {
     fixed.split(' ').chain(more.iter().copied()).collect()
 }
 
-fn c(folder: &Path, core: &str) -> anyhow::Result<String> {
-    let zig = ZIG.find(folder)?;
+fn c(folder: &Path, manifest: &Manifest, core: &str) -> anyhow::Result<String> {
+    let zig = ZIG.find(folder, &manifest.tools)?;
     zig.run(folder, &words(C, &[]))?;
     zig.run(folder, &words(LINK, &["-o", core]))?;
     Ok(core.to_owned())
 }
 
-fn zig(folder: &Path, core: &str) -> anyhow::Result<String> {
-    let zig = ZIG.find(folder)?;
+fn zig(folder: &Path, manifest: &Manifest, core: &str) -> anyhow::Result<String> {
+    let zig = ZIG.find(folder, &manifest.tools)?;
     zig.run(folder, &words(ZIG_OBJECT, &[]))?;
     zig.run(folder, &words(LINK, &["--export-dynamic", "-o", core]))?;
     Ok(core.to_owned())
 }
 
-fn assemblyscript(folder: &Path, core: &str) -> anyhow::Result<String> {
-    ASC.find(folder)?
+fn assemblyscript(folder: &Path, manifest: &Manifest, core: &str) -> anyhow::Result<String> {
+    ASC.find(folder, &manifest.tools)?
         .run(folder, &words(ASSEMBLYSCRIPT, &["-o", core]))?;
     Ok(core.to_owned())
 }
 
 fn javascript(folder: &Path, manifest: &Manifest, source: &str) -> anyhow::Result<String> {
+    let jco = JCO.find(folder, &manifest.tools)?;
     let component = format!("build/{}.jco.wasm", manifest.name);
+    let mut options = words(JAVASCRIPT, &["-n", &manifest.world, "-o", &component]);
+    let version = jco.version.as_ref();
     // A source in a folder is only found by its whole path.
-    let source = folder.join(source).display().to_string();
-    let own = ["-n", &manifest.world, "-o", &component];
-    let arguments = [&["componentize", &source], &words(JAVASCRIPT, &own)[..]].concat();
-    JCO.find(folder)?.run(folder, &arguments)?;
+    let entry = if version.is_some_and(|version| version.is_before(&JCO_BUNDLES_SINCE)) {
+        errln!(
+            "warning: with this jco, a plugin has no npm packages, TextEncoder or other globals of a browser"
+        );
+        folder.join(source).display().to_string()
+    } else {
+        for (path, text) in JAVASCRIPT_SUPPORT {
+            write_file(folder, path, text)?;
+        }
+        options.extend(words(BUNDLE, &[]));
+        let entry = JAVASCRIPT_ENTRY.replace("{{source}}", &format!("../{source}"));
+        write_file(folder, "build/entry.js", &entry)?
+    };
+    jco.run(folder, &[&["componentize", &entry], &options[..]].concat())?;
     Ok(component)
 }
 
+/// Returns the file's whole path.
+fn write_file(folder: &Path, path: &str, text: &str) -> anyhow::Result<String> {
+    let path = folder.join(path);
+    std::fs::write(&path, text).with_context(|| format!("writing {}", path.display()))?;
+    Ok(path.display().to_string())
+}
+
 fn typescript(folder: &Path, manifest: &Manifest) -> anyhow::Result<String> {
-    TSC.find(folder)?.run(folder, &["-p", "."])?;
+    TSC.find(folder, &manifest.tools)?
+        .run(folder, &["-p", "."])?;
     javascript(folder, manifest, "build/resolver.js")
 }
 
@@ -191,8 +213,7 @@ def __getattr__(name):
 ";
 
 fn python(folder: &Path, manifest: &Manifest) -> anyhow::Result<String> {
-    let entry = folder.join("build/rejoin_entry.py");
-    std::fs::write(&entry, PYTHON_ENTRY).with_context(|| format!("writing {}", entry.display()))?;
+    write_file(folder, "build/rejoin_entry.py", PYTHON_ENTRY)?;
     let component = format!("build/{}.py.wasm", manifest.name);
     let fixed = "componentize --stub-wasi -p . -p build rejoin_entry -o";
     let arguments = [
@@ -200,12 +221,17 @@ fn python(folder: &Path, manifest: &Manifest) -> anyhow::Result<String> {
         &words(fixed, &[&component])[..],
     ]
     .concat();
-    COMPONENTIZE_PY.find(folder)?.run(folder, &arguments)?;
+    COMPONENTIZE_PY
+        .find(folder, &manifest.tools)?
+        .run(folder, &arguments)?;
     Ok(component)
 }
 
-fn go(folder: &Path, core: &str) -> anyhow::Result<String> {
-    let (go, merge) = (GO.find(folder)?, WASM_MERGE.find(folder)?);
+fn go(folder: &Path, manifest: &Manifest, core: &str) -> anyhow::Result<String> {
+    let (go, merge) = (
+        GO.find(folder, &manifest.tools)?,
+        WASM_MERGE.find(folder, &manifest.tools)?,
+    );
     go.run_with(
         folder,
         &words(GO_MODULE, &[]),
@@ -215,8 +241,8 @@ fn go(folder: &Path, core: &str) -> anyhow::Result<String> {
     Ok(core.to_owned())
 }
 
-fn wat(folder: &Path, core: &str) -> anyhow::Result<String> {
-    WAT.find(folder)?
+fn wat(folder: &Path, manifest: &Manifest, core: &str) -> anyhow::Result<String> {
+    WAT.find(folder, &manifest.tools)?
         .run(folder, &["resolver.wat", "-o", core])?;
     Ok(core.to_owned())
 }

@@ -1,17 +1,20 @@
-//! The projects that `rejoin plugin new` writes: the resolver `line-union` in each language, and the data type `vote-count`
-//! in some.
+//! The projects that `rejoin plugin new` writes: the resolver `line-union` in each language. Some also have the data
+//! type `vote-count`, and a resolver that is ready to wrap a library.
 //!
 //! The files are in `plugins/templates`, the contract in `wit`, the C headers in `plugins/abi`; the binary
 //! carries them. Writes nothing.
 //!
 //! Invariant: all projects of one kind pass the same fixtures.
 
+use super::tool::{self, Tool};
 use crate::arguments::author::Language;
 
 /// The world of a resolver, which is the default.
 pub const RESOLVER_WORLD: &str = "resolver-plugin";
 /// The world of a data type.
 pub const TYPE_WORLD: &str = "type-plugin";
+/// The world of a resolver with the exports `equality` and `editor`.
+pub const LIBRARY_WORLD: &str = "library-plugin";
 
 /// One file of a project: its path in the folder, and its text.
 pub type TemplateFile = (&'static str, &'static str);
@@ -22,11 +25,13 @@ pub struct Template {
     pub language: &'static str,
     /// Where the rule is.
     pub source: &'static str,
-    /// What has to be installed, for the README and for messages.
-    pub needs: &'static str,
+    /// What has to be installed.
+    tools: &'static [Tool],
     files: &'static [TemplateFile],
     /// What a data type has instead of the files of the same path, or in addition. Empty if there is no such template.
     type_files: &'static [TemplateFile],
+    /// The same for a resolver that wraps a library.
+    library_files: &'static [TemplateFile],
 }
 
 /// What a project defines.
@@ -37,6 +42,8 @@ pub struct ProjectKind {
     pub example: &'static str,
     /// The option of `rejoin bucket create` that binds it.
     pub option: &'static str,
+    /// The values of `--lang` that have this template, in prose.
+    pub languages: &'static str,
     /// The name in the templates, replaced by the author's.
     name: &'static str,
     world: &'static str,
@@ -53,6 +60,29 @@ macro_rules! text {
 
 pub const RUSTC_WRAPPER: &str = text!("plugins/templates/support/rustc-wrapper");
 
+/// What jco builds. It loads the author's module.
+pub const JAVASCRIPT_ENTRY: &str = text!("plugins/templates/support/entry.js.in");
+/// What the entry imports, and how it is bundled.
+pub const JAVASCRIPT_SUPPORT: &[TemplateFile] = &[
+    (
+        "build/globals.js",
+        text!("plugins/templates/support/globals.js"),
+    ),
+    (
+        "build/text-encoding.js",
+        text!("plugins/templates/support/text-encoding.js"),
+    ),
+    (
+        "build/bundle.mjs",
+        text!("plugins/templates/support/bundle.mjs"),
+    ),
+];
+
+const PACKAGE_JSON: TemplateFile = (
+    "package.json",
+    text!("plugins/templates/javascript/package.json"),
+);
+
 const SHARED: &[TemplateFile] = &[
     (".gitignore", text!("plugins/templates/shared/gitignore")),
     (
@@ -62,8 +92,7 @@ const SHARED: &[TemplateFile] = &[
     ("wit/plugin.wit", text!("wit/v1/plugin.wit")),
 ];
 
-/// What the world `type-plugin` needs beside wit/plugin.wit.
-pub const TYPE_WIT: &[TemplateFile] = &[
+const TYPE_WIT: &[TemplateFile] = &[
     (
         "wit/type.wit",
         text!("plugins/templates/shared-type/type.wit"),
@@ -71,10 +100,28 @@ pub const TYPE_WIT: &[TemplateFile] = &[
     ("wit/deps/updater.wit", text!("wit/updater-v1/plugin.wit")),
 ];
 
+const LIBRARY_WIT: &[TemplateFile] = &[
+    (
+        "wit/library.wit",
+        text!("plugins/templates/shared-library/library.wit"),
+    ),
+    ("wit/deps/library.wit", text!("wit/library-v1/plugin.wit")),
+];
+
+/// What a world needs beside wit/plugin.wit.
+pub fn further_wit(world: &str) -> &'static [TemplateFile] {
+    match world {
+        TYPE_WORLD => TYPE_WIT,
+        LIBRARY_WORLD => LIBRARY_WIT,
+        _ => &[],
+    }
+}
+
 pub const RESOLVER: ProjectKind = ProjectKind {
     what: "a resolver",
     example: "the union of lines",
     option: "--resolver",
+    languages: "any language",
     name: "line-union",
     world: RESOLVER_WORLD,
     files: &[
@@ -98,6 +145,7 @@ pub const DATA_TYPE: ProjectKind = ProjectKind {
     what: "a data type",
     example: "a poll",
     option: "--type",
+    languages: "rust, js, ts, python or go",
     name: "vote-count",
     world: TYPE_WORLD,
     files: &[
@@ -120,10 +168,22 @@ pub const DATA_TYPE: ProjectKind = ProjectKind {
     ],
 };
 
+pub const LIBRARY: ProjectKind = ProjectKind {
+    what: "a resolver for a library",
+    example: "a set of lines stands in for yours",
+    languages: "rust or js",
+    world: LIBRARY_WORLD,
+    files: &[(
+        "README.md",
+        text!("plugins/templates/shared-library/README.md"),
+    )],
+    ..RESOLVER
+};
+
 const RUST: Template = Template {
     language: "Rust",
     source: "src/lib.rs",
-    needs: "cargo, its target (`rustup target add wasm32-unknown-unknown`), and once a crates.io registry for wit-bindgen",
+    tools: &[tool::RUSTC],
     files: &[
         ("Cargo.toml", text!("plugins/templates/rust/Cargo.toml.in")),
         ("Cargo.lock", text!("plugins/templates/rust/Cargo.lock")),
@@ -143,35 +203,47 @@ const RUST: Template = Template {
             text!("plugins/templates/rust-type/src/lib.rs"),
         ),
     ],
+    library_files: &[
+        (
+            "src/lib.rs",
+            text!("plugins/templates/rust-library/src/lib.rs"),
+        ),
+        (
+            "src/rejoin.rs",
+            text!("plugins/templates/rust-library/src/rejoin.rs"),
+        ),
+    ],
 };
 
 const C: Template = Template {
     language: "C",
     source: "resolver.c",
-    needs: "Zig, as C compiler and linker (`python3 -m pip install ziglang`, or https://ziglang.org)",
+    tools: &[tool::ZIG],
     files: &[
         ("resolver.c", text!("plugins/templates/c/resolver.c")),
         ("rejoin_plugin.h", text!("plugins/abi/rejoin_plugin.h")),
         ("rejoin_resolver.h", text!("plugins/abi/rejoin_resolver.h")),
     ],
     type_files: &[],
+    library_files: &[],
 };
 
 const ZIG: Template = Template {
     language: "Zig",
     source: "resolver.zig",
-    needs: "Zig 0.17 (`python3 -m pip install ziglang`, or https://ziglang.org)",
+    tools: &[tool::ZIG],
     files: &[
         ("resolver.zig", text!("plugins/templates/zig/resolver.zig")),
         ("rejoin.zig", text!("plugins/templates/zig/rejoin.zig")),
     ],
     type_files: &[],
+    library_files: &[],
 };
 
 const ASSEMBLYSCRIPT: Template = Template {
     language: "AssemblyScript",
     source: "resolver.ts",
-    needs: "AssemblyScript (`npm install -g assemblyscript`)",
+    tools: &[tool::ASC],
     files: &[
         (
             "resolver.ts",
@@ -191,26 +263,40 @@ const ASSEMBLYSCRIPT: Template = Template {
         ),
     ],
     type_files: &[],
+    library_files: &[],
 };
 
 const JAVASCRIPT: Template = Template {
     language: "JavaScript",
     source: "resolver.js",
-    needs: "jco (`npm install -g @bytecodealliance/jco`), which puts the engine QuickJS into the plugin",
-    files: &[(
-        "resolver.js",
-        text!("plugins/templates/javascript/resolver.js"),
-    )],
+    tools: &[tool::JCO],
+    files: &[
+        (
+            "resolver.js",
+            text!("plugins/templates/javascript/resolver.js"),
+        ),
+        PACKAGE_JSON,
+    ],
     type_files: &[(
         "resolver.js",
         text!("plugins/templates/javascript/data-type.js"),
     )],
+    library_files: &[
+        (
+            "resolver.js",
+            text!("plugins/templates/javascript-library/resolver.js"),
+        ),
+        (
+            "rejoin.js",
+            text!("plugins/templates/javascript-library/rejoin.js"),
+        ),
+    ],
 };
 
 const TYPESCRIPT: Template = Template {
     language: "TypeScript",
     source: "resolver.ts",
-    needs: "tsc and jco (`npm install -g typescript @bytecodealliance/jco`), which puts the engine QuickJS into the plugin",
+    tools: &[tool::TSC, tool::JCO],
     files: &[
         (
             "resolver.ts",
@@ -224,36 +310,40 @@ const TYPESCRIPT: Template = Template {
             "tsconfig.json",
             text!("plugins/templates/typescript/tsconfig.json"),
         ),
+        PACKAGE_JSON,
     ],
     type_files: &[(
         "resolver.ts",
         text!("plugins/templates/typescript/data-type.ts"),
     )],
+    library_files: &[],
 };
 
 const PYTHON: Template = Template {
     language: "Python",
     source: "resolver.py",
-    needs: "componentize-py (`python3 -m pip install componentize-py`), which puts CPython into the plugin",
+    tools: &[tool::COMPONENTIZE_PY],
     files: &[("resolver.py", text!("plugins/templates/python/resolver.py"))],
     type_files: &[(
         "resolver.py",
         text!("plugins/templates/python/data_type.py"),
     )],
+    library_files: &[],
 };
 
 const WAT: Template = Template {
     language: "WebAssembly text",
     source: "resolver.wat",
-    needs: "one of wasm-tools (`cargo install wasm-tools`), wat2wasm (the package wabt) and jco (`npm install -g @bytecodealliance/jco`)",
+    tools: &[tool::WAT],
     files: &[("resolver.wat", text!("plugins/templates/wat/resolver.wat"))],
     type_files: &[],
+    library_files: &[],
 };
 
 const GO: Template = Template {
     language: "Go",
     source: "resolver.go",
-    needs: "Go 1.24 (https://go.dev/dl) and wasm-merge (the package binaryen, or `npm install -g binaryen`), which answers Go's questions to an operating system",
+    tools: &[tool::GO, tool::WASM_MERGE],
     files: &[
         ("resolver.go", text!("plugins/templates/go/resolver.go")),
         ("rejoin.go", text!("plugins/templates/go/rejoin.go")),
@@ -264,6 +354,7 @@ const GO: Template = Template {
         ("resolver.go", text!("plugins/templates/go/data_type.go")),
         ("updater.go", text!("plugins/templates/go/updater.go")),
     ],
+    library_files: &[],
 };
 
 impl Template {
@@ -282,6 +373,21 @@ impl Template {
         }
     }
 
+    /// What has to be installed, for the README and for messages.
+    pub fn needs(&self) -> String {
+        let tools = self
+            .tools
+            .iter()
+            .map(|tool| format!("{} ({})", tool.name, tool.how_to_get(tool.version)));
+        tools.collect::<Vec<_>>().join(" and ")
+    }
+
+    /// The lines of the manifest's table `[tools]`.
+    fn pins(&self) -> String {
+        let pin = |tool: &Tool| Some(format!("{} = \"{}\"\n", tool.name, tool.version?));
+        self.tools.iter().filter_map(pin).collect()
+    }
+
     /// The project's files under the author's name. `None` if the language has no template of this kind.
     pub fn files(
         &self,
@@ -290,18 +396,24 @@ impl Template {
         name: &str,
     ) -> Option<Vec<(&'static str, String)>> {
         let mut files = [kind.files, SHARED, self.files].concat();
-        if kind.world == TYPE_WORLD {
-            if self.type_files.is_empty() {
+        if kind.world != RESOLVER_WORLD {
+            let own = if kind.world == TYPE_WORLD {
+                self.type_files
+            } else {
+                self.library_files
+            };
+            if own.is_empty() {
                 return None;
             }
-            files.retain(|(path, _)| self.type_files.iter().all(|(other, _)| other != path));
-            files.extend(TYPE_WIT.iter().chain(self.type_files));
+            files.retain(|(path, _)| own.iter().all(|(other, _)| other != path));
+            files.extend(further_wit(kind.world).iter().chain(own));
         }
         let fill = |text: &str| {
             text.replace("{{lang}}", lang.word())
                 .replace("{{language}}", self.language)
                 .replace("{{source}}", self.source)
-                .replace("{{needs}}", self.needs)
+                .replace("{{needs}}", &self.needs())
+                .replace("{{tools}}\n", &self.pins())
                 .replace("{{world}}", kind.world)
                 .replace(RESOLVER.name, kind.name)
                 .replace(kind.name, name)

@@ -71,11 +71,11 @@ pub async fn run(test: TestPlugin, format: Format) -> anyhow::Result<()> {
     let tried = fixtures::files(&folder)?;
     let tried = tried.iter();
     let tried = tried.map(|file| fixtures::try_file(&offline.library, &plugin, file));
-    // A native test calls `resolve` alone, without the upcaster.
+    // A native test calls `resolve` alone, without the upcaster, and compares bytes.
     let language = Manifest::read(&test.path)
         .and_then(|manifest| manifest.language())
         .ok()
-        .filter(|_| !admitted.is_upcaster);
+        .filter(|_| !admitted.is_upcaster && !admitted.has_equality);
     let failures = each(&laws.failures, |failure| {
         let unit_test = language
             .and_then(|language| render(language, &Equation::of(&*offline.library, failure)?));
