@@ -39,12 +39,11 @@ function clone(value, copies) {
   if (ArrayBuffer.isView(value) || value instanceof Date || value instanceof RegExp) {
     return Reflect.construct(value.constructor, [value]);
   }
-  const Collection = [Map, Set, Array].find((each) => value instanceof each) ?? Object;
-  const copy = Reflect.construct(Collection, []);
+  const copy = value instanceof Map ? new Map() : value instanceof Set ? new Set() : Array.isArray(value) ? [] : {};
   copies.set(value, copy);
-  if (value instanceof Map) {
+  if (value instanceof Map && copy instanceof Map) {
     for (const [key, item] of value) copy.set(clone(key, copies), clone(item, copies));
-  } else if (value instanceof Set) {
+  } else if (value instanceof Set && copy instanceof Set) {
     for (const item of value) copy.add(clone(item, copies));
   } else {
     for (const [key, item] of Object.entries(value)) {
