@@ -73,7 +73,7 @@ impl BindingChecks<'_> {
             return Ok(());
         };
         if self.is_updater(resolver.digest) {
-            return Ok(());
+            return check_validator(properties);
         }
         let error = format!(
             "the plugin {} defines no operations, so a bucket of the type `{}` cannot use it; give one that exports `rejoin:updater`",
@@ -92,6 +92,7 @@ impl BindingChecks<'_> {
         if before.data_type != wanted.data_type {
             return Err(status::of_properties(PropertiesDecodeError::TypeIsFixed));
         }
+        check_validator(wanted)?;
         let (Some(data_type), Some(old), Some(new)) = (
             &before.data_type,
             before.policy.resolver(),
@@ -169,6 +170,23 @@ impl BindingChecks<'_> {
     fn is_updater(&self, digest: Digest) -> bool {
         let admitted = self.plugins.library().admitted(digest);
         admitted.is_ok_and(|admitted| admitted.is_updater)
+    }
+}
+
+/// A validator sees states, so `json-schema` would refuse every write to a bucket of a shipped type.
+#[allow(clippy::result_large_err)] // Its callers return it as it is.
+fn check_validator(properties: &Properties) -> Result<(), Status> {
+    let shipped = |binding: &Binding| ShippedPlugin::by_digest(binding.digest);
+    let resolver = properties.policy.resolver().and_then(shipped);
+    let validator = properties.validator.as_ref().and_then(shipped);
+    match (resolver.and_then(|plugin| plugin.type_name), validator) {
+        (Some(name), Some(validator)) if validator.name == "json-schema" => {
+            let error = format!(
+                "a validator sees the stored state, which is binary for the type `{name}`, so `json-schema` would refuse every write; leave the validator out"
+            );
+            Err(status::invalid(Reason::BadProperties, error))
+        }
+        _ => Ok(()),
     }
 }
 
