@@ -94,7 +94,10 @@ async fn refusals_name_the_place_and_the_rule(node: &Node) {
             r#"{"lines": [], "gift": {"größe": 10}}"#,
             "in the closest alternative, at /gift/größe",
         ),
-        (r#"{"lines": [7], "lines": []}"#, r#"repeats the name "lines""#),
+        (
+            r#"{"lines": [7], "lines": []}"#,
+            r#"repeats the name "lines""#,
+        ),
         (r#"{"lines": []} {}"#, "not-json"),
         ("", "not-json"),
     ] {
@@ -202,11 +205,13 @@ async fn costly_patterns_get_a_verdict(node: &Node) {
 async fn small_put_compiles_no_meta_schema(node: &Node) {
     create(node, "small", &json!({"required": ["name"]})).await;
     accepts(node, "small", r#"{"name": "Anna"}"#).await;
-    let request = node.connection.request(proto::StatsRequest::default());
+    let request = node
+        .connection
+        .request(proto::PluginStatsRequest::default());
     let stats = node.connection.plugins().stats(request).await;
     let stats = stats.expect("the statistics").into_inner().stats;
     let small = stats.iter().find(|stats| stats.bucket == "small");
-    let fuel = small.expect("the bucket's calls").fuel_most;
+    let fuel = small.expect("the bucket's calls").fuel;
     assert!((1..500_000).contains(&fuel), "{fuel}");
 }
 
@@ -219,7 +224,9 @@ async fn shipped_type_cannot_have_it(node: &Node) {
     let created = refused_bucket(node, typed(validated("true"))).await;
     node.create("likes", typed(proto::Properties::default()))
         .await;
-    let updated = node.update("likes", validated("true"), &["validator"]).await;
+    let updated = node
+        .update("likes", validated("true"), &["validator"])
+        .await;
     for status in [created, updated.expect_err("it is refused")] {
         assert!(status.message().contains("binary"), "{status}");
     }

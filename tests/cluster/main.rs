@@ -46,6 +46,7 @@ mod http_types_and_scans;
 mod import_export;
 mod inbox;
 mod incidents;
+mod json_schema;
 mod kill_loop;
 mod large_values;
 mod late_requests;
@@ -61,8 +62,9 @@ mod mock_s3;
 mod names;
 mod nemesis;
 mod odd_requests;
-#[cfg(feature = "otlp")]
+mod omitted_values;
 mod operations;
+#[cfg(feature = "otlp")]
 mod otlp;
 mod overload;
 mod previews;
