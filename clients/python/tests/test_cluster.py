@@ -181,6 +181,14 @@ def test_the_function_of_a_blocking_update_may_use_the_client() -> None:
         assert bucket.get("copy").value == b"copied"
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_pem_files_work_as_windows_saves_them(encoding: str, tmp_path: Path) -> None:
+    names = ["REJOIN_CA", "REJOIN_CERT", "REJOIN_KEY"]
+    for name in names:
+        (tmp_path / name).write_text(Path(os.environ[name]).read_text().strip(), encoding, newline="\r\n")
+    rejoin.connect(NODES, tls=rejoin.Tls(*(tmp_path / name for name in names)), timeout=10).close()
+
+
 def test_a_write_to_nodes_that_hang_ends_by_its_deadline_with_an_unknown_outcome() -> None:
     pids = [int(pid) for pid in os.environ["REJOIN_PIDS"].split(",")]
     with rejoin.connect(NODES, tls=TLS, timeout=10) as client:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import os
+import re
 import ssl
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -51,15 +52,21 @@ class Tls:
         if (self.cert_file is None) != (self.key_file is None):
             raise ValueError("a client certificate needs both `cert_file` and `key_file`")
         files = (self.ca_file, self.key_file, self.cert_file)
-        return grpc.ssl_channel_credentials(*(None if file is None else Path(file).read_bytes() for file in files))
+        return grpc.ssl_channel_credentials(*(None if file is None else _read_pem(file) for file in files))
 
     def _context(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.load_verify_locations(self.ca_file)
+        context.load_verify_locations(cadata=_read_pem(self.ca_file).decode())
         if self.cert_file is not None:
             context.load_cert_chain(self.cert_file, self.key_file)
         context.set_alpn_protocols(["h2"])
         return context
+
+
+def _read_pem(file: str | os.PathLike[str]) -> bytes:
+    """As ASCII, also from UTF-16. gRPC skips a section after a byte order mark, or after a missing line feed."""
+    saved = Path(file).read_bytes().replace(b"\0", b"")
+    return re.sub(rb"[\x80-\xff]+|(?<=-----)(?=-----BEGIN )", b"\n", saved)
 
 
 @dataclass(frozen=True)
