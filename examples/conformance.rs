@@ -11,7 +11,7 @@ use rejoin_client::proto::{Binding, Condition, Properties};
 use rejoin_client::{
     AppliedView, Apply, BearerToken, Bucket, CartItems, Client, Delete, Error, FailedApply, Found,
     Get, KeyListing, KeyScan, OpaqueContext, Options, Put, Read, Session, Tls, UpdateOptions,
-    Value, Watch, WatchEvent, Written, batch,
+    Value, Watch, WatchEvent, Written, batch, batch_apply,
 };
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -163,22 +163,7 @@ async fn serve_in_bucket(bucket: &Bucket, request: &Request) -> anyhow::Result<J
             let get = optional(bucket.get(key), request.r, Get::r);
             of_read(flagged(get, request.raw, Get::raw).await?)
         }
-        "apply" => {
-            let apply = bucket.apply(key, raw(&request.operation));
-            let apply = optional(
-                apply,
-                request.request_id.as_deref().map(raw),
-                Apply::request_id,
-            );
-            let apply = flagged(apply, request.omit_value, Apply::omit_value);
-            let applied = flagged(
-                apply,
-                request.require_first_primary,
-                Apply::require_first_primary,
-            )
-            .await?;
-            json!({"view": text(&applied.view.unwrap_or_default()), "replayed": applied.is_replayed})
-        }
+        "apply" => of_applied(request.apply(bucket).await?),
         "count" => {
             let updated = bucket
                 .update_with(key, UpdateOptions::default(), plus_one)
@@ -226,6 +211,10 @@ async fn serve_in_bucket(bucket: &Bucket, request: &Request) -> anyhow::Result<J
         "batch_put" => {
             let puts = batch(request.items.iter().map(|item| item.put(bucket)));
             of_batch(puts.await, of_written)
+        }
+        "batch_apply" => {
+            let operations = batch_apply(request.items.iter().map(|item| item.apply(bucket)));
+            of_batch(operations.await, of_applied)
         }
         other => bail!("there is no operation {other}"),
     })
@@ -313,6 +302,21 @@ impl Request {
         scan.start(raw(&self.start)).end(raw(&self.end))
     }
 
+    fn apply(&self, bucket: &Bucket) -> Apply {
+        let mut apply = bucket.apply(raw(&self.key), raw(&self.operation));
+        apply = optional(
+            apply,
+            self.request_id.as_deref().map(raw),
+            Apply::request_id,
+        );
+        apply = flagged(apply, self.omit_value, Apply::omit_value);
+        flagged(
+            apply,
+            self.require_first_primary,
+            Apply::require_first_primary,
+        )
+    }
+
     fn put(&self, bucket: &Bucket) -> Put {
         let mut put = bucket.put(raw(&self.key), raw(&self.value));
         put = optional(put, self.context(), Put::context);
@@ -386,8 +390,14 @@ fn of_written(written: Written) -> Json {
     json!({"context": text(&written.context.0), "siblings": written.siblings, "merged": written.merged.is_some()})
 }
 
-fn of_batch<T>(results: Vec<Result<T, Error>>, of_one: fn(T) -> Json) -> Json {
-    let replies = results.into_iter().map(|result| Ok(of_one(result?)));
+fn of_applied(applied: AppliedView) -> Json {
+    json!({"view": text(&applied.view.unwrap_or_default()), "replayed": applied.is_replayed})
+}
+
+fn of_batch<T, E: Into<anyhow::Error>>(results: Vec<Result<T, E>>, of_one: fn(T) -> Json) -> Json {
+    let replies = results
+        .into_iter()
+        .map(|result| result.map(of_one).map_err(Into::into));
     json!({"results": Vec::from_iter(replies.map(reply_of))})
 }
 

@@ -66,12 +66,7 @@ func (b *Bucket) Apply(ctx context.Context, key string, operation []byte, option
 	for attempt := range attemptsMax {
 		err := b.doNear(ctx, writes, key, send)
 		if err == nil {
-			if request.OmitValue {
-				b.cluster.onRingHash(reply.RingHash)
-			} else {
-				b.onReply(key, reply)
-			}
-			return Applied{View: reply.GetView().GetValue(), Context: reply.Context, IsReplayed: reply.Replayed}, nil
+			return b.onApplied(request, reply), nil
 		}
 		if !errors.Is(err, ErrUnknownOutcome) {
 			if unknown == nil {
@@ -87,6 +82,50 @@ func (b *Bucket) Apply(ctx context.Context, key string, operation []byte, option
 		sleep(ctx, doubled(backoffFirst, attempt, backoffMax))
 	}
 	return Applied{}, &UnknownApplyError{request.RequestId, unknown}
+}
+
+// BatchApply applies many operations, as [Bucket.BatchPut] stores values. The Value of an item is its operation. One
+// whose outcome is unknown is not sent again, and fails with an [UnknownApplyError].
+func (b *Bucket) BatchApply(ctx context.Context, items []Item) []Result[Applied] {
+	results := make([]Result[Applied], len(items))
+	var requests []*rejoinpb.ApplyRequest
+	var indexes []int
+	for index, item := range items {
+		request, err := b.applyRequest(item.Key, item.Value, item.Options)
+		if err != nil {
+			results[index].Err = err
+			continue
+		}
+		requests, indexes = append(requests, request), append(indexes, index)
+	}
+	sent := batch[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse, Applied]{
+		effect: writes,
+		open: func(ctx context.Context, n *node) (stream[*rejoinpb.ApplyRequest, *rejoinpb.BatchApplyResponse], error) {
+			return n.kv.BatchApply(ctx)
+		},
+		answer: func(request *rejoinpb.ApplyRequest, reply *rejoinpb.BatchApplyResponse) (Applied, bool) {
+			if reply.GetResponse() == nil {
+				return Applied{}, false
+			}
+			return b.onApplied(request, reply.GetResponse()), true
+		},
+	}.run(ctx, b.cluster, requests)
+	for position, result := range sent {
+		if errors.Is(result.Err, ErrUnknownOutcome) {
+			result.Err = &UnknownApplyError{requests[position].RequestId, result.Err}
+		}
+		results[indexes[position]] = result
+	}
+	return results
+}
+
+func (b *Bucket) onApplied(request *rejoinpb.ApplyRequest, reply *rejoinpb.ApplyResponse) Applied {
+	if request.OmitValue {
+		b.cluster.onRingHash(reply.RingHash)
+	} else {
+		b.onReply(string(request.Key), reply)
+	}
+	return Applied{View: reply.GetView().GetValue(), Context: reply.Context, IsReplayed: reply.Replayed}
 }
 
 func (b *Bucket) applyRequest(key string, operation []byte, options []WriteOption) (*rejoinpb.ApplyRequest, error) {

@@ -1,4 +1,4 @@
-// Many gets or puts over one stream, with the retry rules applied to each item.
+// Many gets, puts or operations over one stream, with the retry rules applied to each item.
 //
 // Invariant: an item is sent again only if its own error allows; an unanswered put has the outcome that ended its
 // stream.
@@ -16,14 +16,14 @@ import (
 // Each part of a batch has a stream and a deadline of its own, so that the timeout need not grow with the batch.
 const partItemsMax = 256
 
-// Item is one put of a batch.
+// Item is one put or operation of a batch.
 type Item struct {
 	Key     string
 	Value   []byte
 	Options []WriteOption
 }
 
-// Result is the answer to one item of a batch: a [Read] or a [Written], or an error.
+// Result is the answer to one item of a batch: a [Read], a [Written] or an [Applied], or an error.
 type Result[T any] struct {
 	Answer T
 	Err    error
@@ -100,7 +100,7 @@ type itemReply interface {
 	GetError() *rejoinpb.ItemError
 }
 
-// batch is what differs between batches of gets and of puts.
+// batch is what differs between batches of gets, puts and operations.
 type batch[Request any, Reply itemReply, Answer any] struct {
 	effect effect
 	open   func(context.Context, *node) (stream[Request, Reply], error)

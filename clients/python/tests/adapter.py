@@ -47,7 +47,9 @@ def context_of(request: Json) -> bytes | None:
     return raw(request["context"]) if "context" in request else None
 
 
-def reply_of(result: rejoin.Read | rejoin.Written | Exception) -> Json:
+def reply_of(result: rejoin.Read | rejoin.Written | rejoin.Applied | Exception) -> Json:
+    if isinstance(result, rejoin.Applied):
+        return {"view": text(result.view or b""), "replayed": result.is_replayed}
     if isinstance(result, rejoin.Written):
         return {"context": text(result.context), "siblings": result.siblings, "merged": result.merged is not None}
     if isinstance(result, rejoin.Read):
@@ -99,7 +101,7 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
         case "apply":
             request_id = raw(request.get("request_id", ""))
             applied = bucket.apply(key, request["operation"], request_id=request_id, **given(request, "omit_value"))
-            return {"view": text(applied.view or b""), "replayed": applied.is_replayed}
+            return reply_of(applied)
         case "count":
             return {"unconditional": bucket.update(key, lambda count: str(int(count or 0) + 1)).is_unconditional}
         case "scan":
@@ -131,6 +133,17 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
                 for item in request["items"]
             ]
             return {"results": list(map(reply_of, bucket.batch_put(items)))}
+        case "batch_apply":
+            operations = [
+                rejoin.Operation(
+                    raw(item["key"]),
+                    item["operation"],
+                    request_id=raw(item.get("request_id", "")),
+                    **given(item, "omit_value"),
+                )
+                for item in request["items"]
+            ]
+            return {"results": list(map(reply_of, bucket.batch_apply(operations)))}
         case "watch":
             watches[request["watch"]] = bucket.watch(request.get("prefix", ""))
             return {}

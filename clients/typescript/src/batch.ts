@@ -18,6 +18,7 @@ export type BatchResult<T> = { ok: true; result: T } | { ok: false; error: Rejoi
 interface Sized {
   key: Uint8Array;
   value?: Uint8Array;
+  operation?: Uint8Array;
 }
 
 export interface Batch<Request, Response> {
@@ -80,8 +81,8 @@ async function runGroup<Request, Response>(nodes: Nodes, plan: CallPlan, batch: 
 
 function* groupsOf<Request extends Sized>(requests: Request[]): Iterable<Request[]> {
   let [start, bytes] = [0, 0];
-  for (const [index, { key, value }] of requests.entries()) {
-    bytes += key.length + (value?.length ?? 0);
+  for (const [index, { key, value, operation }] of requests.entries()) {
+    bytes += key.length + ((value ?? operation)?.length ?? 0);
     const end = index + 1;
     if (end < requests.length && end - start < GROUP_REQUESTS_MAX && bytes < GROUP_BYTES_MAX) continue;
     yield requests.slice(start, end);

@@ -9,7 +9,7 @@ import { type BatchResult, runBatch } from "./batch.js";
 import type { Attempt, Channel } from "./channel.js";
 import type { Codec } from "./codec.js";
 import { Descriptions } from "./descriptions.js";
-import { RefusedError } from "./errors.js";
+import { RefusedError, UnknownOutcomeError } from "./errors.js";
 import * as kv from "./gen/rejoin/v1/kv_pb.js";
 import { type Deadline, type Nodes, type RequestOptions, sleep } from "./nodes.js";
 import { downloadResolver, type ResolverModule } from "./plugins.js";
@@ -131,6 +131,11 @@ export interface PutItem<T> extends Attributes, OmitValueOption {
   context?: Context;
 }
 
+export interface ApplyItem extends Pick<ApplyOptions, "requestId" | "ttlMs" | "omitValue"> {
+  key: Key;
+  operation: object | string | Uint8Array;
+}
+
 export interface KeysOptions extends RequestOptions {
   prefix?: Key;
   /** Keys per request, 1 to 1000. Default: 100. */
@@ -233,8 +238,15 @@ export class Bucket<T> {
    * `UnknownOutcomeError` has its `requestId`.
    */
   async apply(key: Key, operation: object | string | Uint8Array, options: ApplyOptions = {}): Promise<Applied<T>> {
-    const { requestId, w, pw, dw, ack, ttlMs, requireFirstPrimary, omitValue } = options;
-    const request = create(kv.ApplyRequestSchema, {
+    const request = this.#applyRequest({ ...options, key, operation });
+    const deadline = this.#nodes.deadline(options);
+    const response = await sendOperation(request, { nodes: this.#nodes, descriptions: this.#descriptions, deadline });
+    return this.#applied(request, response);
+  }
+
+  #applyRequest(item: ApplyItem & ApplyOptions): kv.ApplyRequest {
+    const { key, operation, requestId, w, pw, dw, ack, ttlMs, requireFirstPrimary, omitValue } = item;
+    return create(kv.ApplyRequestSchema, {
       ...{ bucket: this.name, w, pw, dw, requireFirstPrimary, omitValue },
       key: encodeKey(key),
       operation: encodeOperation(operation),
@@ -242,10 +254,11 @@ export class Bucket<T> {
       ack: choice("ack", ACKS, ack),
       ttlMs: encodeTtl(ttlMs),
     });
-    const deadline = this.#nodes.deadline(options);
-    const response = await sendOperation(request, { nodes: this.#nodes, descriptions: this.#descriptions, deadline });
+  }
+
+  #applied(request: kv.ApplyRequest, response: kv.ApplyResponse): Applied<T> {
     const applied = appliedOf(response, this.#codec);
-    return applied.context && !omitValue ? this.#remember(request.key, applied) : applied;
+    return applied.context && !request.omitValue ? this.#remember(request.key, applied) : applied;
   }
 
   /**
@@ -372,6 +385,28 @@ export class Bucket<T> {
     return results.map((item, index) =>
       item.ok ? { ok: true, result: this.#remember(requests[index]!.key, storedOf(item.result, this.#codec)) } : item,
     );
+  }
+
+  /**
+   * Applies many operations, as `batchPut` stores values. One whose outcome is unknown is not sent again, and its error
+   * has its `requestId`.
+   */
+  async batchApply(
+    items: Iterable<ApplyItem>,
+    options: WriteOptions & OmitValueOption = {},
+  ): Promise<BatchResult<Applied<T>>[]> {
+    const requests = Array.from(items, (item) => this.#applyRequest({ ...options, ...item }));
+    const plan = { ...options, effect: "write" } as const;
+    const results = await runBatch(this.#nodes, plan, {
+      requests,
+      send: (channel, ...rest) => channel.batchApply(...rest),
+    });
+    return results.map((item, index) => {
+      const request = requests[index]!;
+      if (item.ok) return { ok: true, result: this.#applied(request, item.result) };
+      if (!(item.error instanceof UnknownOutcomeError)) return item;
+      return { ok: false, error: item.error.withRequestId(textOrBytes(request.requestId)) };
+    });
   }
 
   /** Follows the changes of the keys with a prefix. Every change after this resolves is reported, so read only then. */

@@ -1,7 +1,14 @@
 // What the client needs from a connection to one node. `grpc.ts` provides it in Node, `grpc-web.ts` in browsers.
 
 import type { Interceptor, Transport } from "@connectrpc/connect";
-import type { GetRequest, GetResponse, PutRequest, PutResponse } from "./gen/rejoin/v1/kv_pb.js";
+import type {
+  ApplyRequest,
+  ApplyResponse,
+  GetRequest,
+  GetResponse,
+  PutRequest,
+  PutResponse,
+} from "./gen/rejoin/v1/kv_pb.js";
 import type { PushResponse } from "./gen/rejoin/v1/plugins_pb.js";
 import { type NodeStatus, NotSent } from "./retry.js";
 
@@ -36,6 +43,7 @@ export interface Channel {
   open(attempt: Attempt): Promise<void>;
   batchGet(requests: GetRequest[], attempt: Attempt): BatchReplies<GetResponse>;
   batchPut(requests: PutRequest[], attempt: Attempt): BatchReplies<PutResponse>;
+  batchApply(requests: ApplyRequest[], attempt: Attempt): BatchReplies<ApplyResponse>;
   push(wasm: Uint8Array, attempt: Attempt): Promise<PushResponse>;
   leaseForWatch(): WatchLease;
   close(): void;

@@ -53,8 +53,15 @@ export class UnknownOutcomeError extends RejoinError {
    * coordinator still has the receipt of the first.
    */
   declare requestId?: string | Uint8Array;
+  readonly #details: ErrorDetails;
 
   constructor(details: ErrorDetails) {
     super({ ...details, message: `${details.message}; the write may be stored: read before you write again` });
+    this.#details = details;
+  }
+
+  /** @internal A copy for one operation. Several of a batch may share the error of their stream. */
+  withRequestId(requestId: string | Uint8Array): UnknownOutcomeError {
+    return Object.assign(new UnknownOutcomeError(this.#details), { requestId });
   }
 }

@@ -5,9 +5,10 @@ import { createClient, type Transport } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { type Attempt, authorize, authorizer, type Channel, type Token, type WatchLease } from "./channel.js";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
-import type { GetRequest, PutRequest } from "./gen/rejoin/v1/kv_pb.js";
+import type { ApplyRequest, GetRequest, PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import { PushResponseSchema } from "./gen/rejoin/v1/plugins_pb.js";
-import { decodeGetReplies, decodeProblem, decodePutReplies, encodeBatchGet, encodeBatchPut } from "./http-api.js";
+import { decodeApplyReplies, decodeGetReplies, decodeProblem, decodePutReplies } from "./http-api.js";
+import { encodeBatchApply, encodeBatchGet, encodeBatchPut } from "./http-api.js";
 import { statusOf } from "./retry.js";
 
 /** For so long after its last answer, a node gets writes without being probed. */
@@ -53,6 +54,11 @@ export class GrpcWebChannel implements Channel {
   async batchPut(requests: PutRequest[], attempt: Attempt) {
     const { path, body } = encodeBatchPut(requests);
     return decodePutReplies(await this.#post(path, body, attempt));
+  }
+
+  async batchApply(requests: ApplyRequest[], attempt: Attempt) {
+    const { path, body } = encodeBatchApply(requests);
+    return decodeApplyReplies(await this.#post(path, body, attempt));
   }
 
   async push(wasm: Uint8Array, attempt: Attempt) {

@@ -5,7 +5,7 @@ import { createAsyncIterable } from "@connectrpc/connect/protocol";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import type { SecureContextOptions } from "node:tls";
 import { type Attempt, authorizer, type BatchReply, type Channel, type Token, type WatchLease } from "./channel.js";
-import { type GetRequest, type ItemError, Kv, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
+import { type ApplyRequest, type GetRequest, type ItemError, Kv, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
 import { NodeStatus } from "./retry.js";
 
@@ -76,6 +76,11 @@ export class GrpcChannel implements Channel {
   async batchPut(requests: PutRequest[], { signal, timeoutMs }: Attempt) {
     const input = createAsyncIterable(requests);
     return repliesOf((await this.transport.stream(Kv.method.batchPut, signal, timeoutMs, undefined, input)).message);
+  }
+
+  async batchApply(requests: ApplyRequest[], { signal, timeoutMs }: Attempt) {
+    const input = createAsyncIterable(requests);
+    return repliesOf((await this.transport.stream(Kv.method.batchApply, signal, timeoutMs, undefined, input)).message);
   }
 
   async push(wasm: Uint8Array, attempt: Attempt) {

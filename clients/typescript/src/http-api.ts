@@ -42,23 +42,47 @@ interface PutJson {
   warnings?: string[];
 }
 
+interface ApplyJson {
+  view?: ValueJson;
+  context: string;
+  replayed: boolean;
+}
+
 export function encodeBatchGet(requests: kv.GetRequest[]) {
   const lines = requests.map(({ key, r, pr }) => ({ ...encodeBytes("key", key), r, pr }));
   return { path: `${bucketPath(requests)}/batch/get`, body: encodeLines(lines) };
 }
 
 export function encodeBatchPut(requests: kv.PutRequest[]) {
-  const lines = requests.map(({ key, value, context, contentType, metadata, ttlMs, w, pw, dw, ack, omitValue }) => ({
+  const lines = requests.map((request) => ({
+    ...encodeWrite(request),
+    ...encodeBytes("value", request.value),
+    metadata: request.metadata,
+    context: base64Encode(request.context, "url"),
+    content_type: request.contentType,
+  }));
+  return { path: `${bucketPath(requests)}/batch/put`, body: encodeLines(lines) };
+}
+
+export function encodeBatchApply(requests: kv.ApplyRequest[]) {
+  const lines = requests.map((request) => ({
+    ...encodeWrite(request),
+    ...encodeBytes("request_id", request.requestId),
+    // Parsing it to embed it would round large numbers.
+    operation_base64: base64Encode(request.operation),
+    require_first_primary: request.requireFirstPrimary,
+  }));
+  return { path: `${bucketPath(requests)}/batch/apply`, body: encodeLines(lines) };
+}
+
+function encodeWrite({ key, ttlMs, w, pw, dw, ack, omitValue }: kv.PutRequest | kv.ApplyRequest) {
+  return {
     ...encodeBytes("key", key),
-    ...encodeBytes("value", value),
-    ...{ metadata, w, pw, dw },
-    context: base64Encode(context, "url"),
-    content_type: contentType,
+    ...{ w, pw, dw },
     ttl_ms: ttlMs === undefined ? undefined : Number(ttlMs),
     ack: ack === kv.Ack.UNSPECIFIED ? undefined : kv.Ack[ack].toLowerCase(),
     omit_value: omitValue || undefined,
-  }));
-  return { path: `${bucketPath(requests)}/batch/put`, body: encodeLines(lines) };
+  };
 }
 
 export function decodeGetReplies(body: string) {
@@ -76,6 +100,12 @@ export function decodePutReplies(body: string) {
       merged: merged && decodeValue(merged),
       warnings,
     }),
+  );
+}
+
+export function decodeApplyReplies(body: string) {
+  return decodeReplies(body, ({ view, context, replayed }: ApplyJson) =>
+    create(kv.ApplyResponseSchema, { view: view && decodeValue(view), context: base64Decode(context), replayed }),
   );
 }
 

@@ -65,8 +65,7 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
   async apply(request) {
     const requestId = request.request_id && latin1.encode(request.request_id);
     const options = { requestId, omitValue: request.omit_value, ...orderOf(request) };
-    const { view, isReplayed } = await bucketOf(request).apply(latin1.encode(request.key), request.operation, options);
-    return { view: view ?? "", replayed: isReplayed };
+    return applyReply(await bucketOf(request).apply(latin1.encode(request.key), request.operation, options));
   },
   async typed({ client, bucket, key, type, method, arguments: given = [] }) {
     const takesMembers = type === "set" ? method !== "get" : type === "map" && ["add", "discard"].includes(method);
@@ -106,6 +105,15 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
       omitValue: item.omit_value,
     }));
     return batchReply(await bucketOf(request).batchPut(items), writeReply);
+  },
+  async batch_apply(request) {
+    const items = request.items.map((item: Request) => ({
+      key: latin1.encode(item.key),
+      operation: item.operation,
+      requestId: item.request_id && latin1.encode(item.request_id),
+      omitValue: item.omit_value,
+    }));
+    return batchReply(await bucketOf(request).batchApply(items), applyReply);
   },
   async watch(request) {
     watches.set(request.watch, (await bucketOf(request).watch({ prefix: request.prefix }))[Symbol.asyncIterator]());
@@ -151,6 +159,10 @@ function readReply(read: Read<string>) {
 
 function writeReply({ context, siblings, merged }: Written & { merged?: object }) {
   return { context, siblings, merged: merged !== undefined };
+}
+
+function applyReply({ view, isReplayed }: grpc.Applied<string>) {
+  return { view: view ?? "", replayed: isReplayed };
 }
 
 function batchReply<T>(results: BatchResult<T>[], reply: (result: T) => object) {

@@ -11,9 +11,10 @@ use crate::nodes::NodeChannel;
 use crate::retry::backoff;
 use crate::value::OpaqueContext;
 use bytes::Bytes;
+use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use rejoin_core::bucket::Ack;
-use rejoin_core::limits::CLIENT_ATTEMPTS_MAX;
+use rejoin_core::limits::{CLIENT_ATTEMPTS_MAX, CLIENT_REQUESTS_PER_NODE_MAX};
 use rejoin_wire::proto::v1 as proto;
 use std::future::IntoFuture;
 use std::sync::Arc;
@@ -168,6 +169,15 @@ impl<V: Send + 'static> IntoFuture for Apply<V> {
             }
         })
     }
+}
+
+/// Sends many operations concurrently, as [`batch`](crate::batch) sends other requests. They are applied in any order.
+pub fn batch_apply<V: Send + 'static>(
+    operations: impl IntoIterator<Item = Apply<V>>,
+) -> BoxFuture<'static, Vec<Result<AppliedView<V>, FailedApply>>> {
+    let operations: Vec<_> = operations.into_iter().map(Apply::into_future).collect();
+    let results = futures_util::stream::iter(operations).buffered(CLIENT_REQUESTS_PER_NODE_MAX);
+    Box::pin(results.collect())
 }
 
 /// Returns the reply, and the address that gave it.

@@ -26,7 +26,7 @@
 //! | count, or change a set, a map or a cart | [`Client::counter`] and its neighbours, [`Bucket::apply`] |
 //! | read keys in order, with their values | [`Bucket::scan`] |
 //! | get, merge, change and put | [`Bucket::update`] |
-//! | send many requests | [`batch`] |
+//! | send many requests | [`batch`], [`batch_apply`] |
 //! | list keys, or follow their changes | [`Bucket::keys`], [`Client::watch`] |
 //! | set a cluster up | [`Client::push_plugin`], [`Client::create_bucket`] |
 //! | decide whether to send a request again | [`Error::is_retry_safe`] |
@@ -62,7 +62,7 @@ mod upload;
 pub mod value;
 pub mod watch;
 
-pub use apply::{AppliedView, Apply, FailedApply};
+pub use apply::{AppliedView, Apply, FailedApply, batch_apply};
 pub use bucket::{Bucket, Delete, Get, Put, batch};
 pub use cluster::{Client, Options, Session};
 pub use error::Error;

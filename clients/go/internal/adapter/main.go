@@ -158,8 +158,7 @@ func serveInBucket(bucket *rejoin.Bucket, r request) reply {
 	case "get":
 		return ofRead(bucket.Get(ctx, string(r.Key), getOptions(r)...))
 	case "apply":
-		applied, err := bucket.Apply(ctx, string(r.Key), []byte(r.Operation), writeOptions(r)...)
-		return outcome(reply{"view": latin1(applied.View), "replayed": applied.IsReplayed}, err)
+		return ofApplied(bucket.Apply(ctx, string(r.Key), []byte(r.Operation), writeOptions(r)...))
 	case "count":
 		written, err := bucket.Update(ctx, string(r.Key), plusOne, nil)
 		return outcome(reply{"unconditional": written.IsUnconditional}, err)
@@ -212,6 +211,15 @@ func serveInBucket(bucket *rejoin.Bucket, r request) reply {
 		}
 		for _, result := range bucket.BatchPut(ctx, items) {
 			results = append(results, ofWritten(result.Answer, result.Err))
+		}
+		return reply{"results": results}
+	case "batch_apply":
+		var items []rejoin.Item
+		for _, item := range r.Items {
+			items = append(items, rejoin.Item{Key: string(item.Key), Value: []byte(item.Operation), Options: writeOptions(item)})
+		}
+		for _, result := range bucket.BatchApply(ctx, items) {
+			results = append(results, ofApplied(result.Answer, result.Err))
 		}
 		return reply{"results": results}
 	case "watch":
@@ -290,6 +298,10 @@ func ofRead(read rejoin.Read, err error) reply {
 func ofWritten(written rejoin.Written, err error) reply {
 	answer := reply{"context": latin1(written.Context), "siblings": written.Siblings, "merged": written.Merged != nil}
 	return outcome(answer, err)
+}
+
+func ofApplied(applied rejoin.Applied, err error) reply {
+	return outcome(reply{"view": latin1(applied.View), "replayed": applied.IsReplayed}, err)
 }
 
 func outcome(answer reply, err error) reply {

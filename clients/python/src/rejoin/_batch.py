@@ -1,6 +1,6 @@
-"""Many gets or puts over one stream, with the retry rules applied to each item.
+"""Many gets, puts or operations over one stream, with the retry rules applied to each item.
 
-Invariant: an item is sent again only if its own error allows; an unanswered put has the outcome that ended its stream.
+Invariant: an item is sent again only if its own error allows; an unanswered write has the outcome of its stream.
 """
 
 from __future__ import annotations

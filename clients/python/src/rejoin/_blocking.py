@@ -121,6 +121,7 @@ class Bucket(_Wrapper[aio.Bucket]):
     scan = _iterating(aio.Bucket.scan)
     batch_get = _blocking(aio.Bucket.batch_get)
     batch_put = _blocking(aio.Bucket.batch_put)
+    batch_apply = _blocking(aio.Bucket.batch_apply)
 
     @property
     def name(self) -> str:

@@ -31,6 +31,7 @@ from rejoin._values import (
     Condition,
     Entry,
     Item,
+    Operation,
     Read,
     Written,
     as_bytes,
@@ -174,7 +175,13 @@ class Bucket:
         """
         if unknown_names := options.keys() - ApplyOptions.__optional_keys__:
             raise TypeError(f"an operation takes no argument {', '.join(sorted(unknown_names))}")
-        request = kv_pb2.ApplyRequest(
+        request = self._apply_request(key, operation, options)
+        return self._on_applied(request, await self._apply(request, self._deadline(options.get("timeout"))))
+
+    def _apply_request(
+        self, key: str | bytes, operation: Mapping[str, Any] | str | bytes, options: ApplyOptions
+    ) -> kv_pb2.ApplyRequest:
+        return kv_pb2.ApplyRequest(
             bucket=self.name,
             key=as_bytes(key),
             operation=as_document(operation),
@@ -186,7 +193,8 @@ class Bucket:
             require_first_primary=options.get("require_first_primary", False),
             omit_value=options.get("omit_value", False),
         )
-        reply = await self._apply(request, self._deadline(options.get("timeout")))
+
+    def _on_applied(self, request: kv_pb2.ApplyRequest, reply: kv_pb2.ApplyResponse) -> Applied:
         self._cluster.on_ring_hash(reply.ring_hash)
         if reply.context and not request.omit_value:
             self._contexts.put(self.name, request.key, reply.context)
@@ -378,6 +386,35 @@ class Bucket:
         if self._is_session and await self._descriptions.is_typed(self.name, self._deadline(timeout)):
             return [self._typed_refusal() for _ in requests]
         return await _batch.run(self._cluster, Effect.WRITE, stream, requests, timeout)
+
+    async def batch_apply(
+        self, operations: Iterable[Operation], *, timeout: float | None = None
+    ) -> list[Applied | RejoinError]:
+        """Many independent operations, made in any order, as `batch_put` makes puts.
+
+        One whose outcome is unknown is not sent again, and its error has its `request_id`.
+        """
+
+        async def stream(
+            node: Node, requests: Sequence[kv_pb2.ApplyRequest], timeout: float
+        ) -> AsyncIterator[tuple[int, Applied | Failure]]:
+            async for reply in node.kv.BatchApply(iter(requests), timeout=timeout, metadata=node.metadata):
+                if reply.HasField("response"):
+                    yield reply.index, self._on_applied(requests[reply.index], reply.response)
+                else:
+                    yield reply.index, Failure.of_item(reply.error)
+
+        requests = []
+        for item in operations:
+            options = ApplyOptions(request_id=item.request_id, ttl=item.ttl, omit_value=item.omit_value)
+            requests.append(self._apply_request(item.key, item.operation, options))
+        results = await _batch.run(self._cluster, Effect.WRITE, stream, requests, timeout)
+        for index, result in enumerate(results):
+            if isinstance(result, UnknownOutcomeError):
+                # Several items may share the error of their stream.
+                results[index] = own = UnknownOutcomeError(result.message, result.reason)
+                own.request_id = requests[index].request_id
+        return results
 
     async def watch(self, prefix: str | bytes = b"") -> Watch:
         """The changes of the keys with this prefix at all nodes, from now on."""

@@ -190,6 +190,18 @@ class Item:
 
 
 @dataclass(frozen=True)
+class Operation:
+    """One operation of a batch. The fields mean what the arguments of `Bucket.apply` do."""
+
+    key: str | bytes
+    operation: Mapping[str, Any] | str | bytes
+    _: KW_ONLY
+    request_id: str | bytes | None = None
+    ttl: timedelta | None = None
+    omit_value: bool = False
+
+
+@dataclass(frozen=True)
 class Change:
     """A replica of this key changed. The other replicas follow, so a get may not show the change yet."""
 
