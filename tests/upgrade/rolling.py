@@ -24,6 +24,7 @@ from nodes import ROOT, CheckError, Cluster, Node, execute, require, takes_durat
 WRITES_PER_STAGE = 15
 # From this version of the peer protocol on, a node confirms changes of the members.
 CONFIRMS_SINCE = 5
+CREATE_TYPED = "bucket create likes --type counter --collection-separator / --resolver-limit wall=2s"
 
 
 class Writer(threading.Thread):
@@ -94,11 +95,11 @@ def check_change(cluster: Cluster) -> None:
 
 
 def check_downgrade(cluster: Cluster, old: Path, new: Path) -> None:
-    """Once a bucket has collections, the old release neither opens a member's folder nor takes its place."""
+    """Once a bucket has a type and collections, the old release neither opens a member's folder nor takes its place."""
     first, _, last = cluster.nodes
-    dataclasses.replace(first, command=new).lines("bucket create feed --collection-separator /")
+    dataclasses.replace(first, command=new).lines(CREATE_TYPED)
     cluster.settle()
-    dataclasses.replace(first, command=new).lines("put feed anna/1 hello --w 3")
+    dataclasses.replace(first, command=new).lines('apply likes anna/1 {"increment":7} --w 3')
     last.stop()
     last.start(old)
     until("the old release ends", lambda: last.process and last.process.poll() is not None)
@@ -114,8 +115,8 @@ def check_downgrade(cluster: Cluster, old: Path, new: Path) -> None:
     last.start(new)
     last.wait_until_up()
     cluster.settle()
-    read = dataclasses.replace(last, command=new).run("get feed anna/1 --r 3")
-    require(texts(read.stdout) == ["hello"], f"after the attempts, the key reads {read.stdout}{read.stderr}")
+    read = dataclasses.replace(last, command=new).run("get likes anna/1 --r 3")
+    require(texts(read.stdout) == ["7"], f"after the attempts, the key reads {read.stdout}{read.stderr}")
 
 
 def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
@@ -145,6 +146,8 @@ def upgrade(cluster: Cluster, old: Path, new: Path, engine: str) -> None:
             writer.wait_for_writes()
             if node is first:
                 check_backup(cluster, new)
+                early = dataclasses.replace(first, command=new).run(CREATE_TYPED)
+                require("upgrade them first" in early.stderr, f"a type in a mixed cluster gives: {early.stderr}")
                 for at, is_paused in ((first, True), (last, False), (last, True), (first, False)):
                     check_pause(cluster, at, is_paused=is_paused)
                 check_change(cluster)
