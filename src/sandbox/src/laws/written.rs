@@ -37,6 +37,25 @@ pub struct WrittenSibling {
     pub written_at_ms: u64,
 }
 
+/// A counterexample as it is stored and sent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EvidenceFile {
+    pub name: String,
+    pub json: String,
+}
+
+impl EvidenceFile {
+    /// Named after the plugin's digest and the law.
+    pub(super) fn new(plugin: &str, law: &str, content: &impl Serialize) -> Self {
+        let short = plugin.get(..12).unwrap_or(plugin);
+        Self {
+            name: format!("{short}.{law}.json"),
+            // Strings, numbers and lists of them: there is nothing that JSON cannot hold.
+            json: serde_json::to_string_pretty(content).unwrap_or_default() + "\n",
+        }
+    }
+}
+
 impl JsonBytes {
     pub fn of(bytes: &[u8]) -> Self {
         match std::str::from_utf8(bytes) {

@@ -5,6 +5,7 @@
 use super::variation::Operation;
 use crate::laws::rng::SplitMix64;
 use crate::laws::shrinking::smaller_json;
+use serde::{Deserialize, Serialize};
 
 /// Three are enough for a state to arrive by two routes.
 pub(super) const REPLICAS: usize = 3;
@@ -14,7 +15,8 @@ const START_MS: u64 = 1_700_000_000_000;
 /// Operations above this size are not taken apart: each field would make a copy.
 const SHRUNK_OPERATION_BYTES_MAX: usize = 4 * 1024;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct History {
     /// Brings the replicas into their states.
     pub setup: Vec<Step>,
@@ -23,7 +25,8 @@ pub(super) struct History {
     pub writers: WriterStyle,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(super) enum Step {
     Apply {
         replica: usize,
@@ -40,7 +43,8 @@ pub(super) enum Step {
 }
 
 /// What the writers of a history look like. The default is the easiest to read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct WriterStyle {
     /// Later actors sort before earlier ones.
     has_descending_actors: bool,
@@ -54,7 +58,8 @@ pub(super) struct WriterStyle {
 }
 
 /// What the wall clock does from one operation to the next.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(super) enum ClockStyle {
     #[default]
     Advances,
@@ -157,6 +162,25 @@ impl History {
             operations,
             writers: WriterStyle::generate(rng),
         }
+    }
+
+    /// Checks a history that was read from a file.
+    pub fn check(&self) -> Result<(), String> {
+        let is_in_bounds = |step: &Step| match *step {
+            Step::Apply { replica, .. } | Step::Renew { replica } => replica < REPLICAS,
+            Step::Merge { from, into } => from.max(into) < REPLICAS,
+        };
+        let counters = self.writers.counters_used.max(self.writers.counter_gap);
+        if self.setup.len() > SETUP_STEPS_MAX
+            || !self.setup.iter().all(is_in_bounds)
+            || !(1..=REPLICAS).contains(&self.operations.len())
+            || counters > u64::from(u32::MAX)
+        {
+            return Err(format!(
+                "a history has up to {SETUP_STEPS_MAX} steps on {REPLICAS} replicas, 1 to {REPLICAS} operations, and counters of 32 bits"
+            ));
+        }
+        Ok(())
     }
 
     pub fn is_extreme(&self) -> bool {

@@ -2,8 +2,11 @@
 //!
 //! Names and explanations only; `trial` tries them. They compare views with each other, so they need no specification of the type.
 
+use serde::{Deserialize, Serialize};
+
 /// What is asked of `apply` and `view`, in addition to the laws of `resolve`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum OperationLaw {
     /// No call fails, all states merge, and every delta and state has a view.
     Total,

@@ -5,6 +5,7 @@
 //!
 //! Invariant: the report depends only on the plugin, its params and its fuel (invariant 15).
 
+pub mod evidence;
 mod history;
 pub mod law;
 mod replicas;
@@ -21,6 +22,7 @@ use super::case::{Case, CaseOrigin};
 use super::examiner::{Candidate, CheckAbort, Examiner, Frame, GuestRunner};
 use super::rng::SplitMix64;
 use bytes::Bytes;
+use evidence::HistoryEvidence;
 use history::History;
 use law::OperationLaw;
 use rejoin_core::causality::version::Version;
@@ -97,7 +99,11 @@ impl<'a> OperationCheck<'a> {
             let pool = variations.pool(self.report.histories as usize, &mut rng);
             let history = History::generate(&pool, &mut rng);
             if let Some((tried, failure)) = self.try_laws(&history)? {
-                let failure = self.shrink(&history, tried, failure, variations)?;
+                let (history, failure) = self.shrink(history, tried, failure, variations)?;
+                let candidate = &self.examiner.candidate;
+                let evidence =
+                    HistoryEvidence::new(&failure, tried, history, candidate, &self.frame);
+                self.report.evidence.push(evidence.file());
                 self.laws
                     .retain(|law| failure.law == OperationLaw::Replay && *law != failure.law);
                 self.report.failures.push(failure);
@@ -167,11 +173,11 @@ impl<'a> OperationCheck<'a> {
     /// Takes the first smaller history that breaks the same law, until none does. It has a budget of its own.
     fn shrink(
         &mut self,
-        history: &History,
+        mut history: History,
         tried: OperationLaw,
         mut failure: FailedHistory,
         variations: &Variations,
-    ) -> Result<FailedHistory, CheckAbort> {
+    ) -> Result<(History, FailedHistory), CheckAbort> {
         let (calls, fuel) = self.examiner.left();
         self.examiner.grant(SHRINK_CALLS_MAX, OPERATION_FUEL);
         let mut candidates = history.smaller(variations.typical()).into_iter();
@@ -181,6 +187,7 @@ impl<'a> OperationCheck<'a> {
                 Err(TrialEnd::Broken(smaller)) if smaller.law == failure.law => {
                     failure = smaller;
                     candidates = candidate.smaller(variations.typical()).into_iter();
+                    history = candidate;
                 }
                 Err(TrialEnd::Aborted(CheckAbort::Spent)) => break,
                 Err(TrialEnd::Aborted(abort)) => return Err(abort),
@@ -188,6 +195,6 @@ impl<'a> OperationCheck<'a> {
             }
         }
         self.examiner.grant(calls, fuel);
-        Ok(failure)
+        Ok((history, failure))
     }
 }

@@ -3,6 +3,7 @@
 //! Invariant: the grade follows from the failures and from what was checked.
 
 use super::law::OperationLaw;
+use crate::laws::written::EvidenceFile;
 use std::fmt::{self, Display, Formatter};
 
 /// What a plugin may be used for as a data type, from lowest to highest.
@@ -43,6 +44,8 @@ pub struct OperationReport {
     pub histories: u64,
     /// At most one that breaks `Replay`, and at most one that breaks another law.
     pub failures: Vec<FailedHistory>,
+    /// One for each failure.
+    pub evidence: Vec<EvidenceFile>,
     /// Why too little was checked for a verdict.
     pub unchecked: Option<String>,
 }

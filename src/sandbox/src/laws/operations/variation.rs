@@ -5,7 +5,9 @@
 //! Invariant: a variation keeps the types of the parts that it changes, so a plugin that traps on one would trap on a user's.
 
 use crate::laws::rng::SplitMix64;
+use crate::laws::written::JsonBytes;
 use bytes::Bytes;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
 /// Names that careless encodings lose or confuse.
@@ -14,8 +16,10 @@ const ODD_NAMES: [&str; 6] = ["", "é☃", "a\"b\\", "a,b:c=d", "a\nb", "10"];
 const EXTREME_NUMBERS: [i64; 5] = [i32::MAX as i64, 1 << 32, (1 << 53) + 1, i64::MAX, i64::MIN];
 
 /// One operation of a history.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct Operation {
+    #[serde(serialize_with = "write_bytes", deserialize_with = "read_bytes")]
     pub bytes: Bytes,
     /// It holds a number so large that a correct type may refuse it in one state only, or run out of fuel on it.
     pub is_extreme: bool,
@@ -242,4 +246,13 @@ fn collect_parts<'a>(value: &'a mut Value, keeps_arrays: bool, parts: &mut Vec<&
         }
         part => parts.push(part),
     }
+}
+
+fn write_bytes<S: Serializer>(bytes: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
+    JsonBytes::of(bytes).serialize(serializer)
+}
+
+fn read_bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
+    let written = JsonBytes::deserialize(deserializer)?;
+    written.bytes().map_err(serde::de::Error::custom)
 }
