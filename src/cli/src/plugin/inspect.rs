@@ -12,6 +12,7 @@ use crate::output::Format;
 use crate::readable::{amount, size};
 use crate::table::fields;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
+use rejoin_sandbox::guest::DeclaredLimits;
 use rejoin_sandbox::library::Admitted;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
@@ -58,6 +59,12 @@ views! {
         native_bytes: usize,
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         is_updater: bool,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        has_equality: bool,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        is_editor: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        limits: Option<DeclaredLimits> = Some(admitted.description.limits).filter(|limits| *limits != DeclaredLimits::default()),
     }
 
     struct StatusView from (status: &proto::PluginStatus) {
@@ -79,6 +86,23 @@ impl Display for FileView {
         if self.is_updater {
             more.push(("data type", "yes, with operations and a view".to_owned()));
         }
+        if self.has_equality {
+            more.push(("equality", "yes, the laws compare fingerprints".to_owned()));
+        }
+        if self.is_editor {
+            more.push(("editor", "yes, each put is parsed".to_owned()));
+        }
+        let limits = self.limits.unwrap_or_default();
+        more.extend(
+            limits
+                .fuel
+                .map(|fuel| ("declared fuel", amount(fuel as f64))),
+        );
+        more.extend(
+            limits
+                .memory_bytes
+                .map(|bytes| ("declared memory", size(bytes as u64))),
+        );
         write_plugin(f, &self.plugin, more)
     }
 }

@@ -23,6 +23,7 @@ use rejoin_core::limits::{PLUGIN_BYTES_DEFAULT, VALUE_BYTES_MAX};
 use rejoin_core::metadata::grade::Grade;
 use rejoin_sandbox::guest::Laws;
 use rejoin_sandbox::laws::admission::{Terms, examine_binding, examine_upload, refused};
+use rejoin_sandbox::laws::editing::report::EditCoverage;
 use rejoin_sandbox::laws::equation::Equation;
 use rejoin_sandbox::laws::evidence::Evidence;
 use rejoin_sandbox::laws::operations::report::{FailedHistory, TypeGrade};
@@ -155,8 +156,7 @@ fn keep_evidence(report: &LawReport, folder: Option<&Path>) -> anyhow::Result<()
         return Ok(());
     };
     std::fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
-    for failure in &report.failures {
-        let evidence = Evidence::of(failure);
+    for evidence in Evidence::of_report(report) {
         let file = folder.join(evidence.file_name());
         std::fs::write(&file, evidence.to_json())
             .with_context(|| format!("writing {}", file.display()))?;
@@ -202,6 +202,16 @@ views! {
         failed_histories: Vec<HistoryView> = report.operations.iter().flat_map(|operations| &operations.failures).map(HistoryView::new).collect(),
         #[serde(skip_serializing_if = "Vec::is_empty")]
         remarks: Vec<String> = report.remarks(),
+        #[serde(skip_serializing_if = "Option::is_none")]
+        edits: Option<EditCoverage> = report.edits,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        mutated_failures: Vec<WarningView> = each(&report.warnings, WarningView::new),
+    }
+
+    struct WarningView from (warning: &Counterexample) {
+        law: &'static str = warning.law.name(),
+        message: String = warning.to_string(),
+        evidence: Evidence = Evidence::of_warning(warning),
     }
 
     struct HistoryView from (failure: &FailedHistory) {
@@ -217,6 +227,8 @@ views! {
         message: String = failure.to_string(),
         evidence: Evidence = Evidence::of(failure),
         unit_test: Option<UnitTest> = unit_test,
+        #[serde(skip)]
+        story: String = format!("{failure:#}"),
     }
 }
 
@@ -238,7 +250,7 @@ impl Display for TestView {
             }
         }
         for failure in &self.failures {
-            writeln!(f, "laws: {}", failure.message)?;
+            writeln!(f, "laws: {}", failure.story)?;
         }
         let mut failures = self.failures.iter();
         if let Some(test) = failures.find_map(|failure| failure.unit_test.as_ref()) {

@@ -15,7 +15,7 @@ use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, shown};
 use rejoin_core::reconcile::question::Question;
 
 /// The choices of one call of `edit`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EditRequest {
     pub actor: u32,
     pub kind: EditKind,

@@ -11,12 +11,15 @@ use super::bounds::{
 use super::case::{Case, CaseOrigin};
 use super::check::first_violation;
 use super::check::{check, confirm};
-use super::examiner::{Candidate, CheckAbort, GuestRunner, call_cost};
+use super::editing::check_edits;
+use super::examiner::{Candidate, CheckAbort, Frame, GuestRunner, PluginTraits, call_cost};
 use super::operations::OperationCheck;
 use super::report::LawReport;
 use super::rng::SplitMix64;
 use super::search::{Search, SearchOptions, SearchResult};
+use super::wrapped::{check_fingerprint, check_with_editor};
 use super::{generic, mutation};
+use crate::guest::library_calls::EditRequest;
 use crate::guest::updater::{TypeCall, UpdateDelta};
 use crate::guest::{CallReport, ParamsError, Sample};
 use crate::laws::report::Counterexample;
@@ -25,7 +28,7 @@ use crate::upload_error::UploadError;
 use bytes::Bytes;
 use rejoin_core::bucket::Binding;
 use rejoin_core::causality::version::Version;
-use rejoin_core::limits::{FUEL_DEFAULT, VALUE_BYTES_MAX};
+use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_core::metadata::grade::Grade;
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::Answer;
@@ -103,6 +106,32 @@ impl GuestRunner for Library {
         Library::operations(self, question)
     }
 
+    fn traits(&self, digest: Digest) -> PluginTraits {
+        // Without the plugin, the first call ends the check.
+        self.admitted(digest)
+            .map(|admitted| PluginTraits {
+                has_equality: admitted.has_equality,
+                is_editor: admitted.is_editor,
+                declares_memory: admitted.description.limits.memory_bytes.is_some(),
+            })
+            .unwrap_or_default()
+    }
+
+    fn fingerprint(&self, question: &Question, value: &Bytes) -> TypeCall<Bytes> {
+        self.turns.pass();
+        Library::fingerprint(self, question, value)
+    }
+
+    fn edit(
+        &self,
+        question: &Question,
+        state: Option<&Bytes>,
+        request: EditRequest,
+    ) -> TypeCall<Option<Bytes>> {
+        self.turns.pass();
+        Library::edit(self, question, state, request)
+    }
+
     fn is_stopping(&self) -> bool {
         Library::is_stopping(self)
     }
@@ -136,10 +165,14 @@ pub fn examine_upload_with(
     }
     let own = sampled(samples, |sample| sample.params.clone().into());
     let params = params_for_generic(library, digest, samples)?;
-    let validator = admitted.roles.validator.then(|| Binding::new(digest));
+    let fuel = admitted.description.limits.fuel_or_default();
+    let validator = admitted.roles.validator.then(|| Binding {
+        fuel,
+        ..Binding::new(digest)
+    });
     let candidate = Candidate {
         digest,
-        fuel: FUEL_DEFAULT,
+        fuel,
         value_bytes_max: VALUE_BYTES_MAX,
         validator,
         is_resolver: admitted.roles.resolver,
@@ -234,7 +267,7 @@ fn check_terms(
     )
 }
 
-/// Checks the operations of a data type, and then the resolver on fixed cases. `params` are for the cases that we make.
+/// Checks editing histories and the operations of a data type, and then the resolver on fixed cases. `params` are for the cases that we make.
 fn check_fixed(
     library: &Library,
     admitted: &Admitted,
@@ -246,10 +279,22 @@ fn check_fixed(
     let checked = library.turns.share(|| {
         let mut operations = None;
         let mut seeds = Vec::new();
+        let key = own.first().map(|case| case.key.clone()).unwrap_or_default();
+        let frame = params
+            .clone()
+            .filter(|_| admitted.is_editor)
+            .map(|params| Frame {
+                key: key.clone(),
+                params,
+                ancestor: None,
+            });
+        let edits = frame
+            .map(|frame| check_edits(library, candidate, frame))
+            .transpose()?;
         if candidate.is_typed
+            && !edits.as_ref().is_some_and(|edits| edits.takes_updates)
             && let Some(params) = params.clone()
         {
-            let key = own.first().map(|case| case.key.clone()).unwrap_or_default();
             let is_serial = admitted.description.is_serial;
             let checked = OperationCheck::new(library, candidate, key, params, is_serial).run()?;
             seeds.extend(
@@ -263,7 +308,16 @@ fn check_fixed(
             live.extend(checked.reached);
             operations = Some((checked.report, checked.fuels));
         }
-        let mut report = check(library, candidate, all_cases(admitted, own, live, params))?;
+        let mut report = match edits {
+            Some(edits) => check_with_editor(library, candidate, edits, own, live)?,
+            None => {
+                let real = [&own[..], &live].concat();
+                let mut report = check(library, candidate, all_cases(admitted, own, live, params))?;
+                check_fingerprint(library, candidate, &real, &mut report)?;
+                report
+            }
+        };
+        report.declared_fuel = admitted.description.limits.fuel;
         if let Some((operations, fuels)) = operations {
             report.operations = Some(operations);
             report.fuels.extend(fuels);
@@ -367,6 +421,10 @@ fn search(
         mut seeds,
     } = checked;
     if !candidate.is_resolver || all_params.is_empty() || report.grade() != Some(Grade::Lawful) {
+        return Ok(report);
+    }
+    // Generated bytes could only give warnings, which is not worth compiling a large library a second time.
+    if admitted.is_editor {
         return Ok(report);
     }
     let plugin = library

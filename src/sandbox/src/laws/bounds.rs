@@ -53,6 +53,31 @@ pub const OPERATION_HISTORIES_MAX: u64 = 400;
 pub const REACHED_CASES_MAX: usize = 48;
 /// The last so many of them are also seeds of the search.
 pub const REACHED_SEEDS_MAX: usize = 4;
+/// Fuel of the editing histories of a resolver with an editor, all overhead included: about a second of CPU time.
+pub const EDIT_FUEL: u64 = 2_000_000_000;
+/// An expensive library gets up to this much, to reach `EDIT_HISTORIES_ENOUGH`.
+pub const EDIT_FUEL_MAX: u64 = 12_000_000_000;
+/// With fewer editing histories than this, a resolver gets no verdict.
+pub const EDIT_HISTORIES_MIN: u64 = 4;
+/// Editing histories that are run whatever they cost: each length twice, and a long one.
+pub const EDIT_HISTORIES_ENOUGH: u64 = 16;
+/// Editing histories of the cheapest resolver. One takes about 90 calls.
+pub const EDIT_HISTORIES_MAX: u64 = 48;
+/// Lists of values from editing histories that the other laws are tried on.
+pub const EDIT_CASES_MAX: usize = 8;
+/// Of so many edits, one also goes through a data type's `view` and `apply`.
+pub const TYPE_CHECKED_ONE_IN: u32 = 3;
+/// `edit` and `fingerprint` get this multiple of a merge's fuel: they may load a whole document where `resolve` only joins bytes.
+pub const LIBRARY_FUEL_TIMES: u64 = 4;
+/// Fuel for the checks that can only give a warning.
+pub const WARNING_FUEL: u64 = 1_000_000_000;
+/// A longer fingerprint is made again when it is needed again, so that the check's memory stays small.
+pub const FINGERPRINT_KEPT_BYTES_MAX: usize = 16 * 1024;
+/// Siblings of a case whose fingerprints are compared in pairs.
+pub const DISCERNED_SIBLINGS_MAX: usize = 4;
+/// Merges of a value with itself that must all enlarge it before the check warns, and the cases on which that is tried.
+pub const GROWTH_MERGES: usize = 5;
+pub const GROWTH_CASES_MAX: usize = 4;
 
 const _: () = assert!(SHRINK_CALLS_MAX < CHECK_CALLS_MAX);
 const _: () = assert!(SHRINK_FUEL_MAX < CHECK_FUEL_MAX);

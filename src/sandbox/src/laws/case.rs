@@ -23,6 +23,8 @@ pub enum CaseOrigin {
     Generated,
     /// States that operations of a data type lead to.
     Reached,
+    /// Made by the plugin's editor, as its clients would.
+    Edited,
 }
 
 /// One list of siblings, with what else the plugin is handed.
@@ -96,6 +98,7 @@ impl std::fmt::Display for CaseOrigin {
             Self::Mutated => f.write_str("a changed sample"),
             Self::Generated => f.write_str("a generated case"),
             Self::Reached => f.write_str("states that its operations lead to"),
+            Self::Edited => f.write_str("a real editing history"),
             Self::Generic => f.write_str("a built-in case"),
         }
     }

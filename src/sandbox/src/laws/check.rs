@@ -27,7 +27,18 @@ pub(super) fn check(
     candidate: &Candidate,
     cases: Vec<Case>,
 ) -> Result<LawReport, CheckAbort> {
+    check_within(guests, candidate, cases, CHECK_FUEL_MAX)
+}
+
+/// The same with so much fuel.
+pub(super) fn check_within(
+    guests: &dyn GuestRunner,
+    candidate: &Candidate,
+    cases: Vec<Case>,
+    fuel: u64,
+) -> Result<LawReport, CheckAbort> {
     let mut check = Check::new(guests, candidate, cases.len());
+    check.examiner.grant(CHECK_CALLS_MAX, fuel);
     for case in &cases {
         match check.run(case) {
             Ok(()) => check.report.cases_run += 1,
@@ -162,6 +173,12 @@ impl<'a> Check<'a> {
             operations: None,
             needs_typed_bucket: false,
             constant_result: None,
+            edits: None,
+            warnings: Vec::new(),
+            unparsed_samples: Vec::new(),
+            unchecked: None,
+            keeps_growing: false,
+            declared_fuel: None,
         };
         Self {
             examiner,
@@ -180,6 +197,12 @@ impl<'a> Check<'a> {
     fn run(&mut self, case: &Case) -> Result<(), CheckAbort> {
         self.examiner.forget();
         let list = canonical(case.siblings.clone());
+        if !self.examiner.parses_all(&case.frame(), &list)? {
+            if let CaseOrigin::Sample(index) = case.origin {
+                self.report.unparsed_samples.push(index);
+            }
+            return Ok(());
+        }
         if self.examiner.candidate.is_validator {
             self.attempt(case, Law::Judging, &list)?;
         }
@@ -192,6 +215,7 @@ impl<'a> Check<'a> {
         }
         self.attempt(case, Law::Deterministic, &list)?;
         self.attempt(case, Law::Stable, &list)?;
+        self.attempt(case, Law::Discerning, &list)?;
         for order in orders(&list) {
             self.attempt(case, Law::Total, &order)?;
             self.attempt(
@@ -267,6 +291,7 @@ impl<'a> Check<'a> {
             siblings: small.siblings,
             expected: small.expected,
             got: small.got,
+            edits: None,
         });
         Ok(())
     }

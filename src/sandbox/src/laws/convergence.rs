@@ -6,6 +6,7 @@
 //! Invariant: the histories depend on the siblings only, so a counterexample replays.
 
 use super::bounds::HISTORIES;
+use super::equality::reconsider;
 use super::examiner::{CheckAbort, Examiner, Frame};
 use super::outcome::{Finding, TrialOutcome};
 use super::rng::SplitMix64;
@@ -30,7 +31,7 @@ pub(super) fn histories(
 ) -> Result<Finding, CheckAbort> {
     for seed in 0..HISTORIES {
         let got = history(examiner, frame, siblings, seed)?;
-        let finding = Finding::of(expected.clone(), got);
+        let finding = reconsider(examiner, frame, Finding::of(expected.clone(), got))?;
         if finding != Finding::Holds {
             return Ok(finding);
         }

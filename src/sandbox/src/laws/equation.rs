@@ -36,6 +36,9 @@ impl Equation {
     /// Tries the law again and records its calls. `None` if it takes more than `resolve` to state the law.
     pub fn of(guests: &dyn GuestRunner, found: &Counterexample) -> Option<Self> {
         let mut examiner = Examiner::new(guests, found.candidate.clone());
+        if found.edits.is_some() || examiner.traits().has_equality {
+            return None;
+        }
         examiner.grant(SHRINK_CALLS_MAX, u64::MAX);
         examiner.calls = Some(Vec::new());
         try_law(&mut examiner, found.law, &found.frame, &found.siblings).ok()?;

@@ -5,11 +5,12 @@
 //!
 //! Invariant: replaying tries the same law on the same siblings with the same params and fuel.
 
-use super::bounds::{SHRINK_CALLS_MAX, SHRINK_FUEL_MAX};
+use super::bounds::{EDIT_FUEL_MAX, SHRINK_CALLS_MAX, SHRINK_FUEL_MAX};
+use super::editing::{self, history::EditHistory};
 use super::examiner::{Candidate, CheckAbort, Examiner, Frame, GuestRunner};
 use super::law::Law;
 use super::outcome::{Finding, TrialOutcome};
-use super::report::Counterexample;
+use super::report::{Counterexample, LawReport};
 use super::trial::try_law;
 use super::written::{JsonBytes, WrittenSibling};
 use rejoin_core::bucket::{Binding, GuestLimits, Scaling};
@@ -19,6 +20,9 @@ use serde::{Deserialize, Serialize};
 
 /// The form of the file.
 const FORMAT: &str = "rejoin-evidence/1";
+
+/// A replay may make so many calls that use all their fuel: a law takes several merges, and their fingerprints.
+const REPLAY_CALLS: u64 = 8;
 
 /// The file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +46,15 @@ pub struct Evidence {
     siblings: Vec<WrittenSibling>,
     expected: WrittenOutcome,
     got: WrittenOutcome,
+    /// If there is one, a replay makes the siblings again from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    history: Option<EditHistory>,
+    /// The history was run as in a typed bucket.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_typed: bool,
+    /// The siblings are mutated bytes, and the failure did not affect the grade.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_warning: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,7 +132,29 @@ impl Evidence {
             siblings: found.siblings.iter().map(WrittenSibling::of).collect(),
             expected: WrittenOutcome::of(&found.expected),
             got: WrittenOutcome::of(&found.got),
+            history: found.edits.as_ref().map(|edits| edits.history.clone()),
+            is_typed: found.edits.is_some() && candidate.is_typed,
+            is_warning: false,
         }
+    }
+
+    /// The same for one of a report's warnings.
+    pub fn of_warning(found: &Counterexample) -> Self {
+        Self {
+            is_warning: true,
+            ..Self::of(found)
+        }
+    }
+
+    /// A file for each failure and each warning of a report.
+    pub fn of_report(report: &LawReport) -> Vec<Self> {
+        let warnings = report.warnings.iter().map(Self::of_warning);
+        report
+            .failures
+            .iter()
+            .map(Self::of)
+            .chain(warnings)
+            .collect()
     }
 
     pub fn to_json(&self) -> String {
@@ -169,7 +204,7 @@ impl Evidence {
             is_resolver: law != Law::Judging,
             is_validator: law == Law::Judging,
             is_upcaster: law == Law::Stable,
-            is_typed: false,
+            is_typed: self.is_typed,
         };
         let frame = Frame {
             key: self.key.bytes().map_err(form)?,
@@ -184,9 +219,19 @@ impl Evidence {
         let siblings: Result<Vec<_>, _> = self.siblings.iter().map(|s| s.version()).collect();
         let siblings = siblings.map_err(form)?;
         let mut examiner = Examiner::new(guests, candidate);
+        if let Some(history) = &self.history {
+            examiner.grant(SHRINK_CALLS_MAX, EDIT_FUEL_MAX);
+            let failure = editing::replay(&mut examiner, &frame, history);
+            return Ok(failure.map(|failure| {
+                self.compare(failure.map_or(Finding::Holds, |failure| Finding::Broken {
+                    expected: TrialOutcome::Accepted,
+                    got: TrialOutcome::Failed(failure.problem),
+                }))
+            }));
+        }
         examiner.grant(
             SHRINK_CALLS_MAX,
-            SHRINK_FUEL_MAX.max(self.fuel.min(FUEL_MAX)),
+            SHRINK_FUEL_MAX.max(REPLAY_CALLS * self.fuel.min(FUEL_MAX)),
         );
         let finding = try_law(&mut examiner, law, &frame, &siblings);
         Ok(finding.map(|finding| self.compare(finding)))
@@ -223,7 +268,8 @@ impl Evidence {
     /// A name for the file: the plugin and the law.
     pub fn file_name(&self) -> String {
         let short = self.plugin.get(..12).unwrap_or(&self.plugin);
-        format!("{short}.{}.json", self.law)
+        let kind = if self.is_warning { ".mutated" } else { "" };
+        format!("{short}.{}{kind}.json", self.law)
     }
 }
 

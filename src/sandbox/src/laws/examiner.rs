@@ -4,8 +4,9 @@
 //!
 //! Invariant: a failure that another node might not have ends the check; it is never an outcome.
 
-use super::bounds::CALL_OVERHEAD_FUEL;
+use super::bounds::{CALL_OVERHEAD_FUEL, FINGERPRINT_KEPT_BYTES_MAX, LIBRARY_FUEL_TIMES};
 use super::outcome::TrialOutcome;
+use crate::guest::library_calls::EditRequest;
 use crate::guest::updater::{TypeCall, UpdateDelta};
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, GuestLimits, Scaling};
@@ -17,7 +18,7 @@ use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution
 use rejoin_core::reconcile::question::{Ask, Question, canonical};
 use rejoin_core::reconcile::update::{TypeRefusal, Update};
 use rejoin_core::reconcile::verdict::{Verdict, believe};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Whoever runs plugins.
 pub trait GuestRunner {
@@ -42,18 +43,46 @@ pub trait GuestRunner {
         _: Option<&Bytes>,
         _: &Update,
     ) -> TypeCall<Result<UpdateDelta, TypeRefusal>> {
-        no_data_type(question)
+        lacks(question, "updater")
     }
 
     /// The typical operations of a data type, under the question's binding.
     fn operations(&self, question: &Question) -> TypeCall<Vec<Bytes>> {
-        no_data_type(question)
+        lacks(question, "updater")
+    }
+
+    /// What a plugin brings that changes how it is examined.
+    fn traits(&self, _: Digest) -> PluginTraits {
+        PluginTraits::default()
+    }
+
+    /// Calls `fingerprint`, under the question's key and binding.
+    fn fingerprint(&self, question: &Question, _: &Bytes) -> TypeCall<Bytes> {
+        lacks(question, "equality")
+    }
+
+    /// Calls `edit`, under the question's key and binding.
+    fn edit(
+        &self,
+        question: &Question,
+        _: Option<&Bytes>,
+        _: EditRequest,
+    ) -> TypeCall<Option<Bytes>> {
+        lacks(question, "editor")
     }
 
     /// Whether nothing more is to be asked: the node is going down.
     fn is_stopping(&self) -> bool {
         false
     }
+}
+
+/// The optional parts of a plugin that hold under any terms.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct PluginTraits {
+    pub has_equality: bool,
+    pub is_editor: bool,
+    pub declares_memory: bool,
 }
 
 /// What is examined, and under which terms.
@@ -96,6 +125,7 @@ pub struct Frame {
 pub struct Examiner<'a> {
     guests: &'a dyn GuestRunner,
     pub candidate: Candidate,
+    traits: PluginTraits,
     calls_left: u64,
     fuel_left: u64,
     has_met_a_limit: bool,
@@ -107,12 +137,18 @@ pub struct Examiner<'a> {
     pub calls: Option<Vec<(Vec<Version>, TrialOutcome)>>,
     /// Answers to lists of the case at hand. A plugin that is asked twice answers the same, or breaks a law.
     known: BTreeMap<Vec<Version>, TrialOutcome>,
+    /// Likewise, by value.
+    fingerprints: BTreeMap<Bytes, Bytes>,
+    parsed: BTreeSet<Bytes>,
+    /// Likewise, by state and request.
+    edits: BTreeMap<(Option<Bytes>, EditRequest), Option<Bytes>>,
 }
 
 impl<'a> Examiner<'a> {
     pub fn new(guests: &'a dyn GuestRunner, candidate: Candidate) -> Self {
         Self {
             guests,
+            traits: guests.traits(candidate.digest),
             candidate,
             calls_left: 0,
             fuel_left: 0,
@@ -121,7 +157,14 @@ impl<'a> Examiner<'a> {
             fuels: Vec::new(),
             calls: None,
             known: BTreeMap::new(),
+            fingerprints: BTreeMap::new(),
+            parsed: BTreeSet::new(),
+            edits: BTreeMap::new(),
         }
+    }
+
+    pub fn traits(&self) -> PluginTraits {
+        self.traits
     }
 
     /// Sets what may be spent from now on.
@@ -137,6 +180,9 @@ impl<'a> Examiner<'a> {
     /// Another key and other params make other questions.
     pub fn forget(&mut self) {
         self.known.clear();
+        self.fingerprints.clear();
+        self.parsed.clear();
+        self.edits.clear();
         self.has_met_a_limit = false;
     }
 
@@ -327,6 +373,91 @@ impl<'a> Examiner<'a> {
         self.account_type_call(self.guests.operations(&self.question(frame, Vec::new())))
     }
 
+    /// Why the plugin's editor would not let a client put this value; `None` if it would.
+    pub fn parse_refusal(
+        &mut self,
+        frame: &Frame,
+        value: &Bytes,
+    ) -> Result<Option<String>, CheckAbort> {
+        if self.parsed.contains(value) {
+            return Ok(None);
+        }
+        match self.ask(frame, self.binding(frame), Ask::Parse(value.clone()))? {
+            Answer::Judged {
+                judgement: Judgement::Refused { message, .. },
+                ..
+            } => Ok(Some(message)),
+            Answer::Failed(failure) => Ok(Some(failure.to_string())),
+            _ => {
+                self.parsed.insert(value.clone());
+                Ok(None)
+            }
+        }
+    }
+
+    /// Whether a client could put each of these siblings. Without an editor it can put any bytes.
+    pub fn parses_all(&mut self, frame: &Frame, siblings: &[Version]) -> Result<bool, CheckAbort> {
+        if self.traits.is_editor {
+            for value in siblings.iter().filter_map(Version::bytes) {
+                if self.parse_refusal(frame, value)?.is_some() {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    pub fn fingerprint(
+        &mut self,
+        frame: &Frame,
+        value: &Bytes,
+    ) -> Result<Result<Bytes, GuestFailure>, CheckAbort> {
+        if let Some(known) = self.fingerprints.get(value) {
+            return Ok(Ok(known.clone()));
+        }
+        self.spend(0)?;
+        let call = self
+            .guests
+            .fingerprint(&self.library_question(frame), value);
+        let made = self.account_type_call(call)?;
+        match &made {
+            Ok(fingerprint) if fingerprint.len() <= FINGERPRINT_KEPT_BYTES_MAX => {
+                self.fingerprints.insert(value.clone(), fingerprint.clone());
+            }
+            Ok(_) => {}
+            Err(failure) => self.has_met_a_limit |= is_limit(failure),
+        }
+        Ok(made)
+    }
+
+    /// What a client puts after one edit; `None` if the state allows no such edit.
+    pub fn edit(
+        &mut self,
+        frame: &Frame,
+        state: Option<&Bytes>,
+        request: EditRequest,
+    ) -> Result<Result<Option<Bytes>, GuestFailure>, CheckAbort> {
+        let asked = (state.cloned(), request);
+        if let Some(known) = self.edits.get(&asked) {
+            return Ok(Ok(known.clone()));
+        }
+        self.spend(0)?;
+        let call = self
+            .guests
+            .edit(&self.library_question(frame), state, request);
+        let made = self.account_type_call(call)?;
+        if let Ok(update) = &made {
+            self.edits.insert(asked, update.clone());
+        }
+        Ok(made)
+    }
+
+    fn library_question(&self, frame: &Frame) -> Question {
+        let mut question = self.question(frame, Vec::new());
+        question.binding.fuel *= LIBRARY_FUEL_TIMES;
+        question
+    }
+
     /// The plugin under the frame's params.
     pub fn binding(&self, frame: &Frame) -> Binding {
         Binding {
@@ -334,7 +465,12 @@ impl<'a> Examiner<'a> {
             params: frame.params.clone(),
             fuel: self.candidate.fuel,
             limits: patient(),
-            scaling: Scaling::Off,
+            // Declared memory applies only where memory may grow.
+            scaling: if self.traits.declares_memory {
+                Scaling::Memory
+            } else {
+                Scaling::Off
+            },
         }
     }
 
@@ -383,10 +519,10 @@ pub(super) fn call_cost(fuel: u64, memory_bytes: usize) -> u64 {
     fuel + memory_bytes as u64 / 32
 }
 
-fn no_data_type<R>(question: &Question) -> TypeCall<R> {
+fn lacks<R>(question: &Question, role: &'static str) -> TypeCall<R> {
     TypeCall::failed(GuestFailure::WrongRole {
         digest: question.binding.digest,
-        role: "updater",
+        role,
     })
 }
 

@@ -29,10 +29,14 @@ pub enum Law {
     Judging,
     /// With the upcaster `u`: `u(u(x)) = u(x)`. A merged value is upgraded again in every later merge.
     Stable,
+    /// Every edit changes the fingerprint, and values with one fingerprint merge alike.
+    Discerning,
+    /// `edit` does not fail, and a bucket would store what it makes.
+    Editable,
 }
 
 /// All of them.
-pub const LAWS: [Law; 10] = [
+pub const LAWS: [Law; 12] = [
     Law::Total,
     Law::Deterministic,
     Law::Commutative,
@@ -43,6 +47,8 @@ pub const LAWS: [Law; 10] = [
     Law::Convergent,
     Law::Judging,
     Law::Stable,
+    Law::Discerning,
+    Law::Editable,
 ];
 
 impl Law {
@@ -50,9 +56,11 @@ impl Law {
     pub fn cap(self) -> Option<Grade> {
         match self {
             Self::Deterministic => None,
-            Self::Total | Self::Commutative => Some(Grade::Deterministic),
+            Self::Total | Self::Commutative | Self::Discerning => Some(Grade::Deterministic),
             Self::Idempotent | Self::Absorbing | Self::Associative => Some(Grade::Commutative),
-            Self::Acceptable | Self::Convergent | Self::Stable => Some(Grade::Commutative),
+            Self::Acceptable | Self::Convergent | Self::Stable | Self::Editable => {
+                Some(Grade::Commutative)
+            }
             Self::Judging => Some(Grade::Lawful),
         }
     }
@@ -70,6 +78,8 @@ impl Law {
             Self::Convergent => "convergent",
             Self::Judging => "judging",
             Self::Stable => "stable",
+            Self::Discerning => "discerning",
+            Self::Editable => "editable",
         }
     }
 
@@ -87,9 +97,11 @@ impl Law {
             Self::Absorbing => "merging a result again with a sibling that is in it changes it",
             Self::Associative => "merging in groups gives other bytes than merging all at once",
             Self::Acceptable => "the validator refuses what it makes of accepted siblings",
-            Self::Convergent => "replicas that merge in another order end with other bytes",
+            Self::Convergent => "replicas that merge in another order end with another value",
             Self::Judging => "its validator fails, or judges the same value differently",
             Self::Stable => "upgrading an upgraded value changes it",
+            Self::Discerning => "values that should differ count as equal",
+            Self::Editable => "an edit fails, or a bucket would not store it",
         }
     }
 
@@ -112,6 +124,12 @@ impl Law {
             Self::Convergent => "make it associative and idempotent for these values",
             Self::Judging => "judge by the arguments only, and refuse instead of trapping",
             Self::Stable => "let `upgrade` return values of the new format unchanged",
+            Self::Discerning => {
+                "let `fingerprint` cover all that a merge keeps, removals included; `edit` must change the content, and `resolve` must keep that change"
+            }
+            Self::Editable => {
+                "let `edit` work on any merged state, and accept all that `edit` and `resolve` return"
+            }
         }
     }
 

@@ -4,6 +4,7 @@
 //! before it is believed. Made cases (`mutation`, `generic`, `search`) are put to the guest (`examiner`) under each
 //! `law`, what breaks is made small (`shrinking`) and kept as a file that anybody can replay (`evidence`). `admission` is
 //! what an upload and the command line both call. A data type also has its `operations` checked.
+//! A resolver may define `equality`, and play clients for `editing` histories; `wrapped` decides how those count.
 //! Knows no buckets, no network and no storage.
 //!
 //! Invariant: the verdict depends on the plugin's bytes, its params, its fuel and the given cases only, so every node
@@ -14,6 +15,8 @@ pub mod bounds;
 pub mod case;
 mod check;
 mod convergence;
+pub mod editing;
+mod equality;
 pub mod equation;
 pub mod evidence;
 pub mod examiner;
@@ -27,4 +30,5 @@ mod rng;
 pub mod search;
 mod shrinking;
 mod trial;
+mod wrapped;
 pub mod written;

@@ -4,6 +4,7 @@
 
 use super::bounds::SHOWN_BYTES_MAX;
 use super::case::CaseOrigin;
+use super::editing::report::{EditCoverage, FailedEdits};
 use super::examiner::{Candidate, Frame};
 use super::law::Law;
 use super::operations::report::{OperationReport, TypeGrade};
@@ -26,6 +27,8 @@ pub struct Counterexample {
     pub siblings: Vec<Version>,
     pub expected: TrialOutcome,
     pub got: TrialOutcome,
+    /// The history that made the siblings, if it takes one to break the law.
+    pub edits: Option<FailedEdits>,
 }
 
 /// What one check came to.
@@ -52,6 +55,18 @@ pub struct LawReport {
     pub needs_typed_bucket: bool,
     /// What all merges gave, if that was one result whatever the siblings. The laws allow it, but it loses data.
     pub constant_result: Option<Content>,
+    /// `None` unless the resolver has an editor.
+    pub edits: Option<EditCoverage>,
+    /// Laws that a resolver with an editor breaks only on mutated bytes. They do not affect its grade.
+    pub warnings: Vec<Counterexample>,
+    /// The indexes of the samples that were skipped, because `parse` refuses one of their siblings.
+    pub unparsed_samples: Vec<usize>,
+    /// Why its fingerprint or its editor allows no verdict.
+    pub unchecked: Option<&'static str>,
+    /// Merging a value with itself enlarges it each time, though its fingerprint stays the same.
+    pub keeps_growing: bool,
+    /// From the plugin's extra `limits`.
+    pub declared_fuel: Option<u64>,
 }
 
 /// How much of a plugin a search has seen. The totals include code that `resolve` cannot reach, such as `describe`.
@@ -80,6 +95,9 @@ impl std::fmt::Display for SearchCoverage {
     }
 }
 
+const ONLY_MUTATED: &str =
+    "only on mutated bytes that `parse` accepts, which does not affect the grade";
+
 /// Without one of these there is no second grade.
 const NEEDED: [Law; 2] = [Law::Idempotent, Law::Associative];
 
@@ -93,7 +111,7 @@ impl LawReport {
                 return None;
             }
         }
-        if self.is_too_costly || !self.was_checked(Law::Commutative) {
+        if self.is_too_costly || self.unchecked.is_some() || !self.was_checked(Law::Commutative) {
             return Some(Grade::Deterministic);
         }
         match NEEDED.iter().all(|law| self.was_checked(*law)) {
@@ -122,6 +140,9 @@ impl LawReport {
         }
         if self.grade() == Some(Grade::Lawful) {
             return None;
+        }
+        if let Some(unchecked) = self.unchecked {
+            return Some(unchecked.to_owned());
         }
         Some(match self.is_too_costly {
             true => "its samples take too much fuel to be checked; give smaller samples, or make it cheaper".to_owned(),
@@ -162,7 +183,7 @@ impl LawReport {
 
     /// What the author should know besides the grade, one line each.
     pub fn remarks(&self) -> Vec<String> {
-        let mut remarks = Vec::new();
+        let mut remarks = Vec::from_iter(self.edits.map(|edits| format!("editor: {edits}")));
         if let (Some(grade), Some(operations)) = (self.type_grade(), &self.operations) {
             remarks.push(format!(
                 "type: {grade} (histories tried: {})",
@@ -180,6 +201,18 @@ impl LawReport {
             };
             remarks.push(format!("warning: the resolver discards data: every merge of the check gave {result}, whatever the siblings were"));
         }
+        if self.keeps_growing {
+            remarks.push("warning: a value grows each time that it is merged with itself, so keys will fill up; drop what is there twice".to_owned());
+        }
+        for index in &self.unparsed_samples {
+            remarks.push(format!(
+                "warning: sample {} was skipped, because `parse` refuses one of its siblings",
+                index + 1
+            ));
+        }
+        for warning in &self.warnings {
+            remarks.push(format!("warning: {ONLY_MUTATED}: {warning}"));
+        }
         remarks
     }
 
@@ -193,6 +226,14 @@ impl LawReport {
         let only_typed = "its resolver keeps the laws only for states that its `view` accepts, so it merges on put only in a typed bucket";
         self.finding()
             .or_else(|| self.needs_typed_bucket.then(|| only_typed.to_owned()))
+            .or_else(|| {
+                let law = self.warnings.first()?.law;
+                Some(format!(
+                    "{ONLY_MUTATED}: not {}: {}",
+                    law.name(),
+                    law.broken()
+                ))
+            })
     }
 
     /// As the catalog keeps it; none for what is no resolver.
@@ -212,10 +253,12 @@ impl LawReport {
     }
 
     /// Fuel of a call in a bucket that does not say how much it grants. What is tried here is
-    /// smaller than real values, and an interpreter burns more for each byte; so it is several times the dearest call.
+    /// smaller than real values, and an interpreter burns more for each byte; so it is several times the dearest call,
+    /// unless the plugin declares its fuel.
     pub fn fuel_granted(&self) -> u64 {
         let wanted = self.fuel_most().saturating_mul(FUEL_TIMES_MOST);
-        wanted.clamp(FUEL_DEFAULT, FUEL_GRANTED_MAX)
+        self.declared_fuel
+            .unwrap_or(wanted.clamp(FUEL_DEFAULT, FUEL_GRANTED_MAX))
     }
 
     pub fn fuel_most(&self) -> u64 {
@@ -224,6 +267,19 @@ impl LawReport {
 }
 
 impl Counterexample {
+    pub(super) fn of_edits(edits: FailedEdits, candidate: Candidate, frame: Frame) -> Self {
+        Self {
+            law: edits.law,
+            candidate,
+            origin: CaseOrigin::Edited,
+            frame,
+            siblings: edits.updates.clone(),
+            expected: TrialOutcome::Accepted,
+            got: TrialOutcome::Failed(edits.problem.clone()),
+            edits: Some(edits),
+        }
+    }
+
     /// Whether a plugin is turned away for it: it cannot be asked at all, or its author did not try it.
     pub fn is_refusal(&self) -> bool {
         let own = matches!(self.origin, CaseOrigin::Sample(_));
@@ -237,6 +293,11 @@ impl std::fmt::Display for Counterexample {
         let list = list.join(", ");
         let (law, broken) = (self.law.name(), self.law.broken());
         let (expected, got) = (&self.expected, &self.got);
+        if let Some(edits) = &self.edits {
+            write!(f, "not {law} on {}: {broken}.", self.origin)?;
+            std::fmt::Display::fmt(edits, f)?;
+            return write!(f, ". To fix it, {}", self.law.fix());
+        }
         write!(f, "not {law}: {broken}. Siblings: [{list}]; ")?;
         match self.law {
             Law::Total => write!(f, "got: {got}")?,

@@ -58,7 +58,9 @@ fn smaller(
     let siblings = &found.siblings;
     let size = weight(siblings);
     for candidate in candidates(siblings, law.siblings_min()) {
-        if weight(&candidate) >= size {
+        // Changing a value that an editor has made would forge one that no client writes.
+        let is_forged = examiner.traits().is_editor && candidate.len() == siblings.len();
+        if is_forged || weight(&candidate) >= size {
             continue;
         }
         examiner.forget(); // Candidates can be large, and are not asked twice.

@@ -6,6 +6,7 @@
 //! Invariant: a law is broken only if every node would see the same two outcomes.
 
 use super::convergence;
+use super::equality::{discerning, reconsider};
 use super::examiner::{CheckAbort, Examiner, Frame};
 use super::law::Law;
 use super::outcome::{Finding, TrialOutcome};
@@ -34,10 +35,17 @@ pub(super) fn try_law(
         Law::Convergent => convergent(examiner, frame, siblings),
         Law::Judging => judging(examiner, frame, siblings),
         Law::Stable => stable(examiner, frame, siblings),
+        Law::Discerning => discerning(examiner, frame, siblings),
+        Law::Editable => Ok(Finding::Unchecked), // It takes a history.
     }?;
-    let is_excusable =
-        examiner.candidate.is_typed && !matches!(law, Law::Deterministic | Law::Judging);
-    if finding.is_broken() && is_excusable && !are_states(examiner, frame, siblings)? {
+    if !finding.is_broken() || matches!(law, Law::Deterministic | Law::Judging) {
+        return Ok(finding);
+    }
+    // Such values can stand in a bucket only from before it had this resolver.
+    if !examiner.parses_all(frame, siblings)? {
+        return Ok(Finding::Unchecked);
+    }
+    if examiner.candidate.is_typed && !are_states(examiner, frame, siblings)? {
         examiner.has_excused = true;
         return Ok(Finding::Unchecked);
     }
@@ -99,10 +107,10 @@ fn commutative(
 ) -> Result<Finding, CheckAbort> {
     let expected = examiner.resolve_as_given(frame, &canonical(siblings.to_vec()))?;
     let got = examiner.resolve_as_given(frame, siblings)?;
-    Ok(match expected == got {
-        true => Finding::Holds,
-        false => Finding::Broken { expected, got },
-    })
+    if expected == got {
+        return Ok(Finding::Holds);
+    }
+    reconsider(examiner, frame, Finding::Broken { expected, got })
 }
 
 fn idempotent(
@@ -140,7 +148,7 @@ fn again(
     }
     let both = vec![version.clone(), with.unwrap_or(version).clone()];
     let got = examiner.merge(frame, both)?;
-    Ok(Finding::of(merged, got))
+    reconsider(examiner, frame, Finding::of(merged, got))
 }
 
 /// Groups the first two, the first half, both halves, and all but the last. Other groups are other orders of the list.
@@ -168,7 +176,8 @@ fn associative(
         }
         for mut rest in rests {
             rest.push(group.clone());
-            match Finding::of(expected.clone(), examiner.merge(frame, rest)?) {
+            let got = examiner.merge(frame, rest)?;
+            match reconsider(examiner, frame, Finding::of(expected.clone(), got))? {
                 Finding::Unchecked => {}
                 Finding::Holds => finding = Finding::Holds,
                 broken => return Ok(broken),
@@ -194,7 +203,10 @@ fn stable(
         {
             let [expected, got] =
                 [once, twice].map(|value| TrialOutcome::One(Version::value(value, 0)));
-            return Ok(Finding::Broken { expected, got });
+            let finding = reconsider(examiner, frame, Finding::Broken { expected, got })?;
+            if finding.is_broken() {
+                return Ok(finding);
+            }
         }
     }
     Ok(Finding::Holds)

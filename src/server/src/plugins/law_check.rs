@@ -78,7 +78,7 @@ impl LawCheckRunner {
             match refused(&report) {
                 Some(error) => Err(error),
                 None => {
-                    for file in report.failures.iter().map(Evidence::of) {
+                    for file in Evidence::of_report(&report) {
                         write_evidence(&evidence, &file.file_name(), file.to_json());
                     }
                     Ok(report)

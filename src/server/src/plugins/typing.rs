@@ -14,9 +14,11 @@ use rejoin_core::bucket::{Binding, Properties};
 use rejoin_core::limits::PLUGIN_NAME_BYTES_MAX;
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest, Key};
-use rejoin_core::reconcile::answer::Answer;
+use rejoin_core::reconcile::answer::{Answer, Judgement};
 use rejoin_core::reconcile::question::{Ask, Question};
 use rejoin_core::reconcile::update::{Update, UpdateWriter};
+use rejoin_sandbox::guest::EditKind;
+use rejoin_sandbox::guest::library_calls::EditRequest;
 use rejoin_sandbox::library::Library;
 use rejoin_wire::bucket::PropertiesDecodeError;
 use rejoin_wire::proto::v1 as proto;
@@ -209,13 +211,36 @@ fn type_name(catalog: &Catalog, digest: Digest) -> Option<String> {
     Some(shipped.unwrap_or(name).to_owned())
 }
 
-/// Why `new` refuses a state that the typical operations of `old` lead to. A fault of `old` is no reason to keep it.
+/// Why `new` refuses a state that `old` makes. A fault of `old` is no reason to keep it.
 fn unreadable(library: &Library, key: Key, old: Binding, new: Binding) -> Option<String> {
     let mut question = Question {
         key,
         binding: old,
         ask: Ask::View(Bytes::new()),
     };
+    let state =
+        operated_state(library, question.clone()).or_else(|| edited_state(library, &question))?;
+    let is_editor = library
+        .admitted(new.digest)
+        .is_ok_and(|admitted| admitted.is_editor);
+    question.binding = new;
+    let parse = is_editor.then(|| Ask::Parse(state.clone()));
+    parse.into_iter().chain([Ask::View(state)]).find_map(|ask| {
+        question.ask = ask;
+        match library.answer(&question).answer {
+            Answer::Judged {
+                judgement: Judgement::Refused { message, .. },
+                ..
+            } => Some(message),
+            Answer::Viewed { view, .. } => view.err().map(|refusal| refusal.to_string()),
+            Answer::Failed(failure) => Some(failure.to_string()),
+            _ => None,
+        }
+    })
+}
+
+/// The state after a type's typical operations; `None` if it has none.
+fn operated_state(library: &Library, mut question: Question) -> Option<Bytes> {
     let typical = library.operations(&question).result.ok()?;
     let operations = typical
         .into_iter()
@@ -232,14 +257,18 @@ fn unreadable(library: &Library, key: Key, old: Binding, new: Binding) -> Option
         siblings: Vec::new(),
         operations: operations.collect(),
     };
-    let Answer::Applied { state, .. } = library.answer(&question).answer else {
-        return None;
-    };
-    question.binding = new;
-    question.ask = Ask::View(state?);
     match library.answer(&question).answer {
-        Answer::Viewed { view, .. } => view.err().map(|refusal| refusal.to_string()),
-        Answer::Failed(failure) => Some(failure.to_string()),
+        Answer::Applied { state, .. } => state,
         _ => None,
     }
+}
+
+/// What the first client of a key puts; `None` without an editor.
+fn edited_state(library: &Library, question: &Question) -> Option<Bytes> {
+    let request = EditRequest {
+        actor: 1,
+        kind: EditKind::Add,
+        seed: 1,
+    };
+    library.edit(question, None, request).result.ok()?
 }

@@ -216,11 +216,7 @@ impl Plugins {
         Ok(Accepted {
             digest,
             facts,
-            evidence: report
-                .iter()
-                .flat_map(|report| &report.failures)
-                .map(Evidence::of)
-                .collect(),
+            evidence: report.iter().flat_map(Evidence::of_report).collect(),
             remarks: report.iter().flat_map(LawReport::remarks).collect(),
             coverage: report.and_then(|report| report.coverage),
         })
