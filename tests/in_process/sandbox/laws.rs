@@ -207,7 +207,7 @@ async fn the_search_finds_mistakes_of_every_kind_that_no_sample_shows() {
             "{name}"
         );
     }
-    assert_eq!(subtle().count(), 60);
+    assert_eq!(subtle().count(), 74);
     assert!(missed.is_empty(), "{missed:?}");
 }
 

@@ -23,5 +23,6 @@ mod refusals;
 mod running;
 mod shipped;
 mod stored;
+mod structured_faults;
 mod stubbing;
 mod updater;
