@@ -51,7 +51,12 @@ fn ablations() -> impl Iterator<Item = (String, SearchOptions)> {
         is_guided: false,
         ..SearchOptions::default()
     };
-    without
-        .into_iter()
-        .chain([("no guidance".to_owned(), unguided)])
+    let unstructured = SearchOptions {
+        uses_structure: false,
+        ..SearchOptions::default()
+    };
+    without.into_iter().chain([
+        ("no guidance".to_owned(), unguided),
+        ("no structure".to_owned(), unstructured),
+    ])
 }

@@ -259,7 +259,7 @@ async fn a_limit_on_a_large_case_is_no_fault() {
             .expect("a plugin");
         let options = SearchOptions {
             generators: vec![Generator::Size],
-            is_guided: true,
+            ..SearchOptions::default()
         };
         let report = on_a_thread(|| examine_upload_with(&node.library, &admitted, &options))
             .expect("a report");

@@ -2,35 +2,40 @@
 //!
 //! Starts from the author's samples. A case that takes a new branch in the instrumented copy joins the corpus, and later cases are
 //! edits of it. The laws themselves are tried on the plain plugin. Each generator has its own share of the budget, so that large cases
-//! do not crowd out small ones.
+//! do not crowd out small ones. The prepared cases of `structure` come first.
 //!
-//! Invariant: the cases depend only on the plugin and its params, and a smaller budget tries a prefix of them.
+//! Invariant: the cases depend only on the plugin, its params and the budget.
 
 mod dictionary;
+mod envelope;
 mod generators;
 mod spelling;
+mod structure;
+mod suspect;
 mod syntax;
 
 pub use generators::Generator;
+pub(super) use suspect::SuspectCase;
 
 use super::bounds::{CALL_OVERHEAD_FUEL, SEARCH_CALL_FUEL};
-use super::case::Case;
+use super::case::{Case, CaseOrigin};
 use super::examiner::{Candidate, CheckAbort, Examiner};
 use super::law::Law;
 use super::outcome::{Finding, TrialOutcome};
 use super::report::SearchCoverage;
 use super::rng::SplitMix64;
 use super::shrinking::Broken;
-use super::shrinking::shrink;
 use super::trial::try_law;
 use crate::instrument::ConstantUse;
 use crate::library::{Admitted, InstrumentedPlugin, Library};
 use bytes::Bytes;
 use dictionary::Dictionary;
+use envelope::Envelope;
 use generators::{CaseEditor, Material, Operands};
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{FUEL_DEFAULT, FUEL_TIMES_MOST, VALUE_BYTES_MAX};
 use std::collections::BTreeSet;
+use structure::StructureSearch;
 
 /// Cases that are kept for further edits, and the bytes of their values and results.
 const CORPUS_CASES_MAX: usize = 1_024;
@@ -43,6 +48,8 @@ const OPERANDS_MAX: usize = 256;
 pub struct SearchOptions {
     pub generators: Vec<Generator>,
     pub is_guided: bool,
+    /// Tries the prepared cases, and edits inside checksums and encodings.
+    pub uses_structure: bool,
 }
 
 impl Default for SearchOptions {
@@ -50,16 +57,9 @@ impl Default for SearchOptions {
         Self {
             generators: Generator::ALL.to_vec(),
             is_guided: true,
+            uses_structure: true,
         }
     }
-}
-
-/// A case that broke a law under the search's own limits. It counts if it does so under the bucket's too.
-pub(super) struct SuspectCase {
-    pub law: Law,
-    pub case: Case,
-    /// The plugin failed on it, as opposed to giving two different answers.
-    pub is_failure: bool,
 }
 
 /// What a search found.
@@ -90,6 +90,7 @@ pub(super) struct Search<'a> {
     is_three_way: bool,
     rng: SplitMix64,
     dictionary: Dictionary,
+    envelope: Option<Envelope>,
     /// The first `seed_count` entries are the seeds that merged.
     corpus: Vec<CorpusEntry>,
     seed_count: usize,
@@ -134,6 +135,7 @@ impl<'a> Search<'a> {
             rng: SplitMix64::of(digest),
             is_three_way: admitted.description.is_three_way,
             dictionary: Dictionary::default(),
+            envelope: None,
             corpus: Vec::new(),
             seed_count: 0,
             other_keys: Vec::new(),
@@ -155,10 +157,18 @@ impl<'a> Search<'a> {
         fuel: u64,
     ) -> Result<SearchResult, CheckAbort> {
         self.examiner.grant(u64::MAX, fuel);
-        self.dictionary = Dictionary::new(&self.plugin.code, &samples);
+        if self.options.uses_structure {
+            self.envelope = Envelope::detect(&samples);
+        }
+        let mut readable = samples.clone();
+        if let Some(envelope) = &self.envelope {
+            readable.extend(samples.iter().map(|case| envelope.open_case(case)));
+        }
+        self.dictionary = Dictionary::new(&self.plugin.code, &readable);
         match self
             .seed(samples)
             .and_then(|()| self.seed(spares))
+            .and_then(|()| self.try_structure())
             .and_then(|()| self.explore())
         {
             Ok(()) | Err(CheckAbort::Spent) => Ok(SearchResult {
@@ -183,7 +193,27 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
+    fn try_structure(&mut self) -> Result<(), CheckAbort> {
+        if !self.options.uses_structure {
+            return Ok(());
+        }
+        let samples: Vec<&Case> = self
+            .corpus
+            .iter()
+            .map(|entry| &entry.case)
+            .filter(|case| case.origin != CaseOrigin::Generic)
+            .collect();
+        let search =
+            StructureSearch::new(&mut self.examiner, &mut self.cases, self.plugin.has_copy());
+        self.suspects
+            .extend(search.run(&samples, self.envelope.as_ref())?);
+        Ok(())
+    }
+
     fn explore(&mut self) -> Result<(), CheckAbort> {
+        if !self.suspects.is_empty() {
+            return Ok(());
+        }
         let Some(seed_fuel) = self.corpus.iter().map(|entry| entry.fuel).max() else {
             return Ok(());
         };
@@ -261,15 +291,29 @@ impl<'a> Search<'a> {
         self.rng.shuffle(&mut edits);
         let latest = self.latest.as_ref().filter(|_| self.rng.one_in(4));
         let parent = latest.unwrap_or(&self.corpus[parent]);
-        let material = Material {
-            dictionary: &self.dictionary,
-            donor: &self.corpus[donor].case,
-            result: parent.result.as_ref(),
-            operands: &parent.operands,
+        let donor = &self.corpus[donor].case;
+        // The other half of the cases edit the envelope itself.
+        let envelope = self.envelope.as_ref().filter(|_| self.rng.one_in(2));
+        let mut edit = |case: &Case, donor: &Case, result: Option<&Version>| {
+            let material = Material {
+                dictionary: &self.dictionary,
+                donor,
+                result,
+                operands: &parent.operands,
+            };
+            let mut editor = CaseEditor::new(case, material, &mut self.rng);
+            edits.iter().for_each(|edit| editor.apply(*edit));
+            editor.finish()
         };
-        let mut editor = CaseEditor::new(&parent.case, material, &mut self.rng);
-        edits.into_iter().for_each(|edit| editor.apply(edit));
-        let mut case = editor.finish()?;
+        let mut case = match envelope {
+            Some(envelope) => {
+                let result = parent.result.as_ref().map(|result| envelope.open(result));
+                let opened = envelope.open_case(&parent.case);
+                let edited = edit(&opened, &envelope.open_case(donor), result.as_ref())?;
+                envelope.seal_case(edited, &parent.case)?
+            }
+            None => edit(&parent.case, donor, parent.result.as_ref())?,
+        };
         if self.is_three_way {
             // An ancestor resembles the siblings, or is one of them.
             let relatives = [&parent.case.siblings[..], &case.siblings, &[]];
@@ -374,20 +418,7 @@ impl<'a> Search<'a> {
                     expected,
                     got,
                 };
-                let is_failure = broken.is_failure();
-                let siblings = match is_failure {
-                    true => broken.siblings,
-                    false => shrink(&mut self.examiner, law, &frame, broken)?.siblings,
-                };
-                let case = Case {
-                    siblings,
-                    ..case.clone()
-                };
-                return Ok(Some(SuspectCase {
-                    law,
-                    case,
-                    is_failure,
-                }));
+                return SuspectCase::new(&mut self.examiner, law, &case, broken).map(Some);
             }
         }
         Ok(None)
