@@ -14,7 +14,7 @@ pub enum OperationLaw {
     Deterministic,
     /// A sequence of operations shows the same under one actor as under a new actor for each.
     Anonymous,
-    /// Two concurrent operations, merged, show as one of their two orders. A type may disclaim it.
+    /// Two concurrent operations, merged, show as in some order of them or of their parts. A type may disclaim it.
     Serial,
     /// An operation that does not ask for the latest state has the same effect without it.
     NeedsLatest,

@@ -8,6 +8,7 @@
 pub mod evidence;
 mod history;
 pub mod law;
+mod parts;
 mod replicas;
 pub mod report;
 mod trial;

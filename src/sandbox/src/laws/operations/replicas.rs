@@ -143,6 +143,17 @@ impl<'a, 'b> HistoryRun<'a, 'b> {
         self.update_at(replica, &self.history.operations[index], tick)
     }
 
+    /// Any operation, with the replica's next writer.
+    pub fn next_update(&self, replica: &mut ModelReplica, operation: Bytes, now_ms: u64) -> Update {
+        let by = UpdateWriter {
+            actor: replica.actor.clone(),
+            counter: replica.counter,
+            now_ms,
+        };
+        replica.counter += 1 + self.history.writers.counter_gap;
+        Update { operation, by }
+    }
+
     /// The same update as it arrives again after all others.
     pub fn retry(&self, update: &Update) -> Update {
         let tick = self.history.setup.len() + self.history.operations.len();
@@ -280,17 +291,8 @@ impl<'a, 'b> HistoryRun<'a, 'b> {
     }
 
     fn update_at(&self, replica: &mut ModelReplica, operation: &Operation, tick: usize) -> Update {
-        let writers = self.history.writers;
-        let by = UpdateWriter {
-            actor: replica.actor.clone(),
-            counter: replica.counter,
-            now_ms: writers.now_ms(tick),
-        };
-        replica.counter += 1 + writers.counter_gap;
-        Update {
-            operation: operation.bytes.clone(),
-            by,
-        }
+        let now_ms = self.history.writers.now_ms(tick);
+        self.next_update(replica, operation.bytes.clone(), now_ms)
     }
 
     fn ask(

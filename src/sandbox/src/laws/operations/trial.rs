@@ -4,6 +4,7 @@
 //! stock is never negative", and such a check is local by design.
 
 use super::law::OperationLaw;
+use super::parts::interleavings;
 use super::replicas::{HistoryRun, ModelReplica, TrialEnd};
 use super::views::{is_among, is_same, printed};
 use rejoin_core::causality::version::Version;
@@ -122,6 +123,7 @@ fn serial(
     }
     run.merge(&mut a, &b)?;
     run.catch_up(&mut b, &a);
+    let before = a.clone();
     let first = run.update(&mut a, 0);
     let second = run.update(&mut b, 1);
     run.accept(&mut a, &first)?;
@@ -130,15 +132,22 @@ fn serial(
     run.accept(&mut in_order, &second)?;
     let mut reversed = b.clone();
     run.accept(&mut reversed, &first)?;
-    run.merge(&mut a, &b)?;
-    if is_among(a.view(), &[in_order.view(), reversed.view()]) {
+    let mut merged = a.clone();
+    run.merge(&mut merged, &b)?;
+    let mut allowed = vec![in_order.view(), reversed.view()];
+    if is_among(merged.view(), &allowed) {
+        return Ok(());
+    }
+    let interleaved = interleavings(run, &before, [(&first, &a), (&second, &b)])?;
+    allowed.extend(interleaved.iter().map(ModelReplica::view));
+    if is_among(merged.view(), &allowed) {
         return Ok(());
     }
     let problem = format!(
         "One after the other, the last two operations show {}",
         alternatives(&[&in_order, &reversed])
     );
-    Err(run.broken(OperationLaw::Serial, &a, problem))
+    Err(run.broken(OperationLaw::Serial, &merged, problem))
 }
 
 /// B has seen all that A has, and goes on. Then A applies the last operation without having heard of that.
