@@ -10,6 +10,8 @@ use rejoin_core::metadata::grade::Grade;
 use rejoin_sandbox::laws::admission::{
     Terms, examine_binding, examine_upload, examine_without_search,
 };
+use rejoin_sandbox::laws::evidence::Evidence;
+use rejoin_sandbox::laws::operations::evidence::HistoryEvidence;
 use rejoin_sandbox::laws::operations::report::TypeGrade;
 use rejoin_sandbox::laws::report::LawReport;
 use rejoin_sandbox::library::Admitted;
@@ -118,6 +120,23 @@ async fn data_types_are_graded_with_short_histories() {
         finding.starts_with("it may not be a bucket's type: the law `needs-latest`"),
         "{finding}"
     );
+
+    let files = Evidence::files(&report);
+    let file = files
+        .iter()
+        .find(|file| file.name.ends_with(".operations-needs-latest.json"));
+    let json = &file.expect("the evidence").json;
+    let read = |json: &str| HistoryEvidence::from_json(json).expect("its format");
+    let replay = |json: &str| {
+        let evidence = read(json).expect("a history");
+        on_a_thread(|| evidence.replay(&*corpus.temp.library, corpus.admitted.digest))
+            .expect("it runs")
+    };
+    assert_eq!(replay(json).as_ref(), failure);
+    assert_eq!(replay(&json.replace("set-removes-blindly", "set")), None);
+    let mut damaged: serde_json::Value = serde_json::from_str(json).expect("JSON");
+    damaged["history"]["setup"] = serde_json::json!([{"renew": {"replica": 3}}]);
+    read(&damaged.to_string()).expect_err("there are three replicas");
 }
 
 #[tokio::test]

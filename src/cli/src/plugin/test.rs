@@ -156,9 +156,9 @@ fn keep_evidence(report: &LawReport, folder: Option<&Path>) -> anyhow::Result<()
         return Ok(());
     };
     std::fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
-    for evidence in Evidence::of_report(report) {
-        let file = folder.join(evidence.file_name());
-        std::fs::write(&file, evidence.to_json())
+    for evidence in Evidence::files(report) {
+        let file = folder.join(evidence.name);
+        std::fs::write(&file, evidence.json)
             .with_context(|| format!("writing {}", file.display()))?;
         errln!("evidence: {}", file.display());
     }

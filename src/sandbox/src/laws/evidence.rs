@@ -12,7 +12,7 @@ use super::law::Law;
 use super::outcome::{Finding, TrialOutcome};
 use super::report::{Counterexample, LawReport};
 use super::trial::try_law;
-use super::written::{JsonBytes, WrittenSibling};
+use super::written::{EvidenceFile, JsonBytes, WrittenSibling};
 use rejoin_core::bucket::{Binding, GuestLimits, Scaling};
 use rejoin_core::limits::FUEL_MAX;
 use rejoin_core::names::Digest;
@@ -147,19 +147,15 @@ impl Evidence {
     }
 
     /// A file for each failure and each warning of a report.
-    pub fn of_report(report: &LawReport) -> Vec<Self> {
+    pub fn files(report: &LawReport) -> Vec<EvidenceFile> {
         let warnings = report.warnings.iter().map(Self::of_warning);
-        report
-            .failures
-            .iter()
-            .map(Self::of)
-            .chain(warnings)
-            .collect()
+        let merges = report.failures.iter().map(Self::of).chain(warnings);
+        let histories = report.operations.iter().flat_map(|it| it.evidence.clone());
+        merges.map(|it| it.file()).chain(histories).collect()
     }
 
     pub fn to_json(&self) -> String {
-        // Strings, numbers and lists of them: there is nothing that JSON cannot hold.
-        serde_json::to_string_pretty(self).unwrap_or_default() + "\n"
+        self.file().json
     }
 
     pub fn from_json(text: &str) -> Result<Self, EvidenceError> {
@@ -265,11 +261,9 @@ impl Evidence {
         }
     }
 
-    /// A name for the file: the plugin and the law.
-    pub fn file_name(&self) -> String {
-        let short = self.plugin.get(..12).unwrap_or(&self.plugin);
+    fn file(&self) -> EvidenceFile {
         let kind = if self.is_warning { ".mutated" } else { "" };
-        format!("{short}.{}{kind}.json", self.law)
+        EvidenceFile::new(&self.plugin, &format!("{}{kind}", self.law), self)
     }
 }
 

@@ -78,8 +78,8 @@ impl LawCheckRunner {
             match refused(&report) {
                 Some(error) => Err(error),
                 None => {
-                    for file in Evidence::of_report(&report) {
-                        write_evidence(&evidence, &file.file_name(), file.to_json());
+                    for file in Evidence::files(&report) {
+                        write_evidence(&evidence, &file.name, file.json);
                     }
                     Ok(report)
                 }

@@ -17,6 +17,7 @@ use rejoin_core::metadata::row::{LIBRARIES_SINCE, PluginFacts};
 use rejoin_core::metadata::versions::SHIPPED_AUTHOR;
 use rejoin_core::names::{Digest, NodeId};
 use rejoin_sandbox::laws::evidence::Evidence;
+use rejoin_sandbox::laws::written::EvidenceFile;
 use rejoin_sandbox::laws::report::{LawReport, SearchCoverage};
 use rejoin_sandbox::library::{Admitted, Origin, name_of};
 use rejoin_system::supervisor::for_request;
@@ -45,7 +46,7 @@ pub struct Accepted {
     pub digest: Digest,
     pub facts: PluginFacts,
     /// A replayable file for each law that it breaks; empty if the plugin was already here.
-    pub evidence: Vec<Evidence>,
+    pub evidence: Vec<EvidenceFile>,
     pub coverage: Option<SearchCoverage>,
     /// See `LawReport::remarks`.
     pub remarks: Vec<String>,
@@ -216,7 +217,7 @@ impl Plugins {
         Ok(Accepted {
             digest,
             facts,
-            evidence: report.iter().flat_map(Evidence::of_report).collect(),
+            evidence: report.iter().flat_map(Evidence::files).collect(),
             remarks: report.iter().flat_map(LawReport::remarks).collect(),
             coverage: report.and_then(|report| report.coverage),
         })

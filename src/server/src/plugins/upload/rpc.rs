@@ -126,8 +126,8 @@ fn finished(ended: Result<Result<(), PushError>, JoinError>) -> Result<(), Statu
 fn pushed(node: &Node, progress: &UploadProgress) -> Option<proto::PushResponse> {
     let accepted = progress.accepted.as_ref()?;
     let evidence = accepted.evidence.iter().map(|evidence| proto::Evidence {
-        file_name: evidence.file_name(),
-        json: evidence.to_json(),
+        file_name: evidence.name.clone(),
+        json: evidence.json.clone(),
     });
     Some(proto::PushResponse {
         plugin: Some(encode(accepted.digest, &accepted.facts)),
