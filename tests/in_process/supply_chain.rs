@@ -69,7 +69,7 @@ fn wasmtime_is_built_with_gc_and_without_a_second_compiler_or_text() {
 }
 
 fn is_ours(name: &str) -> bool {
-    const OURS: [&str; 17] = [
+    const OURS: [&str; 18] = [
         "rejoin",
         "automerge-document",
         "cart-validator",
@@ -86,6 +86,7 @@ fn is_ours(name: &str) -> bool {
         "automerge-plugin",
         "json-schema-plugin",
         "loro-plugin",
+        "native",
         "yjs-plugin",
     ];
     OURS.contains(&name) || name.starts_with("rejoin-")
