@@ -44,7 +44,7 @@ macro_rules! shipped {
 
 /// All of them. `rejoin plugin test FILE` prints the figures.
 #[rustfmt::skip]
-pub static SHIPPED: [ShippedPlugin; 16] = [
+pub static SHIPPED: [ShippedPlugin; 17] = [
     shipped!("counter", "1.0.0", Some("counter"), Some((7_649, 11_797, 53_183))),
     shipped!("set", "1.0.0", Some("set"), Some((6_763, 24_405, 229_506))),
     shipped!("map", "1.0.0", Some("map"), Some((6_594, 35_258, 325_371))),
@@ -56,6 +56,7 @@ pub static SHIPPED: [ShippedPlugin; 16] = [
     shipped!("cart-validator", "1.1.1", None, None),
     shipped!("grow-only-set", "1.0.1", None, Some((3_278, 8_451, 37_014))),
     shipped!("json-merge", "1.1.1", None, Some((4_322, 30_200, 165_240))),
+    shipped!("json-schema", "1.0.0", None, None),
     shipped!("last-writer", "1.0.0", None, Some((4_386, 510, 46_383))),
     shipped!("max", "1.1.0", None, Some((13_738, 2_265, 5_058))),
     shipped!("observed-remove-set", "1.0.1", None, Some((4_116, 8_998, 108_895))),
