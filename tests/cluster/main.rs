@@ -67,6 +67,7 @@ mod operations;
 #[cfg(feature = "otlp")]
 mod otlp;
 mod overload;
+mod parsed_puts;
 mod previews;
 mod printing;
 mod private_files;

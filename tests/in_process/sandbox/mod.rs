@@ -10,6 +10,7 @@ mod calls;
 mod compiling;
 mod data_types;
 mod determinism;
+mod editing;
 mod generated;
 mod inline;
 mod isolation;
