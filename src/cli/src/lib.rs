@@ -35,6 +35,7 @@ mod records;
 mod retry;
 mod scan;
 pub mod serve;
+mod staging;
 pub mod storage;
 pub mod table;
 pub mod tokens;

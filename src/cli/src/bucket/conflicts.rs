@@ -8,6 +8,7 @@ use crate::key_value::print_keys;
 use crate::output::{BytesView, Format, each};
 use crate::plugin::list::binding;
 use crate::progress::ProgressLine;
+use crate::staging::when_staged;
 use rejoin_core::escape::one_line;
 use rejoin_core::limits::{CONFLICTS_PAGE_MAX, DRY_RUN_SHOWN_MAX};
 use rejoin_wire::proto::v1 as proto;
@@ -49,13 +50,18 @@ pub async fn validate(
     let mut progress = ProgressLine::new(format);
     while left > 0 {
         progress.show(&format!("{} keys validated", sum.keys_judged));
-        let request = connection.request(proto::DryRunRequest {
+        let request = proto::DryRunRequest {
             bucket: validate.bucket.clone(),
             validator: validator.clone(),
             page_size: Some(left.min(DRY_RUN_PAGE) as u32),
             page_token: sum.next_page_token.clone(),
-        });
-        let page = connection.buckets().dry_run(request).await?.into_inner();
+        };
+        let attempt = || async {
+            let request = connection.binding_request(request.clone());
+            connection.buckets().dry_run(request).await
+        };
+        let page = when_staged(attempt, |why| progress.show(why)).await?;
+        let page = page.into_inner();
         left = left.saturating_sub(page.keys_judged);
         sum.keys_judged = sum.keys_judged.saturating_add(page.keys_judged);
         sum.keys_refused = sum.keys_refused.saturating_add(page.keys_refused);

@@ -10,6 +10,7 @@ use crate::key_value::ack_choice;
 use crate::output::{Format, each, warn_unreached};
 use crate::plugin::list::binding;
 use crate::progress::ProgressLine;
+use crate::staging::when_staged;
 use rejoin_wire::proto::v1 as proto;
 use views::{BucketView, ChangesView, CreationView, RemovalView};
 
@@ -91,9 +92,12 @@ async fn create(
         properties,
         replace,
     };
-    let mut buckets = connection.buckets();
     let reply = if has_plugin {
-        let reply = buckets.create(connection.binding_request(request));
+        let attempt = || async {
+            let request = connection.binding_request(request.clone());
+            connection.buckets().create(request).await
+        };
+        let reply = when_staged(attempt, |_| ());
         let progress = ProgressLine::new(format);
         let role = if has_resolver {
             "resolver"
@@ -104,7 +108,10 @@ async fn create(
             .during(&format!("checking the {role}"), reply)
             .await
     } else {
-        buckets.create(connection.request(request)).await
+        connection
+            .buckets()
+            .create(connection.request(request))
+            .await
     };
     let reply = reply?.into_inner();
     let bucket = reply.bucket.unwrap_or_default();
@@ -142,13 +149,17 @@ async fn set(set: SetBucket, connection: &Connection, format: Format) -> anyhow:
         errln!("warning: --reset has no effect on {path}, which another option sets");
     }
     let properties = properties(set.properties, connection).await?;
-    let request = connection.binding_request(proto::UpdateBucketRequest {
+    let request = proto::UpdateBucketRequest {
         bucket: set.bucket.clone(),
         properties: Some(properties),
         update_mask: Some(prost_types::FieldMask { paths }),
-    });
-    let mut buckets = connection.buckets();
-    let reply = ProgressLine::new(format).during("checking the change", buckets.update(request));
+    };
+    let attempt = || async {
+        let request = connection.binding_request(request.clone());
+        connection.buckets().update(request).await
+    };
+    let reply = when_staged(attempt, |_| ());
+    let reply = ProgressLine::new(format).during("checking the change", reply);
     let reply = reply.await?.into_inner();
     let names = connection.plugin_names(format).await;
     format.print(&ChangesView::new(&reply, set.bucket, &names));

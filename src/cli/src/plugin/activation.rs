@@ -6,15 +6,10 @@ use crate::input::plugin_input;
 use crate::output::{Format, each, warn_unreached};
 use crate::plugin_names::{PluginLabel, PluginNames, short};
 use crate::progress::ProgressLine;
+use crate::staging::when_staged;
 use crate::table::Table;
-use rejoin_core::limits::versions::UPLOAD_STAGE_MS_MAX;
 use rejoin_wire::proto::v1 as proto;
 use std::fmt::{self, Display, Formatter};
-use std::time::{Duration, Instant};
-use tonic_types::StatusExt as _;
-
-/// As long as the nodes themselves wait for each other after an upload.
-const STAGING_TIMEOUT: Duration = Duration::from_millis(UPLOAD_STAGE_MS_MAX);
 
 pub async fn activate(
     activate: Activate,
@@ -38,7 +33,15 @@ pub async fn activate(
         without: activate.without,
         dry_run: activate.dry_run,
     };
-    let reply = when_staged(request, connection, format).await?;
+    let attempt = || async {
+        let request = connection.binding_request(request.clone());
+        connection.plugins().activate(request).await
+    };
+    let mut progress = ProgressLine::new(format);
+    progress.show("the members are testing the plugin");
+    let reply = when_staged(attempt, |why| progress.show(why)).await;
+    drop(progress);
+    let reply = reply?.into_inner();
     let names = connection.plugin_names(format).await;
     format.print(&ActivationView::new(&reply, &bucket, &names));
     if format == Format::Text && !reply.dry_run {
@@ -46,32 +49,6 @@ pub async fn activate(
         errln!("to undo it: rejoin plugin rollback {bucket}");
     }
     Ok(())
-}
-
-/// Asks again as long as some node still compiles the plugin.
-async fn when_staged(
-    wanted: proto::ActivateRequest,
-    connection: &Connection,
-    format: Format,
-) -> anyhow::Result<proto::ActivateResponse> {
-    let begun = Instant::now();
-    let mut progress = ProgressLine::new(format);
-    progress.show("the members are testing the plugin");
-    loop {
-        let request = connection.binding_request(wanted.clone());
-        let status = match connection.plugins().activate(request).await {
-            Ok(reply) => return Ok(reply.into_inner()),
-            Err(status) => status,
-        };
-        let details = status.get_error_details();
-        let is_staging = details
-            .error_info()
-            .is_some_and(|info| info.reason == "STAGING");
-        if !is_staging || begun.elapsed() > STAGING_TIMEOUT {
-            return Err(status.into());
-        }
-        progress.show(status.message());
-    }
 }
 
 pub async fn rollback(

@@ -60,6 +60,10 @@ pub async fn page(
     node.snapshot().scale(&mut binding);
     let staged = host.plugins.stage(binding.digest).await;
     staged.map_err(|error| status::missing(Reason::NoSuchPlugin, format!("{error:#}")))?;
+    if Instant::now() >= until {
+        let error = "preparing the plugin took all the time of this page; try again";
+        return Err(status::not_now(Reason::Staging, error));
+    }
     let partitions = node.snapshot().placement.partitions();
     let listed = proto::ListKeysRequest {
         bucket: asked.bucket,
