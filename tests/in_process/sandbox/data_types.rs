@@ -12,7 +12,7 @@ use rejoin_core::reconcile::answer::Answer;
 use rejoin_core::reconcile::question::Question;
 use rejoin_core::reconcile::update::UpdateOutcome;
 use rejoin_sandbox::laws::admission::examine_upload;
-use rejoin_sandbox::library::digest_of;
+use rejoin_sandbox::library::{Origin, digest_of};
 use rejoin_server::plugins::shipped::{SHIPPED, ShippedPlugin};
 use rejoin_testkit::suite;
 
@@ -40,8 +40,10 @@ async fn recorded_grades_are_those_of_the_law_check() {
     let temp = TempLibrary::open();
     for plugin in suite::sample(SHIPPED.iter()) {
         let name = plugin.name;
-        let digest = temp.admit(plugin.bytes.to_vec()).await;
-        let admitted = temp.library.admitted(digest).expect("it is loaded");
+        // As a node installs it. An unoptimised compiler needs more than an upload's budget for the largest.
+        let bytes = Bytes::from_static(plugin.bytes);
+        let admitted = temp.library.admit_from(bytes, Origin::Stored).await;
+        let admitted = admitted.unwrap_or_else(|error| panic!("{name}: {error}"));
         let description = &admitted.description;
         assert_eq!(description.name, name);
         assert_eq!(description.version.split('+').next(), Some(plugin.version));
