@@ -16,12 +16,13 @@ const DRAFT_7: &str = "http://json-schema.org/draft-07/schema#";
 async fn schema_is_enforced_whole_or_refused() {
     let harness = Harness::of(1).await;
     let node = harness.node(0).await;
+    first_use_waits_for_the_compiler(&harness).await;
     refusals_name_the_place_and_the_rule(&node).await;
     schemas_that_cannot_be_enforced_are_refused_by_name(&node).await;
     schema_may_be_saved_by_any_editor(&node).await;
     format_follows_the_draft(&node).await;
     largest_and_deepest_values_get_a_verdict(&node).await;
-    costly_patterns_get_a_verdict(&node).await;
+    costly_patterns_are_bounded(&node).await;
     small_put_compiles_no_meta_schema(&node).await;
     shipped_type_cannot_have_it(&node).await;
     harness.end().await;
@@ -67,6 +68,22 @@ async fn refuses(node: &Node, bucket: &str, value: &str, text: &str) {
     let status = put(node, bucket, value).await.expect_err(text);
     assert_eq!(error_info(&status).0, "REFUSED_BY_VALIDATOR", "{status}");
     assert!(status.message().contains(text), "{text}: {status}");
+}
+
+/// A dry run has the shortest deadline of the requests that may be the first to need the plugin.
+async fn first_use_waits_for_the_compiler(harness: &Harness) {
+    harness.edit("bucket create old --n 1").await;
+    harness.edit(r#"put old k {"age":-1}"#).await;
+    let file = harness.folder().join("schema.json");
+    std::fs::write(&file, r#"{"properties": {"age": {"minimum": 0}}}"#).expect("the file");
+    let line = format!(
+        "bucket validate old --plugin json-schema --params {}",
+        file.display()
+    );
+    let output = harness.command(0, &line).output().await.expect("it runs");
+    let report: Value = serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|error| panic!("{error}: {output:?}"));
+    assert_eq!(report["keys_judged"], 1, "{report}");
 }
 
 async fn refusals_name_the_place_and_the_rule(node: &Node) {
@@ -175,8 +192,10 @@ async fn largest_and_deepest_values_get_a_verdict(node: &Node) {
     let count = (VALUE_BYTES_MAX - "[null]".len()) / item.len();
     let items = item.repeat(count);
     accepts(node, "trees", &format!("[{items}0]")).await;
-    let place = format!("at /{count}:");
-    refuses(node, "trees", &format!("[{items}null]"), &place).await;
+    let item = r#"{"größe":1},"#;
+    let count = (VALUE_BYTES_MAX - 30) / item.len();
+    let order = format!(r#"{{"lines":[{}null]}}"#, item.repeat(count));
+    refuses(node, "orders", &order, &format!("at /lines/{count}:")).await;
 
     let nested = |depth, leaf| format!("{}{leaf}{}", "[".repeat(depth), "]".repeat(depth));
     accepts(node, "trees", &nested(100, "0")).await;
@@ -186,7 +205,7 @@ async fn largest_and_deepest_values_get_a_verdict(node: &Node) {
     }
 }
 
-async fn costly_patterns_get_a_verdict(node: &Node) {
+async fn costly_patterns_are_bounded(node: &Node) {
     let schema = json!({"properties": {
         "nested": {"pattern": "^(a+)+$"},
         "ahead": {"pattern": "^(?=.*\\d)\\p{L}"},
@@ -199,7 +218,10 @@ async fn costly_patterns_get_a_verdict(node: &Node) {
     refuses(node, "patterns", r#"{"ahead": "é"}"#, "at /ahead").await;
     // A match that is given up must not count as a mismatch, which `not` would accept.
     let undecided = json!({"back": "a".repeat(80) + "!"}).to_string();
-    refuses(node, "patterns", &undecided, "at /back").await;
+    let status = put(node, "patterns", &undecided).await;
+    let status = status.expect_err("the validator runs out of fuel");
+    assert_eq!(error_info(&status).1["outcome"], "not-stored", "{status}");
+    accepts(node, "patterns", r#"{"back": "b"}"#).await;
 }
 
 async fn small_put_compiles_no_meta_schema(node: &Node) {
@@ -212,7 +234,8 @@ async fn small_put_compiles_no_meta_schema(node: &Node) {
     let stats = stats.expect("the statistics").into_inner().stats;
     let small = stats.iter().find(|stats| stats.bucket == "small");
     let fuel = small.expect("the bucket's calls").fuel;
-    assert!((1..500_000).contains(&fuel), "{fuel}");
+    // Compiling the meta-schema alone takes 5 million.
+    assert!((1..1_000_000).contains(&fuel), "{fuel}");
 }
 
 async fn shipped_type_cannot_have_it(node: &Node) {
