@@ -20,7 +20,8 @@ pub enum AckChoice {
 pub struct CreateBucket {
     /// 1 to 64 lower-case letters, digits, `-`, `_` and `.`.
     pub bucket: String,
-    /// Data type of the values: counter, set, map, cart, max, min, or an uploaded plugin that defines operations.
+    /// Data type of the values: counter, set, map, cart, max, min, yjs, automerge, loro, or an uploaded plugin that defines
+    /// operations.
     /// Cannot be changed later.
     #[arg(long = "type", value_name = "TYPE", value_parser = NonEmptyStringValueParser::new(), conflicts_with_all = ["resolver", "last_write_wins"])]
     pub data_type: Option<String>,
