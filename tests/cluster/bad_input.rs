@@ -191,7 +191,7 @@ async fn puts(table: &mut Table, contexts: &[(Bytes, &str)]) {
         ttl_ms: Some(u64::MAX),
         ..putting("notes", "key", "value")
     };
-    let hint = "18446744073709551615 ms; give 1 to 315360000000, 0 for good";
+    let hint = "18446744073709551615 ms; give 1 to 315360000000, 0 for no expiry";
     let came = node.try_put(asked).await;
     table.row(
         "put with a bad time to live",
@@ -421,13 +421,13 @@ async fn listings(table: &mut Table) {
     let own = page.next_page_token;
     assert!(!own.is_empty(), "two keys, and one on the page");
     let tokens = [
-        (own.slice(..own.len() - 1), "is not one of this listing"),
-        (Bytes::from(vec![7; 4]), "is damaged"),
-        (Bytes::from(vec![7; 20]), "is not one of this listing"),
         (
-            Bytes::from(vec![7; 5 * KIB]),
-            "is longer than any that was given",
+            own.slice(..own.len() - 1),
+            "does not belong to this listing",
         ),
+        (Bytes::from(vec![7; 4]), "is damaged"),
+        (Bytes::from(vec![7; 20]), "does not belong to this listing"),
+        (Bytes::from(vec![7; 5 * KIB]), "is too long"),
     ];
     for (page_token, hint) in tokens {
         let asked = proto::ListKeysRequest {
@@ -687,7 +687,7 @@ fn bad_properties(resolver: &str) -> Vec<(proto::Properties, &'static str)> {
                 ttl_ms: Some(315_360_000_001),
                 ..fine()
             },
-            "the time to live is 315360000001 ms; give 1 to 315360000000, or 0 for good",
+            "the time to live is 315360000001 ms; give 1 to 315360000000, or 0 for no expiry",
         ),
         (
             P {
@@ -945,11 +945,11 @@ fn collect(folder: &Path, files: &mut Vec<PathBuf>) {
 
 /// Contexts that are none of `notes/key`.
 fn bad_contexts(foreign: Bytes, own: Bytes) -> Vec<(Bytes, &'static str)> {
-    let not_one = "not one of this key";
+    let other_key = "does not belong to this key";
     vec![
-        (foreign, not_one),
-        (own.slice(..own.len() - 1), not_one),
-        (Bytes::from(vec![7; 20]), not_one),
+        (foreign, other_key),
+        (own.slice(..own.len() - 1), other_key),
+        (Bytes::from(vec![7; 20]), other_key),
         (Bytes::from(vec![7; 4]), "the context ends after 4 bytes"),
         (
             Bytes::from(vec![7; 16 * KIB + 1]),

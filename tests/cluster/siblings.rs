@@ -130,7 +130,7 @@ async fn a_context_of_another_key_is_refused_and_nothing_is_stored() {
         assert_eq!(refused.code(), Code::InvalidArgument);
         assert_eq!(error_info(&refused).0, "BAD_CONTEXT");
         assert!(
-            refused.message().contains("not one of this key"),
+            refused.message().contains("does not belong to this key"),
             "{refused}"
         );
         assert_eq!(

@@ -63,7 +63,7 @@ pub enum NameError {
         found: usize,
         limit: usize,
     },
-    #[error("the generation of the bucket is no number; give the name alone")]
+    #[error("the bucket's generation is not a number; give the name alone")]
     Generation,
     #[error("{what} has {found:?}; use lower-case letters, digits, `-`, `_` and `.`")]
     Character { what: &'static str, found: char },

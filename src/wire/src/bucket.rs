@@ -28,7 +28,8 @@ pub enum PropertiesDecodeError {
         fix: &'static str,
     },
     #[error(
-        "the {role}'s plugin is {found:?}; give the 64 hexadecimal digits that the upload answered, or the plugin's name"
+        "the {role}'s plugin is {found:?}; give the 64 hexadecimal digits that the upload \
+         returned, or the plugin's name"
     )]
     Digest { role: &'static str, found: String },
     #[error("the policy is `resolver`, but no resolver is given; upload one and bind its digest")]
@@ -40,7 +41,8 @@ pub enum PropertiesDecodeError {
     #[error("the update names no field; name those that it sets in `update_mask`, as in `ttl_ms`")]
     NothingNamed,
     #[error(
-        "the update names {found:?}, which is no property of a bucket; give names as in `ttl_ms` or `resolver.params`"
+        "the update names {found:?}, which is not a bucket property; give names as in `ttl_ms` or \
+         `resolver.params`"
     )]
     UnknownField { found: String },
     #[error(

@@ -30,7 +30,8 @@ pub enum PageDecodeError {
     )]
     Size { found: u32 },
     #[error(
-        "the page token {0}; pass the bytes of the page before, unchanged, with the same bucket and prefix"
+        "the page token {0}; pass the token of the previous page unchanged, with the same bucket \
+         and prefix"
     )]
     Token(&'static str),
 }
@@ -79,14 +80,14 @@ impl Cursor {
             return Ok(Self { partition, after });
         }
         if bytes.len() > PAGE_TOKEN_BYTES_MAX {
-            return Err(PageDecodeError::Token("is longer than any that was given"));
+            return Err(PageDecodeError::Token("is too long"));
         }
         let cursor =
             open(bytes, bucket, prefix).map_err(|_| PageDecodeError::Token("is damaged"))?;
         match cursor {
             Some(cursor) if cursor.partition.0 < partitions.count() => Ok(cursor),
             Some(_) => Err(PageDecodeError::Token("is of another cluster")),
-            None => Err(PageDecodeError::Token("is not one of this listing")),
+            None => Err(PageDecodeError::Token("does not belong to this listing")),
         }
     }
 }

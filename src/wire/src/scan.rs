@@ -33,7 +33,8 @@ pub enum ScanDecodeError {
     )]
     Reversed,
     #[error(
-        "the page token is not one of this scan; pass the token of the previous page unchanged, with the same bucket, prefix, bounds and direction"
+        "the page token does not belong to this scan; pass the token of the previous page \
+         unchanged, with the same bucket, prefix, bounds and direction"
     )]
     Token,
 }

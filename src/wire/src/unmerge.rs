@@ -24,7 +24,7 @@ pub enum UnmergeDecodeError {
         digests: usize,
         epochs: usize,
     },
-    #[error("{0} is no effort that this release knows")]
+    #[error("{0} is not an effort level that this release knows")]
     Effort(u32),
 }
 

@@ -147,7 +147,7 @@ pub enum PropertiesError {
         "the value warning is at {found} bytes, the value limit at {limit}; give 1 to {limit}, or 0 for none"
     )]
     ValueWarning { found: usize, limit: usize },
-    #[error("the time to live is {found} ms; give 1 to {TTL_MS_MAX}, or 0 for good")]
+    #[error("the time to live is {found} ms; give 1 to {TTL_MS_MAX}, or 0 for no expiry")]
     TimeToLive { found: u64 },
     #[error("the {role} is granted {found} units of fuel; give 1 to {FUEL_MAX}")]
     Fuel { role: &'static str, found: u64 },
@@ -155,7 +155,10 @@ pub enum PropertiesError {
     Params { role: &'static str, found: usize },
     #[error(transparent)]
     GuestLimit(#[from] GuestLimitError),
-    #[error("the validator is to warn, but there is none; bind one, or leave the mode out")]
+    #[error(
+        "the validator mode is `warn`, but the bucket has no validator; bind one, or leave the \
+         mode out"
+    )]
     NobodyToWarn,
     #[error("merge-on-put needs a policy that merges; bind a resolver or choose last-write-wins")]
     NothingToMerge,

@@ -35,7 +35,8 @@ pub enum ContextError {
     #[error("the context has {found} bytes, the limit is {CONTEXT_BYTES_MAX}")]
     TooLong { found: usize },
     #[error(
-        "the context is not one of this key: its checksum differs; pass the bytes of the last get or put of this very key, unchanged"
+        "the context does not belong to this key: its checksum differs; pass the context from the \
+         last get or put of this key, unchanged"
     )]
     Checksum,
     #[error("the context {0}")]

@@ -108,7 +108,10 @@ impl PutRequest {
 
 /// Why a time to live was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the time to live is {0} ms; give 1 to {TTL_MS_MAX}, 0 for good, or none for the bucket's")]
+#[error(
+    "the time to live is {0} ms; give 1 to {TTL_MS_MAX}, 0 for no expiry, or none for the \
+     bucket's default"
+)]
 pub struct TtlError(pub u64);
 
 /// How long a value is to live. The coordinator makes an absolute time of it, once.
@@ -234,7 +237,8 @@ pub enum GetError {
     #[error("the node did not answer before the deadline; retry, or allow more time")]
     NoAnswer,
     #[error(
-        "this node, or too many of the key's replicas, have {limit} requests before them already; retry after a pause, or at another node"
+        "this node, or too many of the key's replicas, already have {limit} requests queued; \
+         retry after a pause, or at another node"
     )]
     Overloaded { limit: usize },
     #[error("this node is going down; ask another node")]
@@ -339,7 +343,8 @@ pub enum PutError {
     #[error("nothing was stored: {0}; a retry is safe")]
     NotStored(String),
     #[error(
-        "this node, or too many of the key's replicas, have {limit} requests before them already, and nothing was stored; retry after a pause, or at another node"
+        "this node, or too many of the key's replicas, already have {limit} requests queued, and \
+         nothing was stored; retry after a pause, or at another node"
     )]
     Overloaded { limit: usize },
     /// Nothing was stored because a disk is full; a retry is safe.

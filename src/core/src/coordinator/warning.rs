@@ -51,7 +51,8 @@ impl fmt::Display for Warning {
             ),
             Self::Refused { code, message } => write!(
                 f,
-                "the bucket's validator would refuse the value: {code}: {message}; mend it before the bucket enforces"
+                "the bucket's validator would refuse the value: {code}: {message}; fix it before \
+                 the validator is enforced"
             ),
             Self::Unjudged { reason } => {
                 write!(f, "{reason}; it is stored, since the bucket only warns")

@@ -63,14 +63,14 @@ impl MembershipNode {
         ];
         if let Err(error) = catalog.edit(subjects[0].clone(), Fact::Node(facts), me) {
             return effects.push(MembershipEffect::Tell(format!(
-                "that the data folder starts over cannot be told: {error}"
+                "cannot announce that the data folder was reset: {error}"
             )));
         }
         effects.push(MembershipEffect::Rename(self.identity.facts.disk));
         self.adopt(catalog, effects);
         self.tell_everybody(&subjects, effects);
         effects.push(MembershipEffect::Tell(
-            "this node has left the cluster and holds nothing of it any more; it can join anew"
+            "this node has left the cluster and no longer holds any of its data; it can join again"
                 .to_owned(),
         ));
         // A node that was given up, and whose folder was empty when it came back, was started to join.
@@ -142,7 +142,8 @@ impl MembershipNode {
             .is_none()
         {
             effects.push(MembershipEffect::Warn(format!(
-                "{from} left the cluster by {how} and is back with its old data (disk {disk}): it is heard for nothing but joining, and for that it has to start with an empty data folder"
+                "{from} left the cluster by {how} and is back with its old data (disk {disk}): it \
+                 is ignored until it rejoins with an empty data folder"
             )));
         }
     }

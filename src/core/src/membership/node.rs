@@ -727,7 +727,7 @@ impl MembershipNode {
         let incoming = match Catalog::decode(rows) {
             Ok(incoming) => incoming,
             Err(error) => {
-                let what = format!("rows of {from} are not believed: they {error}");
+                let what = format!("metadata rows from {from} were rejected: they {error}");
                 return effects.push(MembershipEffect::Stranger(what));
             }
         };
@@ -738,7 +738,8 @@ impl MembershipNode {
         let (incoming, beyond) = incoming.within_reach_of(&self.snapshot.catalog);
         if let Some(subject) = beyond.first() {
             effects.push(MembershipEffect::Stranger(format!(
-                "what {from} says of {subject} is not believed: it is further ahead of what is known here than any cluster gets"
+                "an update of {subject} from {from} was rejected: its edit count is implausibly \
+                 high"
             )));
         }
         self.settle_rival_disks(&incoming, effects);
@@ -753,13 +754,14 @@ impl MembershipNode {
             None => catalog.merged(&incoming),
         };
         if let Err(error) = &merged {
-            let what = format!("rows of {from} are not taken: {error}");
+            let what = format!("metadata rows from {from} were not merged: {error}");
             effects.push(MembershipEffect::Stranger(what));
         }
         if let Ok(Some(catalog)) = merged {
             for (subject, by) in overruled {
                 let what = format!(
-                    "the edit of {subject} that was made here was overruled by one that {by} made at the same time; look at it and edit again"
+                    "the edit of {subject} that was made here was overruled by one that {by} made \
+                     at the same time; check the result and edit it again"
                 );
                 effects.push(MembershipEffect::Overruled(what));
             }

@@ -47,11 +47,14 @@ pub enum PlanError {
     )]
     NoCluster,
     #[error(
-        "{left} of {total} partitions still move; wait for them (`rejoin cluster members --wait`), or cancel that change first"
+        "{left} of {total} partitions are still moving; wait for them (`rejoin cluster members \
+         --wait`), or cancel that change first"
     )]
     UnderWay { left: usize, total: usize },
     #[error(
-        "{limit} changes have been interrupted one by the next, and {undecided} partitions wait for all nodes to have heard of that; wait for `rejoin cluster transfers` to go on, or remove the nodes that are down"
+        "{limit} changes in a row were interrupted, and {undecided} partitions are waiting for \
+         all nodes to learn of that; wait until `rejoin cluster transfers` shows progress, or \
+         remove the nodes that are down"
     )]
     Interrupted { limit: usize, undecided: usize },
     #[error(
@@ -61,13 +64,15 @@ pub enum PlanError {
     #[error("nothing is under way that could be cancelled")]
     NothingToCancel,
     #[error(
-        "{node} left the cluster by {how} and holds data of then; start it with an empty data folder first (`rejoin cluster departed` at that node lists what it holds)"
+        "{node} left the cluster by {how} and still holds its old data; start it with an empty \
+         data folder first (`rejoin cluster departed` at that node lists what it holds)"
     )]
     Departed { node: NodeId, how: String },
     #[error("{0} has left and still hands over what it holds; wait until it has")]
     Draining(NodeId),
     #[error(
-        "the cluster remembers the disks of {DEPARTURES_MAX} nodes that left already; that is the most it takes"
+        "the cluster already remembers the disks of {DEPARTURES_MAX} departed nodes, which is the \
+         limit"
     )]
     Departures,
     #[error(

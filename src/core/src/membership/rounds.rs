@@ -70,7 +70,7 @@ impl MembershipNode {
         let introduced = self.introduce_again(effects);
         if let Err(error) = introduced {
             effects.push(MembershipEffect::Tell(format!(
-                "this node cannot make itself known: {error}"
+                "this node cannot announce itself: {error}"
             )));
         }
         for node in std::mem::take(&mut self.forgetful) {
@@ -254,7 +254,7 @@ impl MembershipNode {
             && let Err(error) = self.edit(self.now, rows, effects)
         {
             effects.push(MembershipEffect::Tell(format!(
-                "what has moved cannot be told: {error}"
+                "cannot announce the progress of transfers: {error}"
             )));
         }
     }

@@ -26,7 +26,8 @@ pub struct Partitions(u16);
 /// Why a number of partitions was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0} partitions; give 1 to {PARTITIONS_MAX}, many times the nodes you will ever have, for it cannot be changed"
+    "{0} partitions; give 1 to {PARTITIONS_MAX}, many times more than the nodes you will ever \
+     have, because it cannot be changed later"
 )]
 pub struct PartitionsError(pub u16);
 

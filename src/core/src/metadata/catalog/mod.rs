@@ -54,15 +54,18 @@ const ROWS_READ_MAX: usize = CATALOG_MERGED_TIMES
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EditError {
     #[error(
-        "the cluster has had {BUCKETS_MAX} names of buckets, removed ones included; that is the most it takes: use one of them again"
+        "the cluster has had {BUCKETS_MAX} bucket names, including removed ones, which is the \
+         limit; reuse one of them"
     )]
     Buckets,
     #[error(
-        "the cluster has {PLUGINS_MAX} plugins already; that is the most it takes: remove one that no bucket uses, see `rejoin plugin list` and `rejoin plugin remove`"
+        "the cluster has {PLUGINS_MAX} plugins already, which is the limit; remove one that no \
+         bucket uses, see `rejoin plugin list` and `rejoin plugin remove`"
     )]
     Plugins,
     #[error(
-        "the cluster knows {NODES_KNOWN_MAX} nodes already, past ones included; that is the most it takes"
+        "the cluster knows {NODES_KNOWN_MAX} nodes already, including former ones, which is the \
+         limit"
     )]
     Nodes,
     #[error(
