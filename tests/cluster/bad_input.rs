@@ -518,7 +518,7 @@ async fn deadlines(table: &mut Table) {
         asked
     }
     let connection = table.node.connection.clone();
-    let hint = "the deadline \"later\" is not one";
+    let hint = "the deadline \"later\" is malformed";
     let gets = tokio_stream::empty::<proto::GetRequest>();
     let came = connection.kv().batch_get(late(gets)).await;
     table.row("batch get", came, INVALID, "BAD_DEADLINE", hint);

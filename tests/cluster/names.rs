@@ -56,7 +56,9 @@ async fn a_second_process_of_a_name_is_refused_and_the_first_stays() {
     harness.all_agree().await;
     let folder = TempDir::new().expect("a folder");
     let (mut child, log) = second(&harness, 1, &folder, &[]);
-    harness.logs(0, "a second process was not let in").await;
+    harness
+        .logs(0, "refused a second process with the same node name")
+        .await;
     until("the second says so too", async || {
         says(&log, "node n2 runs already")
     })
@@ -87,7 +89,7 @@ async fn an_operator_gives_the_name_to_another_process() {
     let harness = Harness::of(3).await;
     let folder = TempDir::new().expect("a folder");
     let (mut child, _) = second(&harness, 1, &folder, &["--take-over"]);
-    let taken = "a process takes the place of another";
+    let taken = "a new process is taking over from another";
     harness.logs(0, taken).await;
     harness.logs(2, taken).await;
     harness.logs(1, "node n2 runs already").await;

@@ -156,7 +156,7 @@ async fn a_node_whose_disk_finds_no_file_descriptor_waits_for_one() {
         let node = node.clone();
         async move { node.try_put(put()).await }
     });
-    harness.logs(0, "waits for file descriptors").await;
+    harness.logs(0, "waiting for free file descriptors").await;
     prlimit(Some(process), Resource::Nofile, before).expect("it runs on");
     drop(waiting.await.expect("no panic")); // Its deadline may have passed meanwhile.
     node.try_put(put()).await.expect("the next one");

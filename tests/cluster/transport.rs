@@ -741,7 +741,7 @@ async fn a_broken_new_certificate_leaves_the_old_one_in_use() {
         harness.hang_up(0);
         until("the error is logged", async || {
             let log = harness.log(0);
-            log.matches("the changed files of certificates are not used")
+            log.matches("cannot load the changed certificate files")
                 .count()
                 > number
         })
@@ -859,7 +859,7 @@ async fn rejoin_cert_replaces_nothing_and_keeps_keys_to_their_owner() {
     replace(&registry.path("authority/peer-ca.key"), &swapped);
     let refused = fails(&node("n2")).await;
     assert!(
-        refused.contains("does not fit the certificate of the authority"),
+        refused.contains("does not verify against the authority's certificate"),
         "{refused}"
     );
     assert!(!registry.path("n1/n2.key").exists(), "nothing is half made");
@@ -933,7 +933,7 @@ async fn a_wrong_tls_table_is_refused_with_its_fix_and_makes_no_folder() {
         (
             near,
             with(&|tls| tls.key = other.key.clone()),
-            &["does not fit the certificate"],
+            &["does not match the certificate"],
         ),
         (
             near,
@@ -954,7 +954,7 @@ async fn a_wrong_tls_table_is_refused_with_its_fix_and_makes_no_folder() {
                 tls.peer_ca = tls.client_ca.clone();
                 tls.peer_crl = None;
             }),
-            &["is not good for"],
+            &["is not valid for"],
         ),
         (
             near,
@@ -965,7 +965,7 @@ async fn a_wrong_tls_table_is_refused_with_its_fix_and_makes_no_folder() {
             near,
             with(&|tls| tls.client_crl = tls.client_ca.clone()),
             &[
-                "no usable list of revoked certificates",
+                "not a usable list of revoked certificates",
                 "rejoin cert revoke",
             ],
         ),

@@ -162,7 +162,7 @@ async fn many_who_read_nothing_share_what_a_node_holds_for_all_of_them() {
     let answered: Vec<usize> = connections.iter().map(|deaf| deaf.answered.len()).collect();
     println!("{answered:?} answered; {grown} KiB more in memory");
     assert!(grown < 640 * 1024, "{grown} KiB more");
-    let shared = |status: &Status| status.message().contains("has its share");
+    let shared = |status: &Status| status.message().contains("has used its share");
     let mut refused = connections.iter().flat_map(|deaf| &deaf.refused);
     assert!(refused.any(shared), "each gets its share, no more");
     let unread = sample(&harness, 0, UNREAD).await as u64;

@@ -26,7 +26,7 @@ pub enum Error {
     )]
     Behind,
     /// No node returned a valid ring. The request was not sent; a retry is safe.
-    #[error("no node told the members of the cluster: {message}; check the addresses")]
+    #[error("no node returned the cluster's members: {message}; check the addresses")]
     NoRing { message: String },
 }
 

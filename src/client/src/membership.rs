@@ -269,7 +269,7 @@ async fn download(
                     line.on_answer();
                     return Ok(placement);
                 }
-                Err(error) => message = format!("the ring of {url} was not believed: {error}"),
+                Err(error) => message = format!("the ring from {url} was rejected: {error}"),
             },
             Err(status) => {
                 line.on_failure(rand::random());

@@ -92,7 +92,7 @@ impl Nodes {
                 tracing::info!("new certificates are used for new connections");
             }
             Err(error) => {
-                tracing::warn!(%error, "the files of certificates are not used; the ones before are");
+                tracing::warn!(%error, "cannot load the changed certificate files; keeping the previous certificates");
             }
         }
     }

@@ -85,7 +85,9 @@ async fn download_from(line: &NodeChannel, name: &str) -> Result<Option<Resolver
     let mut bytes = Vec::new();
     while let Some(part) = chunks.message().await? {
         if bytes.len() + part.chunk.len() > PLUGIN_BYTES_MAX {
-            return Err(Status::internal("the node sent more than a plugin can be"));
+            return Err(Status::internal(
+                "the download exceeds the maximum size of a plugin",
+            ));
         }
         bytes.extend_from_slice(&part.chunk);
     }

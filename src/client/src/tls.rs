@@ -44,7 +44,8 @@ pub enum AddressError {
     #[error("{0:?} is plain text, and this client was given authorities; use https://")]
     PlainText(String),
     #[error(
-        "nobody said whom to believe at {0:?}; give the authority that signed its certificate (`--ca`)"
+        "no certificate authority is configured for {0:?}; give the authority that signed its \
+         certificate (`--ca`)"
     )]
     NoAuthority(String),
     #[error(
@@ -149,7 +150,7 @@ fn read_key(file: &Path) -> Result<Vec<u8>, AddressError> {
     match facts.permissions().mode() & 0o077 {
         0 => read(file),
         _ => {
-            let why = "others than its owner may read this private key; use `chmod 600`";
+            let why = "this private key is readable by other users; use `chmod 600`";
             Err(unreadable(file, &why))
         }
     }

@@ -27,7 +27,8 @@ pub struct BearerToken {
 /// The text is not a valid token. The error does not include the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this is no token: it has to be one line of printable characters, as `rejoin token new` shows it"
+    "this is not a token: it must be one line of printable characters, as `rejoin token new` \
+     shows it"
 )]
 pub struct TokenError;
 

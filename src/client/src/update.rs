@@ -88,7 +88,7 @@ impl Bucket {
             .update_with(key, UpdateOptions::default(), change)
             .await?;
         if updated.is_unconditional {
-            tracing::warn!(bucket = %self.name, "an update met conflicts until its deadline, and put without a condition");
+            tracing::warn!(bucket = %self.name, "an update kept conflicting until its deadline, so it was written unconditionally");
         }
         Ok(updated.written)
     }

@@ -50,7 +50,9 @@ pub enum UploadError {
         limit: u64,
     },
     #[error(
-        "P011 the plugin uses a part of WebAssembly that is off here: {message}; build without threads, memory64, relaxed SIMD, exceptions, GC, tail calls and async (Rust: plain wasm32-unknown-unknown)"
+        "P011 the plugin uses a WebAssembly feature that is disabled here: {message}; build \
+         without threads, memory64, relaxed SIMD, exceptions, GC, tail calls and async (Rust: \
+         plain wasm32-unknown-unknown)"
     )]
     Feature { message: String },
     #[error(
@@ -58,11 +60,13 @@ pub enum UploadError {
     )]
     ForeignImport { import: String, functions: String },
     #[error(
-        "P021 the plugin uses {what}, which a pure function needs not and which is off here; build it against the plain contract in wit/"
+        "P021 the plugin uses {what}, which a pure function does not need and which is disabled \
+         here; build it against the plain contract in wit/"
     )]
     ForeignType { what: &'static str },
     #[error(
-        "P022 the plugin was built against {found}, this node speaks rejoin:plugin@{ours}; its author has to build it against wit/v1, or the operator to upgrade the cluster"
+        "P022 the plugin was built against {found}, this node speaks rejoin:plugin@{ours}; its \
+         author has to build it against wit/v1, or the operator has to upgrade the cluster"
     )]
     ContractVersion { found: String, ours: &'static str },
     #[error(
@@ -85,7 +89,8 @@ pub enum UploadError {
     )]
     PlainCore,
     #[error(
-        "P031 this core module cannot be wrapped into a component: {message}; its author has to mend the exports that it names"
+        "P031 this core module cannot be wrapped into a component: {message}; its author has to \
+         fix the exports named there"
     )]
     Wrapping { message: String },
     #[error(
@@ -93,7 +98,8 @@ pub enum UploadError {
     )]
     CompileBudget { budget: String },
     #[error(
-        "P041 the plugin cannot be compiled for this node: {message}; its author has to simplify it, or to report this if the file is plain"
+        "P041 the plugin cannot be compiled for this node: {message}; its author has to simplify \
+         it, or report this if the plugin is already simple"
     )]
     CompileRefused { message: String },
     #[error(
@@ -106,7 +112,9 @@ pub enum UploadError {
     Busy { limit_ms: u64 },
     #[error("P050 the plugin was asked to describe itself and failed: {failure}")]
     Describe { failure: GuestFailure },
-    #[error("P051 the plugin describes itself badly: {message}; its author has to mend `describe`")]
+    #[error(
+        "P051 the plugin's description is invalid: {message}; its author has to fix `describe`"
+    )]
     Description { message: String },
     #[error("P052 the plugin fails on a sample of its own: {message}")]
     Sample { message: String },

@@ -29,14 +29,14 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 pub enum AccessError {
     #[error("the access file {file}: {source}")]
     Read { file: PathBuf, source: io::Error },
-    #[error("the access file {file}: others than its owner may write it; use `chmod go-w`")]
+    #[error("the access file {file}: it is writable by other users; use `chmod go-w`")]
     Writable { file: PathBuf },
     #[error("the access file {file}: {source}")]
     Wrong {
         file: PathBuf,
         source: AccessListError,
     },
-    #[error("the audit log {file} cannot be written, so nobody may change anything: {why}")]
+    #[error("the audit log {file} cannot be written, so all changes are refused: {why}")]
     Audit { file: PathBuf, why: String },
 }
 

@@ -67,7 +67,7 @@ impl TokenTable {
 impl GrantTable {
     pub fn check(self) -> Result<Grant, String> {
         let buckets = Buckets::parse(&self.bucket).map_err(|error| {
-            format!("`bucket` has to be a name, or the beginning of names and `*`: {error}")
+            format!("`bucket` has to be a name, or a prefix followed by `*`: {error}")
         })?;
         if self.may.is_empty() {
             return Err("`may` is empty; list some of `read`, `write` and `plugin`".to_owned());
@@ -83,7 +83,7 @@ impl GrantTable {
 fn role_of(name: &str) -> Result<Role, String> {
     Role::parse(name).ok_or_else(|| match name {
         "admin" => {
-            "`admin` is of the whole cluster: write `admin = true` beside `grants`".to_owned()
+            "`admin` applies to the whole cluster: write `admin = true` beside `grants`".to_owned()
         }
         _ => format!("there is no role {name:?}; list some of `read`, `write` and `plugin`"),
     })
@@ -95,7 +95,8 @@ pub fn check_name(name: &str) -> Result<(), String> {
     match name.len() {
         1..=CALLER_BYTES_MAX if name.chars().all(allowed) => Ok(()),
         _ => Err(format!(
-            "a caller's name has 1 to {CALLER_BYTES_MAX} letters, digits, and of `-_.@:/+`"
+            "a caller's name has 1 to {CALLER_BYTES_MAX} letters, digits or characters from \
+             `-_.@:/+`"
         )),
     }
 }

@@ -72,7 +72,10 @@ impl AccessList {
         }
         let text = text::decode(bytes).map_err(|error| AccessListError::Wrong {
             line: error.line,
-            what: format!("this is no {} text; save the file as UTF-8", error.encoding),
+            what: format!(
+                "this is not valid {} text; save the file as UTF-8",
+                error.encoding
+            ),
         })?;
         let bytes = text.as_bytes();
         let file: AccessFile = toml::from_str(&text).map_err(|error| AccessListError::Wrong {
@@ -134,7 +137,7 @@ impl AccessList {
             let candidates = self.tokens.entry(known.hash.prefix()).or_default();
             if let Some(other) = candidates.iter().find(|other| other.hash == known.hash) {
                 let what = format!(
-                    "this token is {}'s already; a token is for one caller, once",
+                    "this token already belongs to {}; list each token only once",
                     other.name
                 );
                 return Err((at, what));
@@ -309,7 +312,7 @@ mod tests {
                     "[callers.a]\ntokens = [{{ sha256 = \"{hash}\" }}]\n[callers.b]\ntokens = [{{ sha256 = \"{hash}\" }}]"
                 ),
                 4,
-                "a's already",
+                "already belongs to a",
             ),
         ];
         for (text, line, part) in cases {

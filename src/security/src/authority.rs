@@ -58,12 +58,14 @@ pub struct Issued {
 pub enum IssueError {
     #[error(transparent)]
     Make(#[from] rcgen::Error),
-    #[error("{0:?} is no host name or address")]
+    #[error("{0:?} is not a host name or address")]
     Host(String),
     #[error("the certificate of the authority cannot be read: {0}")]
     Unreadable(String),
     #[error(
-        "what was signed does not fit the certificate of the authority ({0}); its key is of another one, it has expired, or `rejoin cert authority` did not make it"
+        "the signed certificate does not verify against the authority's certificate ({0}); the \
+         key belongs to another authority, or the authority has expired or was not created by \
+         `rejoin cert authority`"
     )]
     Misfit(webpki::Error),
     #[error("the list of revoked certificates is not used: {0}")]

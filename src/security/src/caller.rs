@@ -51,7 +51,10 @@ pub struct Attempt<'a> {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AccessRefusal {
     #[error(
-        "this node has to know who asks, and the request shows neither a token nor a client certificate; send `authorization: Bearer <token>` (with rejoin: --token-file FILE, or REJOIN_TOKEN). `rejoin token new` makes a token; whoever runs the cluster puts its hash into the access file"
+        "this node requires authentication, and the request has neither a token nor a client \
+         certificate; send `authorization: Bearer <token>` (with rejoin: --token-file FILE, or \
+         REJOIN_TOKEN). `rejoin token new` makes a token; whoever runs the cluster puts its hash \
+         into the access file"
     )]
     NoCredential,
     #[error(
@@ -59,7 +62,8 @@ pub enum AccessRefusal {
     )]
     UnknownToken,
     #[error(
-        "the request has more than one `authorization` header; send one, and look whether a proxy on the way adds another"
+        "the request has more than one `authorization` header; send one, and check whether a \
+         proxy adds another"
     )]
     SeveralTokens,
     #[error(
@@ -67,7 +71,8 @@ pub enum AccessRefusal {
     )]
     ExpiredToken,
     #[error(
-        "the client certificate is trusted, but nobody of its name is in the access file; ask whoever runs the cluster to enter it"
+        "the client certificate is trusted, but its name is not in the access file; ask whoever \
+         runs the cluster to add it"
     )]
     UnknownCertificate,
     #[error(

@@ -18,7 +18,7 @@ pub enum PemError {
     #[error("cannot read {}: {why}", .file.display())]
     Read { file: PathBuf, why: std::io::Error },
     #[error(
-        "{}: others than its owner may read this private key; use `chmod 600 {}`", .file.display(), .file.display()
+        "{}: this private key is readable by other users; use `chmod 600 {}`", .file.display(), .file.display()
     )]
     Permissions { file: PathBuf },
     #[error("{} has more than {KEY_FILE_BYTES_MAX} bytes, which no key or certificate needs", .file.display())]

@@ -44,7 +44,7 @@ pub enum TlsError {
     File(#[from] PemError),
     #[error(transparent)]
     Trust(#[from] TrustError),
-    #[error("the key {} does not fit the certificate {}: {why}", .pair.key.display(), .pair.certificate.display())]
+    #[error("the key {} does not match the certificate {}: {why}", .pair.key.display(), .pair.certificate.display())]
     Misfit { pair: Pair, why: rustls::Error },
     #[error("{}: {why}", .file.display())]
     Naming { file: PathBuf, why: NamingError },
@@ -56,7 +56,7 @@ pub enum TlsError {
         found: NodeId,
         me: NodeId,
     },
-    #[error("the certificate {} is not good for {}: {why}", .file.display(), .authorities.display())]
+    #[error("the certificate {} is not valid for {}: {why}", .file.display(), .authorities.display())]
     Untrusted {
         file: PathBuf,
         authorities: PathBuf,
@@ -282,7 +282,7 @@ mod tests {
         let (strange, strange_ca) = authority(Realm::Peers);
         let stranger = strange.for_peer(&node("n1"), 10).expect("issued");
         let text = refused("n1", &folder.put("stranger", &stranger), &trusted);
-        assert!(text.contains("is not good for"), "{text}");
+        assert!(text.contains("is not valid for"), "{text}");
         let client = clients.for_client("n1", 10).expect("issued");
         let text = refused("n1", &folder.put("client", &client), &trusted);
         assert!(text.contains("rejoin cert node"), "{text}");
@@ -291,7 +291,7 @@ mod tests {
             ..peers.for_peer(&node("n1"), 10).expect("issued")
         };
         let text = refused("n1", &folder.put("mixed", &mixed), &trusted);
-        assert!(text.contains("does not fit the certificate"), "{text}");
+        assert!(text.contains("does not match the certificate"), "{text}");
         let both = Issued {
             certificate: peer_ca.certificate.clone() + &strange_ca.certificate,
             key: String::new().into(),

@@ -116,7 +116,8 @@ impl Transport {
                     tracing::error!(
                         whose,
                         error,
-                        "the changed files of certificates are not used; the ones before are"
+                        "cannot load the changed certificate files; keeping the previous \
+                         certificates"
                     );
                 }
             }
@@ -162,7 +163,7 @@ impl Secured {
             tracing::warn!(
                 whose,
                 closed,
-                "open connections end: their certificates are revoked"
+                "closing connections whose certificates are revoked"
             );
         }
         if realm == Realm::Peers && self.peers.current().is_revoked {

@@ -39,10 +39,12 @@ pub enum TrustError {
     File(#[from] PemError),
     #[error("{} holds no usable authority: {why}", .file.display())]
     Authorities { file: PathBuf, why: String },
-    #[error("{} is no usable list of revoked certificates: {why}; make one with `rejoin cert revoke`", .file.display())]
+    #[error("{} is not a usable list of revoked certificates: {why}; make one with `rejoin cert \
+         revoke`", .file.display())]
     List { file: PathBuf, why: String },
     #[error(
-        "{} has no list of an authority in {}, so it would revoke nothing; give the list that lies beside the authority", .file.display(), .authorities.display()
+        "{} has no list of an authority in {}, so it would revoke nothing; use the list from the \
+         authority's folder", .file.display(), .authorities.display()
     )]
     Foreign { file: PathBuf, authorities: PathBuf },
 }
@@ -212,6 +214,6 @@ mod tests {
         };
         lines[place].replace_range(..1, changed);
         let text = refused(&first_ca, &lines.join("\n"));
-        assert!(text.contains("no usable list"), "{text}");
+        assert!(text.contains("not a usable list"), "{text}");
     }
 }

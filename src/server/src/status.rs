@@ -297,7 +297,8 @@ pub fn batch_timeout(unanswered: usize) -> Status {
 /// A batch whose client sends nothing, with `unanswered` requests still in flight.
 pub fn batch_idle(unanswered: usize) -> Status {
     let error = format!(
-        "no request of the batch came for {BATCH_IDLE_MS} ms; open another one when there is more; {}",
+        "the batch received no request for {BATCH_IDLE_MS} ms; open a new batch for further \
+         requests; {}",
         not_answered(unanswered)
     );
     let outcome = Some(outcome_of_rest(unanswered));
@@ -305,7 +306,7 @@ pub fn batch_idle(unanswered: usize) -> Status {
 }
 
 fn not_answered(count: usize) -> String {
-    format!("{count} requests were taken up and not answered, and what they put may be stored")
+    format!("{count} requests were started but not answered, and their writes may be stored")
 }
 
 fn outcome_of_rest(unanswered: usize) -> Outcome {
@@ -318,7 +319,8 @@ fn outcome_of_rest(unanswered: usize) -> Outcome {
 /// This node has reached its limit of concurrent batches.
 pub fn too_many_batches() -> Status {
     let error = format!(
-        "this node answers {BATCHES_MAX} batches already; retry after a pause, or at another node"
+        "this node is already serving {BATCHES_MAX} batches; retry after a pause, or at another \
+         node"
     );
     new(
         Code::ResourceExhausted,
@@ -331,7 +333,8 @@ pub fn too_many_batches() -> Status {
 /// A connection has reached its limit of requests in flight.
 pub fn too_many_requests() -> Status {
     let error = format!(
-        "this connection has {REQUESTS_PER_CONNECTION_MAX} requests under way, as the settings of HTTP/2 told it; wait for one of them, or open another connection"
+        "this connection has {REQUESTS_PER_CONNECTION_MAX} requests under way, the limit in its \
+         HTTP/2 settings; wait for one of them, or open another connection"
     );
     too_many(Reason::Overloaded, error)
 }
@@ -339,7 +342,7 @@ pub fn too_many_requests() -> Status {
 /// The listener timed out a request. For a write, the status does not claim that nothing was stored.
 pub fn too_slow(stall_timeout: Duration, only_reads: bool) -> Status {
     let error = format!(
-        "no answer was made within {} s; what was asked for may still be done",
+        "no response was ready within {} s; the request may still take effect",
         stall_timeout.as_secs()
     );
     expired(error, (!only_reads).then_some(Outcome::Unknown))
@@ -414,13 +417,14 @@ pub fn of_too_early(error: TooEarly) -> Status {
 
 /// A request stream that the stopping node ends; the requests that it accepted have been answered.
 pub fn stopping(outcome: Outcome) -> Status {
-    let error = "this node is stopping and takes nothing more; go on at another node";
+    let error = "this node is stopping and accepts no more requests; use another node";
     new(Code::Unavailable, Reason::Stopping, Some(outcome), error)
 }
 
 /// A node that knows no cluster knows no buckets.
 pub fn no_cluster() -> Status {
-    let error = "this node has not found its cluster yet; look at its seeds and its join token, or ask a member";
+    let error = "this node has not found its cluster yet; check its seeds and its join token, or \
+         ask a member";
     new(
         Code::Unavailable,
         Reason::NoCluster,
@@ -501,7 +505,7 @@ pub fn no_such_method() -> Status {
 
 /// A method without an access rule.
 pub fn no_rule() -> Status {
-    let error = "this request has no rule that says who may send it, so nobody may";
+    let error = "this method has no access rule, so nobody may call it";
     let outcome = Some(Outcome::NotStored);
     new(Code::PermissionDenied, Reason::NoRule, outcome, error)
 }
@@ -537,7 +541,8 @@ pub fn of_refusal(refusal: &AccessRefusal) -> Status {
 /// The audit log could not record an administrator's action, which it must do first.
 pub fn of_audit(error: AuditError) -> Status {
     let error = format!(
-        "nothing was done, because the audit log of this node cannot be written: {error}; make room where it lies, or ask another node"
+        "nothing was done, because the audit log of this node cannot be written: {error}; free \
+         space on its disk, or ask another node"
     );
     new(
         Code::Unavailable,

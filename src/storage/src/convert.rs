@@ -46,7 +46,7 @@ pub enum ConversionProgress {
 pub enum ConvertError {
     #[error("{} has no marker of a database; give the `data` folder of a node", .0.display())]
     NoDatabase(PathBuf),
-    #[error("the database is one of {} already", .0.as_str())]
+    #[error("the database already uses {}", .0.as_str())]
     Already(EngineName),
     #[error(
         "the database has {0} damaged items, which a copy would lack; start the node, run `rejoin cluster scrub`, and convert when it has repaired them"
@@ -57,7 +57,8 @@ pub enum ConvertError {
     #[error("a node has used the folder meanwhile; keep it stopped, and convert again")]
     Used,
     #[error(
-        "the copy is whole, but not in its place yet, and the node will not start: {0}; then convert again"
+        "the copy is complete, but not in place yet, and the node will not start: {0}; then \
+         convert again"
     )]
     Unfinished(FolderError),
     #[error(transparent)]

@@ -235,7 +235,7 @@ fn restrict(folder: &Path) {
     let is_ours = folder.join("marker").exists()
         || fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none());
     if is_ours && let Err(error) = files::restrict(folder) {
-        tracing::warn!(%error, folder = %folder.display(), "others may look into the data folder");
+        tracing::warn!(%error, folder = %folder.display(), "other users can access the data folder");
     }
 }
 

@@ -25,7 +25,7 @@ pub fn raise_limit(wanted: usize) -> usize {
     match setrlimit(Resource::Nofile, limit) {
         Ok(()) => raised,
         Err(error) => {
-            tracing::warn!(%error, current, "the limit of open files stays as it is");
+            tracing::warn!(%error, current, "cannot raise the open file limit");
             current
         }
     }

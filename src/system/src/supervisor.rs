@@ -251,7 +251,7 @@ impl Supervisor {
 
     fn returned(&self, what: &str, name: &str, kind: Kind, why: Option<String>) {
         if matches!(kind, Kind::Service | Kind::Server) && !self.is_stopping() {
-            let why = why.unwrap_or_else(|| "it returned, though nobody asked it to".to_owned());
+            let why = why.unwrap_or_else(|| "it returned unexpectedly".to_owned());
             self.tell(format!("the {what} {name} ended: {why}"));
         } else if let Some(why) = why {
             tracing::error!("the {what} {name} ended badly: {why}");
@@ -419,12 +419,12 @@ mod tests {
         let thread = supervisor.service_thread("shard-0", 1 << 20, || {});
         thread.expect("it starts").join().expect("it ends");
         let expected = [
-            "the task gossip ended: it returned, though nobody asked it to",
+            "the task gossip ended: it returned unexpectedly",
             "the task clients ended: no socket",
             "the task dial panicked: a bug",
             "the task ask panicked: 7",
             "the thread commit panicked: no disk",
-            "the thread shard-0 ended: it returned, though nobody asked it to",
+            "the thread shard-0 ended: it returned unexpectedly",
         ];
         assert_eq!(told(&reasons), expected);
     }

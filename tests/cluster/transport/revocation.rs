@@ -81,7 +81,9 @@ async fn a_revoked_client_is_cut_off_and_refused_while_another_is_served_by_the_
     tokio::time::timeout(WAIT_MAX, ended)
         .await
         .expect("the watch ends");
-    harness.logs(1, "open connections end").await;
+    harness
+        .logs(1, "closing connections whose certificates are revoked")
+        .await;
     until("her connection is no use any more", async || {
         let put = held.try_put(putting("notes", "key", "stolen")).await;
         put.is_err_and(|refused| refused.code() != Code::Ok)
@@ -222,7 +224,7 @@ async fn a_broken_list_leaves_the_one_before_in_force() {
         harness.hang_up(0);
         until("the error is logged", async || {
             let log = harness.log(0);
-            let told = log.matches("the changed files of certificates are not used");
+            let told = log.matches("cannot load the changed certificate files");
             told.count() > number
         })
         .await;

@@ -32,7 +32,7 @@ const BATCH_BYTES: usize = 256 * 1024;
 pub enum AuditError {
     #[error("{0}")]
     Failed(String),
-    #[error("{AUDIT_QUEUE_MAX} lines wait to be written")]
+    #[error("{AUDIT_QUEUE_MAX} lines are waiting to be written")]
     Full,
 }
 

@@ -119,7 +119,7 @@ enum Refusal {
     Naming(#[from] NamingError),
     #[error("it was not ready after {OPENING_TIMEOUT_MS} ms")]
     Slow,
-    #[error("it was not ready when too many others came")]
+    #[error("it was still opening when too many other connections arrived")]
     Crowded,
     #[error("all connections of this listener are busy; close some, or ask another node")]
     Full,

@@ -83,7 +83,7 @@ impl Record {
         if let Some(audit) = &self.access.audit
             && let Err(error) = audit.record(&line).await
         {
-            tracing::error!(%error, "the audit log lacks the end of a request");
+            tracing::error!(%error, "cannot write a request's outcome to the audit log");
         }
     }
 }

@@ -124,7 +124,7 @@ pub(crate) async fn keep_reading(access: Arc<Access>, mut stop: watch::Receiver<
     if let Some(audit) = &access.audit
         && let Err(error) = audit.record(&AuditLine::of(AuditEvent::Stopped)).await
     {
-        tracing::error!(%error, "the audit log lacks the end of this process");
+        tracing::error!(%error, "cannot write the shutdown to the audit log");
     }
 }
 
@@ -144,9 +144,9 @@ async fn look_again_and_again(access: &Arc<Access>) {
         let looking = Arc::clone(access);
         match blocking("a look at the access file", move || looking.look()).await {
             Ok(Look::Same) => {}
-            Ok(Look::Taken) => tracing::info!("the access file was read again and is in force"),
+            Ok(Look::Taken) => tracing::info!("reloaded the access file"),
             Ok(Look::Broken(error)) => {
-                tracing::error!(%error, "the callers stay as they were");
+                tracing::error!(%error, "keeping the previous access rules");
             }
             Err(error) => tracing::error!(%error, "the access file was not read"),
         }

@@ -53,7 +53,7 @@ pub fn asked_ms(metadata: &MetadataMap) -> Result<Option<u64>, Status> {
     };
     let text = header.to_str().unwrap_or_default();
     let Some(asked_us) = parse_us(text) else {
-        let error = format!("the deadline {text:?} is not one; gRPC writes it as `5S` or `250m`");
+        let error = format!("the deadline {text:?} is malformed; gRPC writes it as `5S` or `250m`");
         return Err(invalid(Reason::BadDeadline, error));
     };
     if asked_us == 0 {

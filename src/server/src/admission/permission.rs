@@ -31,7 +31,7 @@ impl Permission {
     #[allow(clippy::result_large_err)] // Its callers return it as it is.
     pub fn of<Q>(request: &Request<Q>) -> Result<Self, Status> {
         let found = request.extensions().get::<Self>().cloned();
-        found.ok_or_else(|| status::internal("nobody asked who sends this request".to_owned()))
+        found.ok_or_else(|| status::internal("the request was not authenticated".to_owned()))
     }
 
     /// Checks the request against the current access file.

@@ -83,7 +83,7 @@ impl ListenerSlots {
             tracing::warn!(
                 descriptors,
                 connections = part,
-                "few files may be open at a time, so the node takes fewer connections"
+                "the open file limit is low, so the node accepts fewer connections"
             );
         }
         Ok(Self {

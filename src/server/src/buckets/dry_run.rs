@@ -43,7 +43,8 @@ pub async fn page(
     let node = &host.node;
     lookup::known_bucket(node, &asked.bucket)?;
     let Ok(turn) = Arc::clone(&host.guests.dry_run).try_lock_owned() else {
-        let error = "this node makes a dry run already; retry after a pause, or at another node";
+        let error = "a dry run is already in progress on this node; retry after a pause, \
+             or at another node";
         return Err(status::too_many(Reason::DryRun, error));
     };
     let turn = Arc::new(turn);
@@ -82,7 +83,7 @@ pub async fn page(
         let key = key.map_err(|error| status::invalid(Reason::BadName, error))?;
         let Some(left) = until.checked_duration_since(Instant::now()) else {
             let error =
-                "the deadline passed before all keys of the page were judged; ask for fewer";
+                "the deadline passed before all keys of the page were validated; ask for fewer";
             return Err(status::expired(error, Some(Outcome::NotStored)));
         };
         let word = judge(host, &binding, key, left, &turn).await?;

@@ -77,14 +77,17 @@ pub enum ConfigError {
     )]
     OpenToAll { found: SocketAddr },
     #[error(
-        "`{field}` is {found}, which is not a loopback address; without `[tls]` a node listens on 127.0.0.0/8 or [::1] only. If you trust everybody on the network, say `plain_text = \"private-network\"`"
+        "`{field}` is {found}, which is not a loopback address; without `[tls]` a node listens on \
+         127.0.0.0/8 or [::1] only. If you trust everybody on the network, set `plain_text = \
+         \"private-network\"`"
     )]
     NotLoopback {
         field: &'static str,
         found: SocketAddr,
     },
     #[error(
-        "`{field}` is {found}, an address that nobody can dial; say in `advertise_{field}` where this node is found"
+        "`{field}` is {found}, an address that nobody can dial; set `advertise_{field}` to the \
+         address at which this node can be reached"
     )]
     Nameless {
         field: &'static str,
@@ -95,7 +98,8 @@ pub enum ConfigError {
     )]
     HalfTls { field: &'static str },
     #[error(
-        "`tls.client_crl` is given without `tls.client_ca`; say whose certificates are revoked, or leave it out"
+        "`tls.client_crl` is given without `tls.client_ca`; set `tls.client_ca` too, or remove \
+         `tls.client_crl`"
     )]
     ListWithoutAuthority,
     #[error("both `[tls]` and `insecure = true` are given; remove one of them")]
@@ -115,7 +119,9 @@ pub enum ConfigError {
     #[error("`otlp.endpoint` is set, but this binary was built without the feature `otlp`")]
     OtlpNotBuilt,
     #[error(
-        "there is no `[tls]`, so whoever reaches this node could read and write everything; give it certificates (`rejoin cert`), or say `insecure = true` or `serve --insecure` to listen in plain text on loopback"
+        "there is no `[tls]`, so whoever reaches this node could read and write everything; give \
+         it certificates (`rejoin cert`), or use `insecure = true` or `serve --insecure` to \
+         listen in plain text on loopback"
     )]
     NeitherTlsNorInsecure,
 }

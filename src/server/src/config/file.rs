@@ -73,7 +73,7 @@ fn read_text(path: &Path) -> io::Result<String> {
     };
     if text.contains('\0') {
         return Err(io::Error::other(
-            "it has zero bytes, as UTF-16 or a binary file does; save it as UTF-8",
+            "it contains NUL bytes, as UTF-16 or a binary file does; save it as UTF-8",
         ));
     }
     Ok(text.into_owned())

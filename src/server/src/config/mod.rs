@@ -584,7 +584,7 @@ fn read_token(field: &'static str, file: Option<&Path>) -> Result<Option<Secret>
 fn read_token_file(file: &Path) -> Result<Secret, String> {
     let facts = std::fs::metadata(file).map_err(|error| error.to_string())?;
     if facts.permissions().mode() & 0o077 != 0 {
-        return Err("others than its owner may read it; use `chmod 600`".to_owned());
+        return Err("it is readable by other users; use `chmod 600`".to_owned());
     }
     let open = std::fs::File::open(file).map_err(|error| error.to_string())?;
     let secret = Secret::read(open, TOKEN_FILE_BYTES_MAX).map_err(|error| error.to_string())?;

@@ -245,8 +245,12 @@ impl BodyReader {
                 .map_err(|_| too_slow())?,
             None => self.chunks.next().await,
         };
-        let broken =
-            |error| status::invalid(Reason::BadMessage, format!("the body broke off: {error}"));
+        let broken = |error| {
+            status::invalid(
+                Reason::BadMessage,
+                format!("the request body was cut off: {error}"),
+            )
+        };
         chunk.transpose().map_err(broken)
     }
 

@@ -165,7 +165,7 @@ impl Preconditions {
         let chosen = matching.or_else(|| tags.iter().find(|tag| !covers(tag)));
         let Some(tag) = chosen else {
             return Err(if tags.is_empty() {
-                unmet("If-Match has no ETag of this key; send that of a get")
+                unmet("If-Match has no ETag of this key; send the ETag from a get")
             } else {
                 unmet("the value that If-Match names has expired or was deleted")
             });

@@ -201,7 +201,7 @@ where
         let Ok(PendingReply { reply, reservation }) = made else {
             self.stage = BatchState::Ended;
             self.under_way = JoinSet::new();
-            let error = "a request of this batch came to no end; look at the node's log";
+            let error = "a request in this batch ended without a result; see the node's log";
             return Err(status::broken(error));
         };
         self.largest = self.largest.max(Some(reservation.bytes()));

@@ -248,7 +248,7 @@ impl KvService {
         F: Future<Output = P> + Send + 'static,
     {
         let Some(account) = ConnectionBudget::of(&request) else {
-            let error = "nobody counts what this connection leaves unread";
+            let error = "the connection has no response budget";
             return Err(status::internal(error.to_owned()));
         };
         let scale = Scale {

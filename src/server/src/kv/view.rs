@@ -104,7 +104,7 @@ impl Viewer {
             Answer::Failed(failure) => return Err(of_failure(key, &failure)),
             _ => {
                 return Err(status::internal(
-                    "a type gave no view of a state".to_owned(),
+                    "a data type failed to produce a view".to_owned(),
                 ));
             }
         };

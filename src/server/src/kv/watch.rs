@@ -55,7 +55,7 @@ pub fn watch(node: &Node, asked: proto::WatchRequest) -> Result<WatchEvents, Sta
     }
     let stored = properties.stored_name(&name);
     let Some(watcher) = node.feed.watch(&stored, reading, position.as_ref()) else {
-        let error = format!("{WATCHERS_MAX} watch this node already; end some of them");
+        let error = format!("this node already has {WATCHERS_MAX} watchers; close some of them");
         return Err(status::too_many(Reason::TooManyWatchers, error));
     };
     let subscription = Subscription {

@@ -51,7 +51,8 @@ pub enum MembershipError {
     Overtaken(BucketName),
     /// The edit was written and then replaced, by a later edit of this node or a concurrent edit of another node.
     #[error(
-        "{0} was changed by this request and by another one at the same time, and the other one won or came later; look at what is in force, and try again"
+        "{0} was changed by this request and by another one at the same time, and the other one \
+         won or came later; check the current state, and try again"
     )]
     Superseded(String),
     /// Nothing was written.
@@ -77,7 +78,7 @@ pub enum MembershipError {
     Stopped,
     /// The edit was being written, or is already on the disk.
     #[error(
-        "the node is going down, and this request may have changed what it asked for; look at another node"
+        "the node is going down, and this request may have taken effect; check at another node"
     )]
     Unanswered,
 }

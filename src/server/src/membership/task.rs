@@ -81,7 +81,7 @@ pub fn stored_catalog(store: &Store) -> anyhow::Result<Option<(CatalogJournal, C
         Err(StorageError::Corrupt(why)) => {
             tracing::error!(
                 why,
-                "the stored metadata is not believed; peers will send theirs"
+                "the stored metadata is invalid; peers will send theirs"
             );
             Ok(None)
         }
@@ -94,7 +94,7 @@ pub fn stored_catalog(store: &Store) -> anyhow::Result<Option<(CatalogJournal, C
 pub fn stored_disk(store: &mut Store, has_catalog: bool) -> anyhow::Result<DiskId> {
     let stored = match store.get(DISK_KEY) {
         Err(StorageError::Corrupt(why)) => {
-            tracing::error!(why, "the name of the data folder is not believed");
+            tracing::error!(why, "the stored name of the data folder is invalid");
             None
         }
         stored => stored.context("reading the name of the data folder")?,
@@ -162,7 +162,7 @@ impl MembershipTask {
             .membership_node
             .introduce(self.clock.now(), &mut effects);
         if let Err(error) = introduced {
-            tracing::error!(%error, "this node cannot make itself known");
+            tracing::error!(%error, "this node cannot announce itself");
         }
         loop {
             if let Err(error) = self.carry_out(std::mem::take(&mut effects)).await {
@@ -181,7 +181,7 @@ impl MembershipTask {
         if !items.is_empty()
             && let Err(error) = self.store(items).await
         {
-            tracing::error!(%error, "the metadata is not stored as earlier releases read it");
+            tracing::error!(%error, "cannot store the metadata in the format of earlier releases");
         }
     }
 
@@ -402,7 +402,7 @@ impl MembershipTask {
                     Some(answer) => drop(answer.send(outcome.map_err(MembershipError::from))),
                     None => {
                         if let Err(error) = outcome {
-                            tracing::warn!(%error, "the policy's change of the members is not committed");
+                            tracing::warn!(%error, "the policy's membership change was not committed");
                         }
                     }
                 },

@@ -142,7 +142,8 @@ pub fn check_not_held(node: &Node) -> Result<(), Status> {
 /// A node that waits to join: the members do not answer its replica requests.
 fn no_member(me: &NodeId) -> Status {
     let error = format!(
-        "{me} is no member of its cluster yet and serves no keys; ask a member, or let it join with `rejoin cluster join {me}`"
+        "{me} is not a member of its cluster yet and serves no keys; ask a member, or let it join \
+         with `rejoin cluster join {me}`"
     );
     status::new(
         Code::Unavailable,
@@ -182,7 +183,9 @@ pub fn check_editable(node: &Node) -> Result<(), Status> {
     if node.has_cluster() {
         return Ok(());
     }
-    let error = "this node belongs to no cluster yet, so it creates no buckets and takes no plugins; wait until it has joined (look at its seeds and its join token), or ask a member";
+    let error = "this node belongs to no cluster yet, so it creates no buckets and takes no \
+         plugins; wait until it has joined (check its seeds and its join token), \
+         or ask a member";
     Err(status::new(
         Code::FailedPrecondition,
         Reason::NoCluster,

@@ -59,7 +59,8 @@ impl BackupsService {
         let place = Arc::clone(&self.places).try_acquire_owned();
         place.map_err(|_| {
             let error = format!(
-                "this node serves {BACKUP_STREAMS_MAX} backups and restores already; retry when one has ended"
+                "this node is already serving {BACKUP_STREAMS_MAX} backups and restores; retry \
+                 when one has ended"
             );
             status::too_many(Reason::TooManyBackups, error)
         })
@@ -370,7 +371,7 @@ async fn next_record(
     let mut bytes = BytesMut::new();
     loop {
         let Ok(piece) = timeout(PIECE_TIMEOUT, pieces.message()).await else {
-            let error = "no piece of a record came for 10 s; restore again";
+            let error = "no part of a record arrived for 10 s; restore again";
             return Err(status::expired(error, Some(Outcome::Unknown)));
         };
         let piece = piece.map_err(|error| {
@@ -382,7 +383,7 @@ async fn next_record(
                 true => Ok(None),
                 false => Err(status::invalid(
                     Reason::Truncated,
-                    "the stream ends in a record",
+                    "the stream ends in the middle of a record",
                 )),
             };
         };

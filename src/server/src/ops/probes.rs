@@ -9,7 +9,7 @@ use crate::node::{Node, Readiness};
 /// The state if the probe passes, else the reason.
 pub type ProbeAnswer = Result<&'static str, String>;
 
-pub const OPENING: &str = "starting: this node opens its data, or waits for room on its disk";
+pub const OPENING: &str = "starting: this node is opening its data, or waiting for disk space";
 const STUCK: &str = "stuck: a shard has not answered for longer than `sync_timeout`";
 
 /// Fails if only a restart helps.
@@ -50,7 +50,7 @@ pub fn ready(node: Option<&Node>) -> ProbeAnswer {
             "read-only: the disk of this node is nearly full, and others store its clients' values"
         }
         Some(Readiness::Stopping) => {
-            "stopping: this node ends, or a part of it has failed; its log says why"
+            "stopping: this node is shutting down, or a part of it has failed; its log says why"
         }
     };
     Err(why.to_owned())

@@ -109,7 +109,7 @@ impl Scrubber {
             if corrupt > 0 {
                 tracing::warn!(
                     corrupt,
-                    "a scrub met corrupt items; the other replicas are compared"
+                    "a scrub found corrupt items; comparing with the other replicas"
                 );
                 for inbox in self.shard_router.all() {
                     drop(inbox.send(Input::ExchangeNow).await); // A stopped shard repairs nothing.

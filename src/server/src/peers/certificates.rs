@@ -88,7 +88,7 @@ pub fn keep_fresh(
     stopping: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> {
     let asked = signal(SignalKind::hangup())
-        .inspect_err(|error| tracing::warn!(%error, "SIGHUP is not listened to"))
+        .inspect_err(|error| tracing::warn!(%error, "cannot listen for SIGHUP"))
         .ok();
     look_when(asked, transport, stopping)
 }
@@ -101,7 +101,7 @@ async fn look_when(
     loop {
         tokio::select! {
             () = tokio::time::sleep(Duration::from_millis(KEYS_INTERVAL_MS)) => {}
-            () = received(&mut asked) => tracing::info!("SIGHUP: the certificates are looked at"),
+            () = received(&mut asked) => tracing::info!("SIGHUP: checking the certificates for changes"),
             _ = stopping.wait_for(|stop| *stop) => return,
         }
         let transport = Arc::clone(&transport);

@@ -392,7 +392,7 @@ impl PeerLink {
                 };
                 let is_news = state.refused.replace(peer.process) != Some(peer.process);
                 if is_news && let Some(unlisted) = state.take_line() {
-                    tracing::warn!(error = %taken, unlisted, "a second process was not let in");
+                    tracing::warn!(error = %taken, unlisted, "refused a second process with the same node name");
                 }
                 return Err(taken);
             }
@@ -401,7 +401,7 @@ impl PeerLink {
             state.holder = None;
             if let Some(unlisted) = state.take_line() {
                 let process = format!("{:016x}", peer.process);
-                tracing::warn!(peer = %peer.node, process, displaced, unlisted, "a process takes the place of another");
+                tracing::warn!(peer = %peer.node, process, displaced, unlisted, "a new process is taking over from another");
             }
         }
         let holder = state.holder.get_or_insert_with(|| Holder {

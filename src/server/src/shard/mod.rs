@@ -476,7 +476,7 @@ impl Shard {
     /// The channel fits every stage of every partition and bucket; if it has no receiver, the node is going down.
     fn tell(&self, progress: ShardProgress) {
         if let Err(error) = self.io.progress.try_send(progress) {
-            tracing::warn!(%error, "nobody hears how far a transfer is");
+            tracing::warn!(%error, "cannot report the progress of a transfer");
         }
     }
 

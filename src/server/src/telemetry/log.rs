@@ -206,7 +206,7 @@ fn write_out(lines: &Receiver<LogEntry>, mut output: impl Write, dropped: &Atomi
 }
 
 fn gap(lines: u64) -> Vec<u8> {
-    let text = format!("({lines} lines of this log are missing here: nobody took them)");
+    let text = format!("({lines} lines of this log are missing here: they were not read in time)");
     own_line(Level::WARN, &text)
 }
 

@@ -127,7 +127,8 @@ impl RedbStorage {
         {
             if engine.engine_guard.call(|| view.get(&key))?.as_ref() != Some(&stored) {
                 let key = hex::encode(&key);
-                let text = format!("redb: key {key} is met by a walk and not found by a search");
+                let text =
+                    format!("redb: key {key} appears in a scan, but a lookup does not find it");
                 return Err(engine.engine_guard.halted(Fault::Broken(text)));
             }
             let is_good = engine.believe(&key, &stored).is_ok();

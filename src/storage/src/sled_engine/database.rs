@@ -95,7 +95,7 @@ pub fn sync_blobs(folder: &Path) -> Result<u64, FolderError> {
         match sync_listed(folder) {
             Err(error) if error.is_passing() => {
                 if attempt == 0 {
-                    tracing::warn!(%error, "the disk waits for file descriptors");
+                    tracing::warn!(%error, "the storage is waiting for free file descriptors");
                 }
                 std::thread::sleep(LISTING_PAUSE);
             }

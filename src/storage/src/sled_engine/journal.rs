@@ -38,7 +38,7 @@ pub struct Identities {
 /// Why a journal cannot be redone: the database is not whole.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
-    #[error("the engine failed while its journal was redone: {0}")]
+    #[error("the engine failed while replaying its journal: {0}")]
     Engine(#[from] sled::Error),
     #[error("a journal entry {0}")]
     Entry(#[from] DecodeError),

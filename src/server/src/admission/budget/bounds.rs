@@ -73,11 +73,14 @@ impl BudgetBounds {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Unread {
     #[error(
-        "this connection has {unread} bytes of answers to read, those of its requests under way included, and {max} are the most; read them, and ask again"
+        "this connection has {unread} bytes of unread responses, counting requests in progress, \
+         and the limit is {max}; read them, then retry"
     )]
     Here { unread: usize, max: usize },
     #[error(
-        "the connections of this node have {unread} bytes of answers to read, and {max} are the most, of which this one has its share; read its answers, and ask again, or ask another node"
+        "the connections of this node have {unread} bytes of unread responses, the limit is \
+         {max}, and this connection has used its share; read its responses and retry, or use \
+         another node"
     )]
     Everywhere { unread: usize, max: usize },
 }
@@ -91,10 +94,13 @@ pub fn of_unread(why: Unread) -> Status {
 pub fn of_arrival(why: Unread) -> Status {
     let error = match why {
         Unread::Here { unread, max } => format!(
-            "this connection has requests of {unread} bytes under way, and {max} are the most; wait for some of their answers, and try again"
+            "this connection has requests of {unread} bytes under way, and the limit is {max}; \
+             wait for some responses, then retry"
         ),
         Unread::Everywhere { unread, max } => format!(
-            "the connections of this node have requests of {unread} bytes under way, and {max} are the most, of which this one has its share; retry after a pause, or at another node"
+            "the connections of this node have requests of {unread} bytes under way, the limit is \
+             {max}, and this connection has used its share; retry after a pause, or at another \
+             node"
         ),
     };
     too_many(Reason::Overloaded, error)

@@ -68,7 +68,8 @@ impl StallTimeout {
                 remote = remote.unwrap_or_default(),
                 unread,
                 closed,
-                "closed: it took nothing of its answers; `closed` counts those since the last such line"
+                "closed a connection that stopped reading its responses; `closed` counts them \
+                 since the last such line"
             );
         }
     }
