@@ -85,7 +85,7 @@ const (
 
 var (
 	transientCodes   = []codes.Code{codes.Unavailable, codes.DeadlineExceeded}
-	transientReasons = []string{"OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS"}
+	transientReasons = []string{"OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS", "STAGING"}
 	requestAtFault   = []codes.Code{
 		codes.InvalidArgument, codes.NotFound, codes.FailedPrecondition,
 		codes.PermissionDenied, codes.Unauthenticated, codes.Unimplemented,

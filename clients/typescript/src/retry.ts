@@ -13,7 +13,7 @@ const BACKOFF_MS = 10;
 const BACKOFF_MS_MAX = 500;
 
 const TRANSIENT_CODES = [Code.Unavailable, Code.DeadlineExceeded];
-const TRANSIENT_REASONS = ["OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS"];
+const TRANSIENT_REASONS = ["OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS", "STAGING"];
 /** Other nodes may know the bucket, if it is new or this node has just started. */
 export const NO_SUCH_BUCKET = "NO_SUCH_BUCKET";
 

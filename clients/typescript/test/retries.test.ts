@@ -80,6 +80,16 @@ test("a node that hangs leaves a get time for the next", async (t) => {
   assert.notEqual(served[0], served[1]);
 });
 
+test("a request is repeated while a node compiles its plugin", async (t) => {
+  const { nodes } = await serve(t);
+  const info = { code: Code.FailedPrecondition, reason: "STAGING", metadata: { outcome: "not-stored" } };
+  let attempts = 0;
+  await nodes.call({ effect: "write" }, async () => {
+    if (++attempts <= 3) throw new NodeStatus("still compiling", info);
+  });
+  assert.equal(attempts, 4);
+});
+
 test("a batch sends again only the puts that are known not to be stored", async (t) => {
   const { nodes } = await serve(t);
   const requests = ["stored", "overloaded"].map((name) => ({ name, key: text.encode(name) }));

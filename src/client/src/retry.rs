@@ -87,8 +87,14 @@ fn is_turned_back(error: &h2::Error) -> bool {
 /// The error reason for an unknown bucket. Other nodes may know it, if this node has just started or the bucket is new.
 pub const NO_SUCH_BUCKET: &str = "NO_SUCH_BUCKET";
 
-/// The reasons for `RESOURCE_EXHAUSTED` that are about one node's state, not about the request.
-const TRANSIENT_REASONS: [&str; 4] = ["OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "UPLOADS"];
+/// The reasons that are about one node's state, not about the request.
+const TRANSIENT_REASONS: [&str; 5] = [
+    "OVERLOADED",
+    "DISK_FULL",
+    "UNREAD_ANSWERS",
+    "UPLOADS",
+    "STAGING",
+];
 
 /// A get changes nothing, so it is retried unless the request is at fault.
 pub fn judge_get(status: &Status) -> Judged {
@@ -217,6 +223,7 @@ mod tests {
             (Code::ResourceExhausted, "OVERLOADED"),
             (Code::ResourceExhausted, "DISK_FULL"),
             (Code::ResourceExhausted, "UNREAD_ANSWERS"),
+            (Code::FailedPrecondition, "STAGING"),
         ] {
             let judged = judge_put("n1", &status(code, reason, Some("not-stored")));
             assert!(judged.may_go_on && judged.error.is_retry_safe(), "{reason}");
