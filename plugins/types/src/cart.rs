@@ -21,8 +21,6 @@ impl DataType for Cart {
         r#"{"set":{"milk":10}}"#,
         r#"{"set":{"eggs":0}}"#,
     ];
-    // Each item is serial, but an operation may change several: adding `a` and removing `b`, concurrently with the reverse, keeps both.
-    const IS_SERIAL: bool = false;
 
     fn join(one: &[u8], other: &[u8]) -> Result<Vec<u8>, Refusal> {
         Entries::join(KIND, one, other)

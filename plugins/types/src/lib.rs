@@ -27,9 +27,6 @@ pub trait DataType {
     /// Typical operations, for the law check.
     const OPERATIONS: &'static [&'static str];
 
-    /// Whether two concurrent operations always show as one of their two orders.
-    const IS_SERIAL: bool = true;
-
     /// Must be commutative, associative and idempotent.
     fn join(one: &[u8], other: &[u8]) -> Result<Vec<u8>, Refusal>;
 

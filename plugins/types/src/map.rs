@@ -30,8 +30,6 @@ impl DataType for Map {
         r#"{"set":{"name":"Bob"}}"#,
         r#"{"set":{"visits":100}}"#,
     ];
-    // Each field is serial, but an operation may change several: adding `a` and removing `b`, concurrently with the reverse, keeps both.
-    const IS_SERIAL: bool = false;
 
     fn join(one: &[u8], other: &[u8]) -> Result<Vec<u8>, Refusal> {
         Entries::join(KIND, one, other)

@@ -75,14 +75,7 @@ impl<T: DataType> Merge for TypePlugin<T> {
 
 impl<T: DataType> about::Guest for TypePlugin<T> {
     fn describe() -> about::Description {
-        let mut description = Plugin::<Self>::describe();
-        if !T::IS_SERIAL {
-            description.extras.push(about::Extra {
-                name: "not-serial".into(),
-                value: Vec::new(),
-            });
-        }
-        description
+        Plugin::<Self>::describe()
     }
 
     fn check_params(params: Vec<u8>) -> Result<(), String> {

@@ -21,8 +21,6 @@ impl DataType for Set {
         r#"{"add":["blue"],"remove":[10]}"#,
         r#"{"remove":["green","red"]}"#,
     ];
-    // Each member is serial, but an operation may change several: adding `a` and removing `b`, concurrently with the reverse, keeps both.
-    const IS_SERIAL: bool = false;
 
     fn join(one: &[u8], other: &[u8]) -> Result<Vec<u8>, Refusal> {
         Entries::join(KIND, one, other)

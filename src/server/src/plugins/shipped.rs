@@ -46,9 +46,9 @@ macro_rules! shipped {
 #[rustfmt::skip]
 pub static SHIPPED: [ShippedPlugin; 17] = [
     shipped!("counter", "1.0.0", Some("counter"), Some((7_649, 11_797, 53_183))),
-    shipped!("set", "1.0.0", Some("set"), Some((6_763, 24_405, 229_506))),
-    shipped!("map", "1.0.0", Some("map"), Some((6_594, 35_258, 325_371))),
-    shipped!("cart", "1.0.0", Some("cart"), Some((6_769, 20_997, 211_726))),
+    shipped!("set", "1.0.0", Some("set"), Some((6_558, 24_982, 246_801))),
+    shipped!("map", "1.0.0", Some("map"), Some((6_214, 35_171, 217_550))),
+    shipped!("cart", "1.0.0", Some("cart"), Some((6_979, 22_549, 206_573))),
     shipped!("max-type", "1.0.0", Some("max"), Some((8_737, 9_959, 66_292))),
     shipped!("min", "1.0.0", Some("min"), Some((8_910, 9_715, 66_286))),
     shipped!("yjs", "1.0.0", Some("yjs"), Some((0, 0, 0))),
