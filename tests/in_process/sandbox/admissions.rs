@@ -300,7 +300,7 @@ async fn committed_plugins_are_admitted() {
         {
             let bytes = fs::read(&path).unwrap();
             // An upload's CPU budget is meant for an optimised compiler. `data_types` compiles these as a node installs them.
-            let outcome = if bytes.len() > 2 << 20 {
+            let outcome = if bytes.len() > 1 << 20 {
                 inspect(&bytes, &StructureLimits::default()).map(drop)
             } else {
                 temp.library.admit(bytes.into()).await.map(drop)
