@@ -39,6 +39,17 @@ pub fn invalid(error: &ValidationError<'_>, root: &str) -> Refusal {
     }
 }
 
+/// A pattern was given up, at a place that the crate does not report.
+pub fn undecided(error: &ValidationError<'_>) -> Refusal {
+    Refusal {
+        code: "pattern".to_owned(),
+        message: format!(
+            "a pattern needs too much backtracking for a string of the value (rule #{})",
+            shortened(error.schema_path().as_str())
+        ),
+    }
+}
+
 /// The beginning of a long text.
 pub fn shortened(text: &str) -> Cow<'_, str> {
     if text.len() <= PART_BYTES_MAX {

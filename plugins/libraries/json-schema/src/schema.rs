@@ -61,6 +61,8 @@ impl Schema {
         options.validate(&envelope).map_err(|error| {
             if error.instance_path().as_str().starts_with("/value") {
                 refusal::invalid(&error, "/value")
+            } else if let ValidationErrorKind::BacktrackLimitExceeded { .. } = error.kind() {
+                refusal::undecided(&error)
             } else {
                 refusal::bad_params(describe(&error))
             }
@@ -88,6 +90,19 @@ fn describe(error: &ValidationError<'_>) -> String {
         ),
         ValidationErrorKind::Referencing(error) => {
             format!("a reference of the schema cannot be resolved: {error}")
+        }
+        ValidationErrorKind::Format { format } if format == "regex" => format!(
+            "the pattern at #{} is malformed, or too large to compile: {}",
+            error.instance_path(),
+            error.instance()
+        ),
+        // The crate's own text advises a setting that a bucket does not have.
+        ValidationErrorKind::Custom { message, .. } if message.starts_with("Unknown format") => {
+            format!(
+                "the format at #{} is unknown, so it cannot be checked: {}; use `pattern` instead",
+                error.instance_path(),
+                error.instance()
+            )
         }
         _ => format!(
             "the schema cannot be used, at #{}: {error}",
