@@ -53,7 +53,7 @@ pub static SHIPPED: [ShippedPlugin; 19] = [
     shipped!("min", "1.0.0", Some("min"), Some((8_910, 9_715, 66_286))),
     shipped!("yjs", "1.0.0", Some("yjs"), Some((57, 85_256, 435_743))),
     shipped!("automerge", "1.0.0", Some("automerge"), Some((39, 746_344, 7_512_254))),
-    shipped!("loro", "1.0.0", Some("loro"), Some((0, 0, 0))),
+    shipped!("loro", "1.0.0", Some("loro"), Some((57, 373_596, 2_077_757))),
     shipped!("automerge-document", "1.0.0", None, Some((1_508, 12_565, 5_735_326))),
     shipped!("cart-validator", "1.1.1", None, None),
     shipped!("grow-only-set", "1.0.1", None, Some((3_278, 8_451, 37_014))),
