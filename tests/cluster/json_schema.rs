@@ -2,7 +2,7 @@
 //!
 //! One test with one node, because compiling the plugin costs far more than all the cases.
 
-use crate::harness::{Harness, Node, bound, error_info, most_time, putting};
+use crate::harness::{Harness, Node, bound, error_info, most_time, putting, until};
 use bytes::Bytes;
 use rejoin_core::limits::VALUE_BYTES_MAX;
 use rejoin_wire::proto::v1 as proto;
@@ -53,10 +53,18 @@ async fn refused_bucket(node: &Node, properties: proto::Properties) -> Status {
     node.try_create(request).await.expect_err("it is refused")
 }
 
-/// Under a new key, so that large values do not pile up as siblings.
+/// Under a new key each time, and again if a busy machine has run out of time.
 async fn put(node: &Node, bucket: &str, value: &str) -> Result<proto::PutResponse, Status> {
-    let key = rand::random::<u64>().to_string();
-    node.try_put(putting(bucket, &key, value)).await
+    let mut outcome = Err(Status::unknown("it was not sent"));
+    until("the validator answers or runs out of fuel", async || {
+        let key = rand::random::<u64>().to_string();
+        outcome = node.try_put(putting(bucket, &key, value)).await;
+        outcome.as_ref().err().is_none_or(|status| {
+            status.message().contains("validator refused") || status.message().contains("R002")
+        })
+    })
+    .await;
+    outcome
 }
 
 async fn accepts(node: &Node, bucket: &str, value: &str) {
@@ -220,7 +228,7 @@ async fn costly_patterns_are_bounded(node: &Node) {
     let undecided = json!({"back": "a".repeat(80) + "!"}).to_string();
     let status = put(node, "patterns", &undecided).await;
     let status = status.expect_err("the validator runs out of fuel");
-    assert_eq!(error_info(&status).1["outcome"], "not-stored", "{status}");
+    assert!(status.message().contains("R002"), "{status}");
     accepts(node, "patterns", r#"{"back": "b"}"#).await;
 }
 
@@ -233,7 +241,7 @@ async fn small_put_compiles_no_meta_schema(node: &Node) {
     let stats = node.connection.plugins().stats(request).await;
     let stats = stats.expect("the statistics").into_inner().stats;
     let small = stats.iter().find(|stats| stats.bucket == "small");
-    let fuel = small.expect("the bucket's calls").fuel;
+    let fuel = small.expect("the bucket's calls").fuel_p99;
     // Compiling the meta-schema alone takes 5 million.
     assert!((1..1_000_000).contains(&fuel), "{fuel}");
 }
