@@ -388,7 +388,22 @@ async fn view_of_an_operation_goes_only_to_a_caller_who_may_read() {
         });
         let reply = node.connection.kv().apply(asked).await.unwrap();
         assert_eq!(reply.get_ref().view.is_some(), may_read);
-        assert_eq!(reply.get_ref().context.is_empty(), !may_read);
+
+        // A caller deletes only what it was shown.
+        let delete = node.connection.request(proto::DeleteRequest {
+            bucket: "mine-counted".to_owned(),
+            key: "k".into(),
+            context: reply.into_inner().context,
+            ..proto::DeleteRequest::default()
+        });
+        node.connection.kv().delete(delete).await.unwrap();
+        let get = admin.connection.request(proto::GetRequest {
+            bucket: "mine-counted".to_owned(),
+            key: "k".into(),
+            ..proto::GetRequest::default()
+        });
+        let left = admin.connection.kv().get(get).await.unwrap();
+        assert_eq!(left.get_ref().values.is_empty(), may_read);
     }
     secured.end().await;
 }

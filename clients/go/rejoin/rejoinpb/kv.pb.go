@@ -1090,7 +1090,7 @@ type ApplyResponse struct {
 	// The view of the coordinator's state, which includes the operation and may include later ones. None if the caller may not read,
 	// or with `omit_value`.
 	View *Value `protobuf:"bytes,1,opt,name=view,proto3" json:"view,omitempty"`
-	// For a delete of what the view shows. Empty if the caller may not read.
+	// For a delete of what the view shows. Without a view, it covers nothing.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
 	// As in PutResponse.
 	Replayed          bool     `protobuf:"varint,3,opt,name=replayed,proto3" json:"replayed,omitempty"`

@@ -259,7 +259,7 @@ pub struct ApplyJson {
     /// The view after the operation; missing if the caller may not read, or asked for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     view: Option<ValueJson>,
-    /// For a delete of what the view shows; empty if the caller may not read.
+    /// For a delete of what the view shows. Without a view, it covers nothing.
     context: String,
     /// The request id was known, and nothing new was applied.
     replayed: bool,

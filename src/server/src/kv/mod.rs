@@ -330,20 +330,19 @@ impl KvService {
             .await
     }
 
-    /// The view and its context go only to a caller who may read.
+    /// The view, and a context that covers it, go only to a caller who may read.
     async fn apply_one(
         &self,
-        request: proto::ApplyRequest,
+        mut request: proto::ApplyRequest,
         deadline: Deadline,
         permission: &Permission,
     ) -> Result<proto::ApplyResponse, Status> {
         let may_read = permission.may(Role::Read, &request.bucket);
+        request.omit_value |= !may_read;
         let timer = RequestTimer::new(&request.bucket, Operation::Apply);
         let applied = write::apply(&self.node, request, deadline);
         let mut reply = self.timed(timer, applied).await?;
         if !may_read {
-            reply.view = None;
-            reply.context.clear();
             reply.warnings.clear(); // They tell the size of the state.
         }
         Ok(reply)

@@ -629,7 +629,7 @@ class ApplyResponse(_message.Message):
     RING_HASH_FIELD_NUMBER: _builtins.int
     DURABLE_ANSWERED_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """For a delete of what the view shows. Empty if the caller may not read."""
+    """For a delete of what the view shows. Without a view, it covers nothing."""
     replayed: _builtins.bool
     """As in PutResponse."""
     replicas_answered: _builtins.int

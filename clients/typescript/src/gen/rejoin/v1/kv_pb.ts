@@ -565,7 +565,7 @@ export type ApplyResponse = Message<"rejoin.v1.ApplyResponse"> & {
   view?: Value | undefined;
 
   /**
-   * For a delete of what the view shows. Empty if the caller may not read.
+   * For a delete of what the view shows. Without a view, it covers nothing.
    *
    * @generated from field: bytes context = 2;
    */
