@@ -3,10 +3,9 @@
 //! Invariant: each test has a folder and a library of its own, and looks into the folder.
 
 use super::plugins::{CONCATENATE, TempLibrary, Text, open, question, settings};
-use rejoin_core::limits::GUEST_HANDLES_MAX;
+use rejoin_core::limits::{GUEST_HANDLES_MAX, PLUGIN_BYTES_DEFAULT};
 use rejoin_core::names::Digest;
 use rejoin_core::reconcile::answer::{Answer, Resolution};
-use rejoin_sandbox::inspection::{StructureLimits, inspect};
 use rejoin_sandbox::library::digest_of;
 use rejoin_sandbox::upload_error::UploadError;
 use std::fs;
@@ -290,7 +289,9 @@ async fn half_written_files_and_orphans_are_swept_at_open() {
 #[ignore = "long"]
 async fn committed_plugins_are_admitted() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("plugins/bin");
-    let temp = TempLibrary::open();
+    let mut plain = settings();
+    plain.structure.plugin_bytes = PLUGIN_BYTES_DEFAULT;
+    let temp = TempLibrary::with(plain);
     let entries = fs::read_dir(folder).expect("the committed plugins");
     let mut admitted = 0;
     for path in entries.map(|entry| entry.unwrap().path()) {
@@ -298,13 +299,7 @@ async fn committed_plugins_are_admitted() {
             .extension()
             .is_some_and(|extension| extension == "wasm")
         {
-            let bytes = fs::read(&path).unwrap();
-            // An upload's CPU budget is meant for an optimised compiler. `data_types` compiles these as a node installs them.
-            let outcome = if bytes.len() > 1 << 20 {
-                inspect(&bytes, &StructureLimits::default()).map(drop)
-            } else {
-                temp.library.admit(bytes.into()).await.map(drop)
-            };
+            let outcome = temp.library.admit(fs::read(&path).unwrap().into()).await;
             assert!(
                 outcome.is_ok(),
                 "{}: {}",

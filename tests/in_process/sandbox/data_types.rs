@@ -40,7 +40,7 @@ async fn recorded_grades_are_those_of_the_law_check() {
     let temp = TempLibrary::open();
     for plugin in suite::sample(SHIPPED.iter()) {
         let name = plugin.name;
-        // As a node installs it. An unoptimised compiler needs more than an upload's budget for the largest.
+        // As a node installs it.
         let bytes = Bytes::from_static(plugin.bytes);
         let admitted = temp.library.admit_from(bytes, Origin::Stored).await;
         let admitted = admitted.unwrap_or_else(|error| panic!("{name}: {error}"));

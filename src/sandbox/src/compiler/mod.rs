@@ -21,6 +21,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 use tokio::sync::Semaphore;
 
+/// The binary of `cargo run` compiles several times slower, and must accept the plugins that a release accepts.
+const SLOWNESS: u64 = if cfg!(debug_assertions) { 3 } else { 1 };
+
 /// What one compilation may cost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CompileBudget {
@@ -45,7 +48,7 @@ impl CompileBudget {
         let plain = Self::default();
         let factor = (plugin_bytes / PLUGIN_BYTES_DEFAULT).max(1) as u64;
         Self {
-            cpu_s: plain.cpu_s * factor,
+            cpu_s: plain.cpu_s * factor * SLOWNESS,
             memory_bytes: plain.memory_bytes * factor,
             wall_ms: plain.wall_ms * factor,
         }
