@@ -123,7 +123,7 @@ fn the_committed_binaries_are_those_of_the_checksums() {
         assert_eq!(digest_of(&binary(name)).to_string(), digest, "{name}");
         checked += 1;
     }
-    assert_eq!(checked, 16);
+    assert_eq!(checked, 20);
 }
 
 #[tokio::test]
