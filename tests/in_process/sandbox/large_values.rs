@@ -1,12 +1,12 @@
 //! The shipped plugins on values at the size limit, with the default fuel and memory.
 
-use super::plugins::{TempLibrary, asking};
+use super::plugins::{TempLibrary, asking, settings};
 use bytes::Bytes;
 use rejoin_core::bucket::Scaling;
 use rejoin_core::causality::version::Version;
 use rejoin_core::limits::{GUEST_MEMORY_BYTES_MAX, VALUE_BYTES_MAX};
 use rejoin_core::names::Digest;
-use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, Resolution};
+use rejoin_core::reconcile::answer::{Answer, Judgement, Resolution};
 use rejoin_core::reconcile::question::{Ask, canonical};
 use rejoin_sandbox::guest::CallReport;
 use std::path::Path;
@@ -29,19 +29,13 @@ impl Shipped {
         Self { temp, digest, name }
     }
 
-    /// Asks again while the clock of a busy machine ends the call: fuel and memory have to decide.
+    /// Fuel and memory have to decide, not the clock of a busy machine.
     fn ask(&self, params: &'static str, ask: Ask) -> CallReport {
         let mut question = asking(self.digest, ask);
         question.binding.params = Bytes::from(params);
         question.binding.scaling = Scaling::FuelAndMemory;
-        let is_in_time = |report: &CallReport| {
-            !matches!(
-                report.answer,
-                Answer::Failed(GuestFailure::OutOfTime { .. })
-            )
-        };
-        let mut reports = (0..20).map(|_| self.temp.library.answer(&question));
-        let report = reports.find(is_in_time).expect("a call that ends in time");
+        question.binding.limits.wall_ms = settings().guest_wall_ms;
+        let report = self.temp.library.answer(&question);
         println!(
             "{}: {} million units of fuel, {} MiB, {} ms",
             self.name,
