@@ -4,6 +4,7 @@ use bytes::Bytes;
 use rejoin_core::bucket::Properties;
 use rejoin_core::collection::Separator;
 use rejoin_core::metadata::catalog::Catalog;
+use rejoin_core::metadata::journal::{CatalogJournal, WHOLE_KEY};
 use rejoin_core::metadata::row::{Edit, Fact, Row};
 use rejoin_core::names::{BucketName, NodeId};
 use rejoin_core::replica::backup_record::BackupRecord;
@@ -26,6 +27,15 @@ fn golden_bytes_of_a_bucket_with_collections_are_read_and_written() {
     let name = BucketName::new("feed").expect("a good name");
     assert_eq!(catalog.bucket(&name), Some(&separated_by("/")));
     assert_eq!(catalog.encode(), golden);
+
+    // On a disk it has format 3, which earlier releases refuse.
+    let stored = Bytes::from([b"\x03", &golden[..]].concat());
+    let (mut journal, read) = CatalogJournal::read(stored.clone(), []).expect("a stored catalog");
+    assert_eq!(read, catalog);
+    assert_eq!(
+        journal.write_whole(&catalog),
+        [(Bytes::from_static(WHOLE_KEY), Some(stored))]
+    );
 
     // A record's place on the disk, and a record in a backup, name their partition without the catalog.
     let place = Bytes::from_static(b"o\x00\x40\x09feed~0~2fanna/7");
