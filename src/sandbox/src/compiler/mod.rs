@@ -50,7 +50,7 @@ impl CompileBudget {
         Self {
             cpu_s: plain.cpu_s * factor * SLOWNESS,
             memory_bytes: plain.memory_bytes * factor,
-            wall_ms: plain.wall_ms * factor,
+            wall_ms: plain.wall_ms * factor * SLOWNESS,
         }
     }
 
