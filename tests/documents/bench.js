@@ -9,6 +9,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout } from "node:timers/promises";
 import { CLIENTS } from "./clients.js";
 import { createBucket, NODES, send } from "./store.js";
 import { SEED, Typist } from "./typist.js";
@@ -99,6 +100,8 @@ async function bench(type, largest) {
     const keystrokes = Array.from({ length: SAMPLES + 1 }, () => writer.type(1));
     // A Loro snapshot is larger than the history that the type stores.
     const first = type === "loro" ? ann.client.doc.export({ mode: "update" }) : document;
+    // Typing blocks the event loop, which has yet to notice that the node closed idle connections.
+    await setTimeout(100);
     const puts = [];
     for (const body of [first, ...keystrokes]) {
       puts.push(await measurePut(type, size, body));
