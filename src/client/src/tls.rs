@@ -208,7 +208,8 @@ mod tests {
     #[tokio::test]
     async fn files_as_editors_save_them_give_the_same_certificates() {
         let made = || generate_simple_self_signed(vec!["localhost".to_owned()]).expect("made");
-        let (first, second) = (made(), made());
+        let first = made();
+        let second = made();
         let spellings: [fn(&str) -> Vec<u8>; 6] = [
             |text| format!("\u{feff}{text}").into(),
             |text| text.replace('\n', "\r\n").into(),

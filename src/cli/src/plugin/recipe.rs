@@ -228,10 +228,8 @@ fn python(folder: &Path, manifest: &Manifest) -> anyhow::Result<String> {
 }
 
 fn go(folder: &Path, manifest: &Manifest, core: &str) -> anyhow::Result<String> {
-    let (go, merge) = (
-        GO.find(folder, &manifest.tools)?,
-        WASM_MERGE.find(folder, &manifest.tools)?,
-    );
+    let go = GO.find(folder, &manifest.tools)?;
+    let merge = WASM_MERGE.find(folder, &manifest.tools)?;
     go.run_with(
         folder,
         &words(GO_MODULE, &[]),
