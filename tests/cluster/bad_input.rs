@@ -825,11 +825,11 @@ async fn uploads(table: &mut Table) {
     let plugin = plugin_bytes("max.wasm");
     let other = "ab".repeat(32);
     let rows: Vec<(Vec<Option<Part>>, &str, &str)> = vec![
-        (vec![], "NO_START", "the first message has to be `start`"),
+        (vec![], "NO_START", "the first message must be `start`"),
         (
             vec![chunk(&plugin)],
             "NO_START",
-            "the first message has to be `start`",
+            "the first message must be `start`",
         ),
         (vec![None], "EMPTY_PART", "neither `start` nor `chunk`"),
         (

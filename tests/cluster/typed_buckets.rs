@@ -198,7 +198,7 @@ async fn type_is_fixed_and_a_bad_one_is_refused() {
         ),
         ("plain", typed("counter"), "fixed when a bucket is created"),
         ("new", only_exact, "has no type"),
-        ("new", other, "leave the policy out"),
+        ("new", other, "omit the policy"),
         (
             "new",
             typed("countr"),

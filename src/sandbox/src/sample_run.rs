@@ -27,7 +27,7 @@ pub struct SampleRun {
 pub enum FailureForm {
     /// Its code, which no release changes.
     Code,
-    /// Its message, which is what nodes before `FAILURE_CODES_SINCE` hash.
+    /// Its message as nodes before `FAILURE_CODES_SINCE` word it, which is what they hash.
     Text,
 }
 
@@ -143,12 +143,31 @@ fn note(answer: Answer, form: FailureForm, writer: &mut Writer) -> Result<(), Gu
             writer.byte(b'f');
             match form {
                 FailureForm::Code => writer.bytes(failure.code().as_bytes()),
-                FailureForm::Text => writer.bytes(failure.to_string().as_bytes()),
+                FailureForm::Text => writer.bytes(released_text(&failure).as_bytes()),
             }
         }
         Answer::Failed(failure) => return Err(failure),
     }
     Ok(())
+}
+
+/// The message of a deterministic failure in release 0.1.0. One changed letter would fail activations in a mixed cluster.
+fn released_text(failure: &GuestFailure) -> String {
+    match failure {
+        GuestFailure::Trap { digest, message } => format!(
+            "R001 the plugin {digest} trapped: {message}; its author has to mend it, and can replay this call with the siblings"
+        ),
+        GuestFailure::OutOfFuel { digest, fuel } => format!(
+            "R002 the plugin {digest} used all of its {fuel} units of fuel; its author can make it cheaper, its operator can raise the bucket's fuel"
+        ),
+        GuestFailure::BadAnswer { digest, message } => format!(
+            "R004 the plugin {digest} gave an answer that cannot be used: {message}; its author has to mend it"
+        ),
+        GuestFailure::WrongRole { digest, role } => format!(
+            "R007 the plugin {digest} does not export the {role} interface; the operator has to bind one that does"
+        ),
+        other => other.to_string(),
+    }
 }
 
 #[cfg(test)]
@@ -184,7 +203,6 @@ mod tests {
         assert_ne!(by_code(trap("one way")), by_code(out_of_fuel()));
     }
 
-    /// To reword one of these messages, first give `FailureForm::Text` a copy of it.
     #[test]
     fn text_form_is_worded_as_in_earlier_releases() {
         let bad_answer = GuestFailure::BadAnswer {

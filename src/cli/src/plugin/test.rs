@@ -294,7 +294,7 @@ fn verdict(report: &LawReport, claims: Laws, fixtures: &[FixtureResult]) -> anyh
     let failed = failed.count();
     anyhow::ensure!(
         failed == 0,
-        "P053 {failed} of {} fixtures got another answer; mend the plugin, or the fixtures",
+        "P053 {failed} of {} fixtures got another answer; fix the plugin or the fixtures",
         fixtures.len()
     );
     if report.type_grade() == Some(TypeGrade::Unfit) {

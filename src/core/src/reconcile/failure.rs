@@ -9,46 +9,45 @@ use crate::names::Digest;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GuestFailure {
     #[error(
-        "R001 the plugin {digest} trapped: {message}; its author has to mend it, and can replay this call with the siblings"
+        "R001 the plugin {digest} trapped: {message}; its author must fix it, and can reproduce the trap with the same input"
     )]
     Trap { digest: Digest, message: String },
     #[error(
-        "R002 the plugin {digest} used all of its {fuel} units of fuel; its author can make it cheaper, its operator can raise the bucket's fuel"
+        "R002 the plugin {digest} used all of its {fuel} units of fuel; its author can make it cheaper, or an operator can raise the bucket's fuel limit"
     )]
     OutOfFuel { digest: Digest, fuel: u64 },
     #[error(
-        "R003 the plugin {digest} did not answer within {limit_ms} ms on this node; its author can make it faster, its operator can raise the bucket's wall_ms; if the node is overloaded it is not the plugin's fault, and a retry is safe"
+        "R003 the plugin {digest} did not answer within {limit_ms} ms on this node; retry if the node is overloaded, or ask an operator to raise the bucket's time limit"
     )]
     OutOfTime { digest: Digest, limit_ms: u64 },
     #[error(
-        "R004 the plugin {digest} gave an answer that cannot be used: {message}; its author has to mend it"
+        "R004 the plugin {digest} returned an unusable result: {message}; {}",
+        bad_answer_advice(.message)
     )]
     BadAnswer { digest: Digest, message: String },
     #[error(
-        "R005 this node does not have the plugin {digest} yet, which is not the plugin's fault; it is being fetched, a retry is safe; if it stays so, the operator should look at the node's log"
+        "R005 this node does not have the plugin {digest} yet, and is fetching it; retry, and if the error persists, ask an operator to check the node's log"
     )]
     Missing { digest: Digest },
-    #[error(
-        "R006 all plugin workers of this node are busy, which is not the plugin's fault; a retry is safe"
-    )]
+    #[error("R006 all plugin workers on this node are busy; a retry is safe")]
     Busy,
     #[error(
-        "R007 the plugin {digest} does not export the {role} interface; the operator has to bind one that does"
+        "R007 the plugin {digest} does not export the {role} interface; an operator must bind one that does"
     )]
     WrongRole { digest: Digest, role: &'static str },
     #[error(
-        "R008 the plugin {digest} cannot be run on this node: {message}; its operator should look at the log"
+        "R008 the plugin {digest} cannot run on this node: {message}; ask an operator to check the node's log"
     )]
     Host { digest: Digest, message: String },
     #[error(
-        "R009 the plugin {digest} has burnt more than its {fuel_per_second} units of fuel a second for this bucket on this node; its author can make it cheaper, its operator can raise the bucket's fuel_per_second"
+        "R009 the plugin {digest} exceeded this bucket's limit of {fuel_per_second} units of fuel per second on this node; its author can make it cheaper, or an operator can raise the bucket's fuel_per_second"
     )]
     OverBudget {
         digest: Digest,
         fuel_per_second: u64,
     },
     #[error(
-        "R010 the plugin {digest} has failed too often on this key or in this bucket, and is not asked for {left_ms} ms; see `rejoin plugin logs`, its author has to mend it"
+        "R010 the plugin {digest} has failed repeatedly on this key or in this bucket, and will not be called for another {left_ms} ms; see `rejoin plugin logs` for the cause"
     )]
     Resting { digest: Digest, left_ms: u64 },
 }
@@ -78,5 +77,14 @@ impl GuestFailure {
             Self::OverBudget { .. } => "R009",
             Self::Resting { .. } => "R010",
         }
+    }
+}
+
+/// A correct resolver also exceeds the size limit once its key has grown too large.
+fn bad_answer_advice(message: &str) -> &'static str {
+    if message.contains("the limit here") {
+        "if the key has outgrown the bucket's value limit, split its data over several keys; otherwise the plugin's author must fix it"
+    } else {
+        "its author must fix it"
     }
 }

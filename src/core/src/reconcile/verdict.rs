@@ -197,6 +197,26 @@ mod tests {
     }
 
     #[test]
+    fn merge_beyond_the_value_limit_advises_splitting_the_key() {
+        let siblings = ["milk", "eggs"].map(|value| Version::value(value, 7));
+        let binding = Binding::new(crate::names::Digest([0; 32]));
+        let reason = |resolution| {
+            let answer = Answer::Resolved {
+                resolution,
+                fuel: 1,
+            };
+            match believe(answer, &binding, &siblings, 4) {
+                Verdict::Siblings { reason } => reason,
+                Verdict::One { .. } => panic!("the answer was accepted"),
+            }
+        };
+        let too_large = reason(Resolution::Merged(Bytes::from_static(b"eggs,milk")));
+        assert!(too_large.contains("split its data"), "{too_large}");
+        let out_of_range = reason(Resolution::Pick(2));
+        assert!(!out_of_range.contains("split its data"), "{out_of_range}");
+    }
+
+    #[test]
     fn equal_times_go_to_the_greatest_in_canonical_order() {
         let siblings = ["b", "c", "a"].map(|value| Version::value(value, 7));
         let latest = last_write_wins(&siblings, 7);

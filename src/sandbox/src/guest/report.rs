@@ -128,7 +128,7 @@ pub struct Sample {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParamsError {
     #[error(
-        "the plugin {digest} refuses the params: {message}; mend them, its author documents their form"
+        "the plugin {digest} refuses the params: {message}; see its author's documentation for their format"
     )]
     Refused { digest: Digest, message: String },
     #[error(transparent)]

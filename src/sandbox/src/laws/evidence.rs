@@ -253,11 +253,12 @@ impl Evidence {
         let Finding::Broken { expected, got } = finding else {
             return EvidenceReplay::Holds;
         };
-        let same =
-            WrittenOutcome::of(&expected) == self.expected && WrittenOutcome::of(&got) == self.got;
-        match same {
-            true => EvidenceReplay::Same,
-            false => EvidenceReplay::Otherwise { expected, got },
+        if self.expected.is_same(&WrittenOutcome::of(&expected))
+            && self.got.is_same(&WrittenOutcome::of(&got))
+        {
+            EvidenceReplay::Same
+        } else {
+            EvidenceReplay::Otherwise { expected, got }
         }
     }
 
@@ -284,6 +285,23 @@ impl WrittenOutcome {
             },
         }
     }
+
+    /// The file may be from a release that words a plugin's failures differently.
+    fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Failed(one), Self::Failed(other)) => {
+                code_and_plugin(one) == code_and_plugin(other)
+            }
+            (
+                Self::Priced { outcome, fuel },
+                Self::Priced {
+                    outcome: other,
+                    fuel: other_fuel,
+                },
+            ) => fuel == other_fuel && outcome.is_same(other),
+            _ => self == other,
+        }
+    }
 }
 
 impl std::fmt::Display for EvidenceReplay {
@@ -303,4 +321,27 @@ impl std::fmt::Display for EvidenceReplay {
 
 fn digest(text: &str) -> Result<Digest, EvidenceError> {
     Digest::parse(text).ok_or_else(|| EvidenceError::Form(format!("{text:?} is not a digest")))
+}
+
+/// The words `R001 the plugin DIGEST` of a failed call, or all of any other text.
+fn code_and_plugin(failure: &str) -> &str {
+    match failure.match_indices(' ').nth(3) {
+        Some((end, _)) if failure.starts_with("R0") => &failure[..end],
+        _ => failure,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reworded_failure_of_the_same_plugin_is_the_same_outcome() {
+        let failed = |text: &str| WrittenOutcome::Failed(text.to_owned());
+        let written = failed("R001 the plugin ab trapped: x; one wording");
+        assert!(written.is_same(&failed("R001 the plugin ab trapped: x; another wording")));
+        assert!(!written.is_same(&failed("R001 the plugin cd trapped: x; one wording")));
+        assert!(!written.is_same(&failed("R002 the plugin ab used all of its fuel")));
+        assert!(!failed("the merge lost the edit 1").is_same(&failed("the merge lost the edit 2")));
+    }
 }

@@ -328,7 +328,7 @@ impl std::fmt::Display for Counterexample {
         }
         write!(
             f,
-            " (from {}). Its author should mend it: {}",
+            " (from {}). Its author should fix it: {}",
             self.origin,
             self.law.fix()
         )

@@ -11,9 +11,9 @@ const STEPS = [
   ["Lawful", "Nor do groups and repetitions. It may merge on put."],
 ];
 
-/** The parts of a finding that has a counterexample. A finding of another form is shown whole. */
+/** The parts of a finding that has a counterexample. A finding of another form is shown whole. Those that 0.1.0 stored say "mend". */
 const COUNTEREXAMPLE =
-  /^(.*?)\. Siblings: (.*?)(?:; expected: (.*))?; got: (.*) \(from (.*?)\)\. Its author should mend it: (.*)$/s;
+  /^(.*?)\. Siblings: (.*?)(?:; expected: (.*))?; got: (.*) \(from (.*?)\)\. Its author should (?:fix|mend) it: (.*)$/s;
 
 export function lawReport({ law_check, laws }) {
   if (!law_check) return hint("This plugin has no law check: only resolvers are graded.");

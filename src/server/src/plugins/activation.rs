@@ -82,7 +82,7 @@ fn bound(
         Ok(Role::Validator) => (false, true),
         Ok(Role::Both) => (true, true),
         Err(_) => {
-            let error = "give the role 1 (resolver), 2 (validator), 3 (both), or none";
+            let error = "the role must be 1 (resolver), 2 (validator), 3 (both) or unset";
             return Err(status::invalid(Reason::BadRole, error));
         }
     };
@@ -139,7 +139,7 @@ pub async fn pause(
 ) -> Result<proto::PauseResponse, Status> {
     let (name, before) = known_bucket(node, &request.bucket)?;
     if before.policy.resolver().is_none() {
-        let error = format!("{name} has no resolver that could be paused");
+        let error = format!("{name} has no resolver to pause");
         return Err(status::not_now(Reason::NoResolver, error));
     }
     let mut after = before.clone();

@@ -193,7 +193,7 @@ impl BindingChecks<'_> {
         };
         if !fits {
             let error = format!(
-                "the plugin {} exports no {role}; the operator has to bind one that does",
+                "the plugin {} exports no {role}; an operator must bind one that does",
                 facts.name
             );
             return Err(status::invalid(Reason::WrongRole, error));
@@ -288,7 +288,7 @@ impl BindingChecks<'_> {
 }
 
 fn still_compiling() -> Status {
-    let error = "this node is still compiling the plugin, which goes on; try again";
+    let error = "this node is still compiling the plugin; try again shortly";
     status::not_now(Reason::Staging, error)
 }
 

@@ -67,12 +67,12 @@ pub enum PushError {
     TooEarly(#[from] TooEarly),
     /// Nothing was begun.
     #[error(
-        "this node has {UPLOADS_MAX} uploads under way; retry when one has ended, or push at another node"
+        "this node has {UPLOADS_MAX} uploads in progress; retry when one has finished, or push to another node"
     )]
     TooMany,
     /// Nothing was kept of it.
     #[error(
-        "P063 {name}@{version} is the plugin {holder} already; raise the version in the description of the new one and push it again"
+        "P063 {name}@{version} already exists with the digest {holder}; raise the version in the new plugin's description and push it again"
     )]
     Taken {
         name: String,
@@ -157,11 +157,13 @@ impl Plugins {
             let fetched = tokio::time::timeout(FETCH_TIMEOUT, fetch_from(channel, digest)).await;
             match fetched {
                 Ok(Ok(bytes)) if name_of(&bytes).await? == digest => return Ok(bytes),
-                Ok(Ok(_)) => tracing::warn!(%peer, ?digest, "a peer sent other bytes"),
-                Ok(Err(error)) => {
-                    tracing::debug!(%peer, ?digest, error = format!("{error:#}"), "not fetched")
+                Ok(Ok(_)) => {
+                    tracing::warn!(%peer, ?digest, "a peer sent a plugin with the wrong digest")
                 }
-                Err(_) => tracing::debug!(%peer, ?digest, "not fetched in time"),
+                Ok(Err(error)) => {
+                    tracing::debug!(%peer, ?digest, error = format!("{error:#}"), "fetching a plugin failed")
+                }
+                Err(_) => tracing::debug!(%peer, ?digest, "fetching a plugin timed out"),
             }
         }
         anyhow::bail!("no connected peer has the plugin {digest}")
@@ -245,7 +247,7 @@ impl Plugins {
             }
             match self.library.remove_if(digest, is_unlisted).await {
                 Ok(()) => {
-                    tracing::info!(?digest, "deleted a plugin that the cluster does not have")
+                    tracing::info!(?digest, "deleted a plugin that is not in the catalog")
                 }
                 Err(error) => {
                     tracing::warn!(?digest, %error, "a removed plugin cannot be deleted");

@@ -49,7 +49,9 @@ pub async fn download(
     let permit = DOWNLOADS.try_acquire().map_err(|_| {
         status::too_many(
             Reason::Downloads,
-            format!("this node is sending {UPLOADS_MAX} plugins; retry, or ask another node"),
+            format!(
+                "this node is already sending {UPLOADS_MAX} plugins; retry, or ask another node"
+            ),
         )
     })?;
     let library = Arc::clone(host.plugins.library());

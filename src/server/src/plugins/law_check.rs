@@ -113,7 +113,7 @@ fn write_evidence(folder: &Path, name: &str, json: String) {
     if let Err(error) =
         files::make_folder(folder).and_then(|()| files::write(&folder.join(name), json))
     {
-        tracing::warn!(%error, "the evidence of a law check was not kept");
+        tracing::warn!(%error, "could not save the evidence of a law check");
     }
 }
 

@@ -35,22 +35,22 @@ pub enum Staged {
 /// Why an activation does not go on. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StageError {
-    #[error("{0} is no member of the cluster; see `rejoin cluster members`")]
+    #[error("{0} is not a member of the cluster; see `rejoin cluster members`")]
     NoMember(NodeId),
     #[error(
-        "{0} cannot be reached and does not have the plugin; wait for it, or leave it out with `--without {0}`: it answers siblings until it has it"
+        "{0} cannot be reached and does not have the plugin; wait for it, or skip it with `--without {0}`, and it will return siblings until it has the plugin"
     )]
     Down(NodeId),
     #[error(
-        "{0} is still compiling the plugin, or does not answer; it goes on, so try again, or leave it out with `--without {0}`"
+        "{0} is still compiling the plugin, or is not responding; try again, or skip it with `--without {0}`"
     )]
     Late(NodeId),
     #[error(
-        "{node} could not stage the plugin: {why}; mend it, or leave it out with `--without {node}`"
+        "{node} could not stage the plugin: {why}; fix that, or skip the node with `--without {node}`"
     )]
     Failed { node: NodeId, why: String },
     #[error(
-        "{one} and {other} find different results for the same samples: {left} and {right}; one of their machines or releases is wrong, and must not merge"
+        "{one} and {other} got different results for the same samples: {left} and {right}; check the hardware and release of both nodes before you activate the plugin"
     )]
     Different {
         one: NodeId,
@@ -59,7 +59,7 @@ pub enum StageError {
         right: Digest,
     },
     #[error(
-        "{ready} of {members} members have the plugin; more than half must, so that two sides of a partition do not activate two plugins"
+        "{ready} of {members} members have the plugin; more than half must have it, so that the two sides of a partition cannot activate different plugins"
     )]
     Minority { ready: usize, members: usize },
 }
@@ -193,7 +193,7 @@ async fn stage_at(
             hash: Digest(hash),
             calls: reply.calls,
         }),
-        Err(_) => failed("its release does not rehearse plugins; upgrade it"),
+        Err(_) => failed("its release cannot run a plugin's samples; upgrade it"),
     }
 }
 

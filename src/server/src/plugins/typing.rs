@@ -43,7 +43,7 @@ impl BindingChecks<'_> {
             asked.policy(),
             proto::Policy::Unspecified | proto::Policy::Resolver
         ) {
-            let error = "a bucket with a type merges by that type; leave the policy out";
+            let error = "a bucket with a type merges by that type; omit the policy";
             return Err(status::invalid(Reason::BadProperties, error));
         }
         let catalog = self.node.membership.catalog();
@@ -55,8 +55,7 @@ impl BindingChecks<'_> {
             _ => self.find_type(&asked.r#type).await?,
         };
         if !resolver.plugin.is_empty() && given != Some(digest) {
-            let error =
-                "the type's plugin is the bucket's resolver; leave the resolver's plugin out";
+            let error = "the type's plugin is the bucket's resolver; omit the resolver's plugin";
             return Err(status::invalid(Reason::BadProperties, error));
         }
         resolver.plugin = digest.to_string();
@@ -184,7 +183,7 @@ fn check_validator(properties: &Properties) -> Result<(), Status> {
     match (resolver.and_then(|plugin| plugin.type_name), validator) {
         (Some(name), Some(validator)) if validator.name == "json-schema" => {
             let error = format!(
-                "a validator sees the stored state, which is binary for the type `{name}`, so `json-schema` would refuse every write; leave the validator out"
+                "a validator sees the stored state, which is binary for the type `{name}`, so `json-schema` would refuse every write; omit the validator"
             );
             Err(status::invalid(Reason::BadProperties, error))
         }

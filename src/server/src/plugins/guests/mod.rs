@@ -58,7 +58,7 @@ impl Guests {
         lock(&self.meter).on_report(&tenant, role, &report);
         self.note(&tenant, &report);
         if let Answer::Failed(failure) = &report.answer {
-            tracing::debug!(%key, %failure, "a plugin gave no answer");
+            tracing::debug!(%key, %failure, "a plugin call failed");
         }
         self.sampler.on_answer(key, audited, &report.answer);
         report.answer

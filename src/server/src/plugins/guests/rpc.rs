@@ -116,8 +116,7 @@ fn level(level: Level) -> &'static str {
 #[allow(clippy::result_large_err)] // Its callers return it as it is.
 pub(super) fn digest(digits: &str) -> Result<Digest, Status> {
     Digest::parse(digits).ok_or_else(|| {
-        let error =
-            format!("{digits:?} is no plugin; give the 64 hexadecimal digits of its digest");
+        let error = format!("{digits:?} is not a plugin digest; expected 64 hexadecimal digits");
         status::invalid(Reason::BadDigest, error)
     })
 }

@@ -38,9 +38,9 @@ pub struct ReplayReport {
 /// Why nothing was replayed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    #[error("nothing is tried in {0}; name a resolver with `rejoin plugin shadow` first")]
+    #[error("{0} has no shadow resolver; set one with `rejoin plugin shadow` first")]
     NothingTried(BucketName),
-    #[error("this node makes a replay already; retry when it is done")]
+    #[error("this node is already running a replay; retry when it has finished")]
     Busy,
     #[error(transparent)]
     Storage(#[from] StorageError),

@@ -76,7 +76,7 @@ async fn tried(
         Ok(0) => SHADOW_PERCENT_DEFAULT,
         Ok(percent @ 1..=100) => percent,
         _ => {
-            let error = format!("{} of a hundred; give 1 to 100", request.percent);
+            let error = format!("the percentage must be 1 to 100, not {}", request.percent);
             return Err(status::invalid(Reason::BadShare, error));
         }
     };

@@ -55,19 +55,20 @@ pub fn unmerge(node: &Arc<Node>, request: proto::UnmergeRequest) -> Result<Steps
         }
     };
     if by.is_some() && by == properties.policy.resolver().map(|bound| bound.digest) {
-        let error = "this plugin is bound now; go back with `rejoin plugin rollback` before its merges are undone";
+        let error =
+            "this plugin is still bound; run `rejoin plugin rollback` before you undo its merges";
         return Err(status::not_now(Reason::StillBound, error));
     }
     if properties.policy == Policy::Siblings && !request.dry_run {
         let error = format!(
-            "{name} has no resolver that the inputs could be put through; activate a good one first"
+            "{name} has no resolver to merge the inputs again; activate a correct one first"
         );
         return Err(status::not_now(Reason::NoResolver, error));
     }
     let blame = properties.blame(request.from_epoch, by);
     if blame.digests.is_empty() {
         let error = format!(
-            "nothing that merged was bound to {name} before what is bound now; name the epoch or the plugin, see `rejoin plugin history {name}`"
+            "{name} has no earlier resolver whose merges could be undone; specify an epoch or a plugin from `rejoin plugin history {name}`"
         );
         return Err(status::not_now(Reason::NobodyToBlame, error));
     }
@@ -140,7 +141,7 @@ impl PartitionWalk {
             true => Err(status::not_now(
                 Reason::NoPrimary,
                 format!(
-                    "no primary of partition {} can be reached; go on later from where this ended",
+                    "no primary of partition {} can be reached; resume the unmerge later",
                     self.partition
                 ),
             )),
@@ -271,7 +272,7 @@ fn decode_token(token: Bytes) -> Result<(u16, Bytes), Status> {
         }
         _ => Err(status::invalid(
             Reason::BadToken,
-            "the token is none that was given out; begin again without one",
+            "the resume token is not valid; start again without one",
         )),
     }
 }

@@ -41,13 +41,13 @@ pub enum StepError {
     Stopped,
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("it cannot be reached; go on when it is back")]
+    #[error("it cannot be reached; resume when it is back")]
     Unreachable,
-    #[error("it did not answer in time; go on later")]
+    #[error("it did not answer in time; resume later")]
     Late,
     #[error("it refused: {0}")]
     Refused(String),
-    #[error("its answer does not fit the question; upgrade the older one of the two nodes")]
+    #[error("its response does not match the request; upgrade the older of the two nodes")]
     Misfit,
     #[error(transparent)]
     Request(#[from] UnmergeDecodeError),
@@ -99,7 +99,7 @@ impl ShardRouter {
         loop {
             match self.try_unmerge(request.clone()).await {
                 Ok(Unmerged::Later { .. }) if Instant::now() >= until => {
-                    let why = "the requests of clients come first on this node; go on later";
+                    let why = "this node is busy with client requests; resume later";
                     return Err(PutError::NotStored(why.to_owned()));
                 }
                 Ok(Unmerged::Later { ms }) => {

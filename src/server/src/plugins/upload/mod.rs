@@ -183,7 +183,7 @@ impl Plugins {
             Some(_) => Ok(None),
             None => match self.law_checks().check_upload(admitted.clone()).await {
                 Err(error) if is_restored && !error.is_hosts_fault() => {
-                    tracing::warn!(%digest, %error, "a restored plugin fails today's check and gets no grade");
+                    tracing::warn!(%digest, %error, "a restored plugin fails this release's law check and gets no grade");
                     Ok(None)
                 }
                 graded => graded.map(Some),

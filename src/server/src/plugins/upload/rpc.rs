@@ -100,7 +100,7 @@ pub async fn push(
     match pushed(node, &progress.borrow()) {
         Some(pushed) => Ok(pushed),
         None => {
-            let error = "the plugin is still being compiled or checked, which goes on; push it again to wait for it, or use `Upload`";
+            let error = "the plugin is still being compiled or checked; push it again to keep waiting, or use `Upload`";
             Err(status::expired(error, Some(Outcome::Unknown)))
         }
     }
@@ -187,7 +187,7 @@ pub async fn receive(
         Ok(received) => Ok((received?, place)),
         Err(_) => {
             let error = format!(
-                "the upload took more than {} s to arrive; nothing was stored, push again over a faster connection",
+                "the upload took more than {} s to arrive, and nothing was stored; push again over a faster connection",
                 RECEIVE_TIMEOUT.as_secs()
             );
             Err(status::expired(error, Some(Outcome::NotStored)))
@@ -200,7 +200,7 @@ async fn receive_parts(
     limit: usize,
 ) -> Result<Bytes, Status> {
     let Some(Part::Start(start)) = next(&mut parts).await? else {
-        let error = "the first message has to be `start`, with the size of what follows";
+        let error = "the first message must be `start`, with the size of the plugin";
         return Err(status::invalid(Reason::NoStart, error));
     };
     if start.size_bytes > limit as u64 {
@@ -212,11 +212,14 @@ async fn receive_parts(
         let Part::Chunk(chunk) = part else {
             return Err(status::invalid(
                 Reason::TwoStarts,
-                "`start` came twice; send it once",
+                "`start` was sent twice; send it once",
             ));
         };
         if (bytes.len() + chunk.len()) as u64 > start.size_bytes {
-            let error = format!("more than the announced {} bytes came", start.size_bytes);
+            let error = format!(
+                "received more than the announced {} bytes",
+                start.size_bytes
+            );
             return Err(status::invalid(Reason::TooManyBytes, error));
         }
         bytes.extend_from_slice(&chunk);
@@ -227,7 +230,7 @@ async fn receive_parts(
 async fn next(parts: &mut Streaming<proto::PushRequest>) -> Result<Option<Part>, Status> {
     let waited = timeout(CHUNK_TIMEOUT, parts.message()).await;
     let Ok(message) = waited else {
-        let error = "no part of the upload came for 10 s; nothing was stored, push again";
+        let error = "the upload stalled for 10 s, and nothing was stored; push again";
         return Err(status::expired(error, Some(Outcome::NotStored)));
     };
     match message.map_err(|bare| status::of_bare(&bare).unwrap_or(bare))? {
@@ -255,7 +258,7 @@ async fn check_complete(start: &proto::PushStart, bytes: Bytes) -> Result<Bytes,
         Some(announced) if announced == found => Ok(bytes),
         _ => {
             let error =
-                format!("the bytes that came have the SHA-256 {found}, not the announced one");
+                format!("the uploaded bytes have the SHA-256 {found}, not the announced one");
             Err(status::invalid(Reason::WrongDigest, error))
         }
     }
