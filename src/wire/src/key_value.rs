@@ -188,6 +188,7 @@ pub fn encode_get(key: &Key, reply: GetReply, with_siblings: bool) -> proto::Get
 
 /// The reply to a put of `key`.
 pub fn encode_put(key: &Key, reply: PutReply) -> proto::PutResponse {
+    let warnings = encode_warnings(&reply.warnings, &reply.resolved);
     proto::PutResponse {
         context: reply.context.encode(key),
         siblings: u32::try_from(reply.siblings).unwrap_or(u32::MAX),
@@ -200,7 +201,7 @@ pub fn encode_put(key: &Key, reply: PutReply) -> proto::PutResponse {
         dot: reply.dot.to_string(),
         replayed: reply.is_replayed,
         ring_hash: 0,
-        warnings: reply.warnings.iter().map(Warning::to_string).collect(),
+        warnings,
     }
 }
 
@@ -290,5 +291,32 @@ pub fn encode_resolved(resolved: Resolved) -> proto::Resolved {
             reason,
             ..proto::Resolved::default()
         },
+    }
+}
+
+/// The messages of a put's warnings, whose advice depends on whether the bucket tried to merge.
+pub fn encode_warnings(warnings: &[Warning], resolved: &Resolved) -> Vec<String> {
+    let message = |warning: &Warning| match resolved {
+        Resolved::Siblings { .. } => warning.after_failed_merge(),
+        Resolved::Single | Resolved::Merged { .. } => warning.to_string(),
+    };
+    warnings.iter().map(message).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn siblings_of_a_failed_merge_get_no_advice_to_bind_a_resolver() {
+        let many = [Warning::ManySiblings { found: 17 }];
+        let unmerged = encode_warnings(&many, &Resolved::Single).concat();
+        assert!(unmerged.contains("bind a resolver"), "{unmerged}");
+
+        let reason = "R004".to_owned();
+        let failed = encode_warnings(&many, &Resolved::Siblings { reason }).concat();
+        assert!(failed.contains("17 siblings"), "{failed}");
+        assert!(failed.contains("value limit"), "{failed}");
+        assert!(!failed.contains("bind a resolver"), "{failed}");
     }
 }

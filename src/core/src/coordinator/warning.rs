@@ -36,6 +36,16 @@ impl Warning {
         });
         large.into_iter().chain(many).collect()
     }
+
+    /// The message for a put that the bucket tried to merge. It has a resolver already, and a typed bucket ignores a put's context.
+    pub fn after_failed_merge(&self) -> String {
+        match self {
+            Self::ManySiblings { found } => format!(
+                "the key has {found} siblings because the bucket could not merge them; if together they exceed its value limit, split the data over several keys"
+            ),
+            other => other.to_string(),
+        }
+    }
 }
 
 impl fmt::Display for Warning {

@@ -40,6 +40,7 @@ pub async fn preview(
     let mut reply = run(host, start(properties.clone()), deadline)
         .await
         .map_err(status::of_put)?;
+    let warnings = wire::encode_warnings(&reply.warnings, &reply.resolved);
     if reply.is_concurrent && !properties.merge_on_put {
         // Each get will make the merge that this put does not store, without a validator.
         (properties.merge_on_put, properties.validator) = (true, None);
@@ -55,7 +56,7 @@ pub async fn preview(
         siblings: reply.siblings as u32,
         merged: (is_merged && !omit_value).then(|| wire::encode_value(reply.stored)),
         resolved: Some(wire::encode_resolved(reply.resolved)),
-        warnings: reply.warnings.iter().map(ToString::to_string).collect(),
+        warnings,
     })
 }
 
