@@ -17,6 +17,8 @@ use rejoin_sandbox::laws::report::LawReport;
 use rejoin_sandbox::library::Admitted;
 use rejoin_testkit::suite;
 
+const GOLDEN_HISTORY: &str = include_str!("../../golden-evidence/history-1.json");
+
 /// Each variant with its grade, and with the law that decides it or an empty string.
 fn variants() -> impl Iterator<Item = [&'static str; 3]> {
     let text = std::fs::read_to_string("plugins/corpus/types/variants.txt").expect("the list");
@@ -94,6 +96,15 @@ fn deciding_law(report: &LawReport) -> &'static str {
     }
 }
 
+#[test]
+fn golden_history_is_read_and_written_unchanged() {
+    let evidence = HistoryEvidence::from_json(GOLDEN_HISTORY)
+        .expect("its format")
+        .expect("a history");
+    let golden: serde_json::Value = serde_json::from_str(GOLDEN_HISTORY).expect("JSON");
+    assert_eq!(serde_json::to_value(&evidence).expect("JSON"), golden);
+}
+
 /// One test, so that the plugin is compiled once.
 #[tokio::test]
 async fn data_types_are_graded_with_short_histories() {
@@ -134,6 +145,8 @@ async fn data_types_are_graded_with_short_histories() {
     };
     assert_eq!(replay(json).as_ref(), failure);
     assert_eq!(replay(&json.replace("set-removes-blindly", "set")), None);
+    let golden = replay(GOLDEN_HISTORY).expect("the golden history fails");
+    assert_eq!(golden.law.name(), "needs-latest");
     let mut damaged: serde_json::Value = serde_json::from_str(json).expect("JSON");
     damaged["history"]["setup"] = serde_json::json!([{"renew": {"replica": 3}}]);
     read(&damaged.to_string()).expect_err("there are three replicas");
