@@ -3,7 +3,8 @@
 use super::harness::{Harness, Node, error_info, getting, putting, texts, until};
 use proto::batch_get_response::Outcome as Got;
 use proto::batch_put_response::Outcome as Stored;
-use rejoin_core::limits::{BATCH_ITEMS_MAX, BATCHES_MAX};
+use rejoin_core::limits::transport::UNREAD_BYTES;
+use rejoin_core::limits::{BATCH_ITEMS_MAX, BATCHES_MAX, VALUE_BYTES_MAX};
 use rejoin_server::config::StorageEngine;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeMap;
@@ -74,6 +75,42 @@ async fn every_request_of_a_batch_has_its_own_reply() {
         };
         assert_eq!(texts(response), [index.to_string()]);
     }
+    harness.end().await;
+}
+
+/// A small first reply lets the batch start many requests at once, whose replies then fill the connection's budget.
+#[tokio::test]
+async fn a_batch_whose_waiting_replies_fill_the_budget_goes_on() {
+    let harness = Harness::of(1).await;
+    let node = harness.node(0).await;
+    let properties = proto::Properties {
+        n: Some(1),
+        r: Some(1),
+        w: Some(1),
+        ..proto::Properties::default()
+    };
+    node.create("files", properties).await;
+    let large = "v".repeat(VALUE_BYTES_MAX);
+    let stored = node.try_put(putting("files", "large", &large)).await;
+    stored.expect("the put");
+
+    let (requests, receiver) = mpsc::channel(BATCH_ITEMS_MAX);
+    let mut kv = node.connection.kv();
+    let replies = kv.batch_get(ReceiverStream::new(receiver)).await;
+    let mut replies = replies.expect("a stream").into_inner();
+    let get = |key| requests.try_send(getting("files", key)).expect("room");
+    get("absent");
+    replies.message().await.expect("a small reply");
+    let count = 2 * UNREAD_BYTES / VALUE_BYTES_MAX;
+    (0..count).for_each(|_| get("large"));
+    for _ in 0..count {
+        let reply = replies.message().await.expect("the batch goes on");
+        let Some(Got::Response(response)) = reply.expect("a reply").outcome else {
+            panic!("a get failed");
+        };
+        assert!(texts(&response) == [large.as_str()]);
+    }
+    drop(requests);
     harness.end().await;
 }
 

@@ -6,7 +6,7 @@
 //! Invariant: a failed request ends neither its batch nor another request, and a batch ends: when all requests are answered, at
 //! its own deadline, or when its client sends nothing more.
 
-use crate::admission::budget::{ConnectionBudget, Reservation, of_unread};
+use crate::admission::budget::{ConnectionBudget, QueuedReservation, of_unread};
 use crate::admission::deadline::{Deadline, RETURN_MS};
 use crate::admission::pauses::{Arrival, DelayedMessages};
 use crate::status;
@@ -47,21 +47,24 @@ pub struct Scale<P> {
 /// A reply that waits to be sent.
 struct PendingReply<P> {
     reply: P,
-    reservation: Reservation,
+    reservation: QueuedReservation,
 }
 
 impl<P: Message> Scale<P> {
     fn weigh(&self, index: u64, reply: P) -> PendingReply<P> {
         let bytes = reply.encoded_len();
         let Some(turned_away) = self.turned_away else {
-            let reservation = self.account.reserve(bytes);
+            let reservation = self.account.reserve(bytes).queue();
             return PendingReply { reply, reservation };
         };
         match self.account.try_reserve(bytes) {
-            Ok(reservation) => PendingReply { reply, reservation },
+            Ok(reservation) => PendingReply {
+                reply,
+                reservation: reservation.queue(),
+            },
             Err(why) => {
                 let reply = turned_away(index, status::of_item(&of_unread(why)));
-                let reservation = self.account.reserve(reply.encoded_len());
+                let reservation = self.account.reserve(reply.encoded_len()).queue();
                 PendingReply { reply, reservation }
             }
         }

@@ -3,7 +3,7 @@
 //! HTTP/2 drops a chunk once it is written, or with its stream or its connection. Changes no byte.
 //!
 //! Invariant: a response stays reserved in full until its last chunk is dropped, since its chunks share one allocation; and a
-//! stream is polled for more only when its connection has budget left.
+//! stream is polled for more only when its connection has budget left, or holds nothing but messages queued in its streams.
 
 use super::{ConnectionBudget, Reservation, Waiter};
 use crate::admission::slots::OpenRequest;

@@ -107,6 +107,7 @@ impl ListenerBudget {
         Arc::new(ConnectionBudget {
             listener_budget: Arc::clone(self),
             bytes: AtomicUsize::new(0),
+            queued: AtomicUsize::new(0),
             under_way: AtomicUsize::new(0),
             moves: AtomicU64::new(0),
             requests: self.requests.as_ref().map(ListenerBudget::open),
@@ -163,6 +164,8 @@ impl ListenerBudget {
 pub struct ConnectionBudget {
     listener_budget: Arc<ListenerBudget>,
     bytes: AtomicUsize,
+    /// The part of `bytes` that waits inside streams, and is freed only if they are polled.
+    queued: AtomicUsize,
     under_way: AtomicUsize,
     /// Counts the read progress of the other end.
     moves: AtomicU64,
@@ -269,6 +272,10 @@ impl ConnectionBudget {
 
     fn has_room(&self) -> bool {
         let (bounds, here) = (self.listener_budget.bounds, self.bytes());
+        let queued = self.queued.load(SeqCst);
+        if queued > 0 && here <= queued {
+            return true; // The client has read all that it was sent.
+        }
         here <= bounds.connection
             && self.listener_budget.bytes() <= bounds.node_max
             && !self.listener_budget.is_unfair(here)
@@ -301,6 +308,13 @@ impl Reservation {
         &self.account
     }
 
+    /// Marks the bytes as waiting inside a stream.
+    pub fn queue(self) -> QueuedReservation {
+        self.account.queued.fetch_add(self.bytes, SeqCst);
+        self.account.listener_budget.waiting.wake_all();
+        QueuedReservation(self)
+    }
+
     /// Absorbs another reservation of the same connection budget.
     pub fn add(&mut self, mut other: Reservation) {
         self.bytes += std::mem::take(&mut other.bytes);
@@ -315,6 +329,22 @@ impl Drop for Reservation {
         }
         account.listener_budget.bytes.fetch_sub(bytes, SeqCst);
         account.listener_budget.waiting.wake_all();
+    }
+}
+
+/// The bytes of a message that its stream has not yielded yet.
+#[derive(Debug)]
+pub struct QueuedReservation(Reservation);
+
+impl QueuedReservation {
+    pub fn bytes(&self) -> usize {
+        self.0.bytes
+    }
+}
+
+impl Drop for QueuedReservation {
+    fn drop(&mut self) {
+        self.0.account.queued.fetch_sub(self.0.bytes, SeqCst);
     }
 }
 
