@@ -124,6 +124,22 @@ fn sled_keeps_what_one_sync_acknowledged_for_many() -> Result<()> {
 }
 
 #[test]
+fn sled_behind_its_write_buffer_loses_nothing_under_any_workload() -> Result<()> {
+    let test = "sled_behind_its_write_buffer_loses_nothing_under_any_workload";
+    if is_recorded_process()? {
+        return Ok(());
+    }
+    for workload in Workload::ALL {
+        let images = match workload {
+            Workload::Bursts | Workload::Large => BURST_IMAGES,
+            _ => IMAGES,
+        };
+        nothing_is_lost(test, Engine::SledBuffered, workload, images)?;
+    }
+    Ok(())
+}
+
+#[test]
 fn sled_survives_a_second_failure_while_it_recovers() -> Result<()> {
     nothing_is_lost_twice(
         "sled_survives_a_second_failure_while_it_recovers",

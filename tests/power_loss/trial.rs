@@ -31,6 +31,8 @@ use xxhash_rust::xxh3::xxh3_64;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Engine {
     Sled,
+    /// As a node uses it once it has started: batches wait in a buffer, and another thread syncs when that is full.
+    SledBuffered,
     /// A control: without the filter it believes `sync_file_range`.
     SledUnfiltered,
     Redb,
@@ -42,6 +44,7 @@ pub enum Engine {
 
 const ENGINES: &[Engine] = &[
     Engine::Sled,
+    Engine::SledBuffered,
     Engine::SledUnfiltered,
     Engine::Redb,
     #[cfg(feature = "compare-fjall")]
@@ -126,6 +129,11 @@ fn work(engine: Engine, workload: Option<Workload>, seed: u64, room: &Path) -> R
             let storage = SledStorage::open(&folder, options(durability))?.storage;
             perform(workload, seed, storage, &teller)
         }
+        Engine::SledBuffered => {
+            durability::install()?;
+            let storage = SledStorage::open(&folder, options(Durability::Required))?.storage;
+            perform_buffered(workload, seed, storage, &teller)
+        }
         Engine::Redb => {
             let storage = RedbStorage::open(&folder, options(Durability::Required))?.storage;
             perform(workload, seed, storage, &teller)
@@ -158,6 +166,28 @@ where
         Some(workload) => Ok(run(workload, seed, &storage, teller)?),
         None => Ok(()),
     }
+}
+
+fn perform_buffered(
+    workload: Option<Workload>,
+    seed: u64,
+    storage: SledStorage,
+    teller: &Teller,
+) -> Result<()> {
+    // `false` ends the syncing thread.
+    let (stop, asked) = std::sync::mpsc::sync_channel(1);
+    let ask = stop.clone();
+    storage.when_full(move || {
+        let _ = ask.try_send(true); // If the channel is full, a sync is due anyway.
+    });
+    let mut syncing = storage.clone();
+    let syncer = std::thread::spawn(move || {
+        let mut due = asked.into_iter().take_while(|&is_due| is_due);
+        due.try_for_each(|_| syncing.sync())
+    });
+    perform(workload, seed, storage, teller)?;
+    stop.send(false)?;
+    Ok(syncer.join().expect("the syncing thread does not panic")?)
 }
 
 fn options(durability: Durability) -> EngineOptions {
@@ -361,7 +391,7 @@ impl Trial {
         };
         let options = options(Durability::Forgone); // A probe for each image would tell nothing new.
         Ok(match self.engine {
-            Engine::Sled | Engine::SledUnfiltered => {
+            Engine::Sled | Engine::SledBuffered | Engine::SledUnfiltered => {
                 let opened = SledStorage::open(folder, options)?;
                 (Box::new(opened.storage), told(opened.history))
             }
