@@ -95,11 +95,19 @@ impl PutRequest {
     }
 
     /// Sets the write time and the expiry, by the coordinator's clock and the bucket's time to live.
+    ///
+    /// An expiry that the client gave is kept. One that an earlier coordinator stamped is not: this node may remove the version
+    /// once it has expired by this clock, which is safe only if this clock set the time.
     pub fn stamp(&mut self, wall_ms: u64, bucket_ttl_ms: Option<u64>) {
+        let stamped = self
+            .ttl
+            .expires_at_ms(self.version.written_at_ms, bucket_ttl_ms);
+        let is_stamped = self.version.written_at_ms != 0 && self.version.expires_at_ms == stamped;
         self.version.written_at_ms = wall_ms;
         self.version.expires_at_ms = self
             .version
             .expires_at_ms
+            .filter(|_| !is_stamped)
             .map(|at_ms| at_ms.min(wall_ms.saturating_add(TTL_MS_MAX)))
             .or(self.ttl.expires_at_ms(wall_ms, bucket_ttl_ms))
             .filter(|_| !self.version.is_tombstone());

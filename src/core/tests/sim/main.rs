@@ -256,7 +256,8 @@ fn merges_that_are_not_compared_are_caught() {
 
 #[test]
 fn no_value_is_gone_before_its_time_though_clocks_are_a_day_ahead() {
-    for seed in survey(suite::size(MUTANT_SEEDS)) {
+    // In seed 7, a coordinator passes a put on to one whose clock is ahead.
+    for seed in survey(suite::size(MUTANT_SEEDS)).chain([7]) {
         let report = run::run_plan(clocks::lasting(seed), Mutant::None, Trace::hashed());
         report.assert_lawful(seed);
     }
