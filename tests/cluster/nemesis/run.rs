@@ -113,6 +113,9 @@ async fn what_was_acknowledged_survives_every_fault_of_a_schedule() {
     run(&mut faults, &windows, clients, Duration::from_secs(seconds)).await;
     println!("{}", reaped(&faults).await);
     conclude(&kept.file());
+    // The small disk must outlast its node's last sync.
+    let stopped = faults.harness.cluster.stop_node(SMALL_DISK).await;
+    assert!(stopped.expect("it can be stopped"), "it did not stop well");
     drop(faults.small.take());
     faults.harness.end().await;
 }
