@@ -22,16 +22,24 @@ mod sandbox {
     pub mod inspection;
     pub mod upload_error;
 
+    pub mod guest {
+        pub mod call_types;
+    }
+
     pub mod laws {
         pub mod bounds;
         pub mod case;
         mod convergence;
+        pub mod editing;
+        mod equality;
         pub mod evidence;
         pub mod examiner;
         pub mod law;
+        pub mod operations;
         pub mod outcome;
         pub mod report;
         mod rng;
+        mod shrinking;
         mod trial;
         pub mod written;
     }

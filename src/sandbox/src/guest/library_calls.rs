@@ -5,22 +5,14 @@
 //! Invariant: a value on which `parse` fails on every node is refused. It never counts as a failure of the plugin, or garbage
 //! from one client would open the key's breaker for all.
 
-use super::updater::TypeCall;
-use super::wit_types::{EditGiven, EditKind, ValueGiven};
+use super::call_types::{EditRequest, TypeCall};
+use super::wit_types::{EditGiven, ValueGiven};
 use super::{CallReport, Caller};
 use bytes::Bytes;
 use rejoin_core::limits::resolving::TYPE_OUTPUT_BYTES_MAX;
 use rejoin_core::limits::{RESOLVED_SLACK_BYTES, VALUE_BYTES_MAX};
 use rejoin_core::reconcile::answer::{Answer, GuestFailure, Judgement, shown};
 use rejoin_core::reconcile::question::Question;
-
-/// The choices of one call of `edit`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct EditRequest {
-    pub actor: u32,
-    pub kind: EditKind,
-    pub seed: u64,
-}
 
 /// Calls `equality` and `editor` of one plugin, under the key and the binding of one question.
 pub(crate) struct LibraryCaller<'a> {
@@ -105,7 +97,7 @@ impl<'a> LibraryCaller<'a> {
                 &question.key.bytes()[..],
                 state.as_deref(),
                 request.actor,
-                request.kind,
+                request.kind.into(),
                 request.seed,
                 &question.binding.params[..],
             );

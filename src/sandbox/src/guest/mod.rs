@@ -6,6 +6,7 @@
 //! Invariant: the same question to the same plugin gives the same answer and the same fuel, or a failure
 //! that says that it is this node's own (law 7).
 
+pub mod call_types;
 mod declared_limits;
 mod dispatch;
 mod failure;
@@ -19,7 +20,7 @@ mod wit_types;
 pub use declared_limits::DeclaredLimits;
 pub use host::{GuestLog, LogLine};
 pub use report::{CallReport, Description, Laws, ParamsError, ReportSource, Sample};
-pub use wit_types::{EditKind, Level};
+pub use wit_types::Level;
 
 pub(crate) use plugin::Plugin;
 pub use plugin::{Admitted, Roles};

@@ -5,6 +5,7 @@
 //!
 //! Invariant: an operation that is refused or fails changes neither the state nor another operation's outcome.
 
+use super::call_types::{TypeCall, UpdateDelta};
 use super::host::{Budget, Host};
 use super::plugin::UpdaterExports;
 use super::wit_types::{
@@ -20,36 +21,6 @@ use rejoin_core::reconcile::question::{Question, canonical};
 use rejoin_core::reconcile::update::{StateView, TypeRefusal, Update, UpdateOutcome};
 use wasmtime::Store;
 use wasmtime::component::{ComponentExportIndex, Instance};
-
-/// What `apply` made of an operation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UpdateDelta {
-    pub delta: Bytes,
-    pub needs_latest: bool,
-}
-
-/// The result of one function of a data type, with its cost.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TypeCall<R> {
-    pub result: Result<R, GuestFailure>,
-    /// Fuel of the call, also of one that failed.
-    pub fuel: u64,
-    /// Fuel of starting the instance.
-    pub start_fuel: u64,
-    pub memory_bytes: usize,
-}
-
-impl<R> TypeCall<R> {
-    /// A call that was not made.
-    pub(crate) fn failed(failure: GuestFailure) -> Self {
-        Self {
-            result: Err(failure),
-            fuel: 0,
-            start_fuel: 0,
-            memory_bytes: 0,
-        }
-    }
-}
 
 impl<R> From<Ran<R>> for TypeCall<R> {
     fn from(ran: Ran<R>) -> Self {

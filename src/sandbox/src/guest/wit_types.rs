@@ -4,6 +4,7 @@
 //!
 //! Invariant: field order and names are those of the frozen contract; a test loads every one of them.
 
+use super::call_types::EditKind;
 use bytes::Bytes;
 use rejoin_core::causality::version::Version;
 use rejoin_core::reconcile::answer::{Judgement, Resolution, shown};
@@ -164,24 +165,10 @@ pub(crate) struct ShownTaken {
 /// `equality.fingerprint` and `editor.parse`: key, value, params.
 pub(crate) type ValueGiven<'a> = (&'a [u8], &'a [u8], &'a [u8]);
 
-/// The kind of an edit that a plugin's `editor` makes.
-#[derive(
-    ComponentType,
-    Lower,
-    Debug,
-    Clone,
-    Copy,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    serde::Serialize,
-    serde::Deserialize,
-)]
+#[derive(ComponentType, Lower, Clone, Copy)]
 #[component(enum)]
-#[serde(rename_all = "snake_case")]
 #[repr(u8)]
-pub enum EditKind {
+pub(crate) enum EditKindGiven {
     #[component(name = "add")]
     Add,
     #[component(name = "remove")]
@@ -190,8 +177,25 @@ pub enum EditKind {
     Replace,
 }
 
+impl From<EditKind> for EditKindGiven {
+    fn from(kind: EditKind) -> Self {
+        match kind {
+            EditKind::Add => Self::Add,
+            EditKind::Remove => Self::Remove,
+            EditKind::Replace => Self::Replace,
+        }
+    }
+}
+
 /// `editor.edit`: key, state, actor, kind, seed, params.
-pub(crate) type EditGiven<'a> = (&'a [u8], Option<&'a [u8]>, u32, EditKind, u64, &'a [u8]);
+pub(crate) type EditGiven<'a> = (
+    &'a [u8],
+    Option<&'a [u8]>,
+    u32,
+    EditKindGiven,
+    u64,
+    &'a [u8],
+);
 
 pub(super) fn judgement(taken: Result<(), RefusalTaken>) -> Judgement {
     match taken {

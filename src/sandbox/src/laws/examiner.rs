@@ -6,8 +6,7 @@
 
 use super::bounds::{CALL_OVERHEAD_FUEL, FINGERPRINT_KEPT_BYTES_MAX, LIBRARY_FUEL_TIMES};
 use super::outcome::TrialOutcome;
-use crate::guest::library_calls::EditRequest;
-use crate::guest::updater::{TypeCall, UpdateDelta};
+use crate::guest::call_types::{EditRequest, TypeCall, UpdateDelta};
 use bytes::Bytes;
 use rejoin_core::bucket::{Binding, GuestLimits, Scaling};
 use rejoin_core::causality::ancestry::assume_ancestor;

@@ -4,7 +4,7 @@
 //!
 //! Invariant: every history can be run. An edit that was dropped, or could not be made, is left out of a delivery.
 
-use crate::guest::EditKind;
+use crate::guest::call_types::EditKind;
 use crate::laws::rng::SplitMix64;
 use serde::{Deserialize, Serialize};
 

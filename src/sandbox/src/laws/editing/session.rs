@@ -4,8 +4,7 @@
 
 use super::history::{Delivery, EditHistory, EditStep};
 use super::report::{EditCoverage, FailedEdits};
-use crate::guest::EditKind;
-use crate::guest::library_calls::EditRequest;
+use crate::guest::call_types::{EditKind, EditRequest};
 use crate::laws::bounds::{SHOWN_BYTES_MAX, TYPE_CHECKED_ONE_IN};
 use crate::laws::equality::is_same;
 use crate::laws::examiner::{CheckAbort, Examiner, Frame};
