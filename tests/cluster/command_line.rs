@@ -42,7 +42,8 @@ impl Shell {
         // A command that reads nothing may have ended already.
         let _ = stdin.write_all(input.as_bytes()).await;
         drop(stdin);
-        let output = timeout(WAIT_MAX, child.wait_with_output()).await;
+        // A push compiles and checks its plugin, which takes minutes when many tests share one core.
+        let output = timeout(3 * WAIT_MAX, child.wait_with_output()).await;
         output.expect("it ends").expect("waited for")
     }
 

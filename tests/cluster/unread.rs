@@ -103,6 +103,9 @@ async fn a_client_that_reads_no_answer_is_turned_away_and_everybody_else_is_serv
     let before = resident_kib(&harness, 0);
     let mut gets = Deaf::at(&harness).await;
     gets.ask(400, "Kv/Get", &[getting("notes", "large")]).await;
+    // Checked now: on a busy machine, the node closes this connection before the others have asked.
+    let unread = sample(&harness, 0, UNREAD).await as u64;
+    assert!(unread >= UNREAD_MIB * MIB, "{unread} bytes");
     let mut lists = Deaf::at(&harness).await;
     let page = proto::ListKeysRequest {
         bucket: "names".to_owned(),
@@ -135,7 +138,7 @@ async fn a_client_that_reads_no_answer_is_turned_away_and_everybody_else_is_serv
     let unread = sample(&harness, 0, UNREAD).await as u64;
     println!("{unread} bytes unread");
     let most = 3 * (UNREAD_MIB + 1) * MIB;
-    assert!((UNREAD_MIB * MIB..most).contains(&unread), "{unread} bytes");
+    assert!(unread < most, "{unread} bytes");
     drop((gets, lists, batch));
     until("all is given back", async || {
         sample(&harness, 0, UNREAD).await == 0.0
