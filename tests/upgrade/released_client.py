@@ -1,0 +1,54 @@
+"""Uses a bucket with collections through the Python client of a release that does not know them.
+
+usage: PYTHONPATH=SOURCES_OF_THAT_CLIENT released_client.py NEW_BINARY
+
+That client places a key by all its bytes. With five nodes, it therefore often asks one that keeps no replica.
+"""
+
+import sys
+import tempfile
+from pathlib import Path
+
+import rejoin
+from nodes import CheckError, Cluster, require
+
+KEYS = [f"{user}/{item:02}" for user in ("anna", "ben", "carla", "dev") for item in range(10)]
+
+
+def use(feed: rejoin.Bucket) -> None:
+    singles, batched = KEYS[::2], KEYS[1::2]
+    for key in singles:
+        feed.put(key, key, condition="if-absent")
+    results = feed.batch_put([rejoin.Item(key, key) for key in batched])
+    require(all(isinstance(result, rejoin.Written) for result in results), f"the batch gives {results}")
+    for key in KEYS:
+        feed.update(key, lambda value: (value or b"missing") + b"!")
+    reads = feed.batch_get(KEYS)
+    values = [read.value if isinstance(read, rejoin.Read) else read for read in reads]
+    require(values == [f"{key}!".encode() for key in KEYS], f"the keys read {values}")
+    feed.delete(KEYS[0], context=feed.get(KEYS[0]).context)
+    listed = sorted(key.decode() for key in feed.keys())
+    require(listed == KEYS[1:], f"the listing has {listed}")
+
+
+def main(new: Path) -> None:
+    require(not hasattr(rejoin.Bucket, "scan"), f"{rejoin.__file__} is not the released client")
+    with tempfile.TemporaryDirectory(prefix="rejoin-client-") as folder, Cluster(Path(folder), 5, new) as cluster:
+        cluster.configure(new, "sled")
+        cluster.start(new)
+        first = cluster.nodes[0]
+        first.lines("bucket create feed --collection-separator / --pr 2 --pw 2")
+        cluster.settle()
+        with rejoin.connect(f"http://{first.client}", timeout=60) as client:
+            use(client.bucket("feed"))
+        # Reads one range from the collection's replicas, so it finds only what was stored in the right place.
+        scanned = [item["key"] for item in first.lines("scan feed --prefix anna/") if "key" in item]
+        require(scanned == KEYS[1:10], f"the collection has {scanned}")
+    print(f"the released Python client wrote and read {len(KEYS)} keys of collections")
+
+
+if __name__ == "__main__":
+    try:
+        main(Path(sys.argv[1]).resolve())
+    except CheckError as error:
+        sys.exit(str(error))
