@@ -47,6 +47,18 @@ const SPECIAL = {
       assert.deepEqual(await get(0, "yjs", "values"), Buffer.from(whole));
     });
 
+    test("a put that would outgrow the limit is kept as a sibling, and its reply says what to do", async () => {
+      const halves = ["a", "b"].map((letter) => append(new CLIENTS.yjs(), letter.repeat(600_000)));
+      await put(0, "yjs", "large", halves[0]);
+      const reply = await tryPut(0, "yjs", "large", halves[1]);
+      assert.equal(reply.status, 200, `${reply.body}`);
+      const { siblings, reason } = JSON.parse(reply.body);
+      assert.equal(siblings, 2);
+      assert.match(reason, /split its data/);
+      const raw = await request(1, "yjs/keys/large?raw=true&r=3", { headers: { Accept: "application/vnd.rejoin+json" } });
+      assert.equal(JSON.parse(raw.body).values.length, 2);
+    });
+
     test("format v2 is refused with advice", async () => {
       const update = Y.convertUpdateFormatV1ToV2(append(new CLIENTS.yjs(), "v2"));
       await assertRefused("yjs", "v2", update, /convertUpdateFormatV2ToV1/);
@@ -72,7 +84,7 @@ const SPECIAL = {
       assert.deepEqual(A.getHeads(A.load(await get(2, "automerge", "empty"))), A.getHeads(client.doc));
     });
 
-    test("two clients with one id keep their values, and disturb no other key", async () => {
+    test("two clients with one id keep their values, disturb no other key, and a delete recovers theirs", async () => {
       await putStart("automerge", "clash");
       for (const text of "abcdefgh") {
         const client = new CLIENTS.automerge();
@@ -86,6 +98,12 @@ const SPECIAL = {
       await putStart("automerge", "beside");
       await put(0, "automerge", "beside", append(client, "fine"));
       await assertText("automerge", "beside", "fine");
+
+      const headers = { "Rejoin-Context": raw.headers.get("Rejoin-Context") };
+      const deleted = await request(0, "automerge/keys/clash", { method: "DELETE", headers });
+      assert.equal(deleted.status, 200, `${deleted.body}`);
+      await put(0, "automerge", "clash", client.save());
+      await assertText("automerge", "clash", "fine");
     });
   },
 
