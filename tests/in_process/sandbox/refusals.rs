@@ -282,7 +282,7 @@ fn an_interpreter_is_let_in_by_default_limits() {
         format!(r#"(data (i32.const 0) "{text}")"#)
     };
     for (what, bytes) in [
-        ("Go", with(&(nested(296) + &segments(21_888) + &padding(1)))),
+        ("Go", with(&(nested(296) + &segments(41_932) + &padding(1)))),
         (
             "Python",
             with(&(nested(781) + &times(13_484, "(func)") + &padding(17))),

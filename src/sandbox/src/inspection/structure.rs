@@ -78,8 +78,9 @@ impl StructureLimits {
     }
 
     /// What an upload of so many bytes may have. Whoever sends an interpreter sends megabytes, so a small file is held to
-    /// small limits whatever large ones may have. JavaScript was measured to have blocks 281 deep in 1.6 MB, Go 296 in 2 MB,
-    /// and Python 13,484 functions, one of 426,843 bytes, 781 blocks, 15,849 branch targets and 4,446 exports in 18.4 MB.
+    /// small limits whatever large ones may have. JavaScript was measured to have blocks 281 deep in 1.6 MB, Go 296 in 2 MB
+    /// and 41,932 data segments in the template of a data type, and Python 13,484 functions, one of 426,843 bytes, 781 blocks,
+    /// 15,849 branch targets and 4,446 exports in 18.4 MB.
     fn of_upload(&self, bytes: usize) -> Self {
         let by_size = bytes.div_ceil(MIB).max(1) as u64;
         // An operator who takes larger uploads than most also takes more intricate ones.
@@ -93,7 +94,7 @@ impl StructureLimits {
             nesting: grown(self.nesting, 4),
             branch_targets: grown(self.branch_targets, 8),
             items: grown(self.items, 8),
-            data_segments: grown(self.data_segments, 1),
+            data_segments: grown(self.data_segments, 4),
             modules: self.modules,
         }
     }
