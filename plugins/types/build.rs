@@ -2,6 +2,7 @@
 
 fn main() {
     if std::env::var("CARGO_CFG_TARGET_FAMILY").is_ok_and(|family| family == "wasm") {
-        println!("cargo::rustc-link-arg-examples=-zstack-size=131072");
+        // `rustc-link-arg-examples` would skip the types, which are examples but not executables.
+        println!("cargo::rustc-link-arg=-zstack-size=131072");
     }
 }

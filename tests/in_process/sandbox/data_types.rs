@@ -146,3 +146,18 @@ async fn types_work_on_a_full_state_with_default_limits() {
         );
     }
 }
+
+/// The small types have a stack of only 128 KiB.
+#[tokio::test]
+async fn a_map_takes_the_deepest_operations_that_it_allows() {
+    let temp = TempLibrary::open();
+    let map = SHIPPED.iter().find(|plugin| plugin.name == "map");
+    let digest = temp.admit(map.expect("it is shipped").bytes.to_vec()).await;
+    let arrays = |depth: usize| "[".repeat(depth) + &"]".repeat(depth);
+    let set = |depth| format!(r#"{{"set":{{"a":{}}}}}"#, arrays(depth));
+    let updates = r#"{"update":{"a":"#.repeat(31) + &set(64) + &"}}".repeat(31);
+    for operation in [set(126), updates] {
+        let (state, _) = applied(&temp, applying(digest, &[], &[&operation]));
+        applied(&temp, applying(digest, &[&state, &state], &[&operation]));
+    }
+}

@@ -126,6 +126,23 @@ fn the_committed_binaries_are_those_of_the_checksums() {
     assert_eq!(checked, 20);
 }
 
+/// A larger stack would push the data and the heap beyond what a node keeps resident, and every call would fault them in.
+#[test]
+fn small_types_start_with_at_most_three_pages_of_memory() {
+    for name in ["counter", "set", "map", "cart", "max-type", "min"] {
+        let bytes = binary(&format!("{name}.wasm"));
+        let mut pages = 0;
+        for payload in wasmparser::Parser::new(0).parse_all(&bytes) {
+            if let wasmparser::Payload::MemorySection(memories) = payload.expect("a component") {
+                for memory in memories {
+                    pages += memory.expect("a memory").initial;
+                }
+            }
+        }
+        assert!((1..=3).contains(&pages), "{name} has {pages} pages");
+    }
+}
+
 #[tokio::test]
 async fn the_cart_loses_no_item_of_any_sibling() {
     let node = Node::open();

@@ -45,12 +45,12 @@ macro_rules! shipped {
 /// All of them. `rejoin plugin test FILE` prints the figures.
 #[rustfmt::skip]
 pub static SHIPPED: [ShippedPlugin; 19] = [
-    shipped!("counter", "1.0.0", Some("counter"), Some((7_649, 11_797, 53_183))),
-    shipped!("set", "1.0.0", Some("set"), Some((6_558, 24_982, 246_801))),
-    shipped!("map", "1.0.0", Some("map"), Some((6_214, 35_171, 217_550))),
-    shipped!("cart", "1.0.0", Some("cart"), Some((6_979, 22_549, 206_573))),
-    shipped!("max-type", "1.0.0", Some("max"), Some((8_737, 9_959, 66_292))),
-    shipped!("min", "1.0.0", Some("min"), Some((8_910, 9_715, 66_286))),
+    shipped!("counter", "1.0.0", Some("counter"), Some((9_135, 11_784, 60_666))),
+    shipped!("set", "1.0.0", Some("set"), Some((7_798, 25_187, 231_331))),
+    shipped!("map", "1.0.0", Some("map"), Some((7_225, 37_239, 309_888))),
+    shipped!("cart", "1.0.0", Some("cart"), Some((7_718, 23_615, 233_838))),
+    shipped!("max-type", "1.0.0", Some("max"), Some((10_200, 9_959, 66_286))),
+    shipped!("min", "1.0.0", Some("min"), Some((10_183, 9_748, 66_286))),
     shipped!("yjs", "1.0.0", Some("yjs"), Some((57, 85_256, 435_743))),
     shipped!("automerge", "1.0.0", Some("automerge"), Some((39, 746_344, 7_512_254))),
     shipped!("loro", "1.0.0", Some("loro"), Some((57, 373_596, 2_077_757))),
