@@ -27,7 +27,7 @@ def use(feed: rejoin.Bucket) -> None:
     values = [read.value if isinstance(read, rejoin.Read) else read for read in reads]
     require(values == [f"{key}!".encode() for key in KEYS], f"the keys read {values}")
     feed.delete(KEYS[0], context=feed.get(KEYS[0]).context)
-    listed = sorted(key.decode() for key in feed.keys())
+    listed = sorted(map(bytes.decode, feed.keys()))
     require(listed == KEYS[1:], f"the listing has {listed}")
 
 
