@@ -32,3 +32,63 @@ impl Scrubbed {
         is_last
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::open::{Durability, EngineOptions};
+    use crate::redb_engine::RedbStorage;
+    use crate::sled_engine::SledStorage;
+    use rejoin_core::replica::storage::{Batch, Storage, StorageError};
+    use std::ops::Range;
+
+    const KEY: &[u8] = b"key";
+    const GARBAGE: &[u8] = b"this is no envelope";
+
+    fn options() -> EngineOptions {
+        EngineOptions {
+            durability: Durability::Forgone,
+            ..EngineOptions::default()
+        }
+    }
+
+    fn is_corrupt_until_a_repair_is_applied<S: Storage>(
+        mut storage: S,
+        scrub: fn(&S, Range<Bytes>, usize) -> Result<Scrubbed, StorageError>,
+    ) {
+        let corrupt = |storage: &S| {
+            let scrubbed = scrub(storage, Bytes::new()..Bytes::from("z"), usize::MAX);
+            scrubbed.expect("it scrubs").corrupt
+        };
+        assert_eq!(corrupt(&storage), [KEY]);
+        let mut batch = Batch::default();
+        batch.put(Bytes::from(KEY), Bytes::from("repaired"));
+        storage.apply(batch).expect("it applies");
+        assert!(corrupt(&storage).is_empty());
+    }
+
+    #[test]
+    fn sled_does_not_report_an_item_whose_repair_waits_for_a_sync() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let opened = SledStorage::open(folder.path(), options()).expect("it opens");
+        opened.storage.when_full(|| {});
+        opened.storage.write_raw(KEY, GARBAGE);
+        is_corrupt_until_a_repair_is_applied(opened.storage, SledStorage::scrub);
+    }
+
+    #[test]
+    fn redb_does_not_report_an_item_whose_repair_waits_for_a_sync() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let open = || RedbStorage::open(folder.path(), options()).expect("it opens");
+        drop(open());
+        let database = redb::Database::open(folder.path().join("redb/db")).expect("it is closed");
+        let transaction = database.begin_write().expect("it begins");
+        let items = redb::TableDefinition::<&[u8], &[u8]>::new("items");
+        let mut table = transaction.open_table(items).expect("the table exists");
+        table.insert(KEY, GARBAGE).expect("it inserts");
+        drop(table);
+        transaction.commit().expect("it commits");
+        drop(database);
+        is_corrupt_until_a_repair_is_applied(open().storage, RedbStorage::scrub);
+    }
+}

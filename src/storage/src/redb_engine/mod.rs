@@ -131,7 +131,12 @@ impl RedbStorage {
                     format!("redb: key {key} appears in a scan, but a lookup does not find it");
                 return Err(engine.engine_guard.halted(Fault::Broken(text)));
             }
-            let is_good = engine.believe(&key, &stored).is_ok();
+            // Its repair may wait in the buffer, or be newer than the view.
+            let is_good = envelope::open(&key, &stored).is_ok()
+                || match self.get(&key) {
+                    Err(StorageError::Corrupt(_)) => false,
+                    found => found.map(|_| true)?,
+                };
             if scrubbed.add(key, is_good, items_max) {
                 break;
             }

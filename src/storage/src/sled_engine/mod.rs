@@ -176,7 +176,7 @@ impl SledStorage {
         }
         let mut rest = self.engine.started.trees.items.range(range);
         while let Some((key, _)) = self.engine.call(|_| rest.next().transpose())? {
-            let is_good = match self.engine.get(&key) {
+            let is_good = match self.get(&key) {
                 Err(StorageError::Corrupt(_)) => false,
                 found => found.map(|_| true)?,
             };
@@ -190,6 +190,13 @@ impl SledStorage {
     /// Writes, syncs and reads something that no caller sees.
     pub fn selftest(&mut self) -> Result<(), StorageError> {
         open::selftest(&self.engine.engine_guard, &self.engine.started)
+    }
+
+    /// Stores bytes without an envelope, as damage would.
+    #[cfg(test)]
+    pub(crate) fn write_raw(&self, key: &[u8], bytes: &[u8]) {
+        let items = &self.engine.started.trees.items;
+        items.insert(key, bytes).expect("it inserts");
     }
 }
 
