@@ -865,7 +865,7 @@ async fn uploads(table: &mut Table) {
         (
             vec![start(32 * MIB + 1, "")],
             "P002",
-            "33554433 bytes or more, this node takes 33554432; its author can strip it",
+            "33554433 bytes or more, and this node's limit is 33554432; its author can strip it",
         ),
     ];
     for (parts, reason, hint) in rows {
@@ -904,7 +904,7 @@ fn bad_plugins() -> Vec<(Vec<u8>, &'static str, &'static str)> {
         (
             wat(random),
             "P020",
-            "asks for wasi:random/random (get-random-bytes). Plugins must be pure",
+            "imports wasi:random/random (get-random-bytes), but only rejoin:plugin/log",
         ),
         (
             wat("(component)"),
@@ -914,7 +914,7 @@ fn bad_plugins() -> Vec<(Vec<u8>, &'static str, &'static str)> {
         (
             crate::written_plugins::mute(),
             "P050",
-            "was asked to describe itself and failed",
+            "the plugin's `describe` failed",
         ),
     ]
 }

@@ -14,11 +14,11 @@ pub enum UploadError {
     #[error("P001 the upload is empty; send the bytes of a .wasm file")]
     Empty,
     #[error(
-        "P002 the plugin has {found} bytes or more, this node takes {limit}; its author can strip it (wasm-opt -Oz, strip = true), its operator can raise plugin_bytes_max"
+        "P002 the plugin has {found} bytes or more, and this node's limit is {limit}; its author can strip it (wasm-opt -Oz, strip = true), or an operator can raise plugin_bytes_max"
     )]
     TooLarge { found: usize, limit: usize },
     #[error(
-        "P003 the wrong file was sent: this is text, not WebAssembly; if it is WAT, translate it first (wasm-tools parse), if it is source code, build it"
+        "P003 the wrong file was sent: this is text, not WebAssembly; build it with `rejoin plugin build`, or convert WAT with `wasm-tools parse`"
     )]
     Text,
     #[error(
@@ -26,15 +26,15 @@ pub enum UploadError {
     )]
     Native { format: &'static str },
     #[error(
-        "P005 this is native code that Wasmtime compiled ahead of time; nodes accept none, send the .wasm file that it was made from"
+        "P005 this is native code precompiled by Wasmtime, which nodes do not accept; send the original .wasm file"
     )]
     Precompiled,
     #[error(
-        "P006 this is an archive or compressed ({format}); unpack it and send the .wasm file itself"
+        "P006 this is an archive or a compressed file ({format}); unpack it and send the .wasm file itself"
     )]
     Archive { format: &'static str },
     #[error(
-        "P007 this does not start like WebAssembly (\\0asm); send the .wasm file that your build wrote"
+        "P007 this file has no WebAssembly header (\\0asm); send the .wasm file from your build"
     )]
     NotWasm,
     #[error(
@@ -42,7 +42,7 @@ pub enum UploadError {
     )]
     Malformed { message: String },
     #[error(
-        "P010 the plugin has {found} {what}, the limit of this node is {limit}; its author can simplify the code or build it with optimisation, its operator can raise plugin_bytes_max, which raises this limit too"
+        "P010 the plugin has {found} {what}, and this node's limit is {limit}; its author can simplify the code or build it with optimisation, or an operator can raise plugin_bytes_max, which raises this limit too"
     )]
     Structure {
         what: &'static str,
@@ -56,78 +56,72 @@ pub enum UploadError {
     )]
     Feature { message: String },
     #[error(
-        "P020 the plugin asks for {import}{functions}. Plugins must be pure: only rejoin:plugin/log is given. Its author has to build it without (Rust: --target wasm32-unknown-unknown; C: no libc; JavaScript: jco with --backend-qjs-stub-wasi; Python: --stub-wasi)"
+        "P020 the plugin imports {import}{functions}, but only rejoin:plugin/log is available; its author must build it without that import (Rust: --target wasm32-unknown-unknown; C: no libc; JavaScript: jco with --backend-qjs-stub-wasi; Python: --stub-wasi)"
     )]
     ForeignImport { import: String, functions: String },
     #[error(
-        "P021 the plugin uses {what}, which a pure function does not need and which is disabled \
-         here; build it against the plain contract in wit/"
+        "P021 the plugin uses {what}, which is not supported; build it against the unchanged contract in wit/"
     )]
     ForeignType { what: &'static str },
     #[error(
-        "P022 the plugin was built against {found}, this node speaks rejoin:plugin@{ours}; its \
-         author has to build it against wit/v1, or the operator has to upgrade the cluster"
+        "P022 the plugin was built against {found}, but this node supports rejoin:plugin@{ours}; its author must build it against wit/v1, or an operator must upgrade the cluster"
     )]
     ContractVersion { found: String, ours: &'static str },
     #[error(
-        "P023 the plugin does not export rejoin:plugin/about@1.0.0; its author has to implement `describe` and `check-params` and build for a world of wit/v1"
+        "P023 the plugin does not export rejoin:plugin/about@1.0.0; its author must implement `describe` and `check-params` and build for a world of wit/v1"
     )]
     NoAbout,
     #[error(
-        "P024 the plugin exports neither rejoin:plugin/resolver nor rejoin:plugin/validator at 1.0.0; its author has to implement at least one and build for a world of wit/v1"
+        "P024 the plugin exports neither rejoin:plugin/resolver nor rejoin:plugin/validator at 1.0.0; its author must implement at least one and build for a world of wit/v1"
     )]
     NoRole,
     #[error(
-        "P025 the plugin's {function} is not the one of wit/v1: {message}; its author has to build against the unchanged contract"
+        "P025 the plugin's {function} does not match wit/v1: {message}; its author must build against the unchanged contract"
     )]
     WrongShape {
         function: &'static str,
         message: String,
     },
     #[error(
-        "P030 this is a core module without the contract's exports; its author has to build a library for wasm32-unknown-unknown, not a program or for WASI, and to send a component (wit-bindgen, jco, componentize-py) or export the canonical-ABI names (cm32p2|rejoin:plugin/about@1|describe, cm32p2_memory, ...)"
+        "P030 this is a core module without the contract's exports; its author must build a library for wasm32-unknown-unknown, not a program or for WASI, and send a component (wit-bindgen, jco, componentize-py) or export the canonical-ABI names (cm32p2|rejoin:plugin/about@1|describe, cm32p2_memory, ...)"
     )]
     PlainCore,
     #[error(
-        "P031 this core module cannot be wrapped into a component: {message}; its author has to \
-         fix the exports named there"
+        "P031 this core module cannot be wrapped into a component: {message}; its author must fix those exports"
     )]
     Wrapping { message: String },
     #[error(
-        "P040 compiling the plugin took more than {budget}; its author can split large functions or build with optimisation, its operator can raise plugin_bytes_max, which raises this budget too"
+        "P040 compiling the plugin took more than {budget}; its author can split large functions or build with optimisation, or an operator can raise plugin_bytes_max, which raises this budget too"
     )]
     CompileBudget { budget: String },
     #[error(
-        "P041 the plugin cannot be compiled for this node: {message}; its author has to simplify \
-         it, or report this if the plugin is already simple"
+        "P041 the plugin cannot be compiled for this node: {message}; its author can simplify it, or report a bug if it is already simple"
     )]
     CompileRefused { message: String },
     #[error(
-        "P042 this node cannot compile plugins: {message}; not the plugin's fault, its operator should look at the log, a retry is safe"
+        "P042 this node cannot compile plugins: {message}; this is not the plugin's fault: retry, or ask an operator to check the node's log"
     )]
     CompilerBroken { message: String },
     #[error(
-        "P043 this node is too busy to prepare the plugin: it did not get enough CPU time within {limit_ms} ms; not the plugin's fault, retry later or at another node"
+        "P043 this node is too busy to prepare the plugin: it did not get enough CPU time within {limit_ms} ms; this is not the plugin's fault: retry later or at another node"
     )]
     Busy { limit_ms: u64 },
-    #[error("P050 the plugin was asked to describe itself and failed: {failure}")]
+    #[error("P050 the plugin's `describe` failed: {failure}")]
     Describe { failure: GuestFailure },
-    #[error(
-        "P051 the plugin's description is invalid: {message}; its author has to fix `describe`"
-    )]
+    #[error("P051 the plugin's description is invalid: {message}; its author must fix `describe`")]
     Description { message: String },
-    #[error("P052 the plugin fails on a sample of its own: {message}")]
+    #[error("P052 the plugin fails on one of its own samples: {message}")]
     Sample { message: String },
     #[error(
-        "P053 `check-params` of the plugin, or the `realloc` before it, failed: {failure}; its author has to make it return an error instead"
+        "P053 the plugin's `check-params`, or the `realloc` before it, failed: {failure}; its author must make it return an error instead"
     )]
     CheckParams { failure: GuestFailure },
     #[error(
-        "P060 there are {limit} plugins already, which is the limit; remove one that no bucket uses with `rejoin plugin remove NAME@VERSION`, see `rejoin plugin list`"
+        "P060 the limit of {limit} plugins has been reached; find an unused one with `rejoin plugin list`, and remove it with `rejoin plugin remove NAME@VERSION`"
     )]
     LibraryFull { limit: usize },
     #[error(
-        "P061 this node cannot keep the plugin: {message}; not the plugin's fault, its operator should look at the disk, a retry is safe"
+        "P061 this node cannot store the plugin: {message}; this is not the plugin's fault: retry, or ask an operator to check the node's disk"
     )]
     Disk { message: String },
     #[error("P062 this node does not have the plugin {digest}; upload it, or fetch it from a peer")]
@@ -135,7 +129,7 @@ pub enum UploadError {
     #[error("P070 the plugin is {message}")]
     Unlawful { message: String },
     #[error(
-        "P071 the laws of the plugin could not be checked on this node: {message}; not the plugin's fault, a retry is safe"
+        "P071 the law check did not finish on this node: {message}; this is not the plugin's fault, and a retry is safe"
     )]
     LawsUnchecked { message: String },
 }

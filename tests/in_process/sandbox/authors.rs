@@ -184,7 +184,7 @@ fn new_library_project_has_the_library_contract_or_is_refused_for_its_language()
         );
     }
     let error = workdir.error(&["plugin", "new", "c", "--lang", "c", "--library"]);
-    assert!(error.contains("take rust or js"), "{error}");
+    assert!(error.contains("use rust or js"), "{error}");
     assert!(!workdir.path("c").exists());
 }
 
@@ -270,11 +270,11 @@ fn what_is_there_is_never_written_over_and_a_bad_name_makes_nothing() {
     workdir.done(&["plugin", "new", "cart", "--lang", "c"]);
     workdir.write("cart/resolver.c", "mine");
     let error = workdir.error(&["plugin", "new", "cart", "--lang", "zig"]);
-    assert!(error.contains("is there already"), "{error}");
+    assert!(error.contains("already exists"), "{error}");
     assert_eq!(workdir.read("cart/resolver.c"), b"mine");
     for bad in ["Cart", "../cart", "a b", "cart-"] {
         let error = workdir.error(&["plugin", "new", bad, "--lang", "c"]);
-        assert!(error.contains("is not a name for a plugin"), "{error}");
+        assert!(error.contains("is not a valid plugin name"), "{error}");
     }
     assert_eq!(
         fs::read_dir(workdir.folder.path())

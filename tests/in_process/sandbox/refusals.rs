@@ -94,7 +94,7 @@ fn each_mistake_has_its_own_code_and_says_what_to_do() {
         (
             [&b"\0asm\x0d\0\x01\0"[..], &vec![0; PLUGIN_BYTES_DEFAULT]].concat(),
             "P002",
-            "this node takes 33554432",
+            "this node's limit is 33554432",
         ),
         (b"(module)".to_vec(), "P003", "wasm-tools parse"),
         (b"fn main() {}\n".to_vec(), "P003", "build it"),
@@ -118,7 +118,7 @@ fn each_mistake_has_its_own_code_and_says_what_to_do() {
             "P010",
             "locals",
         ),
-        (with_function(&nested), "P010", "blocks within blocks"),
+        (with_function(&nested), "P010", "nested blocks"),
         (
             with_function(&format!("(br_table {} (i32.const 0))", times(5_000, "0 "))),
             "P010",
@@ -131,7 +131,7 @@ fn each_mistake_has_its_own_code_and_says_what_to_do() {
             "globals",
         ),
         (with("(table 20000 funcref)"), "P010", "table elements"),
-        (with_memory("2000"), "P010", "bytes of memory"),
+        (with_memory("2000"), "P010", "bytes of initial memory"),
         (
             wat(&format!(
                 "(component {} {})",
@@ -146,7 +146,7 @@ fn each_mistake_has_its_own_code_and_says_what_to_do() {
             "P010",
             "modules",
         ),
-        (nested_types(300_000), "P010", "types within types"),
+        (nested_types(300_000), "P010", "nested component types"),
         (with_memory("i64 2"), "P011", "memory64"),
         (with_memory("2 2 shared"), "P011", "threads"),
         (
@@ -186,7 +186,7 @@ fn each_mistake_has_its_own_code_and_says_what_to_do() {
         (
             wat(r#"(component (import "now" (func)))"#),
             "P020",
-            "asks for now",
+            "imports now",
         ),
         (
             wat("(component (type (resource (rep i32))))"),

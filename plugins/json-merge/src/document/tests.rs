@@ -360,7 +360,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(600) })]
 
     #[test]
-    fn u13_documents_of_random_schemas_inherit_the_laws(
+    fn documents_of_random_schemas_inherit_the_laws(
         (schema, documents) in schema_of(any_rule().boxed())
             .prop_flat_map(|schema| {
                 let documents = vec(any_document(&schema), 3);

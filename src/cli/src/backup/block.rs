@@ -25,7 +25,7 @@ pub struct Header {
     pub partitions: u64,
     /// The nodes that were read.
     pub nodes: Vec<String>,
-    /// Members that were done without.
+    /// Members that were skipped.
     pub without: Vec<String>,
     /// The buckets that were asked for; none: all.
     pub buckets: Vec<String>,

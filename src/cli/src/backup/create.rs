@@ -3,7 +3,7 @@
 //! What nodes keep for others is read first: a hint that is delivered meanwhile is then in the copy of its home, which is
 //! read after it. A record is read as a whole; two records may be of different moments.
 //!
-//! Invariant: what was acknowledged before the backup began is in it, if no node was done without and nothing moved.
+//! Invariant: what was acknowledged before the backup began is in it, if no node was skipped and nothing moved.
 
 use super::block::{Block, Census, Header};
 use super::chain::BackupChain;

@@ -56,7 +56,7 @@ pub enum BackupFileError {
     #[error("the block at byte {at} has something that {error}")]
     Malformed { at: u64, error: DecodeError },
     #[error(
-        "the digest or the counts of the whole file are not what its last block says; it is damaged"
+        "the digest or the counts of the whole file do not match its last block; it is damaged"
     )]
     Totals,
     #[error("{found} bytes follow the end of the backup")]
@@ -114,7 +114,7 @@ impl<W: Write> FileWriter<W> {
         Ok(writer)
     }
 
-    /// Goes on behind what was read of an interrupted one; `out` stands there.
+    /// Resumes an interrupted backup after the part that was read; `out` is at that offset.
     pub fn resume(out: W, place: FileOffset) -> Self {
         Self {
             out,

@@ -127,7 +127,7 @@ impl Display for VerifyView {
         )?;
         lines(f, "  ", &self.files)?;
         if !self.without.is_empty() {
-            writeln!(f, "done without {}", self.without.join(", "))?;
+            writeln!(f, "skipped nodes: {}", self.without.join(", "))?;
         }
         writeln!(f, "{}", self.contents)?;
         if let Some(merges) = &self.merges_repeated {

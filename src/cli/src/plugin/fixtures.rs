@@ -162,10 +162,7 @@ fn question(fixture: &Fixture, plugin: &Binding) -> anyhow::Result<(Question, Ve
                 &mut listed,
                 fixture.ancestor.as_ref().map(bytes).transpose()?.as_ref(),
             );
-            anyhow::ensure!(
-                listed.len() >= 2,
-                "a resolver is asked about two siblings or more"
-            );
+            anyhow::ensure!(listed.len() >= 2, "a resolver needs at least two siblings");
             (Ask::Resolve(canonical(listed.clone())), listed)
         }
         (None, Some(incoming), None) => (Ask::Validate(version(incoming)?), Vec::new()),
@@ -247,7 +244,7 @@ fn compare(
             }
         }
         (Expect::Deleted(false) | Expect::KeepSiblings(false) | Expect::Ok(false), _) => {
-            anyhow::bail!("`expect` says what does not happen; say what does")
+            anyhow::bail!("`expect` cannot be false; name the expected result")
         }
         _ => false,
     };
@@ -318,7 +315,7 @@ fn got(question: &Question, answer: &Answer) -> String {
             Resolution::KeepSiblings(reason) => format!("the siblings kept: {reason}"),
             Resolution::Pick(place) => match picked(question, resolution) {
                 Some(version) => shown(version),
-                None => format!("a place that does not exist: {place}"),
+                None => format!("an index out of range: {place}"),
             },
         },
     }

@@ -85,7 +85,7 @@ impl Manifest {
     pub fn language(&self) -> anyhow::Result<Language> {
         let lang = &self.lang;
         Language::of(lang).with_context(|| {
-            format!("{lang:?} is no language here; see `rejoin plugin new --help`, or name one of them and a [build] of your own")
+            format!("{lang:?} is not a supported language; see `rejoin plugin new --help`, or name one of them and a [build] of your own")
         })
     }
 }
@@ -118,6 +118,6 @@ mod tests {
             "{:#}",
             read(&good.replace("\"js\"", "\"cobol\"")).expect_err("cobol")
         );
-        assert!(error.contains("no language here"), "{error}");
+        assert!(error.contains("not a supported language"), "{error}");
     }
 }

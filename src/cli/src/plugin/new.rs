@@ -24,7 +24,7 @@ pub fn run(new: &NewPlugin, format: Format) -> anyhow::Result<()> {
     };
     let Some(files) = template.files(kind, new.lang, &new.name) else {
         bail!(
-            "there is no template for {} in {}; take {}",
+            "there is no template for {} in {}; use {}",
             kind.what,
             template.language,
             kind.languages
@@ -69,7 +69,7 @@ views! {
         fixtures: String = if new.library {
             String::new()
         } else {
-            format!("  {}/fixtures  what is asked, and what has to come out\n", folder.display())
+            format!("  {}/fixtures  test inputs and expected results\n", folder.display())
         },
     } => "{folder} has {what} in {language}: {example}\n  \
           {source}  the rule\n\
@@ -87,7 +87,7 @@ pub fn check_name(name: &str) -> anyhow::Result<()> {
         && !name.contains("--");
     ensure!(
         good && bytes.len() <= PLUGIN_NAME_BYTES_MAX,
-        "{name:?} is not a name for a plugin; take 1 to {PLUGIN_NAME_BYTES_MAX} lower-case letters, digits and single `-`, a letter first"
+        "{name:?} is not a valid plugin name; use 1 to {PLUGIN_NAME_BYTES_MAX} lower-case letters, digits and single `-`, a letter first"
     );
     Ok(())
 }
@@ -100,7 +100,7 @@ fn write(folder: &Path, files: &[(&str, String)]) -> anyhow::Result<()> {
     // Not `create_dir_all`: whoever was here first keeps the folder.
     match fs::create_dir(folder) {
         Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
-            bail!("{shown} is there already; take another name, or remove it first")
+            bail!("{shown} already exists; choose another name, or remove it first")
         }
         made => made.with_context(|| format!("making {shown}"))?,
     }

@@ -86,7 +86,7 @@ fn rust(folder: &Path, manifest: &Manifest) -> anyhow::Result<PathBuf> {
     let built = target.join(format!("wasm32-unknown-unknown/release/{crate_name}.wasm"));
     ensure!(
         built.is_file(),
-        "cargo left no {}; the package in Cargo.toml must be called {:?} like the plugin, with crate-type cdylib",
+        "cargo did not produce {}; the package in Cargo.toml must be called {:?} like the plugin, with crate-type cdylib",
         built.display(),
         manifest.name
     );
@@ -115,7 +115,7 @@ fn check_rust_target(folder: &Path) -> anyhow::Result<()> {
     let libraries = String::from_utf8_lossy(&answer.stdout);
     ensure!(
         Path::new(libraries.trim()).is_dir(),
-        "the Rust target wasm32-unknown-unknown is missing; get it with rustup target add wasm32-unknown-unknown, or name a command of yours in {}",
+        "the Rust target wasm32-unknown-unknown is missing; get it with rustup target add wasm32-unknown-unknown, or set your own command in {}",
         WASM_CARGO.variable
     );
     Ok(())

@@ -131,7 +131,7 @@ fn locate(path: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
     let file = path.join("rejoin-plugin.toml");
     let text = rejoin_system::text::read(&file).with_context(|| {
         format!(
-            "{} is no plugin's folder: reading {}",
+            "{} is not a plugin project: reading {}",
             path.display(),
             file.display()
         )
@@ -294,7 +294,7 @@ fn verdict(report: &LawReport, claims: Laws, fixtures: &[FixtureResult]) -> anyh
     let failed = failed.count();
     anyhow::ensure!(
         failed == 0,
-        "P053 {failed} of {} fixtures got another answer; fix the plugin or the fixtures",
+        "P053 {failed} of {} fixtures failed; fix the plugin or the fixtures",
         fixtures.len()
     );
     if report.type_grade() == Some(TypeGrade::Unfit) {

@@ -188,7 +188,7 @@ impl Tool {
             .map(|words| words.join(" "))
             .collect();
         bail!(
-            "there is no {} here; get it with {install}, or name a command of yours in {}",
+            "{} was not found; get it with {install}, or set your own command in {}",
             candidates.join(" and no "),
             self.variable
         )
@@ -257,7 +257,7 @@ impl ToolCommand {
             .with_context(|| format!("starting `{shown}`"))?;
         ensure!(
             status.success(),
-            "`{shown} {}` failed ({status}); its own words are above",
+            "`{shown} {}` failed ({status}); see its output above",
             arguments.join(" ")
         );
         Ok(())

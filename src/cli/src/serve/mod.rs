@@ -383,7 +383,7 @@ impl Listeners {
 
 async fn bind(field: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
     TcpListener::bind(address).await.with_context(|| {
-        format!("cannot listen on {address}; choose another `{field}` address, or end who uses it")
+        format!("cannot listen on {address}; choose another `{field}` address, or stop the process that uses it")
     })
 }
 

@@ -171,7 +171,7 @@ impl Compiler {
                 Err(out_of_memory(budget))
             }
             (None, code) => Err(broken(format!(
-                "{} ended with {code:?} and said: {message}",
+                "{} exited with {code:?}: {message}",
                 self.executable.display()
             ))),
         }
@@ -192,7 +192,7 @@ fn killed(signal: i32, complaint: &str, budget: &CompileBudget) -> Result<Vec<u8
         }
         SIGABRT => Err(out_of_memory(budget)),
         _ => Err(broken(format!(
-            "its compiler process was ended by signal {signal}"
+            "its compiler process was killed by signal {signal}"
         ))),
     }
 }

@@ -219,7 +219,7 @@ impl Counts {
         add(
             &mut self.memory_bytes,
             bytes,
-            "bytes of memory at its start",
+            "bytes of initial memory",
             limit,
         )
     }
@@ -229,7 +229,7 @@ impl Counts {
         add(
             &mut self.table_elements,
             table.initial,
-            "table elements at its start",
+            "initial table elements",
             limit,
         )
     }
@@ -242,7 +242,7 @@ impl Counts {
         add(
             &mut self.type_depth,
             found,
-            "component types within types",
+            "levels of nested component types",
             TYPE_DEPTH_MAX,
         )
     }
@@ -271,7 +271,7 @@ fn check_operators(body: &FunctionBody, limits: &StructureLimits) -> Result<(), 
     for operator in body.get_operators_reader().map_err(UploadError::from)? {
         match read(operator)? {
             Operator::Block { .. } | Operator::Loop { .. } | Operator::If { .. } => {
-                count(&mut depth, 1, "blocks within blocks", limits.nesting)?;
+                count(&mut depth, 1, "levels of nested blocks", limits.nesting)?;
             }
             Operator::End => depth = depth.saturating_sub(1),
             Operator::BrTable { targets: table } => {

@@ -39,7 +39,7 @@ pub(super) fn wrap(module: &[u8]) -> Result<Vec<u8>, UploadError> {
         Ok(Ok(component)) => Ok(component),
         Ok(Err(message)) => Err(UploadError::Wrapping { message }),
         Err(_) => Err(UploadError::Wrapping {
-            message: "the encoder gave up on it".to_owned(),
+            message: "the component encoder failed".to_owned(),
         }),
     }
 }

@@ -94,7 +94,7 @@ struct State {
 
 struct Job {
     question: Question,
-    /// Under which its tenant knows it.
+    /// The call's id within its tenant.
     number: u64,
     /// Under which its answer is remembered.
     name: Option<Name>,
