@@ -68,6 +68,10 @@ async fn every_style_of_call_makes_the_operations_that_it_reports_and_no_conflic
         ("batch", "mixed", 60..=140),
         ("stream", "read-mostly", 1..=30),
         ("stream", "get", 0..=0),
+        ("library", "ycsb-a", 60..=140),
+        ("unary", "ycsb-b", 1..=30),
+        ("library", "ycsb-c", 0..=0),
+        ("library", "ycsb-f", 45..=85),
     ] {
         let gets_before = total(&nodes, "gets").await;
         let options = format!(
@@ -83,6 +87,31 @@ async fn every_style_of_call_makes_the_operations_that_it_reports_and_no_conflic
         assert!(report["servers"]["context_switches_per_operation"].as_f64() > Some(0.0));
         assert!(number(&report["servers"]["anonymous_bytes"]) > 3 << 20);
         assert!(nodes[0].properties(BUCKET).await.is_none(), "it is removed");
+    }
+    harness.end().await;
+}
+
+#[tokio::test]
+async fn ycsb_d_and_e_add_keys_and_read_only_those_that_exist() {
+    let harness = Harness::of(1).await;
+    for (workload, calls) in [("d", "library"), ("e", "library"), ("e", "unary")] {
+        let bucket = format!("{workload}-{calls}");
+        let options = format!(
+            "--workload ycsb-{workload} --calls {calls} --bucket {bucket} --keep --keys 200 --value-size 64B --clients 1 --depth 4 --operations 80"
+        );
+        let report = bench(&harness, &options).await;
+        let inserts = number(&report["put"]["count"]);
+        assert!((1..=12).contains(&inserts), "{report}");
+        let keys = harness.run(0, &format!("keys {bucket}")).await;
+        assert_eq!(keys.expect("it lists").len() as u64, 200 + inserts);
+        if workload == "d" {
+            assert_eq!(report["load"]["distribution"], "latest");
+            assert_eq!(report["versions_per_get"], json!({"1": 80 - inserts}));
+        } else {
+            assert_eq!(report["scan"]["count"], 80 - inserts);
+            let items = report["items_per_scan"].as_f64().expect("a mean");
+            assert!((30.0..60.0).contains(&items), "{report}");
+        }
     }
     harness.end().await;
 }

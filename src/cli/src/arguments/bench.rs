@@ -44,8 +44,12 @@ pub struct LoadArgs {
     /// The operations to measure.
     #[arg(long, default_value = "mixed")]
     pub workload: OperationMix,
-    /// How often each key is chosen.
-    #[arg(long, default_value = "uniform")]
+    /// How often each key is chosen [default: uniform, or as the YCSB workload says].
+    #[arg(long, default_value = "uniform", hide_default_value = true)]
+    #[arg(default_value_ifs = [
+        ("workload", "ycsb-a", "zipf"), ("workload", "ycsb-b", "zipf"), ("workload", "ycsb-c", "zipf"),
+        ("workload", "ycsb-d", "latest"), ("workload", "ycsb-e", "zipf"), ("workload", "ycsb-f", "zipf"),
+    ])]
     pub distribution: KeyDistribution,
     /// Keys, which are all written before the measurement [default: 10000, or what fits in 256MiB].
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u32).range(1..=10_000_000))]
@@ -64,7 +68,11 @@ pub struct LoadArgs {
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..=1024))]
     pub depth: Option<u16>,
     /// Who finds a replica of the key.
-    #[arg(long, default_value = "server")]
+    #[arg(
+        long,
+        default_value = "server",
+        default_value_if("calls", "library", "client")
+    )]
     pub coordination: Coordination,
     /// Operations per second over all clients, on a fixed schedule (open loop) [default: as fast as the answers come].
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u32).range(1..=1_000_000))]
@@ -92,6 +100,18 @@ pub enum OperationMix {
     Increment,
     /// Scans for the newest 20 items of a collection of 100. The run also measures gets.
     Scan,
+    /// YCSB A: 50 % gets, 50 % puts.
+    YcsbA,
+    /// YCSB B: 95 % gets, 5 % puts.
+    YcsbB,
+    /// YCSB C: only gets.
+    YcsbC,
+    /// YCSB D: 95 % gets, mostly of the newest keys, and 5 % puts of new keys.
+    YcsbD,
+    /// YCSB E: 95 % scans of 1 to 100 keys, and 5 % puts of new keys.
+    YcsbE,
+    /// YCSB F: 50 % gets, 50 % read-modify-writes, each counted as a get and a put.
+    YcsbF,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
@@ -101,6 +121,8 @@ pub enum KeyDistribution {
     Uniform,
     /// A few keys very often: Zipf's law with the exponent 0.99.
     Zipf,
+    /// The same, with the newest keys as the most frequent.
+    Latest,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
@@ -112,6 +134,8 @@ pub enum CallStyle {
     Batch,
     /// Calls that stay open; each answer makes room for the next operation.
     Stream,
+    /// Ordinary calls of the Rust client, which sends them to replicas, pipelines them and retries them.
+    Library,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]

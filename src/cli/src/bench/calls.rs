@@ -1,19 +1,23 @@
-//! The gRPC calls that one client has open: unary ones, batches, or streams.
+//! The gRPC calls that one client has open: unary ones, batches, streams, or those of the client library.
 //!
 //! A batch and a stream use the same methods. A batch is closed as soon as it is sent.
 //!
 //! Invariant: every operation that was sent is completed exactly once, also if its call breaks or stays silent.
 
-use super::workload::{BenchOperation, COLLECTION_SEPARATOR, Workload};
+use super::library;
+use super::tally::{BenchReply, CallOutcome};
+use super::workload::{BenchOperation, INCREMENT, SCAN_ITEMS, Workload};
 use crate::apply::random_id;
 use crate::arguments::bench::CallStyle;
 use crate::connection::Connection;
 use bytes::Bytes;
-use futures_util::stream::{self, BoxStream};
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use futures_util::{Stream, StreamExt as _, TryFutureExt as _};
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::{batch_apply_response, batch_get_response, batch_put_response};
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -24,20 +28,6 @@ use tonic_types::StatusExt as _;
 
 /// The error of an operation whose call ended or stayed silent without an answer to it.
 const NO_ANSWER: &str = "NO_ANSWER";
-/// The items that a scan asks for: a page of a feed.
-const SCAN_ITEMS: u32 = 20;
-
-/// What a benchmark keeps of a response.
-pub struct BenchReply {
-    pub context: Bytes,
-    /// The values that a get returned, the live versions after a put, or the items of a scan.
-    pub versions: usize,
-    /// The bucket's policy merged versions.
-    pub is_merged: bool,
-}
-
-/// A reply, or the reason of an error.
-pub type CallOutcome = Result<BenchReply, String>;
 
 /// An operation with the moment from which its latency counts.
 pub struct TimedOperation {
@@ -51,6 +41,7 @@ enum CallMethod {
     Put,
     Apply,
     Scan,
+    Range { items: u32 },
 }
 
 enum CallEvent {
@@ -82,6 +73,8 @@ pub struct OpenCalls {
     /// By connection and method.
     writable: HashMap<(usize, CallMethod), Writable>,
     opened: u64,
+    /// The library ends each by its deadline.
+    library_calls: FuturesUnordered<BoxFuture<'static, (TimedOperation, CallOutcome)>>,
 }
 
 impl OpenCalls {
@@ -94,11 +87,13 @@ impl OpenCalls {
             events: StreamMap::new(),
             writable: HashMap::new(),
             opened: 0,
+            library_calls: FuturesUnordered::new(),
         }
     }
 
     pub fn in_flight(&self) -> usize {
-        self.calls.values().map(|call| call.pending.len()).sum()
+        let pending: usize = self.calls.values().map(|call| call.pending.len()).sum();
+        pending + self.library_calls.len()
     }
 
     /// How many operations may be sent now.
@@ -141,6 +136,19 @@ impl OpenCalls {
         call.sent += 1;
     }
 
+    pub fn send_through(
+        &mut self,
+        client: &rejoin_client::Client,
+        timed: TimedOperation,
+        workload: Arc<Workload>,
+    ) {
+        let bucket = client.bucket(&self.bucket);
+        self.library_calls.push(Box::pin(async move {
+            let outcome = library::call(&bucket, &timed.operation, &workload).await;
+            (timed, outcome)
+        }));
+    }
+
     /// Ends the requests of the batches that `send` has begun.
     pub fn close_batches(&mut self) {
         if self.style == CallStyle::Batch {
@@ -150,6 +158,9 @@ impl OpenCalls {
 
     /// Waits for the next event of any call, and returns what it completes. Safe to cancel.
     pub async fn completed(&mut self) -> Vec<(TimedOperation, CallOutcome)> {
+        if let Some(completed) = self.library_calls.next().await {
+            return vec![completed];
+        }
         match self.events.next().await {
             None => std::future::pending().await,
             Some((id, CallEvent::End(reason))) => self.end(id, &reason),
@@ -215,12 +226,10 @@ impl RequestItem {
                 CallMethod::Put
             }
             BenchOperation::Scan { key } => {
-                let collection = workload.placed_bytes(*key);
-                item.key = [&collection[..], COLLECTION_SEPARATOR.as_bytes()]
-                    .concat()
-                    .into();
+                item.key = workload.collection_prefix(*key);
                 CallMethod::Scan
             }
+            BenchOperation::Range { items, .. } => CallMethod::Range { items: *items },
         };
         (method, item)
     }
@@ -229,7 +238,7 @@ impl RequestItem {
         proto::ApplyRequest {
             bucket,
             key: self.key,
-            operation: Bytes::from_static(br#"{"increment":1}"#),
+            operation: Bytes::from_static(INCREMENT),
             // The client libraries send one too.
             request_id: random_id(),
             ..proto::ApplyRequest::default()
@@ -242,6 +251,15 @@ impl RequestItem {
             prefix: self.key,
             descending: true,
             page_size: Some(SCAN_ITEMS),
+            ..proto::ScanRequest::default()
+        }
+    }
+
+    fn range(self, bucket: String, items: u32) -> proto::ScanRequest {
+        proto::ScanRequest {
+            bucket,
+            start: self.key,
+            page_size: Some(items),
             ..proto::ScanRequest::default()
         }
     }
@@ -289,8 +307,34 @@ async fn unary(
             let reply = kv.scan(connection.request(item.scan(bucket))).await;
             reply.map(|reply| reply.into_inner().into())
         }
+        CallMethod::Range { items } => read_range(&connection, item.range(bucket, items)).await,
     };
     CallEvent::Item(0, reply.map_err(|status| reason_of(&status)))
+}
+
+/// Reads as many items as the first page asks for, because a page may end early.
+async fn read_range(
+    connection: &Connection,
+    mut request: proto::ScanRequest,
+) -> Result<BenchReply, Status> {
+    let wanted = request.page_size() as usize;
+    let mut items = 0;
+    loop {
+        let page = connection
+            .kv()
+            .scan(connection.request(request.clone()))
+            .await?
+            .into_inner();
+        items += page.items.len();
+        if items >= wanted || page.next_page_token.is_empty() {
+            return Ok(BenchReply {
+                versions: items,
+                ..page.into()
+            });
+        }
+        request.page_size = Some((wanted - items) as u32);
+        request.page_token = page.next_page_token;
+    }
 }
 
 fn streaming(
@@ -313,7 +357,7 @@ fn streaming(
             let requests = items.map(move |item| item.increment(bucket.clone()));
             events(async move { kv.batch_apply(requests).await })
         }
-        CallMethod::Scan => unreachable!("the scan workload has only unary calls"),
+        CallMethod::Scan | CallMethod::Range { .. } => unreachable!("scans have no streamed form"),
     }
 }
 

@@ -3,10 +3,10 @@
 //! Invariant: in an open loop a latency counts from when the operation was due, not from when it could be sent. A node that
 //! stalls is charged for every operation that had to wait (no coordinated omission).
 
-use super::calls::{CallOutcome, OpenCalls, TimedOperation};
+use super::calls::{OpenCalls, TimedOperation};
 use super::phase::{BenchPhase, PhaseKind};
 use super::routes::Routes;
-use super::tally::BenchTally;
+use super::tally::{BenchTally, CallOutcome};
 use super::workload::{BenchOperation, Workload};
 use crate::arguments::bench::CallStyle;
 use crate::connection::Connection;
@@ -33,9 +33,15 @@ pub struct BenchClient {
     pub number: usize,
     pub workload: Arc<Workload>,
     pub routes: Arc<Routes>,
-    pub connections: Vec<Connection>,
+    pub transport: BenchTransport,
     pub timeout: Duration,
     pub rng: StdRng,
+}
+
+/// What a client sends its operations through.
+pub enum BenchTransport {
+    Grpc(Vec<Connection>),
+    Library(rejoin_client::Client),
 }
 
 impl BenchClient {
@@ -111,14 +117,20 @@ impl ClientRun<'_> {
             let operation = self.operation();
             let turn = self.client.rng.random::<u32>() as usize;
             let workload = &self.client.workload;
-            let place = self
-                .client
-                .routes
-                .connection_for(&operation, workload, turn);
             let since = self.woken_at.clamp(due, due + TIMER_SLACK);
             let timed = TimedOperation { operation, since };
-            self.calls
-                .send(timed, workload, &self.client.connections, place);
+            match &self.client.transport {
+                BenchTransport::Grpc(connections) => {
+                    let place = self
+                        .client
+                        .routes
+                        .connection_for(&timed.operation, workload, turn);
+                    self.calls.send(timed, workload, connections, place);
+                }
+                BenchTransport::Library(client) => {
+                    self.calls.send_through(client, timed, Arc::clone(workload));
+                }
+            }
             self.advance();
         }
         self.calls.close_batches();
@@ -158,7 +170,8 @@ impl ClientRun<'_> {
                 (
                     BenchOperation::Get { .. }
                     | BenchOperation::Increment { .. }
-                    | BenchOperation::Scan { .. },
+                    | BenchOperation::Scan { .. }
+                    | BenchOperation::Range { .. },
                     _,
                 ) => {}
                 (BenchOperation::Refresh { key }, Ok(reply)) => {

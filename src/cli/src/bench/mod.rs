@@ -8,6 +8,7 @@
 
 mod calls;
 mod client;
+mod library;
 mod phase;
 mod report;
 mod routes;
@@ -17,14 +18,14 @@ pub mod usage;
 mod workload;
 
 use crate::arguments::Server;
-use crate::arguments::bench::{Bench, OperationMix};
+use crate::arguments::bench::{Bench, CallStyle, OperationMix};
 use crate::bucket;
 use crate::connection::Connection;
 use crate::failure::FailureKind;
 use crate::output::Format;
 use crate::progress::ProgressLine;
 use anyhow::Context as _;
-use client::BenchClient;
+use client::{BenchClient, BenchTransport};
 use futures_util::future::try_join_all;
 use phase::{BenchPhase, PhaseKind, PhaseLength};
 use rand::SeedableRng as _;
@@ -101,7 +102,10 @@ async fn connect(
             number,
             workload: Arc::clone(workload),
             routes: Arc::clone(routes),
-            connections: routes.connect(number, server).await?,
+            transport: match workload.load.calls {
+                CallStyle::Library => BenchTransport::Library(library::connect(server).await?),
+                _ => BenchTransport::Grpc(routes.connect(number, server).await?),
+            },
             timeout: Duration::from_millis(server.timeout_ms),
             // Fixed, so that runs are comparable.
             rng: StdRng::seed_from_u64(number as u64),

@@ -48,7 +48,7 @@ views! {
         get: LatencyView = LatencyView::new(&results.tally.gets, results),
         increment: LatencyView = LatencyView::new(&results.tally.increments, results),
         scan: LatencyView = LatencyView::new(&results.tally.scans, results),
-        items_per_scan: Option<f64> = (!results.tally.scans.is_empty()).then(|| results.per_operation(results.tally.scanned_items)),
+        items_per_scan: Option<f64> = (!results.tally.scans.is_empty()).then(|| rounded(results.tally.scanned_items as f64 / results.tally.scans.len() as f64)),
         #[serde(skip_serializing_if = "Vec::is_empty")]
         comparison: Vec<StageView> = stages,
         failed: LatencyView = LatencyView::new(&results.tally.failed, results),

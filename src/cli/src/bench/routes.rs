@@ -33,7 +33,7 @@ impl Routes {
         let is_client_driven = bench.load.coordination == Coordination::Client;
         anyhow::ensure!(
             bench.via.is_empty() || !is_client_driven,
-            "with --coordination client the ring chooses the nodes; leave out --via"
+            "with --coordination client or --calls library the ring chooses the nodes; leave out --via"
         );
         let answered = server.server.as_str().into();
         let table = RoutingTable::of(ring, &answered, &BTreeMap::new())?;

@@ -2,8 +2,8 @@
 //!
 //! Invariant: every operation is in exactly one histogram.
 
-use super::calls::CallOutcome;
 use super::workload::BenchOperation;
+use bytes::Bytes;
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,6 +12,18 @@ use std::time::Duration;
 pub const VERSIONS_MAX: usize = 10;
 /// Different reasons that are told apart; nodes choose their text.
 const REASONS_MAX: usize = 32;
+
+/// What a benchmark keeps of a response.
+pub struct BenchReply {
+    pub context: Bytes,
+    /// The values that a get returned, the live versions after a put, or the items of a scan.
+    pub versions: usize,
+    /// The bucket's policy merged versions.
+    pub is_merged: bool,
+}
+
+/// A reply, or the reason of an error.
+pub type CallOutcome = Result<BenchReply, String>;
 
 /// Latencies are in microseconds.
 pub struct BenchTally {
@@ -54,7 +66,7 @@ impl BenchTally {
         match (operation, outcome) {
             (_, Err(reason)) => self.record_failure(reason, latency),
             (BenchOperation::Increment { .. }, Ok(_)) => self.increments += micros(latency),
-            (BenchOperation::Scan { .. }, Ok(reply)) => {
+            (BenchOperation::Scan { .. } | BenchOperation::Range { .. }, Ok(reply)) => {
                 self.scans += micros(latency);
                 self.scanned_items += reply.versions as u64;
             }

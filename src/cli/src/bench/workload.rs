@@ -4,10 +4,11 @@
 //!
 //! Invariant: without `--race`, at most one client at a time writes a key.
 
-use crate::arguments::bench::{CallStyle, KeyDistribution, LoadArgs, OperationMix};
+use crate::arguments::bench::{CallStyle, Coordination, KeyDistribution, LoadArgs, OperationMix};
 use bytes::Bytes;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
+use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const KEYS_DEFAULT: usize = 10_000;
@@ -23,6 +24,14 @@ const DRAWS_MAX: usize = 8;
 /// Keys in each collection of the scan workload.
 const COLLECTION_KEYS: usize = 100;
 pub const COLLECTION_SEPARATOR: &str = "/";
+/// The items that a scan of a collection asks for: a page of a feed.
+pub const SCAN_ITEMS: u32 = 20;
+pub const INCREMENT: &[u8] = br#"{"increment":1}"#;
+/// The longest scan of YCSB E, and the share of new keys in D and E.
+const RANGE_ITEMS_MAX: u32 = 100;
+const INSERTS_PERCENT: u32 = 5;
+/// A prime above any number of keys. Multiplying by it spreads the frequent starts of ranges, which would otherwise overlap.
+const SCATTER: u64 = 2_654_435_761;
 
 /// One request.
 #[derive(Debug)]
@@ -46,6 +55,11 @@ pub enum BenchOperation {
     Scan {
         key: usize,
     },
+    /// Reads so many keys in order, from this one on.
+    Range {
+        key: usize,
+        items: u32,
+    },
 }
 
 impl BenchOperation {
@@ -54,7 +68,8 @@ impl BenchOperation {
         | Self::Refresh { key }
         | Self::Put { key, .. }
         | Self::Increment { key }
-        | Self::Scan { key }) = self;
+        | Self::Scan { key }
+        | Self::Range { key, .. }) = self;
         *key
     }
 }
@@ -67,6 +82,12 @@ struct KeyState {
     is_held: bool,
 }
 
+/// The keys that the load adds after those of the fill. Each is written once, so it needs no state.
+struct InsertedKeys {
+    next: usize,
+    in_flight: BTreeSet<usize>,
+}
+
 pub struct Workload {
     /// With the defaults filled in.
     pub load: LoadArgs,
@@ -75,6 +96,7 @@ pub struct Workload {
     /// For each key the sum of the weights up to it; empty if all are equal.
     weights: Vec<f64>,
     values: Vec<Bytes>,
+    inserted: Mutex<InsertedKeys>,
     has_collections: bool,
 }
 
@@ -82,11 +104,16 @@ impl Workload {
     pub fn new(mut load: LoadArgs) -> anyhow::Result<Self> {
         let depth = *load.depth.get_or_insert(match load.calls {
             CallStyle::Unary => 1,
-            CallStyle::Batch | CallStyle::Stream => DEPTH_DEFAULT,
+            CallStyle::Batch | CallStyle::Stream | CallStyle::Library => DEPTH_DEFAULT,
         });
         let has_puts = matches!(
             load.workload,
-            OperationMix::Put | OperationMix::Mixed | OperationMix::ReadMostly
+            OperationMix::Put
+                | OperationMix::Mixed
+                | OperationMix::ReadMostly
+                | OperationMix::YcsbA
+                | OperationMix::YcsbB
+                | OperationMix::YcsbF
         );
         let writers = if has_puts && !load.race {
             u32::from(load.clients) * u32::from(depth)
@@ -100,18 +127,29 @@ impl Workload {
             "{writers} puts may be in flight, each on a key of its own, but there are {keys} keys; raise --keys, lower --clients or --depth, or pass --race"
         );
         let has_collections = load.workload == OperationMix::Scan;
+        if load.calls == CallStyle::Library {
+            anyhow::ensure!(
+                load.coordination == Coordination::Client,
+                "the library always sends to replicas; leave out --coordination"
+            );
+            anyhow::ensure!(
+                load.conflicts == 0 && !load.race,
+                "the library does not report merged gets; use other --calls with --conflicts and --race"
+            );
+        }
+        let has_scans = has_collections || load.workload == OperationMix::YcsbE;
         anyhow::ensure!(
-            !has_collections || load.calls == CallStyle::Unary,
+            !has_scans || matches!(load.calls, CallStyle::Unary | CallStyle::Library),
             "scans have no batch or stream form; leave out --calls"
         );
         anyhow::ensure!(
-            !(has_collections || load.workload == OperationMix::Increment)
+            !(has_scans || load.workload == OperationMix::Increment)
                 || (load.conflicts == 0 && !load.race),
             "--conflicts and --race need a workload of gets and puts"
         );
         let weights = match load.distribution {
             KeyDistribution::Uniform => Vec::new(),
-            KeyDistribution::Zipf => zipf_weights(keys),
+            KeyDistribution::Zipf | KeyDistribution::Latest => zipf_weights(keys),
         };
         let values = (0..VALUE_VARIANTS).map(|variant| cart(variant, load.value_bytes));
         Ok(Self {
@@ -119,6 +157,10 @@ impl Workload {
             keys: (0..keys).map(|_| Mutex::default()).collect(),
             weights,
             values: values.collect(),
+            inserted: Mutex::new(InsertedKeys {
+                next: keys as usize,
+                in_flight: BTreeSet::new(),
+            }),
             has_collections,
         })
     }
@@ -153,6 +195,13 @@ impl Workload {
         }
     }
 
+    /// What all keys in the collection of a key begin with.
+    pub fn collection_prefix(&self, key: usize) -> Bytes {
+        [&self.placed_bytes(key)[..], COLLECTION_SEPARATOR.as_bytes()]
+            .concat()
+            .into()
+    }
+
     /// The write that creates a key.
     pub fn fill(&self, key: usize) -> BenchOperation {
         if self.load.workload == OperationMix::Increment {
@@ -174,9 +223,13 @@ impl Workload {
     pub fn draw(&self, rng: &mut StdRng) -> BenchOperation {
         let gets_percent = match self.load.workload {
             OperationMix::Put => 0,
-            OperationMix::Mixed => 50,
-            OperationMix::ReadMostly => 95,
-            OperationMix::Get => 100,
+            OperationMix::Mixed | OperationMix::YcsbA | OperationMix::YcsbF => 50,
+            OperationMix::ReadMostly | OperationMix::YcsbB => 95,
+            OperationMix::YcsbD | OperationMix::YcsbE if rng.random_ratio(INSERTS_PERCENT, 100) => {
+                return self.insert();
+            }
+            OperationMix::Get | OperationMix::YcsbC | OperationMix::YcsbD => 100,
+            OperationMix::YcsbE => return self.draw_range(rng),
             OperationMix::Increment => {
                 let key = self.draw_key(rng);
                 return BenchOperation::Increment { key };
@@ -193,6 +246,9 @@ impl Workload {
         let key = self.hold_key(rng);
         if rng.random_ratio(u32::from(self.load.conflicts), 100) {
             return self.put(key, Bytes::new());
+        }
+        if self.load.workload == OperationMix::YcsbF {
+            return BenchOperation::Refresh { key };
         }
         let context = self.state(key).context.clone();
         context.map_or(BenchOperation::Refresh { key }, |it| self.put(key, it))
@@ -211,10 +267,39 @@ impl Workload {
 
     /// Lets the next client write a key, with the context if it is known to cover all versions.
     pub fn release(&self, key: usize, context: Option<&[u8]>) {
+        if key >= self.keys() {
+            self.inserted().in_flight.remove(&key);
+            return;
+        }
         let mut state = self.state(key);
         // A copy, because the original holds on to a network buffer.
         state.context = context.map(Bytes::copy_from_slice);
         state.is_held = false;
+    }
+
+    fn insert(&self) -> BenchOperation {
+        let mut inserted = self.inserted();
+        let key = inserted.next;
+        inserted.next += 1;
+        inserted.in_flight.insert(key);
+        BenchOperation::Put {
+            key,
+            value: self.values[key % VALUE_VARIANTS].clone(),
+            context: Bytes::new(),
+        }
+    }
+
+    fn inserted(&self) -> MutexGuard<'_, InsertedKeys> {
+        self.inserted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn draw_range(&self, rng: &mut StdRng) -> BenchOperation {
+        let mut key = self.draw_key(rng);
+        if self.load.distribution == KeyDistribution::Zipf {
+            key = (key as u64 * SCATTER % self.keys() as u64) as usize;
+        }
+        let items = rng.random_range(1..=RANGE_ITEMS_MAX);
+        BenchOperation::Range { key, items }
     }
 
     fn draw_key(&self, rng: &mut StdRng) -> usize {
@@ -222,7 +307,13 @@ impl Workload {
             return rng.random_range(0..self.keys());
         };
         let point = rng.random_range(0.0..*total);
-        self.weights.partition_point(|sum| *sum < point)
+        let rank = self.weights.partition_point(|sum| *sum < point);
+        if self.load.distribution != KeyDistribution::Latest {
+            return rank;
+        }
+        // A key is read only once its put, and those of all earlier keys, have ended.
+        let inserted = self.inserted();
+        inserted.in_flight.first().unwrap_or(&inserted.next) - 1 - rank
     }
 
     fn hold_key(&self, rng: &mut StdRng) -> usize {
@@ -304,6 +395,18 @@ mod tests {
             let first = keys.filter(|key| *key == 0).count();
             assert!(expected.contains(&first), "{distribution}: {first}");
         }
+    }
+
+    #[test]
+    fn ycsb_d_reads_the_newest_completed_key_most_often() {
+        let workload = workload("--workload ycsb-d --keys 1000");
+        let [first, _, third] = [(); 3].map(|()| workload.insert().key());
+        workload.release(first, None);
+        workload.release(third, None);
+        let mut rng = StdRng::seed_from_u64(1);
+        let keys: Vec<_> = (0..1_000).map(|_| workload.draw_key(&mut rng)).collect();
+        assert_eq!(keys.iter().max(), Some(&first));
+        assert!(keys.iter().filter(|key| **key == first).count() > 100);
     }
 
     #[test]
