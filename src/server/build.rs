@@ -16,6 +16,8 @@ use std::path::{Path, PathBuf};
 /// A link to the repository's `proto`, so that `cargo package` puts the files into the crate.
 const FOLDER: &str = "proto";
 const CONSOLE: &str = "console";
+/// The stream whose elements are calls of other methods, and pass the guards of those.
+const PIPELINE: &str = "rejoin.v1.Pipeline.Calls";
 
 /// The methods of gRPC's own services, whose files are not ours. A load balancer has no token.
 const STANDARD_METHODS: [(&str, &str); 4] = [
@@ -208,7 +210,7 @@ fn guard_method(method: &MethodDescriptor, rule: &Rule) -> String {
     let message = format!("proto::{}", method.output().name());
     let (pass, response) = if !method.is_server_streaming() {
         ("pass", message)
-    } else if rule.need.starts_with("InEach(") {
+    } else if rule.need.starts_with("InEach(") || method.full_name() == PIPELINE {
         // The service authorizes each element when it processes it.
         ("pass", format!("S::{stream}"))
     } else if method.is_client_streaming() {

@@ -4,13 +4,14 @@ use std::path::PathBuf;
 
 /// A link to the repository's `proto`, so that `cargo package` puts the files into the crate.
 const FOLDER: &str = "proto";
-const FILES: [&str; 7] = [
+const FILES: [&str; 8] = [
     "rejoin/v1/kv.proto",
     "rejoin/v1/buckets.proto",
     "rejoin/v1/plugins.proto",
     "rejoin/v1/cluster.proto",
     "rejoin/v1/backups.proto",
     "rejoin/v1/inbox.proto",
+    "rejoin/v1/pipeline.proto",
     "rejoin/peer/v1/peer.proto",
 ];
 

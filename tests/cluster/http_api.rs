@@ -488,7 +488,7 @@ async fn every_method_with_one_request_is_served_as_json_and_described() {
             .send(&format!("POST {path}"), &[], r#"{"no_such_field": 1}"#)
             .await;
         let is_described = document["paths"][&path].is_object();
-        let takes_a_stream = ["Batch", "/Push", "/Upload", "/Restore"]
+        let takes_a_stream = ["Batch", "/Push", "/Upload", "/Restore", "Pipeline/"]
             .iter()
             .any(|part| name.contains(part));
         assert_eq!(is_described, !takes_a_stream, "{name}");

@@ -68,6 +68,8 @@ mod operations;
 mod otlp;
 mod overload;
 mod parsed_puts;
+mod pipeline_client;
+mod pipeline_protocol;
 mod previews;
 mod printing;
 mod private_files;

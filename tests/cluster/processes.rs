@@ -462,6 +462,7 @@ async fn reflection_lists_what_is_served_and_describes_it() {
         "rejoin.v1.Cluster",
         "rejoin.v1.Inbox",
         "rejoin.v1.Kv",
+        "rejoin.v1.Pipeline",
         "rejoin.v1.Plugins",
     ];
     assert_eq!(names, expected, "and not what is on the peer listener");

@@ -4,9 +4,8 @@
 //! not have its receipt, and would apply it a second time.
 
 use crate::bucket::{Bucket, ack_choice, ttl_ms};
-use crate::calls::{self, WriteRoute, timed};
+use crate::calls::{self, WriteRoute};
 use crate::error::Error;
-use crate::membership::within;
 use crate::nodes::NodeChannel;
 use crate::retry::backoff;
 use crate::value::OpaqueContext;
@@ -192,10 +191,7 @@ async fn send(
     let route = WriteRoute::Ordered(description.placed_as(&key));
     // Where a retry is safe, a node that hangs must leave time for it.
     let shares: u32 = if description.is_exact { 2 } else { 1 };
-    let attempt = |line: Arc<NodeChannel>, left: Duration| {
-        let request = timed(request.clone(), left / shares);
-        async move { within(left / shares, line.kv().apply(request)).await }
-    };
+    let attempt = |line: Arc<NodeChannel>, left: Duration| line.call(request, left / shares);
     let mut unknown = None;
     let mut round = 0;
     loop {

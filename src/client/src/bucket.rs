@@ -4,11 +4,11 @@
 //!
 //! Invariant: a request that is never awaited sends nothing.
 
-use crate::calls::{self, WriteRoute, timed};
+use crate::calls::{self, WriteRoute};
 use crate::descriptions::{Description, Descriptions};
 use crate::error::Error;
 use crate::listing::KeyListing;
-use crate::membership::{Fresh, within};
+use crate::membership::Fresh;
 use crate::nodes::NodeChannel;
 use crate::resolver::{ResolverModule, download};
 use crate::session_contexts::{Seen, SessionContexts, covers};
@@ -361,10 +361,7 @@ impl IntoFuture for Put {
             let is_ordered =
                 asked.require_first_primary || asked.condition() != proto::Condition::Unspecified;
             let route = bucket.route(&key, &asked.context, is_ordered, end).await;
-            let send = |line: Arc<NodeChannel>, left: Duration| {
-                let request = timed(asked.clone(), left);
-                async move { within(left, line.kv().put(request)).await }
-            };
+            let send = |line: Arc<NodeChannel>, left| line.call(&asked, left);
             let membership = &bucket.fresh.membership;
             let (reply, target) = calls::write(membership, &route, end, send).await?;
             calls::on_written(membership, &target, &reply.coordinator, reply.ring_hash);
@@ -436,10 +433,7 @@ impl IntoFuture for Delete {
             let is_ordered =
                 asked.require_first_primary || asked.condition() != proto::Condition::Unspecified;
             let route = bucket.route(&key, &asked.context, is_ordered, end).await;
-            let send = |line: Arc<NodeChannel>, left: Duration| {
-                let request = timed(asked.clone(), left);
-                async move { within(left, line.kv().delete(request)).await }
-            };
+            let send = |line: Arc<NodeChannel>, left| line.call(&asked, left);
             let membership = &bucket.fresh.membership;
             let (reply, target) = calls::write(membership, &route, end, send).await?;
             calls::on_written(membership, &target, &reply.coordinator, reply.ring_hash);

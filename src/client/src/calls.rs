@@ -5,7 +5,8 @@
 //! Invariant: a call ends by its deadline, and a put is in flight at one node at a time.
 
 use crate::error::Error;
-use crate::membership::{Membership, within};
+use crate::liveness::take_responsive;
+use crate::membership::Membership;
 use crate::nodes::NodeChannel;
 use crate::placement::Target;
 use crate::retry::{Judged, backoff, judge_get, judge_put};
@@ -37,6 +38,8 @@ struct Call<'a> {
     replicas: Option<Replicas<'a>>,
     deadline: Instant,
     attempts: u32,
+    /// A node must show a sign of life first. Reads of keys save that round trip, because they can be repeated elsewhere.
+    needs_sign_of_life: bool,
 }
 
 /// The nodes that a request for a key goes to first.
@@ -104,7 +107,8 @@ async fn get_fitting(
         message: "the time was up before a node was asked".to_owned(),
     };
     while call.may_try() {
-        for target in call.candidates() {
+        let mut candidates = call.candidates();
+        while let Some(target) = call.next(&mut candidates).await {
             let turn = match call.turn(&target).await {
                 Ok(turn) => turn,
                 Err(NoTurn::Skip) => continue,
@@ -142,6 +146,7 @@ pub async fn write<T, Sent: Future<Output = Result<T, Status>>>(
         WriteRoute::Replica(key, fastest) => (key, fastest.clone()),
     };
     let mut call = Call::of(membership, key, fastest, deadline).await?;
+    call.needs_sign_of_life = true;
     if let Some(replicas) = &mut call.replicas {
         replicas.is_ordered = matches!(route, WriteRoute::Ordered(_));
     }
@@ -150,7 +155,8 @@ pub async fn write<T, Sent: Future<Output = Result<T, Status>>>(
         message: "the time was up before a node was asked".to_owned(),
     };
     while call.may_try() {
-        for target in call.candidates() {
+        let mut candidates = call.candidates();
+        while let Some(target) = call.next(&mut candidates).await {
             let turn = match call.turn(&target).await {
                 Ok(turn) => turn,
                 Err(NoTurn::Skip) => continue,
@@ -218,7 +224,8 @@ async fn try_each<T, Sent: Future<Output = Result<T, Status>>>(
     };
     // A bucket that is missing after every node was asked does not exist.
     while call.may_try() && !matches!(last, Error::Refused { .. }) {
-        for target in call.candidates() {
+        let mut candidates = call.candidates();
+        while let Some(target) = call.next(&mut candidates).await {
             let turn = match call.turn(&target).await {
                 Ok(turn) => turn,
                 Err(NoTurn::Skip) => continue,
@@ -249,6 +256,7 @@ impl<'a> Call<'a> {
             replicas: None,
             deadline,
             attempts: 0,
+            needs_sign_of_life: true,
         }
     }
 
@@ -269,6 +277,7 @@ impl<'a> Call<'a> {
             }),
             deadline,
             attempts: 0,
+            needs_sign_of_life: false,
         })
     }
 
@@ -300,6 +309,15 @@ impl<'a> Call<'a> {
         targets.shuffle(&mut rand::rng());
         targets.sort_by_cached_key(|target| nodes.is_avoided(&target.url));
         targets
+    }
+
+    /// Takes the candidate to try next.
+    async fn next(&self, candidates: &mut Vec<Target>) -> Option<Target> {
+        if self.needs_sign_of_life {
+            take_responsive(&self.membership.nodes, candidates, self.deadline).await
+        } else {
+            (!candidates.is_empty()).then(|| candidates.remove(0))
+        }
     }
 
     /// Waits for a request slot at a node, for at most half of the remaining time.
@@ -349,12 +367,12 @@ pub fn fastest(key: &Key, bytes: &Bytes) -> Option<NodeId> {
 }
 
 async fn send_get(
-    line: &NodeChannel,
+    line: &Arc<NodeChannel>,
     asked: &proto::GetRequest,
     target: &Target,
     timeout: Duration,
 ) -> Result<(Fetched, u64), Status> {
-    let reply = within(timeout, line.kv().get(timed(asked.clone(), timeout))).await?;
+    let reply = Arc::clone(line).call(asked, timeout).await?;
     let ring_hash = reply.ring_hash;
     Ok((Fetched::new(reply, &target.url), ring_hash))
 }

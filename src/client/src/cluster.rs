@@ -7,7 +7,7 @@ use crate::calls::{any_node, timed};
 use crate::descriptions::Descriptions;
 use crate::error::Error;
 use crate::membership::{Fresh, within};
-use crate::nodes::NodeChannel;
+use crate::nodes::{NodeChannel, Nodes};
 use crate::placement::url;
 use crate::retry::judge_put;
 use crate::session_contexts::SessionContexts;
@@ -38,6 +38,8 @@ pub struct Options {
     pub tls: Option<Tls>,
     /// The token sent with every request, for clusters that require authentication.
     pub token: Option<BearerToken>,
+    /// Whether concurrent calls to a node share a stream, which saves CPU time on both sides. On by default.
+    pub pipelining: bool,
 }
 
 impl Default for Options {
@@ -48,6 +50,7 @@ impl Default for Options {
             refresh_interval: Duration::from_millis(CLIENT_REFRESH_MS),
             tls: None,
             token: None,
+            pipelining: true,
         }
     }
 }
@@ -103,6 +106,7 @@ impl Client {
             refresh_interval,
             tls,
             token,
+            pipelining,
         } = options;
         let scheme = match tls {
             Some(_) => "https",
@@ -111,7 +115,8 @@ impl Client {
         let seeds = seeds.into_iter().map(|seed| url(seed.as_ref(), scheme));
         let mut seeds: Vec<Arc<str>> = seeds.collect();
         seeds.shuffle(&mut rand::rng());
-        let fresh = Fresh::start(seeds, addresses, refresh_interval, (tls, token)).await?;
+        let nodes = Nodes::secured(tls, token, pipelining);
+        let fresh = Fresh::start(seeds, addresses, refresh_interval, nodes).await?;
         Ok(Self {
             fresh: Arc::new(fresh),
             descriptions: Arc::default(),

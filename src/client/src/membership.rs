@@ -6,11 +6,10 @@
 //! Invariant: an invalid ring is ignored, and there is a minimum interval between two downloads.
 
 use crate::error::Error;
-use crate::nodes::{NodeChannel, Nodes};
+use crate::liveness::take_responsive;
+use crate::nodes::{NodeChannel, Nodes, timed_out};
 use crate::placement::RoutingTable;
 use crate::retry::judge_get;
-use crate::tls::Tls;
-use crate::token::BearerToken;
 use bytes::Bytes;
 use rand::seq::SliceRandom as _;
 use rejoin_core::limits::{
@@ -62,9 +61,8 @@ impl Fresh {
         seeds: Vec<Arc<str>>,
         addresses: BTreeMap<String, String>,
         interval: Duration,
-        (tls, token): (Option<Tls>, Option<BearerToken>),
+        nodes: Nodes,
     ) -> Result<Self, Error> {
-        let nodes = Nodes::secured(tls, token);
         let placement = download(&nodes, seeds.clone(), &addresses).await?;
         let membership = Arc::new(Membership {
             nodes,
@@ -179,14 +177,14 @@ impl Membership {
 
     async fn ask_replicas(&self, key: &Key, deadline: Instant) -> Result<u8, Error> {
         let mut last = Error::Unanswered {
-            message: "no node was asked".to_owned(),
+            message: "no node responded in time".to_owned(),
         };
         let is_avoided = |url: &str| self.nodes.is_avoided(url);
         let turn = rand::random::<u32>() as usize;
-        let candidates = self
+        let mut candidates = self
             .placement()
             .candidates(key, N_MAX, None, turn, is_avoided);
-        for target in candidates {
+        while let Some(target) = take_responsive(&self.nodes, &mut candidates, deadline).await {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 break;
@@ -301,7 +299,7 @@ pub(super) async fn within<T>(
 ) -> Result<T, Status> {
     match tokio::time::timeout(timeout, call).await {
         Ok(reply) => Ok(reply?.into_inner()),
-        Err(_) => Err(Status::deadline_exceeded("the node did not answer in time")),
+        Err(_) => Err(timed_out()),
     }
 }
 

@@ -5,29 +5,41 @@
 //! Invariant: each address has one connection for requests, of which it takes a bounded number. Watches never use that one. A
 //! failed node is tried last until its backoff ends, but is never excluded.
 
+use crate::pipeline::CallPipeline;
 use crate::tls::{AddressError, Tls, endpoint};
 use crate::token::{Bearer, BearerToken, Known};
+use prost::Message;
+use rejoin_core::limits::pipeline::CLIENT_ALIVE_MS;
 use rejoin_core::limits::{
     CLIENT_AVOID_MS, CLIENT_AVOID_MS_MAX, CLIENT_CONNECT_MS, CLIENT_REQUESTS_PER_NODE_MAX,
     CLIENT_RING_BYTES_MAX, GET_BYTES_MAX,
 };
+use rejoin_wire::pipeline::UnaryRequest;
 use rejoin_wire::proto::v1::buckets_client::BucketsClient;
 use rejoin_wire::proto::v1::cluster_client::ClusterClient;
 use rejoin_wire::proto::v1::kv_client::KvClient;
 use rejoin_wire::proto::v1::plugins_client::PluginsClient;
 use std::collections::BTreeMap;
+use std::error::Error as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic::{Request, Status};
+use tonic_prost::ProstCodec;
 
 /// A node that does not even answer pings counts as down.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Every release answers it on its request threads, and it needs no rights.
+const PROBE_PATH: &str = "/grpc.health.v1.Health/Check";
 
 /// The connections of one client.
 #[derive(Debug, Default)]
 pub struct Nodes {
     bearer: Bearer,
+    pipelining: bool,
     /// Guards the list, and the TLS settings; never held over an await.
     lines: Mutex<Lines>,
 }
@@ -53,8 +65,12 @@ pub struct NodeChannel {
     channel: Known,
     /// Each in-flight request holds one permit.
     pub places: Arc<Semaphore>,
-    /// Guards two numbers; never held over an await.
+    /// Never held over an await.
     health: Mutex<Health>,
+    /// Held during a probe, so that concurrent calls share one.
+    probing: tokio::sync::Mutex<()>,
+    /// None: all calls are unary.
+    pipeline: Option<CallPipeline>,
 }
 
 #[derive(Debug, Default)]
@@ -62,13 +78,16 @@ struct Health {
     /// The number of consecutive failures.
     failures: u32,
     avoided_until: Option<Instant>,
+    /// The last answer, unless a failure has followed it.
+    answered_at: Option<Instant>,
 }
 
 impl Nodes {
     /// An empty pool whose connections will use these TLS settings and this token.
-    pub fn secured(tls: Option<Tls>, token: Option<BearerToken>) -> Self {
+    pub fn secured(tls: Option<Tls>, token: Option<BearerToken>, pipelining: bool) -> Self {
         Self {
             bearer: Bearer::of(token),
+            pipelining,
             lines: Mutex::new(Lines {
                 tls,
                 ..Lines::default()
@@ -107,7 +126,12 @@ impl Nodes {
         if let Some(line) = lines.open.get(url) {
             return Ok(Arc::clone(line));
         }
-        let line = Arc::new(NodeChannel::open(url, lines.tls.as_ref(), &self.bearer)?);
+        let line = Arc::new(NodeChannel::open(
+            url,
+            lines.tls.as_ref(),
+            &self.bearer,
+            self.pipelining,
+        )?);
         lines.open.insert(Arc::clone(url), Arc::clone(&line));
         Ok(line)
     }
@@ -123,7 +147,12 @@ impl Nodes {
         {
             return Ok(slot);
         }
-        let line = Arc::new(NodeChannel::open(url, lines.tls.as_ref(), &self.bearer)?);
+        let line = Arc::new(NodeChannel::open(
+            url,
+            lines.tls.as_ref(),
+            &self.bearer,
+            false,
+        )?);
         lines
             .watching
             .push((Arc::clone(url), Arc::downgrade(&line)));
@@ -155,7 +184,12 @@ impl WatchSlot {
 }
 
 impl NodeChannel {
-    fn open(url: &str, tls: Option<&Tls>, bearer: &Bearer) -> Result<Self, AddressError> {
+    fn open(
+        url: &str,
+        tls: Option<&Tls>,
+        bearer: &Bearer,
+        pipelining: bool,
+    ) -> Result<Self, AddressError> {
         bearer.check_address(url)?;
         let endpoint = endpoint(url, tls)?
             .connect_timeout(Duration::from_millis(CLIENT_CONNECT_MS))
@@ -163,11 +197,74 @@ impl NodeChannel {
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
+        let channel = bearer.on(&endpoint.connect_lazy());
         Ok(Self {
-            channel: bearer.on(&endpoint.connect_lazy()),
+            pipeline: pipelining.then(|| CallPipeline::new(channel.clone())),
+            channel,
+            probing: tokio::sync::Mutex::default(),
             places: Arc::new(Semaphore::new(CLIENT_REQUESTS_PER_NODE_MAX)),
             health: Mutex::default(),
         })
+    }
+
+    /// Makes one call, pipelined if possible, and ends by the timeout. The caller holds one of the `places`.
+    pub(crate) async fn call<Q: UnaryRequest>(
+        self: Arc<Self>,
+        message: &Q,
+        timeout: Duration,
+    ) -> Result<Q::Response, Status> {
+        let deadline = Instant::now() + timeout;
+        let is_concurrent = self.places.available_permits() + 1 < CLIENT_REQUESTS_PER_NODE_MAX;
+        let call = async {
+            if let Some(pipeline) = &self.pipeline
+                && let Some(outcome) = pipeline.call(message, deadline, is_concurrent).await
+            {
+                return outcome;
+            }
+            let mut request = Request::new(message.clone());
+            // A node refuses a timeout of zero as malformed.
+            let left = deadline.saturating_duration_since(Instant::now());
+            request.set_timeout(left.max(Duration::from_nanos(1)));
+            // Boxed, because this future is several times as large as a pipelined call's.
+            Box::pin(self.unary(Q::PATH, request)).await
+        };
+        let outcome = tokio::time::timeout_at(deadline.into(), call).await;
+        outcome.unwrap_or_else(|_| Err(timed_out()))
+    }
+
+    async fn unary<Q: Message + 'static, R: Message + Default + 'static>(
+        &self,
+        path: &'static str,
+        request: Request<Q>,
+    ) -> Result<R, Status> {
+        let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(GET_BYTES_MAX);
+        grpc.ready()
+            .await
+            .map_err(|error| Status::from_error(error.into()))?;
+        let path = PathAndQuery::from_static(path);
+        Ok(grpc
+            .unary(request, path, ProstCodec::default())
+            .await?
+            .into_inner())
+    }
+
+    /// Returns when the node has shown a sign of life, or its connection has failed.
+    pub(crate) async fn probe(&self) {
+        let _probing = self.probing.lock().await;
+        if self.is_alive() {
+            return;
+        }
+        let outcome: Result<(), Status> = self.unary(PROBE_PATH, Request::new(())).await;
+        // A status without a source came from the other end.
+        if outcome.err().is_none_or(|status| status.source().is_none()) {
+            self.health().answered_at = Some(Instant::now());
+        }
+    }
+
+    /// Whether the node has answered recently.
+    pub(crate) fn is_alive(&self) -> bool {
+        let answered_at = self.health().answered_at;
+        answered_at.is_some_and(|at| at.elapsed() < Duration::from_millis(CLIENT_ALIVE_MS))
     }
 
     pub fn kv(&self) -> KvClient<Known> {
@@ -197,7 +294,10 @@ impl NodeChannel {
 
     /// Records that the node replied, even if with an error.
     pub fn on_answer(&self) {
-        *self.health() = Health::default();
+        *self.health() = Health {
+            answered_at: Some(Instant::now()),
+            ..Health::default()
+        };
     }
 
     /// Records that the node did not reply. It is tried last for a period that grows with each failure. `jitter` is a
@@ -208,8 +308,14 @@ impl NodeChannel {
         let longest = longest.min(CLIENT_AVOID_MS_MAX) as f64;
         let avoided = Duration::from_secs_f64(longest * (0.5 + 0.5 * jitter) / 1000.0);
         health.failures = health.failures.saturating_add(1);
+        health.answered_at = None;
         health.avoided_until = Some(Instant::now() + avoided);
     }
+}
+
+/// The error of a call that the client gave up at its deadline.
+pub fn timed_out() -> Status {
+    Status::deadline_exceeded("the node did not answer in time")
 }
 
 #[cfg(test)]
@@ -245,7 +351,7 @@ mod tests {
             shown: None,
         };
         let tls = Tls::from_files(files).expect("one certificate");
-        let nodes = Nodes::secured(Some(tls), None);
+        let nodes = Nodes::secured(Some(tls), None, true);
         let url: Arc<str> = "https://127.0.0.1:1".into();
         let line = nodes.line(&url).expect("an address");
         let is_same = || Arc::ptr_eq(&line, &nodes.line(&url).expect("an address"));

@@ -3,9 +3,8 @@
 //! Invariant: a page that fails is not skipped: the next call asks for it again.
 
 use crate::bucket::Bucket;
-use crate::calls::{read_near, timed};
+use crate::calls::read_near;
 use crate::error::Error;
-use crate::membership::within;
 use crate::nodes::NodeChannel;
 use crate::value::{Found, OpaqueContext};
 use bytes::Bytes;
@@ -154,8 +153,7 @@ impl KeyScan {
             .map(|key| description.placed_as(&key));
         let send = |line: Arc<NodeChannel>, left: Duration| {
             // Half of the time, so that a node that hangs leaves some for the next.
-            let request = timed(self.request.clone(), left / 2);
-            async move { within(left / 2, line.kv().scan(request)).await }
+            line.call(&self.request, left / 2)
         };
         let membership = &self.bucket.fresh.membership;
         let page = read_near(membership, near.as_ref(), end, send).await?;

@@ -16,6 +16,7 @@ pub mod key_value;
 pub mod keys;
 mod objects;
 pub mod peer;
+pub mod pipeline;
 pub mod proto;
 pub mod put_error;
 pub mod repair;

@@ -9,6 +9,7 @@ pub mod access;
 pub mod disk;
 mod guest;
 pub mod operations;
+pub mod pipeline;
 pub mod resolving;
 pub mod scans;
 pub mod transport;

@@ -8,6 +8,9 @@ use rejoin_security::roles::Role;
 /// The rules of all methods.
 pub const POLICY: &[Rule] = include!(concat!(env!("OUT_DIR"), "/rules.rs"));
 
+/// The stream of pipelined calls. Any known caller may open it, but its calls may write.
+pub(crate) const PIPELINE: &str = "/rejoin.v1.Pipeline/Calls";
+
 /// The rule of a request; `None` means that it is always refused.
 pub fn rule(path: &str) -> Option<&'static Rule> {
     let found = POLICY.binary_search_by(|rule| rule.path.cmp(path));
@@ -33,7 +36,8 @@ pub(crate) fn only_reads(path: &str) -> bool {
                 | Requirement::InEach(Role::Read)
         )
     };
-    rule(path).is_some_and(|rule| reads(rule.need) && rule.noted == AuditLevel::No)
+    path != PIPELINE
+        && rule(path).is_some_and(|rule| reads(rule.need) && rule.noted == AuditLevel::No)
 }
 
 #[cfg(test)]
@@ -64,6 +68,7 @@ mod tests {
             "Kv/Delete",
             "Kv/Apply",
             "Kv/BatchApply",
+            "Pipeline/Calls",
             "Buckets/Create",
         ] {
             assert!(!only_reads(&format!("/rejoin.v1.{path}")), "{path}");

@@ -2,10 +2,11 @@
 //!
 //! An idle request stream would keep its connection open and delay the shutdown. Once the node stops, each request stream that
 //! waits for its client ends with `UNAVAILABLE`; requests that have arrived are answered first, so that the client learns their
-//! outcome. Long responses that can be resumed are cut off. Those are the only methods that the layer knows by name.
+//! outcome. Long responses that can be resumed are cut off. A stream of pipelined calls closes by itself.
 //!
 //! Invariant: a body passes on every byte that arrived before its end, and changes none.
 
+use super::rules::PIPELINE;
 use crate::reason::Outcome;
 use crate::status;
 use bytes::Bytes;
@@ -69,6 +70,9 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let path = request.uri().path();
+        if path == PIPELINE {
+            return Box::pin(self.inner.call(request));
+        }
         let outcome = match path.ends_with("/Restore") {
             true => Outcome::Unknown, // Applies to earlier records; a repeated restore finds them done.
             false => Outcome::NotStored,

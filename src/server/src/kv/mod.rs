@@ -5,6 +5,7 @@
 pub mod batch;
 mod condition;
 pub mod listing;
+pub(crate) mod pipeline;
 mod preview;
 mod scan;
 mod view;

@@ -28,6 +28,7 @@ use rejoin_security::authority::Realm;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Half of the time that Prometheus waits by default.
@@ -85,6 +86,8 @@ fn write_node(node: &Node, page: &mut Page) {
     page.single(&metric::LOG_LINES_DROPPED, log::dropped());
     let instruments = &node.instruments;
     page.single(&metric::SLOW_REQUESTS, instruments.slow_requests.count());
+    let pipelined_calls = instruments.pipelined_calls.load(Relaxed);
+    page.single(&metric::PIPELINED_CALLS, pipelined_calls);
     let syncs = instruments.syncs.read();
     page.histograms(&metric::STORAGE_SYNC_DURATION, [([], syncs)]);
     #[cfg(feature = "otlp")]

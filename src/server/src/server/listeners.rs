@@ -20,10 +20,12 @@ use crate::buckets::BucketsService;
 use crate::conflicts::InboxService;
 use crate::gateway::GatewayLayer;
 use crate::kv::KvService;
+use crate::kv::pipeline::PipelineService;
 use crate::node::Node;
 use crate::ops::backups::BackupsService;
 use crate::ops::cluster::ClusterService;
 use crate::plugins::service::PluginsService;
+use rejoin_core::limits::pipeline::PIPELINE_MESSAGE_BYTES_MAX;
 use rejoin_core::limits::transport::{
     CONNECTION_WINDOW_BYTES, PEER_CONNECTION_WINDOW_BYTES, PEER_STREAM_WINDOW_BYTES,
     REQUESTS_PER_CONNECTION_MAX, RESETS_PENDING_MAX, STREAM_WINDOW_BYTES,
@@ -37,6 +39,7 @@ use rejoin_wire::proto::v1::buckets_server::BucketsServer;
 use rejoin_wire::proto::v1::cluster_server::ClusterServer;
 use rejoin_wire::proto::v1::inbox_server::InboxServer;
 use rejoin_wire::proto::v1::kv_server::KvServer;
+use rejoin_wire::proto::v1::pipeline_server::PipelineServer;
 use rejoin_wire::proto::v1::plugins_server::PluginsServer;
 use std::convert::Infallible;
 use std::future::Future;
@@ -82,7 +85,11 @@ pub async fn serve_clients(
     let joining = report_health(Arc::clone(node), health);
     let reflection = described().build_v1()?;
     let old_reflection = described().build_v1alpha()?;
-    let kv = KvServer::new(Guarded(KvService::new(Arc::clone(node), Arc::clone(host))))
+    let kv = KvService::new(Arc::clone(node), Arc::clone(host));
+    let pipeline = PipelineServer::new(Guarded(PipelineService(kv.clone())))
+        .max_decoding_message_size(PIPELINE_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(ENCODED_BYTES_MAX);
+    let kv = KvServer::new(Guarded(kv))
         .max_decoding_message_size(DECODED_BYTES_MAX)
         .max_encoding_message_size(KV_ENCODED_BYTES_MAX);
     let buckets = BucketsServer::new(Guarded(BucketsService {
@@ -145,6 +152,7 @@ pub async fn serve_clients(
         .add_service(reflection)
         .add_service(old_reflection)
         .add_service(InterceptedService::new(kv, intercept))
+        .add_service(InterceptedService::new(pipeline, intercept))
         .add_service(InterceptedService::new(buckets, intercept))
         .add_service(InterceptedService::new(plugins, intercept))
         .add_service(InterceptedService::new(cluster, intercept))

@@ -283,6 +283,7 @@ fn instruments(config: &Config) -> Instruments {
     Instruments {
         requests: Requests::default(),
         slow_requests: SlowRequests::new(config.slow_request),
+        pipelined_calls: 0.into(),
         syncs: Arc::new(SharedHistogram::new(&LATENCY)),
         file_reader: Arc::new(Semaphore::new(1)),
     }

@@ -14,6 +14,7 @@ mod request_body;
 pub mod stall_timeout;
 
 pub use bounds::{BudgetBounds, Unread, of_arrival, of_unread};
+use rejoin_core::limits::pipeline::PIPELINE_CONNECTION_CALLS_MAX;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
@@ -109,6 +110,7 @@ impl ListenerBudget {
             bytes: AtomicUsize::new(0),
             queued: AtomicUsize::new(0),
             under_way: AtomicUsize::new(0),
+            pipelined: AtomicUsize::new(0),
             moves: AtomicU64::new(0),
             requests: self.requests.as_ref().map(ListenerBudget::open),
         })
@@ -167,6 +169,8 @@ pub struct ConnectionBudget {
     /// The part of `bytes` that waits inside streams, and is freed only if they are polled.
     queued: AtomicUsize,
     under_way: AtomicUsize,
+    /// Pipelined calls that are running, which HTTP/2's limit on streams does not bound.
+    pipelined: AtomicUsize,
     /// Counts the read progress of the other end.
     moves: AtomicU64,
     /// The request budget of the connection.
@@ -224,6 +228,20 @@ impl ConnectionBudget {
                 .turn_away(self.listener_budget.crowded()));
         }
         Ok(under_way)
+    }
+
+    /// Admits a pipelined call of this size, if both budgets have room.
+    pub fn begin_pipelined(self: &Arc<Self>, bytes: usize) -> Option<PipelinedSlot> {
+        let request = self.requests.as_ref()?.try_reserve(bytes).ok()?;
+        let before = self.pipelined.fetch_add(1, SeqCst);
+        let slot = PipelinedSlot {
+            account: Arc::clone(self),
+            _request: request,
+        };
+        let fits = before < PIPELINE_CONNECTION_CALLS_MAX
+            && self.bytes() <= self.listener_budget.bounds.connection
+            && !self.listener_budget.is_unfair(self.bytes());
+        fits.then_some(slot)
     }
 
     /// Reserves bytes for a response that must be sent.
@@ -289,6 +307,19 @@ pub struct UnderWay(Arc<ConnectionBudget>);
 impl Drop for UnderWay {
     fn drop(&mut self) {
         self.0.under_way.fetch_sub(1, SeqCst);
+    }
+}
+
+/// A pipelined call whose response is not built yet.
+#[derive(Debug)]
+pub struct PipelinedSlot {
+    account: Arc<ConnectionBudget>,
+    _request: Reservation,
+}
+
+impl Drop for PipelinedSlot {
+    fn drop(&mut self) {
+        self.account.pipelined.fetch_sub(1, SeqCst);
     }
 }
 

@@ -161,6 +161,9 @@ metrics! {
         REQUEST_DURATION = Histogram "request_duration" in Seconds by "bucket" "operation" "outcome":
             "Time from a request of a client to its answer; requests that their client gave up are not counted";
             alert "the share of `unavailable`, `overloaded`, `deadline` or `failed` grows, or a high percentile does";
+        PIPELINED_CALLS = Counter "pipelined_calls":
+            "Requests that shared a stream with others; they count in all other metrics too";
+            alert "it stops growing under concurrent load: a proxy may not carry the stream";
         SLOW_REQUESTS = Counter "slow_requests":
             "Gets, puts and deletes that took longer than the setting `slow_request`";
             alert "it grows: the log names their buckets";
