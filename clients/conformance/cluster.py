@@ -117,6 +117,12 @@ class Cluster:
                 with process:
                     process.kill()
 
+    def send_signal(self, number: int, *names: str) -> None:
+        for name in names:
+            process = self.nodes[name].process
+            assert process is not None
+            process.send_signal(number)
+
     def stored_values(self, bucket: str, key: str) -> list[dict[str, object]]:
         """The values of a key on all three replicas, as `rejoin get --json` shows them."""
         found = self._run("--server", self._url(self.nodes["n1"].port), "--json", "get", bucket, key, "--r", "3")

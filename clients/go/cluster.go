@@ -107,15 +107,28 @@ func (c *cluster) do(ctx context.Context, call call, send func(context.Context, 
 	defer cancel()
 	last := unavailable("", "the context ended or the client was closed before a node was asked")
 	var untried []*node
+	var hasChoice bool
 	for attempt := 0; attempt < attemptsMax && ctx.Err() == nil && c.lifetime.Err() == nil; attempt++ {
 		if len(untried) == 0 {
 			if last.Class == ErrRefused {
 				break // A bucket that is missing after every node was asked does not exist.
 			}
 			untried = c.candidates(call.route)
+			hasChoice = len(untried) > 1
 		}
-		failed := c.attempt(ctx, untried[0], call.effect, send)
-		untried = untried[1:]
+		index := 0
+		// A read can be repeated, so it pays for a probe only after a sign of trouble.
+		if hasChoice && (call.effect == writes || attempt > 0 || untried[0].liveness.isOverdue()) {
+			index = firstResponsive(ctx, untried)
+		}
+		var failed *Error
+		if index < 0 {
+			failed = unavailable("UNREACHABLE", "%s does not respond", untried[0].address)
+			untried = nil
+		} else {
+			failed = c.attempt(ctx, untried[index], call.effect, send)
+			untried = slices.Delete(untried, index, index+1)
+		}
 		switch {
 		case failed == nil:
 			return nil
@@ -130,6 +143,7 @@ func (c *cluster) do(ctx context.Context, call call, send func(context.Context, 
 }
 
 func (c *cluster) attempt(ctx context.Context, n *node, effect effect, send func(context.Context, *node) error) *Error {
+	n.liveness.onRequest()
 	// Waiting, and a read, get half of the time, so that a node that hangs leaves some for the next.
 	deadline, _ := ctx.Deadline()
 	half, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
@@ -150,7 +164,9 @@ func (c *cluster) attempt(ctx context.Context, n *node, effect effect, send func
 	var failed *Error
 	switch {
 	case err == nil:
-		n.onAnswer()
+		if time.Now().Before(deadline) { // A batch also returns when its time is up.
+			n.onAnswer()
+		}
 		return nil
 	case errors.As(err, &failed):
 		return failed
@@ -161,7 +177,9 @@ func (c *cluster) attempt(ctx context.Context, n *node, effect effect, send func
 // onFailure avoids a node that gave no answer of its own, unless the caller gave up.
 func (c *cluster) onFailure(ctx context.Context, n *node, err error) failure {
 	failure := failureOf(err)
-	if failure.reason == "" && ctx.Err() != context.Canceled {
+	if failure.reason != "" {
+		n.liveness.onResponse()
+	} else if ctx.Err() != context.Canceled {
 		n.onSilence()
 		c.suspectRing()
 	}

@@ -44,6 +44,7 @@ type node struct {
 	buckets      rejoinpb.BucketsClient
 	plugins      rejoinpb.PluginsClient
 	cluster      rejoinpb.ClusterClient
+	liveness     liveness
 	// Each request in flight holds one slot.
 	slots chan struct{}
 
@@ -73,6 +74,7 @@ func newNode(address string, config Config) (*node, error) {
 		buckets:      rejoinpb.NewBucketsClient(connection),
 		plugins:      rejoinpb.NewPluginsClient(connection),
 		cluster:      rejoinpb.NewClusterClient(connection),
+		liveness:     liveness{connection: connection},
 		watching:     map[*grpc.ClientConn]int{},
 		slots:        make(chan struct{}, requestsMax),
 	}, nil
@@ -176,6 +178,7 @@ func (n *node) isAvoided() bool {
 }
 
 func (n *node) onAnswer() {
+	n.liveness.onResponse()
 	n.mutex.Lock()
 	defer n.mutex.Unlock()
 	n.failures, n.avoidedUntil = 0, time.Time{}

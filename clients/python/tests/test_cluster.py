@@ -18,7 +18,7 @@ from uuid import uuid4
 import pytest
 
 import rejoin
-from rejoin import _bucket, aio
+from rejoin import _bucket, _liveness, aio
 from rejoin.v1 import buckets_pb2, cluster_pb2
 
 NODES = os.environ["REJOIN_NODES"]
@@ -189,17 +189,20 @@ def test_pem_files_work_as_windows_saves_them(encoding: str, tmp_path: Path) -> 
     rejoin.connect(NODES, tls=rejoin.Tls(*(tmp_path / name for name in names)), timeout=10).close()
 
 
-def test_a_write_to_nodes_that_hang_ends_by_its_deadline_with_an_unknown_outcome() -> None:
+def test_a_write_to_nodes_that_hang_ends_by_its_deadline_and_is_sent_only_after_a_sign_of_life() -> None:
     pids = [int(pid) for pid in os.environ["REJOIN_PIDS"].split(",")]
     with rejoin.connect(NODES, tls=TLS, timeout=10) as client:
         client.create_bucket("paused")
         bucket = client.bucket("paused")
-        bucket.watch().close()  # Connects to every node.
+        for number in range(20):  # Connects to every node.
+            bucket.get(str(number))
         try:
             for pid in pids:
                 os.kill(pid, signal.SIGSTOP)
             time.sleep(0.1)  # Signals are asynchronous.
-            with pytest.raises(rejoin.UnknownOutcomeError):
+            with mock.patch.object(_liveness, "SIGN_OF_LIFE_S", 600), pytest.raises(rejoin.UnknownOutcomeError):
+                bucket.put("k", "v", timeout=0.5)
+            with pytest.raises(rejoin.UnavailableError):
                 bucket.put("k", "v", timeout=0.5)
             with pytest.raises(rejoin.UnavailableError):
                 bucket.get("k", timeout=0.5)

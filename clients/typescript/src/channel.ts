@@ -41,6 +41,8 @@ export interface Channel {
   readonly transport: Transport;
   /** Resolves if the node is reachable. A write whose channel fails here is known not to be stored. */
   open(attempt: Attempt): Promise<void>;
+  /** Resolves if the node responds. An open connection does not show that. */
+  probe(attempt: Attempt): Promise<void>;
   batchGet(requests: GetRequest[], attempt: Attempt): BatchReplies<GetResponse>;
   batchPut(requests: PutRequest[], attempt: Attempt): BatchReplies<PutResponse>;
   batchApply(requests: ApplyRequest[], attempt: Attempt): BatchReplies<ApplyResponse>;

@@ -46,6 +46,10 @@ export class GrpcWebChannel implements Channel {
     }
   }
 
+  probe(attempt: Attempt): Promise<void> {
+    return this.open(attempt);
+  }
+
   async batchGet(requests: GetRequest[], attempt: Attempt) {
     const { path, body } = encodeBatchGet(requests);
     return decodeGetReplies(await this.#post(path, body, attempt));

@@ -1,5 +1,6 @@
 // A channel over gRPC: one HTTP/2 connection to one node for requests, and others for watches. For Node only.
 
+import { EmptySchema } from "@bufbuild/protobuf/wkt";
 import { Code, createClient, type Transport } from "@connectrpc/connect";
 import { createAsyncIterable } from "@connectrpc/connect/protocol";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
@@ -18,6 +19,14 @@ const WATCHES_MAX = 48;
 /** The largest reply of a node: all siblings of the largest object, twice. */
 const REPLY_MIB_MAX = 112;
 const PUSH_CHUNK_BYTES = 256 * 1024;
+/** The cheapest request that a node answers. What it answers does not matter. */
+const HEALTH_CHECK = {
+  ...Kv.method.get,
+  parent: { ...Kv, typeName: "grpc.health.v1.Health" },
+  name: "Check",
+  input: EmptySchema,
+  output: EmptySchema,
+};
 
 /** PEM: `ca` signs the certificates of the nodes; `cert` and `key` identify this client. */
 export type TlsOptions = Pick<SecureContextOptions, "ca" | "cert" | "key">;
@@ -66,6 +75,10 @@ export class GrpcChannel implements Channel {
         else resolve();
       });
     });
+  }
+
+  async probe({ signal, timeoutMs }: Attempt): Promise<void> {
+    await this.transport.unary(HEALTH_CHECK, signal, timeoutMs, undefined, {});
   }
 
   async batchGet(requests: GetRequest[], { signal, timeoutMs }: Attempt) {

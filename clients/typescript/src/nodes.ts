@@ -12,6 +12,7 @@ import type { Attempt, Channel, Token } from "./channel.js";
 import { text } from "./codec.js";
 import { RefusedError, type RejoinError, UnavailableError } from "./errors.js";
 import { Cluster } from "./gen/rejoin/v1/cluster_pb.js";
+import { Liveness } from "./liveness.js";
 import { backoffMs, type Effect, judge, NotSent } from "./retry.js";
 
 const TIMEOUT_MS_DEFAULT = 5_000;
@@ -86,6 +87,7 @@ export interface Roster {
 
 interface Connection {
   channel: Channel;
+  liveness: Liveness;
   failures: number;
   avoidedUntil: number;
 }
@@ -162,9 +164,9 @@ export class Nodes {
     this.#roster = { names, urls, count: urls.length };
     const addresses = new Map(members.map(({ node, url }) => [node, url && new URL(url).origin]));
     this.#owners = partitions.map(({ nodes }) => nodes.flatMap((node) => addresses.get(node) || []));
-    for (const [url, { channel }] of this.#connections) {
+    for (const [url, connection] of this.#connections) {
       if (this.#members.includes(url) || this.#seeds.includes(url)) continue;
-      channel.close();
+      disconnect(connection);
       this.#connections.delete(url);
     }
   }
@@ -180,10 +182,24 @@ export class Nodes {
     this.refreshIfOld();
     const deadline = this.deadline(plan);
     const urls = this.#candidates(plan);
+    let untried: string[] = [];
     let last: RejoinError | undefined;
     for (let attempts = 1; attempts <= ATTEMPTS_MAX && !deadline.hasPassed; attempts++) {
       plan.signal?.throwIfAborted();
-      const connection = this.#connection(urls[(attempts - 1) % urls.length]!);
+      if (untried.length === 0) untried = [...urls];
+      const livenessOf = (url: string) => this.#connection(url).liveness;
+      // A read can be repeated, so it pays for a probe only after a sign of trouble.
+      const needsProbe =
+        urls.length > 1 && (plan.effect === "write" || attempts > 1 || livenessOf(untried[0]!).isOverdue);
+      const index = needsProbe ? await Liveness.firstResponsive(untried, livenessOf, deadline.left(0.5)) : 0;
+      if (index < 0) {
+        const [node] = untried.splice(0);
+        last ??= new UnavailableError({ reason: "UNREACHABLE", message: `${node} does not respond`, node });
+        if (last instanceof RefusedError) break;
+        continue;
+      }
+      const connection = this.#connection(untried.splice(index, 1)[0]!);
+      connection.liveness.onRequest();
       try {
         const result = await send(connection.channel, await begin(connection.channel, plan, deadline));
         markUp(connection);
@@ -206,7 +222,7 @@ export class Nodes {
   close(): void {
     this.#closed.abort(new RefusedError({ reason: "CLOSED", message: "the client is closed; connect again" }));
     for (const close of this.#closers) close();
-    for (const { channel } of this.#connections.values()) channel.close();
+    for (const connection of this.#connections.values()) disconnect(connection);
   }
 
   #connection(url: string): Connection {
@@ -214,7 +230,8 @@ export class Nodes {
     let connection = this.#connections.get(url);
     if (!connection) {
       checkTokenIsProtected(url, this.#options);
-      connection = { channel: this.#dial(url), failures: 0, avoidedUntil: 0 };
+      const channel = this.#dial(url);
+      connection = { channel, liveness: new Liveness(channel), failures: 0, avoidedUntil: 0 };
       this.#connections.set(url, connection);
     }
     return connection;
@@ -267,7 +284,13 @@ function partitionOf({ bucket, key }: Route, partitions: number): number {
   return Number((new DataView(digest.buffer, digest.byteOffset).getBigUint64(0) * BigInt(partitions)) >> 64n);
 }
 
+function disconnect({ channel, liveness }: Connection): void {
+  liveness.close();
+  channel.close();
+}
+
 function markUp(connection: Connection): void {
+  connection.liveness.onResponse();
   connection.failures = connection.avoidedUntil = 0;
 }
 

@@ -37,7 +37,10 @@ async function serve(t: TestContext, ...behaviours: Behaviour[]) {
   const urls = [];
   for (const number of [0, 1]) {
     const server = createServer().listen(0, "127.0.0.1");
-    server.on("stream", (stream) => behaviours[served.push(number) - 1]?.(stream.on("error", () => {}).resume()));
+    server.on("stream", (stream, headers) => {
+      const isProbe = headers[":path"] === "/grpc.health.v1.Health/Check";
+      (isProbe ? succeed : behaviours[served.push(number) - 1])?.(stream.on("error", () => {}).resume());
+    });
     await once(server, "listening");
     t.after(() => server.close());
     urls.push(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);

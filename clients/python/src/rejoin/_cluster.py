@@ -21,6 +21,7 @@ from grpc.aio import AioRpcError
 from rejoin import _fork
 from rejoin._connection import Security
 from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnavailableError, may_try_another_node
+from rejoin._liveness import Liveness
 from rejoin._node import Node
 from rejoin.v1 import cluster_pb2
 
@@ -137,7 +138,10 @@ class Cluster:
                 break
             untried = untried or self.candidates(route)
             try:
-                return await self._attempt(untried.pop(0), effect, send, deadline)
+                # A read can be repeated, so it pays for a probe only after a sign of trouble.
+                needs_probe = effect is Effect.WRITE or attempt > 0 or untried[0].liveness.is_overdue()
+                node = await self._take_responsive(untried, deadline) if needs_probe else untried.pop(0)
+                return await self._attempt(node, effect, send, deadline)
             except RejoinError as failed:
                 if not may_try_another_node(failed):
                     raise
@@ -146,7 +150,19 @@ class Cluster:
             await asyncio.sleep(min(backoff(attempt), deadline - time.monotonic()))
         raise error
 
+    async def _take_responsive(self, untried: list[Node], deadline: float) -> Node:
+        """Removes the first node that is not frozen from the list. If all are, empties it and raises an error."""
+        if len(self._nodes) == 1:
+            return untried.pop(0)
+        index = await Liveness.first_responsive([node.liveness for node in untried], (deadline - time.monotonic()) / 2)
+        if index is None:
+            address = untried[0].address
+            untried.clear()
+            raise UnavailableError(f"{address} does not respond", "UNREACHABLE")
+        return untried.pop(index)
+
     async def _attempt(self, node: Node, effect: Effect, send: Send[T], deadline: float) -> T:
+        node.liveness.on_request()
         async with node.connected((deadline - time.monotonic()) / 2):
             left = deadline - time.monotonic()
             try:
@@ -154,11 +170,15 @@ class Cluster:
                 reply = await send(node, left / 2 if effect is Effect.READ else left)
             except AioRpcError as error:
                 failure = Failure.of_call(error)
-                if not failure.reason:
+                if failure.reason:
+                    node.liveness.on_response()
+                else:
                     node.on_silence()
                     self._stale.set()
                 raise failure.error(effect) from error
-        node.on_answer()
+        # A batch also returns when its time is up.
+        if time.monotonic() < deadline:
+            node.on_answer()
         return reply
 
     async def _keep_fresh(self) -> None:

@@ -99,6 +99,13 @@ class Connection:
         self.buckets = buckets_pb2_grpc.BucketsStub(channel)
         self.plugins = plugins_pb2_grpc.PluginsStub(channel)
         self.cluster = cluster_pb2_grpc.ClusterStub(channel)
+        self._health: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(
+            "/grpc.health.v1.Health/Check", request_serializer=bytes, response_deserializer=bytes
+        )
+
+    async def check_health(self, timeout: float) -> None:
+        """The cheapest request that a node answers. It needs no credentials."""
+        await self._health(b"", timeout=timeout)
 
     async def connect(self, timeout: float) -> bool:
         """Whether the connection is established within the timeout."""

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator
 
 from rejoin._connection import Connection, Security
 from rejoin._errors import RefusedError, UnavailableError
+from rejoin._liveness import Liveness
 
 # Far below a request's deadline, so that other nodes can be tried. The connection attempt itself goes on.
 CONNECT_S = 1.0
@@ -36,6 +37,7 @@ class Node:
         self.buckets = self._connection.buckets
         self.plugins = self._connection.plugins
         self.cluster = self._connection.cluster
+        self.liveness = Liveness(self._connection.check_health)
         self._slots = asyncio.Semaphore(REQUESTS_MAX)
         # The connections of watches, each with their number.
         self._watching: dict[Connection, int] = {}
@@ -47,6 +49,7 @@ class Node:
 
     def on_answer(self) -> None:
         self._avoid_s, self._avoided_until = AVOID_S, 0.0
+        self.liveness.on_response()
 
     def on_silence(self) -> None:
         self._avoided_until = time.monotonic() + self._avoid_s * random.uniform(0.5, 1)
@@ -82,6 +85,7 @@ class Node:
                 await connection.close()
 
     async def close(self) -> None:
+        await self.liveness.close()
         await self._connection.close()
 
     async def _connect(self, connection: Connection, timeout: float) -> None:
