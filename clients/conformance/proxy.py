@@ -1,6 +1,6 @@
 """A TCP proxy in front of a node, which breaks the connection when a chosen request or reply passes, or lets it go silent.
 
-Knows neither gRPC nor HTTP: it looks for a marker in the bytes, so it serves every client that speaks plain text.
+It looks for a marker in the bytes, so it serves every client that speaks plain text.
 
 Invariant: what is cut has been sent, and is not received. The client cannot tell a lost request from a lost reply.
 """
@@ -10,6 +10,9 @@ from __future__ import annotations
 import contextlib
 import socket
 import threading
+from collections.abc import Callable
+
+from frames import Frames, Requests
 
 CHUNK_BYTES = 64 * 1024
 
@@ -38,7 +41,8 @@ class Trap:
 class Proxy:
     """Forwards connections from one loopback port to another, until it is closed."""
 
-    def __init__(self, port: int, node_port: int, trap: Trap, reply_trap: Trap) -> None:
+    def __init__(self, port: int, node_port: int, trap: Trap, reply_trap: Trap, requests: Requests | None) -> None:
+        self._requests = requests
         self._node_port = node_port
         self._trap = trap
         self._reply_trap = reply_trap
@@ -69,16 +73,22 @@ class Proxy:
             silenced = self._silenced
             replies = threading.Thread(target=_forward, args=(node, client, self._reply_trap, silenced), daemon=True)
             replies.start()
-            _forward(client, node, self._trap, silenced)
+            _forward(client, node, self._trap, silenced, Frames(self._requests).feed if self._requests else bytes)
             replies.join()
 
 
-def _forward(source: socket.socket, sink: socket.socket, trap: Trap, silenced: threading.Event) -> None:
+def _forward(
+    source: socket.socket,
+    sink: socket.socket,
+    trap: Trap,
+    silenced: threading.Event,
+    passed: Callable[[bytes], bytes] = bytes,
+) -> None:
     before = b""
     with contextlib.suppress(OSError):
         while (chunk := source.recv(CHUNK_BYTES)) and not trap.cuts(before, chunk):
             if not silenced.is_set():
-                sink.sendall(chunk)
+                sink.sendall(passed(chunk))
             before = chunk
     _shut_down(source)
     if not silenced.is_set():

@@ -65,7 +65,7 @@ func newNode(address string, config Config) (*node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("rejoin: %q is no address: %w", address, err)
 	}
-	return &node{
+	n := &node{
 		address:      address,
 		config:       config,
 		exposesToken: config.Token != "" && config.TLS == nil && !config.PrivateNetwork && !isLoopback(address),
@@ -77,7 +77,12 @@ func newNode(address string, config Config) (*node, error) {
 		liveness:     liveness{connection: connection},
 		watching:     map[*grpc.ClientConn]int{},
 		slots:        make(chan struct{}, requestsMax),
-	}, nil
+	}
+	if !config.DisablePipelining {
+		connect := func(ctx context.Context) *Error { return n.connect(ctx, connection, connectWait) }
+		n.kv = rejoinpb.NewKvClient(&pipeline{ClientConn: connection, connect: connect})
+	}
+	return n, nil
 }
 
 func dial(address string, config Config) (*grpc.ClientConn, error) {
@@ -154,6 +159,9 @@ func (n *node) connect(ctx context.Context, connection *grpc.ClientConn, wait ti
 	if n.exposesToken {
 		message := "the token would travel to " + n.address + " in plain text; set Config.TLS or Config.PrivateNetwork"
 		return &Error{Class: ErrRefused, Message: message}
+	}
+	if connection.GetState() == connectivity.Ready {
+		return nil
 	}
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()

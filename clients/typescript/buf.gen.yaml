@@ -9,6 +9,7 @@ inputs:
       - ../../proto/rejoin/v1/cluster.proto
       - ../../proto/rejoin/v1/inbox.proto
       - ../../proto/rejoin/v1/kv.proto
+      - ../../proto/rejoin/v1/pipeline.proto
       - ../../proto/rejoin/v1/plugins.proto
 plugins:
   - local: protoc-gen-es

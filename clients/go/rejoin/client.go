@@ -44,6 +44,8 @@ type Config struct {
 	Timeout time.Duration
 	// Addresses, by node name, replace those that the nodes advertise.
 	Addresses map[string]string
+	// DisablePipelining keeps concurrent requests to a node from sharing a stream. They then take more CPU.
+	DisablePipelining bool
 }
 
 func (c Config) check() error {

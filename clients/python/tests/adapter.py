@@ -71,7 +71,7 @@ def serve(request: Json) -> Json:
         case "connect":
             tls = rejoin.Tls(request["ca_file"]) if "ca_file" in request else None
             timeout = request["timeout_ms"] / 1000
-            client = rejoin.connect(request["nodes"], tls=tls, token=request.get("token"), timeout=timeout)
+            client = rejoin.connect(request["nodes"], tls=tls, timeout=timeout, **given(request, "token pipelining"))
             clients[request["client"]], sessions[request["client"]] = client, defaultdict(client.session)
             return {}
         case "create_bucket":

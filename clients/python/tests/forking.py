@@ -7,6 +7,7 @@ import asyncio
 import os
 import signal
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -23,7 +24,13 @@ async def read_with_new_client(key: str) -> bytes | None:
         return (await client.bucket("forked").get(key)).value
 
 
+def read_concurrently(bucket: rejoin.Bucket) -> None:
+    with ThreadPoolExecutor(8) as pool:
+        assert not any(read.values for read in pool.map(bucket.get, ["missing"] * 40))
+
+
 def work(bucket: rejoin.Bucket, inherited: rejoin.Watch, name: str) -> None:
+    read_concurrently(bucket)
     with bucket.watch(name) as watch:
         bucket.update(name, lambda _: "updated")
         next(watch)
@@ -41,6 +48,7 @@ def main() -> None:
         bucket = client.bucket("forked")
         with bucket.watch("parent") as watch:
             for name in WORKERS:
+                read_concurrently(bucket)  # Leaves a shared stream open.
                 child = os.fork()
                 if child == 0:
                     signal.alarm(120)

@@ -3,10 +3,9 @@
 // Invariant: an operation whose outcome is unknown is sent again only in an `exact` bucket. Elsewhere the next
 // coordinator may not have its receipt, and would apply it a second time.
 
-import { createClient } from "@connectrpc/connect";
 import type { Descriptions } from "./descriptions.js";
 import { UnknownOutcomeError } from "./errors.js";
-import { type ApplyRequest, type ApplyResponse, Kv } from "./gen/rejoin/v1/kv_pb.js";
+import type { ApplyRequest, ApplyResponse } from "./gen/rejoin/v1/kv_pb.js";
 import { ATTEMPTS_MAX, type Deadline, type Nodes, sleep } from "./nodes.js";
 import { backoffMs } from "./retry.js";
 import { type Key, textOrBytes } from "./values.js";
@@ -26,10 +25,8 @@ export async function sendOperation(
   let unknown: UnknownOutcomeError | undefined;
   for (let attempts = 1; attempts <= ATTEMPTS_MAX; attempts++) {
     try {
-      return await nodes.call(
-        { ...deadline.left(), ...route, effect: "write" },
-        ({ transport }, { timeoutMs, signal }) =>
-          createClient(Kv, transport).apply(request, { timeoutMs: Math.ceil(timeoutMs * share), signal }),
+      return await nodes.call({ ...deadline.left(), ...route, effect: "write" }, ({ kv }, { timeoutMs, signal }) =>
+        kv.apply(request, { timeoutMs: Math.ceil(timeoutMs * share), signal }),
       );
     } catch (error) {
       // That this attempt stored nothing says nothing of an earlier one.

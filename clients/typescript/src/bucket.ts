@@ -197,7 +197,7 @@ export class Bucket<T> {
   async #get(key: Key, options: GetOptions & RawOption): Promise<kv.GetResponse> {
     const request = { ...this.#getRequest(key, options), raw: options.raw ?? false };
     const response = await this.#call("idempotent", request.key, this.#nodes.deadline(options), (channel, attempt) =>
-      kvOf(channel).get(request, attempt),
+      channel.kv.get(request, attempt),
     );
     if (response.isView) this.#descriptions.onView(this.name);
     return response;
@@ -216,16 +216,16 @@ export class Bucket<T> {
 
   async #put(request: kv.PutRequest, deadline: Deadline): Promise<Stored<T>> {
     const response = await this.#call("write", request.key, deadline, (channel, attempt) =>
-      kvOf(channel).put(request, attempt),
+      channel.kv.put(request, attempt),
     );
     return this.#remember(request.key, storedOf(response, this.#codec));
   }
 
   /** Deletes the versions that the context covers. Without a context: all that the coordinator holds, seen or not. */
   async delete(key: Key, options: DeleteOptions = {}): Promise<Written> {
-    const request = this.#writeFields(key, options);
+    const request = create(kv.DeleteRequestSchema, this.#writeFields(key, options));
     const response = await this.#call("write", request.key, this.#nodes.deadline(options), (channel, attempt) =>
-      kvOf(channel).delete(request, attempt),
+      channel.kv.delete(request, attempt),
     );
     return this.#remember(request.key, writtenOf(response));
   }
@@ -334,7 +334,7 @@ export class Bucket<T> {
     while (left > 0) {
       request.pageSize = Math.min(pageSize, left);
       const page = await this.#call("idempotent", near, this.#nodes.deadline(options), (channel, attempt) =>
-        kvOf(channel).scan(request, attempt),
+        channel.kv.scan(request, attempt),
       );
       for (const item of page.items.slice(0, left)) yield { key: textOrBytes(item.key), ...readOf(item, this.#codec) };
       if (page.nextPageToken.length === 0) return;
@@ -348,7 +348,8 @@ export class Bucket<T> {
     let pageToken: Uint8Array | undefined;
     do {
       const request = { bucket: this.name, prefix: encodeKey(prefix), pageSize, pageToken };
-      const list = (channel: Channel, attempt: Attempt) => kvOf(channel).listKeys(request, attempt);
+      const list = (channel: Channel, attempt: Attempt) =>
+        createClient(kv.Kv, channel.transport).listKeys(request, attempt);
       const page = await this.#nodes.call({ ...options, effect: "idempotent" }, list);
       yield* page.keys.map(textOrBytes);
       pageToken = page.nextPageToken;
@@ -466,10 +467,6 @@ export class Bucket<T> {
     this.#session?.set(this.name, key, result.context);
     return result;
   }
-}
-
-function kvOf({ transport }: Channel) {
-  return createClient(kv.Kv, transport);
 }
 
 /** An unknown name must not pass for no choice: a misspelt condition would make a put unconditional. */

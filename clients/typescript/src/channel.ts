@@ -1,16 +1,28 @@
 // What the client needs from a connection to one node. `grpc.ts` provides it in Node, `grpc-web.ts` in browsers.
 
-import type { Interceptor, Transport } from "@connectrpc/connect";
+import type { MessageShape } from "@bufbuild/protobuf";
+import {
+  type ContextValues,
+  createContextKey,
+  createContextValues,
+  type Interceptor,
+  type Transport,
+} from "@connectrpc/connect";
 import type {
   ApplyRequest,
   ApplyResponse,
   GetRequest,
   GetResponse,
+  Kv,
   PutRequest,
   PutResponse,
 } from "./gen/rejoin/v1/kv_pb.js";
 import type { PushResponse } from "./gen/rejoin/v1/plugins_pb.js";
 import { type NodeStatus, NotSent } from "./retry.js";
+
+/** The largest reply of a node: all siblings of the largest object, twice. */
+export const REPLY_MIB_MAX = 112;
+const FIXED_TOKEN = createContextKey<string | undefined>(undefined);
 
 /** A bearer token, or a function that returns the current one for each request. */
 export type Token = string | (() => string | Promise<string>);
@@ -35,8 +47,17 @@ export interface WatchLease {
   release(): void;
 }
 
+/** The calls that can share a stream. */
+export type KeyCalls = {
+  [Name in "get" | "put" | "apply" | "delete" | "scan"]: (
+    request: MessageShape<(typeof Kv.method)[Name]["input"]>,
+    attempt: Attempt,
+  ) => Promise<MessageShape<(typeof Kv.method)[Name]["output"]>>;
+};
+
 export interface Channel {
   readonly url: string;
+  readonly kv: KeyCalls;
   /** For unary and server-streaming methods. */
   readonly transport: Transport;
   /** Resolves if the node is reachable. A write whose channel fails here is known not to be stored. */
@@ -51,19 +72,33 @@ export interface Channel {
   close(): void;
 }
 
+export async function currentToken(token: Token | undefined): Promise<string | undefined> {
+  try {
+    return typeof token === "function" ? await token() : token;
+  } catch (cause) {
+    throw new NotSent(new Error("the token function failed", { cause }));
+  }
+}
+
+/** Makes `authorizer` send this token, instead of asking for the current one again. */
+export function withToken(token: string | undefined): ContextValues {
+  return createContextValues().set(FIXED_TOKEN, token);
+}
+
 export async function authorize(headers: Headers, token: Token | undefined): Promise<void> {
   if (token === undefined) return;
+  const current = await currentToken(token);
   try {
-    headers.set("authorization", `Bearer ${typeof token === "string" ? token : await token()}`);
+    headers.set("authorization", `Bearer ${current}`);
   } catch (cause) {
     // The cause may quote the token, so its text stays out of the message.
-    throw new NotSent(new Error("the token function failed, or the token is not valid in a header", { cause }));
+    throw new NotSent(new Error("the token is not valid in a header", { cause }));
   }
 }
 
 export function authorizer(token: Token | undefined): Interceptor {
   return (next) => async (request) => {
-    await authorize(request.header, token);
+    await authorize(request.header, request.contextValues.get(FIXED_TOKEN) ?? token);
     return next(request);
   };
 }

@@ -3,9 +3,17 @@
 import { fromJsonString } from "@bufbuild/protobuf";
 import { createClient, type Transport } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
-import { type Attempt, authorize, authorizer, type Channel, type Token, type WatchLease } from "./channel.js";
+import {
+  type Attempt,
+  authorize,
+  authorizer,
+  type Channel,
+  type KeyCalls,
+  type Token,
+  type WatchLease,
+} from "./channel.js";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
-import type { ApplyRequest, GetRequest, PutRequest } from "./gen/rejoin/v1/kv_pb.js";
+import { type ApplyRequest, type GetRequest, Kv, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import { PushResponseSchema } from "./gen/rejoin/v1/plugins_pb.js";
 import { decodeApplyReplies, decodeGetReplies, decodeProblem, decodePutReplies } from "./http-api.js";
 import { encodeBatchApply, encodeBatchGet, encodeBatchPut } from "./http-api.js";
@@ -19,6 +27,7 @@ const WATCH_SILENCE_MS_MAX = 15_000;
 
 export class GrpcWebChannel implements Channel {
   readonly transport: Transport;
+  readonly kv: KeyCalls;
   readonly #token: Token | undefined;
   readonly #platformFetch: typeof fetch;
   #reachableUntil = 0;
@@ -34,6 +43,7 @@ export class GrpcWebChannel implements Channel {
       fetch: this.#fetch,
       interceptors: [authorizer(this.#token)],
     });
+    this.kv = createClient(Kv, this.transport);
   }
 
   /** A failed `fetch` does not say whether the request went out. A probe turns most such writes into `not-stored`. */

@@ -5,9 +5,19 @@ import { Code, createClient, type Transport } from "@connectrpc/connect";
 import { createAsyncIterable } from "@connectrpc/connect/protocol";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import type { SecureContextOptions } from "node:tls";
-import { type Attempt, authorizer, type BatchReply, type Channel, type Token, type WatchLease } from "./channel.js";
+import {
+  type Attempt,
+  authorizer,
+  type BatchReply,
+  type Channel,
+  type KeyCalls,
+  REPLY_MIB_MAX,
+  type Token,
+  type WatchLease,
+} from "./channel.js";
 import { type ApplyRequest, type GetRequest, type ItemError, Kv, type PutRequest } from "./gen/rejoin/v1/kv_pb.js";
 import { Plugins } from "./gen/rejoin/v1/plugins_pb.js";
+import { Pipeline } from "./pipeline.js";
 import { NodeStatus } from "./retry.js";
 
 /** A node that does not answer pings is down. This is how a watch notices a dead connection. */
@@ -16,8 +26,6 @@ const PINGS = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000 };
 const STREAMS_MAX = 64;
 /** Fewer than that, because a stream that has been cancelled counts until the node hears of it. */
 const WATCHES_MAX = 48;
-/** The largest reply of a node: all siblings of the largest object, twice. */
-const REPLY_MIB_MAX = 112;
 const PUSH_CHUNK_BYTES = 256 * 1024;
 /** The cheapest request that a node answers. What it answers does not matter. */
 const HEALTH_CHECK = {
@@ -51,22 +59,26 @@ interface Connection {
 
 export class GrpcChannel implements Channel {
   readonly transport: Transport;
+  readonly kv: KeyCalls;
   readonly #session: Http2SessionManager;
   readonly #security: { tls?: TlsOptions; token?: Token };
   /** A node limits the streams of a connection, so watches that shared one with requests could block them. */
   readonly #watching = new Set<Connection>();
+  #isClosed = false;
 
   constructor(
     readonly url: string,
-    { tls, token }: { tls?: TlsOptions; token?: Token },
+    { tls, token, pipelining = true }: { tls?: TlsOptions; token?: Token; pipelining?: boolean },
   ) {
     this.#security = { tls, token };
     const { session, transport } = this.#dial();
     this.#session = session;
     this.transport = transport;
+    this.kv = pipelining ? new Pipeline(this, token) : createClient(Kv, transport);
   }
 
   open({ timeoutMs }: Attempt): Promise<void> {
+    if (this.#isClosed) return Promise.reject(new Error("the connection was closed"));
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => reject(new Error(`no connection within ${timeoutMs} ms`)), timeoutMs);
       void this.#session.connect().then((state) => {
@@ -118,6 +130,7 @@ export class GrpcChannel implements Channel {
   }
 
   close(): void {
+    this.#isClosed = true;
     this.#session.abort();
     for (const { session } of this.#watching) session.abort();
   }

@@ -10,6 +10,8 @@ export type { TlsOptions };
 export interface ConnectOptions extends ClusterOptions {
   /** For `https://` nodes. Without `ca`, Node's own authorities are trusted. */
   tls?: TlsOptions;
+  /** Lets concurrent requests to a node share a stream, which takes less CPU. Default: true. */
+  pipelining?: boolean;
 }
 
 /** Connects to the first node that answers, and learns the other members from it. */

@@ -4,7 +4,7 @@
 //
 // Invariant: a write is repeated only if a node said `not-stored`, or the request provably reached no handler.
 
-import { BinaryReader } from "@bufbuild/protobuf/wire";
+import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { RefusedError, type RejoinError, UnavailableError, UnknownOutcomeError } from "./errors.js";
 
@@ -73,6 +73,14 @@ export function statusOf(cause: unknown): NodeStatus | undefined {
   return undefined;
 }
 
+/** The details of an encoded `google.rpc.Status`. */
+export function decodeDetails(status: Uint8Array): ConnectError["details"] {
+  const details = decodeFields(status)
+    .filter(([number]) => number === 3)
+    .map(([, any]) => decodeFields(any));
+  return details.map((any) => ({ type: textOf(any, 1).replace(/^.*\//, ""), value: bytesOf(any, 2) }));
+}
+
 function judgeStatus(status: NodeStatus, effect: Effect, node: string): Verdict {
   const { code, reason, metadata } = status.info;
   const details = { message: status.message, reason, metadata, node };
@@ -114,10 +122,18 @@ type Field = [number: number, bytes: Uint8Array];
 
 function decodeFields(bytes: Uint8Array): Field[] {
   const fields: Field[] = [];
-  for (const reader = new BinaryReader(bytes); reader.pos < reader.len;) fields.push([reader.tag()[0], reader.bytes()]);
+  for (const reader = new BinaryReader(bytes); reader.pos < reader.len;) {
+    const [number, type] = reader.tag();
+    if (type === WireType.LengthDelimited) fields.push([number, reader.bytes()]);
+    else reader.skip(type);
+  }
   return fields;
 }
 
 function textOf(fields: Field[], wanted: number): string {
-  return new TextDecoder().decode(fields.find(([number]) => number === wanted)?.[1]);
+  return new TextDecoder().decode(bytesOf(fields, wanted));
+}
+
+function bytesOf(fields: Field[], wanted: number): Uint8Array {
+  return fields.find(([number]) => number === wanted)?.[1] ?? new Uint8Array();
 }

@@ -28,7 +28,7 @@ const sessions = new Map<string, Session>();
 const watches = new Map<string, AsyncIterator<WatchEvent>>();
 
 const operations: Record<string, (request: Request) => Promise<object | void>> = {
-  async connect({ client, nodes, timeout_ms: timeoutMs, ca_file: caFile, token }) {
+  async connect({ client, nodes, timeout_ms: timeoutMs, ca_file: caFile, token, pipelining }) {
     const ca = caFile && (await readFile(caFile));
     const options = { nodes, timeoutMs, token };
     const isWeb = process.argv[2] === "grpc-web";
@@ -36,7 +36,7 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
       client,
       await (isWeb
         ? web.connect({ ...options, fetch: fetchTrusting(ca) })
-        : grpc.connect({ ...options, tls: ca && { ca } })),
+        : grpc.connect({ ...options, pipelining, tls: ca && { ca } })),
     );
   },
   create_bucket: ({ client, bucket, n, resolver, type, exact, collection_separator: collectionSeparator }) =>

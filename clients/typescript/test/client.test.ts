@@ -6,6 +6,7 @@ import { after, describe, test } from "node:test";
 import { Buckets } from "../src/gen/rejoin/v1/buckets_pb.js";
 import * as grpc from "../src/node.js";
 import { bytes, json, text } from "../src/node.js";
+import { SharedStream } from "../src/shared-stream.js";
 import * as web from "../src/web.js";
 import { fetchTrusting } from "./fetch.js";
 
@@ -211,6 +212,17 @@ test("a client certificate identifies the caller", async () => {
   const client = await grpc.connect({ nodes, tls, timeoutMs: 20_000 });
   await client.createBucket("certified");
   client.close();
+});
+
+test("a call never uses a stream that was opened with another token", { timeout: 120_000 }, async (t) => {
+  let token = setting("REJOIN_TOKEN");
+  const client = await grpc.connect({ ...options, token: () => token, tls: { ca } });
+  t.after(() => client.close());
+  const get = () => client.bucket("grpc", text).get("k");
+  const shared = t.mock.method(SharedStream.prototype, "call");
+  while (!(await shared.mock.calls.at(-1)?.result)) await Promise.all([get(), get()]);
+  token = "unknown";
+  await assert.rejects(get(), { name: "RefusedError" });
 });
 
 test("settings that would expose credentials are refused before anything is sent", async () => {

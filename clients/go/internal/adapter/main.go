@@ -59,6 +59,7 @@ type request struct {
 	Start, End                                                latin1
 	Arguments                                                 []any
 	Exact, Raw, Reverse                                       bool
+	Pipelining                                                *bool
 	Limit                                                     uint32
 	KeysOnly                                                  bool   `json:"keys_only"`
 	RequestID                                                 latin1 `json:"request_id"`
@@ -139,6 +140,7 @@ func serve(r request) reply {
 
 func connect(r request) error {
 	config := rejoin.Config{Nodes: r.Nodes, Token: r.Token, Timeout: r.TimeoutMs * time.Millisecond}
+	config.DisablePipelining = r.Pipelining != nil && !*r.Pipelining
 	if r.CAFile != "" {
 		pem, err := os.ReadFile(r.CAFile)
 		if err != nil {

@@ -16,7 +16,7 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any, Literal, TypeVar, Unpack
 
-from rejoin import _batch
+from rejoin import _batch, _pipeline
 from rejoin._cluster import ATTEMPTS_MAX, Cluster, Send, backoff
 from rejoin._contexts import Contexts
 from rejoin._descriptions import Descriptions
@@ -83,7 +83,7 @@ class Bucket:
 
     async def _get(self, request: kv_pb2.GetRequest, timeout: float | None) -> kv_pb2.GetResponse:
         async def send(node: Node, timeout: float) -> kv_pb2.GetResponse:
-            return await node.kv.Get(request, timeout=timeout, metadata=node.metadata)
+            return await node.call(_pipeline.GET, request, timeout)
 
         reply = await self._call(Effect.READ, send, request.key, self._deadline(timeout))
         if reply.is_view:
@@ -130,7 +130,7 @@ class Bucket:
 
     async def _put(self, request: kv_pb2.PutRequest, deadline: float) -> Written:
         async def send(node: Node, timeout: float) -> kv_pb2.PutResponse:
-            return await node.kv.Put(request, timeout=timeout, metadata=node.metadata)
+            return await node.call(_pipeline.PUT, request, timeout)
 
         reply = await self._call(Effect.WRITE, send, request.key, deadline)
         self._on_reply(request.key, reply)
@@ -159,7 +159,7 @@ class Bucket:
         request.require_first_primary = require_first_primary
 
         async def send(node: Node, timeout: float) -> kv_pb2.DeleteResponse:
-            return await node.kv.Delete(request, timeout=timeout, metadata=node.metadata)
+            return await node.call(_pipeline.DELETE, request, timeout)
 
         reply = await self._call(Effect.WRITE, send, key, self._deadline(timeout))
         self._on_reply(key, reply)
@@ -205,7 +205,7 @@ class Bucket:
         share = 0.5 if (await self._descriptions.get(self.name, deadline)).is_exact else 1
 
         async def send(node: Node, timeout: float) -> kv_pb2.ApplyResponse:
-            return await node.kv.Apply(request, timeout=timeout * share, metadata=node.metadata)
+            return await node.call(_pipeline.APPLY, request, timeout * share)
 
         unknown: UnknownOutcomeError | None = None
         for attempt in range(ATTEMPTS_MAX):
@@ -317,7 +317,7 @@ class Bucket:
         )
 
         async def send(node: Node, timeout: float) -> kv_pb2.ScanResponse:
-            return await node.kv.Scan(request, timeout=timeout, metadata=node.metadata)
+            return await node.call(_pipeline.SCAN, request, timeout)
 
         while limit != 0:
             if limit is not None:

@@ -19,7 +19,6 @@ from typing import TypeVar
 from grpc.aio import AioRpcError
 
 from rejoin import _fork
-from rejoin._connection import Security
 from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnavailableError, may_try_another_node
 from rejoin._liveness import Liveness
 from rejoin._node import Node
@@ -55,14 +54,16 @@ def partition_of(bucket: str, key: bytes, partitions: int) -> int:
 class Cluster:
     """The nodes of one client."""
 
-    def __init__(self, seeds: Sequence[str], addresses: Mapping[str, str], security: Security, timeout: float) -> None:
+    def __init__(
+        self, seeds: Sequence[str], addresses: Mapping[str, str], dial: Callable[[str], Node], timeout: float
+    ) -> None:
         self.timeout = timeout
         self.members: dict[str, Node] = {}
         self.is_closed = False
         self._addresses = addresses
-        self._security = security
+        self._dial = dial
         self._seeds = seeds
-        self._nodes = {address: Node(address, security) for address in seeds}
+        self._nodes = {address: dial(address) for address in seeds}
         self._ring = cluster_pb2.RingResponse()
         self._stale = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -86,7 +87,7 @@ class Cluster:
         """In a forked child, leaves the connections and tasks to the parent, and makes new ones."""
         if self._generation == _fork.generation() or self.is_closed:
             return
-        self._nodes = {address: Node(address, self._security) for address in self._nodes}
+        self._nodes = {address: self._dial(address) for address in self._nodes}
         self.members = {name: self._nodes[node.address] for name, node in self.members.items()}
         self._stale = asyncio.Event()
         self._tasks = set()
@@ -212,7 +213,7 @@ class Cluster:
 
     def _node(self, address: str) -> Node:
         if address not in self._nodes:
-            self._nodes[address] = Node(address, self._security)
+            self._nodes[address] = self._dial(address)
         return self._nodes[address]
 
     def _retire(self, node: Node) -> None:

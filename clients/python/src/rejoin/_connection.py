@@ -21,11 +21,12 @@ from grpc import ChannelConnectivity
 
 from rejoin import _fork
 from rejoin._forked_channel import ForkedChannel
-from rejoin.v1 import buckets_pb2_grpc, cluster_pb2_grpc, kv_pb2_grpc, plugins_pb2_grpc
+from rejoin.v1 import buckets_pb2_grpc, cluster_pb2_grpc, kv_pb2_grpc, pipeline_pb2_grpc, plugins_pb2_grpc
 
+# The siblings of a key have up to 48 MiB.
+REPLY_BYTES_MAX = 64 * 1024 * 1024
 _CHANNEL_OPTIONS = (
-    # The siblings of a key have up to 48 MiB.
-    ("grpc.max_receive_message_length", 64 * 1024 * 1024),
+    ("grpc.max_receive_message_length", REPLY_BYTES_MAX),
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 2_000),
     # Pings end the watch of a node whose machine is gone.
@@ -99,6 +100,8 @@ class Connection:
         self.buckets = buckets_pb2_grpc.BucketsStub(channel)
         self.plugins = plugins_pb2_grpc.PluginsStub(channel)
         self.cluster = cluster_pb2_grpc.ClusterStub(channel)
+        # A forked channel sends only requests that are known when the call starts.
+        self.pipeline = None if isinstance(self._channel, ForkedChannel) else pipeline_pb2_grpc.PipelineStub(channel)
         self._health: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(
             "/grpc.health.v1.Health/Check", request_serializer=bytes, response_deserializer=bytes
         )
@@ -109,6 +112,8 @@ class Connection:
 
     async def connect(self, timeout: float) -> bool:
         """Whether the connection is established within the timeout."""
+        if not isinstance(self._channel, ForkedChannel) and self._channel.get_state() is ChannelConnectivity.READY:
+            return True
         try:
             async with asyncio.timeout(timeout):
                 if isinstance(self._channel, ForkedChannel):

@@ -13,14 +13,14 @@ from dataclasses import dataclass
 from google.protobuf.message import DecodeError
 from google.rpc import error_details_pb2, status_pb2
 from grpc import StatusCode
-from grpc.aio import AioRpcError
+from grpc.aio import AioRpcError, Metadata
 
 from rejoin.v1 import kv_pb2
 
 # Another node may know the bucket, if the bucket is new or this node has just started.
 NO_SUCH_BUCKET = "NO_SUCH_BUCKET"
 
-_CODES = {code.value[0]: code for code in StatusCode}
+CODES = {code.value[0]: code for code in StatusCode}
 _TRANSIENT_CODES = {StatusCode.UNAVAILABLE, StatusCode.DEADLINE_EXCEEDED}
 _TRANSIENT_REASONS = {"OVERLOADED", "DISK_FULL", "UNREAD_ANSWERS", "TOO_MANY_WATCHERS", "UPLOADS", "STAGING"}
 _REQUEST_AT_FAULT = {
@@ -96,7 +96,7 @@ class Failure:
 
     @classmethod
     def of_item(cls, error: kv_pb2.ItemError) -> Failure:
-        return cls(_CODES.get(error.code, StatusCode.UNKNOWN), error.message, error.reason, error.outcome)
+        return cls(CODES.get(error.code, StatusCode.UNKNOWN), error.message, error.reason, error.outcome)
 
     def error(self, effect: Effect) -> RejoinError:
         if self.outcome == "not-stored":
@@ -106,6 +106,11 @@ class Failure:
         else:
             is_refused = self.code in _REQUEST_AT_FAULT
         return (RefusedError if is_refused else UnavailableError)(self.message, self.reason)
+
+
+def call_error(code: StatusCode, message: str, details: bytes | None = None) -> AioRpcError:
+    """The error that gRPC's own channel raises for a call with this status."""
+    return AioRpcError(code, Metadata(), Metadata(("grpc-status-details-bin", details or b"")), message)
 
 
 def may_try_another_node(error: RejoinError) -> bool:

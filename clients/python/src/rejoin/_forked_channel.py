@@ -15,12 +15,13 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from grpc import StatusCode
-from grpc.aio import AioRpcError, Metadata
 from grpclib.client import Channel, Stream
 from grpclib.config import Configuration
 from grpclib.const import Cardinality, Status
 from grpclib.encoding.base import CodecBase, StatusDetailsCodecBase
 from grpclib.exceptions import GRPCError
+
+from rejoin._errors import call_error
 
 # As in gRPC's core.
 _CONNECT_S_MAX = 20.0
@@ -75,7 +76,7 @@ class ForkedChannel:
         async def call(request: object, *, timeout: float | None = None, metadata: Headers = ()) -> object:
             replies = [reply async for reply in self._exchange(path, coders, [request], timeout, metadata)]
             if len(replies) != 1:
-                raise _error(StatusCode.INTERNAL, f"the node sent {len(replies)} replies instead of one")
+                raise call_error(StatusCode.INTERNAL, f"the node sent {len(replies)} replies instead of one")
             return replies[0]
 
         return call
@@ -116,12 +117,12 @@ class ForkedChannel:
                 if not sending.done():
                     await stream.end()
         except GRPCError as error:
-            raise _error(StatusCode[error.status.name], error.message or "", error.details) from error
+            raise call_error(StatusCode[error.status.name], error.message or "", error.details) from error
         except TimeoutError as error:
-            raise _error(StatusCode.DEADLINE_EXCEEDED, "the node did not answer in time") from error
+            raise call_error(StatusCode.DEADLINE_EXCEEDED, "the node did not answer in time") from error
         except Exception as error:
             # grpclib passes on the errors of sockets, TLS and HTTP/2 as they are.
-            raise _error(StatusCode.UNAVAILABLE, f"the connection broke: {error!r}") from error
+            raise call_error(StatusCode.UNAVAILABLE, f"the connection broke: {error!r}") from error
 
 
 class _Replies:
@@ -158,7 +159,3 @@ async def _send_all(stream: Stream[bytes, bytes], messages: list[bytes]) -> None
     with contextlib.suppress(Exception):
         for number, message in enumerate(messages, 1):
             await stream.send_message(message, end=number == len(messages))
-
-
-def _error(code: StatusCode, message: str, details: bytes | None = None) -> AioRpcError:
-    return AioRpcError(code, Metadata(), Metadata(("grpc-status-details-bin", details or b"")), message)

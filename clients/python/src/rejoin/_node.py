@@ -11,9 +11,12 @@ import random
 import time
 from collections.abc import AsyncIterator
 
+from google.protobuf.message import Message
+
 from rejoin._connection import Connection, Security
 from rejoin._errors import RefusedError, UnavailableError
 from rejoin._liveness import Liveness
+from rejoin._pipeline import Method, Pipeline, Reply
 
 # Far below a request's deadline, so that other nodes can be tried. The connection attempt itself goes on.
 CONNECT_S = 1.0
@@ -27,7 +30,7 @@ REQUESTS_MAX = 48
 class Node:
     """The node at `host:port`. Its stubs are those of the connection for requests."""
 
-    def __init__(self, address: str, security: Security) -> None:
+    def __init__(self, address: str, security: Security, pipelining: bool) -> None:
         self.address = address
         self.metadata = () if security.token is None else (("authorization", f"Bearer {security.token}"),)
         self._security = security
@@ -38,6 +41,9 @@ class Node:
         self.plugins = self._connection.plugins
         self.cluster = self._connection.cluster
         self.liveness = Liveness(self._connection.check_health)
+        stub = self._connection.pipeline
+        self._pipeline = Pipeline(lambda: stub.Calls(metadata=self.metadata)) if stub and pipelining else None
+        self._calls_in_progress = 0
         self._slots = asyncio.Semaphore(REQUESTS_MAX)
         # The connections of watches, each with their number.
         self._watching: dict[Connection, int] = {}
@@ -59,7 +65,7 @@ class Node:
     async def connected(self, timeout: float) -> AsyncIterator[None]:
         """Holds a request slot on an established connection, or raises an error after which nothing was sent."""
         try:
-            async with asyncio.timeout(timeout):
+            async with asyncio.timeout(timeout) if self._slots.locked() else contextlib.nullcontext():
                 await self._slots.acquire()
         except TimeoutError:
             raise UnavailableError(f"{REQUESTS_MAX} requests are in flight at {self.address}", "OVERLOADED") from None
@@ -68,6 +74,23 @@ class Node:
             yield
         finally:
             self._slots.release()
+
+    async def call(self, method: Method[Reply], request: Message, timeout: float) -> Reply:
+        """Makes one call while `connected`: over the shared stream if that takes it, or else as a unary call."""
+        self._calls_in_progress += 1
+        try:
+            if self._pipeline and (stream := self._pipeline.stream(may_open=self._calls_in_progress > 1)):
+                deadline = time.monotonic() + timeout
+                if (shared := await stream.call(method, request, timeout)) is not None:
+                    return shared
+                # The stream may have ended with its connection.
+                await self._connect(self._connection, min(deadline - time.monotonic(), CONNECT_S))
+                if (timeout := deadline - time.monotonic()) <= 0:
+                    raise UnavailableError(f"the time was up before {self.address} was asked", "DEADLINE")
+            reply: Reply = await getattr(self.kv, method.name)(request, timeout=timeout, metadata=self.metadata)
+            return reply
+        finally:
+            self._calls_in_progress -= 1
 
     @contextlib.asynccontextmanager
     async def watching(self, timeout: float) -> AsyncIterator[Connection]:
@@ -86,6 +109,8 @@ class Node:
 
     async def close(self) -> None:
         await self.liveness.close()
+        if self._pipeline:
+            await self._pipeline.close()
         await self._connection.close()
 
     async def _connect(self, connection: Connection, timeout: float) -> None:

@@ -42,6 +42,7 @@ async def connect(
     timeout: float = 5.0,
     addresses: Mapping[str, str] | None = None,
     plain_text: Literal["private-network"] | None = None,
+    pipelining: bool = True,
 ) -> Client:
     """Learns the cluster's members from the first of these nodes that answers.
 
@@ -52,6 +53,7 @@ async def connect(
         timeout: The default deadline of a request, in seconds. Nodes give a get or a put 10 s at most.
         addresses: Addresses by node name, in place of those that the nodes advertise.
         plain_text: Allows sending the token without TLS to other addresses than loopback.
+        pipelining: Lets concurrent requests to a node share a stream, which takes less CPU.
     """
     urls = [url.strip() for url in (nodes.split(",") if isinstance(nodes, str) else nodes)]
     if not urls or not all(urls):
@@ -61,7 +63,8 @@ async def connect(
     credentials = None if tls is None else tls._credentials()
     security = Security(tls, credentials, token and token.strip(), plain_text == "private-network")
     seeds = [_address(url, tls) for url in random.sample(urls, len(urls))]
-    cluster = Cluster(seeds, {name: _address(url, tls) for name, url in (addresses or {}).items()}, security, timeout)
+    addresses = {name: _address(url, tls) for name, url in (addresses or {}).items()}
+    cluster = Cluster(seeds, addresses, lambda address: Node(address, security, pipelining), timeout)
     try:
         await cluster.start()
     except BaseException:

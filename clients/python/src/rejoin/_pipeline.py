@@ -1,0 +1,239 @@
+"""Lets the concurrent calls to one node share a stream. `pipeline.proto` has the rules.
+
+Invariant: no call waits for a stream, and a call is handed back for a unary attempt only if it can never start.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Generic, TypeAlias, TypeVar
+
+import grpc
+from google.protobuf.message import Message
+from grpc import StatusCode
+from grpc.aio import AioRpcError
+
+from rejoin._connection import REPLY_BYTES_MAX
+from rejoin._errors import CODES, call_error
+from rejoin.v1 import kv_pb2, pipeline_pb2
+from rejoin.v1.pipeline_pb2 import PipelineCallsRequest, PipelineCallsResponse, PipelineReady, PipelineReply
+
+# These four are set by `pipeline.proto`.
+READY_TIMEOUT_S = 2.0
+REOPEN_AFTER_S = 30.0
+CALL_OVERHEAD_BYTES = 64
+TIMEOUT_HANDSHAKES_MIN = 10
+# gRPC completes a cancellation on its own thread, and logs an error if the event loop has closed by then.
+CANCEL_S = 0.02
+
+Reply = TypeVar("Reply", bound=Message)
+Rpc: TypeAlias = "grpc.aio.StreamStreamCall[PipelineCallsRequest, PipelineCallsResponse]"
+
+
+@dataclass(frozen=True)
+class Method(Generic[Reply]):
+    """A method of `Kv` that a stream can carry."""
+
+    name: str
+    number: pipeline_pb2.PipelineMethod.ValueType
+    reply: type[Reply]
+
+
+GET = Method("Get", pipeline_pb2.PIPELINE_METHOD_GET, kv_pb2.GetResponse)
+PUT = Method("Put", pipeline_pb2.PIPELINE_METHOD_PUT, kv_pb2.PutResponse)
+APPLY = Method("Apply", pipeline_pb2.PIPELINE_METHOD_APPLY, kv_pb2.ApplyResponse)
+DELETE = Method("Delete", pipeline_pb2.PIPELINE_METHOD_DELETE, kv_pb2.DeleteResponse)
+SCAN = Method("Scan", pipeline_pb2.PIPELINE_METHOD_SCAN, kv_pb2.ScanResponse)
+
+
+class Pipeline:
+    """Opens the streams to one node. One of them at most takes new calls."""
+
+    def __init__(self, open_rpc: Callable[[], Rpc]) -> None:
+        self._open_rpc = open_rpc
+        self._stream: Stream | None = None
+        self._is_opening = False
+        self._paused_until = 0.0
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def stream(self, *, may_open: bool) -> Stream | None:
+        """The stream that takes calls. If there is none, one may be opened for later calls."""
+        if self._stream is not None and self._stream.takes_calls:
+            return self._stream
+        if may_open and not self._is_opening and time.monotonic() >= self._paused_until:
+            self._is_opening = True
+            task = asyncio.create_task(self._run())
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+        return None
+
+    async def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def _run(self) -> None:
+        rpc = self._open_rpc()
+        try:
+            self._stream = stream = await _handshake(rpc)
+            self._is_opening = False
+            if stream is None or not await stream.run():
+                self._paused_until = time.monotonic() + REOPEN_AFTER_S
+        finally:
+            if rpc.cancel() or rpc.cancelled():
+                await asyncio.sleep(CANCEL_S)
+
+
+@dataclass(slots=True)
+class _Call:
+    size_bytes: int
+    # None: the call never starts.
+    outcome: asyncio.Future[bytes | AioRpcError | None]
+    response: bytearray = field(default_factory=bytearray)
+
+
+class Stream:
+    """One stream, from its `ready` to its end."""
+
+    def __init__(self, rpc: Rpc, limits: PipelineReady, handshake_s: float) -> None:
+        self.takes_calls = True
+        self._rpc = rpc
+        self._limits = limits
+        self._timeout_s_min = TIMEOUT_HANDSHAKES_MIN * handshake_s
+        self._ready_at = time.monotonic()
+        self._loop = asyncio.get_running_loop()
+        self._last_id = self._window_bytes = self._stream_bytes = 0
+        self._calls: dict[int, _Call] = {}
+        self._unsent: dict[int, pipeline_pb2.PipelineCall] = {}
+        self._cancelled: list[int] = []
+        self._has_output = asyncio.Event()
+        self._is_drained = asyncio.Event()
+
+    async def call(self, method: Method[Reply], request: Message, timeout: float) -> Reply | None:
+        """The reply, or None if the call never starts. Fails as the unary call would."""
+        encoded = request.SerializeToString()
+        size_bytes = len(encoded) + CALL_OVERHEAD_BYTES
+        if timeout < self._timeout_s_min or not self._reserve(size_bytes):
+            return None
+        number = self._last_id = self._last_id + 1
+        call = self._calls[number] = _Call(size_bytes, self._loop.create_future())
+        deadline_ms = int(min(1000 * (time.monotonic() + timeout - self._ready_at), 2**63))
+        self._unsent[number] = pipeline_pb2.PipelineCall(
+            id=number, method=method.number, request=encoded, deadline_ms=max(1, deadline_ms)
+        )
+        self._has_output.set()
+        timer = self._loop.call_later(timeout, self._abandon, number, StatusCode.DEADLINE_EXCEEDED, "no answer in time")
+        try:
+            outcome = await call.outcome
+        finally:
+            timer.cancel()
+            self._abandon(number, StatusCode.CANCELLED, "the call was cancelled")
+        if isinstance(outcome, AioRpcError):
+            raise outcome
+        return None if outcome is None else method.reply.FromString(outcome)
+
+    async def run(self) -> bool:
+        """Carries calls until the stream ends or is drained. Returns whether no call was lost."""
+        sending = asyncio.create_task(self._send())
+        endings = (asyncio.create_task(self._receive()), asyncio.create_task(self._is_drained.wait()))
+        try:
+            await asyncio.wait(endings, return_when=asyncio.FIRST_COMPLETED)
+        except asyncio.CancelledError:
+            for call in self._calls.values():
+                call.outcome.cancel()
+            raise
+        finally:
+            self.takes_calls = False
+            for task in (sending, *endings):
+                task.cancel()
+        is_whole = len(self._calls) == len(self._unsent)
+        for number in list(self._calls):
+            # The stream's own status says nothing about the calls that it carried.
+            self._abandon(number, StatusCode.UNAVAILABLE, "the stream ended before the call was answered")
+        return is_whole
+
+    def _reserve(self, size_bytes: int) -> bool:
+        limits = self._limits
+        room_bytes = min(limits.call_bytes_max, limits.window_bytes_max - self._window_bytes)
+        if not self.takes_calls or len(self._calls) >= limits.calls_max or size_bytes > room_bytes:
+            return False
+        if self._stream_bytes + size_bytes > limits.stream_bytes_max:
+            self._drain()
+            return False
+        self._window_bytes += size_bytes
+        self._stream_bytes += size_bytes
+        return True
+
+    async def _send(self) -> None:
+        # The receiving side notices that the stream has ended.
+        with contextlib.suppress(grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError):
+            while self.takes_calls or self._has_output.is_set():
+                await self._has_output.wait()
+                self._has_output.clear()
+                if self._unsent or self._cancelled:
+                    message = PipelineCallsRequest(calls=self._unsent.values(), cancel=self._cancelled)
+                    self._unsent.clear()
+                    self._cancelled.clear()
+                    await self._rpc.write(message)
+            await self._rpc.done_writing()
+
+    async def _receive(self) -> None:
+        with contextlib.suppress(grpc.RpcError, grpc.aio.BaseError):
+            while isinstance(message := await self._rpc.read(), PipelineCallsResponse):
+                for reply in message.replies:
+                    self._on_reply(reply)
+                if message.HasField("closing"):
+                    for number in [number for number in self._calls if number > message.closing.last_id]:
+                        self._finish(number, None)
+                    self._drain()
+
+    def _on_reply(self, reply: PipelineReply) -> None:
+        call = self._calls.get(reply.id)
+        if call is None:
+            return
+        call.response += reply.response
+        if reply.HasField("error"):
+            code = CODES.get(reply.error.code, StatusCode.UNKNOWN)
+            self._finish(reply.id, call_error(code, reply.error.message, reply.error.details))
+        elif len(call.response) > REPLY_BYTES_MAX:
+            self._abandon(reply.id, StatusCode.RESOURCE_EXHAUSTED, f"the reply has over {REPLY_BYTES_MAX} bytes")
+        elif not reply.more:
+            self._finish(reply.id, bytes(call.response))
+
+    def _abandon(self, number: int, code: StatusCode, message: str) -> None:
+        if number in self._unsent:
+            self._finish(number, None)
+        elif number in self._calls:
+            self._cancelled.append(number)
+            self._has_output.set()
+            self._finish(number, call_error(code, message))
+
+    def _finish(self, number: int, outcome: bytes | AioRpcError | None) -> None:
+        call = self._calls.pop(number)
+        self._unsent.pop(number, None)
+        self._window_bytes -= call.size_bytes
+        if not call.outcome.done():
+            call.outcome.set_result(outcome)
+        if not self.takes_calls:
+            self._drain()
+
+    def _drain(self) -> None:
+        self.takes_calls = False
+        self._has_output.set()
+        if not self._calls:
+            self._is_drained.set()
+
+
+async def _handshake(rpc: Rpc) -> Stream | None:
+    start = time.monotonic()
+    with contextlib.suppress(grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError, TimeoutError):
+        async with asyncio.timeout(READY_TIMEOUT_S):
+            await rpc.write(PipelineCallsRequest())
+            first = await rpc.read()
+        if isinstance(first, PipelineCallsResponse) and first.HasField("ready") and not first.HasField("closing"):
+            return Stream(rpc, first.ready, time.monotonic() - start)
+    return None
