@@ -5,6 +5,13 @@
 replicas: 3
 # How many of the first pods create the cluster. Never change it after the installation.
 founders: 3
+# Values of the machines' label topology.kubernetes.io/zone. Each zone gets its own pods, RELEASE-ZONE-0 and so on, and
+# `replicas` and `founders` count per zone. Never change it after the installation.
+zones: []
+# Zones that were added after the installation. Their pods join.
+addedZones: []
+# Zones whose pods a rollout leaves alone. It restarts one pod in each of the others at a time.
+pausedZones: []
 
 image:
   # No registry has this image: build it with deploy/release, and push it to yours.

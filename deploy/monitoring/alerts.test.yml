@@ -169,6 +169,21 @@ tests:
           - {labels: '{alertname="RejoinHintsDropped"}', value: 1}
           - {labels: '{alertname="RejoinTransfersFailing"}', value: 1}
 
+  - name: one zone falls behind, as two nodes see it
+    interval: 1m
+    input_series:
+      - {series: 'rejoin_zone_lag_seconds{job="rejoin",instance="n1",zone="b"}', values: 0+60x20}
+      - {series: 'rejoin_zone_lag_seconds{job="rejoin",instance="n2",zone="b"}', values: 0+60x20}
+      - {series: 'rejoin_zone_lag_seconds{job="rejoin",instance="n1",zone="c"}', values: 2x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="RejoinZoneBehind"}', value: 1}
+
   - name: a certificate has two weeks left after ten minutes
     interval: 1m
     input_series:

@@ -107,6 +107,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no room for more hints"
           description: "A member has been down for too long. Start it or replace it."
+      - alert: RejoinZoneBehind
+        expr: max by (job, zone) (rejoin_zone_lag_seconds) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The zone {{ $labels.zone }} is {{ $value | humanizeDuration }} behind"
+          description: "Local reads there may be stale. Check its nodes and the network to it; see `rejoin top`."
       - alert: RejoinTransfersFailing
         expr: rejoin_transfers_failing > 0
         for: 15m

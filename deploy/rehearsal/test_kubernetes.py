@@ -22,7 +22,8 @@ KUBERNETES_VERSIONS = ("1.32", "1.37")
 METRICS_TOKEN = os.urandom(16).hex()
 EVERY_OPTION = (
     "replicas=5,image.tag=next,imagePullSecrets[0].name=registry,secrets.keys=a,secrets.trust=b,storage.className=fast,"
-    "env.REJOIN_SHARDS=4,podAnnotations.team=shop,nodeSelector.disk=ssd,tolerations[0].operator=Exists,oneNodePerMachine=false"
+    "env.REJOIN_SHARDS=4,podAnnotations.team=shop,nodeSelector.disk=ssd,tolerations[0].operator=Exists,oneNodePerMachine=false,"
+    "zones={east},pausedZones={east}"
 )
 
 
@@ -176,6 +177,26 @@ class Chart(unittest.TestCase):
         self.assertEqual(shards({"resources": {"limits": {"cpu": 4}}}), [])
         self.assertEqual(shards({"resources": None}), [])
         self.assertEqual(shards({"env": {"REJOIN_SHARDS": 3}}), [{"name": "REJOIN_SHARDS", "value": "3"}])
+
+    def test_each_zone_has_its_own_pods_and_all_agree_on_the_founders(self) -> None:
+        found = manifests_with({"zones": ["east", 2], "addedZones": ["new"], "pausedZones": [2], "founders": 1})
+        domain = f"{RELEASE}-nodes.{NAMESPACE}.svc.cluster.local"
+        founders = ",".join(f"{RELEASE}-{zone}-0={RELEASE}-{zone}-0.{domain}:7101@{zone}" for zone in ("east", "2"))
+        for zone in ("east", "2", "new"):
+            spec = found["StatefulSet", f"{RELEASE}-{zone}"]["spec"]
+            pod = spec["template"]
+            self.assertEqual(pod["spec"]["nodeSelector"], {"topology.kubernetes.io/zone": zone})
+            self.assertIn({"name": "REJOIN_ZONE", "value": zone}, pod["spec"]["containers"][0]["env"])
+            self.assertIn({"name": "REJOIN_MEMBERS", "value": founders}, pod["spec"]["containers"][0]["env"])
+            self.assertEqual("updateStrategy" in spec, zone == "2")
+            guard = found["ValidatingAdmissionPolicyBinding", f"{RELEASE}-{zone}.{NAMESPACE}.rollout-guard"]["spec"]
+            self.assertEqual(guard["paramRef"]["name"], f"{RELEASE}-{zone}")
+            for selector in (spec["selector"], guard["matchResources"]["objectSelector"]):
+                self.assertEqual(selector["matchLabels"]["rejoin/zone"], zone)
+                self.assertLessEqual(selector["matchLabels"].items(), pod["metadata"]["labels"].items())
+        for values in ({"zones": ["a", "a"]}, {"addedZones": ["a"]}, {"zones": ["a,b"]}):
+            with self.assertRaisesRegex(AssertionError, "zone"):
+                manifests_with(values)
 
     def test_all_nodes_can_be_stopped_but_not_some_founders(self):
         self.assertEqual(manifests_with({"replicas": 0})["StatefulSet", RELEASE]["spec"]["replicas"], 0)

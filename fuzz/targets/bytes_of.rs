@@ -208,6 +208,7 @@ pub fn messages() -> Vec<Message> {
         ack: Some(Ack::Durable),
         ttl: Ttl::of(Some(1_000)).expect("in bounds"),
         terms: WriteTerms::default(),
+        zones: Default::default(),
     };
     let reply = PutReply {
         view: None,
@@ -225,6 +226,7 @@ pub fn messages() -> Vec<Message> {
         durable_answered: 1,
         coordinator: node("a"),
         warnings: vec![Warning::ManySiblings { found: 9 }],
+        zones: Default::default(),
     };
     let key_range = KeyRange {
         bucket: bucket(),
@@ -264,6 +266,7 @@ pub fn messages() -> Vec<Message> {
             hint_for: hint_for.clone(),
             placement_version,
             is_new: true,
+            passes_on: false,
         },
         Message::WriteReply {
             request_id,
@@ -308,7 +311,7 @@ pub fn messages() -> Vec<Message> {
     messages.extend(asks().into_iter().map(|ask| Message::Repair {
         request_id,
         partition: PartitionId(3),
-        n: 3,
+        n: 3.into(),
         ask: Box::new(ask),
     }));
     messages.extend(answers().into_iter().map(|answer| Message::Repaired {

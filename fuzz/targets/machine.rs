@@ -35,6 +35,7 @@ pub fn run(bytes: &[u8]) {
             key: key("k"),
             r: Some(3),
             pr: None,
+            quorum: None,
         },
         timeout_ms: 1_000,
     });
@@ -114,6 +115,7 @@ impl Shard {
             w: Some(1),
             pw: None,
             dw: None,
+            zones: Default::default(),
             ack: None,
             ttl: Ttl::default(),
             terms: WriteTerms::default(),

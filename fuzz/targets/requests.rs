@@ -184,6 +184,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         pr: Some(1),
         with_siblings: true,
         raw: false,
+        quorum: 0,
     };
     let list = proto::ListKeysRequest {
         bucket: carts(),

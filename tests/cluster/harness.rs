@@ -9,7 +9,7 @@ use rejoin_cli::connection::Connection;
 use rejoin_cli::plugin::push;
 use rejoin_core::limits::GUEST_WALL_MS_MAX;
 use rejoin_server::config::StorageEngine;
-use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring};
+use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring, zones_in_turns};
 use rejoin_wire::proto::v1 as proto;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -81,6 +81,48 @@ impl Harness {
         spares: usize,
         settings: &[(&'static str, &str)],
     ) -> Self {
+        Self::start(binary, storage, nodes, spares, settings, &[]).await
+    }
+
+    /// Nodes that are in the zones `z1`, `z2` and so on in turns, and agree on the cluster.
+    pub async fn in_zones(
+        zones: usize,
+        nodes: usize,
+        spares: usize,
+        settings: &[(&'static str, &str)],
+    ) -> Self {
+        Self::in_named_zones(&zones_in_turns(nodes + spares, zones), nodes, settings).await
+    }
+
+    /// The same with the zone of each node, and then of each spare.
+    pub async fn in_named_zones(
+        zones: &[String],
+        nodes: usize,
+        settings: &[(&'static str, &str)],
+    ) -> Self {
+        let spares = zones.len() - nodes;
+        let settings = [&[("REJOIN_PARTITIONS", "16")], settings].concat();
+        let harness = Self::start(
+            rejoin_binary(),
+            StorageEngine::Sled,
+            nodes,
+            spares,
+            &settings,
+            zones,
+        )
+        .await;
+        harness.all_agree().await;
+        harness
+    }
+
+    async fn start(
+        binary: PathBuf,
+        storage: StorageEngine,
+        nodes: usize,
+        spares: usize,
+        settings: &[(&'static str, &str)],
+        zones: &[String],
+    ) -> Self {
         let folder = tempfile::Builder::new().prefix("rejoin-test-").tempdir();
         let folder = folder.expect("a temporary folder");
         let plan = ClusterPlan {
@@ -107,7 +149,9 @@ impl Harness {
             .collect(),
             certificates: Vec::new(),
         };
-        let cluster = LocalCluster::start(plan).await.expect("the cluster starts");
+        let cluster = LocalCluster::start_in_zones(plan, zones)
+            .await
+            .expect("the cluster starts");
         let harness = Self {
             cluster,
             nodes,

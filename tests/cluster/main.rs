@@ -110,3 +110,4 @@ mod validating;
 mod versions;
 mod warnings;
 mod written_plugins;
+mod zones;

@@ -38,13 +38,14 @@ export class Cluster {
   #folder;
   #processes = [];
 
-  /** Runs `rejoin dev`. `access` is the text of an access file. */
-  async start({ nodes = 3, access } = {}) {
+  /** Runs `rejoin dev`. `access` is the text of an access file. A cluster with `zones` takes faults. */
+  async start({ nodes = 3, access, zones } = {}) {
     this.#folder = await mkdtemp(join(tmpdir(), "rejoin-console-"));
     if (access) await this.writeAccess(access);
     const environment = access && { REJOIN_ACCESS_FILE: join(this.#folder, "access.toml") };
+    const zoned = zones ? ["--zones", zones, "--faults"] : [];
     const { ready } = await this.#spawn(
-      ["dev", "--nodes", nodes, "--port", 0, "--json", "--data", join(this.#folder, "dev")],
+      ["dev", "--nodes", nodes, "--port", 0, "--json", "--data", join(this.#folder, "dev"), ...zoned],
       environment,
     );
     this.urls = JSON.parse(ready).urls;
@@ -57,6 +58,11 @@ export class Cluster {
         if (metadata_hash !== all[0].metadata_hash) throw new Error(`${node} has other metadata`);
       }
     });
+  }
+
+  /** Sends `isolate NODE` or `heal`. */
+  fault(command) {
+    this.#processes[0].stdin.write(`${command}\n`);
   }
 
   /** In one step, so that no node reads half of it. */
@@ -131,7 +137,7 @@ export class Cluster {
   async #spawn(args, environment) {
     const child = spawn(process.env.REJOIN, args, {
       env: { ...process.env, ...environment },
-      stdio: ["ignore", "pipe", "pipe"],
+      stdio: ["pipe", "pipe", "pipe"],
     });
     this.#processes.push(child);
     let log = "";

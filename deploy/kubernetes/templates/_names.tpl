@@ -15,3 +15,20 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- define "rejoin.domain" -}}
 {{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
+
+{{/* One entry for each StatefulSet, as JSON: its name, its zone if there are zones, and whether it has founders. */}}
+{{- define "rejoin.sets" -}}
+{{- $founding := .Values.zones | default list | toStrings }}
+{{- $zones := concat $founding (.Values.addedZones | default list | toStrings) }}
+{{- if or (ne (len $zones) (len (uniq $zones))) (and $zones (not $founding)) }}
+{{- fail "`addedZones` needs `zones`, and no zone may be listed twice" }}
+{{- end }}
+{{- $sets := list }}
+{{- range $zones }}
+{{- if not (regexMatch "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$" (lower .)) }}
+{{- fail (printf "the zone %q cannot be part of a pod's name; use letters, digits and `-`" .) }}
+{{- end }}
+{{- $sets = append $sets (dict "name" (printf "%s-%s" $.Release.Name (lower .)) "zone" . "founds" (has . $founding)) }}
+{{- end }}
+{{- $sets | default (list (dict "name" .Release.Name "zone" "" "founds" true)) | toJson }}
+{{- end }}

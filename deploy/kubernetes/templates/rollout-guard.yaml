@@ -38,18 +38,25 @@ spec:
   validations:
     - expression: "!variables.isGuarded || !variables.isServing || variables.isScaledAway || variables.allAreAvailable"
       message: the rollout waits until all pods are available; delete a pod that cannot recover without the update
+{{- range include "rejoin.sets" . | fromJsonArray }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
-  name: {{ $name }}
-  labels: {{- include "rejoin.labels" . | nindent 4 }}
+  name: {{ .name }}.{{ $.Release.Namespace }}.rollout-guard
+  labels: {{- include "rejoin.labels" $ | nindent 4 }}
   annotations: { helm.sh/resource-policy: keep }
 spec:
   policyName: {{ $name }}
   validationActions: [Deny]
+  {{- with .zone }}
+  matchResources:
+    objectSelector:
+      matchLabels: { rejoin/zone: {{ quote . }} }
+  {{- end }}
   paramRef:
-    name: {{ .Release.Name }}
-    namespace: {{ .Release.Namespace | quote }}
+    name: {{ .name }}
+    namespace: {{ $.Release.Namespace | quote }}
     parameterNotFoundAction: Allow
+{{- end }}
 {{- end }}

@@ -9,17 +9,24 @@
 {{- $domain := include "rejoin.domain" . }}
 {{- $seeds := list }}
 {{- $members := list }}
-{{- range until (int .Values.founders) }}
-{{- $node := printf "%s-%d" $.Release.Name . }}
+{{- $sets := include "rejoin.sets" . | fromJsonArray }}
+{{- range $set := $sets }}
+{{- range until (ternary (int $.Values.founders) 0 $set.founds) }}
+{{- $node := printf "%s-%d" $set.name . }}
 {{- $peer := printf "%s.%s:7101" $node $domain }}
 {{- $seeds = append $seeds $peer }}
-{{- $members = append $members (printf "%s=%s" $node $peer) }}
+{{- $members = append $members (printf "%s=%s@%s" $node $peer $set.zone | trimSuffix "@") }}
 {{- end }}
+{{- end }}
+{{- range $set := $sets }}
+{{- with $ }}
+{{- $inZone := ternary (dict) (dict "topology.kubernetes.io/zone" $set.zone) (empty $set.zone) }}
+---
 # The nodes. The first pods create the cluster; later ones join it with the join token.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $set.name }}
   labels: {{- include "rejoin.labels" . | nindent 4 }}
   # The policy of rollout-guard.yaml outlives the setting, so it is switched here.
   annotations: { rejoin/guard-rollouts: {{ ternary "true" "false" (not (empty .Values.guardRollouts)) | quote }} }
@@ -30,11 +37,20 @@ spec:
   podManagementPolicy: Parallel
   # Time for the other nodes to hand their hints to a restarted pod before the next one stops.
   minReadySeconds: 20
+  {{- if has $set.zone (.Values.pausedZones | default list | toStrings) }}
+  updateStrategy: { type: RollingUpdate, rollingUpdate: { partition: {{ $replicas }} } }
+  {{- end }}
   selector:
     matchLabels: {{- include "rejoin.selector" . | nindent 6 }}
+      {{- with $set.zone }}
+      rejoin/zone: {{ quote . }}
+      {{- end }}
   template:
     metadata:
       labels: {{- include "rejoin.labels" . | nindent 8 }}
+        {{- with $set.zone }}
+        rejoin/zone: {{ quote . }}
+        {{- end }}
       annotations: {{- include "rejoin.texts" .Values.podAnnotations | nindent 8 }}
     spec:
       automountServiceAccountToken: false
@@ -43,7 +59,7 @@ spec:
       # The preStop hook, 12 s for open requests, and 30 s for the last sync.
       terminationGracePeriodSeconds: 60
       imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
-      nodeSelector: {{- include "rejoin.texts" .Values.nodeSelector | nindent 8 }}
+      nodeSelector: {{- include "rejoin.texts" (merge $inZone (.Values.nodeSelector | default dict)) | nindent 8 }}
       tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
       {{- if .Values.oneNodePerMachine }}
       affinity:
@@ -95,6 +111,9 @@ spec:
           env:
             - { name: REJOIN_NODE, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: REJOIN_CLUSTER, value: {{ .Release.Name | quote }} }
+            {{- with $set.zone }}
+            - { name: REJOIN_ZONE, value: {{ quote . }} }
+            {{- end }}
             # A node that is not among the members joins through the seeds.
             - { name: REJOIN_MEMBERS, value: {{ join "," $members | quote }} }
             - { name: REJOIN_SEEDS, value: {{ join "," $seeds | quote }} }
@@ -173,3 +192,5 @@ spec:
         {{- end }}
         resources:
           requests: { storage: {{ include "rejoin.text" .Values.storage.size | quote }} }
+{{- end }}
+{{- end }}

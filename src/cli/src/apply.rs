@@ -8,7 +8,7 @@ use crate::bucket;
 use crate::connection::Connection;
 use crate::failure::{CommandEffect, FailureKind, kind_of_status};
 use crate::input;
-use crate::key_value::{ack_choice, note_warnings};
+use crate::key_value::{ack_choice, note_warnings, quorum_choice};
 use crate::lines::fields::JsonFields;
 use crate::lines::{LineError, LineJob};
 use crate::output::{BytesView, Format, ValueView};
@@ -30,6 +30,8 @@ pub async fn run(apply: ApplyArgs, server: &Server) -> anyhow::Result<()> {
         w: apply.write.w,
         pw: apply.write.pw,
         dw: apply.write.dw,
+        quorum: quorum_choice(apply.write.quorum).into(),
+        write_zones: apply.write.write_zones,
         ack: ack_choice(apply.write.ack).into(),
         ttl_ms: apply.ttl_ms,
         require_first_primary: apply.write.require_first_primary,
@@ -154,6 +156,7 @@ views! {
         replayed: bool,
         replicas_answered: u32,
         primaries_answered: u32,
+        zones: Vec<String>,
         durable_answered: u32,
         coordinator: String,
         dot: String,

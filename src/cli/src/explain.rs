@@ -32,6 +32,7 @@ views! {
 
     struct ReplicaView from (replica: &proto::ReplicaView, names: &PluginNames) {
         node: String,
+        zone: String,
         role: &'static str = role(replica),
         // The deprecated name of `role`.
         seat: &'static str = role(replica),
@@ -76,7 +77,11 @@ impl Display for Explanation {
 
 impl Display for ReplicaView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}  {}  {}", self.node, self.role, self.state())?;
+        write!(f, "{}  {}", self.node, self.role)?;
+        if !self.zone.is_empty() {
+            write!(f, " in {}", one_line(&self.zone))?;
+        }
+        writeln!(f, "  {}", self.state())?;
         lines(f, "  ", &self.siblings)?;
         for hint in &self.hints {
             writeln!(f, "  hint for {}:", hint.home)?;

@@ -1,6 +1,6 @@
 //! `rejoin get`, `put`, `delete` and `keys`.
 
-use crate::arguments::{AckChoice, DeleteArgs, GetArgs, KeysArgs, PutArgs, Server};
+use crate::arguments::{AckChoice, DeleteArgs, GetArgs, KeysArgs, PutArgs, QuorumChoice, Server};
 use crate::connection::Connection;
 use crate::failure::FailureKind;
 use crate::input;
@@ -27,6 +27,7 @@ views! {
         is_view: bool,
         replicas_answered: u32,
         primaries_answered: u32,
+        zones: Vec<String>,
     }
 
     struct PutView from (reply: &proto::PutResponse, names: &PluginNames) {
@@ -36,12 +37,13 @@ views! {
         merged: Option<ValueView> = reply.merged.as_ref().map(ValueView::new),
         replicas_answered: u32,
         primaries_answered: u32,
+        zones: Vec<String>,
         durable_answered: u32,
         coordinator: String,
         dot: String,
         warnings: Vec<String>,
         #[serde(skip)]
-        replicas: String = count(reply.replicas_answered, "replica"),
+        replicas: String = replicas_text(reply.replicas_answered, &reply.zones),
     } => "stored on {replicas} by {coordinator}"
 
     struct PreviewView from (reply: &proto::PreviewResponse, names: &PluginNames) {
@@ -57,11 +59,12 @@ views! {
         siblings: u32,
         replicas_answered: u32,
         primaries_answered: u32,
+        zones: Vec<String>,
         durable_answered: u32,
         coordinator: String,
         dot: String,
         #[serde(skip)]
-        replicas: String = count(reply.replicas_answered, "replica"),
+        replicas: String = replicas_text(reply.replicas_answered, &reply.zones),
     } => "deleted on {replicas} by {coordinator}"
 }
 
@@ -92,6 +95,7 @@ pub async fn get(get: GetArgs, server: &Server) -> anyhow::Result<()> {
         key: get.key.clone(),
         r: get.r,
         pr: get.pr,
+        quorum: quorum_choice(get.quorum).into(),
         with_siblings: get.siblings,
         raw: get.raw,
     };
@@ -152,7 +156,9 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
     let connection = Connection::open(server).await?.with_trace(put.write.trace);
     let context = match (&put.context, put.replace) {
         (Some(context), _) => input::context(context)?,
-        (None, true) => current_context(&connection, &put.bucket, &put.key).await?,
+        (None, true) => {
+            current_context(&connection, &put.bucket, &put.key, put.write.quorum).await?
+        }
         (None, false) => Bytes::new(),
     };
     let condition = if put.if_absent {
@@ -170,6 +176,8 @@ pub async fn put(put: PutArgs, server: &Server) -> anyhow::Result<()> {
         w: put.write.w,
         pw: put.write.pw,
         dw: put.write.dw,
+        quorum: quorum_choice(put.write.quorum).into(),
+        write_zones: put.write.write_zones,
         ack: ack_choice(put.write.ack).into(),
         ttl_ms: put.ttl_ms,
         condition: condition.into(),
@@ -219,7 +227,15 @@ pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         Some(context) => input::context(context)?,
         // The node finds the versions itself, together with the condition.
         None if delete.if_present => Bytes::new(),
-        None => current_context(&connection, &delete.bucket, &delete.key).await?,
+        None => {
+            current_context(
+                &connection,
+                &delete.bucket,
+                &delete.key,
+                delete.write.quorum,
+            )
+            .await?
+        }
     };
     let request = proto::DeleteRequest {
         bucket: delete.bucket,
@@ -228,6 +244,8 @@ pub async fn delete(delete: DeleteArgs, server: &Server) -> anyhow::Result<()> {
         w: delete.write.w,
         pw: delete.write.pw,
         dw: delete.write.dw,
+        quorum: quorum_choice(delete.write.quorum).into(),
+        write_zones: delete.write.write_zones,
         ack: ack_choice(delete.write.ack).into(),
         condition: condition(delete.if_context, delete.if_present).into(),
         require_first_primary: delete.write.require_first_primary,
@@ -322,10 +340,12 @@ async fn current_context(
     connection: &Connection,
     bucket: &str,
     key: &Bytes,
+    quorum: Option<QuorumChoice>,
 ) -> anyhow::Result<Bytes> {
     let request = proto::GetRequest {
         bucket: bucket.to_owned(),
         key: key.clone(),
+        quorum: quorum_choice(quorum).into(),
         ..proto::GetRequest::default()
     };
     Ok(connection
@@ -351,4 +371,21 @@ pub fn ack_choice(choice: Option<AckChoice>) -> proto::Ack {
         Some(AckChoice::Buffered) => proto::Ack::Buffered,
         Some(AckChoice::Durable) => proto::Ack::Durable,
     }
+}
+
+/// Without a choice, the bucket's setting applies.
+pub fn quorum_choice(choice: Option<QuorumChoice>) -> proto::Quorum {
+    match choice {
+        None => proto::Quorum::Unspecified,
+        Some(QuorumChoice::Global) => proto::Quorum::Global,
+        Some(QuorumChoice::Local) => proto::Quorum::Local,
+    }
+}
+
+fn replicas_text(answered: u32, zones: &[String]) -> String {
+    let replicas = count(answered, "replica");
+    if zones.is_empty() {
+        return replicas;
+    }
+    format!("{replicas} in {}", one_line(&zones.join(", ")))
 }

@@ -3,6 +3,7 @@
 use crate::arguments::Server;
 use crate::arguments::data::{RangeArgs, ScanArgs};
 use crate::connection::Connection;
+use crate::key_value::quorum_choice;
 use crate::output::{BytesView, ResolvedView, ValueView, each};
 use crate::plugin_names::PluginNames;
 use crate::streams;
@@ -56,6 +57,7 @@ pub fn range_request(bucket: String, range: RangeArgs) -> anyhow::Result<proto::
         end,
         r: range.r,
         pr: range.pr,
+        quorum: quorum_choice(range.quorum).into(),
         ..proto::ScanRequest::default()
     })
 }

@@ -210,6 +210,7 @@ mod tests {
                 .map(|id| id.as_str().to_owned())
                 .collect(),
             future: Vec::new(),
+            zone_nodes: Vec::new(),
         };
         proto::RingResponse {
             members: ring.members().iter().map(member).collect(),

@@ -476,6 +476,7 @@ mod tests {
                 proto::Owners {
                     nodes: vec!["n1".to_owned()],
                     future: Vec::new(),
+                    zone_nodes: Vec::new(),
                 };
                 64
             ],

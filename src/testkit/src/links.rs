@@ -50,6 +50,11 @@ impl Links {
         self.between(one, other).for_each(Link::heal);
     }
 
+    /// The bytes that have passed between two nodes, in both directions.
+    pub fn bytes_between(&self, one: usize, other: usize) -> u64 {
+        self.between(one, other).map(Link::bytes_carried).sum()
+    }
+
     fn between(&self, one: usize, other: usize) -> impl Iterator<Item = &Link> {
         let both = [(one, other), (other, one)];
         both.into_iter().filter_map(|ends| self.links.get(&ends))

@@ -69,6 +69,7 @@ pub struct LocalCluster {
 #[derive(Debug)]
 struct LocalNode {
     name: String,
+    zone: String,
     client: SocketAddr,
     metrics: Option<SocketAddr>,
     child: Option<(Child, Lines<BufReader<ChildStdout>>)>,
@@ -100,6 +101,11 @@ struct Ready {
 impl LocalCluster {
     /// Starts all nodes and waits until they are ready, though not yet connected.
     pub async fn start(plan: ClusterPlan) -> anyhow::Result<Self> {
+        Self::start_in_zones(plan, &[]).await
+    }
+
+    /// The same, with the zone of each node by its place. A node that has run in this folder keeps its zone.
+    pub async fn start_in_zones(plan: ClusterPlan, zones: &[String]) -> anyhow::Result<Self> {
         files::make_folder(&plan.folder)
             .with_context(|| format!("making the folder {}", plan.folder.display()))?;
         // Before anything is written: another cluster may run in this folder, or on these ports.
@@ -113,6 +119,9 @@ impl LocalCluster {
         );
         let node = |place: usize| LocalNode {
             name: format!("n{}", place + 1),
+            zone: earlier_zone(&plan.folder, place)
+                .or_else(|| zones.get(place).cloned())
+                .unwrap_or_default(),
             client: client_address(plan.wiring, place),
             metrics: None,
             child: None,
@@ -161,6 +170,22 @@ impl LocalCluster {
         self.nodes.iter().map(|node| node.name.as_str())
     }
 
+    /// The places of the nodes in a zone, spares included.
+    pub fn places_in(&self, zone: &str) -> Vec<usize> {
+        (0..self.nodes.len())
+            .filter(|place| self.nodes[*place].zone == zone)
+            .collect()
+    }
+
+    /// Each pair of a node inside a zone and one outside it.
+    pub fn border(&self, zone: &str) -> Vec<(usize, usize)> {
+        let inside = self.places_in(zone);
+        let outside = (0..self.nodes.len()).filter(|place| !inside.contains(place));
+        outside
+            .flat_map(|other| inside.iter().map(move |one| (*one, other)))
+            .collect()
+    }
+
     /// Where clients find the node at `place`.
     pub fn url(&self, place: usize) -> String {
         let scheme = match self.plan.certificates.is_empty() {
@@ -192,7 +217,7 @@ impl LocalCluster {
             node: self.nodes[other].name.clone(),
             peer: self.peer_address(place, other).to_string(),
             weight: 1,
-            zone: String::new(),
+            zone: self.nodes[other].zone.clone(),
         });
         let is_founder = place < self.founders;
         let founders = (0..self.founders).filter(|_| !is_founder);
@@ -204,6 +229,7 @@ impl LocalCluster {
         };
         let config = Config {
             cluster: "dev".to_owned(),
+            zone: self.nodes[place].zone.clone(),
             storage: self.plan.storage,
             shards: self.plan.shards[place % 2],
             client: client_address(self.plan.wiring, place),
@@ -350,6 +376,21 @@ impl LocalCluster {
 pub fn nodes_in(folder: &Path) -> usize {
     let is_there = |place: &usize| folder.join(format!("n{place}.toml")).exists();
     (1..).take_while(is_there).count()
+}
+
+/// The zones `z1`, `z2` and so on for so many nodes, in turns; none for 0 zones.
+pub fn zones_in_turns(nodes: usize, zones: usize) -> Vec<String> {
+    (1..=zones)
+        .cycle()
+        .take(nodes)
+        .map(|zone| format!("z{zone}"))
+        .collect()
+}
+
+fn earlier_zone(folder: &Path, place: usize) -> Option<String> {
+    let text = std::fs::read_to_string(folder.join(format!("n{}.toml", place + 1))).ok()?;
+    let config: toml::Table = text.parse().ok()?;
+    Some(config.get("zone")?.as_str()?.to_owned())
 }
 
 /// How many nodes have founded the cluster of a folder. They stay its founders when more are started: a list of others would be

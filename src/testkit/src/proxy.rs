@@ -5,17 +5,22 @@
 //! Invariant: while a link is cut it carries no byte, and no new connection through it succeeds. While a direction is
 //! stalled no byte passes it, and none is lost: they pass when it flows again, as after a retransmission.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 /// Bytes that are carried at a time, and so the most that is late at a time.
 const CHUNK_BYTES: usize = 64 * 1024;
+/// Chunks on their way over a distant link; beyond that the sender waits, as for a full window.
+const IN_FLIGHT_MAX: usize = 1024;
 
 /// What TCP waits at least before it sends again what was lost (Linux; RFC 6298 allows a second). It doubles with each loss.
 const RETRANSMISSION_TIMEOUT: Duration = Duration::from_millis(200);
@@ -32,6 +37,8 @@ pub enum Flow {
     Free,
     /// Each chunk waits for so long.
     Late(Duration),
+    /// Each chunk arrives so much later, without holding up those behind it.
+    Distant(Duration),
     /// Of so many chunks in a hundred, the packets are lost, as TCP shows it: they come after a retransmission, late and in
     /// order.
     Lossy(u32),
@@ -55,6 +62,7 @@ pub struct Link {
     target: watch::Sender<Target>,
     forth: watch::Sender<Flow>,
     back: watch::Sender<Flow>,
+    carried: Arc<AtomicU64>,
     _task: JoinSet<()>,
 }
 
@@ -64,6 +72,7 @@ struct Watched {
     target: watch::Receiver<Target>,
     forth: watch::Receiver<Flow>,
     back: watch::Receiver<Flow>,
+    carried: Arc<AtomicU64>,
 }
 
 impl Link {
@@ -75,7 +84,9 @@ impl Link {
         let (target, to) = watch::channel(None);
         let (forth, forward) = watch::channel(Flow::Free);
         let (back, backward) = watch::channel(Flow::Free);
+        let carried = Arc::default();
         let watched = Watched {
+            carried: Arc::clone(&carried),
             target: to,
             forth: forward,
             back: backward,
@@ -89,6 +100,7 @@ impl Link {
             target,
             forth,
             back,
+            carried,
             _task: task,
         })
     }
@@ -104,6 +116,11 @@ impl Link {
         if !self.is_cut.load(Relaxed) {
             self.heal();
         }
+    }
+
+    /// In both directions, since the link was opened.
+    pub fn bytes_carried(&self) -> u64 {
+        self.carried.load(Relaxed)
     }
 
     pub fn cut(&self) {
@@ -152,8 +169,8 @@ async fn connection(mut near: TcpStream, mut watched: Watched) {
     let _ = (near.set_nodelay(true), far.set_nodelay(true));
     let (from_near, to_near) = near.split();
     let (from_far, to_far) = far.split();
-    let forth = pump(from_near, to_far, watched.forth);
-    let back = pump(from_far, to_near, watched.back);
+    let forth = pump(from_near, to_far, watched.forth, &watched.carried);
+    let back = pump(from_far, to_near, watched.back, &watched.carried);
     tokio::select! {
         _ = async { tokio::try_join!(forth, back) } => {}
         _ = watched.target.changed() => {}
@@ -165,15 +182,32 @@ async fn pump(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,
     mut flow: watch::Receiver<Flow>,
+    carried: &AtomicU64,
 ) -> std::io::Result<()> {
     let mut chunk = vec![0; CHUNK_BYTES];
+    // Each chunk with its time of arrival. An empty one is the end of the stream.
+    let mut in_flight: VecDeque<(Instant, Vec<u8>)> = VecDeque::new();
+    let mut is_open = true;
     loop {
-        let length = from.read(&mut chunk).await?;
-        pass(&mut flow).await;
-        match length {
-            0 => return to.shutdown().await,
-            _ => to.write_all(&chunk[..length]).await?,
+        while let Some((_, bytes)) = in_flight.pop_front_if(|(due, _)| *due <= Instant::now()) {
+            pass(&mut flow).await;
+            if bytes.is_empty() {
+                return to.shutdown().await;
+            }
+            to.write_all(&bytes).await?;
+            carried.fetch_add(bytes.len() as u64, Relaxed);
         }
+        let next_due = in_flight.front().map(|(due, _)| *due);
+        let length = tokio::select! {
+            read = from.read(&mut chunk), if is_open && in_flight.len() < IN_FLIGHT_MAX => read?,
+            () = tokio::time::sleep_until(next_due.unwrap_or_else(Instant::now)), if next_due.is_some() => continue,
+        };
+        is_open = length > 0;
+        let delay = match *flow.borrow() {
+            Flow::Distant(delay) => delay,
+            _ => Duration::ZERO,
+        };
+        in_flight.push_back((Instant::now() + delay, chunk[..length].to_vec()));
     }
 }
 
@@ -182,7 +216,7 @@ async fn pass(flow: &mut watch::Receiver<Flow>) {
     loop {
         let now = *flow.borrow_and_update();
         match now {
-            Flow::Free => return,
+            Flow::Free | Flow::Distant(_) => return,
             Flow::Late(delay) => return tokio::time::sleep(delay).await,
             Flow::Lossy(percent) => return tokio::time::sleep(retransmitted(percent)).await,
             Flow::Stalled => {

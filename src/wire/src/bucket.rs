@@ -2,6 +2,7 @@
 
 use crate::guests;
 use crate::proto::v1 as proto;
+use crate::zones::{decode_n, decode_zoning, encode_quorum};
 use rejoin_core::bucket::activation::Retention;
 use rejoin_core::bucket::check_binding;
 use rejoin_core::bucket::{
@@ -57,12 +58,16 @@ pub enum PropertiesDecodeError {
         "the type and `exact` are fixed when a bucket is created; for others, create another bucket"
     )]
     TypeIsFixed,
+    #[error(
+        "n is {n}, but replicas_per_zone is {per_zone}; leave n out, or set replicas_per_zone to 0"
+    )]
+    TwoReplicaCounts { n: u32, per_zone: u32 },
 }
 
 /// What an operator asks for, with the defaults of what was left out.
 pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDecodeError> {
     let defaults = Properties::default();
-    let n = number("n", properties.n)?.unwrap_or(defaults.n);
+    let n = decode_n(&properties)?.unwrap_or(defaults.n);
     let policy = decode_policy(&properties)?;
     let mut decoded = Properties {
         n,
@@ -94,6 +99,7 @@ pub fn decode(properties: proto::Properties) -> Result<Properties, PropertiesDec
         generation: defaults.generation,
         collection_separator: Separator::optional(&properties.collection_separator)?,
         data_type: decode_type(&properties)?,
+        zoning: decode_zoning(&properties)?,
         retention: decode_retention(&properties),
         ancestors: number("ancestors", properties.ancestors)?.unwrap_or(defaults.ancestors),
         ..Properties::default()
@@ -142,6 +148,9 @@ pub fn encode(properties: &Properties) -> proto::Properties {
     };
     let mut encoded = proto::Properties {
         n: Some(u32::from(properties.n)),
+        replicas_per_zone: Some(replicas_per_zone(properties)),
+        quorum: encode_quorum(Some(properties.zoning.quorum)).into(),
+        write_zones: Some(u32::from(properties.zoning.write_zones)),
         r: Some(u32::from(properties.r)),
         w: Some(u32::from(properties.w)),
         pr: Some(u32::from(properties.pr)),
@@ -176,6 +185,15 @@ pub fn encode(properties: &Properties) -> proto::Properties {
     };
     guests::encode_onto(&mut encoded, properties);
     encoded
+}
+
+/// 0 for a bucket whose N counts the whole cluster.
+pub fn replicas_per_zone(properties: &Properties) -> u32 {
+    if properties.zoning.is_per_zone {
+        u32::from(properties.n)
+    } else {
+        0
+    }
 }
 
 /// None: as the bucket says. What a later release may mean by another number is not guessed.

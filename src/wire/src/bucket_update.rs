@@ -47,6 +47,9 @@ pub fn update(
     if wanted.r#type != type_before || wanted.exact.unwrap_or(false) != before.is_exact() {
         return Err(PropertiesDecodeError::TypeIsFixed);
     }
+    if wanted.replicas_per_zone() > 0 && !names("n") {
+        wanted.n = None;
+    }
     if names("resolver") && !names("policy") {
         wanted.policy = match wanted.resolver {
             Some(_) => proto::Policy::Resolver.into(),
@@ -94,6 +97,9 @@ pub fn update(
 fn take(wanted: &mut proto::Properties, given: &proto::Properties, path: &str) -> Option<()> {
     match path {
         "n" => wanted.n = given.n,
+        "replicas_per_zone" => wanted.replicas_per_zone = given.replicas_per_zone,
+        "quorum" => wanted.quorum = given.quorum,
+        "write_zones" => wanted.write_zones = given.write_zones,
         "r" => wanted.r = given.r,
         "w" => wanted.w = given.w,
         "pr" => wanted.pr = given.pr,

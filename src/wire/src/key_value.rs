@@ -2,6 +2,7 @@
 
 use crate::bucket::{PropertiesDecodeError, decode_ack, number};
 use crate::proto::v1 as proto;
+use crate::zones::{decode_quorum, decode_terms};
 use bytes::Bytes;
 use rejoin_core::causality::ancestry::common_ancestor;
 use rejoin_core::causality::context::{Context, ContextError};
@@ -51,6 +52,7 @@ pub fn decode_get(request: proto::GetRequest) -> Decoded<GetRequest> {
     Ok(GetRequest {
         r: number("r", request.r)?,
         pr: number("pr", request.pr)?,
+        quorum: decode_quorum(request.quorum)?,
         key: decode_key(&request.bucket, request.key)?,
     })
 }
@@ -74,6 +76,7 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
         w: number("w", request.w)?,
         pw: number("pw", request.pw)?,
         dw: number("dw", request.dw)?,
+        zones: decode_terms(request.quorum, request.write_zones)?,
         ack,
         ttl: Ttl::of(request.ttl_ms)?,
         terms: WriteTerms {
@@ -95,6 +98,8 @@ pub fn decode_apply(request: proto::ApplyRequest) -> Decoded<PutRequest> {
         w: request.w,
         pw: request.pw,
         dw: request.dw,
+        quorum: request.quorum,
+        write_zones: request.write_zones,
         ack: request.ack,
         ttl_ms: request.ttl_ms,
         require_first_primary: request.require_first_primary,
@@ -146,6 +151,7 @@ pub fn decode_delete(request: proto::DeleteRequest) -> Decoded<PutRequest> {
         w: number("w", request.w)?,
         pw: number("pw", request.pw)?,
         dw: number("dw", request.dw)?,
+        zones: decode_terms(request.quorum, request.write_zones)?,
         ack,
         ttl: Ttl::default(),
         terms: WriteTerms {
@@ -181,6 +187,7 @@ pub fn encode_get(key: &Key, reply: GetReply, with_siblings: bool) -> proto::Get
             .collect(),
         replicas_answered: reply.replicas_answered as u32,
         primaries_answered: reply.primaries_answered as u32,
+        zones: reply.zones,
         ring_hash: 0, // The service knows its ring.
         is_view: false,
     }
@@ -196,6 +203,7 @@ pub fn encode_put(key: &Key, reply: PutReply) -> proto::PutResponse {
         resolved: Some(encode_resolved(reply.resolved)),
         replicas_answered: reply.replicas_answered as u32,
         primaries_answered: reply.primaries_answered as u32,
+        zones: reply.zones,
         durable_answered: reply.durable_answered as u32,
         coordinator: reply.coordinator.as_str().to_owned(),
         dot: reply.dot.to_string(),
@@ -218,6 +226,7 @@ pub fn encode_apply(key: &Key, mut reply: PutReply) -> proto::ApplyResponse {
         replayed: put.replayed,
         replicas_answered: put.replicas_answered,
         primaries_answered: put.primaries_answered,
+        zones: put.zones,
         durable_answered: put.durable_answered,
         coordinator: put.coordinator,
         dot: put.dot,
@@ -237,6 +246,7 @@ pub fn encode_delete(key: &Key, mut reply: PutReply) -> proto::DeleteResponse {
         siblings: put.siblings,
         replicas_answered: put.replicas_answered,
         primaries_answered: put.primaries_answered,
+        zones: put.zones,
         durable_answered: put.durable_answered,
         coordinator: put.coordinator,
         dot: put.dot,

@@ -27,3 +27,4 @@ pub mod unmerge;
 pub mod upload;
 pub mod warning;
 pub mod watch;
+pub mod zones;

@@ -11,13 +11,17 @@ use crate::{keys, put_error, repair, resolved, warning};
 use bytes::Bytes;
 use proto::envelope::Body;
 use rejoin_core::bucket::Ack;
+use rejoin_core::bucket::zones::QuorumScope;
 use rejoin_core::causality::context::{Context, ContextError};
 use rejoin_core::causality::dot::{Actor, Dot, Incarnation};
 use rejoin_core::causality::object::{ClockHash, Object};
 use rejoin_core::causality::version::{Content, Version};
 use rejoin_core::codec::{DecodeError, Reader, Writer};
-use rejoin_core::coordinator::request::{PutReply, PutRequest, Ttl, TtlError, WriteTerms};
+use rejoin_core::coordinator::request::{
+    PutReply, PutRequest, Ttl, TtlError, WriteTerms, ZoneTerms,
+};
 use rejoin_core::limits::versions::RETAINED_MERGES_READ_MAX;
+use rejoin_core::limits::{N_MAX, ZONE_BYTES_MAX};
 use rejoin_core::machine::message::{Message, ReplicaFailure};
 use rejoin_core::names::{BucketName, Key, NameError, NodeId, RequestId};
 use rejoin_core::owned_bytes::OwnedBytes;
@@ -40,7 +44,7 @@ pub enum PeerDecodeError {
     #[error("a write in a message was refused: {0}")]
     Terms(#[from] RequestDecodeError),
     #[error("a listing in a message was refused: {0}")]
-    Stretch(#[from] keys::KeyRangeDecodeError),
+    KeyRange(#[from] keys::KeyRangeDecodeError),
     #[error("a comparison {0}")]
     Repair(#[from] RepairDecodeError),
     #[error("a context in a message was refused: {0}")]
@@ -150,6 +154,7 @@ fn encode_body(message: &Message) -> Body {
             hint_for,
             placement_version,
             is_new,
+            passes_on,
             ..
         } => Body::Write(proto::Write {
             key: Some(encode_key(key)),
@@ -159,6 +164,7 @@ fn encode_body(message: &Message) -> Body {
             hint_for: encode_home(hint_for),
             placement_version: *placement_version,
             is_new: *is_new,
+            passes_on: *passes_on,
         }),
         Message::WriteReply { outcome, .. } => Body::WriteReply(proto::WriteReply {
             failure: outcome.as_ref().err().map(encode_failure),
@@ -302,6 +308,7 @@ fn decode_write(request_id: RequestId, write: proto::Write) -> Decoded<Message> 
         hint_for: decode_home(&write.hint_for)?,
         placement_version: write.placement_version,
         is_new: write.is_new,
+        passes_on: write.passes_on,
     })
 }
 
@@ -331,6 +338,11 @@ fn encode_forward(request: &PutRequest, timeout_ms: u64) -> proto::Forward {
         condition: encode_condition(request.terms.condition).into(),
         request_id: request.terms.request_id.clone(),
         require_first_primary: request.terms.require_first_primary,
+        is_local: request
+            .zones
+            .quorum
+            .map(|scope| scope == QuorumScope::Local),
+        write_zones: request.zones.write_zones.map(u32::from),
     }
 }
 
@@ -355,6 +367,18 @@ fn decode_forward(request_id: RequestId, forward: proto::Forward) -> Decoded<Mes
             condition: decode_condition(forward.condition)?,
             request_id: decode_request_id(&forward.request_id)?,
             require_first_primary: forward.require_first_primary,
+        },
+        zones: ZoneTerms {
+            quorum: forward.is_local.map(|is_local| {
+                if is_local {
+                    QuorumScope::Local
+                } else {
+                    QuorumScope::Global
+                }
+            }),
+            write_zones: forward
+                .write_zones
+                .map(|zones| u8::try_from(zones).unwrap_or(u8::MAX)),
         },
     };
     Ok(Message::Forward {
@@ -391,6 +415,7 @@ fn encode_stored(reply: &PutReply) -> proto::Stored {
             .cloned()
             .unwrap_or_default(),
         is_replayed: reply.is_replayed,
+        zones: reply.zones.clone(),
         warnings: reply.warnings.iter().map(warning::encode).collect(),
     }
 }
@@ -448,6 +473,12 @@ fn decode_forward_reply(request_id: RequestId, reply: proto::ForwardReply) -> De
 }
 
 fn decode_stored(stored: proto::Stored) -> Decoded<PutReply> {
+    // A bucket that moves has replicas of both kinds.
+    if stored.zones.len() > 2 * usize::from(N_MAX)
+        || stored.zones.iter().any(|zone| zone.len() > ZONE_BYTES_MAX)
+    {
+        return Err(PeerDecodeError::TooMany("zones"));
+    }
     let coordinator = NodeId::new(&stored.coordinator)?;
     let mut context = decode_clock(stored.context)?;
     context.fastest = Some(coordinator.clone());
@@ -468,6 +499,7 @@ fn decode_stored(stored: proto::Stored) -> Decoded<PutReply> {
         },
         view: decode_view(stored.view, stored.view_value)?,
         is_replayed: stored.is_replayed,
+        zones: stored.zones,
         resolved: resolved::decode(stored.resolved.unwrap_or_default())?,
         replicas_answered: stored.replicas_answered as usize,
         primaries_answered: stored.primaries_answered as usize,

@@ -23,8 +23,9 @@ use rejoin_core::repair::key_ranges::KeySpan;
 use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::ring::change::ChangeId;
 use rejoin_core::ring::partition::PartitionId;
+use rejoin_core::ring::replicas::Replicas;
 
-pub fn encode_ask(partition: PartitionId, n: u8, ask: &TreeQuery) -> proto::Repair {
+pub fn encode_ask(partition: PartitionId, n: Replicas, ask: &TreeQuery) -> proto::Repair {
     use proto::repair::Ask as Body;
     let body = match ask {
         TreeQuery::Root => Body::Root(proto::Nothing {}),
@@ -66,7 +67,8 @@ pub fn encode_ask(partition: PartitionId, n: u8, ask: &TreeQuery) -> proto::Repa
     };
     proto::Repair {
         partition: u32::from(partition.0),
-        n: u32::from(n),
+        n: u32::from(n.spread),
+        per_zone: u32::from(n.per_zone),
         ask: Some(body),
     }
 }
@@ -117,7 +119,10 @@ pub fn decode_ask(request_id: RequestId, repair: proto::Repair) -> Decoded<Messa
     Ok(Message::Repair {
         request_id,
         partition: PartitionId(partition as u16),
-        n: bounded("number of copies", repair.n, usize::from(N_MAX))? as u8,
+        n: Replicas {
+            spread: bounded("number of copies", repair.n, usize::from(N_MAX))? as u8,
+            per_zone: bounded("number of copies", repair.per_zone, usize::from(N_MAX))? as u8,
+        },
         ask: Box::new(ask),
     })
 }
@@ -338,11 +343,14 @@ mod tests {
             },
         ];
         for ask in asks {
-            let sent = encode_ask(PartitionId(11), 3, &ask);
+            let sent = encode_ask(PartitionId(11), 3.into(), &ask);
             let meant = Message::Repair {
                 request_id: REQUEST_ID,
                 partition: PartitionId(11),
-                n: 3,
+                n: Replicas {
+                    spread: 3,
+                    per_zone: 2,
+                },
                 ask: Box::new(ask),
             };
             assert_eq!(decode_ask(REQUEST_ID, sent).expect("it is good"), meant);

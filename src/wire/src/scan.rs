@@ -6,6 +6,7 @@ use crate::bucket::{PropertiesDecodeError, number};
 use crate::keys::{PageDecodeError, decode_page_size};
 use crate::proto::v1 as proto;
 use crate::scan_query::decode_order;
+use crate::zones::decode_quorum;
 use bytes::Bytes;
 use rejoin_core::codec::Writer;
 use rejoin_core::coordinator::scan::ScanRequest;
@@ -102,6 +103,7 @@ pub fn decode_scan(
         items_max: decode_page_size(request.page_size)?,
         r: number("r", request.r)?,
         pr: number("pr", request.pr)?,
+        quorum: decode_quorum(request.quorum)?,
     };
     Ok((request, tokens))
 }

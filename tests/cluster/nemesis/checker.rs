@@ -13,7 +13,7 @@ use super::operations::{self, Operation};
 use super::schedule::Kind;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Copies of every key.
+/// Copies of every key, unless the history says otherwise.
 pub const COPIES: u32 = 3;
 /// Read, union with what was seen, put with the context; every value stands until it was seen.
 pub const SIBLINGS: &str = "siblings";
@@ -133,15 +133,22 @@ pub fn judge(lines: &[Line]) -> Verdict {
         by_key.entry(operation.place()).or_default().push(operation);
     }
     let endings = endings(lines);
+    let n = lines
+        .iter()
+        .find_map(|line| match line.record {
+            Record::Replicas { copies } => Some(copies),
+            _ => None,
+        })
+        .unwrap_or(COPIES);
     let mut verdict = Verdict::default();
     judge_nodes(lines, &mut verdict);
     for (place, operations) in &by_key {
         judge_shown(*place, operations, endings.get(place), &mut verdict);
-        judge_ending(*place, operations, endings.get(place), &mut verdict);
+        judge_ending(*place, n, operations, endings.get(place), &mut verdict);
         if may_lose(place.0) {
             continue;
         }
-        judge_calm_reads(place.1, operations, &mut verdict);
+        judge_calm_reads(place.1, n, operations, &mut verdict);
         if place.0 == SIBLINGS {
             judge_siblings(place.1, operations, &mut verdict);
         }
@@ -240,6 +247,7 @@ fn judge_shown(
 /// What was acknowledged is there in the end, what was deleted is not, and all copies are equal.
 fn judge_ending(
     (bucket, key): Place,
+    n: u32,
     operations: &[&Operation],
     ending: Option<&Ending>,
     verdict: &mut Verdict,
@@ -256,8 +264,8 @@ fn judge_ending(
         return;
     };
     let ending = ending.expect("it was seen");
-    verdict.keys_compared += usize::from(ending.copies == COPIES);
-    if ending.hashes.len() > 1 || (ending.copies != COPIES && !acknowledged.is_empty()) {
+    verdict.keys_compared += usize::from(ending.copies == n);
+    if ending.hashes.len() > 1 || (ending.copies != n && !acknowledged.is_empty()) {
         verdict.findings.insert(Finding::Diverged {
             bucket: bucket.to_owned(),
             key: key.to_owned(),
@@ -304,7 +312,7 @@ fn covered<'a>(operations: &[&'a Operation], outcomes: &[Outcome]) -> BTreeSet<&
 }
 
 /// In calm, contexts do not go backwards: a read shows what was acknowledged before it began.
-fn judge_calm_reads(key: &str, operations: &[&Operation], verdict: &mut Verdict) {
+fn judge_calm_reads(key: &str, n: u32, operations: &[&Operation], verdict: &mut Verdict) {
     let perhaps = covered(operations, &[Outcome::Ok, Outcome::Unknown]);
     for read in operations.iter().filter(|one| one.action == Action::Read) {
         let (Some(calm), Some(end)) = (read.calm, read.success()) else {
@@ -317,10 +325,10 @@ fn judge_calm_reads(key: &str, operations: &[&Operation], verdict: &mut Verdict)
             };
             // What was acknowledged before the calm is on all copies by now.
             let copies = match put_end.at_us < calm {
-                true => COPIES,
+                true => n,
                 false => put_end.primaries,
             };
-            let must_overlap = copies + end.primaries > COPIES;
+            let must_overlap = copies + end.primaries > n;
             let is_earlier = put_end.at_us < read.began_us;
             if is_earlier
                 && must_overlap

@@ -57,11 +57,12 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Of a harness whose first nodes run.
+    /// Of a harness whose nodes run, except for one spare.
     pub async fn new(harness: Harness, history: Arc<History>) -> Self {
         let names: Vec<String> = harness.cluster.names().map(str::to_owned).collect();
         let doors = Arc::new(Doors::new(names.len()));
-        for place in 0..NODES {
+        let members = 0..names.len() - 1;
+        for place in members.clone() {
             assert!(doors.open(place, &harness.cluster.url(place)).await);
         }
         Self {
@@ -71,7 +72,7 @@ impl Faults {
             doors,
             history,
             plugin: String::new(),
-            up: (0..NODES).collect(),
+            up: members.collect(),
             left_down: BTreeSet::new(),
             activated: false,
             replaced: false,
@@ -235,7 +236,7 @@ impl Faults {
     /// Until nothing is left to do under load; how long it took.
     pub async fn settle(&mut self) -> Result<Duration, String> {
         let began = Instant::now();
-        let members: Vec<usize> = (0..NODES).collect();
+        let members: Vec<usize> = (0..self.names.len() - 1).collect();
         let mut rounds = None;
         loop {
             self.tend().await;
@@ -258,7 +259,7 @@ impl Faults {
     /// Without load: until a whole round of comparisons repairs nothing.
     pub async fn come_to_rest(&mut self) -> Result<Duration, String> {
         let began = Instant::now();
-        let members: Vec<usize> = (0..NODES).collect();
+        let members: Vec<usize> = (0..self.names.len() - 1).collect();
         loop {
             self.settle().await?;
             let Some(rounds) = Rounds::begin(&self.doors, &members).await else {

@@ -39,6 +39,8 @@ pub enum Outcome {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "snake_case")]
 pub enum Record {
+    /// The copies of every key, in a run that has another number than usual.
+    Replicas { copies: u32 },
     Began {
         op: u64,
         client: u32,

@@ -16,3 +16,4 @@ mod run;
 mod schedule;
 mod settling;
 mod workloads;
+mod zones;

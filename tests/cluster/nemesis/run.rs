@@ -36,7 +36,7 @@ const LOOKS_AT_A_TIME: usize = 8;
 /// Times that a key is looked at before its copies count as diverged.
 const LOOKS_MAX: usize = 20;
 
-const SETTINGS: [(&str, &str); 9] = [
+pub const SETTINGS: [(&str, &str); 9] = [
     ("REJOIN_SHARDS", "1"),
     ("REJOIN_PARTITIONS", "64"),
     ("REJOIN_CACHE_BYTES", "8388608"),
@@ -49,18 +49,18 @@ const SETTINGS: [(&str, &str); 9] = [
 ];
 
 /// Two clusters at a time would be too busy to be judged.
-static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+pub static ONE_AT_A_TIME: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// A folder that stays if its run fails, or if that is asked for.
-struct Kept(Option<TempDir>);
+pub struct Kept(Option<TempDir>);
 
 impl Kept {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let folder = tempfile::Builder::new().prefix("rejoin-nemesis-").tempdir();
         Self(Some(folder.expect("a temporary folder")))
     }
 
-    fn file(&self) -> PathBuf {
+    pub fn file(&self) -> PathBuf {
         let folder = self.0.as_ref().expect("it is there until it is dropped");
         folder.path().join("history.jsonl")
     }
@@ -76,7 +76,7 @@ impl Drop for Kept {
     }
 }
 
-fn number_from(variable: &str) -> Option<u64> {
+pub fn number_from(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
     let number = text.parse();
     Some(number.unwrap_or_else(|_| panic!("{variable} is {text:?}, not a number")))
@@ -150,13 +150,13 @@ async fn four_disks_wiped_at_once_are_found_to_have_lost_what_was_acknowledged()
 
 /// Who writes meanwhile.
 #[derive(Clone, Copy)]
-struct Clients {
-    seed: u64,
-    teams: u64,
+pub struct Clients {
+    pub seed: u64,
+    pub teams: u64,
 }
 
 /// Clients and windows, and a last look at every key.
-async fn run(faults: &mut Faults, windows: &[Window], clients: Clients, time: Duration) {
+pub async fn run(faults: &mut Faults, windows: &[Window], clients: Clients, time: Duration) {
     let (doors, history) = (Arc::clone(&faults.doors), Arc::clone(&faults.history));
     let crowd = Arc::new(Crowd::new(doors, history, clients.teams));
     let clients = workloads::start(&crowd, clients.seed);
@@ -170,7 +170,7 @@ async fn run(faults: &mut Faults, windows: &[Window], clients: Clients, time: Du
 }
 
 /// Prints what a history comes to, and fails if there is anything in it.
-fn conclude(file: &Path) {
+pub fn conclude(file: &Path) {
     let lines = history::read(file);
     let verdict: Verdict = judge(&lines);
     report::print(&lines, &verdict);
@@ -197,12 +197,13 @@ async fn set_up(history: &Arc<History>, kinds: &[Kind]) -> Faults {
         faults.start(SMALL_DISK).await;
         faults.harness.all_connected().await;
     }
-    create_buckets(&mut faults).await;
+    create_buckets(&mut faults, &proto::Properties::default()).await;
     faults.harness.all_agree().await;
     faults
 }
 
-async fn create_buckets(faults: &mut Faults) {
+/// Each bucket has the replicas and quorums of `base`.
+pub async fn create_buckets(faults: &mut Faults, base: &proto::Properties) {
     let node = faults.harness.node(0).await;
     node.set_policy(proto::SetPolicyRequest {
         auto_join: Some(false),
@@ -215,16 +216,16 @@ async fn create_buckets(faults: &mut Faults) {
     let properties = proto::Properties {
         resolver: Some(bound(&first)),
         merge_on_put: Some(true),
-        ..proto::Properties::default()
+        ..base.clone()
     };
     node.create(UNION, properties).await;
     for bucket in [SIBLINGS, DELETES] {
-        node.create(bucket, proto::Properties::default()).await;
+        node.create(bucket, base.clone()).await;
     }
     for bucket in [LAST_WRITE, BLIND, FLOOD] {
         let properties = proto::Properties {
             policy: proto::Policy::LastWriteWins.into(),
-            ..proto::Properties::default()
+            ..base.clone()
         };
         node.create(bucket, properties).await;
     }
@@ -232,7 +233,7 @@ async fn create_buckets(faults: &mut Faults) {
         let properties = proto::Properties {
             r#type: "counter".to_owned(),
             exact: Some(bucket == EXACT),
-            ..proto::Properties::default()
+            ..base.clone()
         };
         node.create(bucket, properties).await;
     }

@@ -6,7 +6,7 @@
 //! Invariant: a client that has no answer does not know. It never asks the same again, except in an exact bucket.
 
 use super::checker::{
-    BLIND, COPIES, COUNTERS, COUNTS, DELETES, EXACT, EXPIRING, LAST_WRITE, SIBLINGS, UNION,
+    BLIND, COUNTERS, COUNTS, DELETES, EXACT, EXPIRING, LAST_WRITE, SIBLINGS, UNION,
 };
 use super::counters::{self, INCREMENTS_PER_KEY};
 use super::doors::Doors;
@@ -436,8 +436,16 @@ pub async fn last_look(
 ) -> Option<Vec<Record>> {
     let all = doors.all();
     let (_, node) = all.get(key.len() % all.len().max(1))?;
+    let asked = proto::PreferenceListRequest {
+        bucket: bucket.to_owned(),
+        key: key.to_owned().into(),
+    };
+    let asked = node.connection.request(asked);
+    let list = node.connection.cluster().preference_list(asked).await;
+    let list = list.ok()?.into_inner();
     let asked = proto::GetRequest {
-        r: Some(COPIES),
+        r: Some(list.n),
+        quorum: proto::Quorum::Global.into(),
         ..getting(bucket, key)
     };
     let found = node.try_get(asked).await.ok()?;
@@ -448,14 +456,7 @@ pub async fn last_look(
         seen: seen.into_iter().collect(),
         siblings: found.values.len(),
     }];
-    let asked = proto::PreferenceListRequest {
-        bucket: bucket.to_owned(),
-        key: key.to_owned().into(),
-    };
-    let asked = node.connection.request(asked);
-    let list = node.connection.cluster().preference_list(asked).await;
-    let list = list.ok()?.into_inner().nodes;
-    for name in list.iter().take(COPIES as usize) {
+    for name in list.nodes.iter().take(list.n as usize) {
         let place = names.iter().position(|known| known == name)?;
         let owner = doors.node(place)?;
         let asked = proto::LocalRecordRequest {

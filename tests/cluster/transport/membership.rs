@@ -187,6 +187,7 @@ impl Speaker {
                 hint_for: None,
                 placement_version: 0,
                 is_new: false,
+                passes_on: false,
             },
             Message::Forward {
                 request_id: request_id(3),
@@ -200,6 +201,7 @@ impl Speaker {
                     dw: None,
                     ttl: Ttl::Bucket,
                     terms: WriteTerms::default(),
+                    zones: Default::default(),
                 }),
                 timeout_ms: 5_000,
                 is_fallback: true,
@@ -220,7 +222,7 @@ impl Speaker {
             Message::Repair {
                 request_id: request_id(5),
                 partition,
-                n: 3,
+                n: 3.into(),
                 ask: Box::new(TreeQuery::Root),
             },
         ]

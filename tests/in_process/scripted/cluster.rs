@@ -247,6 +247,7 @@ impl<S: Storage> ScriptedCluster<S> {
             key: key(command),
             r: command.number("r"),
             pr: command.number("pr"),
+            quorum: None,
         };
         let timeout_ms = command.number("timeout_ms").unwrap_or(TIMEOUT_MS);
         let event = Event::Get {
@@ -274,6 +275,7 @@ impl<S: Storage> ScriptedCluster<S> {
             dw: command.number("dw"),
             ttl: Ttl::of(command.number("ttl_ms")).expect("in bounds"),
             terms: WriteTerms::default(),
+            zones: Default::default(),
         };
         let timeout_ms = command.number("timeout_ms").unwrap_or(TIMEOUT_MS);
         let event = Event::Put {

@@ -139,7 +139,7 @@ impl Names {
 
     pub fn message(&self, message: &Message) -> String {
         match message {
-            Message::Repair { n, ask, .. } => format!("n={n}: {}", self.inquiry(ask)),
+            Message::Repair { n, ask, .. } => format!("n={}: {}", n.spread, self.inquiry(ask)),
             Message::Repaired { answer, .. } => self.finding(answer),
             Message::Read { key, hint_for, .. } => {
                 format!("read {}{}", name(key), in_place_of(hint_for))

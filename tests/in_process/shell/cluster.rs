@@ -309,6 +309,7 @@ impl ShellCluster {
                     key: key.clone(),
                     r: None,
                     pr: None,
+                    quorum: None,
                 };
                 let waits = Box::pin(async move {
                     let outcome = outcome.await;
@@ -340,6 +341,7 @@ impl ShellCluster {
                     pw: None,
                     ack: None,
                     dw: None,
+                    zones: Default::default(),
                     ttl: Ttl::Bucket,
                     terms: WriteTerms::default(),
                 };
@@ -428,6 +430,7 @@ impl ShellCluster {
             hint_for: None,
             placement_version: 1,
             is_new: false,
+            passes_on: false,
         };
         let since = Instant::now().checked_sub(age);
         let written = Input::Message {

@@ -86,7 +86,8 @@ pub struct VerifyArgs {
 pub struct RestoreArgs {
     /// A file or URL; a folder, for its newest backup; or `-` for standard input.
     pub location: String,
-    /// Replicas of each key in the buckets that are created; their quorums are adjusted [default: as in the backup].
+    /// Replicas of each key in the buckets that are created; their quorums are adjusted, and their zone settings dropped
+    /// [default: as in the backup].
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u8).range(1..=i64::from(N_MAX)))]
     pub n: Option<u8>,
 }

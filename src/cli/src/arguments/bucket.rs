@@ -16,6 +16,14 @@ pub enum AckChoice {
     Durable,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum QuorumChoice {
+    /// The replicas of all zones.
+    Global,
+    /// The replicas in the zone of the node that is asked.
+    Local,
+}
+
 #[derive(Debug, Args)]
 pub struct CreateBucket {
     /// 1 to 64 lower-case letters, digits, `-`, `_` and `.`.
@@ -79,6 +87,15 @@ pub struct BucketProperties {
     /// Acknowledgements of a put that must be durable [default: all or none, depending on --ack].
     #[arg(long, value_name = "COUNT")]
     pub dw: Option<u32>,
+    /// Replicas of each key in every zone, in place of --n; nine in all at most [default: 0, off].
+    #[arg(long, value_name = "COUNT")]
+    pub replicas_per_zone: Option<u32>,
+    /// Which replicas count towards R and W; local needs --replicas-per-zone [default: global].
+    #[arg(long)]
+    pub quorum: Option<QuorumChoice>,
+    /// Zones that must acknowledge a write [default: 0, any].
+    #[arg(long, value_name = "COUNT")]
+    pub write_zones: Option<u32>,
     /// Plugin that resolves siblings: the name of an uploaded or shipped plugin, or the first digits of its digest.
     #[arg(long, value_name = "PLUGIN", conflicts_with = "last_write_wins")]
     pub resolver: Option<String>,
@@ -175,7 +192,7 @@ impl GuestLimit {
 }
 
 /// The options that `--reset` takes, with their paths in `Properties` of buckets.proto.
-const PROPERTY_PATHS: [(&str, &str); 23] = [
+const PROPERTY_PATHS: [(&str, &str); 26] = [
     ("n", "n"),
     ("r", "r"),
     ("w", "w"),
@@ -183,6 +200,9 @@ const PROPERTY_PATHS: [(&str, &str); 23] = [
     ("pw", "pw"),
     ("ack", "ack"),
     ("dw", "dw"),
+    ("replicas-per-zone", "replicas_per_zone"),
+    ("quorum", "quorum"),
+    ("write-zones", "write_zones"),
     ("resolver-params", "resolver.params"),
     ("resolver-fuel", "resolver.fuel"),
     ("last-write-wins", "policy"),

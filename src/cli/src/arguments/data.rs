@@ -1,6 +1,6 @@
 //! Arguments of `rejoin apply`, `scan`, `export` and `import`.
 
-use super::bucket::AckChoice;
+use super::bucket::{AckChoice, QuorumChoice};
 use super::quantity::millis;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
@@ -22,6 +22,12 @@ pub struct WriteArgs {
     /// Acknowledgements that must be durable, regardless of --ack.
     #[arg(long, value_name = "COUNT")]
     pub dw: Option<u32>,
+    /// Which replicas count towards W; overrides the bucket's setting.
+    #[arg(long)]
+    pub quorum: Option<QuorumChoice>,
+    /// Zones that must acknowledge; overrides the bucket's setting.
+    #[arg(long, value_name = "COUNT")]
+    pub write_zones: Option<u32>,
     /// Fail if the key's first primary is unreachable, instead of writing through another node.
     #[arg(long)]
     pub require_first_primary: bool,
@@ -100,6 +106,9 @@ pub struct RangeArgs {
     /// Replies that must come from a key's N primaries.
     #[arg(long, value_name = "COUNT")]
     pub pr: Option<u32>,
+    /// Which replicas count towards R; overrides the bucket's setting.
+    #[arg(long)]
+    pub quorum: Option<QuorumChoice>,
 }
 
 #[derive(Debug, Args)]

@@ -2,6 +2,7 @@
 
 use super::quantity::Days;
 use clap::{Args, value_parser};
+use rejoin_core::limits::ZONE_BYTES_MAX;
 use rejoin_core::limits::transport::{CERTIFICATE_DAYS_DEFAULT, CERTIFICATE_DAYS_MAX};
 use rejoin_core::names::NodeId;
 use rustls::pki_types::ServerName;
@@ -10,9 +11,10 @@ use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 pub struct InitCluster {
-    /// The name of each node, and the host name or IP address at which clients and nodes reach it.
-    #[arg(required = true, value_name = "NODE=HOST", value_parser = node_and_host)]
-    pub nodes: Vec<(NodeId, String)>,
+    /// The name of each node, and the host name or IP address at which clients and nodes reach it. NODE=HOST@ZONE also
+    /// gives it a zone.
+    #[arg(required = true, value_name = "NODE=HOST", value_parser = NodeSite::parse)]
+    pub nodes: Vec<NodeSite>,
     /// Folder for the cluster's secrets and a subfolder for each node; existing files are never overwritten.
     #[arg(long, value_name = "FOLDER")]
     pub out: PathBuf,
@@ -42,6 +44,30 @@ pub struct InitCluster {
     /// How long the nodes' certificates are valid, in whole days.
     #[arg(long, value_name = "DURATION", default_value_t = Days(CERTIFICATE_DAYS_DEFAULT), value_parser = Days::up_to(CERTIFICATE_DAYS_MAX))]
     pub expires: Days,
+}
+
+/// A node, and where it runs.
+#[derive(Debug, Clone)]
+pub struct NodeSite {
+    pub name: NodeId,
+    pub host: String,
+    pub zone: Option<String>,
+}
+
+impl NodeSite {
+    fn parse(text: &str) -> Result<Self, String> {
+        let (text, zone) = match text.split_once('@') {
+            Some((_, zone)) if !(1..=ZONE_BYTES_MAX).contains(&zone.len()) => {
+                return Err(format!(
+                    "give a zone of 1 to {ZONE_BYTES_MAX} bytes after `@`"
+                ));
+            }
+            Some((text, zone)) => (text, Some(zone.to_owned())),
+            None => (text, None),
+        };
+        let (name, host) = node_and_host(text)?;
+        Ok(Self { name, host, zone })
+    }
 }
 
 fn node_and_host(text: &str) -> Result<(NodeId, String), String> {

@@ -24,7 +24,7 @@ pub mod top;
 pub use author::{BuildPlugin, NewPlugin, TestPlugin};
 use backup::Backup;
 use bucket::name_and_value;
-pub use bucket::{AckChoice, BucketProperties, CreateBucket, SetBucket};
+pub use bucket::{AckChoice, BucketProperties, CreateBucket, QuorumChoice, SetBucket};
 use bytes::Bytes;
 use certificate::Certificate;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
@@ -196,6 +196,9 @@ pub struct GetArgs {
     /// Replies that must come from the key's N primaries.
     #[arg(long, value_name = "COUNT")]
     pub pr: Option<u32>,
+    /// Which replicas count towards R; overrides the bucket's setting.
+    #[arg(long)]
+    pub quorum: Option<QuorumChoice>,
     /// Also show every stored version, before any policy is applied.
     #[arg(long)]
     pub siblings: bool,

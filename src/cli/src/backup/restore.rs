@@ -16,6 +16,7 @@ use crate::progress::ProgressLine;
 use anyhow::Context as _;
 use bytes::Bytes;
 use rejoin_core::bucket::Properties;
+use rejoin_core::bucket::zones::Zoning;
 use rejoin_core::limits::operations::{BACKUP_PIECE_BYTES, RESTORE_RECORDS_MAX};
 use rejoin_core::metadata::catalog::Catalog;
 use rejoin_core::names::{BucketName, Digest};
@@ -249,11 +250,12 @@ impl Restore {
     }
 }
 
-/// Lowers the quorums to a new N. Read and write quorums that overlapped still do.
+/// Gives a bucket N replicas in the whole cluster, whatever its zones. Read and write quorums that overlapped still do.
 fn set_replicas(properties: &mut Properties, n: u8) {
     let overlap = |it: &Properties| it.r.saturating_add(it.w) > it.n;
     let overlapped = overlap(properties);
     properties.n = n;
+    properties.zoning = Zoning::default();
     let Properties { r, w, pr, pw, .. } = properties;
     for quorum in [r, w, pr, pw] {
         *quorum = n.min(*quorum);

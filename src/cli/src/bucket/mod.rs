@@ -6,7 +6,7 @@ mod views;
 use crate::arguments::bucket::GuestLimit;
 use crate::arguments::{BucketCommand, BucketProperties, CreateBucket, Server, SetBucket};
 use crate::connection::Connection;
-use crate::key_value::ack_choice;
+use crate::key_value::{ack_choice, quorum_choice};
 use crate::output::{Format, each, warn_unreached};
 use crate::plugin::list::binding;
 use crate::progress::ProgressLine;
@@ -186,6 +186,9 @@ impl SetBucket {
             pw,
             ack,
             dw,
+            replicas_per_zone,
+            quorum,
+            write_zones,
             resolver,
             resolver_params,
             resolver_fuel,
@@ -213,6 +216,9 @@ impl SetBucket {
             ("pw", pw.is_some()),
             ("ack", ack.is_some()),
             ("dw", dw.is_some()),
+            ("replicas_per_zone", replicas_per_zone.is_some()),
+            ("quorum", quorum.is_some()),
+            ("write_zones", write_zones.is_some()),
             ("resolver", self.unbind_resolver),
             ("resolver.plugin", resolver.is_some()),
             ("resolver.params", resolver_params.is_some()),
@@ -317,6 +323,9 @@ async fn properties(
         pr: create.pr,
         pw: create.pw,
         dw: create.dw,
+        replicas_per_zone: create.replicas_per_zone,
+        quorum: quorum_choice(create.quorum).into(),
+        write_zones: create.write_zones,
         ack: ack_choice(create.ack).into(),
         policy: policy.into(),
         resolver,

@@ -52,6 +52,9 @@ views! {
         pw: u32 = properties.pw(),
         ack: &'static str = ack_name(properties.ack()),
         dw: Option<u32>,
+        replicas_per_zone: u32 = properties.replicas_per_zone(),
+        quorum: &'static str = if properties.quorum() == proto::Quorum::Local { "local" } else { "global" },
+        write_zones: u32 = properties.write_zones(),
         policy: &'static str = policy_name(properties.policy()),
         resolver: Option<BindingView> = properties.resolver.as_ref().map(|binding| BindingView::new(binding, names)),
         validator: Option<BindingView> = properties.validator.as_ref().map(|binding| BindingView::new(binding, names)),
@@ -128,7 +131,8 @@ impl BucketView {
 
     fn row(&self) -> [String; 11] {
         let properties = &self.properties;
-        let PropertiesView { n, r, w, .. } = properties;
+        let PropertiesView { r, w, .. } = properties;
+        let n = properties.replicas();
         let (resolver, validator) = (properties.resolver.as_ref(), properties.validator.as_ref());
         let name = |binding: &BindingView| binding.plugin.to_string();
         let ttl = (properties.ttl_ms > 0).then(|| millis(properties.ttl_ms));
@@ -190,7 +194,8 @@ pub(super) struct CreationView(pub BucketView);
 impl Display for CreationView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (bucket, properties) = (&self.0.bucket, &self.0.properties);
-        let PropertiesView { n, r, w, ack, .. } = properties;
+        let PropertiesView { r, w, ack, .. } = properties;
+        let n = properties.replicas();
         write!(f, "created {bucket}: n={n} r={r} w={w}, {ack}, ")?;
         if let Some(data_type) = properties.type_label() {
             write!(f, "type {data_type}")?;
@@ -246,6 +251,13 @@ impl PropertiesView {
         Some(format!("{}{exact}", self.data_type.as_ref()?))
     }
 
+    fn replicas(&self) -> String {
+        match self.replicas_per_zone {
+            0 => self.n.to_string(),
+            n => format!("{n} per zone"),
+        }
+    }
+
     /// Every property under the name of its option, and in its syntax; none for one that is not in use.
     fn settings(&self) -> Vec<(String, Option<String>)> {
         let text = |value: &dyn Display| Some(value.to_string());
@@ -259,6 +271,18 @@ impl PropertiesView {
             ("exact", self.data_type.as_ref().and(text(&self.exact))),
             ("collection-separator", self.collection_separator.clone()),
             ("n", text(&self.n)),
+            (
+                "replicas-per-zone",
+                unless_zero(self.replicas_per_zone.into(), |n| n.to_string()),
+            ),
+            (
+                "quorum",
+                text(&self.quorum).filter(|_| self.replicas_per_zone > 0),
+            ),
+            (
+                "write-zones",
+                unless_zero(self.write_zones.into(), |zones| zones.to_string()),
+            ),
             ("r", text(&self.r)),
             ("w", text(&self.w)),
             ("pr", unless_zero(self.pr.into(), |pr| pr.to_string())),

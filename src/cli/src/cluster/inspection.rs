@@ -151,6 +151,7 @@ views! {
         ring_hash: String = hex64(ring.ring_hash),
         members: Vec<MemberView> = each(&ring.members, MemberView::new),
         partitions: Vec<Vec<String>> = each(&ring.partitions, |owners| owners.nodes.clone()),
+        zone_partitions: Vec<Vec<String>> = each(&ring.partitions, |owners| owners.zone_nodes.clone()),
     }
 
     struct MemberView from (member: &proto::Member) {

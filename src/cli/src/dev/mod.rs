@@ -10,7 +10,7 @@ use crate::serve::Signals;
 use anyhow::Context as _;
 use rejoin_server::config::StorageEngine;
 use rejoin_system::platform::HAS_DURABLE_WRITES;
-use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring, nodes_in};
+use rejoin_testkit::local::{ClusterPlan, LocalCluster, Wiring, nodes_in, zones_in_turns};
 use rejoin_wire::proto::v1 as proto;
 use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
@@ -37,7 +37,9 @@ pub async fn run(dev: Dev, format: Format) -> anyhow::Result<()> {
         (None, 0) => 3,
         (None, there) => there,
     };
-    let mut cluster = LocalCluster::start(plan(folder.clone(), nodes, wiring)?).await?;
+    let zones = zones_in_turns(nodes, dev.zones.unwrap_or(0).into());
+    let mut cluster =
+        LocalCluster::start_in_zones(plan(folder.clone(), nodes, wiring)?, &zones).await?;
     if format == Format::Text {
         // The commands in the text upload it.
         let plugin = folder.join(PLUGIN_FILE);

@@ -12,7 +12,7 @@ use crate::arguments::data::{IfExists, ImportArgs};
 use crate::bucket;
 use crate::connection::Connection;
 use crate::failure::CommandEffect;
-use crate::key_value::ack_choice;
+use crate::key_value::{ack_choice, quorum_choice};
 use crate::lines::{LineError, LineJob};
 use crate::progress::ProgressLine;
 use crate::readable::count;
@@ -230,6 +230,8 @@ impl Importer<'_> {
             w: write.w,
             pw: write.pw,
             dw: write.dw,
+            quorum: quorum_choice(write.quorum).into(),
+            write_zones: write.write_zones,
             ack: ack_choice(write.ack).into(),
             require_first_primary: write.require_first_primary,
             omit_value: true,
@@ -255,6 +257,7 @@ impl Importer<'_> {
                 key: key.clone(),
                 with_siblings: true,
                 raw: true,
+                quorum: quorum_choice(self.arguments.write.quorum).into(),
                 ..proto::GetRequest::default()
             });
             connection.shown(connection.kv().get(request).await)

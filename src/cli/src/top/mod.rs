@@ -8,6 +8,7 @@ mod activity;
 mod monitor;
 mod overview;
 mod screen;
+mod zones;
 
 use crate::arguments::Server;
 use crate::arguments::top::TopArgs;

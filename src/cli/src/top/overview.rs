@@ -1,9 +1,10 @@
-//! The view of `rejoin top`: one row for each node, bucket and plugin.
+//! The view of `rejoin top`: one row for each node, zone, bucket and plugin.
 //!
 //! Invariant: a number that is not known is `null` in JSON and `-` in the text, never 0.
 
 use super::activity::{Selection, UPTIME};
 use super::monitor::{ObservedCluster, ObservedNode};
+use super::zones::ZoneRow;
 use crate::plugin_names::{PluginLabel, PluginNames};
 use crate::readable::{amount, duration, latency, size};
 use crate::table::Table;
@@ -24,6 +25,7 @@ pub const LATE: &str = "late";
 #[derive(Serialize)]
 pub struct Overview {
     nodes: Vec<NodeRow>,
+    zones: Vec<ZoneRow>,
     buckets: Vec<BucketRow>,
     plugins: Vec<PluginRow>,
     #[serde(flatten)]
@@ -38,11 +40,13 @@ impl Overview {
         let nodes = cluster.nodes.iter();
         let nodes =
             nodes.map(|(name, node)| NodeRow::new(&Selection::of(node.activity()), name, node));
+        let zones = ZoneRow::all(&all);
         let bucket = |bucket: &proto::Bucket| {
             BucketRow::new(
                 &all.with("bucket", |name| name == bucket.bucket),
                 bucket,
                 answered,
+                zones.len(),
             )
         };
         let plugin = |digest| {
@@ -58,6 +62,7 @@ impl Overview {
         busiest_first(&mut plugins, |row| row.calls_per_second);
         Self {
             nodes: nodes.collect(),
+            zones,
             buckets,
             plugins,
             requests: Requests::new(&all),
@@ -81,6 +86,7 @@ impl Overview {
     pub fn tables(&self) -> Vec<Table> {
         let tables = [
             Table::new(NodeRow::HEADINGS, self.nodes.iter().map(NodeRow::cells)),
+            ZoneRow::table(&self.zones),
             Table::new(
                 BucketRow::HEADINGS,
                 self.buckets.iter().map(BucketRow::cells),
@@ -130,7 +136,7 @@ views! {
         uptime_seconds: Option<u64> = whole(series.sum(UPTIME)),
     }
 
-    struct BucketRow from (series: &Selection<'_>, bucket: &proto::Bucket, nodes: usize) {
+    struct BucketRow from (series: &Selection<'_>, bucket: &proto::Bucket, nodes: usize, zones: usize) {
         bucket: String = bucket.bucket.clone(),
         #[serde(flatten)]
         requests: Requests = Requests::new(series),
@@ -138,7 +144,7 @@ views! {
         writes_per_second: Option<f64> = series.with("operation", |operation| operation != "get").rate(REQUESTS),
         /// Sets of siblings that were given to the resolver.
         merges_per_second: Option<f64> = series.with("role", |role| role == "resolver").rate(CALLS),
-        conflicts: Option<u64> = conflicts(series, bucket, nodes),
+        conflicts: Option<u64> = conflicts(series, bucket, nodes, zones),
     }
 
     struct PluginRow from (series: &Selection<'_>, digest: &str, names: &PluginNames) {
@@ -252,9 +258,18 @@ fn state(node: &ObservedNode) -> &'static str {
 }
 
 /// Keys with siblings. Every replica counts its own copy, so this is exact only if they agree and all nodes answer.
-fn conflicts(series: &Selection<'_>, bucket: &proto::Bucket, nodes: usize) -> Option<u64> {
+fn conflicts(
+    series: &Selection<'_>,
+    bucket: &proto::Bucket,
+    nodes: usize,
+    zones: usize,
+) -> Option<u64> {
     let copies = whole(series.sum("rejoin_bucket_conflicts_open")).unwrap_or(0);
-    let n = bucket.properties.as_ref().map_or(1, proto::Properties::n);
+    let n = bucket.properties.as_ref().map_or(1, |properties| {
+        properties
+            .n()
+            .max(properties.replicas_per_zone().saturating_mul(zones as u32))
+    });
     let replicas = u64::from(n).min(nodes as u64);
     (replicas > 0).then(|| copies.div_ceil(replicas))
 }

@@ -1,4 +1,4 @@
-//! The properties that are fixed when a bucket is created, and their encoding.
+//! The properties that are fixed when a bucket is created, and their encoding, which the zone settings share.
 //!
 //! A release that does not know them would misread the bucket's keys. So a row that has one gets a tag of its own
 //! (`metadata::row`), which such a release keeps and passes on without seeing a bucket in it.
@@ -6,6 +6,7 @@
 //! Invariant: a bucket without these properties is encoded as in earlier releases.
 
 use super::data_type::DataType;
+use super::zones::{ZONES_SINCE, Zoning};
 use super::{Properties, PropertiesError};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::collection::{COLLECTIONS_SINCE, Separator};
@@ -18,7 +19,8 @@ pub const DATA_TYPES_SINCE: u32 = 6;
 const TYPED: u8 = 1;
 const EXACT: u8 = 2;
 const COLLECTIONS: u8 = 4;
-const KNOWN: u8 = TYPED | EXACT | COLLECTIONS;
+const ZONED: u8 = 8;
+const KNOWN: u8 = TYPED | EXACT | COLLECTIONS | ZONED;
 
 impl Properties {
     /// Whether the bucket has a type with exact operations.
@@ -44,6 +46,9 @@ impl Properties {
 
     /// The lowest peer protocol version whose nodes understand the fixed properties; 0 without any.
     pub fn protocol_needed(&self) -> u32 {
+        if self.uses_zones() {
+            return ZONES_SINCE;
+        }
         let typed = self.data_type.as_ref().map_or(0, |_| DATA_TYPES_SINCE);
         typed.max(self.collection_separator.map_or(0, |_| COLLECTIONS_SINCE))
     }
@@ -55,6 +60,9 @@ impl Properties {
         }
         if let Some(separator) = &self.collection_separator {
             writer.bytes(separator.as_bytes());
+        }
+        if self.zoning != Zoning::default() {
+            self.zoning.encode(writer);
         }
     }
 
@@ -73,6 +81,9 @@ impl Properties {
         if flags & COLLECTIONS != 0 {
             let text = reader.text("a collection separator", SEPARATOR_BYTES_MAX)?;
             self.collection_separator = Separator::new(&text).ok();
+        }
+        if flags & ZONED != 0 {
+            self.zoning = Zoning::decode(reader)?;
         }
         if flags == 0 || flags != self.fixed_flags() || self.check().is_err() {
             return Err(DecodeError::Malformed("a bucket's fixed properties"));
@@ -94,5 +105,6 @@ impl Properties {
         bit(self.data_type.is_some(), TYPED)
             | bit(self.is_exact(), EXACT)
             | bit(self.collection_separator.is_some(), COLLECTIONS)
+            | bit(self.zoning != Zoning::default(), ZONED)
     }
 }

@@ -26,6 +26,7 @@ mod quorums;
 pub mod read_policy;
 pub mod removed;
 pub mod transition;
+pub mod zones;
 
 pub use allowance::Allowance;
 pub use binding::{Binding, Policy, Scaling};
@@ -34,6 +35,7 @@ pub use data_type::DataType;
 use activation::{Activation, Retention, RetentionError};
 use binding::decode_flag;
 use transition::Transition;
+use zones::{ZoneError, Zoning};
 
 /// When a write counts as accepted by one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,8 +49,9 @@ pub enum Ack {
 /// The properties of one bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Properties {
-    /// Replicas of each key.
+    /// Replicas of each key, in all or in each zone. [`Self::replicas`] says which nodes keep it.
     pub n: u8,
+    pub zoning: Zoning,
     /// Answers that a read waits for.
     pub r: u8,
     /// Acknowledgements that a write waits for.
@@ -95,6 +98,7 @@ impl Default for Properties {
     fn default() -> Self {
         Self {
             n: 3,
+            zoning: Zoning::default(),
             r: 2,
             w: 2,
             pr: 0,
@@ -168,6 +172,8 @@ pub enum PropertiesError {
     TypeWithoutPlugin(String),
     #[error(transparent)]
     Retention(#[from] RetentionError),
+    #[error(transparent)]
+    Zones(#[from] ZoneError),
 }
 
 /// Flags in the byte that once held only the acknowledgement mode; flagged fields are encoded at the end. All bits are used.
@@ -209,6 +215,7 @@ impl Properties {
             return Err(PropertiesError::TimeToLive { found });
         }
         self.check_type()?;
+        self.check_zoning()?;
         if self.merge_on_put && self.policy == Policy::Siblings {
             return Err(PropertiesError::NothingToMerge);
         }
@@ -321,6 +328,7 @@ impl Properties {
         };
         let mut properties = Self {
             n,
+            zoning: Zoning::default(),
             r,
             w,
             ack,

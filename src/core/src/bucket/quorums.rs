@@ -6,14 +6,14 @@
 //! guaranteed that.
 
 use super::Properties;
-use super::transition::Transition;
+use super::transition::{Transition, ZonedTransition};
 use crate::names::NodeId;
 
 impl Properties {
     /// The transition that an edit starts or continues; none if reads under either setting overlap all writes under the other, or
     /// never did.
     pub fn transition_to(&self, after: &Self, id: u64) -> Option<Box<Transition>> {
-        let settings = |p: &Self| (p.n, p.r, p.w);
+        let settings = |p: &Self| (p.chosen_replicas(), p.r, p.w);
         if settings(self) == settings(after) {
             return self.transition.clone();
         }
@@ -22,7 +22,8 @@ impl Properties {
         let is_promised = overlaps(self, self.w) || overlaps(after, after.w);
         // Nodes learn of an edit one by one: some read by the earlier settings what others write by the new ones.
         let is_missed = is_promised && !(overlaps(after, self.w) && overlaps(self, after.w));
-        if open.is_none() && self.n == after.n && !is_missed {
+        let is_moving = self.chosen_replicas() != after.chosen_replicas();
+        if open.is_none() && !is_moving && !is_missed {
             return None;
         }
         let replicas = open.map_or(0, |open| open.replicas);
@@ -31,7 +32,19 @@ impl Properties {
         if after.n < replicas {
             written = written.min(after.w); // Until the end, any of the replicas acknowledges.
         }
-        Some(Box::new(Transition::new(id, replicas, written, after.n)))
+        let mut transition = Transition::new(id, replicas, written, after.n);
+        let earlier = self.replicas();
+        let all = earlier.union(after.chosen_replicas());
+        transition.zoned = (all.per_zone > 0).then(|| ZonedTransition {
+            all,
+            was_spread: earlier.spread > 0,
+            was_per_zone: earlier.per_zone > 0,
+            is_moving: is_moving
+                || open
+                    .and_then(|open| open.zoned)
+                    .is_some_and(|open| open.is_moving),
+        });
+        Some(Box::new(transition))
     }
 
     /// The transition that is in progress, if one is.
@@ -43,13 +56,14 @@ impl Properties {
     /// that knows before others that replicas were given up.
     pub fn may_be_read_by_fewer(&self, nodes: &[NodeId]) -> bool {
         let open = self.open_transition();
-        open.is_some_and(|open| open.kept < open.replicas || !open.is_adopted_by(nodes))
+        open.is_some_and(|open| open.drops_replicas() || !open.is_adopted_by(nodes))
     }
 
     /// The properties that shards use: until a transition is over, every replica is kept that may hold an acknowledged write.
     pub fn in_force(mut self) -> Self {
-        match self.open_transition().map(|open| open.replicas) {
-            Some(replicas) => self.n = self.n.max(replicas),
+        match self.open_transition() {
+            Some(open) if open.zoned.is_some() => {} // One number cannot stand for them; `replicas` does.
+            Some(open) => self.n = self.n.max(open.replicas),
             None if self.has_given_up_replicas() => {}
             None => self.transition = None,
         }
@@ -59,7 +73,7 @@ impl Properties {
     /// Whether some node kept copies by the settings before these, and may have dropped them since.
     pub fn has_given_up_replicas(&self) -> bool {
         let last = self.transition.as_ref();
-        last.is_some_and(|last| last.kept < last.replicas)
+        last.is_some_and(|last| last.drops_replicas())
     }
 
     /// Whether both have the same operator settings, ignoring the progress of a transition.

@@ -10,6 +10,7 @@
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{MEMBERS_MAX, N_MAX};
 use crate::names::NodeId;
+use crate::ring::replicas::Replicas;
 use std::collections::BTreeMap;
 
 /// How far a node is with a transition.
@@ -33,8 +34,43 @@ pub struct Transition {
     pub written: u8,
     /// The replicas that the bucket keeps in the end.
     pub kept: u8,
+    /// Set if any of the settings involved keeps replicas per zone.
+    pub zoned: Option<ZonedTransition>,
     reports: BTreeMap<NodeId, TransitionReport>,
     is_over: bool,
+}
+
+/// The replicas of a transition to, from or between replicas per zone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ZonedTransition {
+    /// All that receive writes.
+    pub all: Replicas,
+    /// Which of the two kinds an earlier setting had.
+    pub was_spread: bool,
+    pub was_per_zone: bool,
+    /// The replicas change, and not only R or W.
+    pub is_moving: bool,
+}
+
+/// Flags in the byte that earlier releases read as a boolean.
+const OVER: u8 = 1;
+const ZONED: u8 = 2;
+const WAS_SPREAD: u8 = 4;
+const WAS_PER_ZONE: u8 = 8;
+const MOVING: u8 = 16;
+
+impl ZonedTransition {
+    /// Each earlier write is on `written` or more nodes of one part of these.
+    pub fn earlier(self) -> Replicas {
+        Replicas {
+            spread: if self.was_spread { self.all.spread } else { 0 },
+            per_zone: if self.was_per_zone {
+                self.all.per_zone
+            } else {
+                0
+            },
+        }
+    }
 }
 
 impl Transition {
@@ -44,9 +80,21 @@ impl Transition {
             replicas,
             written,
             kept,
+            zoned: None,
             reports: BTreeMap::new(),
             is_over: false,
         }
+    }
+
+    /// The replicas that receive writes until the end.
+    pub fn all(&self) -> Replicas {
+        self.zoned
+            .map_or(Replicas::spread(self.replicas), |zoned| zoned.all)
+    }
+
+    /// Whether some replicas are given up at the end.
+    pub fn drops_replicas(&self) -> bool {
+        self.kept < self.replicas || self.all().parts().count() > 1
     }
 
     pub fn is_over(&self) -> bool {
@@ -113,7 +161,11 @@ impl Transition {
         for number in [self.replicas, self.written, self.kept] {
             writer.byte(number);
         }
-        writer.byte(u8::from(self.is_over));
+        writer.byte(self.flags());
+        if let Some(zoned) = self.zoned {
+            writer.byte(zoned.all.spread);
+            writer.byte(zoned.all.per_zone);
+        }
         writer.raw(&(self.reports.len() as u16).to_be_bytes());
         for (node, report) in &self.reports {
             writer.node(node);
@@ -130,10 +182,18 @@ impl Transition {
         let is_good = (1..=N_MAX).contains(&replicas)
             && (1..=replicas).contains(&written)
             && (1..=replicas).contains(&kept);
-        let is_over = match reader.byte()? {
-            0 => false,
-            1 => true,
-            _ => return Err(DecodeError::Malformed("a flag")),
+        let flags = reader.byte()?;
+        let zoned = match flags & ZONED {
+            0 => None,
+            _ => Some(ZonedTransition {
+                all: Replicas {
+                    spread: reader.byte()?,
+                    per_zone: reader.byte()?,
+                },
+                was_spread: flags & WAS_SPREAD != 0,
+                was_per_zone: flags & WAS_PER_ZONE != 0,
+                is_moving: flags & MOVING != 0,
+            }),
         };
         let count = u16::from_be_bytes([reader.byte()?, reader.byte()?]);
         if !is_good || usize::from(count) > MEMBERS_MAX {
@@ -148,13 +208,29 @@ impl Transition {
             };
             reports.insert(node, report);
         }
-        Ok(Self {
+        let transition = Self {
             id,
             replicas,
             written,
             kept,
+            zoned,
             reports,
-            is_over,
-        })
+            is_over: flags & OVER != 0,
+        };
+        if transition.flags() != flags || !transition.all().is_valid() {
+            return Err(DecodeError::Malformed("a transition of a bucket"));
+        }
+        Ok(transition)
+    }
+
+    fn flags(&self) -> u8 {
+        let bit = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
+        bit(self.is_over, OVER)
+            | self.zoned.map_or(0, |zoned| {
+                ZONED
+                    | bit(zoned.was_spread, WAS_SPREAD)
+                    | bit(zoned.was_per_zone, WAS_PER_ZONE)
+                    | bit(zoned.is_moving, MOVING)
+            })
     }
 }

@@ -59,6 +59,14 @@ impl Durable {
         }
     }
 
+    /// For a write that has to survive the loss of the coordinator's zone, and with it the one durable copy.
+    pub fn across_zones(mut self) -> Self {
+        if let By::Only(_) = self.by {
+            self.by = By::Everybody;
+        }
+        self
+    }
+
     /// How a node is asked to acknowledge.
     pub fn ack_of(&self, node: &NodeId) -> Ack {
         let is_durable = match &self.by {

@@ -29,6 +29,18 @@ pub struct Pass {
     pub is_fallback: bool,
 }
 
+/// Whether a primary can be given a put, which cannot be taken back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Readiness {
+    Ready,
+    /// It was probed, and the put waits for its answer.
+    Probed,
+    /// It was probed, but a later primary may go first.
+    Late,
+    /// It is no longer waited for.
+    Lost,
+}
+
 /// The last resort when no primary takes a put.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Resort {
@@ -120,12 +132,53 @@ impl Forward {
         }
     }
 
+    /// Takes back the last `Send`, which was not carried out. No node has the put until `choose` finds one.
+    pub fn hold_back(&mut self) {
+        if let Some(node) = self.tried.take() {
+            self.candidates.push_front(node);
+        }
+    }
+
+    /// The primaries that have not been tried.
+    pub fn candidates(&self) -> impl Iterator<Item = &NodeId> {
+        self.candidates.iter()
+    }
+
+    /// Sends a put that was held back to the first primary that is ready, unless one before it is worth waiting for.
+    pub fn choose(&mut self, readiness: impl Fn(&NodeId) -> Readiness) -> ForwardStep {
+        self.candidates
+            .retain(|node| readiness(node) != Readiness::Lost);
+        let first = self
+            .candidates
+            .iter()
+            .position(|node| readiness(node) != Readiness::Late);
+        match first {
+            Some(index) if readiness(&self.candidates[index]) == Readiness::Ready => {
+                self.candidates.rotate_left(index)
+            }
+            _ if self.candidates.is_empty() => {}
+            _ => return ForwardStep::Wait,
+        }
+        self.next("no replica answered".to_owned())
+    }
+
+    /// The node that has the put counts as down.
+    pub fn on_coordinator_down(&mut self) -> ForwardStep {
+        ForwardStep::Fail(PutError::Unheard {
+            cause: UnknownCause::Shortage,
+            reason: "the coordinator stopped answering".to_owned(),
+        })
+    }
+
     /// The node that currently has the put.
     pub fn tried(&self) -> Option<&NodeId> {
         self.tried.as_ref()
     }
 
     pub fn on_deadline(&mut self) -> ForwardStep {
+        if self.tried.is_none() {
+            return ForwardStep::Fail(PutError::too_late());
+        }
         ForwardStep::Fail(PutError::Unheard {
             cause: UnknownCause::Deadline,
             reason: "the coordinator did not answer before the deadline".to_owned(),
@@ -159,6 +212,7 @@ mod tests {
             dw: None,
             ttl: Ttl::Bucket,
             terms: WriteTerms::default(),
+            zones: Default::default(),
         };
         let primaries = vec![node("b"), node("c")];
         Forward::start(ClientId(1), request, primaries, resort, Millis(100))

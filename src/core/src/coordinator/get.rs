@@ -8,8 +8,8 @@
 //! Invariant: the resolved value goes to the client alone (law 6); a replica is sent stored versions only.
 
 use super::guest_deadline::resolve_by;
+use super::quorum::QuorumState;
 use super::quorum::WaitRound;
-use super::quorum::{Needed, QuorumState};
 use super::quorum_tracker::QuorumTracker;
 use super::replica_slot::{ReplicaRequest, Standing};
 use super::request::{GetError, GetReply, GetRequest};
@@ -17,7 +17,7 @@ use super::shown::{PolicyStep, ShownValues};
 use crate::bucket::Properties;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
-use crate::names::{ClientId, Key, Millis, NodeId};
+use crate::names::{ClientId, Millis, NodeId};
 use crate::reconcile::answer::Answer;
 use crate::reconcile::question::{Ask, Question};
 use std::collections::BTreeMap;
@@ -57,7 +57,7 @@ struct Hedge {
 #[derive(Debug)]
 pub struct GetCoordinator {
     pub client: ClientId,
-    pub key: Key,
+    pub request: GetRequest,
     pub deadline: Millis,
     /// When it began: what had expired then is not shown, and last-write-wins trusts no time that lies far ahead.
     wall_ms: u64,
@@ -70,6 +70,8 @@ pub struct GetCoordinator {
     replies: BTreeMap<NodeId, Object>,
     /// What the client is shown. Frozen once decided: a reply's context must not cover what came later.
     merged: Object,
+    /// The replicas that answered before that, fastest first.
+    sources: Vec<NodeId>,
     fastest: Option<NodeId>,
     /// Bytes of the largest of the replies.
     largest: usize,
@@ -80,7 +82,7 @@ impl GetCoordinator {
     /// Starts the request with a quorum tracker; each wait round without an answer adds one more node.
     pub fn start(
         client: ClientId,
-        key: Key,
+        request: GetRequest,
         properties: Properties,
         tracker: QuorumTracker,
         round: WaitRound,
@@ -89,7 +91,7 @@ impl GetCoordinator {
     ) -> Self {
         Self {
             client,
-            key,
+            request,
             deadline,
             wall_ms,
             properties,
@@ -99,6 +101,7 @@ impl GetCoordinator {
             round,
             replies: BTreeMap::new(),
             merged: Object::default(),
+            sources: Vec::new(),
             fastest: None,
             largest: 0,
             phase: Phase::Gathering,
@@ -150,16 +153,9 @@ impl GetCoordinator {
         self.largest * self.tracker.slots().max(self.replies.len())
     }
 
-    /// The original request, for a retry.
-    pub fn request(&self) -> GetRequest {
-        let Needed {
-            answers, primaries, ..
-        } = self.tracker.needed();
-        GetRequest {
-            key: self.key.clone(),
-            r: Some(answers),
-            pr: Some(primaries),
-        }
+    /// The replicas whose answers the client is shown.
+    pub fn sources(&self) -> &[NodeId] {
+        &self.sources
     }
 
     /// Fails at once where the cluster is too small for R.
@@ -180,6 +176,7 @@ impl GetCoordinator {
         self.largest = self.largest.max(object.size_bytes());
         if self.phase == Phase::Gathering {
             self.merged.sync(object.clone());
+            self.sources.push(from.clone());
         }
         let verdict = self.tracker.on_answer(&from, !object.is_empty());
         self.replies.insert(from, object);
@@ -246,7 +243,7 @@ impl GetCoordinator {
                 PolicyStep::Resolve(binding, siblings) => (binding, siblings),
             };
         let question = Question {
-            key: self.key.clone(),
+            key: self.request.key.clone(),
             binding: binding.clone(),
             ask: Ask::Resolve(siblings.clone()),
         };
@@ -387,6 +384,7 @@ impl GetCoordinator {
                 .collect(),
             replicas_answered: replicas,
             primaries_answered: primaries,
+            zones: Vec::new(), // The router knows them.
         }))
     }
 

@@ -1,7 +1,6 @@
 //! The quorum that a request needs, and its state (Dynamo 4.5, 4.6). `quorum_tracker` does the counting.
 
 use crate::bucket::Properties;
-use crate::limits::N_MAX;
 use crate::names::Millis;
 
 /// The state of a quorum.
@@ -22,32 +21,31 @@ pub struct Needed {
     pub among: u8,
 }
 
+/// A quorum among some of the primaries, which a read needs besides its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SlotGroup {
+    /// One bit for each index in the preference list.
+    pub slots: u32,
+    pub answers: u8,
+    pub primaries: u8,
+}
+
 impl Needed {
     /// A quorum for which every primary counts.
     pub fn new(answers: u8, primaries: u8) -> Self {
         Self {
             answers,
             primaries,
-            among: N_MAX,
-        }
-    }
-
-    /// The quorum of a write while N is being lowered: a node that has seen the end of the transition reads only the replicas
-    /// that stay, so only those count for PW.
-    pub fn narrowed(self, properties: &Properties) -> Self {
-        match properties.open_transition() {
-            Some(open) if self.primaries > 0 => Self {
-                among: open.kept.max(self.primaries),
-                ..self
-            },
-            _ => self,
+            among: u8::MAX,
         }
     }
 
     /// The quorum of a read that must overlap every acknowledged write, also while N, R or W of its bucket change: added replicas
-    /// hold no earlier writes, so R of them prove nothing.
+    /// hold no earlier writes, so R of them prove nothing. With replicas per zone, [`SlotGroup`]s do this instead.
     pub fn widened(self, properties: &Properties, replicas: usize) -> Self {
-        let open = properties.open_transition();
+        let open = properties
+            .open_transition()
+            .filter(|open| open.zoned.is_none());
         let answers = open.map_or(0, |open| open.answers(replicas));
         Self {
             answers: self.answers.max(answers),

@@ -6,6 +6,7 @@
 use super::condition::{ConditionFailure, WriteCondition};
 use super::quorum_tracker::QuorumTracker;
 use super::warning::Warning;
+use crate::bucket::zones::QuorumScope;
 use crate::bucket::{Ack, PropertiesError};
 use crate::causality::context::Context;
 use crate::causality::dot::Dot;
@@ -24,6 +25,8 @@ pub struct GetRequest {
     pub r: Option<u8>,
     /// Of those, answers of primaries, in place of the bucket's PR.
     pub pr: Option<u8>,
+    /// Which replicas count, in place of the bucket's setting.
+    pub quorum: Option<QuorumScope>,
 }
 
 /// `put(key, context, object)`, and delete, which the paper does not have.
@@ -43,6 +46,14 @@ pub struct PutRequest {
     pub dw: Option<u8>,
     pub ttl: Ttl,
     pub terms: WriteTerms,
+    pub zones: ZoneTerms,
+}
+
+/// What a write asks for in place of its bucket's zone settings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct ZoneTerms {
+    pub quorum: Option<QuorumScope>,
+    pub write_zones: Option<u8>,
 }
 
 /// What makes a write an ordered one: the key's first reachable primary coordinates those, one after the other.
@@ -79,6 +90,16 @@ impl PutRequest {
             ack: None,
             ttl: Ttl::Bucket,
             terms: WriteTerms::default(),
+            zones: ZoneTerms::default(),
+        }
+    }
+
+    /// Which replicas count, unless that is left to the bucket. A key has one first primary, whichever zone asks.
+    pub fn scope(&self) -> Option<QuorumScope> {
+        if self.terms.require_first_primary {
+            Some(QuorumScope::Global)
+        } else {
+            self.zones.quorum
         }
     }
 
@@ -188,6 +209,8 @@ pub struct GetReply {
     pub siblings: Vec<(Dot, Version)>,
     pub replicas_answered: usize,
     pub primaries_answered: usize,
+    /// The zones that answered, in ascending order.
+    pub zones: Vec<String>,
 }
 
 /// The result of a put.
@@ -209,6 +232,8 @@ pub struct PutReply {
     pub is_replayed: bool,
     pub replicas_answered: usize,
     pub primaries_answered: usize,
+    /// The zones that answered, in ascending order.
+    pub zones: Vec<String>,
     /// Acknowledgements that were durable.
     pub durable_answered: usize,
     pub coordinator: NodeId,
@@ -259,6 +284,13 @@ impl GetError {
         if tracker.was_turned_away() {
             let limit = SHARD_WAITING_MAX;
             return Self::Overloaded { limit };
+        }
+        if let Some((group, answered)) = tracker.unmet_group() {
+            return Self::TooFewReplicas {
+                answered,
+                asked: group.slots.count_ones() as usize,
+                needed: usize::from(group.answers.max(group.primaries)),
+            };
         }
         let needed = tracker.needed();
         let asked = tracker.slots();

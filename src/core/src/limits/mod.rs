@@ -15,6 +15,7 @@ pub mod scans;
 pub mod transport;
 pub mod versions;
 pub mod writes;
+pub mod zones;
 pub use guest::*;
 
 /// A key is an index entry on every replica; Dynamo's keys are short (4.1).

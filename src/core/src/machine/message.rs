@@ -15,6 +15,7 @@ use crate::repair::inquiry::{TreeAnswer, TreeQuery, TreeRefusal};
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::record::MergeLogEntry;
 use crate::ring::partition::PartitionId;
+use crate::ring::replicas::Replicas;
 
 /// One message between two nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +53,8 @@ pub enum Message {
         placement_version: u64,
         /// The write carries a new client value. A receiver whose disk is nearly full refuses it, so that another node takes it.
         is_new: bool,
+        /// The receiver gets the only copy for its zone, and sends it to the other primaries there.
+        passes_on: bool,
     },
     WriteReply {
         request_id: RequestId,
@@ -104,13 +107,23 @@ pub enum Message {
     Repair {
         request_id: RequestId,
         partition: PartitionId,
-        n: u8,
+        n: Replicas,
         ask: Box<TreeQuery>,
     },
     Repaired {
         request_id: RequestId,
         answer: Box<TreeAnswer>,
     },
+}
+
+/// What a [`Message::Write`] asks to be stored, whoever receives it.
+#[derive(Debug, Clone)]
+pub struct ReplicaWrite {
+    pub key: Key,
+    pub object: Object,
+    pub replaced: Vec<MergeLogEntry>,
+    pub ack: Ack,
+    pub is_new: bool,
 }
 
 /// What decides which shard serves a request.
@@ -172,6 +185,11 @@ impl Message {
             Self::ReadMatch { request_id } => *request_id,
             Self::Ping { request_id } | Self::Pong { request_id } => *request_id,
         }
+    }
+
+    /// Whether it proves a round trip to its sender. A failure does not, because this node's shell may have made it up.
+    pub fn is_sign_of_life(&self) -> bool {
+        self.place().is_none() && !self.is_failure() && !matches!(self, Self::Ping { .. })
     }
 
     /// Whether it only says that a request failed.

@@ -7,7 +7,7 @@
 use super::context::ShardContext;
 use super::context::view::ShardView;
 use super::effect::Effect;
-use super::message::{Message, ReplicaFailure};
+use super::message::{Message, ReplicaFailure, ReplicaWrite};
 use crate::bucket::Properties;
 use crate::causality::object::Object;
 use crate::coordinator::replica_slot::Standing;
@@ -18,8 +18,8 @@ use crate::replica::layout::ReplicaRole;
 use crate::replica::record::MergeLogEntry;
 use crate::ring::partition::PartitionId;
 
-/// Answers a `Read`, `Write`, `List` or `Scan`; ignores other messages.
-pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) {
+/// Answers a `Read`, `Write`, `List` or `Scan`; ignores other messages. Returns a stored write that is to be passed on.
+pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) -> Option<ReplicaWrite> {
     match message {
         Message::Read {
             request_id,
@@ -51,7 +51,9 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) {
             hint_for,
             placement_version,
             is_new,
+            passes_on,
         } => {
+            let copy = passes_on.then(|| object.clone());
             let call = ReplicaCall::new(cx, &from, hint_for, placement_version);
             let outcome = if call.is_shed {
                 Err(ReplicaFailure::Overloaded)
@@ -60,6 +62,7 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) {
             } else {
                 call.write(cx, &key, object, &replaced)
             };
+            let copy = copy.filter(|_| outcome.is_ok());
             cx.outbox.acknowledge(
                 from,
                 Message::WriteReply {
@@ -68,6 +71,13 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) {
                 },
                 ack,
             );
+            return copy.map(|object| ReplicaWrite {
+                key,
+                object,
+                replaced,
+                ack,
+                is_new,
+            });
         }
         Message::List {
             request_id,
@@ -101,6 +111,7 @@ pub fn serve(cx: &mut ShardContext, from: NodeId, message: Message) {
         }
         _ => {}
     }
+    None
 }
 
 /// Reads those partitions of a query of which this shard has all keys.
@@ -283,7 +294,7 @@ impl ReplicaCall {
         bucket: &BucketName,
     ) -> bool {
         let is_pending = |known: &Properties| {
-            let list = view.preference_list(partition, known.n);
+            let list = view.preference_list(partition, known.replicas());
             list.pending.contains(view.me())
         };
         self.their_view.is_lt() && view.buckets().get(bucket).is_some_and(is_pending)
@@ -299,14 +310,10 @@ impl ReplicaCall {
 /// has heard of the larger N, and an empty answer is true.
 fn has_never_kept(view: &ShardView, partition: PartitionId, properties: &Properties) -> bool {
     let placement = view.placement();
-    let mut earlier_owners = placement
-        .before()
-        .of_partition(partition)
-        .take(usize::from(properties.n));
     !properties.has_given_up_replicas()
         && placement.is_switched(partition)
-        && placement.holders(partition).contains(view.me())
-        && !earlier_owners.any(|owner| owner == view.me())
+        && placement.is_holder(partition, view.me())
+        && !placement.was_primary(partition, properties.replicas(), view.me())
 }
 
 fn storage_failure(error: impl std::fmt::Display) -> ReplicaFailure {

@@ -20,6 +20,7 @@ use crate::repair::hints::HintBacklog;
 use crate::repair::schedule::AntiEntropy;
 use crate::repair::tombstone_gc::Reaping;
 use crate::repair::transfer::Transfer;
+use crate::repair::zone_lag::ZoneLag;
 use crate::replica::key_range::{KeyRange, Listed};
 use crate::replica::record::{MergeLogEntry, Record};
 use crate::replica::storage::{Storage, StorageError};
@@ -121,6 +122,35 @@ impl<S: Storage> Machine<S> {
     /// The stored hints, by the node that they are for.
     pub fn hints(&self) -> Vec<HintBacklog> {
         self.router.background.hints.backlog(&self.cx)
+    }
+
+    /// How far each zone is behind this shard.
+    pub fn zone_lags(&self, now: Millis) -> Vec<ZoneLag> {
+        let placement = self.cx.view.placement();
+        let backlogs = self.hints();
+        let idle_ms = now.since(self.cx.now.monotonic);
+        let lag = |zone: &str| {
+            let hints = backlogs
+                .iter()
+                .filter(|hints| placement.zone_of(&hints.home) == zone);
+            let mut relays = self.router.requests.unconfirmed_relays();
+            let oldest = relays.find(|(home, _)| placement.zone_of(home) == zone);
+            let starts = oldest
+                .map(|(_, since)| since)
+                .into_iter()
+                .chain(self.cx.zone_gaps.since(zone));
+            let waits = hints.clone().map(|hints| hints.waiting_ms + idle_ms);
+            ZoneLag {
+                zone: zone.to_owned(),
+                lag_ms: starts
+                    .map(|since| now.since(since))
+                    .chain(waits)
+                    .max()
+                    .unwrap_or(0),
+                hints: hints.map(|hints| hints.count as u64).sum(),
+            }
+        };
+        placement.zones().into_iter().map(lag).collect()
     }
 
     /// The status of tombstone collection.
@@ -266,12 +296,19 @@ impl Router {
             if cx.peers.on_message(&cx.view, &from, &message, now) {
                 hints.on_peer_up(&from, now);
             }
+            if message.is_sign_of_life() {
+                self.requests.on_sign_of_life(cx, &from);
+            }
         }
         match message {
             Message::Read { .. }
             | Message::Write { .. }
             | Message::List { .. }
-            | Message::Scan { .. } => replica::serve(cx, from, message),
+            | Message::Scan { .. } => {
+                if let Some(write) = replica::serve(cx, from, message) {
+                    self.requests.pass_on(cx, write);
+                }
+            }
             Message::WriteReply {
                 request_id,
                 outcome,
@@ -478,15 +515,15 @@ mod tests {
     fn a_preference_list_is_computed_once_for_each_placement() {
         let (_, mut shard) = three_shards().pop_first().unwrap();
         let view = &mut shard.cx.view;
-        let first = view.preference_list(PartitionId(0), 3);
+        let first = view.preference_list(PartitionId(0), 3.into());
         assert!(Arc::ptr_eq(
             &first,
-            &view.preference_list(PartitionId(0), 3)
+            &view.preference_list(PartitionId(0), 3.into())
         ));
         view.set_placement(Arc::new(view.placement().agreed()));
         assert!(!Arc::ptr_eq(
             &first,
-            &view.preference_list(PartitionId(0), 3)
+            &view.preference_list(PartitionId(0), 3.into())
         ));
     }
 }

@@ -14,3 +14,4 @@ pub mod policy;
 pub mod rollback;
 mod rounds;
 pub mod snapshot;
+pub mod zone_rules;

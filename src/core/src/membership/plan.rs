@@ -7,6 +7,7 @@
 //! Invariant: one change at a time. While partitions move, only a change that helps them to end is planned:
 //! to cancel, or to give up a node that will not come back.
 
+use super::zone_rules::{self, ZonePlanError};
 use crate::limits::{
     CHANGE_TEXT_BYTES_MAX, CHANGES_INTERRUPTED_MAX, CHANGES_REMEMBERED_MAX, DEPARTURES_MAX,
 };
@@ -16,6 +17,7 @@ use crate::names::NodeId;
 use crate::ring::change::{ChangeId, ChangeLogEntry, Interrupted, RingChange};
 use crate::ring::member::{Member, MembersError, check_members};
 use crate::ring::placement::Placement;
+use crate::ring::replicas::Replicas;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A requested membership change.
@@ -99,6 +101,8 @@ pub enum PlanError {
     Members(#[from] MembersError),
     #[error(transparent)]
     TooOld(#[from] NodeTooOld),
+    #[error(transparent)]
+    Zones(#[from] ZonePlanError),
 }
 
 /// A change that has not been committed, and what it would cost.
@@ -167,6 +171,9 @@ pub fn plan(
     if !asked.force && members.len() < last.members.len() {
         check_copies(catalog, members.len())?;
     }
+    if !asked.force && *wish != Wish::Cancel {
+        zone_rules::check(catalog, &last.members, &members)?;
+    }
     let mut dead: BTreeSet<NodeId> = match placement.is_settled() {
         true => BTreeSet::new(),
         false => last.dead.clone(),
@@ -189,6 +196,7 @@ pub fn plan(
     let change = RingChange {
         version: last.version.saturating_add(1),
         before: placement.current(),
+        zoned_before: zone_rules::zoned_before(catalog, placement, &members),
         members,
         members_before: last.members.clone(),
         dead,
@@ -313,9 +321,11 @@ fn check_copies(catalog: &Catalog, left: usize) -> Result<(), PlanError> {
 }
 
 /// The most copies that any bucket keeps; what a plan counts in.
-fn copies(catalog: &Catalog) -> u8 {
-    let most = catalog.buckets().map(|(_, properties)| properties.n).max();
-    most.unwrap_or(3)
+fn copies(catalog: &Catalog) -> Replicas {
+    let most = catalog
+        .buckets()
+        .map(|(_, properties)| properties.chosen_replicas());
+    most.reduce(Replicas::union).unwrap_or(Replicas::spread(3))
 }
 
 fn ancestors_after(last: &RingChange) -> Vec<ChangeId> {
@@ -388,7 +398,7 @@ impl std::fmt::Display for Wish {
 }
 
 impl ChangePlan {
-    fn of(change: RingChange, now: &Placement, n: u8) -> Self {
+    fn of(change: RingChange, now: &Placement, n: Replicas) -> Self {
         let goal = Placement::new(&change, BTreeMap::new()).expect("the members were checked");
         let mut shares: BTreeMap<NodeId, NodeShare> = BTreeMap::new();
         let (mut copies_moved, mut copies_total) = (0, 0);

@@ -376,13 +376,13 @@ pub fn has_only_copy(snapshot: &Snapshot, me: &NodeId) -> bool {
 /// For each partition that this node keeps and each N in use, the nodes that keep it.
 fn replica_sets(snapshot: &Snapshot, me: &NodeId) -> impl Iterator<Item = Vec<NodeId>> {
     let placement = &snapshot.placement;
-    let mut counts: BTreeSet<u8> = snapshot
+    let mut counts: BTreeSet<_> = snapshot
         .catalog
         .buckets()
-        .map(|(_, bucket)| bucket.n)
+        .map(|(_, bucket)| bucket.chosen_replicas())
         .collect();
     if counts.is_empty() {
-        counts.insert(Properties::default().n);
+        counts.insert(Properties::default().replicas());
     }
     counts
         .into_iter()

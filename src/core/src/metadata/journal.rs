@@ -118,7 +118,8 @@ impl CatalogJournal {
 
 fn needs_guard(catalog: &Catalog) -> bool {
     let mut buckets = catalog.buckets();
-    buckets.any(|(_, properties)| properties.has_fixed() || catalog.parses_puts(properties))
+    buckets
+        .any(|(_, properties)| properties.protocol_needed() > 0 || catalog.parses_puts(properties))
 }
 
 #[cfg(test)]

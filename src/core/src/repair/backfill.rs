@@ -14,13 +14,14 @@ use crate::bucket::transition::TransitionReport;
 use crate::limits::TRANSFER_RETRY_MS;
 use crate::names::{BucketName, Millis};
 use crate::ring::change::ChangeId;
+use crate::ring::replicas::Replicas;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A transition that is not over.
 #[derive(Debug)]
 struct Open {
     bucket: BucketName,
-    replicas: u8,
+    replicas: Replicas,
     /// The request ids that had been drawn when it was first seen.
     request_ids: u64,
     reported: Option<TransitionReport>,
@@ -77,7 +78,7 @@ impl Backfill {
                 open.id,
                 Open {
                     bucket: bucket.clone(),
-                    replicas: properties.n,
+                    replicas: properties.replicas(),
                     request_ids: before.map_or(request_ids, |before| before.request_ids),
                     reported: reported.max(adopted),
                     is_adopted_by_all: open.is_adopted_by(nodes),
@@ -131,11 +132,11 @@ impl Backfill {
         let complete = Some(TransitionReport::Complete(precedence));
         let ready = self.open.iter();
         let ready = ready.filter(|(_, open)| open.is_adopted_by_all && open.reported < complete);
-        let ready: BTreeMap<u64, u8> = ready.map(|(id, open)| (*id, open.replicas)).collect();
+        let ready: BTreeMap<u64, Replicas> = ready.map(|(id, open)| (*id, open.replicas)).collect();
         if ready.is_empty() {
             return;
         }
-        let counts: BTreeSet<u8> = ready.values().copied().collect();
+        let counts: BTreeSet<Replicas> = ready.values().copied().collect();
         self.pass = Some(Pass {
             change: view.placement.change(),
             precedence,
@@ -197,7 +198,7 @@ impl Backfill {
 }
 
 /// This node takes all that the other replicas have.
-fn jobs(view: TransferView<'_>, counts: &BTreeSet<u8>) -> VecDeque<Job> {
+fn jobs(view: TransferView<'_>, counts: &BTreeSet<Replicas>) -> VecDeque<Job> {
     let mut jobs = VecDeque::new();
     let partitions = view.placement.partitions().all();
     for partition in partitions.filter(|partition| view.share.holds(*partition)) {

@@ -15,13 +15,14 @@ use crate::names::{Key, Millis, NodeId};
 use crate::replica::layout::order;
 use crate::replica::listing::Slice;
 use crate::ring::partition::PartitionId;
+use crate::ring::replicas::Replicas;
 use std::collections::VecDeque;
 
 /// The peer to compare with, the data to compare, and the direction in which records move.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Job {
     pub partition: PartitionId,
-    pub n: u8,
+    pub n: Replicas,
     pub peer: NodeId,
     pub mode: Mode,
 }

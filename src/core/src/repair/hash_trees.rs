@@ -15,13 +15,14 @@ use crate::replica::fingerprint::TreeUpdate;
 use crate::replica::layout::order;
 use crate::replica::listing::Slice;
 use crate::ring::partition::PartitionId;
+use crate::ring::replicas::Replicas;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The trees of one partition, by number of copies.
 #[derive(Debug, Clone)]
 struct PartitionTrees {
-    trees: BTreeMap<u8, Tree>,
+    trees: BTreeMap<Replicas, Tree>,
     ranges: KeyRanges,
     progress: BuildProgress,
     /// Records that the build has scanned.
@@ -30,7 +31,7 @@ struct PartitionTrees {
     has_unknown_buckets: bool,
     /// Of the build, and of the last change of each tree since.
     mark: u64,
-    marks: BTreeMap<u8, u64>,
+    marks: BTreeMap<Replicas, u64>,
     changed_at: Millis,
 }
 
@@ -56,7 +57,7 @@ pub struct HashTrees {
 
 impl HashTrees {
     /// The tree of a partition for one number of copies; none if it has to be built first.
-    pub fn tree(&self, partition: PartitionId, n: u8) -> Option<&Tree> {
+    pub fn tree(&self, partition: PartitionId, n: Replicas) -> Option<&Tree> {
         let entry = self.partitions.get(&partition)?;
         match entry.progress {
             BuildProgress::Done(_) => Some(entry.trees.get(&n).unwrap_or(&self.empty)),
@@ -150,7 +151,7 @@ impl HashTrees {
         };
         for (key, fingerprint) in &slice.items {
             match buckets.get(key.bucket()) {
-                Some(properties) => entry.replace(properties.n, key, 0, *fingerprint),
+                Some(properties) => entry.replace(properties.replicas(), key, 0, *fingerprint),
                 None if self.removed.contains(key.bucket()) => {}
                 None => {
                     entry.has_unknown_buckets = true;
@@ -191,13 +192,13 @@ impl HashTrees {
         entry.changed_at = now;
         if let Some(properties) = buckets.get(key.bucket()) {
             self.marks += 1;
-            entry.marks.insert(properties.n, self.marks);
+            entry.marks.insert(properties.replicas(), self.marks);
         }
         if !entry.has_passed(key) {
             return; // The build will reach this key.
         }
         match buckets.get(key.bucket()) {
-            Some(properties) => entry.replace(properties.n, key, before, after),
+            Some(properties) => entry.replace(properties.replicas(), key, before, after),
             None if self.removed.contains(key.bucket()) => {}
             None => {
                 entry.has_unknown_buckets = true;
@@ -224,7 +225,10 @@ impl HashTrees {
         let moved = after
             .iter()
             .any(|(bucket, properties)| match before.get(bucket) {
-                Some(known) => known.n != properties.n || known.retention != properties.retention,
+                Some(known) => {
+                    known.replicas() != properties.replicas()
+                        || known.retention != properties.retention
+                }
                 None => self.unknown_buckets.contains(bucket),
             });
         let lost = before.keys().any(|bucket| !after.contains_key(bucket));
@@ -235,7 +239,7 @@ impl HashTrees {
     }
 
     /// Changes whenever a record of the tree does, or the tree is built anew.
-    pub fn mark(&self, partition: PartitionId, n: u8) -> Option<u64> {
+    pub fn mark(&self, partition: PartitionId, n: Replicas) -> Option<u64> {
         let entry = self.partitions.get(&partition)?;
         Some(entry.marks.get(&n).copied().unwrap_or(entry.mark))
     }
@@ -256,7 +260,7 @@ impl HashTrees {
 }
 
 impl PartitionTrees {
-    fn replace(&mut self, n: u8, key: &Key, before: u128, after: u128) {
+    fn replace(&mut self, n: Replicas, key: &Key, before: u128, after: u128) {
         self.trees.entry(n).or_default().replace(key, before, after);
         self.ranges.replace(n, key, before, after);
     }

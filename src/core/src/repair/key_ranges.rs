@@ -9,6 +9,7 @@
 use crate::limits::TREE_RANGES_MIN;
 use crate::names::Key;
 use crate::replica::layout::order;
+use crate::ring::replicas::Replicas;
 use std::collections::BTreeMap;
 
 /// The keys after `after` and up to `upto`, in the order of the storage; `None` is that end of the partition.
@@ -24,7 +25,7 @@ pub struct KeyRanges {
     /// The last key of each range but the last, ascending.
     ends: Vec<Key>,
     /// By number of copies, the sum of each range; those that are missing at the end are 0.
-    sums: BTreeMap<u8, Vec<u128>>,
+    sums: BTreeMap<Replicas, Vec<u128>>,
 }
 
 impl KeyRanges {
@@ -34,7 +35,7 @@ impl KeyRanges {
     }
 
     /// A record went from one fingerprint to another; 0 is no record.
-    pub fn replace(&mut self, n: u8, key: &Key, before: u128, after: u128) {
+    pub fn replace(&mut self, n: Replicas, key: &Key, before: u128, after: u128) {
         if self.ends.is_empty() {
             return;
         }
@@ -45,7 +46,7 @@ impl KeyRanges {
     }
 
     /// The sum of the ranges that lie wholly at or before `upto`, and the key after which the rest begins.
-    pub fn whole_upto(&self, n: u8, upto: Option<&Key>) -> Option<(u128, Option<&Key>)> {
+    pub fn whole_upto(&self, n: Replicas, upto: Option<&Key>) -> Option<(u128, Option<&Key>)> {
         if self.ends.is_empty() {
             return None;
         }
@@ -106,9 +107,9 @@ mod tests {
             let (mut ranges, mut held) = (ranges(&ends), BTreeMap::new());
             for (number, n, after) in writes {
                 let before = held.insert((number, n), after).unwrap_or(0);
-                ranges.replace(n, &key(number), before, after);
+                ranges.replace(n.into(), &key(number), before, after);
             }
-            let (sum, rest) = ranges.whole_upto(3, upto.map(key).as_ref()).expect("it has ranges");
+            let (sum, rest) = ranges.whole_upto(3.into(), upto.map(key).as_ref()).expect("it has ranges");
             let last = upto.map_or(Some(u8::MAX), |upto| ends.range(..=upto).next_back().copied());
             let counted = held.iter().filter(|((number, n), _)| *n == 3 && Some(*number) <= last);
             prop_assert_eq!(sum, counted.fold(0, |all: u128, (_, one)| all.wrapping_add(*one)));

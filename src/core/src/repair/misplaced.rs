@@ -12,13 +12,14 @@ use super::transfer::TransferView;
 use crate::limits::TRANSFER_RETRY_MS;
 use crate::names::{Key, Millis};
 use crate::ring::partition::PartitionId;
+use crate::ring::replicas::Replicas;
 use std::collections::VecDeque;
 
 /// The handoff of one partition, for one number of copies.
 #[derive(Debug)]
 struct Sweep {
     partition: PartitionId,
-    n: u8,
+    n: Replicas,
     /// The mark of the tree, before any owner was asked.
     mark: Option<u64>,
     /// Records up to here are dropped.
@@ -53,7 +54,7 @@ pub enum MisplacedStep {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Drop {
     pub partition: PartitionId,
-    pub n: u8,
+    pub n: Replicas,
     pub mark: Option<u64>,
     pub after: Option<Key>,
 }
@@ -109,7 +110,7 @@ impl MisplacedReplicas {
         &mut self,
         view: TransferView<'_>,
         partition: PartitionId,
-        n: u8,
+        n: Replicas,
         mark: Option<u64>,
     ) {
         let owners = view.placement.primaries(partition, n).into_iter();
@@ -187,6 +188,6 @@ fn may_be_misplaced(view: TransferView<'_>, partition: PartitionId) -> bool {
 }
 
 /// Whether this node does not keep what is stored for `n` copies of a partition.
-pub fn is_misplaced(view: TransferView<'_>, partition: PartitionId, n: u8) -> bool {
+pub fn is_misplaced(view: TransferView<'_>, partition: PartitionId, n: Replicas) -> bool {
     view.placement.is_switched(partition) && !view.placement.keeps(partition, n, view.me)
 }

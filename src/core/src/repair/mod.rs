@@ -22,3 +22,4 @@ pub mod schedule;
 pub mod settings;
 pub mod tombstone_gc;
 pub mod transfer;
+pub mod zone_lag;

@@ -12,6 +12,7 @@ use crate::limits::ANTI_ENTROPY_INTERVAL_MS_DEFAULT;
 use crate::names::{Millis, NodeId};
 use crate::ring::partition::PartitionId;
 use crate::ring::placement::Placement;
+use crate::ring::replicas::Replicas;
 use std::collections::{BTreeSet, VecDeque};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -122,7 +123,7 @@ impl Rounds {
         &mut self,
         me: &NodeId,
         placement: &Placement,
-        counts: &BTreeSet<u8>,
+        counts: &BTreeSet<Replicas>,
         share: ShardShare,
     ) {
         self.fill(me, placement, counts, share, initiates);
@@ -133,7 +134,7 @@ impl Rounds {
         &mut self,
         me: &NodeId,
         placement: &Placement,
-        counts: &BTreeSet<u8>,
+        counts: &BTreeSet<Replicas>,
         share: ShardShare,
     ) {
         self.fill(me, placement, counts, share, |_, _, _| true);
@@ -143,7 +144,7 @@ impl Rounds {
         &mut self,
         me: &NodeId,
         placement: &Placement,
-        counts: &BTreeSet<u8>,
+        counts: &BTreeSet<Replicas>,
         share: ShardShare,
         is_mine: impl Fn(&NodeId, &NodeId, PartitionId) -> bool,
     ) {

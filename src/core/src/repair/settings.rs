@@ -26,6 +26,8 @@ pub struct RepairSettings {
     pub hedge_after_ms: u64,
     /// How long a process waits for its first contact with a peer; 0: not at all.
     pub first_contact_ms: u64,
+    /// A put is forwarded only to a primary that has answered within this time, and others are probed first; 0: to any.
+    pub sign_of_life_ms: u64,
     /// Hints that are kept.
     pub hints_max: usize,
     /// Bytes of all hints that are kept.
@@ -55,6 +57,7 @@ impl Default for RepairSettings {
             fallback_after_ms: FALLBACK_AFTER_MS,
             hedge_after_ms: 0,
             first_contact_ms: 0,
+            sign_of_life_ms: 0,
             hints_max: HINTS_MAX,
             hint_bytes_max: HINT_BYTES_MAX,
             hint_retry_ms: HINT_RETRY_MS,

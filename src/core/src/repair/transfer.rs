@@ -14,8 +14,10 @@ use crate::bucket::BucketTable;
 use crate::limits::TRANSFER_RETRY_MS;
 use crate::names::{BucketName, Millis, NodeId};
 use crate::ring::change::ChangeId;
+use crate::ring::duties::Duty;
 use crate::ring::partition::PartitionId;
-use crate::ring::placement::{Duty, Placement};
+use crate::ring::placement::Placement;
+use crate::ring::replicas::Replicas;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How far this node is with a partition.
@@ -65,7 +67,7 @@ pub struct TransferView<'a> {
     pub me: &'a NodeId,
     pub placement: &'a Placement,
     /// The numbers of copies that buckets keep.
-    pub counts: &'a BTreeSet<u8>,
+    pub counts: &'a BTreeSet<Replicas>,
     pub share: ShardShare,
 }
 
@@ -73,8 +75,12 @@ impl TransferView<'_> {
     /// The exchanges that this node must run for one partition.
     fn jobs(self, partition: PartitionId) -> VecDeque<Job> {
         let mut jobs = VecDeque::new();
-        for n in self.counts {
-            let mut duties = self.placement.duties(partition, *n);
+        for (n, part) in self
+            .counts
+            .iter()
+            .flat_map(|n| n.parts().map(move |part| (n, part)))
+        {
+            let mut duties = self.placement.duties(partition, part);
             let (mode, peers) = match duties.remove(self.me) {
                 Some(Duty::Give(peers)) => (Mode::Give, peers),
                 Some(Duty::Take(peers)) => (Mode::Take, peers),
@@ -92,9 +98,14 @@ impl TransferView<'_> {
     }
 
     /// Whether this node gives away what buckets of `n` copies have in a partition.
-    fn gives(self, partition: PartitionId, n: u8) -> bool {
-        let duties = self.placement.duties(partition, n);
-        matches!(duties.get(self.me), Some(Duty::Give(_)))
+    fn gives(self, partition: PartitionId, n: Replicas) -> bool {
+        let gives = |part| {
+            matches!(
+                self.placement.duties(partition, part).get(self.me),
+                Some(Duty::Give(_))
+            )
+        };
+        n.parts().any(gives) && !self.placement.goal(partition, n).contains(self.me)
     }
 }
 
@@ -237,8 +248,10 @@ impl Transfers {
         for transfer in stopped.filter(|transfer| transfer.stage >= TransferStage::Releasing) {
             let partition = transfer.partition;
             let given = view.counts.iter().copied();
-            let given: BTreeSet<u8> = given.filter(|n| view.gives(partition, *n)).collect();
-            let names = buckets.iter().filter(|(_, p)| given.contains(&p.n));
+            let given: BTreeSet<Replicas> = given.filter(|n| view.gives(partition, *n)).collect();
+            let names = buckets
+                .iter()
+                .filter(|(_, p)| given.contains(&p.replicas()));
             let names: BTreeSet<BucketName> = names.map(|(name, _)| name.clone()).collect();
             if !names.is_empty() {
                 frozen.insert(partition, names);

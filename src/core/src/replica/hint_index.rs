@@ -68,6 +68,10 @@ impl HintIndex {
         !is_more || (total.count <= self.max.count && total.bytes <= self.max.bytes)
     }
 
+    pub fn is_half_full(&self) -> bool {
+        self.total.count >= self.max.count / 2 || self.total.bytes >= self.max.bytes / 2
+    }
+
     pub fn enter(&mut self, entry: HintUpdate) {
         self.total.change(entry.had, entry.has);
         let partitions = self.homes.entry(entry.home.clone()).or_default();

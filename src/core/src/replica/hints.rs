@@ -39,6 +39,10 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
         self.hint_index.set_max(count, bytes);
     }
 
+    pub fn note_hint_dropped(&mut self) {
+        self.counters.hints_dropped += 1;
+    }
+
     /// Everything that this node knows of a key: its own copy, and its hints.
     pub fn known(&mut self, partition: PartitionId, key: &Key) -> Result<Object, StorageError> {
         let mut object = self.record(partition, key)?.object;
@@ -67,7 +71,7 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             has: Some(bytes),
         };
         if !self.hint_index.admits(&entry) {
-            self.counters.hints_dropped += 1;
+            self.note_hint_dropped();
             let reason = "it keeps as many hints as it may";
             return Err(StorageError::ReadOnly(reason.to_owned()));
         }

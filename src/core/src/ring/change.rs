@@ -11,13 +11,14 @@ use super::member::{Member, MembersError, check_members};
 use super::partition::{PartitionId, Partitions};
 use super::partition_set::PartitionSet;
 use super::preference::Ring;
+use super::zone_holders::ZonedBefore;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{
     CHANGE_TEXT_BYTES_MAX, CHANGES_INTERRUPTED_MAX, CHANGES_REMEMBERED_MAX, MEMBERS_MAX, N_MAX,
     PARTITIONS_MAX,
 };
 use crate::names::NodeId;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The nodes that hold each partition, best first.
@@ -53,6 +54,8 @@ pub struct RingChange {
     /// Nodes that were given up without a majority, here or before. Other nodes may still count them as members, with all their
     /// data, so no tombstone is removed.
     pub unproven: BTreeSet<NodeId>,
+    /// As `before`, for buckets that keep replicas per zone.
+    pub zoned_before: ZonedBefore,
 }
 
 /// A change that a later commit interrupted. Where a partition is follows from the progress of both.
@@ -212,6 +215,7 @@ impl RingChange {
             interrupted: None,
             mandates: 0,
             unproven: BTreeSet::new(),
+            zoned_before: ZonedBefore::Untracked,
         })
     }
 
@@ -219,6 +223,23 @@ impl RingChange {
     pub fn chain(&self) -> impl Iterator<Item = &Interrupted> {
         let first = self.interrupted.as_deref();
         std::iter::successors(first, |last| last.change.interrupted.as_deref())
+    }
+
+    /// The latest zone of each node that was a member before this change, or before one that it interrupts.
+    pub fn former_zones(&self) -> BTreeMap<NodeId, String> {
+        let earlier = self.chain().flat_map(|last| &last.change.members_before);
+        let mut zones = BTreeMap::new();
+        for member in self
+            .members_before
+            .iter()
+            .chain(earlier)
+            .filter(|member| !member.zone.is_empty())
+        {
+            zones
+                .entry(member.id.clone())
+                .or_insert_with(|| member.zone.clone());
+        }
+        zones
     }
 
     /// Distinguishes this change from all others, including concurrent ones. Ignores fields added by later releases, so that all
@@ -267,6 +288,7 @@ impl RingChange {
             interrupted: None,
             mandates: 0,
             unproven: BTreeSet::new(),
+            zoned_before: ZonedBefore::Untracked,
         };
         change.partitions()?;
         Ok(change)
@@ -275,7 +297,8 @@ impl RingChange {
     /// Encodes the fields added since rows have lengths. Writes nothing if they are all unset.
     pub fn encode_more(&self, writer: &mut Writer) {
         let is_old = self.ancestors.is_empty() && self.interrupted.is_none();
-        if is_old && self.mandates == 0 && self.unproven.is_empty() {
+        let is_zoned = self.zoned_before.is_tracked();
+        if is_old && self.mandates == 0 && self.unproven.is_empty() && !is_zoned {
             return;
         }
         writer.number(self.ancestors.len() as u64);
@@ -291,6 +314,12 @@ impl RingChange {
         }
         writer.number(self.mandates);
         encode_nodes(&self.unproven, writer);
+        if is_zoned {
+            self.zoned_before.encode(writer);
+            for interrupted in self.chain() {
+                interrupted.change.zoned_before.encode(writer);
+            }
+        }
     }
 
     pub fn decode_more(&mut self, reader: &mut Reader) -> Result<(), DecodeError> {
@@ -311,6 +340,18 @@ impl RingChange {
             }
             chain.push((id, switched, change));
         }
+        self.mandates = reader.number()?;
+        self.unproven = decode_nodes(reader)?;
+        if reader.remaining() > 0 {
+            let partitions = self.partitions()?;
+            self.zoned_before = ZonedBefore::decode(reader, partitions)?;
+            if !self.zoned_before.is_tracked() {
+                return Err(DecodeError::Malformed("the earlier holders of the zones"));
+            }
+            for (_, _, change) in &mut chain {
+                change.zoned_before = ZonedBefore::decode(reader, partitions)?;
+            }
+        }
         let mut earlier = None;
         for (id, switched, mut change) in chain.into_iter().rev() {
             change.interrupted = earlier;
@@ -321,8 +362,6 @@ impl RingChange {
             }));
         }
         self.interrupted = earlier;
-        self.mandates = reader.number()?;
-        self.unproven = decode_nodes(reader)?;
         Ok(())
     }
 }

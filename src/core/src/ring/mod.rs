@@ -6,8 +6,12 @@
 
 pub mod assignment;
 pub mod change;
+pub mod duties;
 pub mod member;
+mod owners;
 pub mod partition;
 pub mod partition_set;
 pub mod placement;
 pub mod preference;
+pub mod replicas;
+pub mod zone_holders;

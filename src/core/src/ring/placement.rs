@@ -12,16 +12,25 @@
 //! acknowledged is on W of the primaries after it.
 
 use super::change::{ChangeError, ChangeId, ChangeProgress, Holders, Interrupted, RingChange};
+use super::duties::{Duty, duties};
 use super::member::Member;
+use super::owners::OwnerTable;
 use super::partition::{PartitionId, Partitions};
 use super::partition_set::PartitionSet;
 use super::preference::Ring;
+use super::replicas::Replicas;
+use super::zone_holders::{ZoneHolder, ZoneHolders, ZonedBefore};
 use crate::codec::Writer;
 use crate::limits::N_MAX;
+use crate::limits::zones::FALLBACKS_MAX;
 use crate::names::{Key, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
+
+/// Every holder of the whole ring, and every holder of the zones.
+const ALL_SPREAD: Replicas = Replicas::spread(N_MAX);
+const ALL_PER_ZONE: Replicas = Replicas::per_zone(N_MAX);
 
 /// The nodes of one partition, for buckets that keep some number of copies.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -35,15 +44,6 @@ pub struct PreferenceList {
     pub heirs: BTreeMap<NodeId, Vec<NodeId>>,
     /// The rest of the preference list, in the order in which they are used as fallbacks.
     pub fallbacks: Vec<NodeId>,
-}
-
-/// What one node has to move of one partition, for buckets that keep some number of copies.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Duty {
-    /// Give all that it holds to each of these.
-    Give(Vec<NodeId>),
-    /// Fetch all that these nodes hold; the node that should have sent it is dead or does not exist.
-    Take(Vec<NodeId>),
 }
 
 /// The nodes that have left, by any change.
@@ -85,7 +85,13 @@ pub struct Placement {
     version: u64,
     mandates: u64,
     change: ChangeId,
-    before: Holders,
+    before: OwnerTable,
+    /// The owners once the change is over.
+    goal: OwnerTable,
+    /// The change moves replicas that are kept per zone.
+    tracks_zones: bool,
+    /// The zones of the members before this change, and before those that it interrupts.
+    former_zones: Arc<BTreeMap<NodeId, String>>,
     origin: Option<Box<Origin>>,
     /// By partition: no node can have seen later owners than `before` names.
     decided: Vec<bool>,
@@ -131,11 +137,30 @@ impl Placement {
             })),
             None => None,
         };
+        let assign = |members: &[Member]| {
+            let has_zones = members.iter().any(|member| !member.zone.is_empty());
+            has_zones.then(|| Arc::new(ZoneHolders::assign(partitions, members)))
+        };
+        let goal = OwnerTable {
+            spread: Arc::new(Holders::of(&after)),
+            zoned: assign(after.members()),
+        };
+        let before = OwnerTable {
+            spread: Arc::new(change.before.clone()),
+            zoned: match &change.zoned_before {
+                ZonedBefore::Untracked => goal.zoned.clone(),
+                ZonedBefore::Derived => assign(&change.members_before),
+                ZonedBefore::Listed(holders) => Some(Arc::clone(holders)),
+            },
+        };
         let mut placement = Self {
             version: change.version,
             mandates: change.mandates,
             change: id,
-            before: change.before.clone(),
+            before,
+            goal,
+            former_zones: Arc::new(change.former_zones()),
+            tracks_zones: change.zoned_before.is_tracked(),
             decided: vec![origin.is_none(); usize::from(partitions.count())],
             origin,
             after,
@@ -235,6 +260,7 @@ impl Placement {
         self.copied = rows
             .filter_map(|(node, row)| Some((node.clone(), copied(row)?)))
             .collect();
+        let may_be_unchanged = self.origin.is_none() && !self.nodes.is_empty();
         if let Some(mut origin) = self.origin.take() {
             let later: Vec<ChangeId> = [self.change].iter().chain(reports.later).copied().collect();
             let reports = ProgressReports {
@@ -243,7 +269,15 @@ impl Placement {
             };
             origin.placement.advance(reports);
             let partitions = self.after.partitions();
-            let before = Holders::gather(partitions, |partition| origin.holders(partition));
+            let spread = |partition| origin.owners(partition).nodes(partition, ALL_SPREAD);
+            let before = OwnerTable {
+                spread: Arc::new(Holders::gather(partitions, spread)),
+                zoned: if self.tracks_zones {
+                    Some(Arc::new(origin.zone_holders()))
+                } else {
+                    self.goal.zoned.clone()
+                },
+            };
             let everybody = origin.placement.everybody();
             let mut living = everybody.difference(&self.dead);
             let have_all_gone_on = living.all(|node| reports.has_gone_on(node));
@@ -258,7 +292,11 @@ impl Placement {
             }
         }
         let all = self.partitions().all();
-        self.switched = all.map(|p| self.is_all_released(p)).collect();
+        let switched: Vec<bool> = all.map(|p| self.is_all_released(p)).collect();
+        if may_be_unchanged && switched == self.switched {
+            return;
+        }
+        self.switched = switched;
         self.nodes = self.taking_part();
         self.hash = self.compute_hash();
     }
@@ -271,7 +309,13 @@ impl Placement {
     /// All nodes that may have acted on this change or those that it interrupts: their old and new owners.
     fn everybody(&self) -> BTreeSet<NodeId> {
         let members = self.after.members().iter().map(|member| member.id.clone());
-        let before = self.before.nodes().iter().cloned();
+        let zoned = self.before.zoned.iter().flat_map(|zoned| zoned.iter());
+        let before = self
+            .before()
+            .nodes()
+            .iter()
+            .chain(zoned.map(|holder| &holder.node))
+            .cloned();
         let earlier = self.origin.iter();
         let earlier = earlier.flat_map(|origin| origin.placement.everybody());
         let all: BTreeSet<NodeId> = members.chain(before).chain(earlier).collect();
@@ -307,7 +351,13 @@ impl Placement {
         }
         let is_certain = self.undecided() == 0;
         let change = RingChange {
-            before: self.before.clone(),
+            before: self.before().clone(),
+            zoned_before: match &self.before.zoned {
+                Some(holders) if self.tracks_zones && self.origin.is_some() && is_certain => {
+                    ZonedBefore::Listed(Arc::clone(holders))
+                }
+                _ => last.zoned_before.clone(),
+            },
             log: Vec::new(),
             ancestors: Vec::new(),
             interrupted: last.interrupted.clone().filter(|_| !is_certain),
@@ -322,7 +372,7 @@ impl Placement {
 
     /// Where everything was when the change began, as far as is known.
     pub fn before(&self) -> &Holders {
-        &self.before
+        &self.before.spread
     }
 
     /// A node that has left is no longer asked once none of its data is needed.
@@ -414,10 +464,46 @@ impl Placement {
 
     /// The holders of a partition as of now, best first.
     pub fn holders(&self, partition: PartitionId) -> Vec<NodeId> {
-        match self.is_switched(partition) {
-            true => self.after.primaries(partition, N_MAX).cloned().collect(),
-            false => self.before.of_partition(partition).cloned().collect(),
+        self.primaries(partition, ALL_SPREAD)
+    }
+
+    /// The same for buckets that keep replicas per zone. The zones take turns.
+    pub fn zone_holders(&self, partition: PartitionId) -> Vec<NodeId> {
+        self.primaries(partition, ALL_PER_ZONE)
+    }
+
+    /// The zone of a node that takes part; empty if it has none.
+    pub fn zone_of(&self, node: &NodeId) -> &str {
+        match self
+            .members()
+            .binary_search_by(|member| member.id.cmp(node))
+        {
+            Ok(index) => &self.members()[index].zone,
+            Err(_) => self.former_zones.get(node).map_or("", String::as_str),
         }
+    }
+
+    /// The zone for which a node counts in a partition. A node that changes zones counts for its old one until the switch.
+    pub fn zone_in(&self, partition: PartitionId, node: &NodeId) -> &str {
+        let zoned = self.owners(partition).zoned.iter();
+        let mut holders = zoned.flat_map(|zoned| zoned.of_partition(partition));
+        holders
+            .find(|holder| holder.node == *node)
+            .map_or_else(|| self.zone_of(node), |holder| &holder.zone)
+    }
+
+    /// The zones of the nodes that take part, in ascending order.
+    pub fn zones(&self) -> Vec<&str> {
+        self.zones_among(&self.nodes)
+    }
+
+    /// The distinct zones of these nodes, in ascending order.
+    pub fn zones_among<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<&str> {
+        let zones = nodes.into_iter().map(|node| self.zone_of(node));
+        let mut zones: Vec<&str> = zones.filter(|zone| !zone.is_empty()).collect();
+        zones.sort_unstable();
+        zones.dedup();
+        zones
     }
 
     /// Where everything is now: what the next change starts from.
@@ -425,40 +511,73 @@ impl Placement {
         Holders::gather(self.partitions(), |partition| self.holders(partition))
     }
 
+    fn owners(&self, partition: PartitionId) -> &OwnerTable {
+        if self.is_switched(partition) {
+            &self.goal
+        } else {
+            &self.before
+        }
+    }
+
     /// The nodes that keep the `n` copies of a partition, best first; fewer if the cluster is smaller.
-    pub fn primaries(&self, partition: PartitionId, n: u8) -> Vec<NodeId> {
-        let mut holders = self.holders(partition);
-        holders.truncate(usize::from(n));
-        holders
+    pub fn primaries(&self, partition: PartitionId, n: impl Into<Replicas>) -> Vec<NodeId> {
+        self.owners(partition).nodes(partition, n.into())
     }
 
     /// The nodes that will keep the `n` copies of a partition once the change is over, best first.
-    pub fn goal(&self, partition: PartitionId, n: u8) -> Vec<NodeId> {
-        self.after.primaries(partition, n).cloned().collect()
+    pub fn goal(&self, partition: PartitionId, n: impl Into<Replicas>) -> Vec<NodeId> {
+        self.goal.nodes(partition, n.into())
+    }
+
+    /// Whether a node kept one of the `n` copies of a partition when the change began.
+    pub fn was_primary(&self, partition: PartitionId, n: Replicas, node: &NodeId) -> bool {
+        self.before.contains(partition, n, node)
+    }
+
+    /// Whether some setting of a bucket would make a node a primary of a partition.
+    pub fn is_holder(&self, partition: PartitionId, node: &NodeId) -> bool {
+        self.owners(partition)
+            .contains(partition, ALL_SPREAD.union(ALL_PER_ZONE), node)
     }
 
     /// The nodes to ask for the `n` copies of a partition, in order (4.3).
-    pub fn preference_list(&self, partition: PartitionId, n: u8) -> PreferenceList {
-        let holders = self.holders(partition);
-        let (primaries, spare) = holders.split_at(holders.len().min(usize::from(n)));
+    pub fn preference_list(
+        &self,
+        partition: PartitionId,
+        n: impl Into<Replicas>,
+    ) -> PreferenceList {
+        let n = n.into();
+        let primaries = self.primaries(partition, n);
         let (pending, heirs) = match self.is_switched(partition) {
             true => (Vec::new(), BTreeMap::new()),
             false => (self.arriving(partition, n), self.heirs(partition, n)),
         };
+        PreferenceList {
+            fallbacks: self.fallbacks(partition, |node| !primaries.contains(node)),
+            primaries,
+            pending,
+            heirs,
+        }
+    }
+
+    /// The first nodes of a partition's preference list that are eligible and can be asked as fallbacks.
+    pub fn fallbacks(
+        &self,
+        partition: PartitionId,
+        is_eligible: impl Fn(&NodeId) -> bool,
+    ) -> Vec<NodeId> {
+        let holders = self.holders(partition);
         let ranked = self.after.preference_list(partition);
         let leaving = self.nodes.iter().filter(|node| !self.is_member(node));
         let rest = ranked.chain(leaving).filter(|node| !holders.contains(node));
         let is_stranger = |node| self.owing.contains(node) && !self.is_member(node);
-        let fallbacks = spare
+        holders
             .iter()
             .chain(rest)
-            .filter(|node| !is_stranger(*node) && !self.dead.contains(*node));
-        PreferenceList {
-            primaries: primaries.to_vec(),
-            pending,
-            heirs,
-            fallbacks: fallbacks.cloned().collect(),
-        }
+            .filter(|node| is_eligible(node) && !is_stranger(*node) && !self.dead.contains(*node))
+            .take(FALLBACKS_MAX)
+            .cloned()
+            .collect()
     }
 
     fn is_member(&self, node: &NodeId) -> bool {
@@ -468,20 +587,17 @@ impl Placement {
     }
 
     /// Whether a node has to take writes of a partition for buckets of `n` copies: as primary or as pending.
-    pub fn keeps(&self, partition: PartitionId, n: u8, node: &NodeId) -> bool {
-        let is_leaver_done = self.has_released(node, partition)
-            && !self.after.is_primary(partition, n, node)
-            && !self.is_switched(partition);
-        if is_leaver_done {
-            return false; // It has handed off everything; a new write would be left behind.
-        }
-        self.after.is_primary(partition, n, node)
+    pub fn keeps(&self, partition: PartitionId, n: impl Into<Replicas>, node: &NodeId) -> bool {
+        let n = n.into();
+        // An old owner that has released the partition has handed off everything; a new write would be left behind.
+        self.goal.contains(partition, n, node)
             || (!self.is_switched(partition)
-                && self.first_before(partition, n).any(|owner| owner == node))
+                && !self.has_released(node, partition)
+                && self.was_primary(partition, n, node))
     }
 
-    fn heirs(&self, partition: PartitionId, n: u8) -> BTreeMap<NodeId, Vec<NodeId>> {
-        let duties = self.duties(partition, n).into_iter();
+    fn heirs(&self, partition: PartitionId, n: Replicas) -> BTreeMap<NodeId, Vec<NodeId>> {
+        let duties = n.parts().flat_map(|part| self.duties(partition, part));
         let given = duties.filter_map(|(owner, duty)| match duty {
             Duty::Give(heirs) => Some((owner, heirs)),
             Duty::Take(_) => None,
@@ -489,51 +605,18 @@ impl Placement {
         given.collect()
     }
 
-    fn arriving(&self, partition: PartitionId, n: u8) -> Vec<NodeId> {
-        let before: Vec<&NodeId> = self.first_before(partition, n).collect();
-        let after = self.after.primaries(partition, n);
-        after
-            .filter(|node| !before.contains(node))
-            .cloned()
-            .collect()
+    fn arriving(&self, partition: PartitionId, n: Replicas) -> Vec<NodeId> {
+        let mut nodes = self.goal(partition, n);
+        nodes.retain(|node| !self.was_primary(partition, n, node));
+        nodes
     }
 
-    fn first_before(&self, partition: PartitionId, n: u8) -> impl Iterator<Item = &NodeId> {
-        self.before.of_partition(partition).take(usize::from(n))
-    }
-
-    /// What each node has to move of a partition. An old owner is paired with a new one, by rank, so that as
-    /// many copies are left as there were.
-    pub fn duties(&self, partition: PartitionId, n: u8) -> BTreeMap<NodeId, Duty> {
-        let arriving = self.arriving(partition, n);
-        let leaving: Vec<&NodeId> = self
-            .first_before(partition, n)
-            .filter(|node| !self.after.is_primary(partition, n, node))
-            .collect();
-        let alive = || {
-            let old = self.first_before(partition, n);
-            old.filter(|node| !self.dead.contains(node)).cloned()
-        };
-        let mut duties = BTreeMap::new();
-        for (place, old) in leaving.iter().enumerate() {
-            if self.dead.contains(old) {
-                continue;
-            }
-            let heirs = match arriving.get(place) {
-                Some(heir) => vec![heir.clone()],
-                None => self.after.primaries(partition, n).cloned().collect(),
-            };
-            duties.insert((*old).clone(), Duty::Give(heirs));
-        }
-        for (place, new) in arriving.iter().enumerate() {
-            if leaving
-                .get(place)
-                .is_none_or(|old| self.dead.contains(*old))
-            {
-                duties.insert(new.clone(), Duty::Take(alive().collect()));
-            }
-        }
-        duties
+    /// What each node has to move of a partition, for one of the [`Replicas::parts`] of a bucket.
+    pub fn duties(&self, partition: PartitionId, n: impl Into<Replicas>) -> BTreeMap<NodeId, Duty> {
+        let n = n.into();
+        let before: Vec<_> = self.before.owners(partition, n).collect();
+        let after: Vec<_> = self.goal.owners(partition, n).collect();
+        duties(&before, &after, &self.dead)
     }
 
     /// The nodes that have a duty in a partition, whatever the number of copies.
@@ -558,12 +641,22 @@ impl Placement {
         if !self.is_decided(partition) {
             return BTreeSet::new();
         }
-        let before = self.before.of_partition(partition);
-        if before.eq(self.after.primaries(partition, N_MAX)) {
-            return BTreeSet::new();
+        let changes = |all| {
+            self.before
+                .owners(partition, all)
+                .ne(self.goal.owners(partition, all))
+        };
+        let mut kinds = Vec::new();
+        if changes(ALL_SPREAD) {
+            kinds.extend((1..=N_MAX).map(Replicas::spread));
         }
-        let duties = (1..=N_MAX).flat_map(|n| self.duties(partition, n).into_keys());
-        duties.collect()
+        if self.tracks_zones && changes(ALL_PER_ZONE) {
+            kinds.extend((1..=N_MAX).map(Replicas::per_zone));
+        }
+        kinds
+            .into_iter()
+            .flat_map(|n| self.duties(partition, n).into_keys())
+            .collect()
     }
 
     fn is_all_released(&self, partition: PartitionId) -> bool {
@@ -604,8 +697,13 @@ impl Placement {
         }
         for partition in self.partitions().all() {
             writer.byte(u8::from(self.is_switched(partition)));
-            for node in self.holders(partition) {
-                writer.node(&node);
+            let owners = self.owners(partition);
+            let zoned = owners.zoned.iter().filter(|_| self.tracks_zones);
+            let zoned = zoned
+                .flat_map(|zoned| zoned.of_partition(partition))
+                .map(|holder| &holder.node);
+            for node in owners.spread.of_partition(partition).chain(zoned) {
+                writer.node(node);
             }
         }
         xxh3_64(&writer.finish())
@@ -618,11 +716,24 @@ impl Origin {
     }
 
     /// The latest owners that any node is known to have seen.
-    fn holders(&self, partition: PartitionId) -> Vec<NodeId> {
-        match self.is_switched(partition) {
-            true => self.placement.goal(partition, N_MAX),
-            false => self.placement.holders(partition),
+    fn owners(&self, partition: PartitionId) -> &OwnerTable {
+        if self.is_switched(partition) {
+            &self.placement.goal
+        } else {
+            &self.placement.before
         }
+    }
+
+    fn zone_holders(&self) -> ZoneHolders {
+        ZoneHolders::gather(self.placement.partitions(), |partition| {
+            self.owners(partition)
+                .owners(partition, ALL_PER_ZONE)
+                .map(|(node, zone)| ZoneHolder {
+                    node: node.clone(),
+                    zone: zone.into(),
+                })
+                .collect()
+        })
     }
 
     /// Whether no node can have seen later owners than the known ones. Not all nodes need to have moved on to a later change: it

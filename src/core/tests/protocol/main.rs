@@ -20,3 +20,4 @@ mod repair;
 mod scan_pages;
 mod trails;
 mod versions;
+mod zone_placement;

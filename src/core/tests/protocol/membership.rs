@@ -26,10 +26,11 @@ use rejoin_core::metadata::journal::{CatalogJournal, WHOLE_KEY};
 use rejoin_core::metadata::row::{Fact, Subject};
 use rejoin_core::names::{BucketName, NodeId, Now};
 use rejoin_core::ring::change::{ChangeProgress, RingChange};
+use rejoin_core::ring::duties::Duty;
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::{PartitionId, Partitions};
 use rejoin_core::ring::partition_set::PartitionSet;
-use rejoin_core::ring::placement::{Duty, Placement};
+use rejoin_core::ring::placement::Placement;
 use std::collections::{BTreeMap, BTreeSet};
 
 const TOKEN: &[u8] = b"open sesame";

@@ -126,6 +126,7 @@ impl OneNode {
                     items_max: 100,
                     r: None,
                     pr: None,
+                    quorum: None,
                 }),
                 timeout_ms: TIMEOUT_MS,
             });

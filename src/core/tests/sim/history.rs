@@ -112,6 +112,8 @@ pub struct Attempt {
     pub sweeps: bool,
     pub meant: Meant,
     pub fate: Fate,
+    /// The nodes of each zone that acknowledged it.
+    pub zones: Vec<Vec<usize>>,
     dots: Vec<usize>,
 }
 
@@ -196,6 +198,7 @@ impl History {
             sweeps,
             meant,
             fate: Fate::Open,
+            zones: Vec::new(),
             dots: Vec::new(),
         });
         self.attempts.len() - 1
@@ -545,7 +548,7 @@ impl History {
         }
     }
 
-    fn holders(&self, key: usize, dot: Dot, ack: Ack, which: impl Fn(usize) -> bool) -> usize {
+    pub fn holders(&self, key: usize, dot: Dot, ack: Ack, which: impl Fn(usize) -> bool) -> usize {
         let history = &self.keys[key];
         let known = match ack {
             Ack::Durable => &history.synced,
@@ -577,7 +580,7 @@ impl History {
         }
     }
 
-    fn check_survives(&mut self, attempt: usize, finals: &[Object]) {
+    pub fn check_survives(&mut self, attempt: usize, finals: &[Object]) {
         let history = &self.keys[self.attempts[attempt].key];
         let Some(place) = self.attempts[attempt].dots.first().copied() else {
             return; // Reported when it was acknowledged.

@@ -42,6 +42,7 @@ mod trace;
 mod versions;
 mod views;
 mod world;
+mod zones;
 
 use guests::Guest;
 use history::{Check, Violation};
@@ -64,6 +65,16 @@ const VIOLATIONS_SHOWN: usize = 4;
 /// Seeds that once found a bug: one a line, and what it was.
 const REGRESSIONS: &str = include_str!("regressions.txt");
 
+/// The test that replays a seed, and what the seed unfolds to.
+type Scenario = (&'static str, fn(u64) -> Plan);
+const ORDINARY: Scenario = ("fresh_seeds", Plan::of);
+
+fn fresh_base() -> u64 {
+    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now = since_1970.expect("after 1970").as_nanos() as u64;
+    number("REJOIN_SEED_BASE").map_or(now, plan::fresh)
+}
+
 fn number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     Some(text.parse().expect("a number"))
@@ -75,24 +86,24 @@ fn survey(count: u64) -> std::ops::Range<u64> {
 }
 
 /// Returns the hash of the trace. Panics with the command that replays the run, and with the end of its trace.
-fn check(seed: u64) -> u64 {
-    let ran = std::panic::catch_unwind(|| run::run(seed, Mutant::None, Trace::hashed()));
+fn check(seed: u64, (test, plan): Scenario) -> u64 {
+    let ran = std::panic::catch_unwind(|| run::run_plan(plan(seed), Mutant::None, Trace::hashed()));
     let report = ran.unwrap_or_else(|_| panic!("seed {seed} made the simulator itself panic"));
     if report.violations.is_empty() {
         return report.trace.hash();
     }
-    let replay = run::run(seed, Mutant::None, Trace::kept());
+    let replay = run::run_plan(plan(seed), Mutant::None, Trace::kept());
     let first = report.violations.iter().take(VIOLATIONS_SHOWN);
     let violations: Vec<String> = first.map(Violation::to_string).collect();
     panic!(
-        "seed {seed} broke a law\n{}\nreplay: REJOIN_SEED={seed} cargo test --test sim fresh_seeds\n{}",
+        "seed {seed} broke a law\n{}\nreplay: REJOIN_SEED={seed} cargo test --test sim {test}\n{}",
         violations.join("\n"),
         replay.trace.tail()
     );
 }
 
 /// Runs seeds on all cores. A failure ends no survey, unless there are many.
-fn check_all(base: u64, count: u64) {
+fn check_all(base: u64, count: u64, scenario: Scenario) {
     let next = AtomicU64::new(0);
     let traces = AtomicU64::new(0);
     let failed = Mutex::new(BTreeSet::new());
@@ -106,7 +117,7 @@ fn check_all(base: u64, count: u64) {
                         return;
                     }
                     let seed = base.wrapping_add(place);
-                    match std::panic::catch_unwind(|| check(seed)) {
+                    match std::panic::catch_unwind(|| check(seed, scenario)) {
                         Ok(hash) => drop(traces.fetch_xor(hash, Ordering::Relaxed)),
                         Err(_) => drop(failed.lock().expect("no panics inside").insert(seed)),
                     }
@@ -123,19 +134,17 @@ fn check_all(base: u64, count: u64) {
 #[test]
 fn no_law_breaks_in_fresh_seeds() {
     if let Some(seed) = number("REJOIN_SEED") {
-        check(seed);
+        check(seed, ORDINARY);
         return println!(
             "{}",
             run::run(seed, Mutant::None, Trace::kept()).trace.tail()
         );
     }
     let count = number("REJOIN_SEEDS").unwrap_or(suite::size(SEEDS_DEFAULT));
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now = since_1970.expect("after 1970").as_nanos() as u64;
-    let base = number("REJOIN_SEED_BASE").map_or(now, plan::fresh);
+    let base = fresh_base();
     println!("seeds {base} and the {count} that follow");
     let start = Instant::now();
-    check_all(base, count);
+    check_all(base, count, ORDINARY);
     let rate = count as f64 / start.elapsed().as_secs_f64();
     println!("{rate:.0} seeds a second");
 }
@@ -156,7 +165,7 @@ fn no_law_breaks_in_the_seeds_that_once_broke_one() {
     let seeds = REGRESSIONS.lines().filter(|line| !line.starts_with('#'));
     for line in seeds.filter(|line| !line.is_empty()) {
         let seed = line.split_whitespace().next().expect("not empty");
-        check(seed.parse().expect("a seed"));
+        check(seed.parse().expect("a seed"), ORDINARY);
     }
 }
 

@@ -86,12 +86,14 @@ impl World {
         let disk = self.stored_disk(node);
         let catalog = catalog.unwrap_or_else(|| self.founding_catalog(node));
         let plan = &self.setup.plan;
-        let needs_newest = plan.guards_disks || plan.buckets.values().any(Properties::has_fixed);
+        let needs_newest =
+            plan.guards_disks || plan.zones > 0 || plan.buckets.values().any(Properties::has_fixed);
         let identity = NodeIdentity {
             me: self.nodes[node].id.clone(),
             facts: NodeFacts {
                 peer_address: format!("n{node}:7101"),
                 weight: 1,
+                zone: plan.zone_of(node),
                 disk,
                 speaks: if needs_newest {
                     Speaks::upto(PROTOCOL_MAX)
@@ -441,7 +443,10 @@ impl World {
     }
 
     fn let_leave(&mut self) {
-        let member = self.any_member();
+        let member = self.any_member().filter(|member| {
+            let plan = &self.setup.plan;
+            !(plan.asks_one_zone && plan.is_asked(self.setup.place(&member.id)))
+        });
         if let Some(member) = member.filter(|member| !self.is_the_last_alive(&member.id)) {
             self.commit(&Wish::Leave(member.id), false);
         }
@@ -644,7 +649,13 @@ impl World {
 /// Those that the cluster was created with.
 pub fn founders(plan: &Plan) -> Vec<Member> {
     let founders = plan.nodes[..plan.founders].iter();
-    founders.cloned().map(Member::new).collect()
+    founders
+        .enumerate()
+        .map(|(node, id)| Member {
+            zone: plan.zone_of(node),
+            ..Member::new(id.clone())
+        })
+        .collect()
 }
 
 pub fn partitions(plan: &Plan) -> Partitions {

@@ -41,6 +41,8 @@ pub enum Mutant {
     ForwardsTwice,
     /// A hint that is handed over is deleted before its home has it.
     ConfirmsHintsUnseen,
+    /// A write for another zone is confirmed, and never arrives.
+    ConfirmsRelaysUnseen,
     /// Machines work by a change as if all of it were over: pending owners are counted, and read.
     CountsPending,
     /// Machines work by a new N, R and W as if every replica were filled.

@@ -30,6 +30,9 @@ impl World {
             Some(Fault::Rollback) => self.roll_back(node),
             Some(Fault::Full) => self.fill(node),
             Some(Fault::SlowLink) => self.slow_down(node),
+            Some(fault @ (Fault::ZoneCut | Fault::ZoneCrash | Fault::ZoneWipe)) => {
+                self.strike_zone(fault, node)
+            }
             _ => self.relent(),
         }
         let pause_ms = self.rng.random_range(20..600);

@@ -33,6 +33,10 @@ pub enum Fault {
     /// A disk that stays full for a while.
     Full,
     SlowLink,
+    /// These three hit all nodes of a zone at once.
+    ZoneCut,
+    ZoneCrash,
+    ZoneWipe,
 }
 
 const FAULTS: [Fault; 11] = [
@@ -77,6 +81,10 @@ pub struct Plan {
     /// Those that the cluster is created with, then those that may join.
     pub nodes: Vec<NodeId>,
     pub founders: usize,
+    /// The nodes are dealt to so many zones in turn; 0: they have none.
+    pub zones: usize,
+    /// All clients are in the first zone.
+    pub asks_one_zone: bool,
     /// Nodes come and go, and gossip.
     pub changes_members: bool,
     /// Nodes remember each other's disks; needs `changes_members`.
@@ -145,6 +153,8 @@ impl Plan {
             delay_ms_max: *[2, 20, 300].choose(&mut rng).expect("not empty"),
             clocks: nodes.iter().map(|_| clock(&mut rng)).collect(),
             founders: nodes.len(),
+            zones: 0,
+            asks_one_zone: false,
             changes_members: false,
             guards_disks: false,
             buckets,
@@ -255,7 +265,7 @@ impl Plan {
     }
 }
 
-fn node(place: usize) -> NodeId {
+pub fn node(place: usize) -> NodeId {
     NodeId::new(&format!("n{place}")).expect("a good name")
 }
 

@@ -46,7 +46,7 @@ impl World {
             return; // It has lost its disk, and heard of nothing yet.
         };
         let is_strict = self.setup.plan.is_strict();
-        let after = Properties {
+        let mut after = Properties {
             n,
             r,
             w,
@@ -55,8 +55,14 @@ impl World {
             dw: None,
             ..known
         };
+        self.setup
+            .plan
+            .choose_zoning(&mut after, is_strict, &mut self.rng);
+        let Properties {
+            n, r, w, zoning, ..
+        } = after;
         self.trace.note(self.now_ms, &[b'q', speaker as u8], || {
-            format!("n{speaker} sets {bucket} to n={n} r={r} w={w}")
+            format!("n{speaker} sets {bucket} to n={n} r={r} w={w} {zoning:?}")
         });
         // Whoever coordinates a put may know any of the settings that there were.
         let plan = &mut self.setup.plan;

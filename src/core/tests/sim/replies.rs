@@ -68,6 +68,7 @@ impl World {
     }
 
     fn on_acknowledged(&mut self, pending: &Pending, attempt: usize, reply: &PutReply) {
+        self.check_zones(attempt, reply);
         let told = Told {
             replicas: reply.replicas_answered,
             primaries: reply.primaries_answered,

@@ -331,5 +331,11 @@ impl World {
             }
         };
         self.history.judge(&finals, destroyed);
+        for attempt in 0..self.history.attempts.len() {
+            if self.has_intact_zone(attempt) {
+                let key = self.history.attempts[attempt].key;
+                self.history.check_survives(attempt, &finals[key]);
+            }
+        }
     }
 }

@@ -259,6 +259,7 @@ impl World {
                 .collect(),
             replicas_answered: 0,
             primaries_answered: 0,
+            zones: Default::default(),
         };
         self.check_view((node, key), &reply);
         let seen = self.history.on_shown(key, &reply.siblings, &reply.context);
@@ -297,6 +298,7 @@ fn first_page(plan: &Plan, rng: &mut ChaCha8Rng) -> ScanRequest {
         items_max: *[1, 2, 3, 20].choose(rng).expect("not empty"),
         r: None,
         pr: None,
+        quorum: None,
     }
 }
 

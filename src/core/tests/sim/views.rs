@@ -14,6 +14,7 @@ use rejoin_core::ring::change::{Holders, RingChange};
 use rejoin_core::ring::partition::PartitionId;
 use rejoin_core::ring::placement::Placement;
 use rejoin_core::ring::preference::Ring;
+use rejoin_core::ring::replicas::Replicas;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -29,6 +30,9 @@ impl World {
         let Some(change) = snapshot.catalog.change() else {
             return; // It serves nothing yet.
         };
+        let zones = (0..self.setup.plan.zones).map(|node| self.setup.plan.zone_of(node));
+        self.drained_zones
+            .extend(zones.filter(|zone| change.members.iter().all(|member| member.zone != *zone)));
         let placement = self.shown_placement(snapshot);
         let before = match change.members_before.is_empty() {
             true => usize::MAX,
@@ -44,7 +48,9 @@ impl World {
             let primaries = placement.primaries(partition, n);
             let pending = placement.preference_list(partition, n).pending;
             let distinct: BTreeSet<_> = primaries.iter().collect();
-            let mut wanted = usize::from(n).min(change.members.len()).min(before);
+            let mut wanted = usize::from(n.spread.max(n.per_zone))
+                .min(change.members.len())
+                .min(before);
             // A cluster of fewer than N members was growing, and this partition has not moved yet.
             if let Some(last) = change
                 .interrupted
@@ -56,7 +62,7 @@ impl World {
             let is_double = pending.iter().any(|node| distinct.contains(node));
             if distinct.len() != primaries.len() || distinct.len() < wanted || is_double {
                 let what = format!(
-                    "n{node} believes that the {n} copies of key {key} are on {primaries:?}, soon on {pending:?}"
+                    "n{node} believes that the {n:?} copies of key {key} are on {primaries:?}, soon on {pending:?}"
                 );
                 self.history.accuse(Check::Owners, what);
             }
@@ -67,11 +73,11 @@ impl World {
     }
 
     /// How many copies a node keeps of a key by what it knows.
-    fn replicas_by(&self, snapshot: &Snapshot, key: usize) -> u8 {
+    fn replicas_by(&self, snapshot: &Snapshot, key: usize) -> Replicas {
         let bucket = self.setup.plan.keys[key].bucket();
         let known = snapshot.catalog.bucket(bucket).cloned();
-        let known = known.map(|known| known.in_force().n);
-        known.unwrap_or(self.setup.plan.properties(key).n)
+        let known = known.map(|known| known.replicas());
+        known.unwrap_or(self.setup.plan.properties(key).replicas())
     }
 
     /// After the heal: whoever is dead is removed, and all that moves arrives.

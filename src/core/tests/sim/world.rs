@@ -19,6 +19,7 @@ use super::trace::Trace;
 use bytes::Bytes;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use rejoin_core::bucket::zones::QuorumScope;
 use rejoin_core::bucket::{Ack, BucketTable, Policy};
 use rejoin_core::causality::dot::Dot;
 use rejoin_core::causality::object::Object;
@@ -131,6 +132,8 @@ pub struct World {
     /// Two changes were committed apart, with as many majorities behind each.
     /// Reads may miss what the loser has moved until it is handed back (`docs/design.md#membership-changes`).
     pub has_rival_changes: bool,
+    /// The zones that have had no member in some view.
+    pub drained_zones: BTreeSet<String>,
     pub rng: ChaCha8Rng,
     pub now_ms: u64,
     pub queue: Queue,
@@ -189,7 +192,7 @@ impl Setup {
         let partition = self.placement.partition_of(&self.plan.keys[key]);
         let primaries = self
             .placement
-            .primaries(partition, self.plan.properties(key).n);
+            .primaries(partition, self.plan.properties(key).replicas());
         primaries.iter().map(|id| self.place(id)).collect()
     }
 
@@ -227,6 +230,7 @@ impl World {
             mutant,
             deaf: None,
             has_rival_changes: false,
+            drained_zones: BTreeSet::new(),
             rng: ChaCha8Rng::seed_from_u64(!plan.seed),
             now_ms: 0,
             queue: Queue::default(),
@@ -618,7 +622,16 @@ impl World {
     fn carry_out(&mut self, node: usize, effect: Effect, attempt: Option<usize>) {
         match effect {
             Effect::Send { to, message } => {
-                if self.mutant == Mutant::ConfirmsHintsUnseen && attempt.is_none() {
+                let is_relayed = matches!(
+                    message,
+                    Message::Write {
+                        passes_on: true,
+                        ..
+                    }
+                );
+                if (self.mutant == Mutant::ConfirmsHintsUnseen && attempt.is_none())
+                    || (self.mutant == Mutant::ConfirmsRelaysUnseen && is_relayed)
+                {
                     return self.confirm_unseen(node, &to, message);
                 }
                 if self.mutant == Mutant::ReapsUnasked && super::reaping::is_vouch(&message) {
@@ -829,7 +842,7 @@ impl World {
 
     fn act(&mut self, client: usize) {
         let up: Vec<usize> = (0..self.nodes.len())
-            .filter(|node| self.serves(*node))
+            .filter(|node| self.serves(*node) && self.setup.plan.is_asked(*node))
             .collect();
         if self.clients.all[client].left == 0 {
             return;
@@ -872,7 +885,12 @@ impl World {
                 let key = self.setup.plan.keys[key].clone();
                 let event = Event::Get {
                     client: id,
-                    request: GetRequest { key, r, pr },
+                    request: GetRequest {
+                        key,
+                        r,
+                        pr,
+                        quorum: client.is_none().then_some(QuorumScope::Global),
+                    },
                     timeout_ms,
                 };
                 self.step(node, event, None);
@@ -925,6 +943,7 @@ impl World {
                     dw: None,
                     ttl: Ttl::default(),
                     terms: WriteTerms::default(),
+                    zones: self.setup.plan.zone_terms(attempt),
                 };
                 let request = Box::new(request);
                 let event = Event::Put {

@@ -69,6 +69,11 @@ class Cluster {
     return this.members.nodes.filter((node) => node.role !== "ROLE_PAST");
   }
 
+  /** The names of the members' zones, sorted. */
+  get zones() {
+    return [...new Set(this.ring.members.map(({ zone }) => zone))].filter(Boolean).sort();
+  }
+
   /** `up`, `suspected` or `down`, as the console's node sees it. */
   healthOf(name) {
     const node = this.members.nodes.find((node) => node.node === name);
@@ -90,7 +95,8 @@ class Cluster {
   keysWithSiblings({ bucket, properties }) {
     const isJoining = (name) => this.members.nodes.some(({ node, role }) => node === name && role === "ROLE_JOINING");
     const counted = ["rejoin_bucket_conflicts_open", { bucket, node: (name) => !isJoining(name) }];
-    return Math.max(this.metrics.now.max(...counted), Math.round(this.metrics.now.sum(...counted) / properties.n));
+    const copies = properties.replicas_per_zone * this.zones.length || properties.n;
+    return Math.max(this.metrics.now.max(...counted), Math.round(this.metrics.now.sum(...counted) / copies));
   }
 
   /** Whether a plugin of a bucket fails: now, or on most calls since the nodes started and with no success lately. */

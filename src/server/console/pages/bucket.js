@@ -125,7 +125,9 @@ function propertiesCard({ n, r, w, pr, pw, ...properties }) {
     facts([
       properties.type && ["Type", [code(properties.type), properties.exact && ", exact"]],
       properties.collection_separator && ["Collection separator", code(properties.collection_separator)],
-      ["N / R / W", `${n} / ${r} / ${w}`],
+      ["N / R / W", `${n}${properties.replicas_per_zone > 0 ? " per zone" : ""} / ${r} / ${w}`],
+      properties.replicas_per_zone > 0 && ["Quorum", enumText(properties.quorum, "QUORUM_")],
+      properties.write_zones > 0 && ["Zones that acknowledge", properties.write_zones],
       pr + pw > 0 && ["PR / PW", `${pr} / ${pw}`],
       ["Acknowledged", enumText(properties.ack, "ACK_")],
       ["Largest value", size(properties.value_bytes_max)],

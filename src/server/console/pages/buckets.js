@@ -62,7 +62,7 @@ function cells(described) {
     markedBucketLink(described),
     count(usage?.keys),
     size(usage?.bytes),
-    `${properties.n} / ${properties.r} / ${properties.w}`,
+    `${properties.n}${properties.replicas_per_zone > 0 ? " per zone" : ""} / ${properties.r} / ${properties.w}`,
     properties.type ? visible(properties.type) : policyText(properties),
     compact(metrics.rate(REQUESTS, { bucket })),
     latency(metrics.quantile(LATENCY, 0.99, { bucket })),

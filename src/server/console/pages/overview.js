@@ -25,6 +25,7 @@ import {
   tiles,
   tourLink,
 } from "../views/widgets.js";
+import { zoneFindings, zonesCard } from "../views/zones.js";
 
 /** A cluster has up to 4,096 buckets and 1,000 nodes. */
 const FINDINGS_MAX = 8;
@@ -37,6 +38,7 @@ export function overviewPage(_params, signal) {
       card("Health", health()),
       summary(),
       columns(bucketsCard(), card("Nodes", nodeTable())),
+      zonesCard(),
       trafficCharts({}),
       metricGaps(),
     ]),
@@ -105,6 +107,7 @@ function nodeFindings() {
     about("bad", "Down:", ({ node }) => cluster.healthOf(node) === "down"),
     about("warn", "Suspected:", ({ node }) => cluster.healthOf(node) === "suspected"),
     about("bad", "Disk nearly full:", (node) => node.is_read_only),
+    ...zoneFindings(),
     about("info", "Waiting to join:", (node) => node.role === "ROLE_WANTS_TO_JOIN"),
     lacking.length > 0 &&
       notice(

@@ -37,6 +37,7 @@ export function ringView(signal) {
       ...cluster.buckets.map(({ properties }) => properties.n),
       cluster.buckets.length ? 1 : N_DEFAULT,
     );
+    const perZone = Math.max(0, ...cluster.buckets.map(({ properties }) => properties.replicas_per_zone ?? 0));
     const partitions = cluster.ring.partitions.map((owners) => ownersOf(owners, n));
     const selected = slider.valueAsNumber;
     const { primaries, pending } = partitions[selected] ?? { primaries: [], pending: [] };
@@ -49,6 +50,7 @@ export function ringView(signal) {
     patch(details, [
       facts([
         [`Owners of ${selected}`, h("span", { class: "row" }, primaries.map(owner))],
+        ...zoneOwners(cluster.ring.partitions[selected], perZone),
         pending.length > 0 && ["Pending owners", h("span", { class: "row" }, pending.map(owner))],
       ]),
       hint(
@@ -64,6 +66,16 @@ export function ringView(signal) {
 function ownersOf({ nodes, future }, n) {
   const primaries = nodes.slice(0, n);
   return { primaries, pending: future.slice(0, n).filter((node) => !primaries.includes(node)) };
+}
+
+/** One fact for each zone, if some bucket has replicas per zone. */
+function zoneOwners(owners, perZone) {
+  const zoneOf = (name) => cluster.members.nodes.find(({ node }) => node === name)?.zone;
+  const nodes = perZone > 0 ? (owners?.zone_nodes ?? []) : [];
+  return [...Map.groupBy(nodes, zoneOf)].map(([zone, own]) => [
+    `Per-zone owners in ${zone}`,
+    h("span", { class: "row" }, own.slice(0, perZone).map(owner)),
+  ]);
 }
 
 function owner(node) {

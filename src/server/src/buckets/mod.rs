@@ -209,6 +209,7 @@ impl BucketsService {
         let mut properties = wire::decode(asked.clone()).map_err(status::of_properties)?;
         lookup::check_durability(&self.node, &properties)?;
         lookup::check_version(&self.node, &properties)?;
+        self.check_zones(&properties)?;
         for digest in Vec::from_iter(properties.plugins()) {
             checks.provide(digest).await?;
         }
@@ -266,6 +267,10 @@ impl BucketsService {
     async fn check_change(&self, before: &Properties, wanted: &Properties) -> Result<(), Status> {
         check_separator(before, wanted)?;
         lookup::check_version(&self.node, wanted)?;
+        let replication = |it: &Properties| (it.n, it.r, it.w, it.zoning);
+        if replication(wanted) != replication(before) {
+            self.check_zones(wanted)?;
+        }
         if wanted.n != before.n {
             self.check_size(wanted)?;
         }
@@ -286,6 +291,12 @@ impl BucketsService {
             }
             _ => Ok(()),
         }
+    }
+
+    fn check_zones(&self, properties: &Properties) -> Result<(), Status> {
+        properties
+            .check_zones(&self.node.snapshot().placement)
+            .map_err(|error| status::of_properties(error.into()))
     }
 
     #[allow(clippy::result_large_err)] // Its callers return it as it is.

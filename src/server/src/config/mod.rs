@@ -26,6 +26,7 @@ use file::ConfigFile;
 use http::uri::Authority;
 use quantities::{RangeCheck, duration, milliseconds, offset, size};
 use rejoin_core::limits::disk::{SYNC_TIMEOUT_MS_MAX, SYNC_TIMEOUT_MS_MIN};
+use rejoin_core::limits::zones::SIGN_OF_LIFE_MS;
 use rejoin_core::limits::{
     ANTI_ENTROPY_INTERVAL_MS_MAX, CLOCK_OFFSET_MS_MAX, CONVERGE_QUIET_MS_MAX, DEADLINE_MAX_MS,
     FALLBACK_AFTER_MS_MIN, FIRST_CONTACT_MS, HINT_BYTES_SET_MAX, HINT_RETRY_MS_MAX,
@@ -539,6 +540,7 @@ impl Config {
             fallback_after_ms: milliseconds(self.fallback_after),
             hedge_after_ms: milliseconds(self.hedge_after),
             first_contact_ms: FIRST_CONTACT_MS,
+            sign_of_life_ms: SIGN_OF_LIFE_MS,
             hints_max: self.hints_max,
             hint_bytes_max: self.hint_bytes_per_shard(share.shards),
             hint_retry_ms: milliseconds(self.hint_retry),

@@ -92,8 +92,10 @@ fn read_variable(field: &str) -> Result<Option<String>, ConfigError> {
 
 /// The value of a field, from the text of its variable.
 fn parse(field: &str, text: &str, warnings: &mut Vec<String>) -> Result<Value, ConfigError> {
-    let member = |(node, peer): (String, String)| {
-        Map::from([("node".to_owned(), node), ("peer".to_owned(), peer)])
+    let member = |(node, location): (String, String)| {
+        let (peer, zone) = location.split_once('@').unwrap_or((&location, ""));
+        let fields = [("node", node.as_str()), ("peer", peer), ("zone", zone)];
+        Map::from(fields.map(|(name, text)| (name.to_owned(), text.to_owned())))
     };
     Ok(match field {
         "members" => Vec::from_iter(pairs(field, text)?.into_iter().map(member)).into(),

@@ -221,6 +221,7 @@ impl Inbox for InboxService {
                 w: None,
                 pw: None,
                 dw: None,
+                zones: Default::default(),
                 ack: None,
                 ttl,
                 terms: WriteTerms::default(),
@@ -306,7 +307,7 @@ impl InboxService {
             snapshot
                 .placement
                 .partition_of(&snapshot.catalog.stored_key(key.clone())),
-            snapshot.catalog.bucket(key.bucket())?.n,
+            snapshot.catalog.bucket(key.bucket())?.replicas(),
         );
         for primary in primaries.iter() {
             if primary == node.id() {

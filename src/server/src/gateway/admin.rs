@@ -6,7 +6,7 @@
 
 use super::body::{BodyReader, not_text};
 use super::call::{Answered, GrpcCall, decoded, last};
-use super::json::{self, JSON};
+use super::json::{self, JSON, QuorumJson, quorum_number};
 use super::problem::Problem;
 use super::rpc::{self, MessageJson};
 use super::target::{Addressed, QueryString};
@@ -105,6 +105,11 @@ fn properties(body: &[u8]) -> Result<proto::Properties, Status> {
         {
             *binding = json!({ "plugin": binding.take() });
         }
+    }
+    if let Some(quorum) = properties.get_mut("quorum")
+        && let Ok(short) = QuorumJson::deserialize(&*quorum)
+    {
+        *quorum = quorum_number(Some(short)).into();
     }
     let properties = DynamicMessage::deserialize(rpc::descriptor("Properties"), properties);
     let properties = properties.map_err(json::bad_json)?;

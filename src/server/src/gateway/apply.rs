@@ -6,7 +6,7 @@ use super::body::BodyReader;
 use super::call::{Answered, GrpcCall};
 use super::entity_tag::Representation;
 use super::headers;
-use super::json::{self, ApplyJson, RESULT_JSON, ack_number, encode_token};
+use super::json::{self, ApplyJson, RESULT_JSON, ack_number, encode_token, quorum_number};
 use super::keys::{self, WriteQuery};
 use super::preconditions::Preconditions;
 use super::prefer;
@@ -42,6 +42,7 @@ const FOREIGN_FORMATS: [&str; 2] = [
     responses(
         (status = 200, description = "The view after the operation", headers(
             ("Rejoin-Context" = String, description = "For a delete of what the view shows; also the `ETag`"),
+            ("Rejoin-Zones" = String, description = "The zones that answered, with commas; missing in a cluster without zones"),
             ("Idempotent-Replayed" = String, description = "`true` if the `Idempotency-Key` was known, and nothing new was applied"),
         ), content((ApplyJson = "application/vnd.rejoin+json"), ("*/*"))),
         (status = 204, description = "It was applied, and the caller may not read the view or preferred none", headers(
@@ -66,6 +67,8 @@ pub async fn apply(
         w: query.w,
         pw: query.pw,
         dw: query.dw,
+        quorum: quorum_number(query.quorum),
+        write_zones: query.write_zones,
         ack: ack_number(query.ack),
         ttl_ms: query.ttl_ms()?,
         require_first_primary: query.require_first_primary.unwrap_or_default(),
@@ -98,6 +101,7 @@ pub async fn apply(
     }
     prefer::add_applied(&mut headers, is_minimal);
     headers::add_replayed(&mut headers, applied.replayed);
+    headers::add_zones(&mut headers, &applied.zones);
     headers::add_warnings(&mut headers, &applied.warnings);
     let body = if is_json_form {
         json::respond(RESULT_JSON, &ApplyJson::from(applied))

@@ -7,7 +7,9 @@
 use super::batch_replies::{BatchReply, LineNumbers, ReplyLine, respond};
 use super::body::{BodyLine, BodyReader};
 use super::call::GrpcCall;
-use super::json::{self, AckJson, ack_number, decode_bytes, decode_context};
+use super::json::{
+    self, AckJson, QuorumJson, ack_number, decode_bytes, decode_context, quorum_number,
+};
 use super::prefer;
 use super::problem::Problem;
 use super::target::Addressed;
@@ -45,6 +47,7 @@ struct GetLine {
     key_base64: Option<String>,
     r: Option<u32>,
     pr: Option<u32>,
+    quorum: Option<QuorumJson>,
     /// In a bucket that has a type: the stored state instead of its view.
     #[serde(default)]
     raw: bool,
@@ -68,6 +71,8 @@ struct PutLine {
     w: Option<u32>,
     pw: Option<u32>,
     dw: Option<u32>,
+    quorum: Option<QuorumJson>,
+    write_zones: Option<u32>,
     ack: Option<AckJson>,
     /// The same as the `Idempotency-Key` of a single put.
     request_id: Option<String>,
@@ -96,6 +101,8 @@ struct ApplyLine {
     w: Option<u32>,
     pw: Option<u32>,
     dw: Option<u32>,
+    quorum: Option<QuorumJson>,
+    write_zones: Option<u32>,
     ack: Option<AckJson>,
     #[serde(default)]
     require_first_primary: bool,
@@ -210,6 +217,7 @@ impl RequestLine for GetLine {
             key: required("key", self.key, self.key_base64)?,
             r: self.r,
             pr: self.pr,
+            quorum: quorum_number(self.quorum),
             with_siblings: false,
             raw: self.raw,
         })
@@ -236,6 +244,8 @@ impl RequestLine for PutLine {
             w: self.w,
             pw: self.pw,
             dw: self.dw,
+            quorum: quorum_number(self.quorum),
+            write_zones: self.write_zones,
             ack: ack_number(self.ack),
             condition: proto::Condition::Unspecified.into(),
             request_id: request_id.unwrap_or_default(),
@@ -264,6 +274,8 @@ impl RequestLine for ApplyLine {
             w: self.w,
             pw: self.pw,
             dw: self.dw,
+            quorum: quorum_number(self.quorum),
+            write_zones: self.write_zones,
             ack: ack_number(self.ack),
             require_first_primary: self.require_first_primary,
             omit_value: self.omit_value.unwrap_or(is_minimal),

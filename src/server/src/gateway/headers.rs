@@ -63,6 +63,14 @@ pub fn add_replayed(headers: &mut HeaderMap, is_replayed: bool) {
     }
 }
 
+/// Names the zones that answered, each percent-encoded.
+pub fn add_zones(headers: &mut HeaderMap, zones: &[String]) {
+    let escaped = zones
+        .iter()
+        .map(|zone| utf8_percent_encode(zone, ESCAPED).to_string());
+    add(headers, "rejoin-zones", &Vec::from_iter(escaped).join(", "));
+}
+
 /// Adds a line `Rejoin-Warning` for each of the first few warnings.
 pub fn add_warnings(headers: &mut HeaderMap, warnings: &[String]) {
     for warning in warnings.iter().take(WARNINGS_MAX) {

@@ -208,6 +208,9 @@ pub struct GetJson {
     /// Present if the value is the view of a data type.
     #[serde(skip_serializing_if = "Option::is_none")]
     is_view: Option<bool>,
+    /// In a batch: the zones that answered.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    zones: Vec<String>,
 }
 
 impl From<proto::GetResponse> for GetJson {
@@ -216,6 +219,7 @@ impl From<proto::GetResponse> for GetJson {
             values: got.values.into_iter().map(ValueJson::from).collect(),
             context: encode_token(&got.context),
             resolved: got.resolved.into(),
+            zones: got.zones,
             is_view: got.is_view.then_some(true),
         }
     }
@@ -238,6 +242,9 @@ pub struct PutJson {
     /// Present if the request id was known, and nothing new was stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     replayed: Option<bool>,
+    /// The zones that acknowledged; missing in a cluster without zones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    zones: Vec<String>,
 }
 
 impl From<proto::PutResponse> for PutJson {
@@ -248,6 +255,7 @@ impl From<proto::PutResponse> for PutJson {
             resolved: put.resolved.into(),
             merged: put.merged.map(ValueJson::from),
             warnings: put.warnings,
+            zones: put.zones,
             replayed: put.replayed.then_some(true),
         }
     }
@@ -265,6 +273,9 @@ pub struct ApplyJson {
     replayed: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    /// The zones that acknowledged; missing in a cluster without zones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    zones: Vec<String>,
 }
 
 impl From<proto::ApplyResponse> for ApplyJson {
@@ -274,6 +285,7 @@ impl From<proto::ApplyResponse> for ApplyJson {
             context: encode_token(&applied.context),
             replayed: applied.replayed,
             warnings: applied.warnings,
+            zones: applied.zones,
         }
     }
 }
@@ -294,4 +306,22 @@ pub fn ack_number(ack: Option<AckJson>) -> i32 {
         Some(AckJson::Durable) => proto::Ack::Durable,
     };
     ack.into()
+}
+
+/// Which replicas count towards R and W: those of all zones, or those in the zone of the queried node.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum QuorumJson {
+    Global,
+    Local,
+}
+
+/// The number of a quorum in the protos; none is the bucket's.
+pub fn quorum_number(quorum: Option<QuorumJson>) -> i32 {
+    let quorum = match quorum {
+        None => proto::Quorum::Unspecified,
+        Some(QuorumJson::Global) => proto::Quorum::Global,
+        Some(QuorumJson::Local) => proto::Quorum::Local,
+    };
+    quorum.into()
 }

@@ -7,7 +7,8 @@ use super::call::{Answered, GrpcCall};
 use super::entity_tag::Representation;
 use super::headers;
 use super::json::{
-    self, AckJson, GetJson, JSON, PutJson, RESULT_JSON, ResolvedJson, ack_number, encode_token,
+    self, AckJson, GetJson, JSON, PutJson, QuorumJson, RESULT_JSON, ResolvedJson, ack_number,
+    encode_token, quorum_number,
 };
 use super::preconditions::Preconditions;
 use super::prefer;
@@ -39,6 +40,8 @@ pub struct ReadQuery {
     r: Option<u32>,
     /// How many of them must be primaries.
     pr: Option<u32>,
+    #[param(inline)]
+    quorum: Option<QuorumJson>,
     /// In a bucket that has a type: the stored state instead of its view.
     raw: Option<bool>,
 }
@@ -57,6 +60,7 @@ pub struct ReadQuery {
         (status = 200, description = "One value, stored or merged", headers(
             ("Rejoin-Context" = String, description = "For the put or delete that follows; also the `ETag`"),
             ("Rejoin-Resolution" = String, description = "`single` or `merged`"),
+            ("Rejoin-Zones" = String, description = "The zones that answered, with commas; missing in a cluster without zones"),
             ("Rejoin-View" = String, description = "`true` if the body is the view of a data type, which cannot be put back"),
         ), content((GetJson = "application/vnd.rejoin+json"), ("*/*"))),
         (status = 300, description = "Siblings; a put with the context replaces them all",
@@ -75,6 +79,7 @@ pub async fn get(
         key: addressed.key.clone(),
         r: query.r,
         pr: query.pr,
+        quorum: quorum_number(query.quorum),
         with_siblings: false,
         raw: query.raw.unwrap_or_default(),
     };
@@ -91,6 +96,8 @@ pub async fn get(
     };
     got.context = Representation::new(&got.values, is_json_form).tag(got.context, &addressed);
     headers::add_tag(&mut headers, &got.context);
+    // Only in a header: one ETag stands for one body, whichever zones answer.
+    headers::add_zones(&mut headers, &std::mem::take(&mut got.zones));
     if got.values.is_empty() {
         let error = format!("the key `{}` has no value", escape(&addressed.key));
         return Err(Problem::from(status::missing(Reason::NoSuchKey, error)).with(headers));
@@ -159,6 +166,10 @@ pub struct WriteQuery {
     /// How many of them must be durable.
     pub dw: Option<u32>,
     #[param(inline)]
+    pub quorum: Option<QuorumJson>,
+    /// How many zones must acknowledge, in place of the bucket's `write_zones`.
+    pub write_zones: Option<u32>,
+    #[param(inline)]
     pub ack: Option<AckJson>,
     /// The time to live, as in `90s` or `7d`; `0`: no expiry.
     ttl: Option<String>,
@@ -212,7 +223,7 @@ pub async fn put(
     if let Some(length) = body.awaiting_continue() {
         check_length(&mut call, &addressed.bucket, length).await?;
     }
-    let preconditions = Preconditions::new(&asked, &addressed);
+    let preconditions = Preconditions::new(&asked, &addressed).with_quorum(query.quorum);
     let guard = preconditions.for_put(&mut call, &asked, &addressed).await?;
     let request = proto::PutRequest {
         bucket: addressed.bucket.clone(),
@@ -224,6 +235,8 @@ pub async fn put(
         w: query.w,
         pw: query.pw,
         dw: query.dw,
+        quorum: quorum_number(query.quorum),
+        write_zones: query.write_zones,
         ack: ack_number(query.ack),
         ttl_ms,
         expires_at_ms: None,
@@ -251,6 +264,7 @@ pub async fn put(
     let stored = reported.await.map_err(status::broken)?;
     put.context = stored.tag(put.context, &addressed);
     headers::add_tag(&mut headers, &put.context);
+    headers::add_zones(&mut headers, &put.zones);
     headers::add_replayed(&mut headers, put.replayed);
     prefer::add_applied(&mut headers, is_minimal);
     Ok((headers, json::respond(JSON, &PutJson::from(put))).into_response())
@@ -284,6 +298,10 @@ pub struct DeleteQuery {
     /// How many of them must be durable.
     dw: Option<u32>,
     #[param(inline)]
+    quorum: Option<QuorumJson>,
+    /// How many zones must acknowledge, in place of the bucket's `write_zones`.
+    write_zones: Option<u32>,
+    #[param(inline)]
     ack: Option<AckJson>,
     /// Fail with 412, and change nothing, unless the ETag or context is current.
     strict: Option<bool>,
@@ -297,6 +315,9 @@ struct DeleteJson {
     context: String,
     /// Live versions that remain: writes that the context did not cover.
     siblings: u32,
+    /// The zones that acknowledged; missing in a cluster without zones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    zones: Vec<String>,
 }
 
 /// Delete a key
@@ -319,6 +340,7 @@ pub async fn delete(
 ) -> Result<Response, Problem> {
     let is_strict = query.strict.unwrap_or_default();
     let guard = Preconditions::new(&asked, &addressed)
+        .with_quorum(query.quorum)
         .for_delete(&mut call, &asked, &addressed, is_strict)
         .await?;
     let request = proto::DeleteRequest {
@@ -328,6 +350,8 @@ pub async fn delete(
         w: query.w,
         pw: query.pw,
         dw: query.dw,
+        quorum: quorum_number(query.quorum),
+        write_zones: query.write_zones,
         ack: ack_number(query.ack),
         condition: guard.condition.into(),
         require_first_primary: query.require_first_primary.unwrap_or_default(),
@@ -339,9 +363,11 @@ pub async fn delete(
     } = answered;
     let tag = Representation::NoValue.tag(deleted.context, &addressed);
     headers::add_tag(&mut headers, &tag);
+    headers::add_zones(&mut headers, &deleted.zones);
     let deleted = DeleteJson {
         context: encode_token(&tag),
         siblings: deleted.siblings,
+        zones: deleted.zones,
     };
     Ok((headers, json::respond(JSON, &deleted)).into_response())
 }

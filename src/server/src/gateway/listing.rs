@@ -4,7 +4,8 @@
 
 use super::call::{Answered, GrpcCall};
 use super::json::{
-    self, JSON, KeyJson, ResolvedJson, ValueJson, decode_bytes, decode_token, encode_token,
+    self, JSON, KeyJson, QuorumJson, ResolvedJson, ValueJson, decode_bytes, decode_token,
+    encode_token, quorum_number,
 };
 use super::problem::Problem;
 use super::target::{Addressed, QueryString};
@@ -45,6 +46,8 @@ pub struct ListQuery {
     r: Option<u32>,
     /// How many of them must be primaries.
     pr: Option<u32>,
+    #[param(inline)]
+    quorum: Option<QuorumJson>,
 }
 
 #[derive(Clone, Copy, PartialEq, Deserialize, ToSchema)]
@@ -153,6 +156,7 @@ impl ListQuery {
         self.order.is_some()
             || self.values.or(self.raw).is_some()
             || self.r.or(self.pr).is_some()
+            || self.quorum.is_some()
             || bounds.iter().any(|bound| bound.is_some())
     }
 
@@ -177,6 +181,7 @@ impl ListQuery {
             raw,
             r: self.r,
             pr: self.pr,
+            quorum: quorum_number(self.quorum),
         })
     }
 }

@@ -134,6 +134,9 @@ impl Schemas {
         for name in PLUGIN_PROPERTIES {
             schema["properties"][name] = json!({ "oneOf": [named, binding] });
         }
+        if let Some(names) = schema["properties"]["quorum"]["enum"].as_array_mut() {
+            names.extend([json!("global"), json!("local")]);
+        }
         self.0.insert("NewBucket".into(), schema);
     }
 

@@ -7,7 +7,7 @@
 use super::call::GrpcCall;
 use super::entity_tag::EntityTag;
 use super::headers::{CONTEXT, text_of};
-use super::json::decode_context;
+use super::json::{QuorumJson, decode_context, quorum_number};
 use super::target::Addressed;
 use crate::reason::Reason;
 use crate::status;
@@ -20,6 +20,7 @@ use tonic::Status;
 pub struct Preconditions {
     if_match: Option<TagList>,
     if_none_match: Option<TagList>,
+    quorum: Option<QuorumJson>,
 }
 
 /// The value of one of the two headers.
@@ -46,7 +47,13 @@ impl Preconditions {
         Self {
             if_match: TagList::new(headers, header::IF_MATCH, addressed),
             if_none_match: TagList::new(headers, header::IF_NONE_MATCH, addressed),
+            quorum: None,
         }
+    }
+
+    /// A get that the conditions need uses the quorum of the write.
+    pub fn with_quorum(self, quorum: Option<QuorumJson>) -> Self {
+        Self { quorum, ..self }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -78,7 +85,7 @@ impl Preconditions {
             (None, None) => Ok(WriteGuard::new(context, Condition::Unspecified)),
             (None, Some(TagList::Any)) => Ok(WriteGuard::new(context, Condition::IfAbsent)),
             (None, Some(TagList::Tags(_))) => {
-                self.check_none_match(&CurrentVersions::get(call, addressed).await?)?;
+                self.check_none_match(&CurrentVersions::get(call, addressed, self.quorum).await?)?;
                 Ok(WriteGuard::new(context, Condition::Unspecified))
             }
             (Some(_), _) => self.matching(call, addressed).await,
@@ -103,7 +110,7 @@ impl Preconditions {
             }
             (None, None) => Ok(WriteGuard::new(context, Condition::IfContext)),
             (None, Some(_)) => {
-                let current = CurrentVersions::get(call, addressed).await?;
+                let current = CurrentVersions::get(call, addressed, self.quorum).await?;
                 self.check_none_match(&current)?;
                 Ok(if context.is_empty() {
                     WriteGuard::new(current.tag.bytes, Condition::IfContext)
@@ -146,7 +153,7 @@ impl Preconditions {
     ) -> Result<WriteGuard, Status> {
         let Some(TagList::Tags(tags)) = &self.if_match else {
             if self.if_none_match.is_some() {
-                self.check_none_match(&CurrentVersions::get(call, addressed).await?)?;
+                self.check_none_match(&CurrentVersions::get(call, addressed, self.quorum).await?)?;
             }
             return Ok(WriteGuard::new(Bytes::new(), Condition::IfPresent));
         };
@@ -155,7 +162,7 @@ impl Preconditions {
         {
             return Ok(WriteGuard::new(tag.bytes.clone(), Condition::IfContext));
         }
-        let current = CurrentVersions::get(call, addressed).await?;
+        let current = CurrentVersions::get(call, addressed, self.quorum).await?;
         self.check_none_match(&current)?;
         // A value expires without a write, so its tag goes on covering the key.
         let is_expired = |tag: &EntityTag| tag.names_value() && !current.has_value;
@@ -209,10 +216,15 @@ impl WriteGuard {
 }
 
 impl CurrentVersions {
-    async fn get(call: &mut GrpcCall, addressed: &Addressed) -> Result<Self, Status> {
+    async fn get(
+        call: &mut GrpcCall,
+        addressed: &Addressed,
+        quorum: Option<QuorumJson>,
+    ) -> Result<Self, Status> {
         let request = proto::GetRequest {
             bucket: addressed.bucket.clone(),
             key: addressed.key.clone(),
+            quorum: quorum_number(quorum),
             raw: true,
             ..Default::default()
         };

@@ -85,6 +85,7 @@ async fn store(
         let error = "this node keeps its data in memory, or does not run on Linux, and cannot acknowledge durably; ask for `buffered`, and for no dw";
         return Err(status::invalid(Reason::NotDurable, error));
     }
+    lookup::check_zone_terms(node, request.zones)?;
     if request.terms.is_ordered() && node.snapshot().cluster_version() < ORDERED_WRITES_SINCE {
         request = without_order(node, request, deadline).await?;
     }

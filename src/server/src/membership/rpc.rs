@@ -10,6 +10,7 @@ use rejoin_core::membership::plan::{ChangePlan, Requester, Wish};
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts, PolicyChange};
 use rejoin_core::names::NodeId;
+use rejoin_core::ring::replicas::Replicas;
 use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
@@ -70,9 +71,9 @@ fn info(
     let copies = snapshot
         .catalog
         .buckets()
-        .map(|(_, properties)| properties.n);
-    let copies = copies.max().unwrap_or(3);
-    let held = |n: u8| {
+        .map(|(_, properties)| properties.chosen_replicas());
+    let copies = copies.reduce(Replicas::union).unwrap_or(3.into());
+    let held = |n: Replicas| {
         let all = placement.partitions().all();
         all.filter(|p| placement.primaries(*p, n).contains(id))
             .count() as u32
@@ -92,7 +93,7 @@ fn info(
         peer_address: facts.peer_address.clone(),
         client_address: facts.client_address.clone(),
         is_connected: is_me || link.is_some_and(|link| link.is_connected()),
-        partitions_first: held(1),
+        partitions_first: held(1.into()),
         partitions_held: held(copies),
         suspected_by: suspected
             .get(id)

@@ -9,9 +9,10 @@ use super::Node;
 use crate::reason::{Outcome, Reason};
 use crate::status;
 use rejoin_core::bucket::fixed::DATA_TYPES_SINCE;
+use rejoin_core::bucket::zones::{QuorumScope, ZONES_SINCE, Zoning};
 use rejoin_core::bucket::{Ack, Properties};
 use rejoin_core::collection::COLLECTIONS_SINCE;
-use rejoin_core::coordinator::request::{GetError, GetReply, GetRequest, PutError};
+use rejoin_core::coordinator::request::{GetError, GetReply, GetRequest, PutError, ZoneTerms};
 use rejoin_core::coordinator::restore::RestoreError;
 use rejoin_core::metadata::facts::LINEAGE_SINCE;
 use rejoin_core::names::{BucketName, Key, NodeId};
@@ -47,6 +48,16 @@ pub fn unknown(node: &Node, name: &BucketName) -> Status {
 
 /// A get with the bucket's quorum, as a step of another request.
 pub async fn get(node: &Node, key: &Key, timeout_ms: u64) -> Result<GetReply, Status> {
+    get_within(node, key, None, timeout_ms).await
+}
+
+/// The same for a request that may have chosen a local or a global quorum.
+pub async fn get_within(
+    node: &Node,
+    key: &Key,
+    quorum: Option<QuorumScope>,
+    timeout_ms: u64,
+) -> Result<GetReply, Status> {
     properties_of(node, key.bucket())?;
     check_takes_part(node)?;
     let found = node
@@ -56,6 +67,7 @@ pub async fn get(node: &Node, key: &Key, timeout_ms: u64) -> Result<GetReply, St
                 key: key.clone(),
                 r: None,
                 pr: None,
+                quorum,
             },
             timeout_ms,
         )
@@ -210,6 +222,11 @@ pub fn check_durability(node: &Node, properties: &Properties) -> Result<(), Stat
 
 /// An earlier release could read neither the bucket nor its versions.
 pub fn check_version(node: &Node, properties: &Properties) -> Result<(), Status> {
+    if properties.zoning != Zoning::default() {
+        node.snapshot()
+            .require("a bucket with zone settings", ZONES_SINCE)
+            .map_err(status::of_too_early)?;
+    }
     if properties.data_type.is_some() {
         let able = node
             .snapshot()
@@ -229,4 +246,14 @@ pub fn check_version(node: &Node, properties: &Properties) -> Result<(), Status>
             .require("retaining ancestors", LINEAGE_SINCE)
             .map_err(status::of_too_early),
     }
+}
+
+/// A coordinator of an earlier release would ignore these options of a request, and acknowledge less than was asked for.
+pub fn check_zone_terms(node: &Node, terms: ZoneTerms) -> Result<(), Status> {
+    if terms.quorum != Some(QuorumScope::Local) && terms.write_zones.unwrap_or(0) == 0 {
+        return Ok(());
+    }
+    node.snapshot()
+        .require("a write with zone options", ZONES_SINCE)
+        .map_err(status::of_too_early)
 }

@@ -98,11 +98,15 @@ fn combine(snapshot: &Snapshot, reports: Vec<(NodeId, UsageTable)>) -> UsageEsti
         let Some(total) = totals.get(&stored) else {
             continue;
         };
-        let copies = *copies_by_n.entry(properties.n).or_insert_with(|| {
-            let owners = partitions.all();
-            let owners = owners.flat_map(|partition| placement.primaries(partition, properties.n));
-            owners.filter(|owner| reporters.contains(owner)).count() as u64
-        });
+        let copies = *copies_by_n
+            .entry(properties.chosen_replicas())
+            .or_insert_with(|| {
+                let owners = partitions.all();
+                let owners = owners.flat_map(|partition| {
+                    placement.primaries(partition, properties.chosen_replicas())
+                });
+                owners.filter(|owner| reporters.contains(owner)).count() as u64
+            });
         if copies > 0 {
             estimate.insert(stored, total.scaled(u64::from(partitions.count()), copies));
         }

@@ -3,7 +3,7 @@
 //! `membership::rpc` has the methods that show and change the members.
 
 use super::counters::{by_name, counters};
-use super::explain::{encode_retained, explain};
+use super::explain::{copies, encode_retained, explain};
 use super::metrics::collect;
 use super::repairs;
 use super::repairs::{reaping, together};
@@ -17,13 +17,16 @@ use crate::node::{Node, usage};
 use crate::plugins::host::PluginHost;
 use crate::runtime::inbox::Input;
 use crate::status;
+use rejoin_core::bucket::zones::zone_sizes;
 use rejoin_core::limits::N_MAX;
 use rejoin_core::machine::activity::Activity;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::NodeId;
 use rejoin_core::ring::member::Member;
+use rejoin_core::ring::replicas::Replicas;
 use rejoin_security::roles::Role;
 use rejoin_system::opaque::Opaque;
+use rejoin_wire::bucket::replicas_per_zone;
 use rejoin_wire::key_value::{decode_key, encode_stored};
 use rejoin_wire::proto::v1 as proto;
 use rejoin_wire::proto::v1::cluster_server::Cluster;
@@ -128,6 +131,7 @@ impl Cluster for ClusterService {
         let placement = &snapshot.placement;
         let owners = |partition| proto::Owners {
             nodes: names(&placement.holders(partition)),
+            zone_nodes: names(&placement.zone_holders(partition)),
             future: match placement.is_switched(partition) {
                 true => Vec::new(),
                 false => names(&placement.goal(partition, N_MAX)),
@@ -152,14 +156,17 @@ impl Cluster for ClusterService {
         let properties = properties_of(&self.node, key.bucket())?;
         let key = snapshot.catalog.stored_key(key);
         let partition = snapshot.placement.partition_of(&key);
-        let list = snapshot.placement.preference_list(partition, properties.n);
+        let list = snapshot
+            .placement
+            .preference_list(partition, properties.chosen_replicas());
         let mut nodes = names(&list.primaries);
         nodes.extend(names(&list.fallbacks));
         Ok(Response::new(proto::PreferenceListResponse {
             partition: u32::from(partition.0),
             nodes,
-            n: u32::from(properties.n),
+            n: copies(&properties, &list),
             pending: names(&list.pending),
+            replicas_per_zone: replicas_per_zone(&properties),
         }))
     }
 
@@ -327,16 +334,18 @@ struct Missing {
 /// The buckets whose keys have fewer than n owners among the nodes that are reached.
 fn shortages(snapshot: &Snapshot, reached: &BTreeSet<NodeId>) -> Vec<proto::Shortage> {
     let partitions_total = u32::from(snapshot.placement.partitions().count());
-    let mut by_copies: BTreeMap<u8, Option<Missing>> = BTreeMap::new();
+    let zones = zone_sizes(snapshot.placement.members()).len() as u32;
+    let mut by_copies: BTreeMap<Replicas, Option<Missing>> = BTreeMap::new();
     let mut shortages = Vec::new();
     for (bucket, properties) in snapshot.catalog.buckets() {
-        let n = properties.n;
-        let missing = by_copies.entry(n);
-        let missing = missing.or_insert_with(|| missing_of(snapshot, reached, n));
+        let replicas = properties.chosen_replicas();
+        let n = u32::from(replicas.spread) + zones * u32::from(replicas.per_zone);
+        let missing = by_copies.entry(replicas);
+        let missing = missing.or_insert_with(|| missing_of(snapshot, reached, replicas, n));
         if let Some(missing) = missing {
             shortages.push(proto::Shortage {
                 bucket: bucket.to_string(),
-                n: n.into(),
+                n,
                 partitions: missing.partitions,
                 partitions_total,
                 owners_min: missing.owners_min,
@@ -346,13 +355,18 @@ fn shortages(snapshot: &Snapshot, reached: &BTreeSet<NodeId>) -> Vec<proto::Shor
     shortages
 }
 
-fn missing_of(snapshot: &Snapshot, reached: &BTreeSet<NodeId>, n: u8) -> Option<Missing> {
+fn missing_of(
+    snapshot: &Snapshot,
+    reached: &BTreeSet<NodeId>,
+    replicas: Replicas,
+    n: u32,
+) -> Option<Missing> {
     let placement = &snapshot.placement;
     let owners = placement.partitions().all().map(|partition| {
-        let primaries = placement.primaries(partition, n).into_iter();
+        let primaries = placement.primaries(partition, replicas).into_iter();
         primaries.filter(|node| reached.contains(node)).count() as u32
     });
-    let few: Vec<u32> = owners.filter(|count| *count < n.into()).collect();
+    let few: Vec<u32> = owners.filter(|count| *count < n).collect();
     Some(Missing {
         partitions: few.len() as u32,
         owners_min: few.iter().copied().min()?,

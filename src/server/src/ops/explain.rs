@@ -9,6 +9,7 @@ use crate::node::lookup::properties_of;
 use crate::peers::client::client;
 use crate::status;
 use futures_util::future::join_all;
+use rejoin_core::bucket::Properties;
 use rejoin_core::causality::dot::Actor;
 use rejoin_core::causality::object::Object;
 use rejoin_core::coordinator::request::GetRequest;
@@ -18,6 +19,7 @@ use rejoin_core::replica::backup_record::hints_of;
 use rejoin_core::replica::merge_log::as_much_as_fits;
 use rejoin_core::replica::record::MergeLogEntry;
 use rejoin_core::replica::storage::StorageError;
+use rejoin_core::ring::placement::PreferenceList;
 use rejoin_system::supervisor::blocking;
 use rejoin_wire::inspection::{decode, decode_request, encode, encode_request};
 use rejoin_wire::key_value::{decode_key, encode_get, encode_sibling, encode_stored};
@@ -41,7 +43,9 @@ pub async fn explain(
     able.map_err(status::of_too_early)?;
     let stored = snapshot.catalog.stored_key(key.clone());
     let partition = snapshot.placement.partition_of(&stored);
-    let list = snapshot.placement.preference_list(partition, properties.n);
+    let list = snapshot
+        .placement
+        .preference_list(partition, properties.chosen_replicas());
     let replicas_by_role = [
         (proto::ReplicaRole::Primary, &list.primaries),
         (proto::ReplicaRole::Fallback, &list.fallbacks),
@@ -55,6 +59,7 @@ pub async fn explain(
         key: key.clone(),
         r: None,
         pr: None,
+        quorum: None,
     };
     let (answer, unanswered) = match node.shards.get(request, timeout_ms).await {
         Ok(reply) => (Some(encode_get(&key, *reply, true)), String::new()),
@@ -67,12 +72,21 @@ pub async fn explain(
     Ok(proto::ExplainResponse {
         node: node.id().as_str().to_owned(),
         partition: u32::from(partition.0),
-        n: u32::from(properties.n),
+        n: copies(&properties, &list),
         is_equal: matches!(hashes[..], [(true, _)]),
         replicas,
         answer,
         unanswered,
     })
+}
+
+/// The `n` of a reply about one key. With replicas per zone, it counts the primaries of all zones.
+pub fn copies(properties: &Properties, list: &PreferenceList) -> u32 {
+    if properties.zoning.is_per_zone {
+        list.primaries.len() as u32
+    } else {
+        u32::from(properties.n)
+    }
 }
 
 #[allow(deprecated)] // `seat`
@@ -100,6 +114,7 @@ async fn view(node: &Node, role: proto::ReplicaRole, id: &NodeId, key: &Key) -> 
         node: id.as_str().to_owned(),
         role: role.into(),
         seat: role.into(),
+        zone: node.snapshot().placement.zone_of(id).to_owned(),
         unreached,
         siblings: siblings(&inspected.object),
         object_hash: xxh3_64(&inspected.object.encode()),

@@ -12,7 +12,7 @@ use crate::node::{Node, Readiness, usage};
 use crate::peers::links::LinkCounts;
 use crate::plugins::guests::meter;
 use crate::plugins::host::PluginHost;
-use crate::runtime::inbox::Input;
+use crate::runtime::inbox::{Input, Repairs};
 use crate::telemetry::log;
 use crate::telemetry::metrics::definitions as metric;
 use crate::telemetry::metrics::definitions::Metric;
@@ -134,6 +134,25 @@ async fn write_repairs(node: &Node, page: &mut Page) {
     page.single(&metric::TRANSFERS_PENDING, transfers().count() as u64);
     let failing = transfers().filter(|transfer| transfer.failures > 0);
     page.single(&metric::TRANSFERS_FAILING, failing.count() as u64);
+    write_zones(node, &shards, page);
+}
+
+/// Every zone of a member has its series, also while nothing waits for it.
+fn write_zones(node: &Node, shards: &[Repairs], page: &mut Page) {
+    let snapshot = node.snapshot();
+    let mut seconds = Vec::new();
+    let mut hints = Vec::new();
+    for zone in snapshot.placement.zones() {
+        let lags = shards
+            .iter()
+            .flat_map(|shard| &shard.zone_lags)
+            .filter(|lag| lag.zone == zone);
+        let lag_ms = lags.clone().map(|lag| lag.lag_ms).max().unwrap_or(0);
+        seconds.push(([Label::zone(zone)], lag_ms as f64 / 1000.0));
+        hints.push(([Label::zone(zone)], lags.map(|lag| lag.hints).sum::<u64>()));
+    }
+    page.fractions(&metric::ZONE_LAG, seconds);
+    page.samples(&metric::ZONE_HINTS_PENDING, hints);
 }
 
 fn write_cluster(node: &Node, page: &mut Page) {

@@ -150,6 +150,7 @@ mod tests {
             hint_for: None,
             placement_version: 1,
             is_new: false,
+            passes_on: false,
         }
     }
 

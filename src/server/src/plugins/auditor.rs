@@ -95,7 +95,7 @@ impl Auditor {
         let placement = &snapshot.placement;
         let primaries = placement.primaries(
             placement.partition_of(key),
-            snapshot.catalog.bucket(bucket)?.n,
+            snapshot.catalog.bucket(bucket)?.replicas(),
         );
         let mut peers = self.plugins.peers.connected();
 

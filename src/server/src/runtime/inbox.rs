@@ -25,6 +25,7 @@ use rejoin_core::repair::hints::HintBacklog;
 use rejoin_core::repair::schedule::{AntiEntropy, ShardShare};
 use rejoin_core::repair::tombstone_gc::Reaping;
 use rejoin_core::repair::transfer::{Transfer, TransferStage};
+use rejoin_core::repair::zone_lag::ZoneLag;
 use rejoin_core::replica::backup_record::BackupRecord;
 use rejoin_core::replica::disk_space::DiskSpace;
 use rejoin_core::replica::key_range::{KeyRange, Listed};
@@ -58,6 +59,7 @@ pub struct Repairs {
     pub transfers: Vec<Transfer>,
     pub hints: Vec<HintBacklog>,
     pub reaping: Reaping,
+    pub zone_lags: Vec<ZoneLag>,
 }
 
 /// The progress of one of this node's shards on a cluster-wide change.

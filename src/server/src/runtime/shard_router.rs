@@ -388,6 +388,7 @@ mod tests {
             hint_for: None,
             placement_version: 1,
             is_new: true,
+            passes_on: false,
         }
     }
 

@@ -360,6 +360,7 @@ impl Shard {
                 transfers: self.machine.transfers(),
                 hints: self.machine.hints(),
                 reaping: self.machine.reaping(),
+                zone_lags: self.machine.zone_lags(self.clock.now().monotonic),
             })),
             Input::Opinions(reply) => drop(reply.send(self.machine.opinions())),
             Input::Doubted(reply) => drop(reply.send(self.machine.doubted())),

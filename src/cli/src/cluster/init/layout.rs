@@ -4,7 +4,7 @@
 //!
 //! Invariant: no two listeners get the same host and port, and a node beyond loopback serves no metrics without a token.
 
-use crate::arguments::init::InitCluster;
+use crate::arguments::init::{InitCluster, NodeSite};
 use anyhow::{Context as _, ensure};
 use rejoin_core::names::NodeId;
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,7 @@ pub struct ClusterRecord {
 pub struct NodeLayout {
     pub name: NodeId,
     pub host: String,
+    zone: Option<String>,
     client_port: u16,
     peer_port: u16,
     metrics_port: u16,
@@ -38,7 +39,7 @@ impl NodeLayout {
     pub fn all(arguments: &InitCluster) -> anyhow::Result<Vec<Self>> {
         let mut nodes: Vec<Self> = Vec::new();
         let mut listeners = BTreeSet::new();
-        for (name, host) in &arguments.nodes {
+        for NodeSite { name, host, zone } in &arguments.nodes {
             ensure!(
                 nodes.iter().all(|node| node.name != *name),
                 "the node {name} is given twice"
@@ -60,6 +61,7 @@ impl NodeLayout {
             nodes.push(Self {
                 name: name.clone(),
                 host: host.clone(),
+                zone: zone.clone(),
                 client_port: take_port(arguments.client_port)?,
                 peer_port: take_port(arguments.peer_port)?,
                 metrics_port: take_port(arguments.metrics_port)?,
@@ -110,6 +112,7 @@ impl NodeLayout {
             lines.push("metrics_tls = true".to_owned());
         }
         if founders.is_empty() {
+            lines.extend(self.zone.iter().map(|zone| setting("zone", zone)));
             lines.push(format!(
                 "seeds = {}",
                 toml::Value::from(record.seeds.clone())
@@ -117,11 +120,12 @@ impl NodeLayout {
         } else {
             lines.push("members = [".to_owned());
             lines.extend(founders.iter().map(|founder| {
-                let node = setting("node", founder.name.as_str());
-                format!(
-                    "  {{ {node}, {} }},",
-                    setting("peer", &founder.peer_address())
-                )
+                let mut fields = vec![
+                    setting("node", founder.name.as_str()),
+                    setting("peer", &founder.peer_address()),
+                ];
+                fields.extend(founder.zone.iter().map(|zone| setting("zone", zone)));
+                format!("  {{ {} }},", fields.join(", "))
             }));
             lines.push("]".to_owned());
         }

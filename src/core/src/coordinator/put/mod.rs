@@ -50,7 +50,12 @@ impl PutCoordinator {
         };
         Self {
             work,
-            replication: Replication::new(route.tracker, route.owners, route.role),
+            replication: Replication::new(
+                route.tracker,
+                route.owners,
+                route.role,
+                route.write_zones,
+            ),
         }
     }
 

@@ -142,7 +142,14 @@ impl OperationBatch {
     pub fn accepts(&self, request: &PutRequest) -> bool {
         let options = |request: &PutRequest| {
             let is_required = request.terms.require_first_primary;
-            (request.w, request.pw, request.dw, request.ack, is_required)
+            (
+                request.w,
+                request.pw,
+                request.dw,
+                request.ack,
+                request.zones,
+                is_required,
+            )
         };
         let id = &request.terms.request_id;
         let bytes: usize = self.requests().map(|it| it.version.size_bytes()).sum();
@@ -329,6 +336,7 @@ impl OperationBatch {
                 replicas_answered: acks.replicas,
                 primaries_answered: acks.primaries,
                 durable_answered: acks.durable,
+                zones: acks.zones.to_vec(),
                 coordinator: self.me.clone(),
                 warnings: shown.warnings.clone(),
             }))

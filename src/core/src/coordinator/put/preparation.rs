@@ -318,6 +318,7 @@ impl Preparation {
             replicas_answered: acks.replicas,
             primaries_answered: acks.primaries,
             durable_answered: acks.durable,
+            zones: acks.zones.to_vec(),
             coordinator: self.me.clone(),
         }
     }

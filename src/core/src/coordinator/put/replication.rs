@@ -22,6 +22,12 @@ pub struct Replication {
     owners: OwnersVersion,
     role: ReplicaRole,
     requests: Vec<ReplicaRequest>,
+    /// Zones that must acknowledge; 0: any.
+    write_zones: u8,
+    /// Those that have, in ascending order.
+    zones: Vec<String>,
+    /// The write is on its way to other zones, which the client waits for.
+    awaits_relay: bool,
     /// None until the local copy has the write.
     sent: Option<Sent>,
 }
@@ -42,19 +48,28 @@ struct Sent {
 
 /// How many replicas have acknowledged a write.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Acknowledgements {
+pub(super) struct Acknowledgements<'a> {
     pub replicas: usize,
     pub primaries: usize,
     pub durable: usize,
+    pub zones: &'a [String],
 }
 
 impl Replication {
-    pub(super) fn new(tracker: QuorumTracker, owners: OwnersVersion, role: ReplicaRole) -> Self {
+    pub(super) fn new(
+        tracker: QuorumTracker,
+        owners: OwnersVersion,
+        role: ReplicaRole,
+        write_zones: u8,
+    ) -> Self {
         Self {
             tracker,
             owners,
             role,
             requests: Vec::new(),
+            write_zones,
+            zones: Vec::new(),
+            awaits_relay: false,
             sent: None,
         }
     }
@@ -140,11 +155,34 @@ impl Replication {
         std::mem::take(&mut self.requests)
     }
 
-    pub fn on_ack(&mut self, from: &NodeId) -> PutStep {
-        let is_reached = self.tracker.on_answer(from, true) == QuorumState::Reached;
-        if is_reached && self.open().is_some_and(|sent| sent.held_until.is_none()) {
-            return PutStep::Answer;
+    pub fn on_ack<'a>(&mut self, from: &NodeId, zone_of: impl Fn(&NodeId) -> &'a str) -> PutStep {
+        let zone = zone_of(from);
+        // A hint for another zone leaves this one when it is delivered.
+        if !zone.is_empty()
+            && self
+                .tracker
+                .awaited_for(from)
+                .is_some_and(|home| zone_of(home) == zone)
+        {
+            self.count_zone(zone);
         }
+        self.tracker.on_answer(from, true);
+        self.answer_if_reached()
+    }
+
+    /// The write sets out for the other zones. Returns how many of them the client waits for.
+    pub fn on_relay_started(&mut self) -> u8 {
+        self.awaits_relay = self.write_zones > 1;
+        self.write_zones.saturating_sub(1)
+    }
+
+    pub fn on_relayed(&mut self, zone: &str) -> PutStep {
+        self.count_zone(zone);
+        self.answer_if_reached()
+    }
+
+    pub fn on_relay_ended(&mut self) -> PutStep {
+        self.awaits_relay = false;
         self.end_if_complete()
     }
 
@@ -199,11 +237,12 @@ impl Replication {
         self.sent.is_some() && self.tracker.asks(node)
     }
 
-    pub(super) fn acknowledgements(&self) -> Acknowledgements {
+    pub(super) fn acknowledgements(&self) -> Acknowledgements<'_> {
         Acknowledgements {
             replicas: self.tracker.answered(),
             primaries: self.tracker.primaries_answered(),
             durable: self.tracker.durable_answered(),
+            zones: &self.zones,
         }
     }
 
@@ -248,8 +287,32 @@ impl Replication {
     }
 
     fn is_held_with_quorum(&self) -> bool {
-        self.open().is_some_and(|sent| sent.held_until.is_some())
-            && self.tracker.verdict() == QuorumState::Reached
+        self.open().is_some_and(|sent| sent.held_until.is_some()) && self.is_reached()
+    }
+
+    fn is_reached(&self) -> bool {
+        self.tracker.verdict() == QuorumState::Reached && !self.lacks_zones()
+    }
+
+    fn lacks_zones(&self) -> bool {
+        self.zones.len() < usize::from(self.write_zones)
+    }
+
+    fn count_zone(&mut self, zone: &str) {
+        if let Err(index) = self
+            .zones
+            .binary_search_by(|other| other.as_str().cmp(zone))
+            && !zone.is_empty()
+        {
+            self.zones.insert(index, zone.to_owned());
+        }
+    }
+
+    fn answer_if_reached(&mut self) -> PutStep {
+        if self.is_reached() && self.open().is_some_and(|sent| sent.held_until.is_none()) {
+            return PutStep::Answer;
+        }
+        self.end_if_complete()
     }
 
     fn on_short(
@@ -270,6 +333,11 @@ impl Replication {
             PutStep::Wait
         } else if self.is_held_with_quorum() {
             self.release()
+        } else if self.lacks_zones() && !self.awaits_relay {
+            PutStep::Fail(self.unknown(
+                UnknownCause::Shortage,
+                "the others could not be reached".to_owned(),
+            ))
         } else {
             self.end_short()
         }
@@ -280,9 +348,10 @@ impl Replication {
         if let Some(sent) = &mut self.sent {
             sent.held_until = None;
         }
-        match self.tracker.verdict() {
-            QuorumState::Reached => PutStep::Answer,
-            _ => PutStep::Wait,
+        if self.is_reached() {
+            PutStep::Answer
+        } else {
+            PutStep::Wait
         }
     }
 
@@ -308,6 +377,13 @@ impl Replication {
         let dw = self.tracker.durable_needed();
         if acks.replicas >= w && acks.durable < dw {
             reason = format!("{} of {dw} needed durable ones did, {reason}", acks.durable);
+        }
+        if self.lacks_zones() {
+            reason = format!(
+                "{} of {} needed zones did, {reason}",
+                self.zones.len(),
+                self.write_zones
+            );
         }
         PutError::Unknown {
             acknowledged: acks.replicas,

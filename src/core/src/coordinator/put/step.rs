@@ -8,6 +8,7 @@ use crate::causality::dot::Dot;
 use crate::causality::object::Object;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::{PutError, PutReply, PutRequest};
+use crate::coordinator::scope::ScopeKind;
 use crate::names::{ClientId, Key, Millis, NodeId, Now, RequestId};
 use crate::reconcile::question::Question;
 use crate::replica::layout::ReplicaRole;
@@ -56,6 +57,8 @@ pub struct PutRoute {
     pub properties: Properties,
     pub tracker: QuorumTracker,
     pub owners: OwnersVersion,
+    /// Zones that must acknowledge; 0: any.
+    pub write_zones: u8,
     /// The role in which this node makes the dot.
     pub role: ReplicaRole,
 }
@@ -64,7 +67,7 @@ pub struct PutRoute {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OwnersVersion {
     pub placement_hash: u64,
-    pub n: u8,
+    pub kind: ScopeKind,
 }
 
 /// Where a put came from.

@@ -4,6 +4,7 @@
 
 use super::QuorumTracker;
 use crate::bucket::Ack;
+use crate::coordinator::quorum::SlotGroup;
 use crate::coordinator::replica_slot::{Asked, ReplicaSlot, State};
 use crate::names::NodeId;
 
@@ -29,6 +30,44 @@ impl QuorumTracker {
 
     /// Slots in which a node has answered.
     pub fn answered(&self) -> usize {
+        self.answered_among(self.slots.iter())
+    }
+
+    /// The first group that lacks its quorum, and how many of its answers count.
+    pub fn unmet_group(&self) -> Option<(SlotGroup, usize)> {
+        self.groups.iter().find_map(|&group| {
+            let indexed = self.slots.iter().enumerate();
+            let slots = indexed
+                .filter(|(index, _)| group.slots >> index & 1 == 1)
+                .map(|(_, slot)| slot);
+            let primaries = slots
+                .clone()
+                .filter(|slot| slot.home_is(State::Answered))
+                .count();
+            let answers = self.answered_among(slots);
+            if primaries < usize::from(group.primaries) {
+                Some((group, primaries))
+            } else {
+                (answers < usize::from(group.answers)).then_some((group, answers))
+            }
+        })
+    }
+
+    pub(super) fn is_any_group_out_of_reach(&self) -> bool {
+        self.unmet_group().is_some() && self.is_complete() && !self.is_awaiting()
+    }
+
+    /// The primary whose slot a node is in, if the node has not responded yet.
+    pub fn awaited_for(&self, node: &NodeId) -> Option<&NodeId> {
+        let is_silent = |asked: &Asked| asked.node == *node && asked.state == State::Silent;
+        let slot = self
+            .slots
+            .iter()
+            .find(|slot| slot.asked.iter().any(is_silent))?;
+        Some(&slot.home)
+    }
+
+    fn answered_among<'a>(&self, slots: impl Iterator<Item = &'a ReplicaSlot>) -> usize {
         // An overloaded node may have newer data, and can answer when its load drops.
         let is_over = self.is_complete() && !self.was_turned_away();
         // A primary not yet contacted may have the data, whichever slot gave the empty answer.
@@ -38,7 +77,7 @@ impl QuorumTracker {
                 || (is_over && slot.has(State::Former))
                 || (is_news && slot.has(State::Empty))
         };
-        self.slots.iter().filter(counts).count()
+        slots.filter(counts).count()
     }
 
     /// Whether a primary not yet contacted may still answer in an unanswered slot.

@@ -14,7 +14,7 @@ mod counts;
 mod heirs;
 
 use super::durable::Durable;
-use super::quorum::{Needed, QuorumState};
+use super::quorum::{Needed, QuorumState, SlotGroup};
 use super::replica_slot::{Asked, ReplicaRequest, ReplicaSlot, State, asked, replica_request};
 use crate::names::NodeId;
 use crate::ring::placement::PreferenceList;
@@ -24,6 +24,7 @@ use std::collections::VecDeque;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumTracker {
     needed: Needed,
+    groups: Vec<SlotGroup>,
     durable: Durable,
     slots: Vec<ReplicaSlot>,
     /// The unused fallbacks, best first.
@@ -55,6 +56,7 @@ impl QuorumTracker {
         fallbacks.extend(last);
         let mut tracker = Self {
             needed,
+            groups: Vec::new(),
             durable: Durable::nothing(),
             slots: Vec::new(),
             fallbacks,
@@ -89,6 +91,12 @@ impl QuorumTracker {
     /// The same, with this many durable answers among those that are needed.
     pub fn with_durable(mut self, durable: Durable) -> Self {
         self.durable = durable;
+        self
+    }
+
+    /// The same, with these quorums needed as well.
+    pub fn with_groups(mut self, groups: Vec<SlotGroup>) -> Self {
+        self.groups = groups;
         self
     }
 
@@ -265,12 +273,14 @@ impl QuorumTracker {
             let durable = usize::from(self.durable.needed);
             let is_reached = self.answered() >= needed.0
                 && self.primaries_answered() >= needed.1
-                && self.durable_answered() >= durable;
+                && self.durable_answered() >= durable
+                && self.unmet_group().is_none();
             self.verdict = if is_reached {
                 QuorumState::Reached
             } else if answers < needed.0
                 || primaries < needed.1
                 || self.durable_possible() < durable
+                || self.is_any_group_out_of_reach()
             {
                 QuorumState::Impossible
             } else {

@@ -12,6 +12,7 @@ use super::guest_deadline::resolve_by;
 use super::request::GetError;
 use super::shown::{PolicyStep, ShownValues};
 use crate::bucket::Properties;
+use crate::bucket::zones::QuorumScope;
 use crate::causality::object::Object;
 use crate::causality::version::Version;
 use crate::limits::scans::{
@@ -39,9 +40,10 @@ pub struct ScanRequest {
     /// Without the keys of earlier pages.
     pub span: ScanSpan,
     pub items_max: usize,
-    /// These two as in a get, for each partition.
+    /// These three as in a get, for each partition.
     pub r: Option<u8>,
     pub pr: Option<u8>,
+    pub quorum: Option<QuorumScope>,
 }
 
 impl ScanRequest {

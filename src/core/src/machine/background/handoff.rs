@@ -17,6 +17,7 @@ use crate::repair::schedule::Rounds;
 use crate::repair::transfer::{TransferStage, Transfers};
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
+use crate::ring::replicas::Replicas;
 
 /// Partitions without misplaced replicas that one turn passes.
 const PASSED_MAX: usize = 64;
@@ -85,6 +86,7 @@ impl Handoff {
             let state = (view.placement.change(), view.placement.unsettled().count());
             if self.swept_under.replace(state) != Some(state) {
                 rounds.on_placement();
+                cx.zone_gaps.on_round_abandoned();
                 exchanges.cancel(ExchangePurpose::Misplaced);
                 self.misplaced.restart(view);
             }
@@ -230,7 +232,7 @@ impl Handoff {
     fn examine(&mut self, cx: &ShardContext, partition: PartitionId) {
         let view = cx.view.for_transfers();
         let has_misplaced =
-            |n: &u8| has_records(cx, partition, *n) && is_misplaced(view, partition, *n);
+            |n: &Replicas| has_records(cx, partition, *n) && is_misplaced(view, partition, *n);
         match view.counts.iter().copied().find(has_misplaced) {
             None => self.misplaced.pass(),
             Some(n) => self
@@ -275,7 +277,7 @@ impl Handoff {
     }
 }
 
-fn has_records(cx: &ShardContext, partition: PartitionId, n: u8) -> bool {
+fn has_records(cx: &ShardContext, partition: PartitionId, n: Replicas) -> bool {
     cx.hash_trees
         .tree(partition, n)
         .is_some_and(|tree| tree.records() > 0)

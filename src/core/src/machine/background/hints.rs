@@ -168,6 +168,7 @@ impl HintDelivery {
         let request_id = cx
             .in_flight
             .open(InFlightKind::HintDelivery, cx.deadline(HINT_DELIVERY_MS));
+        let recipients = recipients(&cx.view, &hint);
         let message = Message::Write {
             request_id,
             key: hint.key.clone(),
@@ -177,8 +178,8 @@ impl HintDelivery {
             hint_for: None,
             placement_version: cx.view.placement().precedence(),
             is_new: false,
+            passes_on: matches!(&recipients[..], [home] if cx.view.is_relay(&hint.key, home)),
         };
-        let recipients = recipients(&cx.view, &hint);
         for to in &recipients {
             cx.outbox.send(to.clone(), message.clone());
         }

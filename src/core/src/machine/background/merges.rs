@@ -89,7 +89,7 @@ impl BackgroundMerges {
                 continue;
             };
             let partition = cx.view.partition_of(&key);
-            let list = cx.view.preference_list(partition, properties.n);
+            let list = cx.view.preference_list(partition, properties.replicas());
             let first = list.primaries.iter().find(|node| !cx.peers.is_down(node));
             let record = cx.store.record(partition, &key);
             match record

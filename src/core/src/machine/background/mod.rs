@@ -94,11 +94,7 @@ impl Background {
             Event::Removed(removed) if *removed != *cx.store.removed() => {
                 self.buckets.on_removed(cx, removed)
             }
-            Event::ExchangeNow => {
-                let view = cx.view.for_transfers();
-                self.rounds
-                    .begin_all(view.me, view.placement, view.counts, view.share);
-            }
+            Event::ExchangeNow => self.compare_everything(cx),
             Event::ReapNow => self.tombstones.start_scan(cx),
             Event::Pause(true) => {
                 self.transitions.pause(&mut self.exchanges, now);
@@ -264,7 +260,9 @@ impl Background {
     /// Starts the exchanges that are due, and advances all. Progress means that one has ended.
     fn exchange(&mut self, cx: &mut ShardContext) -> TurnOutcome {
         let now = cx.now.monotonic;
-        if self.rounds.is_due(now) {
+        if self.rounds.is_due(now) && !cx.zone_gaps.is_empty() {
+            self.compare_everything(cx);
+        } else if self.rounds.is_due(now) {
             let view = cx.view.for_transfers();
             self.rounds
                 .begin(view.me, view.placement, view.counts, view.share);
@@ -274,6 +272,9 @@ impl Background {
             cx.hash_trees.drop_if_stale(job.partition, now);
             Some(job)
         });
+        if !self.rounds.is_in_progress() {
+            cx.zone_gaps.on_round_ended();
+        }
         self.handoff.start_transfers(&mut self.exchanges, now);
         self.transitions.start_backfills(cx, &mut self.exchanges);
         let running = self.exchanges.ids();
@@ -281,6 +282,13 @@ impl Background {
             self.advance_exchange(cx, *id);
         }
         TurnOutcome::of(running.len() - self.exchanges.count())
+    }
+
+    fn compare_everything(&mut self, cx: &mut ShardContext) {
+        let view = cx.view.for_transfers();
+        self.rounds
+            .begin_all(view.me, view.placement, view.counts, view.share);
+        cx.zone_gaps.on_round_begun();
     }
 
     fn advance_exchange(&mut self, cx: &mut ShardContext, id: u64) {
@@ -300,11 +308,15 @@ impl Background {
         }
     }
 
-    fn on_exchange_ended(&mut self, cx: &ShardContext, ended: EndedExchange) {
+    fn on_exchange_ended(&mut self, cx: &mut ShardContext, ended: EndedExchange) {
         match ended.purpose {
             ExchangePurpose::Round => {
                 self.rounds.on_repaired(ended.keys_repaired);
                 self.rounds.on_end(ended.outcome.is_ok());
+                if ended.outcome.is_err() {
+                    cx.zone_gaps
+                        .on_exchange_failed(cx.view.placement().zone_of(&ended.job.peer));
+                }
                 if let Err(ExchangeError::Unreachable | ExchangeError::Stalled) = ended.outcome {
                     self.rounds.skip(ended.job.peer);
                 }

@@ -18,9 +18,10 @@ use crate::repair::tombstone_gc::{ReapBatch, Reaper, Reaping};
 use crate::ring::change::ChangeId;
 use crate::ring::partition::PartitionId;
 use crate::ring::placement::Placement;
+use crate::ring::replicas::Replicas;
 
 /// These queries are about a whole partition, whatever the N of its buckets.
-const ANY_N: u8 = 1;
+const ANY_N: Replicas = Replicas::spread(1);
 
 /// The collection in the partitions of which this node is the first owner.
 #[derive(Debug)]
@@ -59,7 +60,8 @@ impl TombstoneGc {
         let placement = cx.view.placement();
         let is_stable = is_stable(placement);
         let own = cx.view.partitions().filter(|partition| {
-            is_stable && placement.holders(*partition).first() == Some(cx.view.me())
+            let mut kinds = cx.view.for_transfers().counts.iter().chain([&ANY_N]);
+            is_stable && kinds.any(|n| is_first_owner(cx, *partition, *n))
         });
         self.reaper.begin(cx.now.monotonic, own);
     }
@@ -100,11 +102,11 @@ impl TombstoneGc {
                 .keys
                 .iter()
                 .filter_map(|(key, _)| cx.view.n_of(key))
-                .max();
+                .reduce(Replicas::union);
             let owners = cx
                 .view
                 .placement()
-                .primaries(batch.partition, n.unwrap_or(0));
+                .primaries(batch.partition, n.unwrap_or_default());
             let keys = batch.keys.clone();
             let id = broadcast(cx, &owners, batch.partition, TreeQuery::Reap { keys });
             self.reaper.remove(now, id, batch, &owners);
@@ -127,7 +129,13 @@ impl TombstoneGc {
         // Two batches, so that a wrong clock holds up expired values only.
         for (mut keys, expired_at_ms) in [(survey.found, 0), (survey.expired, survey.expired_at_ms)]
         {
-            keys.retain(|(key, _)| !self.reaper.is_pending(key) && cx.view.n_of(key).is_some());
+            keys.retain(|(key, _)| {
+                !self.reaper.is_pending(key)
+                    && cx
+                        .view
+                        .n_of(key)
+                        .is_some_and(|n| is_first_owner(cx, partition, n))
+            });
             let placement = cx.view.placement();
             if !is_stable(placement) || placement.nodes().iter().any(|node| cx.peers.is_down(node))
             {
@@ -199,13 +207,17 @@ pub fn attest(
 pub fn reap(cx: &mut ShardContext, partition: PartitionId, keys: &[(Key, u128)]) -> Vec<bool> {
     let done = keys.iter().map(|(key, fingerprint)| {
         !cx.view
-            .is_primary(partition, cx.view.n_of(key).unwrap_or(0))
+            .is_primary(partition, cx.view.n_of(key).unwrap_or_default())
             || cx
                 .store
                 .reap(partition, key, *fingerprint, cx.now)
                 .unwrap_or(false)
     });
     done.collect()
+}
+
+fn is_first_owner(cx: &ShardContext, partition: PartitionId, n: Replicas) -> bool {
+    cx.view.placement().primaries(partition, n).first() == Some(cx.view.me())
 }
 
 fn is_stable(placement: &Placement) -> bool {

@@ -8,7 +8,7 @@ use super::hints::HintDelivery;
 use super::tombstone_gc;
 use crate::bucket::Ack;
 use crate::causality::object::Object;
-use crate::limits::{N_MAX, TREE_RANGE_SLICES_MAX};
+use crate::limits::TREE_RANGE_SLICES_MAX;
 use crate::machine::context::ShardContext;
 use crate::machine::context::view::ShardView;
 use crate::machine::requests::ClientRequests;
@@ -20,6 +20,7 @@ use crate::replica::record::MergeLogEntry;
 use crate::replica::storage::StorageError;
 use crate::replica::tombstone_gc::is_long_expired;
 use crate::ring::partition::PartitionId;
+use crate::ring::replicas::Replicas;
 
 /// Whether the answer to a query waits for the disk.
 pub fn ack_of(query: &TreeQuery) -> Ack {
@@ -34,12 +35,17 @@ pub fn ack_of(query: &TreeQuery) -> Ack {
     }
 }
 
-pub fn needs_tree(view: &ShardView, partition: PartitionId, n: u8, query: &TreeQuery) -> bool {
+pub fn needs_tree(
+    view: &ShardView,
+    partition: PartitionId,
+    n: Replicas,
+    query: &TreeQuery,
+) -> bool {
     exists(view, partition, n) && matches!(query, TreeQuery::Root | TreeQuery::Leaves)
 }
 
-fn exists(view: &ShardView, partition: PartitionId, n: u8) -> bool {
-    partition.0 < view.placement().partitions().count() && (1..=N_MAX).contains(&n)
+fn exists(view: &ShardView, partition: PartitionId, n: Replicas) -> bool {
+    partition.0 < view.placement().partitions().count() && n.is_valid()
 }
 
 /// Answers a query about the buckets with `n` replicas in a partition.
@@ -48,7 +54,7 @@ pub fn answer(
     requests: &ClientRequests,
     hints: &HintDelivery,
     partition: PartitionId,
-    n: u8,
+    n: Replicas,
     query: TreeQuery,
 ) -> TreeAnswer {
     let answer = match query {
@@ -129,7 +135,7 @@ pub fn answer(
 
 fn accept(
     cx: &mut ShardContext,
-    n: u8,
+    n: Replicas,
     key: &Key,
     object: Object,
     replaced: &[MergeLogEntry],
@@ -146,7 +152,12 @@ fn accept(
 
 /// The sum of this node's records in a span; none if finding it would take more than a few slices. The listing that follows then
 /// also reports an error of the storage.
-pub fn sum_of(cx: &ShardContext, partition: PartitionId, n: u8, span: &KeySpan) -> Option<u128> {
+pub fn sum_of(
+    cx: &ShardContext,
+    partition: PartitionId,
+    n: Replicas,
+    span: &KeySpan,
+) -> Option<u128> {
     let before = match &span.after {
         Some(after) => sum_upto(cx, partition, n, Some(after))?,
         None => 0,
@@ -154,7 +165,12 @@ pub fn sum_of(cx: &ShardContext, partition: PartitionId, n: u8, span: &KeySpan) 
     Some(sum_upto(cx, partition, n, span.upto.as_ref())?.wrapping_sub(before))
 }
 
-fn sum_upto(cx: &ShardContext, partition: PartitionId, n: u8, upto: Option<&Key>) -> Option<u128> {
+fn sum_upto(
+    cx: &ShardContext,
+    partition: PartitionId,
+    n: Replicas,
+    upto: Option<&Key>,
+) -> Option<u128> {
     let (mut sum, after) = cx.hash_trees.ranges(partition)?.whole_upto(n, upto)?;
     if upto.is_none() || after == upto {
         return Some(sum);

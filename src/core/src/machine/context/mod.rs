@@ -20,6 +20,7 @@ use crate::reconcile::question::Question;
 use crate::repair::admission::{Admission, WorkKind};
 use crate::repair::hash_trees::HashTrees;
 use crate::repair::settings::RepairSettings;
+use crate::repair::zone_lag::ZoneGaps;
 use crate::replica::disk_space::DiskSpace;
 use crate::replica::fingerprint::TreeUpdate;
 use crate::replica::layout::ReplicaRole;
@@ -46,6 +47,7 @@ pub struct ShardContext<S: ?Sized = dyn Storage> {
     /// Makes background work give way to clients (Dynamo 6.5).
     pub rate: Admission,
     pub hash_trees: HashTrees,
+    pub zone_gaps: ZoneGaps,
     /// Last, so that the components are compiled once for all storage engines.
     pub store: ReplicaStore<S>,
 }
@@ -70,6 +72,7 @@ impl<S: Storage> ShardContext<S> {
             activity: Activity::default(),
             rate: Admission::default(),
             hash_trees: HashTrees::default(),
+            zone_gaps: ZoneGaps::default(),
             store: ReplicaStore::new(storage, incarnation),
         }
     }
@@ -135,6 +138,35 @@ impl ShardContext {
         self.store.write(role, partition, key, object, replaced)?;
         self.outbox.note_stored(role);
         Ok(())
+    }
+
+    /// Stores a hint that was acknowledged to nobody. If the quota refuses it, anti-entropy repairs the primary.
+    ///
+    /// Other zones get half of the quota, so that this node can still be a fallback in its own during a long cut.
+    pub fn keep_missed_write(
+        &mut self,
+        home: NodeId,
+        key: &Key,
+        object: &Object,
+        replaced: &[MergeLogEntry],
+    ) {
+        if self.view.is_relay(key, &home) && self.store.hint_index().is_half_full() {
+            self.store.note_hint_dropped();
+        } else if self
+            .write(
+                &ReplicaRole::Hint(home.clone()),
+                key,
+                object.clone(),
+                replaced,
+            )
+            .is_ok()
+        {
+            return;
+        }
+        let zone = self.view.placement().zone_of(&home);
+        if !zone.is_empty() {
+            self.zone_gaps.on_hint_dropped(zone, self.now.monotonic);
+        }
     }
 
     /// Applies recent writes to the hash trees. Must be called before a tree is read.

@@ -4,12 +4,15 @@
 //!
 //! Invariant: a preference list is computed at most once for each placement, partition and N.
 
+use crate::bucket::zones::QuorumScope;
 use crate::bucket::{BucketTable, Properties};
+use crate::coordinator::scope::{RequestScope, ScopeKind};
 use crate::names::{BucketName, Key, NodeId};
 use crate::repair::settings::RepairSettings;
 use crate::repair::transfer::TransferView;
 use crate::ring::partition::PartitionId;
 use crate::ring::placement::{Placement, PreferenceList};
+use crate::ring::replicas::Replicas;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,10 +24,11 @@ pub struct ShardView {
     settings: RepairSettings,
     placement: Arc<Placement>,
     /// Filled on demand: while members change, a placement is replaced before most of its lists are needed.
-    preference_lists: RefCell<BTreeMap<(PartitionId, u8), Arc<PreferenceList>>>,
+    preference_lists: RefCell<BTreeMap<(PartitionId, Replicas), Arc<PreferenceList>>>,
+    scopes: RefCell<BTreeMap<(PartitionId, ScopeKind), Arc<RequestScope>>>,
     buckets: Arc<BucketTable>,
     /// The values of N among the buckets.
-    replica_counts: BTreeSet<u8>,
+    replica_counts: BTreeSet<Replicas>,
     knows_buckets: bool,
 }
 
@@ -35,6 +39,7 @@ impl ShardView {
             settings: RepairSettings::default(),
             placement,
             preference_lists: RefCell::default(),
+            scopes: RefCell::default(),
             buckets: Arc::default(),
             replica_counts: BTreeSet::new(),
             knows_buckets: false,
@@ -48,16 +53,23 @@ impl ShardView {
     pub fn set_placement(&mut self, placement: Arc<Placement>) {
         self.placement = placement;
         self.preference_lists.get_mut().clear();
+        self.scopes.get_mut().clear();
     }
 
     /// Returns whether the N of a bucket changed, or the set of N in use.
     pub fn set_buckets(&mut self, buckets: Arc<BucketTable>) -> bool {
-        let counts: BTreeSet<u8> = buckets.values().map(|properties| properties.n).collect();
+        let counts: BTreeSet<Replicas> = buckets
+            .values()
+            .map(|properties| properties.replicas())
+            .collect();
         let has_changed = counts != self.replica_counts
-            || buckets
-                .iter()
-                .any(|(name, new)| self.buckets.get(name).is_some_and(|old| old.n != new.n));
+            || buckets.iter().any(|(name, new)| {
+                self.buckets
+                    .get(name)
+                    .is_some_and(|old| old.replicas() != new.replicas())
+            });
         self.buckets = buckets;
+        self.scopes.get_mut().clear();
         self.replica_counts = counts;
         self.knows_buckets = true;
         has_changed
@@ -103,13 +115,50 @@ impl ShardView {
         self.placement.partition_of(key)
     }
 
-    pub fn preference_list(&self, partition: PartitionId, n: u8) -> Arc<PreferenceList> {
+    pub fn preference_list(&self, partition: PartitionId, n: Replicas) -> Arc<PreferenceList> {
         let mut lists = self.preference_lists.borrow_mut();
         let compute = || Arc::new(self.placement.preference_list(partition, n));
         Arc::clone(lists.entry((partition, n)).or_insert_with(compute))
     }
 
-    pub fn is_primary(&self, partition: PartitionId, n: u8) -> bool {
+    /// The nodes of a partition that this node's requests of a bucket wait for.
+    pub fn scope(
+        &self,
+        partition: PartitionId,
+        properties: &Properties,
+        scope: QuorumScope,
+    ) -> Arc<RequestScope> {
+        let kind = ScopeKind::new(properties, scope);
+        let compute = || {
+            let whole = self.preference_list(partition, kind.all);
+            Arc::new(RequestScope::new(
+                &self.placement,
+                partition,
+                &self.me,
+                kind,
+                whole,
+            ))
+        };
+        Arc::clone(
+            self.scopes
+                .borrow_mut()
+                .entry((partition, kind))
+                .or_insert_with(compute),
+        )
+    }
+
+    /// Whether a node is in another zone than this one.
+    pub fn is_remote(&self, partition: PartitionId, node: &NodeId) -> bool {
+        self.placement.zone_in(partition, node) != self.placement.zone_in(partition, &self.me)
+    }
+
+    /// Whether a write of a key to this node stands for its whole zone.
+    pub fn is_relay(&self, key: &Key, node: &NodeId) -> bool {
+        self.n_of(key).is_some_and(|n| n.per_zone > 0)
+            && self.is_remote(self.partition_of(key), node)
+    }
+
+    pub fn is_primary(&self, partition: PartitionId, n: Replicas) -> bool {
         self.preference_list(partition, n)
             .primaries
             .contains(&self.me)
@@ -146,14 +195,14 @@ impl ShardView {
     }
 
     /// The N of a key's bucket, if the bucket is known.
-    pub fn n_of(&self, key: &Key) -> Option<u8> {
-        self.properties(key).map(|properties| properties.n)
+    pub fn n_of(&self, key: &Key) -> Option<Replicas> {
+        self.properties(key).map(|properties| properties.replicas())
     }
 
     /// Whether this node has to keep a bucket's keys in a partition. It keeps those of a bucket that it does not know yet.
     pub fn keeps(&self, partition: PartitionId, bucket: &BucketName) -> bool {
         match self.buckets.get(bucket) {
-            Some(known) => self.placement.keeps(partition, known.n, &self.me),
+            Some(known) => self.placement.keeps(partition, known.replicas(), &self.me),
             None => self.takes_part(),
         }
     }

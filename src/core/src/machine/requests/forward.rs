@@ -1,21 +1,28 @@
 //! Forwards puts to a node that keeps the key: executes the steps of `coordinator::forward` (Dynamo 4.5, 4.6).
 //!
+//! A put that was sent to a frozen node has an unknown outcome, so a primary that has been quiet is probed first.
+//!
 //! Invariant: one node coordinates a put, once. The next node is tried only after a definite refusal.
 
-use crate::coordinator::forward::{Forward, ForwardStep, Pass};
+use super::put_plan::PutPlan;
+use crate::coordinator::forward::{Forward, ForwardStep, Pass, Readiness};
 use crate::coordinator::request::PutError;
 use crate::limits::FORWARDS_REMEMBERED_MAX;
 use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::InFlightKind;
 use crate::machine::effect::Effect;
 use crate::machine::message::Message;
-use crate::names::{NodeId, RequestId};
+use crate::names::{Millis, NodeId, RequestId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The puts that a shard has forwarded. Each method returns the put if no primary took it: this node then coordinates it.
 #[derive(Debug, Default)]
 pub struct Forwards {
     open: BTreeMap<RequestId, Box<Forward>>,
+    /// The puts that wait for the answer to a probe, and since when.
+    held_back: BTreeMap<RequestId, Millis>,
+    /// When each peer last answered.
+    heard: BTreeMap<NodeId, Millis>,
 }
 
 impl Forwards {
@@ -33,8 +40,43 @@ impl Forwards {
     }
 
     pub fn on_timer(&mut self, cx: &mut ShardContext, id: RequestId) -> Option<Box<Forward>> {
-        cx.on_silence(self.open.get(&id)?.tried());
-        self.step(cx, id, |forward| forward.on_deadline())
+        let forward = self.open.get(&id)?;
+        let now = cx.now.monotonic;
+        let quiet: Vec<&NodeId> = match forward.tried() {
+            Some(node) => vec![node],
+            None => forward.candidates().collect(),
+        };
+        for node in quiet {
+            if !is_alive(cx, &self.heard, node) {
+                cx.on_silence([node]);
+            }
+        }
+        if now >= forward.deadline {
+            self.step(cx, id, Forward::on_deadline)
+        } else if forward.tried().is_some_and(|node| cx.peers.is_down(node)) {
+            self.step(cx, id, Forward::on_coordinator_down)
+        } else {
+            set_timer(cx, id, forward);
+            self.step(cx, id, |_| ForwardStep::Wait)
+        }
+    }
+
+    /// Returns the puts that may have waited for it.
+    pub fn on_sign_of_life(&mut self, cx: &ShardContext, node: &NodeId) -> Vec<RequestId> {
+        let now = cx.now.monotonic;
+        let was_alive = is_alive(cx, &self.heard, node);
+        if let Some(at) = self.heard.get_mut(node) {
+            *at = now;
+        } else {
+            self.heard
+                .retain(|_, at| now.since(*at) < cx.view.settings().sign_of_life_ms);
+            self.heard.insert(node.clone(), now);
+        }
+        if was_alive {
+            Vec::new()
+        } else {
+            self.held_back.keys().copied().collect()
+        }
     }
 
     pub fn step(
@@ -45,11 +87,35 @@ impl Forwards {
     ) -> Option<Box<Forward>> {
         let forward = self.open.get_mut(&request_id)?;
         let tried = forward.tried().cloned();
-        let step = input(forward);
+        let mut step = input(forward);
         if let Some(node) = tried
             && step != ForwardStep::Wait
         {
             cx.peers.load.on_over(&node, request_id);
+        }
+        if let ForwardStep::Send(Pass {
+            to,
+            is_fallback: false,
+        }) = &step
+            && cx.view.settings().sign_of_life_ms > 0
+            && !is_ready(cx, &self.heard, to)
+        {
+            forward.hold_back();
+            self.held_back.insert(request_id, cx.now.monotonic);
+            for node in forward.candidates() {
+                let request_id = cx.in_flight.next_id();
+                cx.outbox.send(node.clone(), Message::Ping { request_id });
+            }
+            set_timer(cx, request_id, forward);
+            step = ForwardStep::Wait;
+        }
+        if step == ForwardStep::Wait
+            && let Some(&since) = self.held_back.get(&request_id)
+        {
+            step = choose(cx, &self.heard, forward, since);
+        }
+        if step != ForwardStep::Wait {
+            self.held_back.remove(&request_id);
         }
         let outcome = match step {
             ForwardStep::Wait => return None,
@@ -66,6 +132,7 @@ impl Forwards {
                     is_fallback,
                 };
                 cx.outbox.send(to, message);
+                set_timer(cx, request_id, forward);
                 return None;
             }
             ForwardStep::Fallback => return self.close(cx, request_id),
@@ -79,6 +146,61 @@ impl Forwards {
 
     fn close(&mut self, cx: &mut ShardContext, id: RequestId) -> Option<Box<Forward>> {
         self.open.remove(&id).inspect(|_| cx.in_flight.close(id))
+    }
+}
+
+fn is_alive(cx: &ShardContext, heard: &BTreeMap<NodeId, Millis>, node: &NodeId) -> bool {
+    heard
+        .get(node)
+        .is_some_and(|at| cx.now.monotonic.since(*at) < cx.view.settings().sign_of_life_ms)
+}
+
+/// Without a connection, a put is refused at once, while a probe would just get no answer.
+fn is_ready(cx: &ShardContext, heard: &BTreeMap<NodeId, Millis>, node: &NodeId) -> bool {
+    is_alive(cx, heard, node) || cx.peers.contacts.is_unconnected(node)
+}
+
+/// An ordered write waits until its primary counts as down: beside a slow one, a second coordinator could let two writers win.
+/// Any other put keeps half of its time for a fallback (law 2).
+fn choose(
+    cx: &ShardContext,
+    heard: &BTreeMap<NodeId, Millis>,
+    forward: &mut Forward,
+    since: Millis,
+) -> ForwardStep {
+    let is_ordered = PutPlan::new(cx, &forward.request).is_ok_and(|plan| plan.is_ordered());
+    let waited_ms = cx.now.monotonic.since(since);
+    let is_overdue = !is_ordered && waited_ms >= forward.deadline.since(since) / 2;
+    forward.choose(|node| {
+        if cx.peers.is_down(node) {
+            Readiness::Lost
+        } else if is_ready(cx, heard, node) {
+            Readiness::Ready
+        } else if is_overdue {
+            Readiness::Lost
+        } else if !is_ordered
+            && (waited_ms >= probe_wait_ms(cx) || cx.peers.detector.is_doubted(node))
+        {
+            Readiness::Late
+        } else {
+            Readiness::Probed
+        }
+    })
+}
+
+/// The answers of the other primaries are still recent when the wait for the first one ends.
+fn probe_wait_ms(cx: &ShardContext) -> u64 {
+    cx.view.settings().sign_of_life_ms.div_ceil(2)
+}
+
+fn set_timer(cx: &mut ShardContext, id: RequestId, forward: &Forward) {
+    let settings = cx.view.settings();
+    if settings.sign_of_life_ms > 0 {
+        let wait_ms = forward
+            .tried()
+            .map_or(probe_wait_ms(cx), |_| settings.fallback_after_ms.max(1));
+        cx.in_flight
+            .set_timer(id, cx.now.monotonic.after(wait_ms).min(forward.deadline));
     }
 }
 

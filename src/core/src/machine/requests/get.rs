@@ -2,10 +2,10 @@
 //!
 //! Invariant: a get ends in one reply, and then in at most one repair of each stale replica.
 
+use super::read_plan::ReadPlan;
 use crate::bucket::{Ack, Policy};
 use crate::causality::object::Object;
 use crate::coordinator::get::{GetCoordinator, GetStep};
-use crate::coordinator::quorum::Needed;
 use crate::coordinator::replica_slot::{ReplicaRequest, Standing};
 use crate::coordinator::request::{GetError, GetRequest};
 use crate::limits::{READ_REPAIR_WINDOW_MS, UNHEDGED_ONE_IN};
@@ -13,7 +13,7 @@ use crate::machine::context::ShardContext;
 use crate::machine::context::in_flight::{InFlightKind, QueuedRequest};
 use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
-use crate::names::{ClientId, Key, Millis, NodeId, RequestId};
+use crate::names::{ClientId, Millis, NodeId, RequestId};
 use crate::replica::merge_log::as_much_as_fits;
 use std::collections::{BTreeMap, VecDeque};
 use xxhash_rust::xxh3::xxh3_64;
@@ -59,15 +59,10 @@ impl Gets {
         &mut self,
         cx: &mut ShardContext,
         write: RequestId,
-        key: Key,
+        request: GetRequest,
         deadline: Millis,
     ) {
         self.started += 1;
-        let request = GetRequest {
-            key,
-            r: None,
-            pr: None,
-        };
         match admit(cx, None, request, deadline, self.started) {
             Ok(get) => {
                 let id = cx.in_flight.open(InFlightKind::Get, deadline);
@@ -168,6 +163,8 @@ impl Gets {
                     let found = Object::from_parts(&reply.context, siblings);
                     self.finished_reads.push_back((write, Ok(found)));
                 } else {
+                    let zones = cx.view.placement().zones_among(get.sources());
+                    reply.zones = zones.into_iter().map(str::to_owned).collect();
                     let outcome = Ok(reply);
                     cx.outbox.push(Effect::ReplyGet { client, outcome });
                 }
@@ -200,16 +197,19 @@ impl Gets {
             return;
         }
         // Replicas compare their merge logs too, so this node's entries go along.
-        let retained = cx.store.retained(cx.view.partition_of(&get.key), &get.key);
+        let retained = cx
+            .store
+            .retained(cx.view.partition_of(&get.request.key), &get.request.key);
         let message = Message::Write {
             request_id,
-            key: get.key.clone(),
+            key: get.request.key.clone(),
             object: object.clone(),
             replaced: as_much_as_fits(retained.unwrap_or_default()),
             ack: Ack::Buffered,
             hint_for: None,
             placement_version: cx.view.placement().precedence(),
             is_new: false,
+            passes_on: false,
         };
         for to in stale {
             cx.activity.read_repairs += 1;
@@ -222,7 +222,7 @@ impl Gets {
         if let Some(get) = self.close(cx, id) {
             let queued = QueuedRequest::Get {
                 client: get.client,
-                request: get.request(),
+                request: get.request.clone(),
                 expected_bytes: get.expected_bytes(),
             };
             cx.in_flight.enqueue(queued, get.deadline);
@@ -248,17 +248,12 @@ fn admit(
     if cx.now.monotonic >= deadline {
         return Err(GetError::NoAnswer);
     }
-    let GetRequest { key, r, pr } = request;
-    let Some(properties) = cx.view.properties(&key) else {
-        return Err(GetError::NoSuchBucket(key.bucket().clone()));
+    let Some(properties) = cx.view.properties(&request.key) else {
+        return Err(GetError::NoSuchBucket(request.key.bucket().clone()));
     };
-    let needed = Needed::new(r.unwrap_or(properties.r), pr.unwrap_or(properties.pr));
-    properties.check_quorum("r", needed.answers)?;
-    properties.check_primaries("pr", needed.primaries)?;
-    let list = cx
-        .view
-        .preference_list(cx.view.partition_of(&key), properties.n);
-    let tracker = cx.peers.read_tracker(&list, properties, needed);
+    let plan = ReadPlan::new(properties, request.quorum, request.r, request.pr)?;
+    let partition = cx.view.partition_of(&request.key);
+    let tracker = plan.tracker(cx, partition);
     let mut properties = properties.clone();
     if client.is_none() {
         properties.policy = Policy::Siblings;
@@ -266,7 +261,7 @@ fn admit(
     }
     let mut get = GetCoordinator::start(
         client.unwrap_or(ClientId(0)),
-        key,
+        request,
         properties,
         tracker,
         cx.wait_round(),
@@ -274,7 +269,7 @@ fn admit(
         deadline,
     );
     let (now, after_ms) = (cx.now.monotonic, cx.view.settings().hedge_after_ms);
-    if after_ms > 0 && cx.peers.is_calm(&list, now) {
+    if after_ms > 0 && plan.may_hedge(cx, partition) {
         // Hashed, so that no pattern of requests keeps a key from one of its replicas.
         let turn = xxh3_64(&number.to_le_bytes());
         if !turn.is_multiple_of(UNHEDGED_ONE_IN) {
@@ -298,7 +293,7 @@ fn send_reads(cx: &mut ShardContext, request_id: RequestId, get: &mut GetCoordin
         cx.activity.fallbacks += u64::from(hint_for.is_some());
         let message = Message::Read {
             request_id,
-            key: get.key.clone(),
+            key: get.request.key.clone(),
             hint_for,
             placement_version: cx.view.placement().precedence(),
             known,

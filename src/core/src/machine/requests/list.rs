@@ -2,8 +2,8 @@
 //!
 //! Invariant: a listing ends in one reply, and changes nothing on any node.
 
+use super::read_plan::ReadPlan;
 use crate::coordinator::listing::{ListStep, Listing};
-use crate::coordinator::quorum::Needed;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::replica_slot::{ReplicaRequest, Standing};
 use crate::coordinator::request::GetError;
@@ -110,9 +110,7 @@ fn admit(cx: &ShardContext, range: &KeyRange) -> Result<QuorumTracker, GetError>
     let Some(properties) = cx.view.buckets().get(&range.bucket) else {
         return Err(GetError::NoSuchBucket(range.bucket.clone()));
     };
-    let list = cx.view.preference_list(range.partition, properties.n);
-    let needed = Needed::new(properties.r, properties.pr);
-    Ok(cx.peers.read_tracker(&list, properties, needed))
+    Ok(ReadPlan::new(properties, None, None, None)?.tracker(cx, range.partition))
 }
 
 fn send_lists(cx: &mut ShardContext, request_id: RequestId, listing: &mut Listing) {

@@ -12,6 +12,8 @@ mod merge_queue;
 mod put;
 mod put_plan;
 mod put_store;
+mod read_plan;
+mod relay;
 mod restore;
 mod scan;
 mod unmerge;
@@ -20,7 +22,7 @@ use super::context::ShardContext;
 use super::context::in_flight::{InFlightKind, QueuedRequest};
 use super::effect::Effect;
 use super::event::Event;
-use super::message::{Message, ReplicaFailure};
+use super::message::{Message, ReplicaFailure, ReplicaWrite};
 use crate::coordinator::put::step::PutStep;
 use crate::coordinator::request::{GetError, PutError};
 use crate::limits::SHARD_TURN_BYTES;
@@ -143,6 +145,7 @@ impl ClientRequests {
             Some(InFlightKind::Get) => self.gets.on_timer(cx, id),
             Some(InFlightKind::Put) => self.puts.on_timer(cx, id),
             Some(InFlightKind::Forward) => self.puts.on_forward_timer(cx, id),
+            Some(InFlightKind::Relay) => self.puts.relays_mut().advance(cx, id),
             Some(InFlightKind::List) => self.listings.on_timer(cx, id),
             Some(InFlightKind::Scan) => self.scans.on_timer(cx, id),
             Some(InFlightKind::Restore) => self.restores.on_timer(cx, id),
@@ -169,6 +172,7 @@ impl ClientRequests {
     pub fn on_peer_down(&mut self, cx: &mut ShardContext, peer: &NodeId) {
         self.scans
             .step_rounds(cx, |round| round.on_failure(peer, false));
+        self.puts.relays_mut().on_peer_down(cx, peer);
         let waiting = self
             .gets
             .matching(|get| get.asks(peer))
@@ -216,13 +220,15 @@ impl ClientRequests {
             .collect()
     }
 
-    /// Passes on a read that a write needs, starts the first queued request, or frees memory by cutting an answered one short.
+    /// Passes on a read or a report that a write needs, starts the first queued request, or frees memory by cutting an answered one short.
     /// Returns whether it did any of these.
     pub fn advance_queue(&mut self, cx: &mut ShardContext) -> bool {
         if let Some((put, found)) = self.gets.take_finished_read() {
             self.puts.on_replicas(cx, put, found);
-        } else if let Some((put, key, deadline)) = self.puts.take_wanted_read() {
-            self.gets.start_for_write(cx, put, key, deadline);
+        } else if let Some((put, read, deadline)) = self.puts.take_wanted_read() {
+            self.gets.start_for_write(cx, put, read, deadline);
+        } else if let Some((put, report)) = self.puts.relays_mut().take_report() {
+            self.puts.on_relay_report(cx, put, report);
         } else if cx.in_flight.has_memory() {
             // Requests that end within this step free their memory at once, so memory alone does not bound the step.
             if cx.in_flight.step_bytes() >= SHARD_TURN_BYTES {
@@ -239,6 +245,7 @@ impl ClientRequests {
             };
             self.gets.finish(cx, id);
             self.puts.step(cx, id, |_| PutStep::Close);
+            self.puts.relays_mut().cut_short(cx, id);
         }
         true
     }
@@ -267,6 +274,20 @@ impl ClientRequests {
                 self.puts.start(cx, client, *request, deadline)
             }
         }
+    }
+
+    /// Sends a write from another zone to the other primaries of this one.
+    pub fn pass_on(&mut self, cx: &mut ShardContext, write: ReplicaWrite) {
+        self.puts.relays_mut().pass_on(cx, write);
+    }
+
+    /// The nodes that writes are being relayed to, and since when; oldest first.
+    pub fn unconfirmed_relays(&self) -> impl Iterator<Item = (&NodeId, Millis)> {
+        self.puts.relays().unconfirmed()
+    }
+
+    pub fn on_sign_of_life(&mut self, cx: &mut ShardContext, node: &NodeId) {
+        self.puts.on_sign_of_life(cx, node);
     }
 
     /// Merges the siblings of a key although no client has asked for it.

@@ -10,12 +10,13 @@ use super::heavy_keys::HeavyKeys;
 use super::merge_queue::MergeQueue;
 use super::put_plan::PutPlan;
 use super::put_store::{read_local, resend, send_requests, store};
+use super::relay::{RelayReport, Relays};
 use crate::causality::object::Object;
-use crate::coordinator::forward::{Forward, Resort};
+use crate::coordinator::forward::{Forward, ForwardStep, Resort};
 use crate::coordinator::put::PutCoordinator;
 use crate::coordinator::put::receipts::RecentReceipts;
 use crate::coordinator::put::step::{ClientWrite, PutOrigin, PutRoute, PutStep};
-use crate::coordinator::request::{GetError, PutError, PutReply, PutRequest};
+use crate::coordinator::request::{GetError, GetRequest, PutError, PutReply, PutRequest};
 use crate::coordinator::unmerge::Unmerged;
 use crate::limits::writes::KEY_QUEUE_MAX;
 use crate::limits::{CONVERGE_TIMEOUT_MS, PUT_STRAGGLERS_MS, SHARD_TURN_BYTES};
@@ -26,7 +27,6 @@ use crate::machine::effect::Effect;
 use crate::machine::message::{Message, ReplicaFailure};
 use crate::names::{ClientId, Key, Millis, NodeId, RequestId};
 use crate::reconcile::answer::Answer;
-use crate::replica::layout::ReplicaRole;
 use std::collections::{BTreeMap, VecDeque};
 
 type PutOutcome = Result<Box<PutReply>, PutError>;
@@ -39,9 +39,10 @@ pub struct Puts {
     heavy_keys: HeavyKeys,
     forwards: Forwards,
     dedup: ForwardDedup,
+    relays: Relays,
     receipts: RecentReceipts,
-    /// The puts that need R replicas read, with their keys and the deadlines of the reads.
-    wanted_reads: VecDeque<(RequestId, Key, Millis)>,
+    /// The puts that need R replicas read, with the reads and their deadlines.
+    wanted_reads: VecDeque<(RequestId, GetRequest, Millis)>,
 }
 
 impl Puts {
@@ -77,7 +78,8 @@ impl Puts {
 
     /// Starts the background merge of a key of which this node is a primary.
     pub fn start_merge(&mut self, cx: &mut ShardContext, key: Key) {
-        let request = PutRequest::background(key.clone(), cx.now.wall_ms);
+        let mut request = PutRequest::background(key.clone(), cx.now.wall_ms);
+        request.zones.write_zones = Some(0); // A zone that misses the merge keeps its inputs.
         let origin = PutOrigin::Background(key);
         let route = PutPlan::new(cx, &request).and_then(|plan| plan.checked_route(&origin));
         let deadline = cx.deadline(CONVERGE_TIMEOUT_MS);
@@ -140,12 +142,42 @@ impl Puts {
         from: &NodeId,
         outcome: Result<(), ReplicaFailure>,
     ) {
-        self.step(cx, id, |put| match outcome {
-            Ok(()) => put.replication_mut().on_ack(from),
-            Err(ReplicaFailure::Overloaded) => put.replication_mut().on_overloaded(from),
-            Err(ReplicaFailure::Full) => put.replication_mut().on_full(from),
-            Err(_) => put.replication_mut().on_failure(from),
-        });
+        let Some(replication) = self.open.get_mut(&id).map(|put| put.replication_mut()) else {
+            return self.relays.on_reply(cx, id, from, outcome.is_ok());
+        };
+        let step = match outcome {
+            Ok(()) => replication.on_ack(from, |node| cx.view.placement().zone_of(node)),
+            Err(ReplicaFailure::Overloaded) => replication.on_overloaded(from),
+            Err(ReplicaFailure::Full) => replication.on_full(from),
+            Err(_) => replication.on_failure(from),
+        };
+        self.step(cx, id, |_| step);
+    }
+
+    pub fn relays(&self) -> &Relays {
+        &self.relays
+    }
+
+    pub fn relays_mut(&mut self) -> &mut Relays {
+        &mut self.relays
+    }
+
+    pub fn on_relay_report(&mut self, cx: &mut ShardContext, id: RequestId, report: RelayReport) {
+        match report {
+            RelayReport::Acknowledged(node) => {
+                let zone = cx.view.placement().zone_of(&node).to_owned();
+                self.step(cx, id, |put| put.replication_mut().on_relayed(&zone));
+            }
+            RelayReport::Ended => self.step(cx, id, |put| put.replication_mut().on_relay_ended()),
+        }
+    }
+
+    /// Lets the puts go on that wait for a sign of life from this node.
+    pub fn on_sign_of_life(&mut self, cx: &mut ShardContext, node: &NodeId) {
+        for id in self.forwards.on_sign_of_life(cx, node) {
+            let refused = self.forwards.step(cx, id, |_| ForwardStep::Wait);
+            self.take_back(cx, refused);
+        }
     }
 
     pub fn on_answer(&mut self, cx: &mut ShardContext, id: RequestId, answer: Answer) {
@@ -153,7 +185,7 @@ impl Puts {
         self.step(cx, id, |put| put.on_answer(answer, now));
     }
 
-    pub fn take_wanted_read(&mut self) -> Option<(RequestId, Key, Millis)> {
+    pub fn take_wanted_read(&mut self) -> Option<(RequestId, GetRequest, Millis)> {
         self.wanted_reads.pop_front()
     }
 
@@ -211,7 +243,10 @@ impl Puts {
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.open.values().map(|put| &put.request().key)
+        self.open
+            .values()
+            .map(|put| &put.request().key)
+            .chain(self.relays.keys())
     }
 
     /// Opens a put. The caller gives it its first input.
@@ -334,8 +369,13 @@ impl Puts {
                     Ok(PutStep::Wait)
                 }
                 PutStep::ReadReplicas(until) => {
-                    let key = put.request().key.clone();
-                    self.wanted_reads.push_back((id, key, until));
+                    let read = GetRequest {
+                        key: put.request().key.clone(),
+                        r: None,
+                        pr: None,
+                        quorum: put.request().scope(),
+                    };
+                    self.wanted_reads.push_back((id, read, until));
                     Ok(PutStep::Wait)
                 }
                 // One that has the key's turn must not wait for a put that is queued behind it.
@@ -356,10 +396,16 @@ impl Puts {
                     let heavy_keys = &mut self.heavy_keys;
                     read_local(cx, id, put, &mut record, heavy_keys, &self.receipts)
                 }
-                PutStep::Store(write) => {
-                    store(cx, id, put, *write, record.take(), &mut self.receipts)
-                }
-                PutStep::Resend(dot) => resend(cx, id, put, dot),
+                PutStep::Store(write) => store(
+                    cx,
+                    id,
+                    put,
+                    *write,
+                    record.take(),
+                    &mut self.receipts,
+                    &mut self.relays,
+                ),
+                PutStep::Resend(dot) => resend(cx, id, put, dot, &mut self.relays),
                 PutStep::Answer => Ok(answer(cx, id, put, None)),
                 PutStep::Fail(error) => Ok(answer(cx, id, put, Some(error))),
             };
@@ -393,11 +439,10 @@ impl Puts {
         };
         for home in put.replication().missing() {
             if home != *cx.view.me() {
-                // This hint was not acknowledged to anybody. If the quota refuses it, anti-entropy repairs the primary.
-                let _ = cx.write(
-                    &ReplicaRole::Hint(home),
+                cx.keep_missed_write(
+                    home,
                     &put.request().key,
-                    stored.object.clone(),
+                    &stored.object,
                     stored.replaced.as_slice(),
                 );
             }

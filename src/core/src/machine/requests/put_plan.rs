@@ -6,17 +6,19 @@
 //! A put for which one node is enough always finds this node (law 2).
 
 use crate::bucket::Properties;
+use crate::bucket::PropertiesError;
 use crate::bucket::check_durable;
+use crate::bucket::zones::{QuorumScope, check_write_zones};
 use crate::coordinator::durable::Durable;
 use crate::coordinator::put::step::{OwnersVersion, PutOrigin, PutRoute};
 use crate::coordinator::quorum::Needed;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::{PutError, PutRequest, Rejection};
+use crate::coordinator::scope::{RequestScope, ScopeKind};
 use crate::limits::SHARD_WAITING_MAX;
 use crate::machine::context::ShardContext;
 use crate::names::NodeId;
 use crate::replica::layout::ReplicaRole;
-use crate::ring::placement::PreferenceList;
 use std::sync::Arc;
 
 /// A put under the shard's current view.
@@ -24,7 +26,8 @@ pub struct PutPlan<'a> {
     cx: &'a ShardContext,
     request: &'a PutRequest,
     properties: &'a Properties,
-    list: Arc<PreferenceList>,
+    quorum: QuorumScope,
+    scope: Arc<RequestScope>,
 }
 
 impl<'a> PutPlan<'a> {
@@ -34,14 +37,14 @@ impl<'a> PutPlan<'a> {
         let Some(properties) = cx.view.properties(key) else {
             return Err(PutError::NoSuchBucket(key.bucket().clone()));
         };
-        let list = cx
-            .view
-            .preference_list(cx.view.partition_of(key), properties.n);
+        let quorum = request.scope().unwrap_or(properties.zoning.quorum);
+        let scope = cx.view.scope(cx.view.partition_of(key), properties, quorum);
         Ok(Self {
             cx,
             request,
             properties,
-            list,
+            quorum,
+            scope,
         })
     }
 
@@ -52,14 +55,12 @@ impl<'a> PutPlan<'a> {
         }
         let plan = Self::new(cx, request)?;
         let properties = plan.properties;
-        if let Some(w) = request.w {
-            properties.check_quorum("w", w)?;
-        }
-        if let Some(pw) = request.pw {
-            properties.check_primaries("pw", pw)?;
-        }
+        properties.check_request(plan.quorum, ("w", request.w), ("pw", request.pw))?;
         if let Some(dw) = request.dw {
-            check_durable(dw, request.w.unwrap_or(properties.w))?;
+            check_durable(dw, plan.needed().answers)?;
+        }
+        if let Some(found) = request.zones.write_zones {
+            check_write_zones(found, plan.zones_with(|_| true)).map_err(PropertiesError::from)?;
         }
         if request.terms.is_operation && properties.data_type.is_none() {
             let name = request.key.bucket().plain();
@@ -72,18 +73,18 @@ impl<'a> PutPlan<'a> {
     }
 
     pub fn is_primary(&self) -> bool {
-        self.list.primaries.contains(self.cx.view.me())
+        self.scope.list.primaries.contains(self.cx.view.me())
     }
 
     /// Whether the key's first reachable primary is to coordinate. That is so for all writes of a typed bucket: an operation
     /// that had not yet heard of an acknowledged delete would bring the old state back.
-    fn is_ordered(&self) -> bool {
+    pub fn is_ordered(&self) -> bool {
         self.request.terms.is_ordered() || self.properties.data_type.is_some()
     }
 
     /// The primaries that are asked to coordinate before this node does, in that order.
     pub fn primaries_ahead(&self) -> Vec<NodeId> {
-        let primaries = &self.list.primaries;
+        let primaries = &self.scope.list.primaries;
         match primaries.iter().position(|node| node == self.cx.view.me()) {
             Some(own) if self.is_ordered() => self.candidates(&primaries[..own]),
             Some(_) => Vec::new(),
@@ -92,7 +93,7 @@ impl<'a> PutPlan<'a> {
     }
 
     pub fn check_first_primary(&self) -> Result<(), PutError> {
-        match self.list.primaries.first() {
+        match self.scope.list.primaries.first() {
             Some(first) if self.request.terms.require_first_primary && first != self.cx.view.me() => {
                 Err(Rejection::FirstPrimaryUnreachable.error(format!(
                     "nothing was stored: {first}, the key's first primary, cannot take the write; retry, or let another node coordinate it"
@@ -106,7 +107,9 @@ impl<'a> PutPlan<'a> {
     pub fn allows(&self, role: &ReplicaRole) -> bool {
         match role {
             ReplicaRole::Home => self.is_primary(),
-            ReplicaRole::Hint(home) => !self.is_primary() && self.list.primaries.contains(home),
+            ReplicaRole::Hint(home) => {
+                !self.is_primary() && self.scope.list.primaries.contains(home)
+            }
         }
     }
 
@@ -121,18 +124,43 @@ impl<'a> PutPlan<'a> {
     }
 
     pub fn needed(&self) -> Needed {
-        let (request, properties) = (self.request, self.properties);
-        let (w, pw) = (
-            request.w.unwrap_or(properties.w),
-            request.pw.unwrap_or(properties.pw),
-        );
-        Needed::new(w, pw).narrowed(properties)
+        self.scope
+            .write_quorum(self.properties, self.request.w, self.request.pw)
+    }
+
+    pub fn into_scope(self) -> Arc<RequestScope> {
+        self.scope
+    }
+
+    /// Zones that must acknowledge; 0 if one is enough, because then a node without a zone is too.
+    fn write_zones(&self) -> u8 {
+        let zones = self
+            .request
+            .zones
+            .write_zones
+            .unwrap_or(self.properties.zoning.write_zones);
+        if zones > 1 { zones } else { 0 }
+    }
+
+    /// How many zones have such a primary.
+    fn zones_with(&self, test: impl Fn(&&NodeId) -> bool) -> usize {
+        let primaries = self
+            .scope
+            .list
+            .primaries
+            .iter()
+            .chain(self.scope.remote.iter().flatten());
+        self.cx
+            .view
+            .placement()
+            .zones_among(primaries.filter(test))
+            .len()
     }
 
     pub fn owners(&self) -> OwnersVersion {
         OwnersVersion {
             placement_hash: self.cx.view.placement().hash(),
-            n: self.properties.n,
+            kind: ScopeKind::new(self.properties, self.quorum),
         }
     }
 
@@ -154,6 +182,7 @@ impl<'a> PutPlan<'a> {
             properties: self.properties.clone(),
             tracker: self.tracker(&role),
             owners: self.owners(),
+            write_zones: self.write_zones(),
             role,
         }
     }
@@ -161,8 +190,12 @@ impl<'a> PutPlan<'a> {
     pub fn tracker(&self, role: &ReplicaRole) -> QuorumTracker {
         let (needed, me) = (self.needed(), self.cx.view.me());
         let asked = (self.request.dw, self.request.ack);
-        let tracker = QuorumTracker::new(&self.list, |node| self.is_unlikely(node), needed)
-            .with_durable(Durable::of(asked, self.properties, needed.answers, me));
+        let mut durable = Durable::of(asked, self.properties, needed.answers, me);
+        if self.write_zones() > 0 {
+            durable = durable.across_zones();
+        }
+        let tracker = QuorumTracker::new(&self.scope.list, |node| self.is_unlikely(node), needed)
+            .with_durable(durable);
         match role {
             ReplicaRole::Hint(home) => tracker.led_by(me, home),
             ReplicaRole::Home => tracker,
@@ -171,12 +204,14 @@ impl<'a> PutPlan<'a> {
 
     /// The other primaries that are up, in the order in which they are tried.
     pub fn other_primaries(&self) -> Vec<NodeId> {
-        self.candidates(&self.list.primaries)
+        self.candidates(&self.scope.list.primaries)
     }
 
-    /// The other fallbacks that are up, in the order in which they are tried.
+    /// The other fallbacks that are up, in the order in which they are tried. Other zones are the last resort (law 2).
     pub fn other_fallbacks(&self) -> Vec<NodeId> {
-        self.candidates(&self.list.fallbacks)
+        let mut nodes = self.candidates(&self.scope.list.fallbacks);
+        nodes.extend(self.candidates(&self.scope.remote.concat()));
+        nodes
     }
 
     fn candidates(&self, nodes: &[NodeId]) -> Vec<NodeId> {
@@ -187,15 +222,16 @@ impl<'a> PutPlan<'a> {
         if self.is_ordered() {
             let is_allowed = |node: &NodeId| {
                 !self.request.terms.require_first_primary
-                    || self.list.primaries.first() == Some(node)
+                    || self.scope.list.primaries.first() == Some(node)
             };
             let others = others.filter(|node| is_allowed(node) && !cx.peers.is_unreachable(node));
             return others.cloned().collect();
         }
         let fastest = self.request.context.fastest.as_ref();
-        cx.peers
-            .load
-            .order(others.cloned().collect(), fastest, cx.now.monotonic)
+        let partition = cx.view.partition_of(&self.request.key);
+        let mut others: Vec<NodeId> = others.cloned().collect();
+        others.sort_by_key(|node| cx.view.is_remote(partition, node));
+        cx.peers.load.order(others, fastest, cx.now.monotonic)
     }
 
     /// A fallback replaces the first primary that takes nothing, or else the first. That tends to be the same one for all puts of
@@ -204,7 +240,7 @@ impl<'a> PutPlan<'a> {
         if self.is_primary() {
             return Ok(ReplicaRole::Home);
         }
-        let primaries = &self.list.primaries;
+        let primaries = &self.scope.list.primaries;
         let unlikely = primaries.iter().find(|node| self.is_unlikely(node));
         match unlikely.or(primaries.first()) {
             Some(home) => Ok(ReplicaRole::Hint(home.clone())),
@@ -223,12 +259,20 @@ impl<'a> PutPlan<'a> {
     }
 
     fn nodes(&self) -> impl Iterator<Item = &NodeId> {
-        self.list.primaries.iter().chain(&self.list.fallbacks)
+        self.scope
+            .list
+            .primaries
+            .iter()
+            .chain(&self.scope.list.fallbacks)
     }
 
     /// The primaries that count for PW.
     fn counted_primaries(&self, needed: Needed) -> impl Iterator<Item = &NodeId> {
-        self.list.primaries.iter().take(usize::from(needed.among))
+        self.scope
+            .list
+            .primaries
+            .iter()
+            .take(usize::from(needed.among))
     }
 
     fn check_load(&self, needed: Needed) -> Result<(), PutError> {
@@ -266,13 +310,19 @@ impl<'a> PutPlan<'a> {
 
     pub fn check_reachable(&self, needed: Needed) -> Result<(), PutError> {
         let (w, pw) = (usize::from(needed.answers), usize::from(needed.primaries));
-        if self.list.primaries.len() < w {
+        if self.scope.list.primaries.len() < w {
             return Ok(()); // The cluster is too small, which the coordinator reports.
         }
         let me = self.cx.view.me();
         let is_reachable = |node: &&NodeId| *node == me || !self.cx.peers.is_unreachable(node);
         let primaries = self.counted_primaries(needed).filter(is_reachable).count();
-        let fallbacks = self.list.fallbacks.iter().filter(is_reachable).count();
+        let fallbacks = self
+            .scope
+            .list
+            .fallbacks
+            .iter()
+            .filter(is_reachable)
+            .count();
         let reachable = primaries + fallbacks + usize::from(!self.nodes().any(|node| node == me));
         if reachable < w {
             let why = format!("{reachable} nodes that could keep the key can be reached, w is {w}");
@@ -281,6 +331,16 @@ impl<'a> PutPlan<'a> {
         if primaries < pw {
             let all = self.counted_primaries(needed).count();
             let why = format!("{primaries} of {all} primaries can be reached, pw is {pw}");
+            return Err(PutError::NotStored(why));
+        }
+        let write_zones = usize::from(self.write_zones());
+        if write_zones > 0
+            && let zones = self.zones_with(is_reachable)
+            && zones < write_zones
+        {
+            let why = format!(
+                "the key's primaries can be reached in {zones} zones, write_zones is {write_zones}"
+            );
             return Err(PutError::NotStored(why));
         }
         Ok(())

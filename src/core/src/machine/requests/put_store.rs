@@ -7,6 +7,7 @@
 
 use super::heavy_keys::HeavyKeys;
 use super::put_plan::PutPlan;
+use super::relay::{Relays, WaitingPut};
 use crate::causality::dot::Dot;
 use crate::coordinator::put::PutCoordinator;
 use crate::coordinator::put::receipts::RecentReceipts;
@@ -16,8 +17,8 @@ use crate::coordinator::request::PutError;
 use crate::limits::TRANSITION_HOLD_MS;
 use crate::machine::context::ShardContext;
 use crate::machine::context::outbox::Notice;
-use crate::machine::message::Message;
-use crate::names::RequestId;
+use crate::machine::message::{Message, ReplicaWrite};
+use crate::names::{NodeId, RequestId};
 use crate::replica::layout::ReplicaRole;
 use crate::replica::record::Record;
 use crate::replica::storage::StorageError;
@@ -67,6 +68,7 @@ pub fn store(
     write: PendingWrite,
     record: Option<Record>,
     recent: &mut RecentReceipts,
+    relays: &mut Relays,
 ) -> Result<PutStep, StorageError> {
     if let Some(error) = obstacle(cx, put)? {
         return Ok(PutStep::Fail(error));
@@ -88,7 +90,7 @@ pub fn store(
             if put.is_background() {
                 cx.outbox.notify(Notice::Merged);
             }
-            replicate(cx, id, put, stored);
+            replicate(cx, id, put, stored, relays);
             Ok(PutStep::Wait)
         }
         Err(CoordinateError::Overtaken) => Ok(PutStep::ReadLocal),
@@ -104,6 +106,7 @@ pub fn resend(
     id: RequestId,
     put: &mut PutCoordinator,
     dot: Dot,
+    relays: &mut Relays,
 ) -> Result<PutStep, StorageError> {
     if let Some(error) = obstacle(cx, put)? {
         return Ok(PutStep::Fail(error));
@@ -121,7 +124,7 @@ pub fn resend(
         object,
         replaced: retained.into_iter().find(|merge| merge.dot == dot),
     };
-    replicate(cx, id, put, stored);
+    replicate(cx, id, put, stored, relays);
     Ok(PutStep::Wait)
 }
 
@@ -166,12 +169,13 @@ fn reroute(cx: &ShardContext, put: &mut PutCoordinator) -> Result<Option<PutErro
     Ok(shortage.err())
 }
 
-/// Sends the stored object to the replicas and to the pending owners. The local replica acknowledges like a remote one.
+/// Sends the stored object to the replicas, the pending owners and the other zones. The local replica acknowledges like a remote one.
 fn replicate(
     cx: &mut ShardContext,
     request_id: RequestId,
     put: &mut PutCoordinator,
     stored: Coordinated,
+    relays: &mut Relays,
 ) {
     cx.in_flight.hold(request_id, stored.object.size_bytes());
     let me = cx.view.me().clone();
@@ -183,24 +187,56 @@ fn replicate(
     if properties.is_some_and(|known| known.may_be_read_by_fewer(cx.view.placement().nodes())) {
         replication.hold(cx.now.monotonic, deadline, TRANSITION_HOLD_MS);
     }
-    let partition = cx.view.partition_of(&put.request().key);
-    let list = cx
-        .view
-        .preference_list(partition, properties.map_or(0, |known| known.n));
     send_requests(cx, request_id, put);
     // A pending owner may be a fallback as well. Its own copy goes under an id of no request, so that it does not count for W.
     let uncounted = cx.in_flight.next_id();
-    let pending = list
-        .pending
-        .iter()
-        .cloned()
-        .map(|to| ReplicaRequest { to, hint_for: None });
-    send_writes(cx, uncounted, put, pending);
+    if let Ok(scope) = PutPlan::new(cx, put.request()).map(PutPlan::into_scope) {
+        let pending = scope
+            .list
+            .pending
+            .iter()
+            .cloned()
+            .map(|to| ReplicaRequest { to, hint_for: None });
+        send_writes(cx, uncounted, put, pending);
+        send_to_zones(cx, request_id, put, &scope.remote, relays);
+    }
     let reply = Message::WriteReply {
         request_id,
         outcome: Ok(()),
     };
     cx.outbox.acknowledge(me, reply, ack);
+}
+
+fn send_to_zones(
+    cx: &mut ShardContext,
+    id: RequestId,
+    put: &mut PutCoordinator,
+    remote: &[Vec<NodeId>],
+    relays: &mut Relays,
+) {
+    let (Some(first), Some(stored)) = (remote.iter().flatten().next(), put.replication().stored())
+    else {
+        return;
+    };
+    let write = ReplicaWrite {
+        key: put.request().key.clone(),
+        object: stored.object.clone(),
+        replaced: stored.replaced.as_slice().to_vec(),
+        ack: put.replication().ack_of(first),
+        is_new: put.is_new_value(),
+    };
+    let zones = put.replication_mut().on_relay_started();
+    let deadline = put.deadline();
+    relays.send_to_zones(
+        cx,
+        write,
+        remote,
+        (zones > 0).then_some(WaitingPut {
+            id,
+            deadline,
+            zones,
+        }),
+    );
 }
 
 fn send_writes(
@@ -226,6 +262,7 @@ fn send_writes(
             hint_for,
             placement_version: cx.view.placement().precedence(),
             is_new: put.is_new_value(),
+            passes_on: false,
         };
         cx.outbox.send(to, message);
     }

@@ -50,6 +50,7 @@ impl Restores {
             hint_for: None,
             placement_version: cx.view.placement().precedence(),
             is_new: true,
+            passes_on: false,
         };
         for to in owners {
             cx.outbox.send(to, message.clone());

@@ -5,8 +5,8 @@
 //!
 //! Invariant: a page ends in one reply, and changes nothing on any node.
 
+use super::read_plan::ReadPlan;
 use crate::bucket::Properties;
-use crate::coordinator::quorum::Needed;
 use crate::coordinator::request::GetError;
 use crate::coordinator::scan::query::{ScanAnswer, ScanQuery};
 use crate::coordinator::scan::round::ScanRound;
@@ -183,17 +183,12 @@ fn admit<'a>(
 fn quorum<'a>(
     cx: &'a ShardContext,
     request: &ScanRequest,
-) -> Result<(&'a Properties, Needed), GetError> {
+) -> Result<(&'a Properties, ReadPlan<'a>), GetError> {
     let Some(properties) = cx.view.buckets().get(&request.bucket) else {
         return Err(GetError::NoSuchBucket(request.bucket.clone()));
     };
-    let needed = Needed::new(
-        request.r.unwrap_or(properties.r),
-        request.pr.unwrap_or(properties.pr),
-    );
-    properties.check_quorum("r", needed.answers)?;
-    properties.check_primaries("pr", needed.primaries)?;
-    Ok((properties, needed))
+    let read = ReadPlan::new(properties, request.quorum, request.r, request.pr)?;
+    Ok((properties, read))
 }
 
 /// Gives a page a new request id, which takes over its memory.
@@ -218,7 +213,7 @@ fn open_round(
     plan: RoundPlan,
 ) -> Result<ScanRound, GetError> {
     let request = page.request();
-    let (properties, needed) = quorum(cx, request)?;
+    let (_, read) = quorum(cx, request)?;
     let now = cx.now.monotonic;
     // The replicas that are held back need time to answer too.
     let hedge_until = now.after(SCAN_HEDGE_MS.min(page.deadline().since(now) / 4));
@@ -231,9 +226,8 @@ fn open_round(
     // Hashed, so that no pattern of requests keeps a range from one of its replicas.
     let turn = xxh3_64(&id.count.to_le_bytes()) as usize;
     for partition in asked {
-        let list = cx.view.preference_list(partition, properties.n);
-        let tracker = cx.peers.read_tracker(&list, properties, needed);
-        if plan.needs_objects || !cx.peers.is_calm(&list, now) {
+        let tracker = read.tracker(cx, partition);
+        if plan.needs_objects || !read.may_hedge(cx, partition) {
             round.ask_all(partition, tracker);
         } else {
             round.ask_few(partition, tracker, cx.view.me(), turn);

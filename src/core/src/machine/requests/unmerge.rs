@@ -9,7 +9,7 @@ use super::put_plan::PutPlan;
 use crate::causality::context::Context;
 use crate::causality::version::Version;
 use crate::coordinator::put::step::{ClientWrite, PutOrigin};
-use crate::coordinator::request::{PutError, PutRequest, Ttl, WriteTerms};
+use crate::coordinator::request::{PutError, PutRequest, Ttl, WriteTerms, ZoneTerms};
 use crate::coordinator::unmerge::{Effort, UnmergeError, UnmergePlan, UnmergeRequest, Unmerged};
 use crate::limits::IN_FLIGHT_MAX;
 use crate::machine::context::ShardContext;
@@ -70,6 +70,7 @@ fn try_start(
         ack: None,
         ttl: Ttl::Never,
         terms: WriteTerms::default(),
+        zones: ZoneTerms::default(),
     };
     let plan = PutPlan::admit(cx, &put)?;
     plan.check_reachable(plan.needed())?;

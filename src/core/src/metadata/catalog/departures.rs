@@ -275,6 +275,7 @@ mod tests {
                 by: node(by),
                 what: format!("remove {}", gone.join(" ")),
             }],
+            zoned_before: Default::default(),
         };
         let placement = Placement::new(&change, BTreeMap::new()).expect("good members");
         let fact = Fact::Change(Box::new(change));

@@ -32,6 +32,8 @@ use rejoin_core::ring::change::{ChangeId, ChangeProgress, RingChange};
 use rejoin_core::ring::member::Member;
 use rejoin_core::ring::partition::Partitions;
 use rejoin_core::ring::placement::Placement;
+use rejoin_core::ring::replicas::Replicas;
+use rejoin_core::ring::zone_holders::ZonedBefore;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -129,8 +131,15 @@ pub fn key(bucket: &str, name: &str) -> Key {
     Key::new(bucket, Bytes::copy_from_slice(name.as_bytes())).expect("a good key")
 }
 
+/// The part of a name before a dash is its zone.
 pub fn members(names: &[&str]) -> Vec<Member> {
-    names.iter().map(|name| Member::new(node(name))).collect()
+    names
+        .iter()
+        .map(|name| Member {
+            zone: name.split_once('-').map_or("", |(zone, _)| zone).to_owned(),
+            ..Member::new(node(name))
+        })
+        .collect()
 }
 
 /// The bucket `notes` with three copies, and `pairs` with two.
@@ -235,15 +244,15 @@ impl Cluster {
 
     /// An operator gives a bucket another N, R and W.
     pub fn set_quorums(&mut self, bucket: &str, (n, r, w): (u8, u8, u8)) {
+        self.edit(bucket, |known| (known.n, known.r, known.w) = (n, r, w));
+    }
+
+    pub fn edit(&mut self, bucket: &str, change: impl FnOnce(&mut Properties)) {
         let name = BucketName::new(bucket).expect("a good name");
         let mut table = BucketTable::clone(&self.buckets);
         let before = table[&name].clone();
-        let mut after = Properties {
-            n,
-            r,
-            w,
-            ..before.clone()
-        };
+        let mut after = before.clone();
+        change(&mut after);
         self.lives += 1;
         after.transition = before.transition_to(&after, self.lives);
         table.insert(name, after);
@@ -337,6 +346,11 @@ impl Cluster {
         self.change = RingChange {
             version: view.version() + 1,
             before: view.current(),
+            zoned_before: if view.zones().is_empty() {
+                ZonedBefore::Untracked
+            } else {
+                ZonedBefore::Derived
+            },
             members: members(names),
             members_before: view.members().to_vec(),
             log: Vec::new(),
@@ -601,6 +615,7 @@ impl Cluster {
             dw: None,
             ttl,
             terms: WriteTerms::default(),
+            zones: Default::default(),
         };
         let event = Event::Put {
             client: ClientId(self.clients),
@@ -623,6 +638,7 @@ impl Cluster {
             dw: None,
             ttl: Ttl::Bucket,
             terms: WriteTerms::default(),
+            zones: Default::default(),
         };
         let event = Event::Put {
             client: ClientId(self.clients),
@@ -641,6 +657,7 @@ impl Cluster {
                 key: key.clone(),
                 r: None,
                 pr: None,
+                quorum: None,
             },
             timeout_ms: 5_000,
         };
@@ -681,6 +698,7 @@ impl Cluster {
             dw: None,
             ttl: Ttl::Bucket,
             terms: WriteTerms::default(),
+            zones: Default::default(),
         };
         let event = Event::Put {
             client: ClientId(self.clients),
@@ -703,8 +721,8 @@ impl Cluster {
         first
     }
 
-    pub fn copies(&self, key: &Key) -> u8 {
-        self.buckets[key.bucket()].clone().in_force().n
+    pub fn copies(&self, key: &Key) -> Replicas {
+        self.buckets[key.bucket()].replicas()
     }
 
     pub fn primaries(&self, key: &Key) -> Vec<NodeId> {

@@ -139,6 +139,7 @@ impl Newcomer {
                 key: self.key.clone(),
                 r: None,
                 pr: None,
+                quorum: None,
             },
             timeout_ms: 8_000,
         };

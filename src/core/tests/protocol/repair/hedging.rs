@@ -97,6 +97,7 @@ fn a_get_whose_deadline_is_shorter_than_the_delay_survives_a_silent_replica() {
                 key: key.clone(),
                 r: None,
                 pr: None,
+                quorum: None,
             },
             timeout_ms: HEDGE_MS - 1,
         };

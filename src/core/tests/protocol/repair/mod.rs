@@ -15,6 +15,7 @@ mod contact;
 mod converging;
 mod deadlines;
 mod empty_contexts;
+mod frozen;
 mod heavy_keys;
 mod hedging;
 mod interrupted;
@@ -27,6 +28,7 @@ mod released;
 mod removal;
 mod room;
 mod trees;
+mod zones;
 
 use cluster::{Cluster, key, node};
 use rejoin_core::machine::event::Event;

@@ -10,8 +10,8 @@ use rejoin_core::names::ClientId;
 use rejoin_core::repair::inquiry::TreeQuery;
 use rejoin_core::repair::settings::RepairSettings;
 use rejoin_core::repair::transfer::TransferStage;
+use rejoin_core::ring::duties::Duty;
 use rejoin_core::ring::partition::PartitionId;
-use rejoin_core::ring::placement::Duty;
 
 /// Until every partition is with its new owners and no stray copy is left.
 fn settle(cluster: &mut Cluster) {
@@ -318,6 +318,7 @@ fn wait_for_a_second(cluster: &mut Cluster) -> u64 {
             key: key("notes", "key-1"),
             r: Some(3),
             pr: None,
+            quorum: None,
         };
         let client = ClientId(1_000_000 + cluster.now_ms * 10 + client);
         let event = Event::Get {

@@ -37,6 +37,7 @@ fn arrive(cluster: &mut Cluster, to: &str, key: &Key, object: &Object) {
         hint_for: None,
         placement_version: cluster.placement.precedence(),
         is_new: false,
+        passes_on: false,
     };
     let from = node("c");
     cluster.step(&node(to), Event::Message { from, message });

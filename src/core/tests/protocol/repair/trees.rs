@@ -159,7 +159,7 @@ proptest! {
         anew.want(PARTITION, Millis(0));
         while grow(&mut anew, &copies) {}
         for n in 1..=3 {
-            prop_assert_eq!(kept.tree(PARTITION, n), anew.tree(PARTITION, n), "n = {}", n);
+            prop_assert_eq!(kept.tree(PARTITION, n.into()), anew.tree(PARTITION, n.into()), "n = {}", n);
         }
     }
 }
@@ -185,7 +185,10 @@ fn a_tree_knows_tombstones_and_nothing_of_headers() {
         let mut hash_trees = HashTrees::default();
         hash_trees.want(PARTITION, Millis(0));
         while grow(&mut hash_trees, copies) {}
-        hash_trees.tree(PARTITION, 3).expect("it is built").clone()
+        hash_trees
+            .tree(PARTITION, 3.into())
+            .expect("it is built")
+            .clone()
     };
     assert_ne!(
         writer.record(PARTITION, &key).expect("good").header,

@@ -261,6 +261,7 @@ impl Town {
             key: key.clone(),
             r: Some(reached.min(3)),
             pr: None,
+            quorum: None,
         };
         let event = Event::Get {
             client,
@@ -310,6 +311,7 @@ impl Town {
             dw: None,
             ttl: Ttl::default(),
             terms: WriteTerms::default(),
+            zones: Default::default(),
         };
         let event = Event::Put {
             client,

@@ -186,6 +186,7 @@ impl Cluster {
             key: key(),
             r: None,
             pr: None,
+            quorum: None,
         };
         let event = Event::Get {
             client,

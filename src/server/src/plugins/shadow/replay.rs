@@ -118,7 +118,7 @@ impl Replay {
     fn run(mut self) -> Result<ReplayReport, StorageError> {
         let placement = &self.snapshot.placement;
         let mine = placement.partitions().all().filter(|partition| {
-            let primaries = placement.primaries(*partition, self.properties.n);
+            let primaries = placement.primaries(*partition, self.properties.replicas());
             primaries.first() == Some(&self.by.me)
         });
         let mine: Vec<PartitionId> = mine.collect();

@@ -127,7 +127,7 @@ impl PartitionWalk {
         let properties = properties_of(&self.node, &self.bucket)?;
         let list = snapshot
             .placement
-            .preference_list(PartitionId(self.partition), properties.n);
+            .preference_list(PartitionId(self.partition), properties.replicas());
         let connected: BTreeSet<NodeId> = self
             .node
             .peers

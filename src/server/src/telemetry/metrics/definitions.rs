@@ -292,6 +292,12 @@ metrics! {
         HINTS_DROPPED = Counter "hints_dropped":
             "Writes for other nodes that were not kept because there were too many; anti-entropy brings them";
             alert "it grows: a node is away for too long; replace it or bring it back";
+        ZONE_LAG = Gauge "zone_lag" in Seconds by "zone":
+            "How long this node has been holding writes that the zone has not confirmed; absent in a cluster without zones";
+            alert "above five minutes: local reads in that zone may be stale";
+        ZONE_HINTS_PENDING = Gauge "zone_hints_pending" by "zone":
+            "Writes that this node keeps for nodes of the zone; absent in a cluster without zones";
+            alert "it does not fall after the zone is back";
         AMNESIA_DETECTED = Counter "amnesia_detected":
             "Keys of which another replica knew more writes of this process than its own record: a disk has lost data";
             alert "it grows at all";

@@ -74,6 +74,10 @@ impl Label {
         Self::new("plugin", digest.as_deref().unwrap_or(OTHER))
     }
 
+    pub fn zone(zone: &str) -> Self {
+        Self::new("zone", zone)
+    }
+
     /// `resolver`, `validator` or `updater`.
     pub fn role(role: &'static str) -> Self {
         Self::new("role", role)
@@ -157,6 +161,12 @@ impl Label {
 
 impl EncodeLabel for Label {
     fn encode(&self, encoder: LabelEncoder<'_>) -> Result<(), fmt::Error> {
-        (self.name, self.value.as_str()).encode(encoder)
+        // The name of a zone is any text, and the encoder escapes nothing.
+        let value = self
+            .value
+            .replace('\\', r"\\")
+            .replace('"', "\\\"")
+            .replace('\n', r"\n");
+        (self.name, value).encode(encoder)
     }
 }
