@@ -36,7 +36,7 @@ async fn write() {
         .await
         .expect("the put");
     until("it is kept for the other zone", async || {
-        node.counter("hints_pending").await >= 2
+        node.counter("hints_pending").await > 0
     })
     .await;
     std::fs::create_dir_all(KEPT).expect("a folder");

@@ -14,7 +14,7 @@ const LAG: &str = r#"rejoin_zone_lag_seconds{zone="z2"}"#;
 #[tokio::test]
 #[ignore = "long"]
 async fn merges_operations_deletes_and_an_activation_converge_after_a_cut() {
-    let harness = Harness::in_zones(2, 4, 0, &[]).await;
+    let harness = Harness::in_zones(2, 5, 0, &[]).await;
     for bucket in ["highest --resolver max", "likes --type counter", "notes"] {
         harness
             .edit(&format!("bucket create {bucket} {LOCAL}"))

@@ -161,12 +161,6 @@ impl Label {
 
 impl EncodeLabel for Label {
     fn encode(&self, encoder: LabelEncoder<'_>) -> Result<(), fmt::Error> {
-        // The name of a zone is any text, and the encoder escapes nothing.
-        let value = self
-            .value
-            .replace('\\', r"\\")
-            .replace('"', "\\\"")
-            .replace('\n', r"\n");
-        (self.name, value).encode(encoder)
+        (self.name, self.value.as_str()).encode(encoder)
     }
 }
