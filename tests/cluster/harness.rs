@@ -130,7 +130,7 @@ impl Harness {
             folder: folder.path().to_owned(),
             nodes,
             spares,
-            wiring: Wiring::Links,
+            wiring: wiring(nodes + spares),
             storage,
             // A node with one request thread has another scheduler than one with several.
             shards: [1, 2],
@@ -321,6 +321,18 @@ pub fn plugin_bytes(file: &str) -> Bytes {
     let read = std::fs::read(PathBuf::from(folder).join(file));
     read.unwrap_or_else(|error| panic!("{file}: {error}"))
         .into()
+}
+
+/// One thread cannot relay the links of a large cluster, so its nodes connect directly, and no link can be cut.
+fn wiring(nodes: usize) -> Wiring {
+    if nodes <= 20 {
+        return Wiring::Links;
+    }
+    let is_free = |port| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();
+    // Below the ports that the system hands out.
+    let mut candidates = (0..100).map(|_| rand::random_range(10_000..16_000));
+    let first = candidates.find(|&first: &u16| (first..first + 200).all(is_free));
+    Wiring::Ports(first.expect("a range of free ports"))
 }
 
 /// Asks again and again until the answer is yes.

@@ -85,6 +85,7 @@ mod repairing;
 mod replaced_binary;
 mod replacing;
 mod resolving;
+mod resting_links;
 mod returning;
 mod rollback;
 mod scans;

@@ -10,7 +10,12 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 /// A second process with the configuration of the node at `place`, on its own ports and data folder.
-fn second(harness: &Harness, place: usize, folder: &TempDir, more: &[&str]) -> (Child, PathBuf) {
+pub fn second(
+    harness: &Harness,
+    place: usize,
+    folder: &TempDir,
+    more: &[&str],
+) -> (Child, PathBuf) {
     let log = folder.path().join("log");
     let file = File::create(&log).expect("a log file");
     let child = Command::new(rejoin_binary())

@@ -473,3 +473,41 @@ async fn a_restored_node_with_the_only_copy_of_a_bucket_stops_and_names_the_way_
     fill(&harness, next..next + 1).await;
     harness.end().await;
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn a_large_cluster_notices_lost_writes_and_a_forgotten_proof() {
+    const MEMBERS: usize = 24;
+    let (_turn, mut harness) = super::resting_links::at_rest(MEMBERS).await;
+    let older = snapshot(&harness, 2).await;
+    let ((disk, _), n3) = (ledger_in(&older), NodeId::new("n3").expect("a good name"));
+    let mark_at = async |harness: &Harness, place| {
+        ledger_in(&snapshot(harness, place).await).1.mark(&n3, disk)
+    };
+    let node = harness.node(0).await;
+    let mut contexts = Vec::new();
+    for number in 0..KEYS {
+        contexts.push(put(&node, "notes", number).await);
+    }
+    until("its successor remembers its writes", async || {
+        mark_at(&harness, 3).await.writes > 0
+    })
+    .await;
+    put_back(&mut harness, 2, &older).await;
+    harness.restart(2).await;
+    harness.logs(2, "so it keeps its records").await;
+    harness.all_connected().await;
+
+    delete(&harness, &contexts).await;
+    reap_now(&harness).await;
+    for place in 0..MEMBERS {
+        until("every member remembers its proof", async || {
+            mark_at(&harness, place).await.proofs > 0
+        })
+        .await;
+    }
+    put_back(&mut harness, 2, &older).await;
+    harness.restart(2).await;
+    harness.logs(2, "remembers a tombstone proof").await;
+    harness.logs(2, "starting with an empty one").await;
+}

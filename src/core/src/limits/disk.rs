@@ -27,7 +27,7 @@ pub const SYNC_TIMEOUT_MS_MAX: u64 = 10 * 60 * 1_000;
 pub const LEDGER_DISKS_MAX: usize = 2 * super::NODES_KNOWN_MAX;
 /// The least time between two marks of a disk that takes writes. A shorter rollback may go unreported, unless it spans a proof.
 pub const MARK_INTERVAL_MS_MIN: u64 = 2_000;
-/// Each mark goes to all nodes; with this much time for each, a node receives about ten marks a second in a cluster of any size.
+/// For marks that go to all nodes: with this much time for each, a node receives about ten marks a second in a cluster of any size.
 pub const MARK_INTERVAL_MS_PER_NODE: u64 = 100;
 /// How long a stale node waits before it sets its records aside: time to dial all nodes, and to hear of an accepted restore.
 pub const SET_ASIDE_DELAY_MS: u64 = super::FIRST_CONTACT_MS;

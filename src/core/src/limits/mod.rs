@@ -8,6 +8,7 @@
 pub mod access;
 pub mod disk;
 mod guest;
+pub mod links;
 pub mod operations;
 pub mod pipeline;
 pub mod resolving;

@@ -5,16 +5,18 @@
 //! Invariant: the same as in `limits`.
 
 use super::{
-    BATCHES_MAX, GET_BYTES_MAX, MEMBERS_MAX, NODE_NAME_BYTES_MAX, PEER_MESSAGE_BYTES_MAX,
-    PEER_QUEUE_BYTES_MAX, VALUE_BYTES_MAX,
+    BATCHES_MAX, GET_BYTES_MAX, NODE_NAME_BYTES_MAX, PEER_MESSAGE_BYTES_MAX, PEER_QUEUE_BYTES_MAX,
+    VALUE_BYTES_MAX,
 };
 
 /// From the first packet to the head of the first HTTP/2 frame. Some hundred times what a busy machine needs.
 pub const OPENING_TIMEOUT_MS: u64 = 5_000;
 /// Connections of authenticated clients.
 pub const CLIENT_CONNECTIONS_MAX: usize = 1024;
-/// Connections of other members.
-pub const PEER_CONNECTIONS_MAX: usize = 256;
+/// Connections of other nodes. Few are open at rest, but all nodes may dial one at once, as for their tombstone proofs.
+pub const PEER_CONNECTIONS_MAX: usize = super::NODES_KNOWN_MAX;
+/// Those of them that share the file descriptors with clients when there are few; the others get only what is left over.
+pub const PEER_CONNECTIONS_FIRST: usize = 256;
 /// Unauthenticated connections of one listener, including those in the handshake. The least recently used one is closed for the
 /// next, so that idle connections block no client.
 pub const NEW_CONNECTIONS_MAX: usize = 256;
@@ -23,12 +25,11 @@ pub const NEW_CONNECTIONS_MAX: usize = 256;
 pub const DESCRIPTORS_RESERVED: usize = 256;
 /// Files that a process has to be allowed so that a node starts: its own, and some connections.
 pub const DESCRIPTORS_MIN: usize = DESCRIPTORS_RESERVED + 64;
-/// Files that a node asks the system to be allowed: with these it takes all connections, and dials as many nodes as a ring has.
+/// Files that a node asks the system to be allowed: with these it takes all connections, and dials as many nodes as dial it.
 pub const DESCRIPTORS_WANTED: usize = DESCRIPTORS_RESERVED
     + CLIENT_CONNECTIONS_MAX
-    + PEER_CONNECTIONS_MAX
-    + 2 * NEW_CONNECTIONS_MAX
-    + MEMBERS_MAX;
+    + 2 * PEER_CONNECTIONS_MAX
+    + 2 * NEW_CONNECTIONS_MAX;
 /// The interval between checks of the files of certificates and keys; a rotation need not wait for long, and they are small.
 pub const KEYS_INTERVAL_MS: u64 = 5_000;
 /// Bytes of one such file: a chain, or a bundle of authorities, of some hundred certificates.

@@ -44,6 +44,8 @@ pub struct Activity {
     pub background_merges_failed: u64,
     /// Keys that were not collected because a node did not attest them.
     pub reaps_refused: u64,
+    /// Requests of tombstone proofs that were sent to other nodes.
+    pub proof_requests: u64,
     /// Keys that this node began to attest.
     pub attestations: u64,
 }

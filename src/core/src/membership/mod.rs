@@ -7,6 +7,7 @@
 
 mod departures;
 pub mod gossip;
+pub mod mesh;
 pub mod node;
 pub mod opinions;
 pub mod plan;

@@ -4,15 +4,20 @@
 //! handshake, and whenever the mark has moved. A disk that lost only writes is repaired. One that is older than a tombstone proof
 //! talks to nobody, and is set aside once every partition is known to have a newer replica.
 //!
+//! In a large cluster only its successors hear of a node's writes, marks of proofs are spaced out, and a message has only the marks
+//! of its two nodes. A process still shakes hands with all nodes when it starts, so one that remembers is enough.
+//!
 //! Invariant: an attestation counts only after every node has stored a mark of this disk that was made after it. So any copy of
 //! the disk that may hold a value whose tombstone is gone has a lower mark than every node remembers.
 
 use super::gossip::Gossip;
+use super::mesh::{is_sparse, successors};
 use super::snapshot::Snapshot;
 use crate::bucket::Properties;
 use crate::limits::disk::{
     MARK_INTERVAL_MS_MIN, MARK_INTERVAL_MS_PER_NODE, SET_ASIDE_DELAY_MS, STALE_REMINDER_MS,
 };
+use crate::limits::links::SUCCESSORS_WATCHED;
 use crate::metadata::departure::DiskId;
 use crate::metadata::ledger::{Ledger, Mark, Setback};
 use crate::names::{Millis, NodeId};
@@ -227,18 +232,40 @@ impl RollbackGuard {
             .into_iter()
             .map(|node| (node, false))
             .collect();
-        for peer in peers {
-            if is_on && self.confirmed.get(peer) != Some(&own) {
+        let is_sparse = is_sparse(snapshot);
+        for (rank, peer) in successors(snapshot.placement.nodes(), &self.me).enumerate() {
+            let follows_writes = !is_sparse || rank < SUCCESSORS_WATCHED;
+            let is_current = self.confirmed.get(peer).is_some_and(|known| {
+                known.proofs == own.proofs && (known.writes == own.writes || !follows_writes)
+            });
+            if is_on && !is_current {
                 recipients.insert(peer.clone(), true);
             }
         }
         for (to, wants_answer) in recipients {
-            let gossip = Gossip::Ledger {
-                ledger: Arc::clone(&self.stored),
-                wants_answer,
-            };
-            effects.push(RollbackEffect::Send { to, gossip });
+            effects.push(self.message(to, is_sparse, wants_answer));
         }
+    }
+
+    /// Sends every node of a large cluster a message, whether or not a mark has moved.
+    pub fn announce(&self, snapshot: &Snapshot, effects: &mut Vec<RollbackEffect>) {
+        if is_sparse(snapshot) && !self.is_held() {
+            let peers = successors(snapshot.placement.nodes(), &self.me);
+            effects.extend(peers.map(|peer| self.message(peer.clone(), true, false)));
+        }
+    }
+
+    fn message(&self, to: NodeId, is_excerpt: bool, wants_answer: bool) -> RollbackEffect {
+        let ledger = if is_excerpt {
+            Arc::new(self.stored.excerpt([&self.me, &to]))
+        } else {
+            Arc::clone(&self.stored)
+        };
+        let gossip = Gossip::Ledger {
+            ledger,
+            wants_answer,
+        };
+        RollbackEffect::Send { to, gossip }
     }
 
     /// A mark grows only after other nodes have confirmed the last one to this process. Otherwise a restored disk could count
@@ -256,19 +283,26 @@ impl RollbackGuard {
             let confirmed = self.confirmed.get(*peer);
             confirmed.is_some_and(|confirmed| confirmed.proofs == mark.proofs)
         });
+        let to_all_ms = MARK_INTERVAL_MS_MIN.max(MARK_INTERVAL_MS_PER_NODE * peers.len() as u64);
+        let (proofs_interval_ms, writes_interval_ms) = if is_sparse(snapshot) {
+            (to_all_ms, MARK_INTERVAL_MS_MIN)
+        } else {
+            (0, to_all_ms)
+        };
         if all_confirm {
             self.set_witnessed(self.proofs_marked_at, effects);
-            if std::mem::take(&mut self.has_new_attestations) {
+            if now.since(self.proofs_marked_at) >= proofs_interval_ms
+                && std::mem::take(&mut self.has_new_attestations)
+            {
                 mark.proofs = mark.proofs.saturating_add(1);
                 self.proofs_marked_at = now;
             }
         } else if self.witnessed.is_none_or(|time| time == ALWAYS) {
             self.set_witnessed(Millis(0), effects);
         }
-        let interval_ms = MARK_INTERVAL_MS_MIN.max(MARK_INTERVAL_MS_PER_NODE * peers.len() as u64);
         let is_due = self
             .writes_marked_at
-            .is_none_or(|at| now.since(at) >= interval_ms);
+            .is_none_or(|at| now.since(at) >= writes_interval_ms);
         let is_confirmed = self
             .confirmed
             .values()

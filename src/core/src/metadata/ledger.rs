@@ -58,6 +58,18 @@ impl Ledger {
         mark.copied().unwrap_or_default()
     }
 
+    /// The marks of two nodes: all that one needs of the other's ledger to judge its own disk, and to remember the other's.
+    pub fn excerpt(&self, nodes: [&NodeId; 2]) -> Self {
+        let disks = |node: &NodeId| (node.clone(), DiskId(0))..=(node.clone(), DiskId(u64::MAX));
+        let marks = nodes
+            .into_iter()
+            .flat_map(|node| self.marks.range(disks(node)));
+        Self {
+            era: self.era,
+            marks: marks.map(|(disk, mark)| (disk.clone(), *mark)).collect(),
+        }
+    }
+
     /// Raises the mark of a disk.
     pub fn raise(&mut self, node: &NodeId, disk: DiskId, mark: Mark) {
         let key = (node.clone(), disk);

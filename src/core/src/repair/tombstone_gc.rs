@@ -7,7 +7,10 @@
 //!
 //! Invariant: a key is released for removal only after all nodes have attested it in both rounds, under one placement.
 
-use crate::limits::{ATTESTATION_TIMEOUT_MS, KEYS_KNOWN_BYTES_MAX, REAPS_PENDING_MAX};
+use crate::limits::links::PROOF_REQUESTS_MAX;
+use crate::limits::{
+    ATTESTATION_TIMEOUT_MS, KEYS_KNOWN_BYTES_MAX, REAP_BATCH_MAX, REAPS_PENDING_MAX,
+};
 use crate::names::{Key, Millis, NodeId, RequestId};
 use crate::replica::key_table::KeyTable;
 use crate::ring::change::ChangeId;
@@ -65,6 +68,8 @@ struct Walk {
     todo: VecDeque<PartitionId>,
     /// Where to continue in the first of them.
     from: Option<Bytes>,
+    /// What was found there and fills no batch yet: keys without and with an expiry time.
+    gathered: [Option<ReapBatch>; 2],
     seed: u64,
     begun: u64,
 }
@@ -126,6 +131,7 @@ impl Reaper {
             self.change = Some(change);
             self.walk.todo.clear();
             self.walk.from = None;
+            self.walk.gathered = Default::default();
             self.asked.clear();
             self.resting.clear();
             self.pending.clear();
@@ -147,6 +153,7 @@ impl Reaper {
     pub fn begin(&mut self, now: Millis, partitions: impl Iterator<Item = PartitionId>) {
         self.walk.begun += 1;
         self.walk.todo = partitions.collect();
+        self.walk.gathered = Default::default();
         self.walk.from = None;
         self.walk.next_at = None;
         self.walk.arm(now);
@@ -155,10 +162,11 @@ impl Reaper {
         }
     }
 
-    /// Where to look next; nowhere while too many keys are pending.
+    /// Where to look next; nowhere while too many keys are pending, or too many requests unanswered.
     pub fn place(&self) -> Option<(PartitionId, Option<Bytes>)> {
         let partition = self.walk.todo.front()?;
-        let has_room = !self.pending.is_full();
+        let unanswered: usize = self.asked.values().map(|asked| asked.waiting.len()).sum();
+        let has_room = !self.pending.is_full() && unanswered < PROOF_REQUESTS_MAX;
         has_room.then(|| (*partition, self.walk.from.clone()))
     }
 
@@ -169,6 +177,27 @@ impl Reaper {
             self.status.walks_finished += u64::from(self.walk.todo.is_empty());
         }
         self.walk.from = next;
+    }
+
+    /// Takes what the last slice had, after `on_looked`, and returns the batches to ask for: full ones, and the rest at the end of
+    /// the partition. A batch costs two requests to every node, however few keys it has.
+    pub fn gather(&mut self, found: [ReapBatch; 2]) -> Vec<ReapBatch> {
+        let mut ready = Vec::new();
+        for (gathered, mut batch) in self.walk.gathered.iter_mut().zip(found) {
+            if let Some(earlier) = gathered.take() {
+                batch.expired_at_ms = batch.expired_at_ms.max(earlier.expired_at_ms);
+                batch.keys.splice(..0, earlier.keys);
+            }
+            while batch.keys.len() >= REAP_BATCH_MAX {
+                let keys = batch.keys.drain(..REAP_BATCH_MAX).collect();
+                ready.push(ReapBatch { keys, ..batch });
+            }
+            *gathered = Some(batch).filter(|rest| !rest.keys.is_empty());
+            if self.walk.from.is_none() {
+                ready.extend(gathered.take());
+            }
+        }
+        ready
     }
 
     /// Whether a key is already being collected.

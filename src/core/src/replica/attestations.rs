@@ -17,6 +17,8 @@ use crate::ring::change::ChangeId;
 struct Attest {
     fingerprint: u128,
     since: Millis,
+    /// It has served in a second round, and is kept only in case the proof is repeated.
+    is_confirmed: bool,
 }
 
 /// The attestations of one shard. They are lost when the process ends.
@@ -63,7 +65,9 @@ impl Attestations {
             self.pulse_at = now.monotonic.after(ATTESTATION_PULSE_MS);
             let is_young =
                 |attest: &Attest| now.monotonic.since(attest.since) < ATTESTATION_LIFE_MS;
-            self.standing.retain(is_young);
+            let has_room = self.standing.is_half_empty();
+            self.standing
+                .retain(|attest| is_young(attest) && (has_room || !attest.is_confirmed));
         }
         self.looked_at = (!self.standing.is_empty()).then_some(now);
     }
@@ -97,6 +101,7 @@ impl Attestations {
         let fresh = Attest {
             fingerprint,
             since: now.monotonic,
+            is_confirmed: false,
         };
         let known = self.standing.get(key).copied();
         if known.is_none() && self.standing.is_full() {
@@ -104,7 +109,10 @@ impl Attestations {
         }
         let attest = known.filter(|known| known.fingerprint == fingerprint);
         self.given += u64::from(attest.is_none());
-        let attest = attest.unwrap_or(fresh);
+        let attest = Attest {
+            is_confirmed: false,
+            ..attest.unwrap_or(fresh)
+        };
         self.standing.insert(key.clone(), attest);
         if self.looked_at.is_none() {
             self.looked_at = Some(now);
@@ -114,6 +122,13 @@ impl Attestations {
             return Some(0);
         }
         Some(now.monotonic.since(attest.since))
+    }
+
+    /// A key's attestation has served in a second round, and may make room for others. Only the owners hear of the removal.
+    pub fn on_confirmed(&mut self, key: &Key) {
+        if let Some(attest) = self.standing.get_mut(key) {
+            attest.is_confirmed = true;
+        }
     }
 
     /// Voids a key's attestation, because the key was written or no longer qualifies.
@@ -235,5 +250,25 @@ mod tests {
                 number < ATTESTATIONS_MAX
             );
         }
+    }
+
+    #[test]
+    fn finished_proofs_make_room_for_others_and_open_ones_stay() {
+        let mut attestations = Attestations::default();
+        attestations.give(&key("open"), 7, at(0));
+        for number in 0..ATTESTATIONS_MAX {
+            let proved =
+                Key::new(key("k").bucket().clone(), number.to_string().into()).expect("a good key");
+            attestations.give(&proved, 7, at(0));
+            attestations.on_confirmed(&proved);
+        }
+        assert_eq!(attestations.give(&key("next"), 7, at(0)), None);
+        let later = at(ATTESTATION_PULSE_MS);
+        attestations.on_time(later);
+        assert_eq!(attestations.give(&key("next"), 7, later), Some(0));
+        assert_eq!(
+            attestations.give(&key("open"), 7, later),
+            Some(ATTESTATION_PULSE_MS)
+        );
     }
 }

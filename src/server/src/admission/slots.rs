@@ -11,7 +11,7 @@
 use futures_util::task::AtomicWaker;
 use rejoin_core::limits::transport::{
     CLIENT_CONNECTIONS_MAX, DESCRIPTORS_MIN, DESCRIPTORS_RESERVED, NEW_CONNECTIONS_MAX,
-    PEER_CONNECTIONS_MAX,
+    PEER_CONNECTIONS_FIRST, PEER_CONNECTIONS_MAX,
 };
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -74,7 +74,7 @@ impl ListenerSlots {
             new: NEW_CONNECTIONS_MAX,
         };
         let peers = SlotBounds {
-            known: PEER_CONNECTIONS_MAX,
+            known: PEER_CONNECTIONS_FIRST,
             new: NEW_CONNECTIONS_MAX,
         };
         let whole = clients.all() + peers.all();
@@ -86,9 +86,13 @@ impl ListenerSlots {
                 "the open file limit is low, so the node accepts fewer connections"
             );
         }
+        // The other half of what is left over is for the connections that this node dials.
+        let spare = (descriptors - DESCRIPTORS_RESERVED - part) / 2;
+        let mut peers = peers.scaled(part, whole);
+        peers.known = PEER_CONNECTIONS_MAX.min(peers.known + spare);
         Ok(Self {
             clients: ConnectionSlots::new(clients.scaled(part, whole)),
-            peers: ConnectionSlots::new(peers.scaled(part, whole)),
+            peers: ConnectionSlots::new(peers),
         })
     }
 }
@@ -373,5 +377,14 @@ mod tests {
             assert!(clients.all() + peers.all() <= descriptors - DESCRIPTORS_RESERVED);
             assert!(clients.new > 4 && clients.known >= clients.new && peers.known > 4);
         }
+    }
+
+    #[test]
+    fn every_member_of_the_largest_cluster_has_a_slot_and_takes_none_from_clients() {
+        let wanted = rejoin_core::limits::transport::DESCRIPTORS_WANTED;
+        let slots = ListenerSlots::within(wanted).expect("enough");
+        assert!(slots.peers.bounds.known >= rejoin_core::limits::MEMBERS_MAX);
+        let slots = ListenerSlots::within(2_048).expect("enough");
+        assert_eq!(slots.clients.bounds.known, CLIENT_CONNECTIONS_MAX);
     }
 }

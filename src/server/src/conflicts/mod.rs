@@ -313,7 +313,9 @@ impl InboxService {
             if primary == node.id() {
                 return Some(self.claims.apply(request, Instant::now()));
             }
-            if let Some(channel) = node.peers.link(primary).and_then(|link| link.channel()) {
+            let left = Duration::from_millis(deadline.left_ms());
+            let reached = tokio::time::timeout(left, node.peers.reach(primary));
+            if let Some(channel) = reached.await.ok()? {
                 let reply = tokio::time::timeout(
                     Duration::from_millis(deadline.left_ms()),
                     client(channel).claim(request),

@@ -7,6 +7,7 @@
 //! Invariant: one task per address that is dialled; each ends when its node is not wanted any more, or this one ends.
 
 use super::dialer::{DialTarget, keep_connected};
+use super::idle_links;
 use super::streams::PeerContext;
 use crate::config::Config;
 use rejoin_core::membership::snapshot::Snapshot;
@@ -15,8 +16,9 @@ use rejoin_system::supervisor::Supervisor;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::MissedTickBehavior;
 
-/// The interval between checks of the addresses.
+/// The interval between checks of the addresses and of idle links.
 const AGAIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Keeps the wanted nodes and seeds dialled until told to stop.
@@ -34,17 +36,20 @@ pub async fn meet_everybody(
     };
     meeting.dial_seeds(&stopping);
     let mut published = meeting.exchange.membership.watch();
+    let mut wanted = meeting.wanted(&published.borrow_and_update());
+    let mut ticks = tokio::time::interval(AGAIN_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let wanted = meeting.wanted(&published.borrow_and_update());
-        meeting.dial(wanted);
+        meeting.dial(&wanted);
         tokio::select! {
             changed = published.changed() => {
                 if changed.is_err() {
                     break;
                 }
+                wanted = meeting.wanted(&published.borrow_and_update());
             }
             // A node that was connected at an address other than its advertised one may have disconnected.
-            () = tokio::time::sleep(AGAIN_INTERVAL) => {}
+            _ = ticks.tick() => idle_links::review(&meeting.exchange),
             _ = stopping.wait_for(|stop| *stop) => break,
         }
     }
@@ -86,23 +91,24 @@ impl Meeting {
         let route = self.config.routes.get(node.as_str()).cloned();
         let said = snapshot.catalog.node(node);
         let said = said.map(|facts| facts.peer_address.clone());
-        let founded = self.config.members.iter().find(|m| m.node == node.as_str());
-        let founded = founded.map(|member| member.peer.clone());
+        let founded = || {
+            let member = self.config.members.iter().find(|m| m.node == node.as_str());
+            member.map(|member| member.peer.clone())
+        };
         route
             .or(said.filter(|address| !address.is_empty()))
-            .or(founded)
+            .or_else(founded)
     }
 
-    fn dial(&mut self, wanted: BTreeMap<NodeId, String>) {
+    fn dial(&mut self, wanted: &BTreeMap<NodeId, String>) {
         let peers = &self.exchange.peers;
-        let is_connected = |node: &NodeId| peers.link(node).is_some_and(|link| link.is_connected());
         self.dialled
             .retain(|node, (address, _)| match wanted.get(node) {
-                Some(wanted) => wanted == address || is_connected(node),
+                Some(wanted) => wanted == address || peers.is_connected(node),
                 None => false,
             });
         for (node, address) in wanted {
-            if self.dialled.contains_key(&node) {
+            if self.dialled.contains_key(node) {
                 continue;
             }
             // The task ends when its sender is dropped or says so.
@@ -112,7 +118,7 @@ impl Meeting {
             let name = format!("dialling {node}");
             let dialling = keep_connected(target, address.clone(), exchange, ended);
             drop(self.supervisor.task(name, dialling));
-            self.dialled.insert(node, (address, ending));
+            self.dialled.insert(node.clone(), (address.clone(), ending));
         }
     }
 }

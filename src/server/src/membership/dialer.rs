@@ -1,6 +1,6 @@
-//! Keeps one stream to every other node, for as long as this node runs.
+//! Keeps the link to another node connected: dials it at the start, after a failure, and when it is woken from rest.
 //!
-//! Streams are long-lived. Does not interpret the messages.
+//! A resting link keeps the peer's name for the process that it last spoke to. Does not interpret the messages.
 //!
 //! Invariant: a peer counts as connected only after both sides have identified themselves (`handshake`).
 
@@ -13,7 +13,9 @@ use crate::peers::links::{NameTaken, OutgoingMessage, PeerLink};
 use crate::peers::queue::{FrameAge, Queued};
 use anyhow::Context as _;
 use futures_util::{FutureExt as _, StreamExt as _};
+use rejoin_core::limits::links::{REDIAL_MS_MAX, REDIAL_MS_PER_NODE};
 use rejoin_core::limits::transport::{PEER_CONNECTION_WINDOW_BYTES, PEER_STREAM_WINDOW_BYTES};
+use rejoin_core::membership::mesh::is_sparse;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::names::NodeId;
@@ -73,6 +75,7 @@ pub async fn keep_connected(
         let Some(dialled) = dialled else {
             return exchange.part(met).await;
         };
+        let is_lasting = dialled.is_err() && backoff == BACKOFF_MAX;
         let pause = match dialled {
             Ok(Dialled::Served) => {
                 backoff = BACKOFF_MIN;
@@ -105,8 +108,14 @@ pub async fn keep_connected(
             }
         };
         exchange.part(met).await;
+        let pausing = async {
+            tokio::time::sleep(pause).await;
+            if let Some(peer) = seen.as_ref().filter(|_| is_lasting) {
+                exchange.spread_redials(peer).await;
+            }
+        };
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = pausing => {}
             _ = stopping.wait_for(|stop| *stop) => break,
         }
         backoff = (backoff * 2).min(BACKOFF_MAX);
@@ -171,11 +180,7 @@ impl PeerContext {
         if is_me || self.peers.is_closed() || known.is_some_and(|link| link.is_connected()) {
             return Ok(Dialled::NotNeeded);
         }
-        // A connection that is closed while it is being set up has been seen to leave the call without an answer.
-        let opening = tokio::time::timeout(OPEN_TIMEOUT, self.open(address, seen.as_ref()));
-        let mut opened = opening
-            .await
-            .context("opening the stream took too long")??;
+        let opened = self.open(address, seen.as_ref(), false).await?;
         let process = opened.peer.clone();
         let peer = process.node.clone();
         let is_seed = seen.is_none();
@@ -187,45 +192,111 @@ impl PeerContext {
         if peer == *self.peers.me() {
             return Ok(Dialled::NotNeeded);
         }
-        if let Hearing::Departed = self.membership.hearing(&peer, process.disk) {
-            anyhow::bail!("{peer} has left the cluster with disk {}", process.disk);
-        }
-        check_protocol(&self.membership, &process)?;
-        self.rollback.check(&process)?;
+        self.admit(&process)?;
         let mut claim = link.claim(&process, |disk| self.membership.has_departed(&peer, disk))?;
-        let (channel, shard_router) = (opened.channel, &self.shard_router);
+        let (channel, shard_router) = (opened.channel.clone(), &self.shard_router);
         let Some(queue) = link.connect(&peer, channel, shard_router, met).await else {
             self.membership.seed(peer);
             return Ok(Dialled::NotNeeded);
         };
-        anyhow::ensure!(
-            opened.first.send(queue).await.is_ok(),
-            "the stream broke at once"
-        );
+        opened.start(queue)?;
         tracing::info!(%peer, address, "connected");
         if is_seed {
             self.membership.seed(peer.clone());
         }
         self.membership.met(peer.clone());
+        let disk = opened.disk;
         let reason = tokio::select! {
-            reason = self.serve(&process, &link, &mut opened.incoming) => reason,
-            () = is_cut(&mut opened.revocation_guard) => "the certificate of the peer is revoked".to_owned(),
+            reason = self.serve_link(address, &link, opened) => reason,
             why = self.peers.closed() => why,
             () = claim.displaced() => "another process has taken its name".to_owned(),
             () = self.rollback.held() => "the disk of this node went backwards".to_owned(),
-            why = self.changed(&process, opened.disk) => why,
+            why = self.changed(&process, disk) => why,
             too_old = until_too_old(&self.membership, &process) => too_old.to_string(),
         };
         tracing::info!(%peer, reason, "disconnected");
         Ok(Dialled::Served)
     }
 
-    async fn open(&self, address: &str, expected: Option<&NodeId>) -> anyhow::Result<Opened> {
+    fn admit(&self, peer: &PeerProcess) -> anyhow::Result<()> {
+        if let Hearing::Departed = self.membership.hearing(&peer.node, peer.disk) {
+            anyhow::bail!("{} has left the cluster with disk {}", peer.node, peer.disk);
+        }
+        check_protocol(&self.membership, peer)?;
+        Ok(self.rollback.check(peer)?)
+    }
+
+    /// Serves one stream after another, with rests in between, until one breaks or cannot be opened; says why.
+    async fn serve_link(&self, address: &str, link: &PeerLink, mut opened: Opened) -> String {
+        let (node, process) = (
+            opened.peer.node.clone(),
+            (opened.peer.process, opened.peer.disk),
+        );
+        loop {
+            tokio::select! {
+                ended = self.serve(&opened.peer, link, &mut opened.incoming) => match ended {
+                    Ok(()) if link.is_resting() => {}
+                    Ok(()) => return "the peer closed the stream".to_owned(),
+                    Err(status) => return status.message().to_owned(),
+                },
+                () = is_cut(&mut opened.revocation_guard) => return "the certificate of the peer is revoked".to_owned(),
+            }
+            drop(opened);
+            link.woken().await;
+            let resuming = async {
+                let opened = self.open(address, Some(&node), true).await?;
+                let found = (opened.peer.process, opened.peer.disk);
+                anyhow::ensure!(found == process, "another process has its address");
+                self.admit(&opened.peer)?;
+                let queue = link.resume(opened.channel.clone());
+                opened.start(queue.context("the link did not rest")?)?;
+                Ok(opened)
+            };
+            opened = match resuming.await {
+                Ok(opened) => opened,
+                Err(error) => return format!("{error:#}"),
+            };
+        }
+    }
+
+    /// Every node dials one that is unreachable, so in a large cluster each waits longer, unless the peer dials first.
+    async fn spread_redials(&self, peer: &NodeId) {
+        let snapshot = self.membership.snapshot();
+        let pause_ms =
+            REDIAL_MS_MAX.min(REDIAL_MS_PER_NODE * snapshot.placement.nodes().len() as u64);
+        if let Some(link) = self.peers.link(peer).filter(|_| is_sparse(&snapshot)) {
+            let pause = Duration::from_millis(rand::random_range(pause_ms / 2..=pause_ms));
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                () = link.accepted() => {}
+            }
+        }
+    }
+
+    async fn open(
+        &self,
+        address: &str,
+        expected: Option<&NodeId>,
+        is_resumed: bool,
+    ) -> anyhow::Result<Opened> {
+        // A connection that is closed while it is being set up has been seen to leave the call without an answer.
+        let opening = Box::pin(self.shake_hands(address, expected, is_resumed));
+        tokio::time::timeout(OPEN_TIMEOUT, opening)
+            .await
+            .context("opening the stream took too long")?
+    }
+
+    async fn shake_hands(
+        &self,
+        address: &str,
+        expected: Option<&NodeId>,
+        is_resumed: bool,
+    ) -> anyhow::Result<Opened> {
         let endpoint = endpoint(peer_url(&self.transport, address))?;
         let connected = connect(&self.transport, endpoint, expected).await?;
         let (first, rest) = mpsc::channel(1);
         let disk = self.membership.snapshot().disk;
-        let outgoing = outgoing(self.identity.hello(disk, self.rollback.ledger()), rest);
+        let outgoing = outgoing(self.hello(disk, expected.filter(|_| is_resumed)), rest);
         let mut client = client(connected.channel.clone());
         let mut incoming = client.link(Request::new(outgoing)).await?.into_inner();
         let hello = incoming.message().await?;
@@ -263,13 +334,13 @@ impl PeerContext {
         }
     }
 
-    /// Hands answers to their shards until the stream ends; says why it did.
+    /// Hands answers to their shards until the stream ends.
     async fn serve(
         &self,
         peer: &PeerProcess,
         link: &PeerLink,
         incoming: &mut Streaming<Frame>,
-    ) -> String {
+    ) -> Result<(), Status> {
         let reception = PeerFilter {
             peer,
             link,
@@ -280,23 +351,20 @@ impl PeerContext {
             access: &self.access,
         };
         let mut age = FrameAge::new(Instant::now());
-        loop {
-            match incoming.message().await {
-                Ok(Some(frame)) => {
-                    let since = age.read(Instant::now(), frame.waited_ms);
-                    for received in messages(frame) {
-                        if let Ok(OutgoingMessage::Message(message)) = &received {
-                            link.on_answer(message);
-                        }
-                        // A request on this stream is answered on the one that its sender dials.
-                        drop(reception.take(received, since).await);
-                    }
-                    age.done(Instant::now());
+        while let Some(frame) = incoming.message().await? {
+            let now = Instant::now();
+            link.on_heard(now);
+            let since = age.read(now, frame.waited_ms);
+            for received in messages(frame) {
+                if let Ok(OutgoingMessage::Message(message)) = &received {
+                    link.on_answer(message);
                 }
-                Ok(None) => return "the peer closed the stream".to_owned(),
-                Err(status) => return status.message().to_owned(),
+                // A request on this stream is answered on the one that its sender dials.
+                drop(reception.take(received, since).await);
             }
+            age.done(Instant::now());
         }
+        Ok(())
     }
 }
 
@@ -310,6 +378,15 @@ struct Opened {
     first: mpsc::Sender<mpsc::Receiver<Queued<OutgoingMessage>>>,
     incoming: Streaming<Frame>,
     revocation_guard: Option<RevocationGuard>,
+}
+
+impl Opened {
+    fn start(&self, queue: mpsc::Receiver<Queued<OutgoingMessage>>) -> anyhow::Result<()> {
+        self.first
+            .try_send(queue)
+            .ok()
+            .context("the stream broke at once")
+    }
 }
 
 /// Never resolves on a connection without certificates.

@@ -6,6 +6,7 @@
 pub mod connector;
 pub mod dialer;
 pub mod handle;
+mod idle_links;
 pub mod reachability;
 pub mod rollback;
 pub mod rpc;

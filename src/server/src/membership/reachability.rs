@@ -23,6 +23,8 @@ pub struct Reachability {
 struct DetectorReport {
     /// The peers that a shard considers down.
     silent: BTreeSet<NodeId>,
+    /// No connection is open, so the resting links are unlikely to work either.
+    is_cut_off: bool,
     at: Instant,
 }
 
@@ -30,6 +32,7 @@ impl Reachability {
     pub fn new(peers: Arc<Peers>) -> Self {
         let report = Mutex::new(DetectorReport {
             silent: BTreeSet::new(),
+            is_cut_off: false,
             at: Instant::now(),
         });
         Self { peers, report }
@@ -38,7 +41,16 @@ impl Reachability {
     /// All shards have answered, and consider these peers down.
     pub fn on_report(&self, silent: BTreeSet<NodeId>) {
         let at = Instant::now();
-        *self.report() = DetectorReport { silent, at };
+        let is_cut_off = !self
+            .peers
+            .connected()
+            .iter()
+            .any(|(_, link)| link.has_stream());
+        *self.report() = DetectorReport {
+            silent,
+            is_cut_off,
+            at,
+        };
     }
 
     /// The time since all shards last answered; they are asked every second.
@@ -49,8 +61,10 @@ impl Reachability {
     /// Whether a node is this one, or is connected and answers.
     pub fn reaches(&self, node: &NodeId) -> bool {
         let link = self.peers.link(node);
-        let is_connected = link.is_some_and(|link| link.is_connected());
-        node == self.peers.me() || (is_connected && !self.report().silent.contains(node))
+        let report = self.report();
+        let is_connected = link
+            .is_some_and(|link| link.is_connected() && !(report.is_cut_off && link.is_resting()));
+        node == self.peers.me() || (is_connected && !report.silent.contains(node))
     }
 
     /// How many of these members are up.

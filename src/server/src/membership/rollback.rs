@@ -68,12 +68,18 @@ pub struct RollbackTask {
     /// What the witness was last told.
     redundancy: Option<Redundancy>,
     needs_repair: bool,
+    /// Whether the disk was full at the last tick.
+    was_full: bool,
 }
 
 impl RollbackHandle {
-    /// The ledger for this node's handshakes.
-    pub fn ledger(&self) -> Bytes {
-        self.stored.borrow().encode()
+    /// The ledger for this node's handshakes; an excerpt for a peer that has had the whole.
+    pub fn ledger(&self, excerpt_for: Option<&NodeId>) -> Bytes {
+        let stored = self.stored.borrow();
+        match excerpt_for {
+            Some(peer) => stored.excerpt([&self.me, peer]).encode(),
+            None => stored.encode(),
+        }
     }
 
     /// Checks a handshake. It does not wait for the task, so a stale disk never sends a message to a node that knows better.
@@ -149,6 +155,7 @@ impl RollbackTask {
             held,
             redundancy: None,
             needs_repair,
+            was_full: false,
         };
         (task, handle)
     }
@@ -189,6 +196,11 @@ impl RollbackTask {
     }
 
     async fn tick(&mut self, effects: &mut Vec<RollbackEffect>) {
+        // The flag travels with gossip, which in a large cluster goes to a few nodes only.
+        if self.was_full != self.io.peers.is_full() {
+            self.was_full = !self.was_full;
+            self.guard.announce(&self.io.membership.snapshot(), effects);
+        }
         if *self.io.watermark.borrow() >= Watermark::Critical {
             return;
         }

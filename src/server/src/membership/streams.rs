@@ -20,6 +20,7 @@ use rejoin_core::limits::transport::PEER_STREAM_WINDOW_BYTES;
 use rejoin_core::machine::message::Message;
 use rejoin_core::membership::gossip::Gossip;
 use rejoin_core::metadata::catalog::protocol::NodeTooOld;
+use rejoin_core::metadata::departure::DiskId;
 use rejoin_core::names::NodeId;
 use rejoin_security::access::Access;
 use rejoin_security::connection::ConnectionInfo;
@@ -44,6 +45,14 @@ pub struct PeerContext {
     pub rollback: Arc<RollbackHandle>,
     pub transport: Arc<Transport>,
     pub access: Arc<Access>,
+}
+
+impl PeerContext {
+    /// This node's handshake. `resumed` is the peer, if the stream ends the rest of a link.
+    pub(super) fn hello(&self, disk: DiskId, resumed: Option<&NodeId>) -> proto::Frame {
+        self.identity
+            .hello(disk, self.rollback.ledger(resumed), resumed.is_some())
+    }
 }
 
 /// Checks that a peer understands every bucket. The catalog may still list a downgraded member with its earlier version.
@@ -104,6 +113,11 @@ pub async fn accept(
     let Some(link) = context.peers.meet(&peer.node) else {
         return Err(Status::resource_exhausted("too many nodes are known"));
     };
+    if link.is_resting() && link.process() != Some(peer.process) {
+        // Only a dial shows whether the process that has the name still runs.
+        link.reach().await;
+    }
+    let resumed = peer.is_resumed.then(|| peer.node.clone());
     let claim = claim_name(context, &link, &peer)?;
     let hearing = context.membership.hearing(&peer.node, peer.disk);
     if let (Some(used), Hearing::Known) = (used, hearing) {
@@ -146,7 +160,7 @@ pub async fn accept(
         link.abandon(&replies);
     }));
     let disk = context.membership.snapshot().disk;
-    let hello = tokio_stream::once(context.identity.hello(disk, context.rollback.ledger()));
+    let hello = tokio_stream::once(context.hello(disk, resumed.as_ref()));
     let frames = hello.chain(frames(queue)).map(Ok);
     let (me, peers) = (context.identity.node.clone(), Arc::clone(&context.peers));
     let closed = peers.closed();

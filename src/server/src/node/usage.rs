@@ -2,7 +2,7 @@
 //!
 //! The counts of the nodes that answer are added, and divided by the copies of each partition that those nodes own. So each key
 //! counts once, and a node that is down or too old only makes the sample smaller. While partitions move, the copies that are on
-//! their way count too.
+//! their way count too. No resting link is dialled: every scrape of every node would connect it to all others.
 //!
 //! Invariant: an estimate reads no record, and no caller waits for it longer than `REPORT_TIMEOUT`.
 

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 type Count = fn(&Activity) -> u64;
 
 /// Per-shard counters; the node reports their sums.
-static SUMS: [(&Metric, Count); 29] = [
+static SUMS: [(&Metric, Count); 30] = [
     (&metric::GETS, |shard| shard.gets),
     (&metric::PUTS, |shard| shard.puts),
     (&metric::LISTS, |shard| shard.lists),
@@ -50,6 +50,7 @@ static SUMS: [(&Metric, Count); 29] = [
         shard.copies.tombstones_reaped
     }),
     (&metric::REAPS_REFUSED, |shard| shard.reaps_refused),
+    (&metric::PROOF_REQUESTS, |shard| shard.proof_requests),
     (&metric::ACTORS_RETIRED, |shard| shard.copies.actors_retired),
     (&metric::RECORDS_CLEARED, |shard| {
         shard.copies.records_cleared

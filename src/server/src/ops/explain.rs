@@ -197,8 +197,7 @@ async fn inspect_here(node: &Node, key: Key) -> Result<Inspected, StorageError> 
 
 /// Another node's data for a key, or why it could not be fetched.
 async fn inspect_at(node: &Node, peer: &NodeId, key: &Key) -> Result<Inspected, String> {
-    let link = node.peers.link(peer);
-    let Some(channel) = link.and_then(|link| link.channel()) else {
+    let Some(channel) = node.peers.reach(peer).await else {
         return Err("not connected".to_owned());
     };
     let mut client = client(channel);

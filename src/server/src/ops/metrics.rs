@@ -166,6 +166,7 @@ fn write_cluster(node: &Node, page: &mut Page) {
     };
     let up = node.reachability.count(members);
     page.single(&metric::PEERS_CONNECTED, connected as u64);
+    page.single(&metric::PEER_LINKS_OPEN, node.peers.open().len() as u64);
     page.single(&metric::PEERS_KNOWN, peers.len() as u64);
     page.single(&metric::MEMBERS, members.len() as u64);
     page.single(&metric::MEMBERS_UP, up as u64);

@@ -42,11 +42,13 @@ pub struct PeerProcess {
     pub takes_over_ms: u64,
     /// Empty if the handshake has none.
     pub ledger: Arc<Ledger>,
+    /// The stream ends the rest of a link.
+    pub is_resumed: bool,
 }
 
 impl PeerIdentity {
     /// `disk` is the current id of the data folder.
-    pub fn hello(&self, disk: DiskId, ledger: Bytes) -> Frame {
+    pub fn hello(&self, disk: DiskId, ledger: Bytes, is_resumed: bool) -> Frame {
         Frame {
             hello: Some(Hello {
                 cluster: self.cluster.clone(),
@@ -60,6 +62,7 @@ impl PeerIdentity {
                 process: self.process,
                 takes_over_ms: self.takes_over_ms,
                 ledger,
+                is_resumed,
             }),
             ..Frame::default()
         }
@@ -100,6 +103,7 @@ impl PeerIdentity {
             process: hello.process,
             takes_over_ms: hello.takes_over_ms,
             ledger: Arc::new(ledger),
+            is_resumed: hello.is_resumed,
         })
     }
 
@@ -162,7 +166,7 @@ mod tests {
     }
 
     fn hello(min: u32, max: u32) -> Hello {
-        let frame = identity(Speaks { min, max }).hello(DiskId(1), Bytes::new());
+        let frame = identity(Speaks { min, max }).hello(DiskId(1), Bytes::new(), false);
         frame.hello.expect("a hello")
     }
 

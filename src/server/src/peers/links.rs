@@ -5,16 +5,21 @@
 //! A request goes out on the stream that this node dialled, a reply on the stream on which its request
 //! came. Connects nothing itself: `membership::dialer` and `server::peer_service` do.
 //!
+//! In a large cluster an idle link *rests*: its connection is closed, but it still counts as connected and accepts messages. The
+//! first of them wakes it, and they wait for the handshake. Only a failed handshake disconnects it.
+//!
 //! A node name belongs to one process at a time: the first to connect keeps it until its last stream has ended, unless an
 //! operator has started another in its place.
 //!
 //! Invariant: a request that is refused here certainly never left the node; an accepted request is answered, or fails when its
 //! stream breaks.
 
+use super::demand::{Demand, Traffic};
 use super::handshake::PeerProcess;
 use super::pending_requests::Unanswered;
 use super::queue::{Load, Queued};
 use crate::runtime::shard_router::ShardRouter;
+use futures_util::future::join_all;
 use rejoin_core::coordinator::replica_slot::Standing;
 use rejoin_core::coordinator::request::{PutError, UnknownCause};
 use rejoin_core::limits::access::STRANGERS_PER_SECOND_MAX;
@@ -29,7 +34,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tonic::transport::Channel;
 
 /// The most streams held for one peer; more means that the peer dials without closing old streams.
@@ -71,6 +76,10 @@ pub struct PeerLink {
     load: Load,
     /// Held while the shards are told that the connection came up or broke: they are told in that order.
     telling: tokio::sync::Mutex<()>,
+    /// Notified when a resting link is woken, and when that has succeeded or failed.
+    phase_changed: Notify,
+    /// Notified when the peer has dialled this node.
+    accepted: Notify,
 }
 
 /// What the metrics show of a link.
@@ -122,12 +131,28 @@ pub struct NameTaken {
     pub newcomer: u64,
 }
 
+/// The state of the connection that this node dials.
+#[derive(Default)]
+enum Phase {
+    #[default]
+    Disconnected,
+    /// The channel serves other calls over the same connection.
+    Open(Channel),
+    Resting {
+        /// The messages for the next stream.
+        queue: mpsc::Receiver<Queued<OutgoingMessage>>,
+        is_woken: bool,
+    },
+}
+
 #[derive(Default)]
 struct LinkState {
     /// The queue of the stream that this node dialled; `None` while it is not connected.
     requests: Option<mpsc::Sender<Queued<OutgoingMessage>>>,
-    /// For other calls over the same connection.
-    channel: Option<Channel>,
+    phase: Phase,
+    demand: Demand,
+    /// The connection is open only while it has traffic, so gossip prefers one that the peer has dialled.
+    may_rest: bool,
     /// The queues of the streams that the peer dialled, latest last. There are briefly several when it reconnects.
     replies: Vec<mpsc::Sender<Queued<OutgoingMessage>>>,
     /// It was dialled since the process started, however that ended.
@@ -171,6 +196,10 @@ impl Peers {
     /// Sets whether the disk is full; peers learn it with the next gossip.
     pub fn tell_full(&self, is_full: bool) {
         self.is_full.store(is_full, Ordering::Relaxed);
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
     }
 
     pub fn me(&self) -> &NodeId {
@@ -254,16 +283,38 @@ impl Peers {
         }
     }
 
-    /// Queues gossip on any open stream. Without a stream it is dropped; the next round repeats it.
+    /// Queues gossip on any open stream, or wakes a resting link for it. Otherwise it is dropped; the next round repeats it.
     pub fn send_gossip(&self, to: &NodeId, gossip: Gossip) {
         if let Some(link) = self.link(to) {
-            let is_full = self.is_full.load(Ordering::Relaxed);
-            link.send_gossip(gossip, is_full);
+            link.send_gossip(gossip, self.is_full());
         }
     }
 
-    /// The peers that this node is connected to, with a channel to each.
-    pub fn connected(&self) -> Vec<(NodeId, Channel)> {
+    pub fn is_connected(&self, node: &NodeId) -> bool {
+        self.link(node).is_some_and(|link| link.is_connected())
+    }
+
+    /// The links that are open or rest.
+    pub fn connected(&self) -> Vec<(NodeId, Arc<PeerLink>)> {
+        let mut links = self.all();
+        links.retain(|(_, link)| link.is_connected());
+        links
+    }
+
+    /// A channel to a peer, for which a resting link is dialled.
+    pub async fn reach(&self, node: &NodeId) -> Option<Channel> {
+        self.link(node)?.reach().await
+    }
+
+    /// A channel to each peer that can be reached.
+    pub async fn reach_all(&self) -> Vec<(NodeId, Channel)> {
+        let links = self.all().into_iter();
+        let reached = links.map(|(id, link)| async move { Some((id, link.reach().await?)) });
+        join_all(reached).await.into_iter().flatten().collect()
+    }
+
+    /// The peers to which a connection is open now, with a channel to each.
+    pub fn open(&self) -> Vec<(NodeId, Channel)> {
         let channel = |(id, link): (NodeId, Arc<PeerLink>)| Some((id, link.channel()?));
         self.all().into_iter().filter_map(channel).collect()
     }
@@ -285,6 +336,11 @@ impl PeerLink {
             Ok(()) => {
                 let now = Instant::now();
                 state.asked.insert(request_id, (kind, now), now);
+                let traffic = match kind {
+                    Asked::Repair => Traffic::Background,
+                    _ => Traffic::Client,
+                };
+                self.on_sent(&mut state, traffic, now);
                 Ok(())
             }
             Err(error) => match error.into_inner().outgoing {
@@ -299,7 +355,9 @@ impl PeerLink {
         let Some(weight) = self.load.take(message.size_bytes()) else {
             return Err(None);
         };
-        match &self.lock().requests {
+        let mut state = self.lock();
+        self.on_sent(&mut state, Traffic::Background, Instant::now());
+        match &state.requests {
             Some(requests) => requests
                 .try_send(Queued::now(OutgoingMessage::Message(message), weight))
                 .map_err(|_| None),
@@ -324,8 +382,14 @@ impl PeerLink {
 
     fn send_gossip(&self, gossip: Gossip, is_full: bool) {
         let weight = self.load.take(gossip.size_bytes());
-        let state = self.lock();
-        let stream = state.requests.as_ref().or(state.reply_queue());
+        let mut state = self.lock();
+        let prefers_theirs = state.may_rest || state.channel().is_none();
+        let stream = if prefers_theirs && state.reply_queue().is_some() {
+            state.reply_queue()
+        } else {
+            self.on_sent(&mut state, Traffic::Background, Instant::now());
+            state.requests.as_ref()
+        };
         let sent = stream.zip(weight).map(|(stream, weight)| {
             let queued = Queued::now(OutgoingMessage::Gossip { gossip, is_full }, weight);
             stream.try_send(queued).is_ok()
@@ -335,8 +399,121 @@ impl PeerLink {
         }
     }
 
+    fn on_sent(&self, state: &mut LinkState, traffic: Traffic, now: Instant) {
+        state.demand.on_sent(traffic, now);
+        if let Phase::Resting { is_woken, .. } = &mut state.phase
+            && !std::mem::replace(is_woken, true)
+        {
+            self.phase_changed.notify_waiters();
+        }
+    }
+
+    /// Whether the link is open or rests.
     pub fn is_connected(&self) -> bool {
         self.lock().requests.is_some()
+    }
+
+    /// Whether the connection was closed for lack of traffic, and is not open again yet.
+    pub fn is_resting(&self) -> bool {
+        matches!(self.lock().phase, Phase::Resting { .. })
+    }
+
+    /// Whether a stream is open, whichever side dialled it.
+    pub fn has_stream(&self) -> bool {
+        let state = self.lock();
+        state.channel().is_some() || state.reply_queue().is_some()
+    }
+
+    /// Ends an idle stream in good order: it still carries what was queued, and the peer then ends its half.
+    pub fn rest_if_idle(&self, now: Instant) {
+        let mut state = self.lock();
+        state.may_rest = true;
+        if state.channel().is_some() && state.demand.is_idle(state.asked.len() > 0, now) {
+            let (requests, queue) = mpsc::channel(PEER_QUEUE_MAX);
+            state.requests = Some(requests);
+            state.asked = Unanswered::default();
+            state.phase = Phase::Resting {
+                queue,
+                is_woken: false,
+            };
+        }
+    }
+
+    /// The opposite of `rest_if_idle`.
+    pub fn keep_open(&self) {
+        self.lock().may_rest = false;
+        self.wake();
+    }
+
+    /// Has a resting link dialled, and keeps an open one from resting for a while.
+    pub fn wake(&self) {
+        self.on_sent(&mut self.lock(), Traffic::Background, Instant::now());
+    }
+
+    /// Resolves when a resting link has to be dialled.
+    pub async fn woken(&self) {
+        self.wait_while(|phase| {
+            matches!(
+                phase,
+                Phase::Resting {
+                    is_woken: false,
+                    ..
+                }
+            )
+        })
+        .await;
+    }
+
+    /// Registers the new stream of a resting link, and returns its send queue.
+    pub fn resume(&self, channel: Channel) -> Option<mpsc::Receiver<Queued<OutgoingMessage>>> {
+        self.on_heard(Instant::now());
+        self.set_phase(&mut self.lock(), Phase::Open(channel))
+    }
+
+    /// Returns the messages that have waited, if the link rested.
+    fn set_phase(
+        &self,
+        state: &mut LinkState,
+        phase: Phase,
+    ) -> Option<mpsc::Receiver<Queued<OutgoingMessage>>> {
+        self.phase_changed.notify_waiters();
+        match std::mem::replace(&mut state.phase, phase) {
+            Phase::Resting { queue, .. } => Some(queue),
+            Phase::Disconnected | Phase::Open(_) => None,
+        }
+    }
+
+    /// A channel for a call. Dials a resting link, which takes no longer than the dialler's timeouts.
+    pub async fn reach(&self) -> Option<Channel> {
+        self.wake();
+        self.wait_while(|phase| matches!(phase, Phase::Resting { is_woken: true, .. }))
+            .await;
+        self.channel()
+    }
+
+    async fn wait_while(&self, holds: fn(&Phase) -> bool) {
+        loop {
+            let changed = self.phase_changed.notified();
+            if !holds(&self.lock().phase) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Resolves when the peer has dialled this node since the last call.
+    pub async fn accepted(&self) {
+        self.accepted.notified().await;
+    }
+
+    /// Records a frame on the stream that this node dialled.
+    pub fn on_heard(&self, now: Instant) {
+        self.lock().demand.on_heard(now);
+    }
+
+    /// The time since the last such frame.
+    pub fn silence(&self) -> Duration {
+        self.lock().demand.silence(Instant::now())
     }
 
     /// The id of the process that holds the node's name, if one is connected and has sent its id.
@@ -366,8 +543,9 @@ impl PeerLink {
         !std::mem::replace(&mut self.lock().was_dialled, true)
     }
 
+    /// The channel of the connection, if it is open now.
     pub fn channel(&self) -> Option<Channel> {
-        self.lock().channel.clone()
+        self.lock().channel().cloned()
     }
 
     /// Claims the node's name for a peer process, for as long as it has an open stream. `is_departed` says whether a disk has
@@ -438,7 +616,8 @@ impl PeerLink {
             state.was_dialled = true;
             state.totals.connects += 1;
             state.requests = Some(requests);
-            state.channel = Some(channel);
+            state.phase = Phase::Open(channel);
+            state.demand.on_heard(Instant::now());
         }
         *met = Some((peer.clone(), Arc::clone(self)));
         shard_router.tell_of(peer, true).await;
@@ -469,16 +648,27 @@ impl PeerLink {
         }
     }
 
-    /// The stream that this node dialled has ended: fails all its pending requests.
+    /// The stream that this node dialled has ended, or a resting link has got none: fails all its pending requests.
     pub async fn disconnect(&self, peer: &NodeId, shard_router: &ShardRouter) {
         let _told = self.telling.lock().await;
+        let mut unsent = Vec::new();
         let asked = {
             let mut state = self.lock();
             state.requests = None;
-            state.channel = None;
+            if let Some(mut queue) = self.set_phase(&mut state, Phase::Disconnected) {
+                while let Ok(queued) = queue.try_recv() {
+                    if let OutgoingMessage::Message(message) = queued.outgoing {
+                        state.asked.remove(message.request_id());
+                        unsent.extend(message.undelivered());
+                    }
+                }
+            }
             state.asked.take()
         };
         shard_router.tell_of(peer, false).await;
+        for refusal in unsent {
+            shard_router.deliver(peer, refusal).await;
+        }
         for (request_id, (kind, _)) in asked {
             shard_router.deliver(peer, broken(request_id, kind)).await;
         }
@@ -497,6 +687,7 @@ impl PeerLink {
             state.replies.remove(0);
         }
         state.replies.push(replies.clone());
+        self.accepted.notify_one();
         (replies, queue)
     }
 
@@ -518,6 +709,13 @@ impl PeerLink {
 }
 
 impl LinkState {
+    fn channel(&self) -> Option<&Channel> {
+        match &self.phase {
+            Phase::Open(channel) => Some(channel),
+            Phase::Disconnected | Phase::Resting { .. } => None,
+        }
+    }
+
     /// If a line is allowed now, returns the number of lines suppressed before it.
     fn take_line(&mut self) -> Option<u64> {
         let lines = self
@@ -612,10 +810,13 @@ mod tests {
     use super::*;
     use crate::runtime::inbox::Input;
     use crate::runtime::shard_router::ShardHandle;
+    use futures_util::FutureExt as _;
     use rejoin_core::causality::dot::{Actor, Incarnation};
     use rejoin_core::causality::object::Object;
     use rejoin_core::causality::version::Version;
+    use rejoin_core::coordinator::request::PutRequest;
     use rejoin_core::limits::PEER_QUEUE_BYTES_MAX;
+    use rejoin_core::names::{BucketName, Key};
     use rejoin_core::ring::partition::Partitions;
     use tonic::transport::Endpoint;
 
@@ -631,6 +832,7 @@ mod tests {
             process,
             takes_over_ms,
             ledger: Arc::default(),
+            is_resumed: false,
         }
     }
 
@@ -758,5 +960,65 @@ mod tests {
         let ((), started, heard) = tokio::join!(ending, starting, listening);
         assert!(started.is_some());
         assert_eq!(heard, [true, false, true]);
+    }
+
+    fn lazy_channel() -> Channel {
+        Endpoint::from_static("http://127.0.0.1:1").connect_lazy()
+    }
+
+    /// A link that has rested until a put was forwarded over it, and its only shard.
+    async fn woken_by_a_put() -> (Arc<PeerLink>, ShardRouter, mpsc::Receiver<Input>) {
+        let (inbox, mut inputs) = mpsc::channel(8);
+        let partitions = Partitions::new(4).expect("in bounds");
+        let shards = ShardRouter::new(partitions, vec![ShardHandle { inbox, life: 1 }]);
+        let link: Arc<PeerLink> = Arc::default();
+        let first = link
+            .connect(&node("n2"), lazy_channel(), &shards, &mut None)
+            .await;
+        inputs.try_recv().expect("the shard is told");
+        link.rest_if_idle(Instant::now() + Duration::from_secs(3_600));
+        assert!(first.expect("it was connected").is_closed());
+        assert!(link.is_connected() && link.woken().now_or_never().is_none());
+        let key = Key::new(BucketName::new("b").expect("a good name"), "k".into());
+        let put = Message::Forward {
+            request_id: RequestId { life: 1, count: 1 },
+            request: Box::new(PutRequest::background(key.expect("a good key"), 0)),
+            timeout_ms: 100,
+            is_fallback: false,
+        };
+        assert!(link.send_request(Asked::Forward, put).is_ok());
+        assert!(link.woken().now_or_never().is_some());
+        (link, shards, inputs)
+    }
+
+    #[tokio::test]
+    async fn requests_and_calls_wait_for_a_resting_link_and_shards_notice_nothing() {
+        let (link, _, inputs) = woken_by_a_put().await;
+        let (channel, queue) = tokio::join!(link.reach(), async { link.resume(lazy_channel()) });
+        assert!(channel.is_some() && inputs.is_empty());
+        assert_eq!(queue.expect("it rested").len(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_put_that_waited_for_a_failed_dial_is_known_not_to_be_stored() {
+        let (link, shards, mut inputs) = woken_by_a_put().await;
+        let peer = node("n2");
+        let (channel, ()) = tokio::join!(link.reach(), link.disconnect(&peer, &shards));
+        assert!(channel.is_none() && !link.is_connected());
+        assert!(matches!(
+            inputs.try_recv(),
+            Ok(Input::Peer {
+                is_connected: false,
+                ..
+            })
+        ));
+        let Ok(Input::Message {
+            message: Message::ForwardReply { outcome, .. },
+            ..
+        }) = inputs.try_recv()
+        else {
+            panic!("the put is not answered");
+        };
+        assert!(matches!(outcome, Err(PutError::NotStored(_))) && inputs.is_empty());
     }
 }

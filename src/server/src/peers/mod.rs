@@ -6,6 +6,7 @@
 
 pub mod certificates;
 pub mod client;
+mod demand;
 pub mod handshake;
 pub mod links;
 mod pending_requests;

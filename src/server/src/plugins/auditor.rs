@@ -89,7 +89,7 @@ impl Auditor {
         Some(())
     }
 
-    /// Another replica of the key, at random; any other member if none is connected.
+    /// Another replica of the key, at random; any other member if no connection to one is open.
     fn witness(&self, bucket: &BucketName, key: &Key) -> Option<(NodeId, Channel)> {
         let snapshot = self.plugins.membership.snapshot();
         let placement = &snapshot.placement;
@@ -97,7 +97,7 @@ impl Auditor {
             placement.partition_of(key),
             snapshot.catalog.bucket(bucket)?.replicas(),
         );
-        let mut peers = self.plugins.peers.connected();
+        let mut peers = self.plugins.peers.open();
 
         peers.retain(|(peer, _)| placement.nodes().contains(peer));
         peers.shuffle(&mut rand::rng());

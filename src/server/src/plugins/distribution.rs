@@ -15,8 +15,10 @@ use crate::reason::{Outcome, Reason};
 use crate::status;
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
+use rand::seq::SliceRandom as _;
 use rejoin_core::codec::Reader;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
+use rejoin_core::limits::links::FETCH_DIALS_MAX;
 use rejoin_core::limits::versions::UPLOADS_MAX;
 use rejoin_core::membership::snapshot::TooEarly;
 use rejoin_core::metadata::incident::{Incident, IncidentScope};
@@ -153,7 +155,16 @@ impl Plugins {
     }
 
     async fn fetch(&self, digest: Digest) -> anyhow::Result<Bytes> {
-        for (peer, channel) in self.peers.connected() {
+        // The node that took the upload has dialled this one, so it is among the first.
+        let links = self.peers.connected().into_iter();
+        let (mut sources, mut resting): (Vec<_>, Vec<_>) =
+            links.partition(|(_, link)| link.has_stream());
+        resting.shuffle(&mut rand::rng());
+        sources.extend(resting.into_iter().take(FETCH_DIALS_MAX));
+        for (peer, link) in sources {
+            let Some(channel) = link.reach().await else {
+                continue;
+            };
             let fetched = tokio::time::timeout(FETCH_TIMEOUT, fetch_from(channel, digest)).await;
             match fetched {
                 Ok(Ok(bytes)) if name_of(&bytes).await? == digest => return Ok(bytes),

@@ -108,7 +108,6 @@ pub fn judge(staged: &[(NodeId, Staged)], without: &BTreeSet<NodeId>) -> Result<
 /// Every member's result for a plugin with these params and this fuel, by name.
 pub async fn stage_everywhere(host: &PluginHost, binding: &Binding) -> Vec<(NodeId, Staged)> {
     let node = &host.node;
-    let connected = node.peers.connected();
     let snapshot = node.snapshot();
     let form = if snapshot.cluster_version() >= FAILURE_CODES_SINCE {
         FailureForm::Code
@@ -116,28 +115,22 @@ pub async fn stage_everywhere(host: &PluginHost, binding: &Binding) -> Vec<(Node
         FailureForm::Text
     };
     let members = snapshot.placement.nodes().iter().cloned();
-    let staged = members.map(|member| {
-        let channel = connected.iter().find(|(node, _)| *node == member);
-        let channel = channel.map(|(_, channel)| channel.clone());
-        async move {
-            let limit = Duration::from_millis(STAGE_TIMEOUT_MS);
-            let said = match channel {
-                _ if member == *node.id() => {
-                    let rehearsed = host.plugins.rehearse(binding.clone(), form);
-                    tokio::time::timeout(limit, rehearsed).await
-                }
-                None => return (member, Staged::Down),
-                Some(channel) => {
-                    tokio::time::timeout(limit, stage_at(channel, binding, form)).await
-                }
-            };
-            let said = match said {
-                Ok(Ok(rehearsal)) => Staged::Ready(rehearsal),
-                Ok(Err(error)) => Staged::Failed(error.0),
-                Err(_) => Staged::Late,
-            };
-            (member, said)
-        }
+    let staged = members.map(|member| async move {
+        let limit = Duration::from_millis(STAGE_TIMEOUT_MS);
+        let said = match node.peers.reach(&member).await {
+            _ if member == *node.id() => {
+                let rehearsed = host.plugins.rehearse(binding.clone(), form);
+                tokio::time::timeout(limit, rehearsed).await
+            }
+            None => return (member, Staged::Down),
+            Some(channel) => tokio::time::timeout(limit, stage_at(channel, binding, form)).await,
+        };
+        let said = match said {
+            Ok(Ok(rehearsal)) => Staged::Ready(rehearsal),
+            Ok(Err(error)) => Staged::Failed(error.0),
+            Err(_) => Staged::Late,
+        };
+        (member, said)
     });
     futures_util::future::join_all(staged).await
 }

@@ -127,8 +127,8 @@ impl TombstoneGc {
             .unwrap_or_default();
         self.reaper.on_looked(survey.next);
         // Two batches, so that a wrong clock holds up expired values only.
-        for (mut keys, expired_at_ms) in [(survey.found, 0), (survey.expired, survey.expired_at_ms)]
-        {
+        let found = [(survey.found, 0), (survey.expired, survey.expired_at_ms)];
+        let found = found.map(|(mut keys, expired_at_ms)| {
             keys.retain(|(key, _)| {
                 !self.reaper.is_pending(key)
                     && cx
@@ -136,20 +136,19 @@ impl TombstoneGc {
                         .n_of(key)
                         .is_some_and(|n| is_first_owner(cx, partition, n))
             });
+            ReapBatch {
+                partition,
+                expired_at_ms,
+                keys,
+            }
+        });
+        for batch in self.reaper.gather(found) {
             let placement = cx.view.placement();
             if !is_stable(placement) || placement.nodes().iter().any(|node| cx.peers.is_down(node))
             {
-                self.reaper.refuse(keys.len());
-            } else if !keys.is_empty() {
-                self.request_attestations(
-                    cx,
-                    ReapBatch {
-                        partition,
-                        expired_at_ms,
-                        keys,
-                    },
-                    0,
-                );
+                self.reaper.refuse(batch.keys.len());
+            } else {
+                self.request_attestations(cx, batch, 0);
             }
         }
         TurnOutcome::Progressed
@@ -198,7 +197,11 @@ pub fn attest(
         let age_ms = cx
             .store
             .attest(partition, (key, *fingerprint), is_primary, cx.now);
-        age_ms.is_some_and(|age_ms| age_ms >= standing_ms)
+        let is_granted = age_ms.is_some_and(|age_ms| age_ms >= standing_ms);
+        if is_granted && standing_ms > 0 {
+            cx.store.attestations().on_confirmed(key);
+        }
+        is_granted
     });
     granted.collect()
 }
@@ -238,6 +241,7 @@ fn broadcast(
         ask: Box::new(query),
     };
     for node in nodes {
+        cx.activity.proof_requests += u64::from(node != cx.view.me());
         cx.outbox.send(node.clone(), message.clone());
     }
     request_id

@@ -187,3 +187,31 @@ fn a_walk_goes_over_each_partition_once_and_then_rests() {
     assert_eq!(reaper.status().walks_finished, 1);
     assert!(reaper.wakes_at(at).is_some_and(|next| next > at));
 }
+
+#[test]
+fn keys_of_many_slices_share_a_batch() {
+    let mut reaper = reaper();
+    reaper.begin(Millis(0), [PartitionId(3)].into_iter());
+    let mut sizes = Vec::new();
+    for slices_left in (0..50).rev() {
+        reaper.on_looked((slices_left > 0).then(Bytes::new));
+        let ready = reaper.gather([batch(&["k", "l", "m"]), batch(&[])]);
+        sizes.extend(ready.iter().map(|batch| batch.keys.len()));
+    }
+    assert_eq!(sizes, [64, 64, 22]);
+}
+
+#[test]
+fn the_scan_pauses_while_many_requests_are_unanswered() {
+    let name = |index| NodeId::new(&format!("n{index}")).expect("a good name");
+    let nodes: Vec<NodeId> = (0..1_000).map(name).collect();
+    let mut reaper = reaper();
+    reaper.begin(Millis(0), [PartitionId(3)].into_iter());
+    reaper.ask(Millis(0), request_id(1), batch(&["k"]), &nodes);
+    reaper.ask(Millis(0), request_id(2), batch(&["l"]), &nodes);
+    assert_eq!(reaper.place(), None);
+    for node in &nodes {
+        reaper.on_answer(Millis(1), request_id(1), node, Some(&[true]));
+    }
+    assert!(reaper.place().is_some());
+}

@@ -99,7 +99,8 @@ pub async fn report(
 ) -> Result<proto::ShadowReportResponse, Status> {
     let node = &host.node;
     let (name, properties) = known_bucket(node, &request.bucket)?;
-    let asked = node.peers.connected().into_iter().map(|(_, channel)| {
+    let reached = node.peers.reach_all().await;
+    let asked = reached.into_iter().map(|(_, channel)| {
         let request = peer::ShadowReportRequest {
             bucket: name.as_str().to_owned(),
             replay: request.replay,

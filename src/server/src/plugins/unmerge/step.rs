@@ -163,7 +163,7 @@ pub async fn list_own_at(
         partition: u32::from(key_range.partition.0),
         after: key_range.after,
     };
-    let mut client = client(channel(node, member)?);
+    let mut client = client(channel(node, member).await?);
     let reply = in_time(client.list_own(request)).await?;
     let proto::ListOwnResponse { keys, more } = reply;
     if keys.len() > UNMERGE_KEYS_MAX {
@@ -192,7 +192,7 @@ pub async fn unmerge_at(
         let outcomes = tokio::time::timeout(STEP_TIMEOUT, outcomes).await;
         return outcomes.map_err(|_| StepError::Late);
     }
-    let mut client = client(channel(node, member)?);
+    let mut client = client(channel(node, member).await?);
     let reply = in_time(client.unmerge(request)).await?;
     let outcomes = reply.outcomes.into_iter().map(decode_outcome);
     let outcomes: Vec<KeyOutcome> = outcomes.collect();
@@ -202,11 +202,8 @@ pub async fn unmerge_at(
     }
 }
 
-fn channel(node: &Node, member: &NodeId) -> Result<Channel, StepError> {
-    let connected = node.peers.connected().into_iter();
-    let mut found = connected.filter(|(node, _)| node == member);
-    let (_, channel) = found.next().ok_or(StepError::Unreachable)?;
-    Ok(channel)
+async fn channel(node: &Node, member: &NodeId) -> Result<Channel, StepError> {
+    node.peers.reach(member).await.ok_or(StepError::Unreachable)
 }
 
 /// The keys in this node's own replicas, for a peer.

@@ -255,7 +255,7 @@ impl Plugins {
 
     async fn stage_at_peers(&self, digest: Digest, told: &watch::Sender<UploadProgress>) {
         let end = Instant::now() + Duration::from_millis(UPLOAD_STAGE_MS_MAX);
-        let connected = self.peers.connected().into_iter();
+        let connected = self.peers.reach_all().await.into_iter();
         // A node that waits to join gets no plugins, and fetches them once it takes part.
         let connected = connected.filter(|(peer, _)| self.membership.knows(peer));
         let staged = connected.map(|(peer, channel)| async move {

@@ -128,8 +128,11 @@ metrics! {
             "Members that at least one node does not reach";
             alert "above 0 for some minutes";
         PEERS_CONNECTED = Gauge "peers_connected":
-            "Other nodes that this node is connected to";
+            "Other nodes that this node is connected to, resting links included";
             alert "below `rejoin_members` - 1 for some minutes";
+        PEER_LINKS_OPEN = Gauge "peer_links_open":
+            "Connections that this node has dialled and keeps open; in a large cluster the other links rest";
+            alert "never by itself";
         PEERS_KNOWN = Gauge "peers_known":
             "Other nodes that this node has met since it was started, connected or not";
             alert "never by itself";
@@ -142,7 +145,7 @@ metrics! {
             "1 if this node is connected to the member and the member answers, else 0";
             alert "0 for a minute";
         PEER_CONNECTS = Counter "peer_connects" by "peer":
-            "Connections that this node has opened to the member";
+            "Connections that this node has opened to the member, except after a rest";
             alert "it grows while the member is not restarted: the network drops connections";
         PEER_QUEUE = Gauge "peer_queue" in Bytes by "peer":
             "Size of the messages that wait to be sent to the member";
@@ -307,6 +310,9 @@ metrics! {
         REAPS_REFUSED = Counter "reaps_refused":
             "Records of deleted keys that stay for now because a replica has not agreed";
             alert "it grows for days and `rejoin_tombstones_reaped_total` does not: a member is away";
+        PROOF_REQUESTS = Counter "tombstone_proof_requests":
+            "Requests to other nodes to attest or remove a batch of tombstones; each has one reply";
+            alert "never by itself";
         ACTORS_RETIRED = Counter "actors_retired":
             "Entries of ended processes that were dropped from the clocks of keys after all replicas had agreed";
             alert "never by itself";

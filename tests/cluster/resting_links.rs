@@ -1,0 +1,181 @@
+//! In a large cluster idle connections are closed, and a closed connection means neither down nor attested.
+
+use super::harness::{Harness, Node, texts, until};
+use super::metrics::{ask, sample};
+use super::names::second;
+use futures_util::future::join_all;
+use rejoin_server::config::StorageEngine;
+use rejoin_wire::proto::v1 as proto;
+use std::time::Duration;
+use tokio::sync::{Mutex, MutexGuard};
+
+const KEYS: usize = 20;
+/// Enough that most pairs of members are not neighbours.
+const MEMBERS: usize = 24;
+
+/// A cluster with the bucket `notes`, in which no background work dials anybody. Such clusters take turns, to leave CPU for other tests.
+pub async fn at_rest(members: usize) -> (MutexGuard<'static, ()>, Harness) {
+    static TURN: Mutex<()> = Mutex::const_new(());
+    let turn = TURN.lock().await;
+    let settings = [
+        ("REJOIN_ANTI_ENTROPY_INTERVAL", "0s"),
+        ("REJOIN_REAP_INTERVAL", "0s"),
+        ("REJOIN_FALLBACK_AFTER", "8s"),
+    ];
+    let harness = Harness::with_settings(StorageEngine::Sled, members, 1, &settings).await;
+    harness.edit("bucket create notes").await;
+    most_links_rest(&harness, members).await;
+    (turn, harness)
+}
+
+async fn most_links_rest(harness: &Harness, members: usize) {
+    for place in 0..members {
+        until("most links rest", async || {
+            sample(harness, place, "rejoin_peer_links_open").await < members as f64 / 2.0
+        })
+        .await;
+    }
+}
+
+async fn counts_up(harness: &Harness, place: usize, members: usize) {
+    until(
+        &format!("node {place} counts {members} members as up"),
+        async || sample(harness, place, "rejoin_members_up").await == members as f64,
+    )
+    .await;
+}
+
+async fn total(nodes: &[Node], counter: &str) -> u64 {
+    join_all(nodes.iter().map(|node| node.counter(counter)))
+        .await
+        .into_iter()
+        .sum()
+}
+
+async fn scan_for_tombstones(harness: &Harness, members: usize) {
+    for place in 0..members {
+        harness
+            .run(place, "cluster reap --now")
+            .await
+            .expect("it scans");
+    }
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn resting_members_are_up_and_take_requests_plugins_and_a_newcomer() {
+    let (_turn, mut harness) = at_rest(MEMBERS).await;
+    let nodes = harness.nodes().await;
+    assert_eq!(sample(&harness, 0, "rejoin_members_down").await, 0.0);
+    let listed = nodes[0].members().await.nodes;
+    assert!(
+        listed
+            .iter()
+            .all(|node| node.is_connected && node.process != 0)
+    );
+    for (number, node) in nodes.iter().enumerate() {
+        node.put("notes", &number.to_string(), "value").await;
+        let found = nodes[0].get("notes", &number.to_string()).await;
+        assert_eq!(texts(&found), ["value"]);
+    }
+    // A binding is refused unless every member has run the plugin.
+    let plugin = nodes[1].push_file("max.wasm").await;
+    nodes[2].create_resolved("scores", &plugin).await;
+    harness.restart(MEMBERS).await;
+    nodes[0].settles_with(MEMBERS + 1).await;
+    harness.end().await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn failures_and_a_second_process_are_noticed_behind_resting_links() {
+    let (_turn, mut harness) = at_rest(MEMBERS).await;
+    let last = MEMBERS - 1;
+    let folder = tempfile::tempdir().expect("a folder");
+    let (mut rival, _) = second(&harness, last, &folder, &[]);
+    for place in 0..last {
+        harness.logs(place, "refused a second process").await;
+    }
+    rival.kill().await.expect("it ends");
+
+    most_links_rest(&harness, MEMBERS).await;
+    harness.pause(last).await;
+    for place in 0..last {
+        counts_up(&harness, place, MEMBERS - 1).await;
+    }
+    harness.cluster.resume(last);
+    harness.all_connected().await;
+
+    // No gossip tells a node that it is cut off.
+    most_links_rest(&harness, MEMBERS).await;
+    (0..last).for_each(|place| harness.cluster.pause(place));
+    counts_up(&harness, last, 1).await;
+    let probes = harness.cluster.metrics(last).expect("it has the listener");
+    assert_eq!(ask(probes, "GET", "/readyz").await.status, 503);
+    harness.node(last).await.reaches(0).await;
+    (0..last).for_each(|place| harness.cluster.resume(place));
+    harness.all_connected().await;
+
+    // Too quick for a suspicion to spread: the new process meets nodes that keep the name for the old one.
+    most_links_rest(&harness, MEMBERS).await;
+    harness.kill(0).await;
+    harness.restart(0).await;
+    harness.all_connected().await;
+    assert!(!harness.log(0).contains("node n1 runs already"));
+    harness.end().await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn tombstones_of_48_members_go_only_when_every_member_has_attested() {
+    const ALL: usize = 48;
+    let (_turn, harness) = at_rest(ALL).await;
+    let nodes = harness.nodes().await;
+    let (absent, present) = (ALL - 1, &nodes[..ALL - 1]);
+    let mut keys = Vec::new();
+    for key in (0..KEYS).map(|number| format!("key-{number}")) {
+        // The absent member holds none of the keys, and is needed all the same.
+        let proto::PreferenceListResponse { nodes: owners, .. } =
+            nodes[0].preference("notes", &key).await;
+        if !owners[..3].contains(&format!("n{ALL}")) {
+            let stored = nodes[0].put("notes", &key, "value").await;
+            nodes[0].delete("notes", &key, &stored.context).await;
+            keys.push(key);
+        }
+    }
+    let count = keys.len() as u64;
+    harness.pause(absent).await;
+    scan_for_tombstones(&harness, ALL - 1).await;
+    until("every proof fails", async || {
+        total(present, "reaps_refused").await == count
+    })
+    .await;
+    assert_eq!(total(present, "tombstones_reaped").await, 0);
+
+    harness.cluster.resume(absent);
+    harness.all_connected().await;
+    let before = total(&nodes, "tombstone_proof_requests").await;
+    let mut refused = 0;
+    until("all copies of the tombstones are removed", async || {
+        let refused_now = total(&nodes, "reaps_refused").await;
+        if std::mem::replace(&mut refused, refused_now) < refused_now {
+            scan_for_tombstones(&harness, ALL).await;
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await; // Each look asks all nodes.
+        total(&nodes, "tombstones_reaped").await == 3 * count
+    })
+    .await;
+    // Two rounds to all others and a removal at two owners, for each key and for each proof that had to be repeated.
+    let per_proof = 2 * (ALL as u64 - 1) + 2;
+    let requests = total(&nodes, "tombstone_proof_requests").await - before;
+    assert!(
+        (per_proof..=per_proof * refused).contains(&requests),
+        "{requests}"
+    );
+    for key in &keys {
+        for node in &nodes {
+            assert_eq!(node.record("notes", key).await.actors, 0);
+        }
+    }
+    harness.end().await;
+}
