@@ -5,11 +5,10 @@ use super::metrics::{ask, sample};
 use super::names::second;
 use futures_util::future::join_all;
 use rejoin_server::config::StorageEngine;
-use rejoin_wire::proto::v1 as proto;
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard};
 
-const KEYS: usize = 20;
+const KEYS: usize = 5;
 /// Enough that most pairs of members are not neighbours.
 const MEMBERS: usize = 24;
 
@@ -20,6 +19,8 @@ pub async fn at_rest(members: usize) -> (MutexGuard<'static, ()>, Harness) {
     let settings = [
         ("REJOIN_ANTI_ENTROPY_INTERVAL", "0s"),
         ("REJOIN_REAP_INTERVAL", "0s"),
+        ("REJOIN_PARTITIONS", "64"),
+        ("REJOIN_PROBE", "1s"),
         ("REJOIN_FALLBACK_AFTER", "8s"),
     ];
     let harness = Harness::with_settings(StorageEngine::Sled, members, 1, &settings).await;
@@ -50,15 +51,6 @@ async fn total(nodes: &[Node], counter: &str) -> u64 {
         .await
         .into_iter()
         .sum()
-}
-
-async fn scan_for_tombstones(harness: &Harness, members: usize) {
-    for place in 0..members {
-        harness
-            .run(place, "cluster reap --now")
-            .await
-            .expect("it scans");
-    }
 }
 
 #[tokio::test]
@@ -130,51 +122,68 @@ async fn failures_and_a_second_process_are_noticed_behind_resting_links() {
 async fn tombstones_of_48_members_go_only_when_every_member_has_attested() {
     const ALL: usize = 48;
     let (_turn, harness) = at_rest(ALL).await;
-    let nodes = harness.nodes().await;
-    let (absent, present) = (ALL - 1, &nodes[..ALL - 1]);
-    let mut keys = Vec::new();
-    for key in (0..KEYS).map(|number| format!("key-{number}")) {
-        // The absent member holds none of the keys, and is needed all the same.
-        let proto::PreferenceListResponse { nodes: owners, .. } =
-            nodes[0].preference("notes", &key).await;
-        if !owners[..3].contains(&format!("n{ALL}")) {
-            let stored = nodes[0].put("notes", &key, "value").await;
-            nodes[0].delete("notes", &key, &stored.context).await;
-            keys.push(key);
-        }
+    // The keys of one collection have the same owners, and share one proof.
+    harness
+        .edit("bucket create feed --collection-separator /")
+        .await;
+    let keys: Vec<String> = (0..KEYS).map(|number| format!("anna/{number}")).collect();
+    let list = harness
+        .node(0)
+        .await
+        .preference("feed", &keys[0])
+        .await
+        .nodes;
+    let place_of = |name: &String| harness.cluster.names().position(|other| other == name);
+    let places: Vec<usize> = list[..3].iter().filter_map(place_of).collect();
+    let owners = join_all(places.iter().map(|place| harness.node(*place))).await;
+    let collector = &owners[0];
+    for key in &keys {
+        let stored = collector.put("feed", key, "value").await;
+        collector.delete("feed", key, &stored.context).await;
     }
-    let count = keys.len() as u64;
+    let scan = async || {
+        harness
+            .run(places[0], "cluster reap --now")
+            .await
+            .expect("it scans")
+    };
+
+    // This member holds none of the keys, and is needed all the same.
+    let absent = (0..ALL)
+        .rfind(|place| !places.contains(place))
+        .expect("most are no owners");
     harness.pause(absent).await;
-    scan_for_tombstones(&harness, ALL - 1).await;
-    until("every proof fails", async || {
-        total(present, "reaps_refused").await == count
+    scan().await;
+    until("the proof fails", async || {
+        collector.counter("reaps_refused").await == KEYS as u64
     })
     .await;
-    assert_eq!(total(present, "tombstones_reaped").await, 0);
+    assert_eq!(total(&owners, "tombstones_reaped").await, 0);
 
     harness.cluster.resume(absent);
-    harness.all_connected().await;
-    let before = total(&nodes, "tombstone_proof_requests").await;
-    let mut refused = 0;
+    collector.reaches(ALL - 1).await;
+    let before = collector.counter("tombstone_proof_requests").await;
+    let (mut refused, mut proofs) = (0, 0);
     until("all copies of the tombstones are removed", async || {
-        let refused_now = total(&nodes, "reaps_refused").await;
+        let refused_now = collector.counter("reaps_refused").await;
         if std::mem::replace(&mut refused, refused_now) < refused_now {
-            scan_for_tombstones(&harness, ALL).await;
+            proofs += 1;
+            scan().await;
         }
-        tokio::time::sleep(Duration::from_secs(1)).await; // Each look asks all nodes.
-        total(&nodes, "tombstones_reaped").await == 3 * count
+        tokio::time::sleep(Duration::from_secs(1)).await; // A status calls the node's peers.
+        total(&owners, "tombstones_reaped").await == 3 * KEYS as u64
     })
     .await;
-    // Two rounds to all others and a removal at two owners, for each key and for each proof that had to be repeated.
+    // Two rounds to all others, and the removal at two owners.
     let per_proof = 2 * (ALL as u64 - 1) + 2;
-    let requests = total(&nodes, "tombstone_proof_requests").await - before;
+    let requests = collector.counter("tombstone_proof_requests").await - before;
     assert!(
-        (per_proof..=per_proof * refused).contains(&requests),
+        (per_proof..=per_proof * proofs).contains(&requests),
         "{requests}"
     );
-    for key in &keys {
-        for node in &nodes {
-            assert_eq!(node.record("notes", key).await.actors, 0);
+    for owner in &owners {
+        for key in &keys {
+            assert_eq!(owner.record("feed", key).await.actors, 0);
         }
     }
     harness.end().await;

@@ -499,7 +499,16 @@ async fn a_large_cluster_notices_lost_writes_and_a_forgotten_proof() {
     harness.all_connected().await;
 
     delete(&harness, &contexts).await;
-    reap_now(&harness).await;
+    let first = node.preference("notes", &key(0)).await.nodes.remove(0);
+    let collector = harness
+        .cluster
+        .names()
+        .position(|name| name == first)
+        .expect("a member");
+    harness
+        .run(collector, "cluster reap --now")
+        .await
+        .expect("it scans");
     for place in 0..MEMBERS {
         until("every member remembers its proof", async || {
             mark_at(&harness, place).await.proofs > 0

@@ -20,3 +20,7 @@ pub const REDIAL_MS_MAX: u64 = 10_000;
 pub const FETCH_DIALS_MAX: usize = 4;
 /// Unanswered requests of one shard's tombstone proofs at which its scan pauses, so that a round in a large cluster ends within its timeout.
 pub const PROOF_REQUESTS_MAX: usize = 1_024;
+/// Nodes that are sent a mark of proofs in one second. All nodes attest together, and would otherwise all dial each other at once.
+pub const MARKS_PER_TICK: usize = 4;
+/// More are sent where a mark would take more seconds than this to reach all: a tenth of the default horizon.
+pub const MARK_TICKS_MAX: usize = 60;

@@ -17,7 +17,7 @@ use crate::bucket::Properties;
 use crate::limits::disk::{
     MARK_INTERVAL_MS_MIN, MARK_INTERVAL_MS_PER_NODE, SET_ASIDE_DELAY_MS, STALE_REMINDER_MS,
 };
-use crate::limits::links::SUCCESSORS_WATCHED;
+use crate::limits::links::{MARK_TICKS_MAX, MARKS_PER_TICK, SUCCESSORS_WATCHED};
 use crate::metadata::departure::DiskId;
 use crate::metadata::ledger::{Ledger, Mark, Setback};
 use crate::names::{Millis, NodeId};
@@ -90,6 +90,8 @@ pub struct RollbackGuard {
     proofs_marked_at: Millis,
     /// What the shards were last told.
     witnessed: Option<Millis>,
+    /// Which part of a large cluster was sent the mark at the last tick.
+    turn: usize,
 }
 
 #[derive(Debug)]
@@ -130,6 +132,7 @@ impl RollbackGuard {
             writes_marked_at: None,
             proofs_marked_at: Millis(0),
             witnessed: None,
+            turn: 0,
         }
     }
 
@@ -233,12 +236,17 @@ impl RollbackGuard {
             .map(|node| (node, false))
             .collect();
         let is_sparse = is_sparse(snapshot);
+        let turns = peers
+            .len()
+            .div_ceil(MARKS_PER_TICK)
+            .clamp(1, MARK_TICKS_MAX);
+        self.turn = (self.turn + 1) % turns;
         for (rank, peer) in successors(snapshot.placement.nodes(), &self.me).enumerate() {
             let follows_writes = !is_sparse || rank < SUCCESSORS_WATCHED;
             let is_current = self.confirmed.get(peer).is_some_and(|known| {
                 known.proofs == own.proofs && (known.writes == own.writes || !follows_writes)
             });
-            if is_on && !is_current {
+            if is_on && !is_current && (follows_writes || rank % turns == self.turn) {
                 recipients.insert(peer.clone(), true);
             }
         }
