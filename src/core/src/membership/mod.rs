@@ -5,13 +5,22 @@
 //!
 //! Invariant: every membership action of a node follows from its catalog; there is no leader.
 
+mod commit;
+mod context;
 mod departures;
+mod failures;
 pub mod gossip;
+mod heard;
+mod introduction;
+mod joining;
+mod merging;
 pub mod mesh;
 pub mod node;
 pub mod opinions;
 pub mod plan;
 pub mod policy;
+mod progress;
+mod proposals;
 pub mod rollback;
 mod rounds;
 pub mod snapshot;

@@ -1,0 +1,322 @@
+//! What the components of a membership node share: its identity, the time, and the catalog with the only way to change it.
+//!
+//! Invariant: a catalog is stored before it is published, and published before the others hear of it.
+
+use super::gossip::{Gossip, Reply};
+use super::heard::Heard;
+use super::plan::plan;
+use super::plan::{ChangePlan, PlanError, Requester, Wish};
+use super::snapshot::{CommitError, MembershipEffect, NodeIdentity, Snapshot, placement_of};
+use crate::limits::PROGRESS_INTERVAL_MS;
+use crate::metadata::catalog::{Catalog, EditError};
+use crate::metadata::departure::{Departure, DiskId};
+use crate::metadata::journal::{CatalogJournal, StoredItem};
+use crate::metadata::row::{Fact, Subject};
+use crate::names::{Millis, NodeId, Now};
+use crate::ring::placement::Placement;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Given to a component with each input.
+#[derive(Debug)]
+pub struct MembershipContext {
+    identity: NodeIdentity,
+    snapshot: Arc<Snapshot>,
+    journal: CatalogJournal,
+    now: Now,
+    heard: Heard,
+    rng: u64,
+    /// The last change under which this node took part with the disk that it has.
+    member_under: Option<u64>,
+    /// When this node next writes its progress into the catalog.
+    progress_due: Option<Millis>,
+}
+
+impl MembershipContext {
+    pub fn new(
+        identity: NodeIdentity,
+        (journal, catalog): (CatalogJournal, Catalog),
+        seed: u64,
+        now: Now,
+    ) -> Self {
+        let placement = Arc::new(placement_of(&catalog, &identity, None));
+        let member_under = catalog
+            .change()
+            .filter(|_| placement.nodes().contains(&identity.me))
+            .map(|change| change.version);
+        Self {
+            snapshot: Snapshot::of(catalog, placement, identity.facts.disk),
+            identity,
+            journal,
+            now,
+            heard: Heard::new(now.monotonic),
+            rng: seed,
+            member_under,
+            progress_due: Some(now.monotonic.after(PROGRESS_INTERVAL_MS)), // Earlier progress may be unreported.
+        }
+    }
+
+    pub fn identity(&self) -> &NodeIdentity {
+        &self.identity
+    }
+
+    pub fn me(&self) -> &NodeId {
+        &self.identity.me
+    }
+
+    pub fn now(&self) -> Now {
+        self.now
+    }
+
+    pub fn set_time(&mut self, now: Now) {
+        self.now = now;
+    }
+
+    pub fn heard(&self) -> &Heard {
+        &self.heard
+    }
+
+    pub fn hear(&mut self, from: &NodeId, hash: u64) {
+        self.heard.note(from, hash, self.now.monotonic);
+    }
+
+    pub fn on_standstill(&mut self, late_ms: u64) {
+        self.heard.on_standstill(late_ms, self.now.monotonic);
+    }
+
+    pub fn progress_due(&self) -> Option<Millis> {
+        self.progress_due
+    }
+
+    pub fn schedule_progress(&mut self) {
+        self.progress_due
+            .get_or_insert(self.now.monotonic.after(PROGRESS_INTERVAL_MS));
+    }
+
+    /// Whether progress is to be written now; clears the timer if so.
+    pub fn take_due_progress(&mut self) -> bool {
+        self.progress_due
+            .take_if(|due| *due <= self.now.monotonic)
+            .is_some()
+    }
+
+    /// Makes the next write a full copy, because rows were reverted.
+    pub fn restart_journal(&mut self) {
+        self.journal.start_over();
+    }
+
+    /// Gives the data folder a new id, with which this node has never taken part.
+    pub fn renew_disk(&mut self) {
+        self.identity.facts.disk = self.another_disk();
+        self.member_under = None;
+    }
+
+    pub fn snapshot(&self) -> &Arc<Snapshot> {
+        &self.snapshot
+    }
+
+    /// The items to store at a clean shutdown, so that an earlier release finds the whole catalog.
+    pub fn last_items(&mut self) -> Vec<StoredItem> {
+        match self.journal.has_rows() {
+            true => self.journal.write_whole(&self.snapshot.catalog),
+            false => Vec::new(),
+        }
+    }
+
+    /// Whether the node knows a cluster, as a member or not.
+    pub fn has_cluster(&self) -> bool {
+        self.snapshot.catalog.change().is_some()
+    }
+
+    /// Checks that the members accept this node's edits. Otherwise no change may be acknowledged: it would apply only on this
+    /// node, permanently (law 13).
+    pub fn check_heard(&self) -> Result<(), CommitError> {
+        let me = &self.identity.me;
+        match self.snapshot.is_heard(me) {
+            true => Ok(()),
+            false => Err(CommitError::Outsider(me.clone())),
+        }
+    }
+
+    /// Whether members that give copies away wait until this node knows of it.
+    pub fn takes_part(&self) -> bool {
+        let (me, snapshot) = (&self.identity.me, &self.snapshot);
+        let change = snapshot.catalog.change();
+        let is_dead = change.is_some_and(|change| change.dead.contains(me));
+        snapshot.placement.nodes().contains(me) && !is_dead
+    }
+
+    /// Plans a change and computes its cost.
+    pub fn plan(&self, wish: &Wish, asked: Requester) -> Result<ChangePlan, PlanError> {
+        let Snapshot {
+            catalog, placement, ..
+        } = &*self.snapshot;
+        plan(catalog, placement, wish, asked)
+    }
+
+    /// Edits rows locally and sends them to all nodes.
+    pub fn edit(
+        &mut self,
+        rows: Vec<(Subject, Fact)>,
+        effects: &mut Vec<MembershipEffect>,
+    ) -> Result<(), EditError> {
+        let mut catalog = Catalog::clone(&self.snapshot.catalog);
+        let mut subjects = Vec::new();
+        for (subject, fact) in rows {
+            catalog.edit(subject.clone(), fact, self.identity.me.clone())?;
+            if subject == Subject::Policy {
+                subjects.push(Subject::Pause); // The edit may affect both rows.
+            }
+            subjects.push(subject);
+        }
+        self.adopt(catalog, effects);
+        self.tell_everybody(&subjects, effects);
+        Ok(())
+    }
+
+    /// The gossip targets: participating nodes and nodes that want to join.
+    pub fn others(&self) -> Vec<NodeId> {
+        let Snapshot {
+            catalog, placement, ..
+        } = &*self.snapshot;
+        let nodes = catalog.nodes();
+        let wanting = nodes.filter(|(_, facts)| facts.wants_to_join);
+        let wanting = wanting.map(|(node, _)| node.clone());
+        let all: BTreeSet<NodeId> = placement.nodes().iter().cloned().chain(wanting).collect();
+        all.into_iter()
+            .filter(|node| *node != self.identity.me)
+            .collect()
+    }
+
+    /// The next of a fixed sequence of numbers that look random (splitmix64).
+    pub fn roll(&mut self) -> u64 {
+        self.rng = self.rng.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut mixed = self.rng;
+        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        mixed ^ (mixed >> 31)
+    }
+
+    /// All rows, or those of some subjects.
+    pub fn rows(&self, subjects: Option<&[Subject]>, reply: Reply) -> Gossip {
+        let catalog = &self.snapshot.catalog;
+        let rows = match subjects {
+            Some(subjects) => catalog.only(subjects).encode(),
+            None => catalog.encode(),
+        };
+        let hash = self.snapshot.hash;
+        Gossip::Rows { rows, hash, reply }
+    }
+
+    /// Sends local edits to all nodes immediately; later rounds make up for lost messages.
+    pub fn tell_everybody(&self, subjects: &[Subject], effects: &mut Vec<MembershipEffect>) {
+        let gossip = self.rows(Some(subjects), Reply::Difference); // Its bytes are shared by all copies.
+        for to in self.others() {
+            let gossip = gossip.clone();
+            effects.push(MembershipEffect::Send { to, gossip });
+        }
+    }
+
+    /// Switches to another catalog.
+    pub fn adopt(&mut self, mut catalog: Catalog, effects: &mut Vec<MembershipEffect>) {
+        let last = Arc::clone(&self.snapshot);
+        let last = Some(&*last);
+        let mut placement = placement_of(&catalog, &self.identity, last);
+        if self.note_departures(&mut catalog, &placement) {
+            placement = placement_of(&catalog, &self.identity, last);
+        }
+        catalog.end_transitions(&placement);
+        let before = self.snapshot.departed(&self.identity.me).is_some();
+        let items = self.journal.write(&self.snapshot.catalog, &catalog);
+        effects.push(MembershipEffect::Store(items));
+        self.snapshot = Snapshot::of(catalog, Arc::new(placement), self.identity.facts.disk);
+        effects.push(MembershipEffect::Publish(Arc::clone(&self.snapshot)));
+        if self.owes_progress_report() {
+            self.schedule_progress();
+        }
+        self.note_agreement(effects);
+        if !before {
+            self.tell_departure(effects);
+        }
+    }
+
+    /// Whether this node has adopted a change that interrupts others, and has not reported that yet. Until all nodes have, it is
+    /// not certain where the interrupted changes left the partitions.
+    pub fn owes_progress_report(&self) -> bool {
+        let Snapshot {
+            catalog, placement, ..
+        } = &*self.snapshot;
+        let me = &self.identity.me;
+        let Some(change) = catalog
+            .change()
+            .filter(|change| change.interrupted.is_some())
+        else {
+            return false;
+        };
+        let is_reported = catalog.has_reported(me, change.id());
+        placement.undecided() > 0 && placement.nodes().contains(me) && !is_reported
+    }
+
+    /// Publishes the agreement once all participating nodes use this node's placement. No node goes back to an earlier one.
+    pub fn note_agreement(&mut self, effects: &mut Vec<MembershipEffect>) {
+        let Snapshot {
+            placement, hash, ..
+        } = &*self.snapshot;
+        if placement.is_agreed() || !self.has_cluster() {
+            return;
+        }
+        let agrees = |node: &NodeId| *node == self.identity.me || self.heard.has(node, *hash);
+        if placement.nodes().iter().all(agrees) {
+            let placement = Arc::new(placement.agreed());
+            let snapshot = Snapshot::clone(&self.snapshot);
+            self.snapshot = Arc::new(Snapshot {
+                placement,
+                ..snapshot
+            });
+            effects.push(MembershipEffect::Publish(Arc::clone(&self.snapshot)));
+        }
+    }
+
+    pub fn tell_departure(&self, effects: &mut Vec<MembershipEffect>) {
+        if let Some(departure) = self.snapshot.departed(&self.identity.me) {
+            effects.push(MembershipEffect::Warn(format!(
+                "this node left the cluster by {departure}: it hands over nothing and answers nobody, and its data is kept. `rejoin cluster departed` lists what it holds; to merge that into the cluster, `rejoin backup create` here and `rejoin backup restore` at a member; to join again, start this node with an empty data folder"
+            )));
+        }
+    }
+
+    /// Records the nodes that left by a completed change, and this node if others saw it leave with an earlier disk.
+    fn note_departures(&mut self, catalog: &mut Catalog, placement: &Placement) -> bool {
+        let mut is_changed = catalog.note_departures(placement);
+        let (me, disk) = (self.identity.me.clone(), self.identity.facts.disk);
+        if placement.nodes().contains(&me) {
+            self.member_under = catalog.change().map(|change| change.version);
+            return is_changed;
+        }
+        // The node left after it took part with this disk; a member of an overruled change has not left by any change.
+        let later = |departure: &Departure| {
+            self.member_under
+                .is_some_and(|version| departure.version > version)
+        };
+        let missed = catalog
+            .departures_of(&me)
+            .find(|(_, departure)| departure.is_complete && later(departure))
+            .map(|(_, departure)| departure.clone());
+        if let Some(departure) = missed.filter(|_| placement.is_settled())
+            && catalog.departure(&me, disk).is_none()
+        {
+            catalog.note_departure(me, disk, departure);
+            is_changed = true;
+        }
+        is_changed
+    }
+
+    fn another_disk(&mut self) -> DiskId {
+        loop {
+            let disk = DiskId(self.roll());
+            if disk != DiskId::default() {
+                return disk;
+            }
+        }
+    }
+}

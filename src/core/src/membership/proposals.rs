@@ -1,0 +1,180 @@
+//! Membership changes that wait until a majority confirms that it knows nothing newer.
+//!
+//! Invariant: every proposal is decided by its deadline.
+
+use super::commit::{check, commit, requester};
+use super::context::MembershipContext;
+use super::gossip::Gossip;
+use super::plan::{Wish, electorate};
+use super::progress::Progress;
+use super::snapshot::{CommitError, MembershipEffect, ProposalId, TooEarly};
+use crate::limits::{MAJORITY_TIMEOUT_MS, PROPOSALS_MAX};
+use crate::names::{Millis, NodeId};
+use std::collections::BTreeSet;
+
+/// From this version of the peer protocol on, nodes answer [`Gossip::Question`].
+const CONFIRMS_SINCE: u32 = 5;
+
+/// The changes that wait for confirmation.
+#[derive(Debug)]
+pub struct Proposals {
+    proposals: Vec<Proposal>,
+    proposed: u64,
+}
+
+/// A proposed change, and the nodes that have responded since it was proposed.
+#[derive(Debug)]
+struct Proposal {
+    id: ProposalId,
+    wish: Wish,
+    expected: Option<u64>,
+    force: bool,
+    until: Millis,
+    /// The nodes that confirmed that they know nothing that this node does not.
+    agreeing: BTreeSet<NodeId>,
+}
+
+impl Proposals {
+    /// Ids start at the seed, so that no answer to an earlier life of the process counts.
+    pub fn new(seed: u64) -> Self {
+        Self {
+            proposals: Vec::new(),
+            proposed: seed,
+        }
+    }
+
+    pub fn next_deadline(&self) -> Option<Millis> {
+        self.proposals.iter().map(|proposal| proposal.until).min()
+    }
+
+    pub fn propose(
+        &mut self,
+        cx: &MembershipContext,
+        wish: &Wish,
+        expected: Option<u64>,
+        force: bool,
+        effects: &mut Vec<MembershipEffect>,
+    ) -> Result<ProposalId, CommitError> {
+        let asked = requester(cx, force, true);
+        check(cx, wish, expected, asked)?;
+        if self.proposals.len() >= PROPOSALS_MAX {
+            return Err(CommitError::Busy(PROPOSALS_MAX));
+        }
+        self.proposed = self.proposed.wrapping_add(1);
+        let id = ProposalId(self.proposed);
+        self.proposals.push(Proposal {
+            id,
+            wish: wish.clone(),
+            expected,
+            force,
+            until: cx.now().monotonic.after(MAJORITY_TIMEOUT_MS),
+            agreeing: BTreeSet::from([cx.me().clone()]),
+        });
+        self.ask_electorates(cx, None, effects);
+        Ok(id)
+    }
+
+    /// Whether it waits for a majority already.
+    pub fn is_proposed(&self, wish: &Wish) -> bool {
+        self.proposals.iter().any(|proposal| proposal.wish == *wish)
+    }
+
+    /// Asks the nodes that have not agreed yet, or one of them, whether their catalog equals this one. Requests that were lost or
+    /// found a difference are repeated each round.
+    pub fn ask_electorates(
+        &self,
+        cx: &MembershipContext,
+        only: Option<&NodeId>,
+        effects: &mut Vec<MembershipEffect>,
+    ) {
+        let Some(last) = cx.snapshot().catalog.change() else {
+            return;
+        };
+        for proposal in &self.proposals {
+            let gossip = Gossip::Question {
+                request_id: proposal.id.0,
+                hash: cx.snapshot().hash,
+            };
+            let asked = electorate(last, &proposal.wish).into_iter();
+            let asked = asked.filter(|node| only.is_none_or(|only| only == node));
+            for to in asked.filter(|node| !proposal.agreeing.contains(node)) {
+                let gossip = gossip.clone();
+                effects.push(MembershipEffect::Send { to, gossip });
+            }
+        }
+    }
+
+    /// A node has said that it knows nothing that this one does not.
+    pub fn on_agreed(&mut self, from: NodeId, request_id: u64) {
+        let proposals = self.proposals.iter_mut();
+        let mut asked = proposals.filter(|proposal| proposal.id.0 == request_id);
+        if let Some(proposal) = asked.next() {
+            proposal.agreeing.insert(from);
+        }
+    }
+
+    /// Commits what a majority has agreed to, and gives up what it has not agreed to in time.
+    pub fn decide(
+        &mut self,
+        cx: &mut MembershipContext,
+        progress: &mut Progress,
+        effects: &mut Vec<MembershipEffect>,
+    ) {
+        let mut place = 0;
+        while let Some(proposal) = self.proposals.get(place) {
+            let Some(last) = cx.snapshot().catalog.change() else {
+                return;
+            };
+            let all = electorate(last, &proposal.wish);
+            let agreeing = all.intersection(&proposal.agreeing).count();
+            let has_majority = 2 * agreeing > all.len();
+            if !has_majority && proposal.until > cx.now().monotonic {
+                place += 1;
+                continue;
+            }
+            let proposal = self.proposals.remove(place);
+            let outcome = match has_majority || proposal.force {
+                true => {
+                    let asked = requester(cx, proposal.force, has_majority);
+                    let (wish, expected) = (&proposal.wish, proposal.expected);
+                    commit(cx, progress, wish, expected, asked, effects)
+                }
+                false => Err(why_no_majority(cx, &all, &proposal.agreeing)),
+            };
+            effects.push(MembershipEffect::Decided {
+                id: proposal.id,
+                outcome: outcome.map(Box::new),
+            });
+        }
+    }
+}
+
+/// A node of an earlier release never confirms, so its silence is no sign of a partition and no reason to use force.
+fn why_no_majority(
+    cx: &MembershipContext,
+    all: &BTreeSet<NodeId>,
+    agreeing: &BTreeSet<NodeId>,
+) -> CommitError {
+    let needed = all.len() / 2 + 1;
+    let lacking: Vec<NodeId> = all
+        .difference(agreeing)
+        .filter(|node| {
+            let facts = cx.snapshot().catalog.node(node);
+            facts.is_some_and(|facts| facts.speaks.max < CONFIRMS_SINCE)
+        })
+        .cloned()
+        .collect();
+    let agreeing = all.intersection(agreeing).count();
+    if agreeing + lacking.len() >= needed {
+        return CommitError::TooEarly(TooEarly {
+            what: "a change of the members",
+            needed: CONFIRMS_SINCE,
+            lacking,
+        });
+    }
+    CommitError::Minority {
+        agreeing,
+        needed,
+        of: all.len(),
+    }
+}
