@@ -5,6 +5,7 @@ repeats what a label says.
 """
 
 import math
+import re
 from html import escape
 
 from pages import REPOSITORY
@@ -185,5 +186,26 @@ def handoff():
     return picture
 
 
+def scale() -> Picture:
+    """Plots three columns of the table in scale.md, each below the bound that its test checks."""
+    table = re.findall(r"^\| \d.*", (REPOSITORY / "docs/scale.md").read_text(), re.MULTILINE)
+    rows = [[float(cell.replace(",", "")) for cell in line.strip("|").split("|")] for line in table]
+    picture = Picture("The cost of gossip against the number of members", 270)
+    panels = [("Peak messages/s, one down", 4, 20), ("Seconds to reach all", 5, 15), ("kB per member for a join", 8, 100)]
+    for index, (title, column, bound) in enumerate(panels):
+        left = 45 + 248 * index
+        picture.text(left + 92, 24, f"*{title}")
+        for value, y, tone in ((0, 210, "plain"), (bound, 60, "red dashed")):
+            picture.line((left, y), (left + 185, y), tone)
+            picture.text(left - 6, y, str(value), "end")
+        for members in (10, 100, 2000):
+            picture.text(left + 80 * math.log10(members / 10), 226, f"{members:,}")
+        picture.text(left + 92, 250, "members")
+        curve = [(left + 80 * math.log10(row[0] / 10), 210 - 150 * row[column] / bound) for row in rows]
+        picture.elements.append(f'<polyline class="line blue" points="{points(*curve)}"/>')
+        picture.elements += [f'<circle class="tip blue" cx="{x:.1f}" cy="{y:.1f}" r="3"/>' for x, y in curve]
+    return picture
+
+
 def files():
-    return {REPOSITORY / f"docs/pictures/{draw.__name__}.svg": draw().svg() for draw in (ring, put, conflict, merge, handoff)}
+    return {REPOSITORY / f"docs/pictures/{draw.__name__}.svg": draw().svg() for draw in (ring, put, conflict, merge, handoff, scale)}

@@ -49,7 +49,7 @@ pub fn members(seed: u64, numbers: &[u16]) -> Vec<Member> {
 
 /// Thirty partitions for each node, as far as the ring takes so many.
 pub fn partitions(nodes: usize) -> Partitions {
-    let most = usize::from(rejoin_core::limits::PARTITIONS_MAX);
+    let most = usize::from(rejoin_core::limits::STANDARD_PARTITIONS_MAX);
     Partitions::new((nodes * T).min(most) as u16).expect("in bounds")
 }
 

@@ -2,9 +2,11 @@
 
 use super::bytes_of::{self, facts, node, partitions};
 use bytes::Bytes;
-use rejoin_core::membership::gossip::{Gossip, Reply};
+use rejoin_core::membership::difference;
+use rejoin_core::membership::gossip::{FailureReport, Gossip, Reply, Round};
 use rejoin_core::membership::node::MembershipNode;
-use rejoin_core::membership::snapshot::{MembershipEffect, NodeIdentity};
+use rejoin_core::membership::plan::Wish;
+use rejoin_core::membership::snapshot::{MembershipEffect, NodeIdentity, PartitionStage};
 use rejoin_core::names::{Millis, Now};
 
 const TOKEN: &[u8] = b"a long enough secret";
@@ -24,13 +26,7 @@ pub fn run(bytes: &[u8]) {
         // Behind the facts of who knocks a later release may say more.
         assert_eq!(gossip.encode(), given, "gossip has one encoding");
     }
-    let identity = NodeIdentity {
-        me: node("a"),
-        facts: facts(),
-        token: Some(Bytes::from_static(TOKEN).into()),
-        partitions: partitions(),
-    };
-    let mut steward = MembershipNode::new(identity, bytes_of::catalog(), 1, at(0));
+    let mut steward = member();
     let mut effects = Vec::new();
     steward.introduce(at(1), &mut effects).ok();
     for (place, from) in ["b", "stranger"].into_iter().enumerate() {
@@ -50,6 +46,23 @@ pub fn run(bytes: &[u8]) {
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
+    // The answer of a node that is one change ahead has both short forms.
+    let mut ahead = member();
+    let summary = difference::summary(ahead.snapshot(), None);
+    let plan = ahead
+        .commit(
+            at(1),
+            &Wish::Leave([node("c")].into()),
+            None,
+            true,
+            &mut Vec::new(),
+        )
+        .expect("a member");
+    for partition in partitions().all().take(2) {
+        ahead.on_moved(at(1), plan.change.id(), partition, PartitionStage::Copied);
+    }
+    ahead.tick(at(500), &mut Vec::new());
+    let difference = difference::answer(ahead.snapshot(), summary.clone()).expect("a good summary");
     let rows = bytes_of::catalog().encode();
     let token = Bytes::from_static(TOKEN).into();
     let suspects = vec![(node("c"), 5_000)];
@@ -64,6 +77,22 @@ pub fn seeds() -> Vec<Vec<u8>> {
             hash: 5,
             reply: Reply::Difference,
         },
+        Gossip::Round(Round {
+            hash: 5,
+            holders: Bytes::from_static(&[1, 0, 1]),
+            reports: vec![FailureReport {
+                observer: node("b"),
+                stamp: 1,
+                age_ms: 2,
+                suspects: vec![(node("c"), 5_000)],
+            }],
+            ..Round::default()
+        }),
+        Gossip::Pull { hash: 5, summary },
+        Gossip::Pulled {
+            hash: 5,
+            difference,
+        },
         Gossip::Knock {
             facts: facts(),
             token,
@@ -75,6 +104,16 @@ pub fn seeds() -> Vec<Vec<u8>> {
     .iter()
     .map(|gossip| gossip.encode().to_vec())
     .collect()
+}
+
+fn member() -> MembershipNode {
+    let identity = NodeIdentity {
+        me: node("a"),
+        facts: facts(),
+        token: Some(Bytes::from_static(TOKEN).into()),
+        partitions: partitions(),
+    };
+    MembershipNode::new(identity, bytes_of::catalog(), 1, at(0))
 }
 
 fn at(ms: u64) -> Now {

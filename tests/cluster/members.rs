@@ -1,6 +1,6 @@
 //! Members come and go on real clusters, under load: nothing acknowledged is lost or answered not-found.
 
-use super::command_line::Shell;
+use super::command_line::{Shell, exit};
 use super::harness::{Harness, Node, WAIT_MAX, error_info, getting, plugin_bytes, putting, until};
 use rejoin_cli::plugin::push;
 use rejoin_server::config::StorageEngine;
@@ -387,4 +387,54 @@ async fn a_bucket_of_three_copies_is_made_on_one_node_and_grows_with_the_members
     .await;
     harness.restart(2).await;
     harness.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_plan_one_change_for_several_nodes_or_a_zone() {
+    let mut harness = Harness::in_zones(3, 5, 1, &[]).await;
+    let shell = Shell {
+        url: harness.cluster.url(0),
+    };
+    shell
+        .text(&["cluster", "policy", "--auto-join", "false"])
+        .await;
+    let refused = shell
+        .error(exit::REFUSED, &["cluster", "join", "--zone", "z3"])
+        .await;
+    assert!(refused.contains("no node that waits"), "{refused}");
+    harness.restart(5).await;
+    let node = harness.node(0).await;
+    until("the newcomer is heard of", async || {
+        node.members().await.nodes.len() == 6
+    })
+    .await;
+    for (arguments, what) in [
+        (["cluster", "join", "--zone", "z3"], "join n6"),
+        (["cluster", "leave", "n4", "n2"], "leave n2 n4"),
+        (["cluster", "remove", "--zone", "z2"], "remove n2 n5"),
+    ] {
+        assert_eq!(shell.line(&arguments).await["what"], what);
+    }
+    harness.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn zone_of_a_cluster_with_a_sparse_overlay_leaves_in_one_change() {
+    let harness = Harness::in_zones(3, 18, 0, &[("REJOIN_PARTITIONS", "32")]).await;
+    with_load_bucket(&harness).await;
+    let node = harness.node(0).await;
+    let load = Load::start(vec![harness.node(0).await, harness.node(1).await]);
+    load.more(100).await;
+    let zone = proto::NodeGroup {
+        nodes: Vec::new(),
+        zone: "z3".to_owned(),
+    };
+    node.change(proto::change_request::Wish::LeaveGroup(zone), true)
+        .await;
+    node.settles_with(12).await;
+    let report = load.end().await;
+    assert!(report.missing.is_empty(), "not found: {:?}", report.missing);
+    all_keys_are_on_their_primaries(&harness, &[0], &report).await;
+    assert_eq!(node.members().await.log.len(), 1);
 }

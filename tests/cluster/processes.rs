@@ -137,7 +137,7 @@ async fn a_wrong_configuration_is_refused_with_its_fix_and_makes_no_folder() {
             "node = \"N1\"\ndata",
             &["`node`", "has 'N'; use lower-case letters"],
         ),
-        (client, "partitions = 0", &["0 partitions; give 1 to 4096"]),
+        (client, "partitions = 0", &["0 partitions; give 1 to 8192"]),
         (
             client,
             "plugin_bytes_max = 0",

@@ -75,26 +75,38 @@ pub enum ClusterCommand {
     #[command(example = "rejoin cluster join n4 n5 --commit 2 --wait")]
     Join {
         /// Names of the nodes, as `rejoin cluster members` shows them.
-        #[arg(required = true)]
+        #[arg(required_unless_present = "zone")]
         nodes: Vec<String>,
+        /// All nodes of this zone that wait to join.
+        #[arg(long)]
+        zone: Option<String>,
         #[command(flatten)]
         commit: Commit,
     },
-    /// Make a member hand off its data and leave.
+    /// Make members hand off their data and leave, in one change.
     #[command(example = "rejoin cluster leave n2")]
     #[command(example = "rejoin cluster leave n2 --commit 3 --wait")]
+    #[command(example = "rejoin cluster leave --zone eu-1c")]
     Leave {
-        /// The member's name.
-        node: String,
+        /// Names of the members.
+        #[arg(required_unless_present = "zone")]
+        nodes: Vec<String>,
+        /// All members of this zone.
+        #[arg(long)]
+        zone: Option<String>,
         #[command(flatten)]
         commit: Commit,
     },
-    /// Remove a member that will not come back. Its data is copied from the other replicas.
+    /// Remove members that will not come back. Their data is copied from the other replicas.
     #[command(example = "rejoin cluster remove n4")]
     #[command(example = "rejoin cluster remove n4 --commit 7 --wait")]
     Remove {
-        /// The member's name.
-        node: String,
+        /// Names of the members.
+        #[arg(required_unless_present = "zone")]
+        nodes: Vec<String>,
+        /// All members of this zone.
+        #[arg(long)]
+        zone: Option<String>,
         #[command(flatten)]
         commit: Commit,
     },

@@ -18,10 +18,42 @@ pub async fn run(
     connection: &Connection,
     format: Format,
 ) -> anyhow::Result<()> {
+    let group = |nodes, zone: Option<String>| proto::NodeGroup {
+        nodes,
+        zone: zone.unwrap_or_default(),
+    };
     let (wish, commit) = match command {
-        ClusterCommand::Join { nodes, commit } => (Wish::Join(proto::Nodes { nodes }), commit),
-        ClusterCommand::Leave { node, commit } => (Wish::Leave(node), commit),
-        ClusterCommand::Remove { node, commit } => (Wish::Remove(node), commit),
+        // Nodes of earlier releases know no groups.
+        ClusterCommand::Join {
+            nodes,
+            zone: None,
+            commit,
+        } => (Wish::Join(proto::Nodes { nodes }), commit),
+        ClusterCommand::Leave {
+            mut nodes,
+            zone: None,
+            commit,
+        } if nodes.len() == 1 => (Wish::Leave(nodes.remove(0)), commit),
+        ClusterCommand::Remove {
+            mut nodes,
+            zone: None,
+            commit,
+        } if nodes.len() == 1 => (Wish::Remove(nodes.remove(0)), commit),
+        ClusterCommand::Join {
+            nodes,
+            zone,
+            commit,
+        } => (Wish::JoinGroup(group(nodes, zone)), commit),
+        ClusterCommand::Leave {
+            nodes,
+            zone,
+            commit,
+        } => (Wish::LeaveGroup(group(nodes, zone)), commit),
+        ClusterCommand::Remove {
+            nodes,
+            zone,
+            commit,
+        } => (Wish::RemoveGroup(group(nodes, zone)), commit),
         ClusterCommand::Replace { gone, new, commit } => {
             (Wish::Replace(proto::Replacement { gone, new }), commit)
         }

@@ -8,7 +8,7 @@
 //! preference list of its key, also while the members change.
 
 use crate::codec::{DecodeError, Reader, Writer};
-use crate::limits::{MEMBERS_MAX, N_MAX};
+use crate::limits::{N_MAX, NODES_KNOWN_MAX};
 use crate::names::NodeId;
 use crate::ring::replicas::Replicas;
 use std::collections::BTreeMap;
@@ -196,7 +196,7 @@ impl Transition {
             }),
         };
         let count = u16::from_be_bytes([reader.byte()?, reader.byte()?]);
-        if !is_good || usize::from(count) > MEMBERS_MAX {
+        if !is_good || usize::from(count) > NODES_KNOWN_MAX {
             return Err(DecodeError::Malformed("a transition of a bucket"));
         }
         let mut reports = BTreeMap::new();

@@ -7,6 +7,7 @@
 
 pub mod access;
 pub mod disk;
+pub mod gossip;
 mod guest;
 pub mod links;
 pub mod operations;
@@ -62,12 +63,16 @@ pub const TTL_MS_MAX: u64 = 10 * 365 * 24 * 60 * 60 * 1_000;
 
 /// Replicas of a key. More copies than this are a backup, not a quorum.
 pub const N_MAX: u8 = 9;
-/// Equal partitions of the ring (6.2, strategy 3); ample for the "couple of hundreds" of nodes of 6.6.
-pub const PARTITIONS_MAX: u16 = 4096;
+/// Equal partitions of the ring (6.2, strategy 3): four for each member of the largest ring.
+pub const PARTITIONS_MAX: u16 = 8192;
+/// The most partitions that earlier clients accept. A cluster opts into a large ring by having more.
+pub const STANDARD_PARTITIONS_MAX: u16 = 4096;
 /// Default number of partitions.
 pub const PARTITIONS_DEFAULT: u16 = 256;
-/// Members of one ring.
-pub const MEMBERS_MAX: usize = 1000;
+/// Members of a large ring; about as many as were simulated (`docs/scale.md`).
+pub const MEMBERS_MAX: usize = 2048;
+/// Members of any other ring: the most that earlier clients accept.
+pub const STANDARD_MEMBERS_MAX: usize = 1000;
 /// Relative capacity of a node.
 pub const WEIGHT_MAX: u16 = 1000;
 /// A zone is a name: of a rack, a room, a data centre.
@@ -363,8 +368,8 @@ pub const CLIENT_REFRESH_GAP_MS: u64 = 500;
 pub const CLIENT_SEEN_MS: u64 = TOMBSTONE_HORIZON_MS_MIN - DEADLINE_MAX_MS;
 /// How long a client waits for a ring.
 pub const CLIENT_RING_TIMEOUT_MS: u64 = 2_000;
-/// A ring: 4096 partitions with nine names each, and a thousand members.
-pub const CLIENT_RING_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// The largest ring, with the longest names: eighteen for each partition, and the members.
+pub const CLIENT_RING_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long a client waits for a connection; far below the deadline, so that others can be tried.
 pub const CLIENT_CONNECT_MS: u64 = 1_000;
 /// How long a node is avoided after its first failure; twice as long after each further one.

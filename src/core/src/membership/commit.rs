@@ -61,30 +61,23 @@ pub fn check(
 fn consequences(cx: &MembershipContext, wish: &Wish) -> Vec<(Subject, Fact)> {
     let catalog = &cx.snapshot().catalog;
     let mut rows = Vec::new();
-    if let Wish::Remove(node) | Wish::Replace { gone: node, .. } = wish
-        && catalog.overruled().owing().contains(node)
-    {
-        let mut overruled = catalog.overruled();
+    let mut overruled = catalog.overruled();
+    for node in wish.given_up() {
         overruled.done(node); // What only it holds is given up with it.
+    }
+    if overruled != catalog.overruled() {
         rows.push((Subject::Overruled, Fact::Overruled(overruled)));
     }
-    rows.extend(consequence(cx, wish));
-    rows
-}
-
-fn consequence(cx: &MembershipContext, wish: &Wish) -> Option<(Subject, Fact)> {
-    let catalog = &cx.snapshot().catalog;
-    match wish {
-        Wish::Leave(node) | Wish::Remove(node) | Wish::Replace { gone: node, .. } => {
-            let mut facts = catalog.node(node)?.clone();
+    for node in wish.departing() {
+        if let Some(mut facts) = catalog.node(node).cloned() {
             facts.wants_to_join = false;
-            Some((Subject::Node(node.clone()), Fact::Node(facts)))
+            rows.push((Subject::Node(node.clone()), Fact::Node(facts)));
         }
-        Wish::Cancel => {
-            let mut policy = catalog.policy();
-            policy.auto_join = false;
-            Some((Subject::Policy, Fact::Policy(policy)))
-        }
-        Wish::Join(_) | Wish::Resize { .. } => None,
     }
+    if *wish == Wish::Cancel {
+        let mut policy = catalog.policy();
+        policy.auto_join = false;
+        rows.push((Subject::Policy, Fact::Policy(policy)));
+    }
+    rows
 }

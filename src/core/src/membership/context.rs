@@ -4,17 +4,23 @@
 
 use super::gossip::{Gossip, Reply};
 use super::heard::Heard;
-use super::plan::plan;
-use super::plan::{ChangePlan, PlanError, Requester, Wish};
+use super::memo::Memo;
+use super::node_set::NodeSet;
+use super::overlay::{OVERLAY_SINCE, Overlay, Shape};
+use super::plan::{ChangePlan, PlanError, Requester, Wish, plan};
 use super::snapshot::{CommitError, MembershipEffect, NodeIdentity, Snapshot, placement_of};
 use crate::limits::PROGRESS_INTERVAL_MS;
+use crate::limits::gossip::{
+    EARLIER_HASHES_MAX, NEWS_PAUSE_MS_MAX, NEWS_PAUSE_MS_MIN, PULL_STALLED_MS,
+};
 use crate::metadata::catalog::{Catalog, EditError};
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::journal::{CatalogJournal, StoredItem};
 use crate::metadata::row::{Fact, Subject};
 use crate::names::{Millis, NodeId, Now};
 use crate::ring::placement::Placement;
-use std::collections::BTreeSet;
+use bytes::Bytes;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Given to a component with each input.
@@ -25,6 +31,12 @@ pub struct MembershipContext {
     journal: CatalogJournal,
     now: Now,
     heard: Heard,
+    overlay: Overlay,
+    /// The participating nodes that are known to have had this catalog, at first or second hand.
+    holders: NodeSet,
+    /// The latest earlier hashes of the catalog, and when each was replaced.
+    earlier: VecDeque<(u64, Millis)>,
+    memo: Arc<dyn Memo>,
     rng: u64,
     /// The last change under which this node took part with the disk that it has.
     member_under: Option<u64>,
@@ -38,18 +50,25 @@ impl MembershipContext {
         (journal, catalog): (CatalogJournal, Catalog),
         seed: u64,
         now: Now,
+        memo: Arc<dyn Memo>,
     ) -> Self {
-        let placement = Arc::new(placement_of(&catalog, &identity, None));
+        let placement = Arc::new(placement_of(&catalog, &identity, None, &*memo));
         let member_under = catalog
             .change()
             .filter(|_| placement.nodes().contains(&identity.me))
             .map(|change| change.version);
+        let snapshot = Snapshot::of(catalog, placement, identity.facts.disk);
+        let heard = Heard::new(now.monotonic);
         Self {
-            snapshot: Snapshot::of(catalog, placement, identity.facts.disk),
+            overlay: Overlay::new(&snapshot, &identity.me),
+            holders: known_holders(&snapshot, &identity.me, &heard),
+            earlier: VecDeque::new(),
+            memo,
+            snapshot,
             identity,
             journal,
             now,
-            heard: Heard::new(now.monotonic),
+            heard,
             rng: seed,
             member_under,
             progress_due: Some(now.monotonic.after(PROGRESS_INTERVAL_MS)), // Earlier progress may be unreported.
@@ -78,6 +97,39 @@ impl MembershipContext {
 
     pub fn hear(&mut self, from: &NodeId, hash: u64) {
         self.heard.note(from, hash, self.now.monotonic);
+        if hash == self.snapshot.hash
+            && let Ok(index) = self.snapshot.placement.nodes().binary_search(from)
+        {
+            self.holders.insert(index);
+        }
+    }
+
+    pub fn holders(&self) -> &NodeSet {
+        &self.holders
+    }
+
+    /// A peer has named nodes that have had the catalog with this hash.
+    pub fn hear_of_holders(&mut self, hash: u64, holders: Bytes) {
+        if hash == self.snapshot.hash
+            && !self.holders.is_full()
+            && let Ok(holders) = NodeSet::decode(holders, self.snapshot.placement.nodes().len())
+        {
+            self.holders.unite(&holders);
+        }
+    }
+
+    /// Whether the catalog has this hash or had it lately, so that a peer with it knows nothing new.
+    pub fn has_had(&self, hash: u64) -> bool {
+        let is_recent = |at| self.now.monotonic.since(at) < PULL_STALLED_MS;
+        hash == self.snapshot.hash
+            || self
+                .earlier
+                .iter()
+                .any(|(earlier, at)| *earlier == hash && is_recent(*at))
+    }
+
+    pub fn memo(&self) -> &dyn Memo {
+        &*self.memo
     }
 
     pub fn on_standstill(&mut self, late_ms: u64) {
@@ -154,7 +206,7 @@ impl MembershipContext {
         plan(catalog, placement, wish, asked)
     }
 
-    /// Edits rows locally and sends them to all nodes.
+    /// Edits rows locally, and lets the other nodes know.
     pub fn edit(
         &mut self,
         rows: Vec<(Subject, Fact)>,
@@ -170,26 +222,48 @@ impl MembershipContext {
             subjects.push(subject);
         }
         self.adopt(catalog, effects);
-        self.tell_everybody(&subjects, effects);
+        self.tell_neighbours(&subjects, effects);
         Ok(())
     }
 
-    /// The gossip targets: participating nodes and nodes that want to join.
-    pub fn others(&self) -> Vec<NodeId> {
-        let Snapshot {
-            catalog, placement, ..
-        } = &*self.snapshot;
-        let nodes = catalog.nodes();
-        let wanting = nodes.filter(|(_, facts)| facts.wants_to_join);
-        let wanting = wanting.map(|(node, _)| node.clone());
-        let all: BTreeSet<NodeId> = placement.nodes().iter().cloned().chain(wanting).collect();
-        all.into_iter()
-            .filter(|node| *node != self.identity.me)
-            .collect()
+    pub fn neighbours(&self) -> &[NodeId] {
+        &self.overlay.neighbours
+    }
+
+    /// The nodes that want to join and are not members.
+    pub fn waiting(&self) -> &[NodeId] {
+        &self.overlay.waiting
+    }
+
+    pub fn is_sparse(&self) -> bool {
+        self.overlay.shape == Shape::Sparse
+    }
+
+    /// Whether this node and a peer pull rows from each other, instead of exchanging whole catalogs.
+    pub fn pulls_with(&self, peer: &NodeId) -> bool {
+        self.overlay.shape != Shape::Legacy
+            && self.identity.facts.speaks.max >= OVERLAY_SINCE
+            && self.snapshot.speaks(peer).max >= OVERLAY_SINCE
+    }
+
+    /// The pause between two pulls, or two announcements, in which news gather.
+    pub fn news_pause_ms(&self) -> u64 {
+        let placement = &self.snapshot.placement;
+        let pause_ms = (placement.nodes().len() as u64).clamp(NEWS_PAUSE_MS_MIN, NEWS_PAUSE_MS_MAX);
+        if placement.is_settled() {
+            pause_ms
+        } else {
+            2 * pause_ms
+        }
+    }
+
+    /// A random index below `length`, which is not zero.
+    pub fn roll_below(&mut self, length: usize) -> usize {
+        (self.roll() % length as u64) as usize
     }
 
     /// The next of a fixed sequence of numbers that look random (splitmix64).
-    pub fn roll(&mut self) -> u64 {
+    fn roll(&mut self) -> u64 {
         self.rng = self.rng.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.rng;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -208,28 +282,55 @@ impl MembershipContext {
         Gossip::Rows { rows, hash, reply }
     }
 
-    /// Sends local edits to all nodes immediately; later rounds make up for lost messages.
-    pub fn tell_everybody(&self, subjects: &[Subject], effects: &mut Vec<MembershipEffect>) {
-        let gossip = self.rows(Some(subjects), Reply::Difference); // Its bytes are shared by all copies.
-        for to in self.others() {
-            let gossip = gossip.clone();
-            effects.push(MembershipEffect::Send { to, gossip });
+    /// Sends local edits to the neighbours immediately; later rounds make up for lost messages.
+    pub fn tell_neighbours(&self, subjects: &[Subject], effects: &mut Vec<MembershipEffect>) {
+        let has_short_form =
+            |subject: &Subject| matches!(subject, Subject::Change | Subject::Progress(_));
+        if self.is_sparse() && subjects.iter().any(has_short_form) {
+            return; // The next announcement makes the neighbours pull them.
+        }
+        let rows = self.snapshot.catalog.only(subjects).encode();
+        for to in self.neighbours() {
+            let reply = if self.pulls_with(to) {
+                Reply::Hash
+            } else {
+                Reply::Difference
+            };
+            let gossip = Gossip::Rows {
+                rows: rows.clone(),
+                hash: self.snapshot.hash,
+                reply,
+            };
+            effects.push(MembershipEffect::Send {
+                to: to.clone(),
+                gossip,
+            });
         }
     }
 
     /// Switches to another catalog.
     pub fn adopt(&mut self, mut catalog: Catalog, effects: &mut Vec<MembershipEffect>) {
         let last = Arc::clone(&self.snapshot);
-        let last = Some(&*last);
-        let mut placement = placement_of(&catalog, &self.identity, last);
+        let mut placement = placement_of(&catalog, &self.identity, Some(&last), self.memo());
         if self.note_departures(&mut catalog, &placement) {
-            placement = placement_of(&catalog, &self.identity, last);
+            placement = placement_of(&catalog, &self.identity, Some(&last), self.memo());
         }
         catalog.end_transitions(&placement);
         let before = self.snapshot.departed(&self.identity.me).is_some();
         let items = self.journal.write(&self.snapshot.catalog, &catalog);
         effects.push(MembershipEffect::Store(items));
         self.snapshot = Snapshot::of(catalog, Arc::new(placement), self.identity.facts.disk);
+        if !self
+            .snapshot
+            .catalog
+            .is_equal_but_for_progress(&last.catalog)
+            || self.snapshot.placement.nodes() != last.placement.nodes()
+        {
+            self.overlay = Overlay::new(&self.snapshot, self.me());
+        }
+        self.holders = known_holders(&self.snapshot, self.me(), &self.heard);
+        self.earlier.push_front((last.hash, self.now.monotonic));
+        self.earlier.truncate(EARLIER_HASHES_MAX);
         effects.push(MembershipEffect::Publish(Arc::clone(&self.snapshot)));
         if self.owes_progress_report() {
             self.schedule_progress();
@@ -247,13 +348,13 @@ impl MembershipContext {
             catalog, placement, ..
         } = &*self.snapshot;
         let me = &self.identity.me;
-        let Some(change) = catalog
+        if catalog
             .change()
-            .filter(|change| change.interrupted.is_some())
-        else {
+            .is_none_or(|change| change.interrupted.is_none())
+        {
             return false;
-        };
-        let is_reported = catalog.has_reported(me, change.id());
+        }
+        let is_reported = catalog.has_reported(me, placement.change());
         placement.undecided() > 0 && placement.nodes().contains(me) && !is_reported
     }
 
@@ -266,7 +367,12 @@ impl MembershipContext {
             return;
         }
         let agrees = |node: &NodeId| *node == self.identity.me || self.heard.has(node, *hash);
-        if placement.nodes().iter().all(agrees) {
+        let is_agreed = if self.is_sparse() {
+            self.holders.is_full()
+        } else {
+            placement.nodes().iter().all(agrees)
+        };
+        if is_agreed {
             let placement = Arc::new(placement.agreed());
             let snapshot = Snapshot::clone(&self.snapshot);
             self.snapshot = Arc::new(Snapshot {
@@ -319,4 +425,16 @@ impl MembershipContext {
             }
         }
     }
+}
+
+/// This node, and the peers that have reported its hash.
+fn known_holders(snapshot: &Snapshot, me: &NodeId, heard: &Heard) -> NodeSet {
+    let nodes = snapshot.placement.nodes();
+    let mut holders = NodeSet::new(nodes.len());
+    for node in heard.having(snapshot.hash).chain([me]) {
+        if let Ok(index) = nodes.binary_search(node) {
+            holders.insert(index);
+        }
+    }
+    holders
 }

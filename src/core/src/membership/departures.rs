@@ -8,7 +8,6 @@
 
 use super::context::MembershipContext;
 use super::failures::Failures;
-use super::failures::silent_leavers;
 use super::gossip::Reply;
 use super::snapshot::{MembershipEffect, Snapshot};
 use crate::limits::{DRAINING_SILENCE_MS, GOSSIP_INTERVAL_MS};
@@ -60,7 +59,7 @@ impl Departures {
         }
         effects.push(MembershipEffect::Rename(cx.identity().facts.disk));
         cx.adopt(catalog, effects);
-        cx.tell_everybody(&subjects, effects);
+        cx.tell_neighbours(&subjects, effects);
         effects.push(MembershipEffect::Tell(
             "this node has left the cluster and no longer holds any of its data; it can join again"
                 .to_owned(),
@@ -152,7 +151,7 @@ pub fn give_up_silent_leavers(
     failures: &mut Failures,
     effects: &mut Vec<MembershipEffect>,
 ) {
-    let silent = silent_leavers(cx);
+    let silent = failures.silent_leavers(cx);
     let me = cx.me().clone();
     if silent.is_empty() || cx.snapshot().catalog.policy().paused {
         return;
@@ -194,6 +193,6 @@ pub fn give_up_silent_leavers(
     }
     if !told.is_empty() {
         cx.adopt(catalog, effects);
-        cx.tell_everybody(&told, effects);
+        cx.tell_neighbours(&told, effects);
     }
 }

@@ -1,15 +1,17 @@
 //! Gossip messages about the cluster (Dynamo 4.8.1): hashes first, rows only where those differ.
 //!
-//! Whole catalogs are reconciled by merging, so it does not matter what is lost, repeated or out of order.
+//! Catalogs are reconciled by merging, so it does not matter what is lost, repeated or out of order.
 //! Decides nothing: `node` does.
 //!
 //! Invariant: each reply asks for less than the message that it answers, so an exchange between two differing nodes ends.
 
 use super::opinions::Suspicion;
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::limits::gossip::REPORT_SUSPECTS_MAX;
 use crate::limits::operations::UNKNOWN_ROW_BYTES_MAX;
 use crate::limits::{
-    CATALOG_BYTES_MAX, CATALOG_MERGED_TIMES, SUSPECTS_MAX, TEXT_BYTES_MAX, TOKEN_BYTES_MAX,
+    CATALOG_BYTES_MAX, CATALOG_MERGED_TIMES, NODES_KNOWN_MAX, SUSPECTS_MAX, TEXT_BYTES_MAX,
+    TOKEN_BYTES_MAX,
 };
 use crate::metadata::facts::NodeFacts;
 use crate::metadata::ledger::Ledger;
@@ -18,6 +20,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 const FORMAT: u8 = 1;
+const ROWS_BYTES_MAX: usize = CATALOG_MERGED_TIMES * CATALOG_BYTES_MAX;
 
 /// One message between two membership nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +39,12 @@ pub enum Gossip {
         hash: u64,
         reply: Reply,
     },
+    /// Takes the place of a digest from `OVERLAY_SINCE` on: a receiver with another catalog pulls.
+    Round(Round),
+    /// Asks for the rows that the sender lacks, by a summary of its catalog (`difference`).
+    Pull { hash: u64, summary: Bytes },
+    /// Answers a pull.
+    Pulled { hash: u64, difference: Bytes },
     /// A request to join the cluster with this token.
     Knock { facts: NodeFacts, token: JoinToken },
     /// The join request is refused.
@@ -49,6 +58,29 @@ pub enum Gossip {
         ledger: Arc<Ledger>,
         wants_answer: bool,
     },
+}
+
+/// The hash of the sender's catalog, and what travels with it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Round {
+    pub hash: u64,
+    /// The nodes that the sender cannot reach. In a sparse overlay they are named only in a poll and its answer.
+    pub suspects: Vec<Suspicion>,
+    /// The encoded set of the nodes that are known to have had this catalog; may be empty.
+    pub holders: Bytes,
+    pub reports: Vec<FailureReport>,
+    /// Nothing is to be sent back.
+    pub is_answer: bool,
+}
+
+/// The neighbours that do not answer one node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FailureReport {
+    pub observer: NodeId,
+    /// Orders the reports of this observer.
+    pub stamp: u64,
+    pub age_ms: u64,
+    pub suspects: Vec<Suspicion>,
 }
 
 /// What the receiver of rows sends back.
@@ -67,7 +99,19 @@ impl Gossip {
     /// Bytes that it takes in a queue, roughly.
     pub fn size_bytes(&self) -> usize {
         let body = match self {
-            Self::Rows { rows, .. } => rows.len(),
+            Self::Rows { rows: bytes, .. }
+            | Self::Pull { summary: bytes, .. }
+            | Self::Pulled {
+                difference: bytes, ..
+            } => bytes.len(),
+            Self::Round(round) => {
+                let reported: usize = round
+                    .reports
+                    .iter()
+                    .map(|report| 1 + report.suspects.len())
+                    .sum();
+                round.holders.len() + (round.suspects.len() + reported) * 64
+            }
             Self::Digest { suspects, .. } => suspects.len() * 64,
             Self::Ledger { ledger, .. } => ledger.size_bytes(),
             _ => 0,
@@ -86,11 +130,21 @@ impl Gossip {
             } => {
                 writer.byte(if *is_answer { b'a' } else { b'd' });
                 writer.fixed(*hash);
-                writer.number(suspects.len() as u64);
-                for (node, down_ms) in suspects {
-                    writer.node(node);
-                    writer.number(*down_ms);
-                }
+                encode_suspects(suspects, &mut writer);
+            }
+            Self::Round(round) => {
+                writer.byte(b'o');
+                round.encode(&mut writer);
+            }
+            Self::Pull { hash, summary } => {
+                writer.byte(b'p');
+                writer.fixed(*hash);
+                writer.bytes(summary);
+            }
+            Self::Pulled { hash, difference } => {
+                writer.byte(b't');
+                writer.fixed(*hash);
+                writer.bytes(difference);
             }
             Self::Rows { rows, hash, reply } => {
                 writer.byte(b'r');
@@ -138,7 +192,7 @@ impl Gossip {
         let gossip = match reader.byte()? {
             kind @ (b'a' | b'd') => Self::Digest {
                 hash: reader.fixed()?,
-                suspects: decode_suspects(&mut reader)?,
+                suspects: decode_suspects(&mut reader, SUSPECTS_MAX)?,
                 is_answer: kind == b'a',
             },
             b'r' => {
@@ -150,9 +204,18 @@ impl Gossip {
                     _ => return Err(DecodeError::Malformed("a reply to rows")),
                 };
                 let hash = reader.fixed()?;
-                let rows = reader.bytes("a catalog", CATALOG_MERGED_TIMES * CATALOG_BYTES_MAX)?;
+                let rows = reader.bytes("a catalog", ROWS_BYTES_MAX)?;
                 Self::Rows { rows, hash, reply }
             }
+            b'o' => Self::Round(Round::decode(&mut reader)?),
+            b'p' => Self::Pull {
+                hash: reader.fixed()?,
+                summary: reader.bytes("a summary", CATALOG_BYTES_MAX)?,
+            },
+            b't' => Self::Pulled {
+                hash: reader.fixed()?,
+                difference: reader.bytes("a difference", ROWS_BYTES_MAX + CATALOG_BYTES_MAX)?,
+            },
             b'k' => Self::Knock {
                 facts: NodeFacts::decode_whole(reader.bytes("facts", UNKNOWN_ROW_BYTES_MAX)?)?,
                 token: reader.bytes("a token", TOKEN_BYTES_MAX)?.into(),
@@ -178,9 +241,52 @@ impl Gossip {
     }
 }
 
-fn decode_suspects(reader: &mut Reader) -> Result<Vec<(NodeId, u64)>, DecodeError> {
+impl Round {
+    fn encode(&self, writer: &mut Writer) {
+        writer.fixed(self.hash);
+        writer.byte(u8::from(self.is_answer));
+        encode_suspects(&self.suspects, writer);
+        writer.bytes(&self.holders);
+        writer.number(self.reports.len() as u64);
+        for report in &self.reports {
+            writer.node(&report.observer);
+            writer.number(report.stamp);
+            writer.number(report.age_ms);
+            encode_suspects(&report.suspects, writer);
+        }
+    }
+
+    fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
+        let mut round = Self {
+            hash: reader.fixed()?,
+            is_answer: reader.number_max("a flag", 1)? == 1,
+            suspects: decode_suspects(reader, SUSPECTS_MAX)?,
+            holders: reader.bytes("a set of nodes", NODES_KNOWN_MAX)?,
+            reports: Vec::new(),
+        };
+        for _ in 0..reader.number_max("reports", NODES_KNOWN_MAX)? {
+            round.reports.push(FailureReport {
+                observer: reader.node()?,
+                stamp: reader.number()?,
+                age_ms: reader.number()?,
+                suspects: decode_suspects(reader, REPORT_SUSPECTS_MAX)?,
+            });
+        }
+        Ok(round)
+    }
+}
+
+fn encode_suspects(suspects: &[Suspicion], writer: &mut Writer) {
+    writer.number(suspects.len() as u64);
+    for (node, down_ms) in suspects {
+        writer.node(node);
+        writer.number(*down_ms);
+    }
+}
+
+fn decode_suspects(reader: &mut Reader, limit: usize) -> Result<Vec<(NodeId, u64)>, DecodeError> {
     let mut suspects = Vec::new();
-    for _ in 0..reader.number_max("suspects", SUSPECTS_MAX)? {
+    for _ in 0..reader.number_max("suspects", limit)? {
         suspects.push((reader.node()?, reader.number()?));
     }
     Ok(suspects)

@@ -6,6 +6,7 @@ use super::context::MembershipContext;
 use super::gossip::{Gossip, Reply};
 use super::snapshot::MembershipEffect;
 use crate::limits::JOIN_DELAY_MS;
+use crate::limits::gossip::{JOIN_GATHERING_MS_MAX, JOIN_QUIET_MS_MAX, JOIN_QUIET_MS_PER_NODE};
 use crate::metadata::facts::NodeFacts;
 use crate::metadata::row::{Fact, Subject};
 use crate::names::{Millis, NodeId};
@@ -19,6 +20,8 @@ pub struct Joining {
     forgetful: BTreeSet<NodeId>,
     /// When a node that wants to join was first heard of.
     knocked: BTreeMap<NodeId, Millis>,
+    /// Since when newcomers have been arriving without a long pause.
+    wave_since: Option<Millis>,
 }
 
 impl Joining {
@@ -70,15 +73,24 @@ impl Joining {
         }
     }
 
+    /// Whether newcomers are still arriving. Those that join in one change move each partition once.
+    pub fn is_gathering(&self, now: Millis) -> bool {
+        let further = self.knocked.len().saturating_sub(1) as u64;
+        let quiet_ms = (JOIN_DELAY_MS + further * JOIN_QUIET_MS_PER_NODE).min(JOIN_QUIET_MS_MAX);
+        self.knocked.values().any(|at| now.since(*at) < quiet_ms)
+            && now.since(self.wave_since.unwrap_or(now)) < JOIN_GATHERING_MS_MAX
+    }
+
     /// Nodes that want to join, have been known for long enough, and were in contact recently.
     pub fn ready(&mut self, cx: &MembershipContext) -> BTreeSet<NodeId> {
         let now = cx.now().monotonic;
         let catalog = &cx.snapshot().catalog;
-        let members = catalog.change().map_or(&[][..], |change| &change.members);
-        let wanting = catalog.nodes().filter(|(node, facts)| {
-            facts.wants_to_join
-                && catalog.departure(node, facts.disk).is_none()
-                && !members.iter().any(|member| member.id == **node)
+        let waiting = cx
+            .waiting()
+            .iter()
+            .filter_map(|node| Some((node, catalog.node(node)?)));
+        let wanting = waiting.filter(|(node, facts)| {
+            catalog.departure(node, facts.disk).is_none()
                 && catalog.check_protocol(node, facts.speaks.max).is_ok()
         });
         let wanting: BTreeSet<NodeId> = wanting.map(|(node, _)| node.clone()).collect();
@@ -87,6 +99,11 @@ impl Joining {
             self.knocked.entry(node.clone()).or_insert(now);
         }
 
+        let is_arriving = self
+            .knocked
+            .values()
+            .any(|at| now.since(*at) < JOIN_QUIET_MS_MAX);
+        self.wave_since = is_arriving.then(|| self.wave_since.unwrap_or(now));
         let waited = self
             .knocked
             .iter()

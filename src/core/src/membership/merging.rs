@@ -92,7 +92,7 @@ fn yielded(
     } = &**cx.snapshot();
     let me = cx.me();
     let is_of_member = placement.nodes().binary_search(from).is_ok();
-    if cx.snapshot().is_heard(me) || !is_of_member {
+    if cx.snapshot().is_heard(me) || !is_of_member || incoming.hash() != theirs {
         return None;
     }
     // An earlier change is accepted if this node is outside the cluster under it too: disks may have lost the later one, and
@@ -101,15 +101,14 @@ fn yielded(
     if !incoming.has_later_change(catalog) && would_be_heard(cx, incoming) {
         return None;
     }
-    let is_whole = incoming.hash() == theirs;
     let mut yielded = incoming.clone();
     let is_merged = yielded.merge(catalog.said_by(me, usize::MAX)).is_ok();
-    (is_whole && is_merged).then_some(yielded)
+    is_merged.then_some(yielded)
 }
 
 /// Whether this node's messages would be accepted under another catalog.
 fn would_be_heard(cx: &MembershipContext, catalog: &Catalog) -> bool {
-    let placement = Arc::new(placement_of(catalog, cx.identity(), None));
+    let placement = Arc::new(placement_of(catalog, cx.identity(), None, cx.memo()));
     let snapshot = Snapshot::of(catalog.clone(), placement, cx.identity().facts.disk);
     snapshot.is_heard(cx.me())
 }

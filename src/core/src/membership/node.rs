@@ -3,24 +3,27 @@
 //! Dynamo 4.8. One per node, beside the shards; it receives time and messages, and returns what is to be sent and stored. Moves
 //! no data: the shards do, and report their progress to it.
 //!
-//! Invariant: each component owns its state; this file only passes inputs to them.
+//! Invariant: each component owns its state; this file passes inputs to them, and chooses the answer to a message.
 
 use super::context::MembershipContext;
 use super::departures::Departures;
+use super::difference::{self, Difference};
 use super::failures::Failures;
-use super::gossip::{Gossip, Reply};
+use super::gossip::{Gossip, Reply, Round};
 use super::joining::Joining;
+use super::memo::{Memo, NoMemo};
 use super::opinions::Suspicion;
 use super::plan::{ChangePlan, PlanError, Requester, Wish};
-use super::policy::PolicyView;
-use super::policy::decide;
+use super::policy::{PolicyView, decide};
 use super::progress::{BucketReport, Progress};
 use super::proposals::Proposals;
-use super::rounds::Rounds;
+use super::pulls::Pulls;
+use super::rounds::{GossipRounds, Purpose};
 use super::snapshot::{
     CommitError, MembershipEffect, NodeIdentity, PartitionStage, ProposalId, Snapshot,
 };
-use super::{commit, departures, introduction, joining, merging, rounds};
+use super::{commit, departures, introduction, joining, merging};
+use crate::codec::DecodeError;
 use crate::limits::{POLICY_INTERVAL_MS, STANDSTILL_MS};
 use crate::metadata::catalog::{Catalog, EditError};
 use crate::metadata::departure::DiskId;
@@ -37,7 +40,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct MembershipNode {
     cx: MembershipContext,
-    rounds: Rounds,
+    rounds: GossipRounds,
+    pulls: Pulls,
     failures: Failures,
     joining: Joining,
     proposals: Proposals,
@@ -55,13 +59,25 @@ impl MembershipNode {
     /// The same, with the known layout of the catalog on disk.
     pub fn with_journal(
         identity: NodeIdentity,
-        (journal, catalog): (CatalogJournal, Catalog),
+        stored: (CatalogJournal, Catalog),
         seed: u64,
         now: Now,
     ) -> Self {
+        Self::with_memo(identity, stored, seed, now, Arc::new(NoMemo))
+    }
+
+    /// The same, for one of many nodes in a process.
+    pub fn with_memo(
+        identity: NodeIdentity,
+        stored: (CatalogJournal, Catalog),
+        seed: u64,
+        now: Now,
+        memo: Arc<dyn Memo>,
+    ) -> Self {
         Self {
-            cx: MembershipContext::new(identity, (journal, catalog), seed, now),
-            rounds: Rounds::new(seed, now.monotonic),
+            cx: MembershipContext::new(identity, stored, seed, now, memo),
+            pulls: Pulls::new(now.monotonic),
+            rounds: GossipRounds::new(seed, now.monotonic),
             failures: Failures::default(),
             joining: Joining::default(),
             proposals: Proposals::new(seed),
@@ -103,21 +119,35 @@ impl MembershipNode {
 
     /// When `tick` is due.
     pub fn next_deadline(&self) -> Millis {
-        [self.proposals.next_deadline(), self.cx.progress_due()]
-            .into_iter()
-            .flatten()
-            .fold(self.rounds.due().min(self.policy_due), Millis::min)
+        [
+            self.proposals.next_deadline(),
+            self.cx.progress_due(),
+            self.pulls.due(&self.cx),
+            self.rounds.announcement_due(&self.cx),
+        ]
+        .into_iter()
+        .flatten()
+        .fold(self.rounds.due().min(self.policy_due), Millis::min)
     }
 
     /// Participating nodes whose last reported catalog equals this node's, this node included.
     pub fn agreeing(&self) -> usize {
+        if self.cx.is_sparse() {
+            let is_counted = self
+                .snapshot()
+                .placement
+                .nodes()
+                .binary_search(self.cx.me())
+                .is_ok();
+            return self.cx.holders().count() + usize::from(!is_counted);
+        }
         let agreeing = self.cx.heard().having(self.snapshot().hash);
         1 + agreeing.filter(|node| self.knows(node)).count()
     }
 
     /// The suspected nodes by name, each with its observers and the milliseconds without contact.
     pub fn suspected(&self, now: Now) -> BTreeMap<NodeId, Vec<Suspicion>> {
-        self.failures.opinions().all(now.monotonic)
+        self.failures.suspected(now.monotonic)
     }
 
     /// Publishes this node's current address if the catalog has a different one.
@@ -130,7 +160,7 @@ impl MembershipNode {
         introduction::introduce(&mut self.cx, effects)
     }
 
-    /// Edits rows locally and sends them to all nodes.
+    /// Edits rows locally, and lets the other nodes know.
     pub fn edit(
         &mut self,
         now: Now,
@@ -223,8 +253,7 @@ impl MembershipNode {
     pub fn on_met(&mut self, now: Now, node: NodeId, effects: &mut Vec<MembershipEffect>) {
         self.cx.set_time(now);
         if self.has_cluster() && self.knows(&node) {
-            let gossip = self.digest(false);
-            effects.push(MembershipEffect::Send { to: node, gossip });
+            self.send_hash(&node, Purpose::Ask, effects);
         }
     }
 
@@ -264,6 +293,8 @@ impl MembershipNode {
             self.policy_due = at.after(POLICY_INTERVAL_MS);
             self.follow_policy(effects);
         }
+        self.pulls.tick(&mut self.cx, effects);
+        self.rounds.announce(&self.cx, &self.failures, effects);
         self.cx.note_agreement(effects);
         self.proposals
             .decide(&mut self.cx, &mut self.progress, effects);
@@ -278,6 +309,7 @@ impl MembershipNode {
     ) {
         self.cx.set_time(now);
         let is_known = self.knows(&from);
+        self.failures.on_contact(&from);
         match gossip {
             Gossip::Knock { facts, token } => {
                 joining::on_knock(&mut self.cx, from, facts, &token, effects)
@@ -291,26 +323,17 @@ impl MembershipNode {
                 suspects,
                 is_answer,
             } => {
-                self.cx.hear(&from, hash);
-                if is_known {
-                    self.failures.on_opinion(&self.cx, from.clone(), suspects);
-                }
-                if hash == self.snapshot().hash {
-                    self.proposals
-                        .ask_electorates(&self.cx, Some(&from), effects); // It may have differed when it was asked.
-                }
+                self.on_hash(&from, hash, suspects, effects);
                 if !is_answer {
                     self.answer_digest(from, hash, effects);
                 }
             }
+            Gossip::Round(round) => self.on_round(from, round, effects),
+            Gossip::Pull { hash, summary } => self.on_pull(from, hash, summary, effects),
+            Gossip::Pulled { hash, difference } => self.on_pulled(from, hash, difference, effects),
             Gossip::Rows { rows, hash, reply } => self.on_rows(from, rows, hash, reply, effects),
             Gossip::Question { request_id, hash } => {
-                self.cx.hear(&from, hash);
-                let gossip = match hash == self.snapshot().hash {
-                    true => Gossip::Agreed { request_id },
-                    false => self.cx.rows(None, Reply::Rows),
-                };
-                effects.push(MembershipEffect::Send { to: from, gossip });
+                self.on_question(from, request_id, hash, effects)
             }
             Gossip::Agreed { request_id } if is_known => self.proposals.on_agreed(from, request_id),
             Gossip::Agreed { .. } | Gossip::Ledger { .. } => {}
@@ -325,16 +348,135 @@ impl MembershipNode {
         self.joining.knows(&self.cx, node)
     }
 
-    fn digest(&self, is_answer: bool) -> Gossip {
-        rounds::digest(&self.cx, &self.failures, is_answer)
+    fn send_hash(&mut self, to: &NodeId, purpose: Purpose, effects: &mut Vec<MembershipEffect>) {
+        self.rounds
+            .send(&self.cx, &self.failures, to, purpose, effects);
+    }
+
+    fn send_catalog(&self, to: NodeId, reply: Reply, effects: &mut Vec<MembershipEffect>) {
+        let gossip = self.cx.rows(None, reply);
+        effects.push(MembershipEffect::Send { to, gossip });
+    }
+
+    fn on_hash(
+        &mut self,
+        from: &NodeId,
+        hash: u64,
+        suspects: Vec<Suspicion>,
+        effects: &mut Vec<MembershipEffect>,
+    ) {
+        self.cx.hear(from, hash);
+        if self.knows(from) {
+            self.failures.on_opinion(&self.cx, from.clone(), suspects);
+        }
+        if hash == self.snapshot().hash {
+            // It may have differed when it was asked.
+            self.proposals
+                .ask_electorates(&self.cx, Some(from), effects);
+        }
     }
 
     fn answer_digest(&mut self, to: NodeId, theirs: u64, effects: &mut Vec<MembershipEffect>) {
-        let gossip = match theirs == self.snapshot().hash {
-            true => self.digest(true),
-            false => self.cx.rows(None, Reply::Rows),
+        if theirs == self.snapshot().hash {
+            self.send_hash(&to, Purpose::Tell, effects);
+        } else {
+            self.send_catalog(to, Reply::Rows, effects);
+        }
+    }
+
+    fn on_round(&mut self, from: NodeId, round: Round, effects: &mut Vec<MembershipEffect>) {
+        let purpose = if round.suspects.is_empty() {
+            Purpose::Tell
+        } else {
+            Purpose::Vote
         };
-        effects.push(MembershipEffect::Send { to, gossip });
+        self.on_hash(&from, round.hash, round.suspects, effects);
+        if self.cx.is_sparse() && self.knows(&from) {
+            self.cx.hear_of_holders(round.hash, round.holders);
+            self.failures.on_reports(&self.cx, round.reports);
+        }
+        self.pulls.on_hash(&self.cx, &from, round.hash, effects);
+        if round.is_answer {
+            return;
+        }
+        if self.cx.pulls_with(&from) {
+            self.send_hash(&from, purpose, effects);
+        } else {
+            self.answer_digest(from, round.hash, effects);
+        }
+    }
+
+    fn on_question(
+        &mut self,
+        from: NodeId,
+        request_id: u64,
+        theirs: u64,
+        effects: &mut Vec<MembershipEffect>,
+    ) {
+        self.cx.hear(&from, theirs);
+        if theirs == self.snapshot().hash {
+            effects.push(MembershipEffect::Send {
+                to: from,
+                gossip: Gossip::Agreed { request_id },
+            });
+        } else if self.cx.is_sparse() && self.cx.pulls_with(&from) {
+            self.send_hash(&from, Purpose::Tell, effects);
+            self.pulls.on_hash(&self.cx, &from, theirs, effects);
+        } else {
+            // The proposal has a deadline, and this takes the fewest round trips.
+            self.send_catalog(from, Reply::Rows, effects);
+        }
+    }
+
+    fn on_pull(
+        &mut self,
+        from: NodeId,
+        theirs: u64,
+        summary: Bytes,
+        effects: &mut Vec<MembershipEffect>,
+    ) {
+        let difference = match difference::answer(self.snapshot(), summary) {
+            Ok(difference) => difference,
+            Err(error) => return effects.push(rejection(&from, &error)),
+        };
+        let gossip = Gossip::Pulled {
+            hash: self.snapshot().hash,
+            difference,
+        };
+        effects.push(MembershipEffect::Send {
+            to: from.clone(),
+            gossip,
+        });
+        self.cx.hear(&from, theirs);
+        self.pulls.on_hash(&self.cx, &from, theirs, effects);
+    }
+
+    fn on_pulled(
+        &mut self,
+        from: NodeId,
+        theirs: u64,
+        difference: Bytes,
+        effects: &mut Vec<MembershipEffect>,
+    ) {
+        if !self.has_cluster() {
+            return; // An earlier process pulled, with a catalog that is lost.
+        }
+        let hash = self.snapshot().hash;
+        match Difference::decode(difference, self.snapshot(), self.cx.memo()) {
+            Ok(Difference::Groups(groups)) => {
+                let summary = difference::summary(self.snapshot(), Some(groups));
+                return effects.push(MembershipEffect::Send {
+                    to: from,
+                    gossip: Gossip::Pull { hash, summary },
+                });
+            }
+            Ok(Difference::Rows(rows)) => self.merge(&from, *rows, theirs, effects),
+            Err(error) => effects.push(rejection(&from, &error)),
+        }
+        self.pulls.on_answer(&self.cx, &from);
+        if self.snapshot().hash != hash {
+            self.send_hash(&from, Purpose::Tell, effects);
+        }
     }
 
     fn on_rows(
@@ -347,20 +489,19 @@ impl MembershipNode {
     ) {
         let incoming = match Catalog::decode(rows) {
             Ok(incoming) => incoming,
-            Err(error) => {
-                let what = format!("metadata rows from {from} were rejected: they {error}");
-                return effects.push(MembershipEffect::Stranger(what));
-            }
+            Err(error) => return effects.push(rejection(&from, &error)),
         };
         self.merge(&from, incoming, theirs, effects);
         let is_equal = theirs == self.snapshot().hash;
-        let gossip = match reply {
-            Reply::Nothing => return,
-            Reply::Difference if !is_equal => self.cx.rows(None, Reply::Rows),
-            Reply::Rows if !is_equal => self.cx.rows(None, Reply::Hash),
-            Reply::Difference | Reply::Rows | Reply::Hash => self.digest(true),
-        };
-        effects.push(MembershipEffect::Send { to: from, gossip });
+        match reply {
+            Reply::Nothing => {}
+            Reply::Difference if !is_equal => self.send_catalog(from, Reply::Rows, effects),
+            Reply::Rows if !is_equal => self.send_catalog(from, Reply::Hash, effects),
+            Reply::Difference | Reply::Rows | Reply::Hash => {
+                self.send_hash(&from, Purpose::Tell, effects);
+                self.pulls.on_hash(&self.cx, &from, theirs, effects);
+            }
+        }
     }
 
     fn merge(
@@ -388,7 +529,7 @@ impl MembershipNode {
             )));
         }
         self.joining.on_round(&self.cx, effects);
-        self.rounds.run(&mut self.cx, &self.failures, effects);
+        self.rounds.run(&mut self.cx, &mut self.failures, effects);
         self.proposals.ask_electorates(&self.cx, None, effects);
     }
 
@@ -398,17 +539,21 @@ impl MembershipNode {
         let suspects = self.failures.suspects();
         let Snapshot {
             catalog, placement, ..
-        } = &**self.snapshot();
-        let wish = decide(&PolicyView {
+        } = &**self.cx.snapshot();
+        let view = PolicyView {
             me: self.cx.me(),
             catalog,
             placement,
             opinions: self.failures.opinions(),
             suspects: &suspects,
             ready: &ready,
+            is_gathering: self.joining.is_gathering(self.cx.now().monotonic),
             now: self.cx.now().monotonic,
-        });
-        let Some(wish) = wish else { return };
+        };
+        if self.cx.is_sparse() && view.is_first() {
+            self.rounds.poll(&self.cx, &self.failures, effects);
+        }
+        let Some(wish) = decide(&view) else { return };
         if self.proposals.is_proposed(&wish) {
             return;
         }
@@ -418,4 +563,10 @@ impl MembershipNode {
             )));
         }
     }
+}
+
+fn rejection(from: &NodeId, error: &DecodeError) -> MembershipEffect {
+    MembershipEffect::Stranger(format!(
+        "metadata rows from {from} were rejected: they {error}"
+    ))
 }

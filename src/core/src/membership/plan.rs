@@ -10,12 +10,13 @@
 use super::zone_rules::{self, ZonePlanError};
 use crate::limits::{
     CHANGE_TEXT_BYTES_MAX, CHANGES_INTERRUPTED_MAX, CHANGES_REMEMBERED_MAX, DEPARTURES_MAX,
+    STANDARD_MEMBERS_MAX,
 };
 use crate::metadata::catalog::Catalog;
 use crate::metadata::catalog::protocol::NodeTooOld;
 use crate::names::NodeId;
 use crate::ring::change::{ChangeId, ChangeLogEntry, Interrupted, RingChange};
-use crate::ring::member::{Member, MembersError, check_members};
+use crate::ring::member::{Member, MembersError, check_count, check_members};
 use crate::ring::placement::Placement;
 use crate::ring::replicas::Replicas;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,11 +26,11 @@ use std::collections::{BTreeMap, BTreeSet};
 pub enum Wish {
     /// These nodes, which the cluster has heard of, become members.
     Join(BTreeSet<NodeId>),
-    /// A member hands off all its data and then leaves the cluster.
-    Leave(NodeId),
-    /// A member is gone and will not come back: what it held is copied from the others.
-    Remove(NodeId),
-    /// The same, and another node takes its place: one that has shown the token, or is already joining.
+    /// These members hand off all their data and then leave the cluster.
+    Leave(BTreeSet<NodeId>),
+    /// These members are gone and will not come back: what they held is copied from the others.
+    Remove(BTreeSet<NodeId>),
+    /// The same for one member, and another node takes its place: one that has shown the token, or is already joining.
     Replace { gone: NodeId, new: NodeId },
     /// Changes a member's weight or zone. Unset fields stay unchanged.
     Resize {
@@ -39,6 +40,25 @@ pub enum Wish {
     },
     /// Moved partitions move back; the others stay.
     Cancel,
+}
+
+impl Wish {
+    /// The nodes that the change gives up as dead.
+    pub fn given_up(&self) -> Vec<&NodeId> {
+        match self {
+            Self::Remove(nodes) => nodes.iter().collect(),
+            Self::Replace { gone, .. } => vec![gone],
+            _ => Vec::new(),
+        }
+    }
+
+    /// The nodes that the change sends away, dead or alive.
+    pub fn departing(&self) -> Vec<&NodeId> {
+        match self {
+            Self::Leave(nodes) => nodes.iter().collect(),
+            _ => self.given_up(),
+        }
+    }
 }
 
 /// Why planning failed. Nothing was changed.
@@ -97,6 +117,12 @@ pub enum PlanError {
         "{0} is the only member that stays; cancel the change that is under way first (`rejoin cluster cancel`), or join another node"
     )]
     NobodyLeft(NodeId),
+    #[error("no member would be left; name fewer nodes, or join others first")]
+    Everybody,
+    #[error(
+        "these nodes hold every copy of {partitions} partitions of the bucket {bucket}; bring some of them back, or give that data up with `force`"
+    )]
+    AllCopies { bucket: String, partitions: usize },
     #[error(transparent)]
     Members(#[from] MembersError),
     #[error(transparent)]
@@ -159,13 +185,22 @@ pub fn plan(
     let last = catalog.change().ok_or(PlanError::NoCluster)?;
     check_time(placement, wish)?;
     let members = members_after(catalog, last, wish, placement)?;
-    if let Wish::Leave(node) | Wish::Remove(node) = wish
-        && members.is_empty()
-    {
-        return Err(PlanError::NobodyLeft(node.clone()));
+    let departing = wish.departing();
+    if members.is_empty() {
+        return Err(match departing[..] {
+            [node] => PlanError::NobodyLeft(node.clone()),
+            _ => PlanError::Everybody,
+        });
     }
     check_members(&members)?;
-    if members.len() < last.members.len() && !catalog.has_room_for_departures(1) {
+    check_count(placement.partitions(), members.len())?;
+    if let Wish::Remove(nodes) = wish
+        && nodes.len() > 1
+        && !asked.force
+    {
+        check_survivors(catalog, placement, nodes)?;
+    }
+    if members.len() < last.members.len() && !catalog.has_room_for_departures(departing.len()) {
         return Err(PlanError::Departures);
     }
     if !asked.force && members.len() < last.members.len() {
@@ -178,15 +213,13 @@ pub fn plan(
         true => BTreeSet::new(),
         false => last.dead.clone(),
     };
-    if let Wish::Remove(gone) | Wish::Replace { gone, .. } = wish {
-        dead.insert(gone.clone());
-    }
     let mut unproven = last.unproven.clone();
-    if let Wish::Remove(gone) | Wish::Replace { gone, .. } = wish
-        && !unproven.remove(gone) // By a second removal the operator confirms that the disk is gone.
-        && !asked.has_majority
-    {
-        unproven.insert(gone.clone());
+    for gone in wish.given_up() {
+        dead.insert(gone.clone());
+        // By a second removal the operator confirms that the disk is gone.
+        if !unproven.remove(gone) && !asked.has_majority {
+            unproven.insert(gone.clone());
+        }
     }
     // A node that is a member again is waited for again.
     let is_out = |node: &NodeId| !members.iter().any(|member| member.id == *node);
@@ -248,12 +281,19 @@ fn members_after(
     };
     let joining: Vec<&NodeId> = match wish {
         Wish::Join(nodes) => nodes.iter().collect(),
-        // The node died while leaving: its share is copied from the others.
-        Wish::Remove(node) if has_left(node) && is_leaving(node) => Vec::new(),
-        // It was given up without a majority, and the operator says so again.
-        Wish::Remove(node) if has_left(node) && last.unproven.contains(node) => Vec::new(),
-        Wish::Leave(node) | Wish::Remove(node) => {
-            take(node)?;
+        Wish::Leave(nodes) => {
+            nodes.iter().try_for_each(&mut take)?;
+            Vec::new()
+        }
+        Wish::Remove(nodes) => {
+            // A node may have died while leaving, or was given up without a majority and the operator says so again.
+            let is_out = |node: &NodeId| {
+                has_left(node) && (is_leaving(node) || last.unproven.contains(node))
+            };
+            nodes
+                .iter()
+                .filter(|node| !is_out(node))
+                .try_for_each(&mut take)?;
             Vec::new()
         }
         Wish::Replace { gone, new } => {
@@ -306,6 +346,39 @@ fn newcomer(catalog: &Catalog, node: &NodeId) -> Result<Member, PlanError> {
     })
 }
 
+/// Removing many nodes at once must not take the last copy of anything by accident.
+fn check_survivors(
+    catalog: &Catalog,
+    placement: &Placement,
+    gone: &BTreeSet<NodeId>,
+) -> Result<(), PlanError> {
+    let mut checked = Vec::new();
+    for (bucket, properties) in catalog.buckets() {
+        let replicas = properties.chosen_replicas();
+        if checked.contains(&replicas) {
+            continue;
+        }
+        checked.push(replicas);
+        let partitions = placement
+            .partitions()
+            .all()
+            .filter(|partition| {
+                placement
+                    .primaries(*partition, replicas)
+                    .iter()
+                    .all(|node| gone.contains(node))
+            })
+            .count();
+        if partitions > 0 {
+            return Err(PlanError::AllCopies {
+                bucket: bucket.to_string(),
+                partitions,
+            });
+        }
+    }
+    Ok(())
+}
+
 fn check_copies(catalog: &Catalog, left: usize) -> Result<(), PlanError> {
     let wanting = catalog
         .buckets()
@@ -341,9 +414,12 @@ fn interrupted(
     placement: &Placement,
     wish: &Wish,
 ) -> Result<Option<Box<Interrupted>>, PlanError> {
+    // Each interruption adds a set of partitions to every node's row, and those of a large ring must still fit the catalog.
+    let most =
+        CHANGES_INTERRUPTED_MAX / (placement.partitions().members_max() / STANDARD_MEMBERS_MAX);
     let limit = match wish {
-        Wish::Remove(_) | Wish::Replace { .. } => CHANGES_INTERRUPTED_MAX,
-        _ => CHANGES_INTERRUPTED_MAX / 2,
+        Wish::Remove(_) | Wish::Replace { .. } => most,
+        _ => most / 2,
     };
     let interrupted = placement.interrupted(last);
     let undecided = placement.undecided();
@@ -373,13 +449,17 @@ fn log_after(last: &RingChange, wish: &Wish, asked: Requester) -> Vec<ChangeLogE
 
 impl std::fmt::Display for Wish {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let names = |nodes: &BTreeSet<NodeId>| {
+            nodes
+                .iter()
+                .map(NodeId::as_str)
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
         match self {
-            Self::Join(nodes) => {
-                let names: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
-                write!(f, "join {}", names.join(" "))
-            }
-            Self::Leave(node) => write!(f, "leave {node}"),
-            Self::Remove(node) => write!(f, "remove {node}"),
+            Self::Join(nodes) => write!(f, "join {}", names(nodes)),
+            Self::Leave(nodes) => write!(f, "leave {}", names(nodes)),
+            Self::Remove(nodes) => write!(f, "remove {}", names(nodes)),
             Self::Replace { gone, new } => write!(f, "replace {gone} by {new}"),
             Self::Resize { node, weight, zone } => {
                 write!(f, "resize {node}")?;

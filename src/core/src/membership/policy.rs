@@ -12,6 +12,7 @@ use crate::metadata::catalog::Catalog;
 use crate::metadata::facts::MembershipPolicy;
 use crate::names::{Millis, NodeId};
 use crate::ring::change::RingChange;
+use crate::ring::member;
 use crate::ring::placement::Placement;
 use std::collections::BTreeSet;
 
@@ -28,6 +29,8 @@ pub struct PolicyView<'a> {
     pub suspects: &'a BTreeSet<NodeId>,
     /// Nodes that want to join, have been known for long enough, and were in contact recently.
     pub ready: &'a BTreeSet<NodeId>,
+    /// More newcomers are likely to follow.
+    pub is_gathering: bool,
     pub now: Millis,
 }
 
@@ -35,19 +38,28 @@ pub struct PolicyView<'a> {
 pub fn decide(view: &PolicyView<'_>) -> Option<Wish> {
     let policy = view.catalog.policy();
     let change = view.catalog.change()?;
-    if policy.paused || !view.is_first(change) {
+    if policy.paused || !view.is_first() {
         return None;
     }
     if let Some(gone) = view.given_up(change, &policy) {
         return view.without(change, gone);
     }
-    let may_join = policy.auto_join && view.placement.is_settled();
-    (may_join && !view.ready.is_empty()).then(|| Wish::Join(view.ready.clone()))
+    let may_join = policy.auto_join && !view.is_gathering && view.placement.is_settled();
+    // In a full ring the plan for one more says why it is refused.
+    let space = view
+        .placement
+        .partitions()
+        .members_max()
+        .saturating_sub(change.members.len())
+        .max(1);
+    (may_join && !view.ready.is_empty())
+        .then(|| Wish::Join(view.ready.iter().take(space).cloned().collect()))
 }
 
 impl PolicyView<'_> {
-    fn is_first(&self, change: &RingChange) -> bool {
-        let present = change.members.iter().map(|member| &member.id);
+    /// Whether this node is the one that acts.
+    pub fn is_first(&self) -> bool {
+        let present = self.placement.members().iter().map(|member| &member.id);
         let mut present = present.filter(|id| !self.suspects.contains(*id));
         present.next() == Some(self.me)
     }
@@ -56,7 +68,7 @@ impl PolicyView<'_> {
         // A row may hold a value below the minimum that an operator may set.
         let window_ms = policy.replace_after_ms?.max(REPLACE_AFTER_MS_MIN);
         let members = &change.members;
-        let is_member = |id: &NodeId| members.iter().any(|member| member.id == *id);
+        let is_member = |id: &NodeId| member::position(members, id).is_some();
         let gone = members.iter().map(|member| &member.id).find(|suspect| {
             let observers = self.opinions.observers(suspect, window_ms, self.now);
             let observers = observers.into_iter();
@@ -69,14 +81,24 @@ impl PolicyView<'_> {
         gone.cloned()
     }
 
-    /// A newcomer takes the place of a dead member; without one its copies go to the others, if enough are left.
+    /// A newcomer takes the place of a dead member, preferably one of its zone. Without one its copies go to the others, if enough
+    /// are left.
     fn without(&self, change: &RingChange, gone: NodeId) -> Option<Wish> {
-        if let Some(new) = self.ready.first().cloned() {
+        let zone =
+            member::position(&change.members, &gone).map(|index| &change.members[index].zone);
+        let is_in_zone = |node: &&NodeId| self.catalog.node(node).map(|facts| &facts.zone) == zone;
+        if let Some(new) = self
+            .ready
+            .iter()
+            .find(is_in_zone)
+            .or(self.ready.first())
+            .cloned()
+        {
             return Some(Wish::Replace { gone, new });
         }
         let left = change.members.len() - 1;
         let mut buckets = self.catalog.buckets();
         let is_enough = buckets.all(|(_, properties)| usize::from(properties.n) <= left);
-        is_enough.then_some(Wish::Remove(gone))
+        is_enough.then_some(Wish::Remove([gone].into()))
     }
 }

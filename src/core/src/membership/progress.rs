@@ -90,7 +90,7 @@ impl Progress {
         let Some(change) = cx.snapshot().catalog.change() else {
             return self.moved.clear();
         };
-        let id = change.id();
+        let id = cx.snapshot().placement.change();
         let me = cx.me().clone();
         let partitions = cx.snapshot().placement.partitions();
         let known = cx.snapshot().catalog.progress().remove(&me);
@@ -149,6 +149,9 @@ impl Progress {
     /// Reports this node's progress with buckets whose N, R or W changed. A report is not an edit and overrides none. It is kept
     /// until the transition ends, because a member's rows may replace the rows that carried it.
     fn tell_reports(&self, cx: &mut MembershipContext, effects: &mut Vec<MembershipEffect>) {
+        if self.reports.is_empty() {
+            return;
+        }
         let mut catalog = Catalog::clone(&cx.snapshot().catalog);
         let me = cx.me();
         let reports = self.reports.iter();
@@ -161,7 +164,10 @@ impl Progress {
         if !subjects.is_empty() {
             let subjects: Vec<Subject> = subjects.into_iter().collect();
             cx.adopt(catalog, effects);
-            cx.tell_everybody(&subjects, effects);
+            // Every node reports, so in a sparse overlay the reports gather until they are pulled.
+            if !cx.is_sparse() {
+                cx.tell_neighbours(&subjects, effects);
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ use super::gossip::Gossip;
 use super::plan::{Wish, electorate};
 use super::progress::Progress;
 use super::snapshot::{CommitError, MembershipEffect, ProposalId, TooEarly};
+use crate::limits::gossip::MAJORITY_TIMEOUT_MS_PER_MEMBER;
 use crate::limits::{MAJORITY_TIMEOUT_MS, PROPOSALS_MAX};
 use crate::names::{Millis, NodeId};
 use std::collections::BTreeSet;
@@ -62,12 +63,20 @@ impl Proposals {
         }
         self.proposed = self.proposed.wrapping_add(1);
         let id = ProposalId(self.proposed);
+        let to_dial = if cx.is_sparse() {
+            cx.snapshot().placement.nodes().len() as u64
+        } else {
+            0
+        };
         self.proposals.push(Proposal {
             id,
             wish: wish.clone(),
             expected,
             force,
-            until: cx.now().monotonic.after(MAJORITY_TIMEOUT_MS),
+            until: cx
+                .now()
+                .monotonic
+                .after(MAJORITY_TIMEOUT_MS + to_dial * MAJORITY_TIMEOUT_MS_PER_MEMBER),
             agreeing: BTreeSet::from([cx.me().clone()]),
         });
         self.ask_electorates(cx, None, effects);

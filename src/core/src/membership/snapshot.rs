@@ -3,8 +3,10 @@
 //! Invariant: a placement follows from its catalog alone.
 
 use super::gossip::Gossip;
+use super::memo::Memo;
 use super::plan::{ChangePlan, PlanError};
 use crate::bucket::{Binding, BucketTable, Policy, Properties};
+use crate::metadata::catalog::groups::{CHANGE_GROUP, PROGRESS_GROUP};
 use crate::metadata::catalog::{Catalog, EditError};
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::facts::{NodeFacts, PROTOCOL_MIN, Speaks};
@@ -249,16 +251,28 @@ pub(super) fn placement_of(
     catalog: &Catalog,
     identity: &NodeIdentity,
     last: Option<&Snapshot>,
+    memo: &dyn Memo,
 ) -> Placement {
-    let progress = catalog.progress();
     let Some(change) = catalog.change() else {
         return Placement::alone(identity.partitions, identity.me.clone());
     };
-    let same = last.filter(|last| last.catalog.change() == Some(change));
-    let placement = match same {
-        Some(last) if last.catalog.progress() == progress => Placement::clone(&last.placement),
-        Some(last) => last.placement.advanced(progress),
-        None => Placement::new(change, progress).expect("a decoded change has good members"),
+    let is_same =
+        |last: &Snapshot, group| last.catalog.group_hash(group) == catalog.group_hash(group);
+    let placement = match last.filter(|last| is_same(last, CHANGE_GROUP)) {
+        Some(last) if is_same(last, PROGRESS_GROUP) => Placement::clone(&last.placement),
+        Some(last) => last.placement.advanced(catalog.progress()),
+        None => {
+            let begin = || {
+                Placement::new(change, BTreeMap::new()).expect("a decoded change has good members")
+            };
+            let begun = memo.placement(catalog.group_hash(CHANGE_GROUP), &begin);
+            let progress = catalog.progress();
+            if progress.is_empty() {
+                begun
+            } else {
+                begun.advanced(progress)
+            }
+        }
     };
     let owing = catalog.overruled().owing();
     let placement = match *placement.owing() == owing {

@@ -150,16 +150,12 @@ impl Row {
                 Fact::Bucket(properties) => properties.collection_separator,
                 _ => None,
             };
-            (
-                row.fact.life(),
-                separator,
-                count,
-                holds,
-                by,
-                row.encode_fact(),
-            )
+            (row.fact.life(), separator, count, holds, by)
         };
-        rank(self) > rank(other)
+        rank(self)
+            .cmp(&rank(other))
+            .then_with(|| self.encode_fact().cmp(&other.encode_fact()))
+            .is_gt()
     }
 
     /// Merges two rows of one subject: the winning row, plus the grow-only data of the other.

@@ -9,6 +9,7 @@
 use super::member::Member;
 use super::partition::{PartitionId, Partitions};
 use crate::limits::N_MAX;
+use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// How far above its fair share a node may be loaded, in percent: the price of moving little. A join
@@ -45,13 +46,17 @@ struct Board<'a> {
     owners: Owners,
     loads: Vec<usize>,
     weights_total: usize,
+    /// The number of zones, if every member has one.
+    zones: Option<usize>,
 }
 
 impl<'a> Board<'a> {
     fn new(partitions: Partitions, members: &'a [Member]) -> Self {
         let all = partitions.all();
         let wishes: Vec<_> = all.map(|id| first_wishes(id, members)).collect();
+        let zones: BTreeSet<&str> = members.iter().map(|member| member.zone.as_str()).collect();
         Self {
+            zones: (!zones.contains("")).then_some(zones.len()),
             members,
             owners: vec![Vec::new(); wishes.len()],
             loads: vec![0; members.len()],
@@ -70,6 +75,14 @@ impl<'a> Board<'a> {
     }
 
     fn choose(&mut self, partition: usize, round: usize) -> u16 {
+        // Each round takes a new zone while there is one, so after that many rounds no ranking has another.
+        if self.zones.is_some_and(|zones| round > zones)
+            && let Some(first) = self
+                .candidates(partition)
+                .find(|c| self.has_room(*c, round))
+        {
+            return first;
+        }
         if let Some(best) = self.best(partition, round) {
             return best;
         }
@@ -266,6 +279,23 @@ mod tests {
         for owners in assign(Partitions::new(64).expect("in bounds"), &members) {
             let distinct: std::collections::BTreeSet<_> = owners.iter().collect();
             assert_eq!(distinct.len(), usize::from(N_MAX));
+        }
+    }
+
+    #[test]
+    fn counting_the_zones_changes_no_owner() {
+        let partitions = Partitions::new(256).expect("in bounds");
+        for (count, zones) in [(5, 1), (12, 5), (150, 3)] {
+            let mut members = members(count);
+            for (index, member) in members.iter_mut().enumerate() {
+                member.zone = format!("zone-{}", index * index % zones);
+            }
+            let mut plain = Board {
+                zones: None,
+                ..Board::new(partitions, &members)
+            };
+            (1..=count.min(usize::from(N_MAX))).for_each(|round| plain.deal(round));
+            assert_eq!(assign(partitions, &members), plain.owners);
         }
     }
 

@@ -7,7 +7,7 @@
 //!
 //! Invariant: owners are identified by name, so that a change means the same on a node that has never seen the one before.
 
-use super::member::{Member, MembersError, check_members};
+use super::member::{Member, MembersError, check_count, check_members};
 use super::partition::{PartitionId, Partitions};
 use super::partition_set::PartitionSet;
 use super::preference::Ring;
@@ -15,7 +15,7 @@ use super::zone_holders::ZonedBefore;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{
     CHANGE_TEXT_BYTES_MAX, CHANGES_INTERRUPTED_MAX, CHANGES_REMEMBERED_MAX, MEMBERS_MAX, N_MAX,
-    PARTITIONS_MAX,
+    NODES_KNOWN_MAX, PARTITIONS_MAX,
 };
 use crate::names::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -163,7 +163,7 @@ impl Holders {
 
     fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
         let mut nodes: Vec<NodeId> = Vec::new();
-        for _ in 0..reader.number_max("nodes", MEMBERS_MAX)? {
+        for _ in 0..reader.number_max("nodes", NODES_KNOWN_MAX)? {
             let node = reader.node()?;
             if nodes.last().is_some_and(|last| *last >= node) {
                 return Err(DecodeError::Malformed("the order of nodes"));
@@ -203,6 +203,7 @@ impl RingChange {
 
     /// The first change of a cluster: these members, and nothing to move.
     pub fn first(partitions: Partitions, members: Vec<Member>) -> Result<Self, ChangeError> {
+        check_count(partitions, members.len())?;
         let ring = Ring::new(partitions, members)?;
         Ok(Self {
             version: 1,
@@ -375,7 +376,7 @@ fn encode_nodes(nodes: &BTreeSet<NodeId>, writer: &mut Writer) {
 
 fn decode_nodes(reader: &mut Reader) -> Result<BTreeSet<NodeId>, DecodeError> {
     let mut nodes = BTreeSet::new();
-    for _ in 0..reader.number_max("nodes", MEMBERS_MAX)? {
+    for _ in 0..reader.number_max("nodes", NODES_KNOWN_MAX)? {
         let node = reader.node()?;
         if nodes.last().is_some_and(|last| *last >= node) {
             return Err(DecodeError::Malformed("the order of nodes"));

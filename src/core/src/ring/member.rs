@@ -2,8 +2,11 @@
 //!
 //! Does not say whether the node can be reached; that is every node's own opinion (4.8.3).
 
+use super::partition::Partitions;
 use crate::codec::{DecodeError, Reader, Writer};
-use crate::limits::{MEMBERS_MAX, WEIGHT_MAX, ZONE_BYTES_MAX};
+use crate::limits::{
+    MEMBERS_MAX, STANDARD_MEMBERS_MAX, STANDARD_PARTITIONS_MAX, WEIGHT_MAX, ZONE_BYTES_MAX,
+};
 use crate::names::NodeId;
 use std::collections::BTreeSet;
 
@@ -20,7 +23,9 @@ pub struct Member {
 /// Why a list of members is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
-    #[error("there are {found} members; a ring takes 1 to {MEMBERS_MAX}")]
+    #[error(
+        "there are {found} members; a ring takes 1 to {STANDARD_MEMBERS_MAX}, or to {MEMBERS_MAX} if it was created with more than {STANDARD_PARTITIONS_MAX} partitions"
+    )]
     Count { found: usize },
     #[error("the member {0} is listed twice")]
     Twice(NodeId),
@@ -53,6 +58,19 @@ impl Member {
             zone: reader.text("a zone", ZONE_BYTES_MAX)?,
         })
     }
+}
+
+/// The index of a node among members that are in the order of their names.
+pub fn position(members: &[Member], node: &NodeId) -> Option<usize> {
+    members.binary_search_by(|member| member.id.cmp(node)).ok()
+}
+
+/// Checks that a ring of this size may be given so many members.
+pub fn check_count(partitions: Partitions, found: usize) -> Result<(), MembersError> {
+    if found > partitions.members_max() {
+        return Err(MembersError::Count { found });
+    }
+    Ok(())
 }
 
 /// Checks a list of members before a ring is made of it.

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the partition of a key depends on the key and on Q alone, never on the members.
 
-use crate::limits::PARTITIONS_MAX;
+use crate::limits::{MEMBERS_MAX, PARTITIONS_MAX, STANDARD_MEMBERS_MAX, STANDARD_PARTITIONS_MAX};
 use crate::names::Key;
 
 /// A position on the ring: MD5 of the key, 128 bits (4.1).
@@ -41,6 +41,15 @@ impl Partitions {
 
     pub fn count(self) -> u16 {
         self.0
+    }
+
+    /// The most members that a ring of this size takes.
+    pub fn members_max(self) -> usize {
+        if self.0 > STANDARD_PARTITIONS_MAX {
+            MEMBERS_MAX
+        } else {
+            STANDARD_MEMBERS_MAX
+        }
     }
 
     pub fn all(self) -> impl Iterator<Item = PartitionId> {

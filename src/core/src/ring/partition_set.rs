@@ -5,11 +5,13 @@
 use super::partition::{PartitionId, Partitions};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::PARTITIONS_MAX;
+use std::sync::Arc;
 
 /// One bit for each partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionSet {
-    bits: Vec<u8>,
+    /// Shared, because every placement has a copy of every node's sets.
+    bits: Arc<[u8]>,
 }
 
 impl PartitionSet {
@@ -17,7 +19,7 @@ impl PartitionSet {
     pub fn none(partitions: Partitions) -> Self {
         let bits = usize::from(partitions.count()).div_ceil(8);
         Self {
-            bits: vec![0; bits],
+            bits: vec![0; bits].into(),
         }
     }
 
@@ -34,7 +36,7 @@ impl PartitionSet {
     /// False: it was there already.
     pub fn insert(&mut self, partition: PartitionId) -> bool {
         let (byte, bit) = place(partition);
-        let bits = &mut self.bits[byte];
+        let bits = &mut Arc::make_mut(&mut self.bits)[byte];
         let is_new = *bits & bit == 0;
         *bits |= bit;
         is_new
@@ -42,8 +44,11 @@ impl PartitionSet {
 
     /// Adds the partitions of another set, ignoring those beyond this set's size.
     pub fn unite(&mut self, other: &Self) {
-        let both = self.bits.iter_mut().zip(&other.bits);
-        both.for_each(|(mine, theirs)| *mine |= theirs);
+        for (index, theirs) in other.used_bytes() {
+            if self.bits.get(index).is_some_and(|mine| theirs & !mine != 0) {
+                Arc::make_mut(&mut self.bits)[index] |= theirs;
+            }
+        }
     }
 
     pub fn len(&self) -> usize {
@@ -61,8 +66,41 @@ impl PartitionSet {
 
     pub fn decode(reader: &mut Reader) -> Result<Self, DecodeError> {
         let limit = usize::from(PARTITIONS_MAX).div_ceil(8);
-        let bits = reader.bytes("a set of partitions", limit)?.to_vec();
+        let bits = reader.bytes("a set of partitions", limit)?[..].into();
         Ok(Self { bits })
+    }
+
+    /// Writes only the bytes that have a partition, each after its distance from the last.
+    pub fn encode_sparse(&self, writer: &mut Writer) {
+        let mut end = 0;
+        for (index, bits) in self.used_bytes() {
+            writer.number((index + 1 - end) as u64);
+            writer.byte(bits);
+            end = index + 1;
+        }
+        writer.number(0);
+    }
+
+    pub fn decode_sparse(reader: &mut Reader, partitions: Partitions) -> Result<Self, DecodeError> {
+        let mut set = Self::none(partitions);
+        let bits = Arc::make_mut(&mut set.bits);
+        let mut end = 0;
+        while let distance @ 1.. = reader.number_max("a partition", bits.len() - end)? {
+            end += distance;
+            bits[end - 1] = reader.byte()?;
+        }
+        Ok(set)
+    }
+
+    /// The bytes that are not zero, with their indexes. Most are zero, so they are skipped in blocks.
+    fn used_bytes(&self) -> impl Iterator<Item = (usize, u8)> {
+        const EMPTY: [u8; 32] = [0; 32];
+        self.bits
+            .chunks(EMPTY.len())
+            .enumerate()
+            .filter(|(_, block)| **block != EMPTY)
+            .flat_map(|(index, block)| (index * EMPTY.len()..).zip(block.iter().copied()))
+            .filter(|(_, bits)| *bits != 0)
     }
 }
 

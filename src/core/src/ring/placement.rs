@@ -21,8 +21,8 @@ use super::preference::Ring;
 use super::replicas::Replicas;
 use super::zone_holders::{ZoneHolder, ZoneHolders, ZonedBefore};
 use crate::codec::Writer;
-use crate::limits::N_MAX;
 use crate::limits::zones::FALLBACKS_MAX;
+use crate::limits::{N_MAX, STANDARD_PARTITIONS_MAX};
 use crate::names::{Key, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -296,8 +296,11 @@ impl Placement {
         if may_be_unchanged && switched == self.switched {
             return;
         }
+        let was_over = self.is_switched_everywhere();
         self.switched = switched;
-        self.nodes = self.taking_part();
+        if !may_be_unchanged || was_over != self.is_switched_everywhere() {
+            self.nodes = self.taking_part();
+        }
         self.hash = self.compute_hash();
     }
 
@@ -695,8 +698,14 @@ impl Placement {
         for node in &self.owing {
             writer.node(node);
         }
+        // The owners follow from the change. Other rings keep the hash that earlier releases compute, which names them.
+        let omits_owners =
+            self.origin.is_none() && self.partitions().count() > STANDARD_PARTITIONS_MAX;
         for partition in self.partitions().all() {
             writer.byte(u8::from(self.is_switched(partition)));
+            if omits_owners {
+                continue;
+            }
             let owners = self.owners(partition);
             let zoned = owners.zoned.iter().filter(|_| self.tracks_zones);
             let zoned = zoned

@@ -1,7 +1,5 @@
 //! A network for gossip in virtual time. It delays, reorders and loses messages, and counts them.
 //!
-//! The membership tests and `examples/scale.rs` both run their nodes on it.
-//!
 //! Invariant: the same seed gives the same deliveries.
 
 use rand::{RngExt, SeedableRng};

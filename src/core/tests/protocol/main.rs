@@ -17,6 +17,7 @@ mod gossip_network;
 mod membership;
 mod memory;
 mod repair;
+mod scale;
 mod scan_pages;
 mod trails;
 mod versions;

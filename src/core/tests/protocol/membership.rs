@@ -481,9 +481,10 @@ fn s4_8_without_the_policy_members_change_by_command_only() {
 fn one_change_is_under_way_at_a_time_and_it_can_be_cancelled() {
     let mut town = Town::of(4, 5);
     town.run(1_000);
-    town.commit(0, &Wish::Leave(node(4))).expect("a member");
+    town.commit(0, &Wish::Leave([node(4)].into()))
+        .expect("a member");
     town.run(300);
-    let second = town.commit(0, &Wish::Leave(node(3)));
+    let second = town.commit(0, &Wish::Leave([node(3)].into()));
     assert!(matches!(
         second,
         Err(CommitError::Plan(PlanError::UnderWay { .. }))
@@ -501,12 +502,13 @@ fn s4_8_the_history_is_kept_and_a_member_that_has_left_stays_away() {
     town.run(1_000);
     town.arrive(3, Some(TOKEN));
     town.run(20_000);
-    town.commit(0, &Wish::Leave(node(3))).expect("a member");
+    town.commit(0, &Wish::Leave([node(3)].into()))
+        .expect("a member");
     town.run(30_000);
     assert_eq!(town.member_names(0), ["n0", "n1", "n2"]);
     assert!(town.placement(0).is_settled());
     // Nobody waits until it knows what has moved, so it does not say who owns what.
-    let outside = town.commit(3, &Wish::Leave(node(2)));
+    let outside = town.commit(3, &Wish::Leave([node(2)].into()));
     assert!(matches!(outside, Err(CommitError::Outsider(_))));
     let log = &town.memberships[&node(1)]
         .snapshot()
@@ -522,7 +524,8 @@ fn s4_8_the_history_is_kept_and_a_member_that_has_left_stays_away() {
 fn what_a_node_writes_that_takes_no_part_is_in_force_nowhere_in_the_end() {
     let mut town = Town::of(7, 4);
     town.run(1_000);
-    town.commit(0, &Wish::Leave(node(3))).expect("a member");
+    town.commit(0, &Wish::Leave([node(3)].into()))
+        .expect("a member");
     town.run(30_000);
     town.hand_over(3);
     town.run(10_000);
@@ -543,7 +546,7 @@ fn what_a_node_writes_that_takes_no_part_is_in_force_nowhere_in_the_end() {
     assert!(!leaver.snapshot().catalog.policy().paused);
     town.all_agree();
     // A change that it is forced to would be in force there alone.
-    let forced = town.force(3, &Wish::Remove(node(2)));
+    let forced = town.force(3, &Wish::Remove([node(2)].into()));
     assert!(matches!(forced, Err(CommitError::Outsider(_))));
 }
 
@@ -634,8 +637,10 @@ fn two_sides_that_change_the_members_apart_agree_after_the_heal() {
                 town.cuts.insert((node(right), node(left)));
             }
         }
-        town.commit(0, &Wish::Remove(node(4))).expect("a member");
-        town.commit(2, &Wish::Remove(node(1))).expect("a member");
+        town.commit(0, &Wish::Remove([node(4)].into()))
+            .expect("a member");
+        town.commit(2, &Wish::Remove([node(1)].into()))
+            .expect("a member");
         town.run(10_000);
         town.cuts.clear();
         town.run(30_000);
@@ -750,7 +755,8 @@ fn a_partition_beyond_the_ring_has_nobody_and_breaks_nothing() {
 fn an_own_row_of_another_size_that_comes_back_from_outside_is_not_built_on() {
     let mut town = Town::of(9, 3);
     town.run(1_000);
-    town.commit(0, &Wish::Leave(node(2))).expect("a member");
+    town.commit(0, &Wish::Leave([node(2)].into()))
+        .expect("a member");
     let placement = town.placement(0);
     let small = Partitions::new(1).expect("in bounds");
     let mut catalog = Catalog::clone(&town.memberships[&node(0)].snapshot().catalog);
@@ -799,7 +805,7 @@ fn a_member_that_was_cut_off_does_not_say_by_its_own_view_who_holds_what() {
     assert!(!moved.is_empty());
     town.force(13, &Wish::Cancel).expect("it takes part");
     town.cuts.clear();
-    town.run(3_000);
+    town.run(15_000); // Among twenty nodes, news travel from neighbour to neighbour.
     town.all_agree();
     let placement = town.placement(0);
     assert_eq!(placement.version(), change + 1);
@@ -963,7 +969,7 @@ fn change_that_lacks_the_votes_of_old_nodes_names_them_and_does_not_advise_force
     town.restart_speaking(&[1, 2], 4);
     // To the question for a majority, such nodes are silent.
     town.cut(&[0], &[1, 2]);
-    let refused = town.propose(0, &Wish::Leave(node(2)), false);
+    let refused = town.propose(0, &Wish::Leave([node(2)].into()), false);
     let Err(CommitError::TooEarly(error)) = refused else {
         panic!("{refused:?}");
     };
@@ -976,7 +982,7 @@ fn a_change_is_committed_with_a_majority_of_the_members_before_it_or_by_force() 
     let mut town = Town::of(11, 5);
     town.run(5_000);
     town.cut(&[0, 1], &[2, 3, 4]);
-    let refused = town.propose(0, &Wish::Remove(node(4)), false);
+    let refused = town.propose(0, &Wish::Remove([node(4)].into()), false);
     let minority = CommitError::Minority {
         agreeing: 2,
         needed: 3,
@@ -984,13 +990,25 @@ fn a_change_is_committed_with_a_majority_of_the_members_before_it_or_by_force() 
     };
     assert_eq!(refused, Err(minority));
     assert_eq!(town.placement(0).version(), 1);
-    assert_eq!(town.propose(2, &Wish::Remove(node(0)), false), Ok(2));
-    assert_eq!(town.propose(3, &Wish::Remove(node(1)), false), Ok(3));
+    assert_eq!(
+        town.propose(2, &Wish::Remove([node(0)].into()), false),
+        Ok(2)
+    );
+    assert_eq!(
+        town.propose(3, &Wish::Remove([node(1)].into()), false),
+        Ok(3)
+    );
     town.run(20_000);
     assert!(town.placement(2).may_reap());
     // The other side forces two, and is overruled all the same: no majority stands behind them.
-    assert_eq!(town.propose(1, &Wish::Remove(node(4)), true), Ok(2));
-    assert_eq!(town.propose(1, &Wish::Remove(node(3)), true), Ok(3));
+    assert_eq!(
+        town.propose(1, &Wish::Remove([node(4)].into()), true),
+        Ok(2)
+    );
+    assert_eq!(
+        town.propose(1, &Wish::Remove([node(3)].into()), true),
+        Ok(3)
+    );
     town.run(20_000);
     assert!(
         !town.placement(1).may_reap(),
@@ -1010,19 +1028,19 @@ fn a_node_that_was_given_up_without_a_majority_is_removed_once_more_before_anyth
     town.run(2_000);
     town.memberships.remove(&node(1));
     town.memberships.remove(&node(2));
-    let refused = town.propose(0, &Wish::Remove(node(2)), false);
+    let refused = town.propose(0, &Wish::Remove([node(2)].into()), false);
     assert!(matches!(refused, Err(CommitError::Minority { .. })));
     for gone in [2, 1] {
-        let forced = town.propose(0, &Wish::Remove(node(gone)), true);
+        let forced = town.propose(0, &Wish::Remove([node(gone)].into()), true);
         assert!(forced.is_ok(), "{forced:?}");
         town.run(10_000);
         assert!(!town.placement(0).may_reap());
     }
     assert!(town.placement(0).is_settled());
-    let forced = town.propose(0, &Wish::Remove(node(2)), true);
+    let forced = town.propose(0, &Wish::Remove([node(2)].into()), true);
     assert!(forced.is_ok(), "{forced:?}");
     assert!(!town.placement(0).may_reap(), "one is left");
-    let forced = town.propose(0, &Wish::Remove(node(1)), true);
+    let forced = town.propose(0, &Wish::Remove([node(1)].into()), true);
     assert!(forced.is_ok(), "{forced:?}");
     town.run(10_000);
     assert!(town.placement(0).may_reap());
@@ -1072,7 +1090,7 @@ fn a_change_after_one_with_the_greatest_counts_is_planned_and_overflows_nothing(
         force: false,
         has_majority: true,
     };
-    let planned = plan(&catalog, &placement, &Wish::Leave(node(3)), asked);
+    let planned = plan(&catalog, &placement, &Wish::Leave([node(3)].into()), asked);
     let change = planned.expect("a good plan").change;
     assert_eq!((change.version, change.mandates), (u64::MAX, u64::MAX));
 }
@@ -1082,15 +1100,21 @@ fn a_proposed_change_waits_for_what_the_majority_knows() {
     let mut town = Town::of(13, 5);
     town.run(5_000);
     town.cut(&[0], &[1, 2, 3, 4]);
-    assert_eq!(town.propose(1, &Wish::Leave(node(4)), false), Ok(2));
+    assert_eq!(
+        town.propose(1, &Wish::Leave([node(4)].into()), false),
+        Ok(2)
+    );
     town.run(20_000);
-    let late = town.propose(0, &Wish::Leave(node(3)), false);
+    let late = town.propose(0, &Wish::Leave([node(3)].into()), false);
     assert!(
         matches!(late, Err(CommitError::Minority { .. })),
         "{late:?}"
     );
     town.cuts.clear();
-    assert_eq!(town.propose(0, &Wish::Leave(node(3)), false), Ok(3));
+    assert_eq!(
+        town.propose(0, &Wish::Leave([node(3)].into()), false),
+        Ok(3)
+    );
     town.run(20_000);
     town.all_agree();
     assert_eq!(town.member_names(0), ["n0", "n1", "n2"]);
@@ -1133,7 +1157,7 @@ fn nothing_is_settled_before_the_nodes_of_a_change_that_lost_have_handed_over_wh
     assert!(placement.owing().contains(&node(5)), "a stranger");
     assert!(placement.owing().contains(&node(3)), "a member");
     assert!(placement.nodes().contains(&node(5)), "it is talked to");
-    let early = town.propose(0, &Wish::Leave(node(4)), false);
+    let early = town.propose(0, &Wish::Leave([node(4)].into()), false);
     let owing = |outcome: &Result<u64, CommitError>| {
         matches!(outcome, Err(CommitError::Plan(PlanError::Owing(_))))
     };
@@ -1153,7 +1177,10 @@ fn a_stranger_of_a_change_that_lost_and_is_gone_is_given_up_by_command() {
     town.run(20_000);
     assert_eq!(*town.placement(0).owing(), BTreeSet::from([node(5)]));
     assert!(!town.placement(0).is_settled());
-    assert_eq!(town.propose(0, &Wish::Remove(node(5)), false), Ok(3));
+    assert_eq!(
+        town.propose(0, &Wish::Remove([node(5)].into()), false),
+        Ok(3)
+    );
     town.run(20_000);
     assert!(town.placement(0).is_settled());
 }
@@ -1200,7 +1227,8 @@ fn with_one_removed() -> (Town, Catalog) {
     town.run(3_000);
     let stale = Catalog::clone(&town.memberships[&node(3)].snapshot().catalog);
     town.memberships.remove(&node(3));
-    town.commit(0, &Wish::Remove(node(3))).expect("it is dead");
+    town.commit(0, &Wish::Remove([node(3)].into()))
+        .expect("it is dead");
     town.run(20_000);
     assert!(town.placement(0).is_settled());
     (town, stale)
@@ -1292,7 +1320,8 @@ fn a_node_that_leaves_alive_departs_when_it_is_empty_or_when_most_members_miss_i
     for is_empty in [true, false] {
         let mut town = Town::of(5, 4);
         town.run(3_000);
-        town.commit(0, &Wish::Leave(node(3))).expect("it may");
+        town.commit(0, &Wish::Leave([node(3)].into()))
+            .expect("it may");
         town.run(20_000);
         assert!(town.placement(0).is_settled() && !town.placement(0).is_complete());
         assert!(!departed(&town, 0, 3, 4), "it still hands over");

@@ -366,7 +366,9 @@ impl World {
         if is_deaf && !self.queue.is_at_peace {
             return;
         }
-        if self.mutant == Mutant::KeepsRowsBack && matches!(gossip, Gossip::Rows { .. }) {
+        if self.mutant == Mutant::KeepsRowsBack
+            && matches!(gossip, Gossip::Rows { .. } | Gossip::Pulled { .. })
+        {
             return;
         }
         let encoded = gossip.encode();
@@ -422,7 +424,9 @@ impl World {
             return;
         };
         let wish = match (self.rng.random_range(0..3), self.any_member()) {
-            (0, Some(member)) if !self.is_the_last_alive(&member.id) => Wish::Leave(member.id),
+            (0, Some(member)) if !self.is_the_last_alive(&member.id) => {
+                Wish::Leave([member.id].into())
+            }
             (1, Some(member)) => resized(&member),
             _ => Wish::Cancel,
         };
@@ -448,7 +452,7 @@ impl World {
             !(plan.asks_one_zone && plan.is_asked(self.setup.place(&member.id)))
         });
         if let Some(member) = member.filter(|member| !self.is_the_last_alive(&member.id)) {
-            self.commit(&Wish::Leave(member.id), false);
+            self.commit(&Wish::Leave([member.id].into()), false);
         }
     }
 
@@ -613,7 +617,7 @@ impl World {
             }
             let wish = match self.is_the_last_to_stay(&node) {
                 true => Wish::Cancel,
-                false => Wish::Remove(node),
+                false => Wish::Remove([node].into()),
             };
             self.commit(&wish, force);
         }

@@ -137,7 +137,7 @@ fn run(plan: Plan, mutant: Mutant) -> (Report, usize) {
     world.settle();
     // It was given up by force: nothing is reaped before an operator has said once more that it is gone.
     let id = world.nodes[gone].id.clone();
-    world.commit(&Change::Remove(id), false);
+    world.commit(&Change::Remove([id].into()), false);
     world.delete_for_good();
     world.nodes[gone].member.is_gone = false;
     world.start(gone);
@@ -169,7 +169,7 @@ fn run_beside_a_cut(plan: Plan, mutant: Mutant) -> Report {
         world.network.cut(*other, beyond);
     }
     let id = world.nodes[beyond].id.clone();
-    assert!(world.commit_at(others[0], &Change::Remove(id.clone()), false));
+    assert!(world.commit_at(others[0], &Change::Remove([id.clone()].into()), false));
     for weight in [2, 3, 4] {
         let heavier = Change::Resize {
             node: id.clone(),

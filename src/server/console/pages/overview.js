@@ -27,7 +27,7 @@ import {
 } from "../views/widgets.js";
 import { zoneFindings, zonesCard } from "../views/zones.js";
 
-/** A cluster has up to 4,096 buckets and 1,000 nodes. */
+/** A cluster has up to 4,096 buckets and 2,048 nodes. */
 const FINDINGS_MAX = 8;
 const BUCKETS_MAX = 6;
 

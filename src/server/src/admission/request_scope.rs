@@ -127,10 +127,23 @@ impl RequestScope for proto::ReadPluginRequest {
 
 impl RequestScope for proto::ChangeRequest {
     fn detail(&self) -> Option<String> {
+        let named = |group: &proto::NodeGroup| {
+            let zone = (!group.zone.is_empty()).then(|| format!("zone {:?}", group.zone));
+            group
+                .nodes
+                .iter()
+                .cloned()
+                .chain(zone)
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
         let wish = match self.wish.as_ref()? {
             Wish::Join(nodes) => format!("join {}", nodes.nodes.join(" ")),
             Wish::Leave(node) => format!("leave {node}"),
             Wish::Remove(node) => format!("remove {node}"),
+            Wish::JoinGroup(group) => format!("join {}", named(group)),
+            Wish::LeaveGroup(group) => format!("leave {}", named(group)),
+            Wish::RemoveGroup(group) => format!("remove {}", named(group)),
             Wish::Replace(names) => format!("replace {} by {}", names.gone, names.new),
             Wish::Resize(to) => {
                 let weight = to.weight.map(|weight| format!(" to weight {weight}"));

@@ -6,6 +6,7 @@ use crate::reason::Reason;
 use crate::runtime::clock::Clock;
 use crate::status;
 use proto::change_request::Wish as Asks;
+use rejoin_core::limits::ZONE_BYTES_MAX;
 use rejoin_core::membership::plan::{ChangePlan, Requester, Wish};
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::metadata::facts::{MembershipPolicy, NodeFacts, PolicyChange};
@@ -28,6 +29,7 @@ pub fn members(node: &Observer<'_>) -> proto::MembersResponse {
     let snapshot = node.membership.snapshot();
     let suspected = node.membership.suspected();
     let awaited = snapshot.awaited();
+    let held = partitions_held(&snapshot);
     let placement = &snapshot.placement;
     let known = snapshot.catalog.nodes().map(|(id, _)| id);
     let all: BTreeSet<&NodeId> = known.chain(placement.nodes()).collect();
@@ -36,7 +38,7 @@ pub fn members(node: &Observer<'_>) -> proto::MembersResponse {
     proto::MembersResponse {
         nodes: all
             .into_iter()
-            .map(|id| info(node, &snapshot, (&suspected, &awaited), id))
+            .map(|id| info(node, &snapshot, (&suspected, &awaited), &held, id))
             .collect(),
         version: placement.version(),
         partitions_moving: placement.unsettled().count() as u32,
@@ -58,26 +60,38 @@ pub fn members(node: &Observer<'_>) -> proto::MembersResponse {
     }
 }
 
+/// For each node, the partitions of which it is the first primary, and those of which it is any.
+fn partitions_held(snapshot: &Snapshot) -> BTreeMap<NodeId, (u32, u32)> {
+    let copies = snapshot
+        .catalog
+        .buckets()
+        .map(|(_, properties)| properties.chosen_replicas())
+        .reduce(Replicas::union)
+        .unwrap_or(3.into());
+    let mut held: BTreeMap<NodeId, (u32, u32)> = BTreeMap::new();
+    for partition in snapshot.placement.partitions().all() {
+        for node in snapshot.placement.primaries(partition, Replicas::spread(1)) {
+            held.entry(node).or_default().0 += 1;
+        }
+        for node in snapshot.placement.primaries(partition, copies) {
+            held.entry(node).or_default().1 += 1;
+        }
+    }
+    held
+}
+
 fn info(
     node: &Observer<'_>,
     snapshot: &Snapshot,
     (suspected, awaited): (&Suspected, &BTreeMap<&NodeId, usize>),
+    held: &BTreeMap<NodeId, (u32, u32)>,
     id: &NodeId,
 ) -> proto::NodeInfo {
     let placement = &snapshot.placement;
     let nothing = NodeFacts::default();
     let facts = snapshot.catalog.node(id).unwrap_or(&nothing);
     let member = placement.members().iter().find(|member| member.id == *id);
-    let copies = snapshot
-        .catalog
-        .buckets()
-        .map(|(_, properties)| properties.chosen_replicas());
-    let copies = copies.reduce(Replicas::union).unwrap_or(3.into());
-    let held = |n: Replicas| {
-        let all = placement.partitions().all();
-        all.filter(|p| placement.primaries(*p, n).contains(id))
-            .count() as u32
-    };
+    let (partitions_first, partitions_held) = held.get(id).copied().unwrap_or_default();
     let is_me = id == node.peers.me();
     let link = node.peers.link(id);
     let link = link.as_deref();
@@ -93,8 +107,8 @@ fn info(
         peer_address: facts.peer_address.clone(),
         client_address: facts.client_address.clone(),
         is_connected: is_me || link.is_some_and(|link| link.is_connected()),
-        partitions_first: held(1.into()),
-        partitions_held: held(copies),
+        partitions_first,
+        partitions_held,
         suspected_by: suspected
             .get(id)
             .into_iter()
@@ -157,7 +171,7 @@ pub async fn change(
     node: &Observer<'_>,
     request: proto::ChangeRequest,
 ) -> Result<proto::ChangeResponse, Status> {
-    let wish = decode_wish(request.wish)?;
+    let wish = decode_wish(request.wish, &node.membership.snapshot())?;
     let what = wish.to_string();
     let plan = match request.commit {
         true => {
@@ -178,15 +192,40 @@ pub async fn change(
     Ok(encode_plan(&plan, what, request.commit))
 }
 
-fn decode_wish(wish: Option<Asks>) -> Result<Wish, Status> {
+fn decode_wish(wish: Option<Asks>, snapshot: &Snapshot) -> Result<Wish, Status> {
     match wish {
         Some(Asks::Join(nodes)) => {
             let nodes: Result<BTreeSet<NodeId>, Status> =
                 nodes.nodes.iter().map(|name| decode_node(name)).collect();
             Ok(Wish::Join(nodes?))
         }
-        Some(Asks::Leave(name)) => Ok(Wish::Leave(decode_node(&name)?)),
-        Some(Asks::Remove(name)) => Ok(Wish::Remove(decode_node(&name)?)),
+        Some(Asks::Leave(name)) => Ok(Wish::Leave([decode_node(&name)?].into())),
+        Some(Asks::Remove(name)) => Ok(Wish::Remove([decode_node(&name)?].into())),
+        Some(Asks::JoinGroup(group)) => {
+            let waiting = snapshot
+                .catalog
+                .nodes()
+                .filter(|(id, facts)| role(snapshot, id, facts) == proto::Role::WantsToJoin)
+                .map(|(id, facts)| (id, facts.zone.as_str()));
+            decode_group(&group, waiting, "node that waits to join").map(Wish::Join)
+        }
+        Some(Asks::LeaveGroup(group)) => {
+            let members = snapshot
+                .placement
+                .members()
+                .iter()
+                .map(|member| (&member.id, member.zone.as_str()));
+            decode_group(&group, members, "member").map(Wish::Leave)
+        }
+        Some(Asks::RemoveGroup(group)) => {
+            // A zone may die while it leaves.
+            let placement = &snapshot.placement;
+            let nodes = placement
+                .nodes()
+                .iter()
+                .map(|id| (id, placement.zone_of(id)));
+            decode_group(&group, nodes, "member").map(Wish::Remove)
+        }
         Some(Asks::Replace(names)) => Ok(Wish::Replace {
             gone: decode_node(&names.gone)?,
             new: decode_node(&names.new)?,
@@ -208,6 +247,39 @@ fn decode_wish(wish: Option<Asks>) -> Result<Wish, Status> {
             Err(status::invalid(Reason::NoWish, error))
         }
     }
+}
+
+/// The named nodes, and those candidates that are in the named zone.
+fn decode_group<'a>(
+    group: &proto::NodeGroup,
+    candidates: impl Iterator<Item = (&'a NodeId, &'a str)>,
+    kind: &str,
+) -> Result<BTreeSet<NodeId>, Status> {
+    let mut nodes = BTreeSet::new();
+    if !group.zone.is_empty() {
+        nodes.extend(
+            candidates
+                .filter(|(_, zone)| *zone == group.zone)
+                .map(|(id, _)| id.clone()),
+        );
+        if nodes.is_empty() {
+            let zone: String = group.zone.chars().take(ZONE_BYTES_MAX).collect();
+            let error = format!(
+                "the zone {zone:?} has no {kind}; `rejoin cluster members` shows the zones"
+            );
+            return Err(status::invalid(Reason::NoWish, error));
+        }
+    }
+    for name in &group.nodes {
+        nodes.insert(decode_node(name)?);
+    }
+    if nodes.is_empty() {
+        return Err(status::invalid(
+            Reason::NoWish,
+            "the request names no node; give nodes or a zone",
+        ));
+    }
+    Ok(nodes)
 }
 
 fn decode_node(name: &str) -> Result<NodeId, Status> {

@@ -78,6 +78,7 @@ impl Catalog {
         for (subject, row) in other.rows.iter() {
             let united = match won.get(subject).or(self.rows.get(subject)) {
                 None => None,
+                Some(mine) if mine == row => continue,
                 Some(mine) => match mine.united(row) {
                     united if united == *mine => continue,
                     united => Some(united),
@@ -139,6 +140,11 @@ impl Catalog {
     /// Forgets releases under changes that the current one does not continue. A node's releases under its own current change are
     /// kept even if the node is ahead: its row may arrive before that change.
     pub(super) fn keep_needed_progress(&mut self) {
+        let has_past =
+            |row: &Row| matches!(&row.fact, Fact::Progress(progress) if !progress.past.is_empty());
+        if !self.rows.progress().any(|(_, row, _)| has_past(row)) {
+            return; // The id of a large change is costly.
+        }
         let chain: Vec<ChangeId> = match self.change() {
             Some(change) => std::iter::once(change.id())
                 .chain(change.chain().map(|last| last.id))

@@ -11,13 +11,15 @@ use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::row::{Edit, Fact, Row, Subject};
 use crate::names::NodeId;
 use crate::ring::change::RingChange;
+use crate::ring::member;
 use crate::ring::placement::Placement;
 use std::collections::BTreeSet;
 
 impl Catalog {
     /// Every departure, by node and disk.
     pub fn departures(&self) -> impl Iterator<Item = (&NodeId, DiskId, &Departure)> {
-        self.rows()
+        self.rows
+            .after(Subject::Pause)
             .filter_map(|(subject, row)| match (subject, &row.fact) {
                 (Subject::Departure(node, disk), Fact::Departure(departure)) => {
                     Some((node, *disk, departure))
@@ -85,7 +87,7 @@ impl Catalog {
     pub fn departed_nodes(&self) -> BTreeSet<NodeId> {
         let change = self.change();
         let is_member = |node: &NodeId| {
-            change.is_some_and(|change| change.members.iter().any(|member| member.id == *node))
+            change.is_some_and(|change| member::position(&change.members, node).is_some())
         };
         let mut departed = BTreeSet::new();
         let mut draining = BTreeSet::new();
@@ -105,7 +107,7 @@ impl Catalog {
         let change = self.change();
         let members = change.map_or(&[][..], |change| &change.members);
         let draining = self.departures().filter(|(node, _, departure)| {
-            !departure.is_complete && !members.iter().any(|member| member.id == **node)
+            !departure.is_complete && member::position(members, node).is_none()
         });
         draining.map(|(node, ..)| node.clone()).collect()
     }
@@ -122,7 +124,7 @@ impl Catalog {
         };
         let held = change.before.nodes().iter();
         let members_before = change.members_before.iter().map(|member| &member.id);
-        let is_member = |node: &NodeId| change.members.iter().any(|member| member.id == *node);
+        let is_member = |node: &NodeId| member::position(&change.members, node).is_some();
         let left: BTreeSet<&NodeId> = held
             .chain(members_before)
             .chain(&change.dead)
@@ -175,10 +177,17 @@ impl Catalog {
     /// The nodes whose row here wins over a row of `other` that was edited as often, but names another disk. A founder that starts
     /// on an empty folder writes such a row, because it does not know its earlier one.
     pub fn rival_disks(&self, other: &Self) -> Vec<NodeId> {
-        let rivals = other.nodes().filter(|(node, facts)| {
+        let smaller = if self.row_count() < other.row_count() {
+            self
+        } else {
+            other
+        };
+        let rivals = smaller.nodes().filter(|(node, _)| {
             let subject = Subject::Node((*node).clone());
             let rows = self.row(&subject).zip(other.row(&subject));
-            facts.disk != self.disk(node)
+            other
+                .node(node)
+                .is_some_and(|facts| facts.disk != self.disk(node))
                 && rows.is_some_and(|(ours, theirs)| {
                     ours.edit.count == theirs.edit.count && ours.wins_over(theirs)
                 })

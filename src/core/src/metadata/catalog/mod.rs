@@ -26,11 +26,13 @@ use xxhash_rust::xxh3::Xxh3Default;
 mod backups;
 mod bounds;
 mod departures;
+pub mod groups;
 mod incidents;
 pub mod plugins;
 pub mod protocol;
 mod reach;
 mod rows;
+pub mod short_forms;
 mod transitions;
 
 /// From this version of the peer protocol on, nodes know [`Subject::Pause`].
@@ -142,7 +144,7 @@ impl Catalog {
 
     pub fn buckets(&self) -> impl Iterator<Item = (&BucketName, &Properties)> {
         self.rows
-            .iter()
+            .buckets()
             .filter_map(|(subject, row)| match (subject, &row.fact) {
                 (Subject::Bucket(name), Fact::Bucket(properties)) => Some((name, properties)),
                 _ => None,
@@ -161,7 +163,7 @@ impl Catalog {
     /// The removed buckets, whose data the shards delete.
     pub fn removed_buckets(&self) -> RemovedBuckets {
         let mut removed = RemovedBuckets::default();
-        for (subject, _) in self.rows.iter() {
+        for (subject, _) in self.rows.buckets() {
             if let Subject::Bucket(name) = subject {
                 removed.note(name, self.generation(subject));
             }
@@ -236,15 +238,15 @@ impl Catalog {
 
     /// Every node's reported progress in the change.
     pub fn progress(&self) -> BTreeMap<NodeId, ChangeProgress> {
-        let progress = self
-            .rows
-            .iter()
-            .filter_map(|(subject, row)| match (subject, &row.fact) {
-                (Subject::Progress(node), Fact::Progress(progress)) => {
-                    Some((node.clone(), progress.clone()))
-                }
-                _ => None,
-            });
+        let progress =
+            self.rows
+                .progress()
+                .filter_map(|(subject, row, _)| match (subject, &row.fact) {
+                    (Subject::Progress(node), Fact::Progress(progress)) => {
+                        Some((node.clone(), progress.clone()))
+                    }
+                    _ => None,
+                });
         progress.collect()
     }
 
@@ -282,10 +284,6 @@ impl Catalog {
             .chain(&draining)
             .filter_map(|node| self.node(node))
             .any(|facts| facts.speaks.max < PAUSE_ROW_SINCE)
-    }
-
-    pub(super) fn rows(&self) -> impl Iterator<Item = (&Subject, &Row)> {
-        self.rows.iter()
     }
 
     pub(super) fn row(&self, subject: &Subject) -> Option<&Row> {
@@ -333,7 +331,7 @@ impl Catalog {
     }
 
     /// Puts rows in, in place of those of the same subjects.
-    pub(super) fn add(&mut self, rows: &Self) {
+    pub(crate) fn add(&mut self, rows: &Self) {
         for (subject, _) in rows.rows.iter() {
             self.rows.share(subject, &rows.rows);
         }
@@ -419,10 +417,7 @@ impl Catalog {
 
     /// Rows that only a later release understands.
     pub fn unknown_rows(&self) -> usize {
-        let facts = self.rows.iter().map(|(_, row)| &row.fact);
-        facts
-            .filter(|fact| matches!(fact, Fact::Unknown(_)))
-            .count()
+        self.rows.unknown()
     }
 }
 

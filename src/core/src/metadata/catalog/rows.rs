@@ -6,11 +6,19 @@
 //! Invariant: the bytes of a row are those of its subject and its content.
 
 use crate::codec::Writer;
-use crate::metadata::row::{Row, Subject};
+use crate::metadata::row::{Fact, Row, Subject};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The groups into which rows fall. Two are named below; the other rows are spread over the rest.
+pub const GROUPS: usize = 32;
+/// Holds only the membership change.
+pub const CHANGE_GROUP: usize = 0;
+/// Holds all progress rows.
+pub const PROGRESS_GROUP: usize = 1;
 
 /// Rows by their subjects.
 #[derive(Debug, Clone, Default)]
@@ -18,6 +26,10 @@ pub(super) struct Rows {
     rows: BTreeMap<Subject, Arc<EncodedRow>>,
     /// The total of all rows.
     bytes: usize,
+    /// For each group, the XOR of its fingerprints.
+    group_hashes: [u64; GROUPS],
+    /// Rows that only a later release understands.
+    unknown: usize,
 }
 
 #[derive(Debug)]
@@ -26,6 +38,10 @@ struct EncodedRow {
     bytes: Bytes,
     /// Where in them the subject is.
     subject: Range<usize>,
+    group: usize,
+    /// The hash of the bytes.
+    fingerprint: u64,
+    short_form: Option<Bytes>,
 }
 
 impl EncodedRow {
@@ -39,6 +55,13 @@ impl EncodedRow {
         length.number(name.len() as u64);
         let start = length.finish().len();
         Self {
+            group: match subject {
+                Subject::Change => CHANGE_GROUP,
+                Subject::Progress(_) => PROGRESS_GROUP,
+                _ => 2 + (xxh3_64(&name) % (GROUPS as u64 - 2)) as usize,
+            },
+            fingerprint: xxh3_64(&bytes),
+            short_form: short_form(subject, &row),
             row,
             bytes,
             subject: start..start + name.len(),
@@ -50,12 +73,27 @@ impl EncodedRow {
     }
 }
 
+/// What `Catalog::progress_row` rebuilds a progress row from; none if the row says more than that.
+fn short_form(subject: &Subject, row: &Row) -> Option<Bytes> {
+    let (Subject::Progress(node), Fact::Progress(progress)) = (subject, &row.fact) else {
+        return None;
+    };
+    if row.edit.by != *node || !row.more.is_empty() || !progress.past.is_empty() {
+        return None;
+    }
+    let mut writer = Writer::default();
+    writer.number(row.edit.count);
+    progress.copied.encode_sparse(&mut writer);
+    progress.released.encode_sparse(&mut writer);
+    Some(writer.finish())
+}
+
 impl PartialEq for Rows {
     fn eq(&self, other: &Self) -> bool {
         let is_same = |(a, b): (&Arc<EncodedRow>, &Arc<EncodedRow>)| {
             Arc::ptr_eq(a, b) || a.bytes == b.bytes // With the subject.
         };
-        self.bytes == other.bytes
+        self.group_hashes == other.group_hashes
             && self.rows.len() == other.rows.len()
             && self.rows.values().zip(other.rows.values()).all(is_same)
     }
@@ -86,6 +124,42 @@ impl Rows {
         rows.map(|(subject, encoded)| (subject, &encoded.row))
     }
 
+    /// The rows whose subjects sort after this one.
+    pub(super) fn after(&self, subject: Subject) -> impl Iterator<Item = (&Subject, &Row)> {
+        self.rows
+            .range((Bound::Excluded(subject), Bound::Unbounded))
+            .map(|(subject, encoded)| (subject, &encoded.row))
+    }
+
+    pub(super) fn buckets(&self) -> impl Iterator<Item = (&Subject, &Row)> {
+        self.iter()
+            .take_while(|(subject, _)| matches!(subject, Subject::Bucket(_)))
+    }
+
+    /// The progress rows, with their short forms.
+    pub(super) fn progress(&self) -> impl Iterator<Item = (&Subject, &Row, Option<&Bytes>)> {
+        self.rows
+            .range((
+                Bound::Excluded(Subject::Change),
+                Bound::Excluded(Subject::Policy),
+            ))
+            .map(|(subject, encoded)| (subject, &encoded.row, encoded.short_form.as_ref()))
+    }
+
+    pub(super) fn unknown(&self) -> usize {
+        self.unknown
+    }
+
+    pub(super) fn group_hash(&self, group: usize) -> u64 {
+        self.group_hashes[group]
+    }
+
+    pub(super) fn fingerprints(&self) -> impl Iterator<Item = (&Subject, usize, u64)> {
+        self.rows
+            .iter()
+            .map(|(subject, encoded)| (subject, encoded.group, encoded.fingerprint))
+    }
+
     pub(super) fn insert(&mut self, subject: Subject, row: Row) {
         let encoded = Arc::new(EncodedRow::new(&subject, row));
         self.put(subject, encoded);
@@ -93,7 +167,7 @@ impl Rows {
 
     pub(super) fn remove(&mut self, subject: &Subject) {
         if let Some(encoded) = self.rows.remove(subject) {
-            self.bytes -= encoded.bytes.len();
+            self.subtract(&encoded);
         }
     }
 
@@ -113,9 +187,17 @@ impl Rows {
 
     fn put(&mut self, subject: Subject, encoded: Arc<EncodedRow>) {
         self.bytes += encoded.bytes.len();
+        self.group_hashes[encoded.group] ^= encoded.fingerprint;
+        self.unknown += usize::from(matches!(encoded.row.fact, Fact::Unknown(_)));
         if let Some(before) = self.rows.insert(subject, encoded) {
-            self.bytes -= before.bytes.len();
+            self.subtract(&before);
         }
+    }
+
+    fn subtract(&mut self, encoded: &EncodedRow) {
+        self.bytes -= encoded.bytes.len();
+        self.group_hashes[encoded.group] ^= encoded.fingerprint;
+        self.unknown -= usize::from(matches!(encoded.row.fact, Fact::Unknown(_)));
     }
 
     /// Some of these rows.
@@ -127,13 +209,19 @@ impl Rows {
 
     /// The rows written since an earlier state. Pruned rows are not reported: every merge prunes them again.
     pub(super) fn written_since(&self, before: &Self) -> Self {
-        let is_written = |(subject, encoded): &(&Subject, &Arc<EncodedRow>)| {
-            let before = before.rows.get(subject);
-            before.is_none_or(|before| !Arc::ptr_eq(before, encoded))
-        };
         let mut written = Self::default();
-        for (subject, encoded) in self.rows.iter().filter(is_written) {
-            written.put(subject.clone(), Arc::clone(encoded));
+        let mut earlier = before.rows.iter().peekable();
+        for (subject, encoded) in &self.rows {
+            let mut is_kept = false;
+            while !is_kept
+                && let Some((_, known)) = earlier
+                    .next_if(|(other, known)| Arc::ptr_eq(known, encoded) || *other <= subject)
+            {
+                is_kept = Arc::ptr_eq(known, encoded);
+            }
+            if !is_kept {
+                written.put(subject.clone(), Arc::clone(encoded));
+            }
         }
         written
     }

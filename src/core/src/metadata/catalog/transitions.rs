@@ -60,7 +60,7 @@ impl Catalog {
         }
         let nodes = placement.nodes();
         let mut over = Vec::new();
-        for (subject, row) in self.rows.iter() {
+        for (subject, row) in self.rows.buckets() {
             if let Fact::Bucket(properties) = &row.fact
                 && let Some(open) = properties.open_transition()
                 && open.complete(nodes, placement.precedence()) == nodes.len()

@@ -59,7 +59,7 @@ impl Membership {
             Wish::Join([outsider].into())
         } else {
             self.outsider = Some(leaver.clone());
-            Wish::Leave(leaver.clone())
+            Wish::Leave([leaver.clone()].into())
         };
         let requester = Requester {
             by: leaver.clone(),
