@@ -8,6 +8,7 @@
 //! Invariant: no test but the one that was asked to writes into `tests/golden`.
 
 mod packing;
+mod zones;
 
 use crate::harness::{Node, bound, putting, rejoin_binary, texts, until};
 use packing::{pack, unpack};
