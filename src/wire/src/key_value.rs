@@ -1,8 +1,7 @@
 //! Gets, puts and deletes as clients say them, in protobuf.
 
-use crate::bucket::{PropertiesDecodeError, decode_ack, number};
+use crate::bucket::{PropertiesDecodeError, decode_ack, decode_quorum, decode_zone_terms, number};
 use crate::proto::v1 as proto;
-use crate::zones::{decode_quorum, decode_terms};
 use bytes::Bytes;
 use rejoin_core::causality::ancestry::common_ancestor;
 use rejoin_core::causality::context::{Context, ContextError};
@@ -76,7 +75,7 @@ pub fn decode_put(request: proto::PutRequest) -> Decoded<PutRequest> {
         w: number("w", request.w)?,
         pw: number("pw", request.pw)?,
         dw: number("dw", request.dw)?,
-        zones: decode_terms(request.quorum, request.write_zones)?,
+        zones: decode_zone_terms(request.quorum, request.write_zones)?,
         ack,
         ttl: Ttl::of(request.ttl_ms)?,
         terms: WriteTerms {
@@ -151,7 +150,7 @@ pub fn decode_delete(request: proto::DeleteRequest) -> Decoded<PutRequest> {
         w: number("w", request.w)?,
         pw: number("pw", request.pw)?,
         dw: number("dw", request.dw)?,
-        zones: decode_terms(request.quorum, request.write_zones)?,
+        zones: decode_zone_terms(request.quorum, request.write_zones)?,
         ack,
         ttl: Ttl::default(),
         terms: WriteTerms {

@@ -27,4 +27,3 @@ pub mod unmerge;
 pub mod upload;
 pub mod warning;
 pub mod watch;
-pub mod zones;

@@ -2,11 +2,10 @@
 //!
 //! Invariant: a page token continues the scan that it was given for, or is refused.
 
-use crate::bucket::{PropertiesDecodeError, number};
+use crate::bucket::{PropertiesDecodeError, decode_quorum, number};
 use crate::keys::{PageDecodeError, decode_page_size};
 use crate::proto::v1 as proto;
 use crate::scan_query::decode_order;
-use crate::zones::decode_quorum;
 use bytes::Bytes;
 use rejoin_core::codec::Writer;
 use rejoin_core::coordinator::scan::ScanRequest;
