@@ -10,6 +10,7 @@ use super::dialer::{DialTarget, keep_connected};
 use super::idle_links;
 use super::streams::PeerContext;
 use crate::config::Config;
+use rejoin_core::membership::overlay;
 use rejoin_core::membership::snapshot::Snapshot;
 use rejoin_core::names::NodeId;
 use rejoin_system::supervisor::Supervisor;
@@ -37,6 +38,8 @@ pub async fn meet_everybody(
     meeting.dial_seeds(&stopping);
     let mut published = meeting.exchange.membership.watch();
     let mut wanted = meeting.wanted(&published.borrow_and_update());
+    let me = meeting.exchange.peers.me().clone();
+    let mut neighbours = overlay::neighbours(&meeting.exchange.membership.snapshot(), &me);
     let mut ticks = tokio::time::interval(AGAIN_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -47,9 +50,10 @@ pub async fn meet_everybody(
                     break;
                 }
                 wanted = meeting.wanted(&published.borrow_and_update());
+                neighbours = overlay::neighbours(&meeting.exchange.membership.snapshot(), &me);
             }
             // A node that was connected at an address other than its advertised one may have disconnected.
-            _ = ticks.tick() => idle_links::review(&meeting.exchange),
+            _ = ticks.tick() => idle_links::review(&meeting.exchange, &neighbours),
             _ = stopping.wait_for(|stop| *stop) => break,
         }
     }

@@ -13,17 +13,19 @@ use rejoin_core::membership::mesh::{is_sparse, watched};
 use rejoin_core::names::NodeId;
 use std::time::{Duration, Instant};
 
-/// Lets the idle links of a large cluster rest, and keeps all others open.
-pub fn review(context: &PeerContext) {
+/// Lets the idle links of a large cluster rest, and keeps all others open. Two gossip neighbours share one connection, which the
+/// first by name dials.
+pub fn review(context: &PeerContext, neighbours: &[NodeId]) {
     let (peers, snapshot) = (&context.peers, context.membership.snapshot());
     let nodes = snapshot.placement.nodes();
     // No successor watches a node that waits to join or has left.
     let takes_part = |node: &NodeId| nodes.binary_search(node).is_ok();
     let may_rest = is_sparse(&snapshot) && takes_part(peers.me());
-    let watched = watched(nodes, peers.me(), |node| !peers.is_connected(node));
+    let mut kept = watched(nodes, peers.me(), |node| !peers.is_connected(node));
+    kept.extend(neighbours.iter().filter(|node| *node > peers.me()));
     let now = Instant::now();
     for (node, link) in peers.all() {
-        if may_rest && takes_part(&node) && !watched.contains(&&node) {
+        if may_rest && takes_part(&node) && !kept.contains(&&node) {
             link.rest_if_idle(now);
         } else {
             link.keep_open();
