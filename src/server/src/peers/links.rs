@@ -133,7 +133,7 @@ pub struct NameTaken {
 
 /// The state of the connection that this node dials.
 #[derive(Default)]
-enum Phase {
+enum LinkPhase {
     #[default]
     Disconnected,
     /// The channel serves other calls over the same connection.
@@ -149,7 +149,7 @@ enum Phase {
 struct LinkState {
     /// The queue of the stream that this node dialled; `None` while it is not connected.
     requests: Option<mpsc::Sender<Queued<OutgoingMessage>>>,
-    phase: Phase,
+    phase: LinkPhase,
     demand: Demand,
     /// The connection is open only while it has traffic, so gossip prefers one that the peer has dialled.
     may_rest: bool,
@@ -401,7 +401,7 @@ impl PeerLink {
 
     fn on_sent(&self, state: &mut LinkState, traffic: Traffic, now: Instant) {
         state.demand.on_sent(traffic, now);
-        if let Phase::Resting { is_woken, .. } = &mut state.phase
+        if let LinkPhase::Resting { is_woken, .. } = &mut state.phase
             && !std::mem::replace(is_woken, true)
         {
             self.phase_changed.notify_waiters();
@@ -415,7 +415,7 @@ impl PeerLink {
 
     /// Whether the connection was closed for lack of traffic, and is not open again yet.
     pub fn is_resting(&self) -> bool {
-        matches!(self.lock().phase, Phase::Resting { .. })
+        matches!(self.lock().phase, LinkPhase::Resting { .. })
     }
 
     /// Whether a stream is open, whichever side dialled it.
@@ -432,7 +432,7 @@ impl PeerLink {
             let (requests, queue) = mpsc::channel(PEER_QUEUE_MAX);
             state.requests = Some(requests);
             state.asked = Unanswered::default();
-            state.phase = Phase::Resting {
+            state.phase = LinkPhase::Resting {
                 queue,
                 is_woken: false,
             };
@@ -455,7 +455,7 @@ impl PeerLink {
         self.wait_while(|phase| {
             matches!(
                 phase,
-                Phase::Resting {
+                LinkPhase::Resting {
                     is_woken: false,
                     ..
                 }
@@ -467,31 +467,31 @@ impl PeerLink {
     /// Registers the new stream of a resting link, and returns its send queue.
     pub fn resume(&self, channel: Channel) -> Option<mpsc::Receiver<Queued<OutgoingMessage>>> {
         self.on_heard(Instant::now());
-        self.set_phase(&mut self.lock(), Phase::Open(channel))
+        self.set_phase(&mut self.lock(), LinkPhase::Open(channel))
     }
 
     /// Returns the messages that have waited, if the link rested.
     fn set_phase(
         &self,
         state: &mut LinkState,
-        phase: Phase,
+        phase: LinkPhase,
     ) -> Option<mpsc::Receiver<Queued<OutgoingMessage>>> {
         self.phase_changed.notify_waiters();
         match std::mem::replace(&mut state.phase, phase) {
-            Phase::Resting { queue, .. } => Some(queue),
-            Phase::Disconnected | Phase::Open(_) => None,
+            LinkPhase::Resting { queue, .. } => Some(queue),
+            LinkPhase::Disconnected | LinkPhase::Open(_) => None,
         }
     }
 
     /// A channel for a call. Dials a resting link, which takes no longer than the dialler's timeouts.
     pub async fn reach(&self) -> Option<Channel> {
         self.wake();
-        self.wait_while(|phase| matches!(phase, Phase::Resting { is_woken: true, .. }))
+        self.wait_while(|phase| matches!(phase, LinkPhase::Resting { is_woken: true, .. }))
             .await;
         self.channel()
     }
 
-    async fn wait_while(&self, holds: fn(&Phase) -> bool) {
+    async fn wait_while(&self, holds: fn(&LinkPhase) -> bool) {
         loop {
             let changed = self.phase_changed.notified();
             if !holds(&self.lock().phase) {
@@ -616,7 +616,7 @@ impl PeerLink {
             state.was_dialled = true;
             state.totals.connects += 1;
             state.requests = Some(requests);
-            state.phase = Phase::Open(channel);
+            state.phase = LinkPhase::Open(channel);
             state.demand.on_heard(Instant::now());
         }
         *met = Some((peer.clone(), Arc::clone(self)));
@@ -655,7 +655,7 @@ impl PeerLink {
         let asked = {
             let mut state = self.lock();
             state.requests = None;
-            if let Some(mut queue) = self.set_phase(&mut state, Phase::Disconnected) {
+            if let Some(mut queue) = self.set_phase(&mut state, LinkPhase::Disconnected) {
                 while let Ok(queued) = queue.try_recv() {
                     if let OutgoingMessage::Message(message) = queued.outgoing {
                         state.asked.remove(message.request_id());
@@ -711,8 +711,8 @@ impl PeerLink {
 impl LinkState {
     fn channel(&self) -> Option<&Channel> {
         match &self.phase {
-            Phase::Open(channel) => Some(channel),
-            Phase::Disconnected | Phase::Resting { .. } => None,
+            LinkPhase::Open(channel) => Some(channel),
+            LinkPhase::Disconnected | LinkPhase::Resting { .. } => None,
         }
     }
 
