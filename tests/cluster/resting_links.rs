@@ -84,6 +84,11 @@ async fn failures_and_a_second_process_are_noticed_behind_resting_links() {
     let (_turn, mut harness) = at_rest(MEMBERS).await;
     let last = MEMBERS - 1;
     let folder = tempfile::tempdir().expect("a folder");
+    // The second process does not get the variables of the others.
+    let file = harness.cluster.config_file(last);
+    let config = std::fs::read_to_string(&file).expect("reads");
+    assert!(config.contains("partitions = 256"), "{config}");
+    std::fs::write(file, config.replace("partitions = 256", "partitions = 64")).expect("writes");
     let (mut rival, _) = second(&harness, last, &folder, &[]);
     for place in 0..last {
         harness.logs(place, "refused a second process").await;
