@@ -18,6 +18,7 @@ mod batches;
 mod benchmarks;
 mod client;
 mod client_calls;
+mod client_zones;
 mod cluster_init;
 mod command_line;
 mod conditions;

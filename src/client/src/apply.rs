@@ -40,6 +40,8 @@ pub struct AppliedView<V = Bytes> {
     pub is_replayed: bool,
     /// The node that applied the operation.
     pub coordinator: String,
+    /// The zones of the replicas that answered; empty in a cluster without zones.
+    pub zones: Vec<String>,
     /// The address that was asked.
     pub asked: String,
 }
@@ -111,6 +113,18 @@ impl<V> Apply<V> {
         self
     }
 
+    /// Which replicas count towards W; overrides the bucket's `quorum`.
+    pub fn quorum(mut self, quorum: proto::Quorum) -> Self {
+        self.request.quorum = quorum.into();
+        self
+    }
+
+    /// How many zones must acknowledge the write; overrides the bucket's `write_zones`. Zero means any.
+    pub fn write_zones(mut self, zones: u8) -> Self {
+        self.request.write_zones = Some(u32::from(zones));
+        self
+    }
+
     /// When a replica acknowledges the operation; overrides the bucket's setting.
     pub fn ack(mut self, ack: Ack) -> Self {
         self.request.ack = ack_choice(ack);
@@ -158,6 +172,7 @@ impl<V: Send + 'static> IntoFuture for Apply<V> {
                     view: reply.view.and_then(|view| decode(view.value)),
                     context: OpaqueContext(reply.context),
                     is_replayed: reply.replayed,
+                    zones: reply.zones,
                     coordinator: reply.coordinator,
                     asked,
                 }),
@@ -197,7 +212,13 @@ async fn send(
     loop {
         let error = match calls::write(membership, &route, end, &attempt).await {
             Ok((reply, target)) => {
-                calls::on_written(membership, &target, &reply.coordinator, reply.ring_hash);
+                calls::on_written(
+                    membership,
+                    &key,
+                    &target,
+                    &reply.coordinator,
+                    reply.ring_hash,
+                );
                 if !reply.context.is_empty() && !request.omit_value {
                     bucket.remember(&key, &OpaqueContext(reply.context.clone()));
                 }

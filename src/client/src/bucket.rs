@@ -47,6 +47,7 @@ pub struct Get {
     key: Bytes,
     r: Option<u32>,
     pr: Option<u32>,
+    quorum: proto::Quorum,
     is_raw: bool,
 }
 
@@ -76,6 +77,7 @@ impl Bucket {
             key: Bytes::copy_from_slice(key.as_ref()),
             r: None,
             pr: None,
+            quorum: proto::Quorum::Unspecified,
             is_raw: false,
         }
     }
@@ -223,6 +225,12 @@ impl Get {
         self
     }
 
+    /// Which replicas count towards R; overrides the bucket's `quorum`.
+    pub fn quorum(mut self, quorum: proto::Quorum) -> Self {
+        self.quorum = quorum;
+        self
+    }
+
     /// In a bucket that has a type: the stored state instead of its view.
     pub fn raw(mut self) -> Self {
         self.is_raw = true;
@@ -235,6 +243,7 @@ impl Get {
             key,
             r,
             pr,
+            quorum,
             is_raw,
         } = self;
         let end = bucket.end();
@@ -244,6 +253,7 @@ impl Get {
             key: key.bytes().clone(),
             r,
             pr,
+            quorum: quorum.into(),
             raw: is_raw,
             ..proto::GetRequest::default()
         };
@@ -288,6 +298,18 @@ impl Put {
     /// How many of the acknowledgements must come from the key's primaries; overrides the bucket's PW.
     pub fn pw(mut self, pw: u8) -> Self {
         self.asked.pw = Some(u32::from(pw));
+        self
+    }
+
+    /// Which replicas count towards W; overrides the bucket's `quorum`.
+    pub fn quorum(mut self, quorum: proto::Quorum) -> Self {
+        self.asked.quorum = quorum.into();
+        self
+    }
+
+    /// How many zones must acknowledge the write; overrides the bucket's `write_zones`. Zero means any.
+    pub fn write_zones(mut self, zones: u8) -> Self {
+        self.asked.write_zones = Some(u32::from(zones));
         self
     }
 
@@ -364,7 +386,13 @@ impl IntoFuture for Put {
             let send = |line: Arc<NodeChannel>, left| line.call(&asked, left);
             let membership = &bucket.fresh.membership;
             let (reply, target) = calls::write(membership, &route, end, send).await?;
-            calls::on_written(membership, &target, &reply.coordinator, reply.ring_hash);
+            calls::on_written(
+                membership,
+                &key,
+                &target,
+                &reply.coordinator,
+                reply.ring_hash,
+            );
             let written = Written::of_put(reply, &target.url);
             bucket.remember(&key, &written.context);
             Ok(written)
@@ -403,6 +431,18 @@ impl Delete {
         self
     }
 
+    /// Which replicas count towards W; overrides the bucket's `quorum`.
+    pub fn quorum(mut self, quorum: proto::Quorum) -> Self {
+        self.asked.quorum = quorum.into();
+        self
+    }
+
+    /// How many zones must acknowledge the write; overrides the bucket's `write_zones`. Zero means any.
+    pub fn write_zones(mut self, zones: u8) -> Self {
+        self.asked.write_zones = Some(u32::from(zones));
+        self
+    }
+
     /// When a replica acknowledges the delete; overrides the bucket's setting.
     pub fn ack(mut self, ack: Ack) -> Self {
         self.asked.ack = ack_choice(ack);
@@ -436,7 +476,13 @@ impl IntoFuture for Delete {
             let send = |line: Arc<NodeChannel>, left| line.call(&asked, left);
             let membership = &bucket.fresh.membership;
             let (reply, target) = calls::write(membership, &route, end, send).await?;
-            calls::on_written(membership, &target, &reply.coordinator, reply.ring_hash);
+            calls::on_written(
+                membership,
+                &key,
+                &target,
+                &reply.coordinator,
+                reply.ring_hash,
+            );
             let written = Written::of_delete(reply, &target.url);
             bucket.remember(&key, &written.context);
             Ok(written)

@@ -8,11 +8,10 @@ use crate::error::Error;
 use crate::liveness::take_responsive;
 use crate::membership::Membership;
 use crate::nodes::NodeChannel;
-use crate::placement::Target;
+use crate::placement::{RouteRequest, Target};
 use crate::retry::{Judged, backoff, judge_get, judge_put};
 use crate::value::{Fetched, Read};
 use bytes::Bytes;
-use rand::seq::SliceRandom as _;
 use rejoin_core::causality::context;
 use rejoin_core::limits::CLIENT_ATTEMPTS_MAX;
 use rejoin_core::names::{Key, NodeId};
@@ -25,7 +24,8 @@ use tonic::{Request, Status};
 /// Where a write goes first. The key is the one by which the ring places it.
 #[derive(Debug, Clone)]
 pub enum WriteRoute {
-    /// To the first primary, which orders the key's operations and conditional writes.
+    /// To the first primary, which orders the key's operations and conditional writes. With replicas per zone, to the first
+    /// of the client's zone, which forwards the write unless its quorum is local.
     Ordered(Key),
     /// To any replica, starting with the one that answered the preceding get fastest.
     Replica(Key, Option<NodeId>),
@@ -34,22 +34,11 @@ pub enum WriteRoute {
 /// One request and its attempts.
 struct Call<'a> {
     membership: &'a Membership,
-    /// None: the request is about no key, and every node serves it equally well.
-    replicas: Option<Replicas<'a>>,
+    route: RouteRequest<'a>,
     deadline: Instant,
     attempts: u32,
     /// A node must show a sign of life first. Reads of keys save that round trip, because they can be repeated elsewhere.
     needs_sign_of_life: bool,
-}
-
-/// The nodes that a request for a key goes to first.
-struct Replicas<'a> {
-    key: &'a Key,
-    /// N of the key's bucket: the number of owners that store the key.
-    n: u8,
-    fastest: Option<NodeId>,
-    /// The primaries are tried by rank.
-    is_ordered: bool,
 }
 
 /// A permit to send one request to one node.
@@ -143,13 +132,11 @@ pub async fn write<T, Sent: Future<Output = Result<T, Status>>>(
 ) -> Result<(T, Target), Error> {
     let (key, fastest) = match route {
         WriteRoute::Ordered(key) => (key, None),
-        WriteRoute::Replica(key, fastest) => (key, fastest.clone()),
+        WriteRoute::Replica(key, fastest) => (key, fastest.as_ref()),
     };
     let mut call = Call::of(membership, key, fastest, deadline).await?;
     call.needs_sign_of_life = true;
-    if let Some(replicas) = &mut call.replicas {
-        replicas.is_ordered = matches!(route, WriteRoute::Ordered(_));
-    }
+    call.route.is_ordered = matches!(route, WriteRoute::Ordered(_));
     let mut last = Error::NotStored {
         reason: "DEADLINE".to_owned(),
         message: "the time was up before a node was asked".to_owned(),
@@ -177,12 +164,19 @@ pub async fn write<T, Sent: Future<Output = Result<T, Status>>>(
 }
 
 /// Refreshes the ring if the reply to a write shows that it may be stale.
-pub fn on_written(membership: &Membership, asked: &Target, coordinator: &str, ring_hash: u64) {
+pub fn on_written(
+    membership: &Membership,
+    key: &Key,
+    asked: &Target,
+    coordinator: &str,
+    ring_hash: u64,
+) {
     membership.on_ring_hash(ring_hash);
     if asked
         .node
         .as_ref()
         .is_some_and(|node| node.as_str() != coordinator)
+        && !membership.is_per_zone(key)
     {
         membership.suspect(); // It had to be passed on.
     }
@@ -253,7 +247,7 @@ impl<'a> Call<'a> {
     fn anywhere(membership: &'a Membership, deadline: Instant) -> Self {
         Self {
             membership,
-            replicas: None,
+            route: RouteRequest::default(),
             deadline,
             attempts: 0,
             needs_sign_of_life: true,
@@ -263,18 +257,17 @@ impl<'a> Call<'a> {
     async fn of(
         membership: &'a Membership,
         key: &'a Key,
-        fastest: Option<NodeId>,
+        fastest: Option<&'a NodeId>,
         deadline: Instant,
     ) -> Result<Self, Error> {
-        let n = membership.replicas(key, deadline).await?;
+        let copies = membership.replicas(key, deadline).await?;
         Ok(Self {
             membership,
-            replicas: Some(Replicas {
-                key,
-                n,
+            route: RouteRequest {
+                key: Some((key, copies)),
                 fastest,
-                is_ordered: false,
-            }),
+                ..RouteRequest::default()
+            },
             deadline,
             attempts: 0,
             needs_sign_of_life: false,
@@ -290,30 +283,17 @@ impl<'a> Call<'a> {
     }
 
     fn candidates(&self) -> Vec<Target> {
-        let nodes = &self.membership.nodes;
-        let turn = rand::random::<u32>() as usize;
-        let placement = self.membership.placement();
-        if let Some(Replicas {
-            key,
-            n,
-            fastest,
-            is_ordered,
-        }) = &self.replicas
-        {
-            let turn = if *is_ordered { 0 } else { turn };
-            let is_avoided = |url: &str| nodes.is_avoided(url);
-            return placement.candidates(key, *n, fastest.as_ref(), turn, is_avoided);
-        }
-        let targets = placement.targets().map(|(_, target)| target.clone());
-        let mut targets: Vec<Target> = targets.collect();
-        targets.shuffle(&mut rand::rng());
-        targets.sort_by_cached_key(|target| nodes.is_avoided(&target.url));
-        targets
+        self.membership.candidates(self.route)
     }
 
     /// Takes the candidate to try next.
     async fn next(&self, candidates: &mut Vec<Target>) -> Option<Target> {
-        if self.needs_sign_of_life {
+        // Nodes fall silent together when their zone does, and one that was avoided may still be silent.
+        let has_failed = |target: &Target| self.membership.nodes.has_failed(&target.url);
+        if self.needs_sign_of_life
+            || self.attempts > 0
+            || candidates.first().is_some_and(has_failed)
+        {
             take_responsive(&self.membership.nodes, candidates, self.deadline).await
         } else {
             (!candidates.is_empty()).then(|| candidates.remove(0))

@@ -40,6 +40,8 @@ pub struct Options {
     pub token: Option<BearerToken>,
     /// Whether concurrent calls to a node share a stream, which saves CPU time on both sides. On by default.
     pub pipelining: bool,
+    /// The zone whose nodes are asked first. By default `REJOIN_ZONE`, if it is set.
+    pub zone: Option<String>,
 }
 
 impl Default for Options {
@@ -51,6 +53,7 @@ impl Default for Options {
             tls: None,
             token: None,
             pipelining: true,
+            zone: std::env::var("REJOIN_ZONE").ok(),
         }
     }
 }
@@ -107,6 +110,7 @@ impl Client {
             tls,
             token,
             pipelining,
+            zone,
         } = options;
         let scheme = match tls {
             Some(_) => "https",
@@ -116,7 +120,8 @@ impl Client {
         let mut seeds: Vec<Arc<str>> = seeds.collect();
         seeds.shuffle(&mut rand::rng());
         let nodes = Nodes::secured(tls, token, pipelining);
-        let fresh = Fresh::start(seeds, addresses, refresh_interval, nodes).await?;
+        let zone = zone.filter(|zone| !zone.is_empty());
+        let fresh = Fresh::start(seeds, addresses, refresh_interval, nodes, zone).await?;
         Ok(Self {
             fresh: Arc::new(fresh),
             descriptions: Arc::default(),

@@ -2,6 +2,7 @@
 //!
 //! A node reports only its own replicas. If several members' addresses lead to one node, as behind a load balancer, the
 //! others are never heard. That is harmless while fewer than N are affected, because every key has a replica elsewhere.
+//! With replicas per zone, N counts those of all zones.
 //!
 //! Invariant: an address that does not answer counts as a member that is down, and never ends a watch.
 
@@ -49,7 +50,7 @@ impl Coverage {
             return Ok(()); // The node refuses a watch of such a name.
         };
         let deadline = Instant::now() + Duration::from_millis(CLIENT_RING_TIMEOUT_MS);
-        if unreached < usize::from(membership.replicas(&key, deadline).await?) {
+        if unreached < usize::from(membership.replicas(&key, deadline).await?.n) {
             return Ok(());
         }
         Err(Error::Refused {
@@ -69,7 +70,8 @@ impl Coverage {
     fn record(&self, table: &RoutingTable, url: &Arc<str>, node: String) -> usize {
         let mut answered = self.answered();
         answered.insert(Arc::clone(url), node);
-        answered.retain(|url, _| table.targets().any(|(_, target)| target.url == *url));
+        let urls: BTreeSet<&Arc<str>> = table.targets().map(|(_, target)| &target.url).collect();
+        answered.retain(|url, _| urls.contains(url));
         // A member whose address is not known yet is like one that is down.
         let addressed: Vec<&str> = table
             .targets()

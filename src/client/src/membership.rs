@@ -8,16 +8,15 @@
 use crate::error::Error;
 use crate::liveness::take_responsive;
 use crate::nodes::{NodeChannel, Nodes, timed_out};
-use crate::placement::RoutingTable;
+use crate::placement::{CopyCount, RouteRequest, RoutingTable, Target};
 use crate::retry::judge_get;
 use bytes::Bytes;
-use rand::seq::SliceRandom as _;
 use rejoin_core::limits::{
     CLIENT_BUCKETS_MAX, CLIENT_REFRESH_GAP_MS, CLIENT_RING_TIMEOUT_MS, MEMBERS_MAX, N_MAX,
 };
 use rejoin_core::names::{BucketName, Key};
 use rejoin_wire::proto::v1 as proto;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
@@ -28,14 +27,16 @@ use tonic::{Code, Request, Status};
 #[derive(Debug)]
 pub struct Membership {
     pub nodes: Nodes,
+    /// The client's own.
+    zone: Option<String>,
     seeds: Vec<Arc<str>>,
     /// Addresses by node name; they override those in the ring.
     addresses: BTreeMap<String, String>,
     placement: watch::Sender<Arc<RoutingTable>>,
     /// Signals that the ring is stale.
     stale: Notify,
-    /// N of the buckets that were used. Guards the map; never held over an await.
-    replicas: Mutex<BTreeMap<BucketName, u8>>,
+    /// The copies of the buckets that were used. Guards the map; never held over an await.
+    replicas: Mutex<BTreeMap<BucketName, CopyCount>>,
 }
 
 /// Keeps refreshing the membership until it is dropped.
@@ -62,10 +63,12 @@ impl Fresh {
         addresses: BTreeMap<String, String>,
         interval: Duration,
         nodes: Nodes,
+        zone: Option<String>,
     ) -> Result<Self, Error> {
         let placement = download(&nodes, seeds.clone(), &addresses).await?;
         let membership = Arc::new(Membership {
             nodes,
+            zone,
             seeds,
             addresses,
             placement: watch::Sender::new(Arc::new(placement)),
@@ -83,6 +86,17 @@ impl Fresh {
 impl Membership {
     pub fn placement(&self) -> Arc<RoutingTable> {
         Arc::clone(&self.placement.borrow())
+    }
+
+    /// The nodes to try for a request of this client, best first.
+    pub(crate) fn candidates(&self, request: RouteRequest<'_>) -> Vec<Target> {
+        let request = RouteRequest {
+            zone: self.zone.as_deref(),
+            turn: rand::random::<u32>() as usize,
+            ..request
+        };
+        self.placement()
+            .route(request, |url| self.nodes.is_avoided(url))
     }
 
     /// A receiver that is notified whenever the ring or an address changes.
@@ -125,14 +139,8 @@ impl Membership {
     }
 
     async fn refresh(&self) {
-        let placement = self.placement();
-        let mut urls: Vec<Arc<str>> = Vec::new();
-        for (_, target) in placement.targets() {
-            if !urls.contains(&target.url) {
-                urls.push(Arc::clone(&target.url));
-            }
-        }
-        urls.shuffle(&mut rand::rng());
+        let candidates = self.candidates(RouteRequest::default());
+        let mut urls: Vec<Arc<str>> = candidates.into_iter().map(|target| target.url).collect();
         urls.extend(self.seeds.iter().cloned());
         urls.sort_by_key(|url| self.nodes.is_avoided(url)); // Stable: the order is kept otherwise.
         match download(&self.nodes, urls, &self.addresses).await {
@@ -143,11 +151,9 @@ impl Membership {
     }
 
     fn take(&self, fresh: RoutingTable) {
-        let is_used = |url: &str| {
-            let mut used = fresh.targets().map(|(_, target)| &*target.url);
-            used.any(|used| used == url) || self.seeds.iter().any(|seed| **seed == *url)
-        };
-        self.nodes.keep(is_used);
+        let urls = fresh.targets().map(|(_, target)| &target.url);
+        let used: BTreeSet<&str> = urls.chain(&self.seeds).map(|url| &**url).collect();
+        self.nodes.keep(|url| used.contains(url));
         self.placement.send_if_modified(|current| {
             let is_new = **current != fresh;
             if is_new {
@@ -157,12 +163,12 @@ impl Membership {
         });
     }
 
-    fn known_replicas(&self) -> MutexGuard<'_, BTreeMap<BucketName, u8>> {
+    fn known_replicas(&self) -> MutexGuard<'_, BTreeMap<BucketName, CopyCount>> {
         self.replicas.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// N of the bucket of `key`: how many of the owners keep it.
-    pub async fn replicas(&self, key: &Key, deadline: Instant) -> Result<u8, Error> {
+    /// How many of the owners of `key` keep it.
+    pub(crate) async fn replicas(&self, key: &Key, deadline: Instant) -> Result<CopyCount, Error> {
         if let Some(n) = self.known_replicas().get(key.bucket()) {
             return Ok(*n);
         }
@@ -175,15 +181,18 @@ impl Membership {
         Ok(n)
     }
 
-    async fn ask_replicas(&self, key: &Key, deadline: Instant) -> Result<u8, Error> {
+    /// Whether the bucket of `key` is known to keep replicas per zone.
+    pub fn is_per_zone(&self, key: &Key) -> bool {
+        self.known_replicas()
+            .get(key.bucket())
+            .is_some_and(|copies| copies.per_zone > 0)
+    }
+
+    async fn ask_replicas(&self, key: &Key, deadline: Instant) -> Result<CopyCount, Error> {
         let mut last = Error::Unanswered {
             message: "no node responded in time".to_owned(),
         };
-        let is_avoided = |url: &str| self.nodes.is_avoided(url);
-        let turn = rand::random::<u32>() as usize;
-        let mut candidates = self
-            .placement()
-            .candidates(key, N_MAX, None, turn, is_avoided);
+        let mut candidates = self.candidates(RouteRequest::default());
         while let Some(target) = take_responsive(&self.nodes, &mut candidates, deadline).await {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -197,7 +206,12 @@ impl Membership {
                 key: key.bytes().clone(),
             };
             match preference(&line, asked, left / 2).await {
-                Ok(reply) => return Ok(reply.n.clamp(1, u32::from(N_MAX)) as u8),
+                Ok(reply) => {
+                    return Ok(CopyCount {
+                        n: reply.n.clamp(1, u32::from(N_MAX)) as u8,
+                        per_zone: reply.replicas_per_zone.min(u32::from(N_MAX)) as u8,
+                    });
+                }
                 Err(status) => {
                     let judged = judge_get(&status);
                     if judged.is_node_unwell {
@@ -314,6 +328,7 @@ impl Fresh {
     pub fn knowing(placement: RoutingTable) -> Self {
         let membership = Arc::new(Membership {
             nodes: Nodes::default(),
+            zone: None,
             seeds: Vec::new(),
             addresses: BTreeMap::new(),
             placement: watch::Sender::new(Arc::new(placement)),

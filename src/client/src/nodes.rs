@@ -167,6 +167,14 @@ impl Nodes {
             .is_some_and(|line| line.is_avoided())
     }
 
+    /// Whether `url` has answered no request since it last failed.
+    pub fn has_failed(&self, url: &str) -> bool {
+        self.lines()
+            .open
+            .get(url)
+            .is_some_and(|line| line.health().failures > 0)
+    }
+
     /// Closes the channels to all other addresses, once their requests have finished.
     pub fn keep(&self, is_kept: impl Fn(&str) -> bool) {
         self.lines().open.retain(|url, _| is_kept(url));

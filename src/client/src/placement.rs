@@ -2,16 +2,19 @@
 //!
 //! An immutable snapshot. Sends nothing; the caller supplies the health of the nodes.
 //!
-//! Invariant: the client and the nodes map a key to its partition with the same code. The candidates include every node
-//! that can serve the request, without duplicates.
+//! Invariant: the client and the nodes map a key to its partition with the same code. The candidates include every
+//! primary, and no address twice.
 
 use crate::tls::is_secured;
-use rejoin_core::limits::MEMBERS_MAX;
+use rejoin_core::limits::{CLIENT_ATTEMPTS_MAX, MEMBERS_MAX};
 use rejoin_core::names::{Key, NameError, NodeId};
 use rejoin_core::ring::partition::{PartitionId, Partitions, PartitionsError, Token};
 use rejoin_wire::proto::v1 as proto;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// Nodes of the client's zone that are preferred without being primaries. Few, so that attempts are left if the zone is down.
+const ZONE_NEIGHBOURS_MAX: usize = 3;
 
 /// Members and owners at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,8 +22,35 @@ pub struct RoutingTable {
     partitions: Partitions,
     /// By partition, best first.
     owners: Vec<Vec<NodeId>>,
+    /// The same for buckets with replicas per zone; each is empty unless all members have zones.
+    zone_owners: Vec<Vec<NodeId>>,
     targets: BTreeMap<NodeId, Target>,
+    /// Every member with its zone, sorted by name.
+    zones: Vec<(NodeId, String)>,
     hash: u64,
+}
+
+/// How many copies of each key a bucket keeps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct CopyCount {
+    /// In all zones together.
+    pub n: u8,
+    /// 0: the bucket has no replicas per zone.
+    pub per_zone: u8,
+}
+
+/// What decides the order of a request's candidates.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct RouteRequest<'a> {
+    /// None: the request is about no key.
+    pub key: Option<(&'a Key, CopyCount)>,
+    /// The client's own.
+    pub zone: Option<&'a str>,
+    pub fastest: Option<&'a NodeId>,
+    /// The primaries are tried by rank.
+    pub is_ordered: bool,
+    /// A random number, which spreads the load over equal nodes.
+    pub turn: usize,
 }
 
 /// Where a request is sent.
@@ -64,6 +94,7 @@ impl RoutingTable {
             return Err(PlacementError::Members(ring.members.len()));
         }
         let mut targets = BTreeMap::new();
+        let mut zones = BTreeMap::new();
         for member in ring.members {
             let node = NodeId::new(&member.node)?;
             let known = addresses.get(&member.node).unwrap_or(&member.address);
@@ -80,26 +111,34 @@ impl RoutingTable {
                     node: Some(node.clone()),
                 },
             };
+            zones.insert(node.clone(), member.zone);
             targets.insert(node, target);
         }
-        let mut owners = Vec::with_capacity(found);
-        for (partition, named) in ring.partitions.into_iter().enumerate() {
-            let mut nodes: Vec<NodeId> = Vec::new();
-            for name in named.nodes {
-                let node = NodeId::new(&name)?;
-                if let Some((node, _)) = targets.get_key_value(&node) {
+        let members = |names: &[String]| {
+            let mut nodes = Vec::new();
+            for name in names {
+                if let Some((node, _)) = targets.get_key_value(&NodeId::new(name)?) {
                     nodes.push(node.clone()); // One text for each name.
                 }
             }
+            Ok::<_, NameError>(nodes)
+        };
+        let mut owners = Vec::with_capacity(found);
+        let mut zone_owners = Vec::with_capacity(found);
+        for (partition, named) in ring.partitions.into_iter().enumerate() {
+            let nodes = members(&named.nodes)?;
             if nodes.is_empty() {
                 return Err(PlacementError::Owners(partition as u16));
             }
             owners.push(nodes);
+            zone_owners.push(members(&named.zone_nodes)?);
         }
         Ok(Self {
             partitions,
             owners,
+            zone_owners,
             targets,
+            zones: zones.into_iter().collect(),
             hash: ring.ring_hash,
         })
     }
@@ -135,21 +174,104 @@ impl RoutingTable {
         turn: usize,
         is_avoided: impl Fn(&str) -> bool,
     ) -> Vec<Target> {
-        let primaries = self.primaries(key, n);
-        let first = primaries.iter().filter(|node| Some(*node) == fastest);
-        let others = self.targets.keys().filter(|node| !primaries.contains(node));
-        let others: Vec<&NodeId> = others.collect();
-        let nodes = first
-            .chain(rotated(primaries, turn))
-            .chain(rotated(&others, turn).copied());
+        let request = RouteRequest {
+            key: Some((key, CopyCount { n, per_zone: 0 })),
+            fastest,
+            turn,
+            ..RouteRequest::default()
+        };
+        self.first_candidates(request, usize::MAX, is_avoided)
+    }
+
+    /// As `candidates`, with the client's zone first among the primaries and among the others, and no more than a request can try.
+    pub(crate) fn route(
+        &self,
+        request: RouteRequest<'_>,
+        is_avoided: impl Fn(&str) -> bool,
+    ) -> Vec<Target> {
+        self.first_candidates(request, CLIENT_ATTEMPTS_MAX as usize, is_avoided)
+    }
+
+    fn first_candidates(
+        &self,
+        request: RouteRequest<'_>,
+        count: usize,
+        is_avoided: impl Fn(&str) -> bool,
+    ) -> Vec<Target> {
+        let members = || rotated(&self.zones, request.turn);
+        let neighbours = request
+            .zone
+            .into_iter()
+            .flat_map(|own| members().filter(move |(_, zone)| zone == own));
+        let others = neighbours
+            .take(ZONE_NEIGHBOURS_MAX)
+            .chain(members())
+            .map(|(node, _)| node);
         let mut seen = BTreeSet::new();
-        let distinct = nodes
+        let (mut well, avoided): (Vec<Target>, Vec<Target>) = self
+            .ranked_primaries(request)
+            .into_iter()
+            .chain(others)
             .filter_map(|node| self.targets.get(node))
-            .filter(|target| seen.insert(Arc::clone(&target.url)));
-        let (well, avoided): (Vec<Target>, Vec<Target>) = distinct
+            .filter(|target| seen.insert(&*target.url))
+            .take(count)
             .cloned()
             .partition(|target| !is_avoided(&target.url));
-        [well, avoided].concat()
+        well.extend(avoided);
+        well
+    }
+
+    /// The primaries of the request's key, in the order in which they are tried.
+    fn ranked_primaries(&self, request: RouteRequest<'_>) -> Vec<&NodeId> {
+        let Some((key, copies)) = request.key else {
+            return Vec::new();
+        };
+        let mut primaries = self.zone_primaries(key, copies.per_zone);
+        // A local quorum is that of the zone that is asked, so the reads and writes of a key stay in one zone: the client's
+        // own, or else the first by rank.
+        let mut zones: Vec<&str> = primaries.iter().map(|node| self.zone_of(node)).collect();
+        if primaries.is_empty() {
+            primaries.extend(self.primaries(key, copies.n));
+            if request.is_ordered {
+                return primaries;
+            }
+        }
+        if let Some(own) = request.zone {
+            zones.insert(0, own);
+        }
+        let zone_rank = |node: &NodeId| {
+            zones
+                .iter()
+                .position(|zone| *zone == self.zone_of(node))
+                .unwrap_or(zones.len())
+        };
+        primaries.sort_by_key(|node| zone_rank(node));
+        if !request.is_ordered {
+            for equals in primaries.chunk_by_mut(|one, other| zone_rank(one) == zone_rank(other)) {
+                equals.rotate_left(request.turn % equals.len());
+                equals.sort_by_key(|node| Some(*node) != request.fastest);
+            }
+        }
+        primaries
+    }
+
+    /// The first `per_zone` owners of each zone, by rank.
+    fn zone_primaries(&self, key: &Key, per_zone: u8) -> Vec<&NodeId> {
+        let mut primaries: Vec<&NodeId> = Vec::new();
+        for node in &self.zone_owners[usize::from(self.partition_of(key).0)] {
+            let in_zone = primaries
+                .iter()
+                .filter(|other| self.zone_of(other) == self.zone_of(node));
+            if in_zone.count() < usize::from(per_zone) {
+                primaries.push(node);
+            }
+        }
+        primaries
+    }
+
+    fn zone_of(&self, node: &NodeId) -> &str {
+        let found = self.zones.binary_search_by_key(&node, |(member, _)| member);
+        found.map_or("", |index| &self.zones[index].1)
     }
 }
 
@@ -297,6 +419,71 @@ mod tests {
                 assert_eq!(candidates.len(), 7);
             }
         }
+    }
+
+    /// Node `i` is in the zone `z{i % 2}`. Every partition has the owners 0, 1, 2, and the per-zone owners 5 down to 0.
+    fn zoned(members: usize, partitions: usize) -> RoutingTable {
+        let name = |number| format!("n{number}");
+        let member = |number| proto::Member {
+            node: name(number),
+            weight: 1,
+            zone: format!("z{}", number % 2),
+            address: name(number),
+        };
+        let owners = proto::Owners {
+            nodes: (0..3).map(name).collect(),
+            zone_nodes: (0..6).rev().map(name).collect(),
+            ..proto::Owners::default()
+        };
+        let ring = proto::RingResponse {
+            members: (0..members).map(member).collect(),
+            partitions: vec![owners; partitions],
+            partition_count: partitions as u32,
+            ..proto::RingResponse::default()
+        };
+        RoutingTable::of(ring, &ANSWERED.into(), &BTreeMap::new()).expect("a ring")
+    }
+
+    #[test]
+    fn primaries_of_one_zone_come_first() {
+        let table = zoned(6, 4);
+        let key = keys().next().unwrap();
+        for (zone, per_zone, is_ordered, expected) in [
+            (Some("z0"), 0, false, "201435"),
+            (Some("z1"), 0, true, "012354"),
+            (Some("z0"), 2, false, "243501"),
+            (Some("z0"), 2, true, "425301"),
+            (None, 2, false, "352410"),
+            (Some("elsewhere"), 2, true, "534210"),
+        ] {
+            let request = RouteRequest {
+                key: Some((&key, CopyCount { n: 3, per_zone })),
+                zone,
+                fastest: None,
+                is_ordered,
+                turn: 1,
+            };
+            let order = urls(&table.route(request, |_| false))
+                .concat()
+                .replace("http://n", "");
+            assert_eq!(order, expected, "{request:?}");
+        }
+    }
+
+    #[test]
+    fn route_in_the_largest_ring_is_short_and_leaves_the_zone() {
+        let table = zoned(MEMBERS_MAX, rejoin_core::limits::PARTITIONS_MAX as usize);
+        let request = RouteRequest {
+            zone: Some("z1"),
+            ..RouteRequest::default()
+        };
+        let route = table.route(request, |_| false);
+        let zones: Vec<_> = route
+            .iter()
+            .map(|it| table.zone_of(it.node.as_ref().unwrap()))
+            .collect();
+        assert_eq!(zones.len(), CLIENT_ATTEMPTS_MAX as usize);
+        assert_eq!(zones[..4], ["z1", "z1", "z1", "z0"]);
     }
 
     #[test]

@@ -121,6 +121,12 @@ impl KeyScan {
         self
     }
 
+    /// Which replicas count towards R; overrides the bucket's `quorum`.
+    pub fn quorum(mut self, quorum: proto::Quorum) -> Self {
+        self.request.quorum = quorum.into();
+        self
+    }
+
     /// The next item; none after the last.
     pub async fn next(&mut self) -> Result<Option<KeyEntry>, Error> {
         if self.left == 0 {

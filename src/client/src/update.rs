@@ -24,6 +24,8 @@ pub struct UpdateOptions {
     deadline: Option<Duration>,
     is_strict: bool,
     require_first_primary: bool,
+    quorum: proto::Quorum,
+    write_zones: Option<u32>,
 }
 
 /// The answer to an update.
@@ -45,6 +47,18 @@ impl UpdateOptions {
     /// Fails with `CONDITION_FAILED` at the deadline, instead of putting without a condition.
     pub fn strict(mut self) -> Self {
         self.is_strict = true;
+        self
+    }
+
+    /// Which replicas count towards R and W; overrides the bucket's `quorum`.
+    pub fn quorum(mut self, quorum: proto::Quorum) -> Self {
+        self.quorum = quorum;
+        self
+    }
+
+    /// How many zones must acknowledge the write; overrides the bucket's `write_zones`. Zero means any.
+    pub fn write_zones(mut self, zones: u8) -> Self {
+        self.write_zones = Some(u32::from(zones));
         self
     }
 
@@ -107,8 +121,12 @@ impl Bucket {
             let is_unconditional = !options.is_strict
                 && conflicts >= CONDITIONAL_PUTS_MIN
                 && start.elapsed() >= deadline;
-            let mut put = self.changed(key.as_ref(), &mut change).await?;
+            let mut put = self
+                .changed(key.as_ref(), options.quorum, &mut change)
+                .await?;
             put.asked.require_first_primary = options.require_first_primary;
+            put.asked.quorum = options.quorum.into();
+            put.asked.write_zones = options.write_zones;
             if !is_unconditional {
                 put = put.condition(proto::Condition::IfContext);
             }
@@ -138,9 +156,10 @@ impl Bucket {
     async fn changed<V: Into<Bytes>, E: From<Error>>(
         &self,
         key: &[u8],
+        quorum: proto::Quorum,
         change: &mut impl FnMut(&[Value]) -> Result<V, E>,
     ) -> Result<Put, E> {
-        let fetched = self.get(key).fetch().await?;
+        let fetched = self.get(key).quorum(quorum).fetch().await?;
         if fetched.is_view || self.is_typed(self.end()).await {
             return Err(self.typed_refusal().into());
         }

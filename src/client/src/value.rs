@@ -40,6 +40,8 @@ pub struct Read {
     /// Covers all versions found, including tombstones.
     pub context: OpaqueContext,
     pub replicas_answered: u32,
+    /// The zones of the replicas that answered; empty in a cluster without zones.
+    pub zones: Vec<String>,
     /// The address that was asked.
     pub asked: String,
 }
@@ -64,6 +66,8 @@ pub struct Written {
     /// The value stored instead, if a merge on put produced one.
     pub merged: Option<Value>,
     pub replicas_answered: u32,
+    /// The zones of the replicas that answered; empty in a cluster without zones.
+    pub zones: Vec<String>,
     /// The node that made the write's dot.
     pub coordinator: String,
     pub dot: String,
@@ -131,6 +135,7 @@ impl Read {
             found: Found::new(reply.values, reply.resolved),
             context: OpaqueContext(reply.context),
             replicas_answered: reply.replicas_answered,
+            zones: reply.zones,
             asked: asked.to_owned(),
         }
     }
@@ -143,6 +148,7 @@ impl Written {
             siblings: reply.siblings,
             merged: reply.merged.map(Value::from),
             replicas_answered: reply.replicas_answered,
+            zones: reply.zones,
             coordinator: reply.coordinator,
             dot: reply.dot,
             asked: asked.to_owned(),
@@ -155,6 +161,7 @@ impl Written {
             siblings: reply.siblings,
             merged: None,
             replicas_answered: reply.replicas_answered,
+            zones: reply.zones,
             coordinator: reply.coordinator,
             dot: reply.dot,
             asked: asked.to_owned(),

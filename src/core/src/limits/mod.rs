@@ -368,7 +368,7 @@ pub const CLIENT_REFRESH_GAP_MS: u64 = 500;
 pub const CLIENT_SEEN_MS: u64 = TOMBSTONE_HORIZON_MS_MIN - DEADLINE_MAX_MS;
 /// How long a client waits for a ring.
 pub const CLIENT_RING_TIMEOUT_MS: u64 = 2_000;
-/// The largest ring, with the longest names: eighteen for each partition, and the members.
+/// The largest ring: three lists of nine long names for each partition, and the members.
 pub const CLIENT_RING_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long a client waits for a connection; far below the deadline, so that others can be tried.
 pub const CLIENT_CONNECT_MS: u64 = 1_000;
