@@ -64,9 +64,10 @@ class Node:
 class Cluster:
     """Three nodes in a temporary folder. With `proxied`, the caller listens on each node's `advertised_port`."""
 
-    def __init__(self, *, tls: bool = False, proxied: bool = False) -> None:
+    def __init__(self, *, tls: bool = False, proxied: bool = False, zones: dict[str, str] | None = None) -> None:
         self.binary = os.environ.get("REJOIN", "rejoin")
         self.tls = tls
+        self.zones = zones
         self.folder = Path(tempfile.mkdtemp(prefix="rejoin-clients-"))
         # What a client needs besides the URLs, under the names that the command line reads.
         self.credentials: dict[str, str] = {}
@@ -182,6 +183,8 @@ class Cluster:
         lines += self._security(node) if self.tls else ["insecure = true"]
         for member in self.nodes.values():
             lines += ["[[members]]", f'node = "{member.name}"', f'peer = "127.0.0.1:{member.peer_port}"']
+            if self.zones:
+                lines.append(f'zone = "{self.zones[member.name]}"')
         (self.folder / f"{node.name}.toml").write_text("\n".join(lines) + "\n")
 
     def _security(self, node: Node) -> list[str]:

@@ -22,6 +22,8 @@ type Applied struct {
 	Context CausalContext
 	// IsReplayed says that the request id was known, so that nothing new was written.
 	IsReplayed bool
+	// Zones are those of the replicas that acknowledged.
+	Zones []string
 }
 
 // UnknownApplyError is an operation whose outcome is unknown. It wraps an [Error] of the class [ErrUnknownOutcome].
@@ -125,7 +127,7 @@ func (b *Bucket) onApplied(request *rejoinpb.ApplyRequest, reply *rejoinpb.Apply
 	} else {
 		b.onReply(string(request.Key), reply)
 	}
-	return Applied{View: reply.GetView().GetValue(), Context: reply.Context, IsReplayed: reply.Replayed}
+	return Applied{View: reply.GetView().GetValue(), Context: reply.Context, IsReplayed: reply.Replayed, Zones: reply.Zones}
 }
 
 func (b *Bucket) applyRequest(key string, operation []byte, options []WriteOption) (*rejoinpb.ApplyRequest, error) {
@@ -148,6 +150,6 @@ func (b *Bucket) applyRequest(key string, operation []byte, options []WriteOptio
 	return &rejoinpb.ApplyRequest{
 		Bucket: b.name, Key: []byte(key), Operation: operation, RequestId: put.RequestId,
 		W: put.W, Pw: put.Pw, Dw: put.Dw, Ack: put.Ack, TtlMs: put.TtlMs, RequireFirstPrimary: put.RequireFirstPrimary,
-		OmitValue: put.OmitValue,
+		OmitValue: put.OmitValue, Quorum: put.Quorum, WriteZones: put.WriteZones,
 	}, nil
 }

@@ -6,6 +6,7 @@
 package rejoin
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -13,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -44,6 +46,8 @@ type Config struct {
 	Addresses map[string]string
 	// DisablePipelining keeps concurrent requests to a node from sharing a stream. They then take more CPU.
 	DisablePipelining bool
+	// Zone is the zone whose nodes are tried first; $REJOIN_ZONE by default.
+	Zone string
 }
 
 func (c Config) check() error {
@@ -74,6 +78,7 @@ func Connect(ctx context.Context, config Config) (*Client, error) {
 	if config.Timeout == 0 {
 		config.Timeout = defaultTimeout
 	}
+	config.Zone = cmp.Or(config.Zone, os.Getenv("REJOIN_ZONE"))
 	cluster, err := startCluster(ctx, config)
 	if err != nil {
 		return nil, err

@@ -10,11 +10,8 @@ package rejoin
 import (
 	"cmp"
 	"context"
-	"crypto/md5"
-	"encoding/binary"
 	"errors"
 	"maps"
-	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
@@ -37,9 +34,9 @@ const (
 
 // ring is one download of the members and owners. It is never changed.
 type ring struct {
-	hash       uint64
-	partitions []*rejoinpb.Owners
-	members    map[string]*node
+	hash    uint64
+	routing routing
+	members map[string]*node
 	// The connection of each member whose address is known. Members that share an address share a connection.
 	addressed []*node
 }
@@ -62,7 +59,7 @@ type cluster struct {
 type call struct {
 	effect effect
 	// The key whose replicas are tried first, if any.
-	route bucketKey
+	route route
 	// In place of the client's timeout, if not 0.
 	timeout time.Duration
 }
@@ -186,20 +183,16 @@ func (c *cluster) onFailure(ctx context.Context, n *node, err error) failure {
 	return failure
 }
 
-// candidates lists all nodes in the order in which they are tried: a key's owners by rank, other members, seeds.
-func (c *cluster) candidates(route bucketKey) []*node {
+// candidates lists the nodes in the order in which they are tried: members, seeds, and last those that failed lately.
+func (c *cluster) candidates(to route) []*node {
 	ring := c.ring.Load()
-	var owners []*node
-	if route.bucket != "" && len(ring.partitions) > 0 {
-		for _, name := range ring.partitions[route.partition(len(ring.partitions))].GetNodes() {
-			owners = append(owners, ring.members[name])
-		}
+	var members []*node
+	for _, name := range ring.routing.order(to) {
+		members = append(members, ring.members[name])
 	}
-	members := slices.Collect(maps.Values(ring.members))
-	shuffle(members)
 	var first, last []*node
 	seen := map[*node]bool{nil: true}
-	for _, n := range slices.Concat(owners, members, c.seeds) {
+	for _, n := range append(members, c.seeds...) {
 		switch {
 		case seen[n]:
 		case n.isAvoided():
@@ -210,12 +203,6 @@ func (c *cluster) candidates(route bucketKey) []*node {
 		seen[n] = true
 	}
 	return append(first, last...)
-}
-
-func (k bucketKey) partition(partitions int) uint64 {
-	digest := md5.Sum([]byte(k.bucket + "\x00" + k.key))
-	partition, _ := bits.Mul64(binary.BigEndian.Uint64(digest[:]), uint64(partitions))
-	return partition
 }
 
 func (c *cluster) onRingHash(hash uint64) {
@@ -253,7 +240,7 @@ func (c *cluster) refresh(ctx context.Context) error {
 		if len(told.Members) == 0 {
 			return unavailable("", "%s knows no members yet", asked.address)
 		}
-		fresh := &ring{hash: told.RingHash, partitions: told.Partitions, members: map[string]*node{}}
+		fresh := &ring{hash: told.RingHash, routing: newRouting(told, c.config.Zone), members: map[string]*node{}}
 		for _, member := range told.Members {
 			// The node that answered stands in for members whose address it does not know.
 			address := cmp.Or(c.config.Addresses[member.Node], member.Address, asked.address)

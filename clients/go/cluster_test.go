@@ -54,7 +54,7 @@ func TestARequestGoesFirstToTheFirstNodeOfThePreferenceList(t *testing.T) {
 	}
 	for number := range 20 {
 		key := strconv.Itoa(number)
-		first := client.cluster.candidates(bucketKey{bucket.name, key})[0]
+		first := client.cluster.candidates(route{bucket: bucket.name, key: key})[0]
 		told, err := first.cluster.PreferenceList(ctx, &rejoinpb.PreferenceListRequest{Bucket: bucket.name, Key: []byte(key)})
 		must(t, err)
 		if first != members[told.Nodes[0]] {

@@ -33,9 +33,14 @@ type Result[T any] struct {
 
 // BatchGet returns a result for each key, in order. The client's timeout applies to each 256 keys.
 func (b *Bucket) BatchGet(ctx context.Context, keys []string) []Result[Read] {
+	return b.BatchGetWith(ctx, keys)
+}
+
+// BatchGetWith is [Bucket.BatchGet] with options.
+func (b *Bucket) BatchGetWith(ctx context.Context, keys []string, options ...GetOption) []Result[Read] {
 	var requests []*rejoinpb.GetRequest
 	for _, key := range keys {
-		requests = append(requests, &rejoinpb.GetRequest{Bucket: b.name, Key: []byte(key)})
+		requests = append(requests, b.getRequest(key, options))
 	}
 	return batch[*rejoinpb.GetRequest, *rejoinpb.BatchGetResponse, Read]{
 		effect: reads,

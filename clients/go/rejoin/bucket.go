@@ -75,7 +75,7 @@ func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption)
 	}
 	request := &rejoinpb.DeleteRequest{
 		Bucket: b.name, Key: put.Key, Context: put.Context, W: put.W, Pw: put.Pw, Ack: put.Ack,
-		Condition: put.Condition, RequireFirstPrimary: put.RequireFirstPrimary,
+		Condition: put.Condition, RequireFirstPrimary: put.RequireFirstPrimary, Quorum: put.Quorum, WriteZones: put.WriteZones,
 	}
 	reply, err := callKey(ctx, b, writes, key, func(ctx context.Context, n *node) (*rejoinpb.DeleteResponse, error) {
 		return n.kv.Delete(ctx, request)
@@ -83,7 +83,7 @@ func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption)
 	if err != nil {
 		return Written{}, err
 	}
-	return Written{Context: reply.Context, Siblings: int(reply.Siblings), Dot: reply.Dot}, nil
+	return Written{Context: reply.Context, Siblings: int(reply.Siblings), Dot: reply.Dot, Zones: reply.Zones}, nil
 }
 
 // Keys yields the keys with a prefix, in no order, and ends after an error. A listing is not a snapshot, and reads
@@ -142,8 +142,9 @@ func (b *Bucket) onReply(key string, reply keyReply) {
 func (b *Bucket) doNear(ctx context.Context, effect effect, key string, send func(context.Context, *node) error) error {
 	ctx, cancel := context.WithTimeout(ctx, b.cluster.config.Timeout)
 	defer cancel()
-	route := bucketKey{b.name, b.description(ctx).placedAs(key)}
-	return b.cluster.do(ctx, call{effect: effect, route: route}, send)
+	found := b.description(ctx)
+	to := route{b.name, found.placedAs(key), found.isPerZone}
+	return b.cluster.do(ctx, call{effect: effect, route: to}, send)
 }
 
 // callKey sends a request for one key, to its replicas first.

@@ -8,6 +8,7 @@
 package rejoin
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -15,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -46,6 +48,8 @@ type Config struct {
 	Addresses map[string]string
 	// DisablePipelining keeps concurrent requests to a node from sharing a stream. They then take more CPU.
 	DisablePipelining bool
+	// Zone is the zone whose nodes are tried first; $REJOIN_ZONE by default.
+	Zone string
 }
 
 func (c Config) check() error {
@@ -76,6 +80,7 @@ func Connect(ctx context.Context, config Config) (*Client, error) {
 	if config.Timeout == 0 {
 		config.Timeout = defaultTimeout
 	}
+	config.Zone = cmp.Or(config.Zone, os.Getenv("REJOIN_ZONE"))
 	cluster, err := startCluster(ctx, config)
 	if err != nil {
 		return nil, err

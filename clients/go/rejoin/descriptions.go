@@ -2,7 +2,7 @@
 
 // What a client remembers of each bucket's description: how its keys are placed, and whether it has a type.
 //
-// These properties are fixed when a bucket is created, but a bucket can be removed and created again.
+// A description gets stale when its bucket moves to per-zone replicas, or is removed and created again.
 //
 // Invariant: a missing or stale description never fails a request. It is only sent to a node that has to forward it.
 
@@ -20,7 +20,7 @@ import (
 
 const (
 	descriptionsMax = 256
-	// How long requests may be misrouted after a bucket was created again with another separator.
+	// How long requests may be misrouted after the placement of a bucket has changed.
 	descriptionLifetime = time.Minute
 	// How long a client does without a new description after no node gave one in time, so that not every request waits.
 	descriptionRetryAfter = 5 * time.Second
@@ -30,6 +30,7 @@ const (
 type description struct {
 	separator        string
 	isTyped, isExact bool
+	isPerZone        bool
 	until            time.Time
 }
 
@@ -101,6 +102,7 @@ func (b *Bucket) describe(ctx context.Context) description {
 		separator: properties.GetCollectionSeparator(),
 		isTyped:   properties.GetType() != "",
 		isExact:   properties.GetExact(),
+		isPerZone: properties.GetReplicasPerZone() > 0,
 		until:     time.Now().Add(descriptionLifetime),
 	}
 	b.cluster.descriptions.remember(b.name, found)

@@ -44,7 +44,7 @@ func (b *Bucket) Scan(ctx context.Context, within Range, options ...GetOption) i
 		get := b.getRequest("", options)
 		request := &rejoinpb.ScanRequest{
 			Bucket: b.name, Prefix: []byte(within.Prefix), Start: []byte(within.Start), End: []byte(within.End),
-			Descending: within.Reverse, KeysOnly: within.KeysOnly, Raw: get.Raw, R: get.R, Pr: get.Pr,
+			Descending: within.Reverse, KeysOnly: within.KeysOnly, Raw: get.Raw, R: get.R, Pr: get.Pr, Quorum: get.Quorum,
 		}
 		left := cmp.Or(uint64(within.Limit), math.MaxUint64)
 		for {

@@ -32,6 +32,10 @@ type UpdateOptions struct {
 	Strict bool
 	// RequireFirstPrimary is as [WithFirstPrimary].
 	RequireFirstPrimary bool
+	// Quorum applies to the get and the put, as [WithReadQuorum] and [WithWriteQuorum] do.
+	Quorum rejoinpb.Quorum
+	// WriteZones is as [WithWriteZones], unless it is 0.
+	WriteZones uint32
 }
 
 // A ChangeFunc returns the new value of a key. value is nil if the key has none. A result of nil is refused: an empty
@@ -66,7 +70,7 @@ func (b *Bucket) UpdateWith(ctx context.Context, key string, change ChangeFunc, 
 	deadline := time.Now().Add(timeout)
 	for conflicts := 0; ; conflicts++ {
 		isLast := !options.Strict && conflicts >= updateConditionalPutsMin && time.Now().After(deadline)
-		reply, err := b.get(ctx, key, nil)
+		reply, err := b.get(ctx, key, []GetOption{WithReadQuorum(options.Quorum)})
 		if err != nil {
 			return Written{}, err
 		}
@@ -78,7 +82,10 @@ func (b *Bucket) UpdateWith(ctx context.Context, key string, change ChangeFunc, 
 		if err != nil {
 			return Written{}, err
 		}
-		put := []WriteOption{WithCausalContext(read.Context), withAttributesOf(reply.Values)}
+		put := []WriteOption{WithCausalContext(read.Context), withAttributesOf(reply.Values), WithWriteQuorum(options.Quorum)}
+		if options.WriteZones > 0 {
+			put = append(put, WithWriteZones(options.WriteZones))
+		}
 		if options.RequireFirstPrimary {
 			put = append(put, WithFirstPrimary())
 		}

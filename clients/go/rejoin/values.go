@@ -35,6 +35,8 @@ type Read struct {
 	IsMerged bool
 	// Reason says why siblings were not merged.
 	Reason string
+	// Zones are those of the replicas that answered. It is empty in a scan.
+	Zones []string
 }
 
 // Value returns the bytes of the only value, nil if the key was not found, or an [ErrSiblings] if it has several.
@@ -61,6 +63,8 @@ type Written struct {
 	Warnings []string
 	// IsUnconditional says that an update met conflicts until its timeout, and then put without a condition.
 	IsUnconditional bool
+	// Zones are those of the replicas that acknowledged.
+	Zones []string
 }
 
 func valueOf(value *rejoinpb.Value) Value {
@@ -92,11 +96,14 @@ func readOf(reply found) Read {
 	for _, value := range reply.GetValues() {
 		read.Values = append(read.Values, valueOf(value))
 	}
+	if get, ok := reply.(*rejoinpb.GetResponse); ok {
+		read.Zones = get.GetZones()
+	}
 	return read
 }
 
 func writtenOf(reply *rejoinpb.PutResponse) Written {
-	written := Written{Context: reply.Context, Siblings: int(reply.Siblings), Dot: reply.Dot, Warnings: reply.Warnings}
+	written := Written{Context: reply.Context, Siblings: int(reply.Siblings), Dot: reply.Dot, Warnings: reply.Warnings, Zones: reply.Zones}
 	if reply.Merged != nil {
 		merged := valueOf(reply.Merged)
 		written.Merged = &merged
@@ -115,6 +122,11 @@ func WithR(r uint32) GetOption {
 // WithPR sets how many of the answers must come from primaries, in place of the bucket's PR.
 func WithPR(pr uint32) GetOption {
 	return func(request *rejoinpb.GetRequest) { request.Pr = &pr }
+}
+
+// WithReadQuorum sets whether the replicas of all zones count, or only those in the zone of the queried node.
+func WithReadQuorum(quorum rejoinpb.Quorum) GetOption {
+	return func(request *rejoinpb.GetRequest) { request.Quorum = quorum }
 }
 
 // WithRaw returns the stored state of a data type instead of its view.
@@ -138,6 +150,16 @@ func WithW(w uint32) WriteOption {
 // WithPW sets how many of the acknowledgements must come from primaries, in place of the bucket's PW.
 func WithPW(pw uint32) WriteOption {
 	return func(request *rejoinpb.PutRequest) { request.Pw = &pw }
+}
+
+// WithWriteQuorum is [WithReadQuorum] for a write.
+func WithWriteQuorum(quorum rejoinpb.Quorum) WriteOption {
+	return func(request *rejoinpb.PutRequest) { request.Quorum = quorum }
+}
+
+// WithWriteZones sets how many zones must acknowledge, in place of the bucket's setting. 0 means any.
+func WithWriteZones(zones uint32) WriteOption {
+	return func(request *rejoinpb.PutRequest) { request.WriteZones = &zones }
 }
 
 // WithAck sets when a replica acknowledges the write, in place of the bucket's setting.

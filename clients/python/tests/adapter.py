@@ -49,11 +49,20 @@ def context_of(request: Json) -> bytes | None:
 
 def reply_of(result: rejoin.Read | rejoin.Written | rejoin.Applied | Exception) -> Json:
     if isinstance(result, rejoin.Applied):
-        return {"view": text(result.view or b""), "replayed": result.is_replayed}
+        return {"view": text(result.view or b""), "replayed": result.is_replayed, "zones": result.zones}
     if isinstance(result, rejoin.Written):
-        return {"context": text(result.context), "siblings": result.siblings, "merged": result.merged is not None}
+        return {
+            "context": text(result.context),
+            "siblings": result.siblings,
+            "merged": result.merged is not None,
+            "zones": result.zones,
+        }
     if isinstance(result, rejoin.Read):
-        reply = {"values": [text(value.data) for value in result.values], "context": text(result.context)}
+        reply = {
+            "values": [text(value.data) for value in result.values],
+            "context": text(result.context),
+            "zones": result.zones,
+        }
         first = result.values[:1]
         return reply | next(({"content_type": v.content_type, "metadata": v.metadata} for v in first), {})
     if isinstance(result, rejoin.RejoinError):
@@ -71,12 +80,15 @@ def serve(request: Json) -> Json:
         case "connect":
             tls = rejoin.Tls(request["ca_file"]) if "ca_file" in request else None
             timeout = request["timeout_ms"] / 1000
-            client = rejoin.connect(request["nodes"], tls=tls, timeout=timeout, **given(request, "token pipelining"))
+            client = rejoin.connect(
+                request["nodes"], tls=tls, timeout=timeout, **given(request, "token pipelining zone")
+            )
             clients[request["client"]], sessions[request["client"]] = client, defaultdict(client.session)
             return {}
         case "create_bucket":
             client = clients[request["client"]]
-            client.create_bucket(request["bucket"], **given(request, "n resolver type exact collection_separator"))
+            properties = "n resolver type exact collection_separator replicas_per_zone quorum write_zones"
+            client.create_bucket(request["bucket"], **given(request, properties))
             return {}
         case "typed":
             handle = getattr(clients[request["client"]], request["type"])(request["bucket"])
@@ -97,16 +109,18 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
     key = raw(request.get("key", ""))
     match request["op"]:
         case "get":
-            return reply_of(bucket.get(key, **given(request, "r raw")))
+            return reply_of(bucket.get(key, **given(request, "r raw quorum")))
         case "apply":
             request_id = raw(request.get("request_id", ""))
-            applied = bucket.apply(key, request["operation"], request_id=request_id, **given(request, "omit_value"))
+            applied = bucket.apply(
+                key, request["operation"], request_id=request_id, **given(request, "omit_value quorum write_zones")
+            )
             return reply_of(applied)
         case "count":
             return {"unconditional": bucket.update(key, lambda count: str(int(count or 0) + 1)).is_unconditional}
         case "scan":
             bounds: Json = {name: raw(bound) for name, bound in given(request, "prefix start end").items()}
-            entries = bucket.scan(**bounds, **given(request, "reverse limit page_size keys_only raw"))
+            entries = bucket.scan(**bounds, **given(request, "reverse limit page_size keys_only raw quorum"))
             return {"items": [{"key": text(entry.key), **reply_of(entry.read)} for entry in entries]}
         case "put":
             written = bucket.put(
@@ -116,20 +130,36 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
                 content_type=request.get("content_type", ""),
                 metadata=request.get("metadata"),
                 ttl=timedelta(milliseconds=request["ttl_ms"]) if "ttl_ms" in request else None,
-                **given(request, "condition require_first_primary omit_value w"),
+                **given(request, "condition require_first_primary omit_value w quorum write_zones"),
             )
             return reply_of(written)
         case "delete":
-            return reply_of(bucket.delete(key, context=context_of(request), **given(request, "condition")))
+            return reply_of(
+                bucket.delete(key, context=context_of(request), **given(request, "condition quorum write_zones"))
+            )
         case "update":
-            return reply_of(bucket.update(key, lambda old: union([old or b"", raw(request["add"])]), merge=union))
+            return reply_of(
+                bucket.update(
+                    key,
+                    lambda old: union([old or b"", raw(request["add"])]),
+                    merge=union,
+                    **given(request, "quorum write_zones"),
+                )
+            )
         case "keys":
             return {"keys": list(map(text, bucket.keys(raw(request["prefix"]), page_size=request.get("page_size"))))}
         case "batch_get":
-            return {"results": list(map(reply_of, bucket.batch_get(map(raw, request["keys"]))))}
+            return {
+                "results": list(map(reply_of, bucket.batch_get(map(raw, request["keys"]), **given(request, "quorum"))))
+            }
         case "batch_put":
             items = [
-                rejoin.Item(raw(item["key"]), raw(item["value"]), context=context_of(item), **given(item, "omit_value"))
+                rejoin.Item(
+                    raw(item["key"]),
+                    raw(item["value"]),
+                    context=context_of(item),
+                    **given(item, "omit_value quorum write_zones"),
+                )
                 for item in request["items"]
             ]
             return {"results": list(map(reply_of, bucket.batch_put(items)))}
@@ -139,7 +169,7 @@ def serve_in_bucket(bucket: rejoin.Bucket, request: Json) -> Json:
                     raw(item["key"]),
                     item["operation"],
                     request_id=raw(item.get("request_id", "")),
-                    **given(item, "omit_value"),
+                    **given(item, "omit_value quorum write_zones"),
                 )
                 for item in request["items"]
             ]

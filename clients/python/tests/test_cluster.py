@@ -19,6 +19,7 @@ import pytest
 
 import rejoin
 from rejoin import _bucket, _liveness, aio
+from rejoin._routing import Route
 from rejoin.v1 import buckets_pb2, cluster_pb2
 
 NODES = os.environ["REJOIN_NODES"]
@@ -46,7 +47,7 @@ async def test_a_request_goes_first_to_the_first_node_of_the_preference_list() -
             await node.cluster.Status(cluster_pb2.StatusRequest(), wait_for_ready=True)
             node.on_answer()
         for key in (str(number).encode() for number in range(20)):
-            first = cluster.candidates((bucket.name, key))[0]
+            first = cluster.candidates(Route(bucket.name, key))[0]
             told = await first.cluster.PreferenceList(cluster_pb2.PreferenceListRequest(bucket=bucket.name, key=key))
             assert first is cluster.members[told.nodes[0]]
 

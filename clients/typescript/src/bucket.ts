@@ -43,6 +43,7 @@ const UPDATE_PAUSE_MS_MAX = 100;
 const SCAN_PAGE_SIZE = 100;
 
 export const ACKS = { buffered: kv.Ack.BUFFERED, durable: kv.Ack.DURABLE };
+const QUORUMS = { global: kv.Quorum.GLOBAL, local: kv.Quorum.LOCAL };
 const CONDITIONS = {
   absent: kv.Condition.IF_ABSENT,
   present: kv.Condition.IF_PRESENT,
@@ -55,6 +56,8 @@ export interface ReadQuorum {
   r?: number;
   /** How many of them must be the key's primaries. */
   pr?: number;
+  /** Whether the replicas of all zones count, or only those in the zone of the queried node. */
+  quorum?: keyof typeof QUORUMS;
 }
 
 /** Overrides the bucket's settings for one write. */
@@ -67,6 +70,10 @@ export interface WriteQuorum {
   dw?: number;
   /** Whether a replica acknowledges from memory, or after syncing to disk. */
   ack?: keyof typeof ACKS;
+  /** As for a read. With `local`, other zones are written in the background. */
+  quorum?: keyof typeof QUORUMS;
+  /** How many zones must acknowledge; 0 is any. */
+  writeZones?: number;
 }
 
 /** What is stored beside a value. */
@@ -252,6 +259,8 @@ export class Bucket<T> {
       operation: encodeOperation(operation),
       requestId: encodeKey(requestId?.length ? requestId : randomRequestId()),
       ack: choice("ack", ACKS, ack),
+      quorum: encodeQuorum(item.quorum),
+      writeZones: item.writeZones,
       ttlMs: encodeTtl(ttlMs),
     });
   }
@@ -329,6 +338,7 @@ export class Bucket<T> {
       prefix: encodeKey(prefix),
       start: encodeKey(start),
       end: encodeKey(end),
+      quorum: encodeQuorum(options.quorum),
     });
     const near = request.prefix.length > 0 ? request.prefix : request.start;
     while (left > 0) {
@@ -435,8 +445,8 @@ export class Bucket<T> {
     return new RefusedError({ reason: "BUCKET_IS_TYPED", message });
   }
 
-  #getRequest(key: Key, { r, pr }: ReadQuorum): kv.GetRequest {
-    return create(kv.GetRequestSchema, { bucket: this.name, key: encodeKey(key), r, pr });
+  #getRequest(key: Key, { r, pr, quorum }: ReadQuorum): kv.GetRequest {
+    return create(kv.GetRequestSchema, { bucket: this.name, key: encodeKey(key), r, pr, quorum: encodeQuorum(quorum) });
   }
 
   #putRequest(put: PutItem<T> & PutOptions): kv.PutRequest {
@@ -452,13 +462,14 @@ export class Bucket<T> {
     });
   }
 
-  #writeFields(name: Key, { context, w, pw, dw, ack, onlyIf, requireFirstPrimary }: DeleteOptions) {
+  #writeFields(name: Key, { context, w, pw, dw, ack, quorum, writeZones, onlyIf, requireFirstPrimary }: DeleteOptions) {
     const key = encodeKey(name);
     const seen = context ?? this.#session?.get(this.name, key) ?? "";
     return {
-      ...{ bucket: this.name, key, w, pw, dw, requireFirstPrimary },
+      ...{ bucket: this.name, key, w, pw, dw, writeZones, requireFirstPrimary },
       context: encodeContext(seen),
       ack: choice("ack", ACKS, ack),
+      quorum: encodeQuorum(quorum),
       condition: choice("onlyIf", CONDITIONS, onlyIf),
     };
   }
@@ -467,6 +478,10 @@ export class Bucket<T> {
     this.#session?.set(this.name, key, result.context);
     return result;
   }
+}
+
+export function encodeQuorum(quorum: string | undefined): kv.Quorum | undefined {
+  return choice("quorum", QUORUMS, quorum);
 }
 
 /** An unknown name must not pass for no choice: a misspelt condition would make a put unconditional. */

@@ -2,7 +2,7 @@
 
 import type { DescService } from "@bufbuild/protobuf";
 import { type CallOptions, createClient, type Client as Stub } from "@connectrpc/connect";
-import { ACKS, Bucket, type ReadQuorum, type WriteQuorum } from "./bucket.js";
+import { ACKS, Bucket, encodeQuorum, type ReadQuorum, type WriteQuorum } from "./bucket.js";
 import type { Channel } from "./channel.js";
 import { type Codec, json, text } from "./codec.js";
 import { Descriptions } from "./descriptions.js";
@@ -33,6 +33,8 @@ export interface BucketOptions extends ReadQuorum, WriteQuorum, RequestOptions {
   collectionSeparator?: string;
   /** Replicas of each key. Default: 3. */
   n?: number;
+  /** Replicas of each key in every zone, in place of `n`. Local quorums need it. */
+  replicasPerZone?: number;
   /** Merges siblings. A string is `{ plugin }`. */
   resolver?: string | Binding;
   validator?: string | Binding;
@@ -130,9 +132,10 @@ export class Client {
   /** Creates a bucket, or fails with `BUCKET_EXISTS`. Binding a plugin may check its laws again, which takes time. */
   async createBucket(bucket: string, options: BucketOptions = {}): Promise<void> {
     const { n, r, w, pr, pw, dw, ack, mergeOnPut, ancestors, ttlMs, resolver, validator, signal } = options;
-    const { type, exact, collectionSeparator } = options;
+    const { type, exact, collectionSeparator, replicasPerZone, writeZones } = options;
     const properties = {
-      ...{ type, exact, collectionSeparator, n, r, w, pr, pw, dw, mergeOnPut, ancestors },
+      ...{ type, exact, collectionSeparator, n, r, w, pr, pw, dw, mergeOnPut, ancestors, replicasPerZone, writeZones },
+      quorum: encodeQuorum(options.quorum),
       ack: ack && ACKS[ack],
       ttlMs: ttlMs === undefined ? undefined : BigInt(Math.ceil(ttlMs)),
       policy: options.lastWriteWins ? Policy.LAST_WRITE_WINS : undefined,

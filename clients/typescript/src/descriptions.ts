@@ -1,6 +1,6 @@
 // What a client remembers of each bucket's description: how its keys are placed, and whether it has a type.
 //
-// These properties are fixed when a bucket is created, but a bucket can be removed and created again.
+// A description gets stale when its bucket moves to per-zone replicas, or is removed and created again.
 //
 // Invariant: a missing or stale description never fails a request. It is only sent to a node that has to forward it.
 
@@ -8,11 +8,12 @@ import { createClient } from "@connectrpc/connect";
 import { text } from "./codec.js";
 import { RefusedError, RejoinError } from "./errors.js";
 import { Buckets } from "./gen/rejoin/v1/buckets_pb.js";
-import type { Deadline, Nodes, Route } from "./nodes.js";
+import type { Deadline, Nodes } from "./nodes.js";
 import { NO_SUCH_BUCKET } from "./retry.js";
+import type { Route } from "./routing.js";
 
 const BUCKETS_MAX = 256;
-/** How long requests may be misrouted after a bucket was created again with another separator. */
+/** How long requests may be misrouted after the placement of a bucket has changed. */
 const LIFETIME_MS = 60_000;
 /** How long a client does without a new description after no node gave one in time, so that not every request waits. */
 const RETRY_AFTER_MS = 5_000;
@@ -21,10 +22,11 @@ export interface Description {
   separator: Uint8Array;
   isTyped: boolean;
   isExact: boolean;
+  isPerZone: boolean;
 }
 
 /** Stands for a bucket that could not be described. */
-const UNKNOWN: Description = { separator: new Uint8Array(), isTyped: false, isExact: false };
+const UNKNOWN: Description = { separator: new Uint8Array(), isTyped: false, isExact: false, isPerZone: false };
 
 /** Each method takes the deadline of the request that waits for it, and leaves that request most of the time. */
 export class Descriptions {
@@ -47,8 +49,13 @@ export class Descriptions {
         { ...deadline.left(0.25), effect: "idempotent" },
         ({ transport }, attempt) => createClient(Buckets, transport).describe({ bucket }, attempt),
       );
-      const { collectionSeparator = "", type, exact = false } = described.bucket?.properties ?? {};
-      description = { separator: text.encode(collectionSeparator), isTyped: Boolean(type), isExact: exact };
+      const { collectionSeparator = "", type, exact = false, replicasPerZone = 0 } = described.bucket?.properties ?? {};
+      description = {
+        separator: text.encode(collectionSeparator),
+        isTyped: Boolean(type),
+        isExact: exact,
+        isPerZone: replicasPerZone > 0,
+      };
     } catch (error) {
       if (!(error instanceof RejoinError)) throw error;
       if (!(error instanceof RefusedError)) this.#remember(bucket, this.#known.get(bucket) ?? UNKNOWN, RETRY_AFTER_MS);
@@ -77,9 +84,9 @@ export class Descriptions {
 
   /** Where the ring places a key: by its part before the bucket's first separator. */
   async route(bucket: string, key: Uint8Array, deadline: Deadline): Promise<Route> {
-    const { separator } = this.#nodes.isRouting ? await this.get(bucket, deadline) : UNKNOWN;
-    if (separator.length === 0) return { bucket, key };
+    const { separator, isPerZone } = this.#nodes.isRouting ? await this.get(bucket, deadline) : UNKNOWN;
+    if (separator.length === 0) return { bucket, key, isPerZone };
     const end = key.findIndex((_, start) => separator.every((byte, offset) => key[start + offset] === byte));
-    return { bucket, key: end < 0 ? key : key.subarray(0, end) };
+    return { bucket, key: end < 0 ? key : key.subarray(0, end), isPerZone };
   }
 }

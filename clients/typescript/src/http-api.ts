@@ -31,12 +31,14 @@ interface ValueJson {
 interface GetJson {
   values: ValueJson[];
   context: string;
+  zones?: string[];
   resolution: "single" | "merged" | "siblings";
   reason?: string;
 }
 
 interface PutJson {
   context: string;
+  zones?: string[];
   siblings: number;
   merged?: ValueJson;
   warnings?: string[];
@@ -45,11 +47,17 @@ interface PutJson {
 interface ApplyJson {
   view?: ValueJson;
   context: string;
+  zones?: string[];
   replayed: boolean;
 }
 
 export function encodeBatchGet(requests: kv.GetRequest[]) {
-  const lines = requests.map(({ key, r, pr }) => ({ ...encodeBytes("key", key), r, pr }));
+  const lines = requests.map(({ key, r, pr, quorum }) => ({
+    ...encodeBytes("key", key),
+    r,
+    pr,
+    quorum: quorumName(quorum),
+  }));
   return { path: `${bucketPath(requests)}/batch/get`, body: encodeLines(lines) };
 }
 
@@ -75,27 +83,39 @@ export function encodeBatchApply(requests: kv.ApplyRequest[]) {
   return { path: `${bucketPath(requests)}/batch/apply`, body: encodeLines(lines) };
 }
 
-function encodeWrite({ key, ttlMs, w, pw, dw, ack, omitValue }: kv.PutRequest | kv.ApplyRequest) {
+function encodeWrite({ key, ttlMs, w, pw, dw, ack, quorum, writeZones, omitValue }: kv.PutRequest | kv.ApplyRequest) {
   return {
     ...encodeBytes("key", key),
     ...{ w, pw, dw },
     ttl_ms: ttlMs === undefined ? undefined : Number(ttlMs),
     ack: ack === kv.Ack.UNSPECIFIED ? undefined : kv.Ack[ack].toLowerCase(),
+    quorum: quorumName(quorum),
+    write_zones: writeZones,
     omit_value: omitValue || undefined,
   };
 }
 
+function quorumName(quorum: kv.Quorum): string | undefined {
+  return quorum === kv.Quorum.UNSPECIFIED ? undefined : kv.Quorum[quorum].toLowerCase();
+}
+
 export function decodeGetReplies(body: string) {
-  return decodeReplies(body, ({ values, context, resolution, reason }: GetJson) => {
+  return decodeReplies(body, ({ values, context, resolution, reason, zones }: GetJson) => {
     const resolved = { resolution: kv.Resolution[resolution.toUpperCase() as Uppercase<typeof resolution>], reason };
-    return create(kv.GetResponseSchema, { values: values.map(decodeValue), context: base64Decode(context), resolved });
+    return create(kv.GetResponseSchema, {
+      values: values.map(decodeValue),
+      context: base64Decode(context),
+      zones,
+      resolved,
+    });
   });
 }
 
 export function decodePutReplies(body: string) {
-  return decodeReplies(body, ({ context, siblings, merged, warnings }: PutJson) =>
+  return decodeReplies(body, ({ context, siblings, merged, warnings, zones }: PutJson) =>
     create(kv.PutResponseSchema, {
       context: base64Decode(context),
+      zones,
       siblings,
       merged: merged && decodeValue(merged),
       warnings,
@@ -104,8 +124,13 @@ export function decodePutReplies(body: string) {
 }
 
 export function decodeApplyReplies(body: string) {
-  return decodeReplies(body, ({ view, context, replayed }: ApplyJson) =>
-    create(kv.ApplyResponseSchema, { view: view && decodeValue(view), context: base64Decode(context), replayed }),
+  return decodeReplies(body, ({ view, context, replayed, zones }: ApplyJson) =>
+    create(kv.ApplyResponseSchema, {
+      view: view && decodeValue(view),
+      context: base64Decode(context),
+      zones,
+      replayed,
+    }),
   );
 }
 

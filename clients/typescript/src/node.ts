@@ -16,7 +16,7 @@ export interface ConnectOptions extends ClusterOptions {
 
 /** Connects to the first node that answers, and learns the other members from it. */
 export function connect(options: ConnectOptions): Promise<Client> {
-  return Client.connect(options, (url) => {
+  return Client.connect({ ...options, zone: options.zone ?? process.env.REJOIN_ZONE }, (url) => {
     if (options.tls && !url.startsWith("https:"))
       throw new TypeError(`\`tls\` is set but ${url} is plain text; use https://`);
     return new GrpcChannel(url, options);

@@ -7,13 +7,12 @@
 // last for a while, but never excluded.
 
 import { createClient } from "@connectrpc/connect";
-import { md5 } from "@noble/hashes/legacy.js";
 import type { Attempt, Channel, Token } from "./channel.js";
-import { text } from "./codec.js";
 import { RefusedError, type RejoinError, UnavailableError } from "./errors.js";
 import { Cluster } from "./gen/rejoin/v1/cluster_pb.js";
 import { Liveness } from "./liveness.js";
 import { backoffMs, type Effect, judge, NotSent } from "./retry.js";
+import { type Route, Routing, spread } from "./routing.js";
 
 const TIMEOUT_MS_DEFAULT = 5_000;
 /** The attempts of one call, at all nodes together. */
@@ -31,6 +30,8 @@ export interface ClusterOptions {
   nodes: string | readonly string[];
   /** Also use the other members, at the addresses that they advertise. Default: true. */
   discover?: boolean;
+  /** Nodes of this zone are tried first. Needs `discover`. Default in Node: `$REJOIN_ZONE`. */
+  zone?: string;
   /** How long a request may take, with all its attempts. Default: 5000. */
   timeoutMs?: number;
   token?: Token;
@@ -43,13 +44,6 @@ export interface RequestOptions {
   timeoutMs?: number;
   /** Rejects the request with the signal's reason, or with `UnknownOutcomeError` if a write is in flight. */
   signal?: AbortSignal;
-}
-
-/** What places a request on the ring. */
-export interface Route {
-  bucket: string;
-  /** Without a ring, requests for one key still go to one node, so that a get tends to find the previous put. */
-  key: Uint8Array;
 }
 
 export interface CallPlan extends RequestOptions, Partial<Route> {
@@ -102,8 +96,9 @@ export class Nodes {
   readonly #closers = new Set<() => void>();
   #members: string[];
   #roster: Roster = { names: [], urls: [], count: 0 };
-  /** By partition, the addresses of its owners by rank. */
-  #owners: string[][] = [];
+  #routing: Routing | undefined;
+  /** By member; empty if it is not known. */
+  #addresses = new Map<string, string>();
   #refreshedAt = performance.now();
 
   constructor(options: ClusterOptions, dial: (url: string) => Channel) {
@@ -123,7 +118,7 @@ export class Nodes {
 
   /** Whether requests go to the owners of their keys. */
   get isRouting(): boolean {
-    return this.#owners.length > 0;
+    return this.#routing !== undefined;
   }
 
   deadline({ timeoutMs, signal }: RequestOptions): Deadline {
@@ -144,13 +139,13 @@ export class Nodes {
   /** Asks a node for the members. */
   async refresh(): Promise<void> {
     this.#refreshedAt = performance.now();
-    const { members, partitions } = await this.call({ effect: "idempotent" }, async ({ transport, url }, attempt) => {
-      const { members, partitions } = await createClient(Cluster, transport).ring({}, attempt);
+    const { members, ring } = await this.call({ effect: "idempotent" }, async ({ transport, url }, attempt) => {
+      const ring = await createClient(Cluster, transport).ring({}, attempt);
       // The scheme is the seeds', so a node cannot make a TLS client send its token in plain text.
       const scheme = new URL(url).protocol;
       return {
-        partitions,
-        members: members.map(({ node, address }) => ({ node, url: address && `${scheme}//${address}` })),
+        ring,
+        members: ring.members.map(({ node, address }) => ({ node, url: address && `${scheme}//${address}` })),
       };
     });
     const names = members.map(({ node }) => node);
@@ -162,8 +157,8 @@ export class Nodes {
     // A member whose address is not known yet is like one that is down.
     const urls = members.flatMap(({ url }) => (url ? new URL(url).origin : []));
     this.#roster = { names, urls, count: urls.length };
-    const addresses = new Map(members.map(({ node, url }) => [node, url && new URL(url).origin]));
-    this.#owners = partitions.map(({ nodes }) => nodes.flatMap((node) => addresses.get(node) || []));
+    this.#addresses = new Map(members.map(({ node, url }) => [node, url && new URL(url).origin]));
+    this.#routing = new Routing(ring, this.#options.zone);
     for (const [url, connection] of this.#connections) {
       if (this.#members.includes(url) || this.#seeds.includes(url)) continue;
       disconnect(connection);
@@ -237,11 +232,10 @@ export class Nodes {
     return connection;
   }
 
-  /** The key's owners; then the other members; then the seeds; then the nodes that failed recently. */
-  #candidates({ bucket, key = new Uint8Array() }: Partial<Route>): string[] {
-    const owners = bucket === undefined ? [] : (this.#owners[partitionOf({ bucket, key }, this.#owners.length)] ?? []);
-    const first = key.reduce((hash, byte) => (hash * 31 + byte) >>> 0, 0) % this.#members.length;
-    const urls = new Set([...owners, ...this.#members.slice(first), ...this.#members.slice(0, first), ...this.#seeds]);
+  /** Members; then the seeds; then the nodes that failed recently. */
+  #candidates(route: Partial<Route>): string[] {
+    const members = this.#routing?.order(route).flatMap((node) => this.#addresses.get(node) || []);
+    const urls = new Set([...(members ?? spread(this.#seeds, route.key)), ...this.#seeds]);
     const now = performance.now();
     const isAvoided = (url: string) => (this.#connections.get(url)?.avoidedUntil ?? 0) > now;
     return [...urls].sort((a, b) => Number(isAvoided(a)) - Number(isAvoided(b)));
@@ -273,15 +267,6 @@ async function begin(channel: Channel, { effect, signal }: CallPlan, deadline: D
     throw new NotSent(cause);
   }
   return { timeoutMs: leftMs(1), signal };
-}
-
-function partitionOf({ bucket, key }: Route, partitions: number): number {
-  const digest = md5
-    .create()
-    .update(text.encode(`${bucket}\0`))
-    .update(key)
-    .digest();
-  return Number((new DataView(digest.buffer, digest.byteOffset).getBigUint64(0) * BigInt(partitions)) >> 64n);
 }
 
 function disconnect({ channel, liveness }: Connection): void {

@@ -23,15 +23,21 @@ export interface Version<T> {
   expiresAt: Date | undefined;
 }
 
+interface Zones {
+  /** The zones of the replicas that answered. Missing in a scan, and in a cluster without zones. */
+  zones?: string[];
+}
+
 /** The answer to a get. `context` covers all versions that were found, deletes included. */
-export type Read<T> = { context: Context } & (
-  | { kind: "absent" }
-  | ({ kind: "value"; /** The bucket's policy made it of siblings, for this get. */ isMerged: boolean } & Version<T>)
-  | { kind: "siblings"; siblings: Version<T>[]; /** Why they were not merged. */ reason: string }
-);
+export type Read<T> = { context: Context } & Zones &
+  (
+    | { kind: "absent" }
+    | ({ kind: "value"; /** The bucket's policy made it of siblings, for this get. */ isMerged: boolean } & Version<T>)
+    | { kind: "siblings"; siblings: Version<T>[]; /** Why they were not merged. */ reason: string }
+  );
 
 /** The answer to a delete, and most of that to a put. */
-export interface Written {
+export interface Written extends Zones {
   /** Covers this write and what its context covered, never siblings that the client has not seen. */
   context: Context;
   /** The number of values that the key has now. */
@@ -47,7 +53,7 @@ export interface Stored<T> extends Written {
 }
 
 /** The answer to an operation. */
-export interface Applied<T> {
+export interface Applied<T> extends Zones {
   /**
    * Includes the operation, and perhaps later ones. Missing if the caller may not read or asked for none, or if the codec
    * cannot decode it.
@@ -122,20 +128,17 @@ export function encodeContext(context: Context): Uint8Array {
   }
 }
 
-export function readOf<T>(
-  { values, resolved, context: encoded }: kv.GetResponse | kv.ScanItem,
-  codec: Codec<T>,
-): Read<T> {
-  const context = base64Encode(encoded, "url");
+export function readOf<T>(response: kv.GetResponse | kv.ScanItem, codec: Codec<T>): Read<T> {
+  const { values, resolved } = response;
   const siblings = values.map((value) => versionOf(value, codec));
   const [first] = siblings;
-  if (!first) return { kind: "absent", context };
-  if (siblings.length > 1) return { kind: "siblings", context, siblings, reason: resolved?.reason ?? "" };
-  return { kind: "value", context, isMerged: resolved?.resolution === kv.Resolution.MERGED, ...first };
+  if (!first) return { kind: "absent", ...seenBy(response) };
+  if (siblings.length > 1) return { kind: "siblings", ...seenBy(response), siblings, reason: resolved?.reason ?? "" };
+  return { kind: "value", ...seenBy(response), isMerged: resolved?.resolution === kv.Resolution.MERGED, ...first };
 }
 
-export function writtenOf({ context, siblings }: kv.PutResponse | kv.DeleteResponse): Written {
-  return { context: base64Encode(context, "url"), siblings };
+export function writtenOf(response: kv.PutResponse | kv.DeleteResponse): Written {
+  return { ...seenBy(response), siblings: response.siblings };
 }
 
 export function storedOf<T>(response: kv.PutResponse, codec: Codec<T>): Stored<T> {
@@ -143,14 +146,18 @@ export function storedOf<T>(response: kv.PutResponse, codec: Codec<T>): Stored<T
   return { ...writtenOf(response), merged: merged && versionOf(merged, codec), warnings };
 }
 
-export function appliedOf<T>({ view, context, replayed }: kv.ApplyResponse, codec: Codec<T>): Applied<T> {
-  const applied = { view: undefined, context: base64Encode(context, "url"), isReplayed: replayed };
+export function appliedOf<T>({ view, context, zones, replayed }: kv.ApplyResponse, codec: Codec<T>): Applied<T> {
+  const applied = { view: undefined, ...seenBy({ context, zones }), isReplayed: replayed };
   try {
     return { ...applied, view: view && codec.decode(view.value) };
   } catch {
     // An error would make the caller repeat an operation that was applied.
     return applied;
   }
+}
+
+function seenBy({ context, zones }: { context: Uint8Array; zones?: string[] }): { context: Context } & Zones {
+  return { context: base64Encode(context, "url"), ...(zones?.length ? { zones } : {}) };
 }
 
 function versionOf<T>({ value, contentType, metadata, writtenAtMs, expiresAtMs }: kv.Value, codec: Codec<T>) {

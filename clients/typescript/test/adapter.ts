@@ -28,22 +28,34 @@ const sessions = new Map<string, Session>();
 const watches = new Map<string, AsyncIterator<WatchEvent>>();
 
 const operations: Record<string, (request: Request) => Promise<object | void>> = {
-  async connect({ client, nodes, timeout_ms: timeoutMs, ca_file: caFile, token, pipelining }) {
+  async connect({ client, nodes, timeout_ms: timeoutMs, ca_file: caFile, token, pipelining, zone }) {
     const ca = caFile && (await readFile(caFile));
-    const options = { nodes, timeoutMs, token };
+    const options = { nodes, timeoutMs, token, zone };
     const isWeb = process.argv[2] === "grpc-web";
     clients.set(
       client,
       await (isWeb
-        ? web.connect({ ...options, fetch: fetchTrusting(ca) })
+        ? web.connect({ ...options, zone: zone ?? process.env.REJOIN_ZONE, fetch: fetchTrusting(ca) })
         : grpc.connect({ ...options, pipelining, tls: ca && { ca } })),
     );
   },
-  create_bucket: ({ client, bucket, n, resolver, type, exact, collection_separator: collectionSeparator }) =>
-    clients.get(client)!.createBucket(bucket, { n, resolver, type, exact, collectionSeparator }),
+  create_bucket: ({ client, bucket, n, resolver, type, exact, collection_separator: collectionSeparator, ...rest }) =>
+    clients
+      .get(client)!
+      .createBucket(bucket, {
+        n,
+        resolver,
+        type,
+        exact,
+        collectionSeparator,
+        replicasPerZone: rest.replicas_per_zone,
+        ...zonesOf(rest),
+      }),
   push_plugin: async ({ client, file }) => clients.get(client)!.pushPlugin(await readFile(file)),
   get: async (request) =>
-    readReply(await bucketOf(request).get(latin1.encode(request.key), { r: request.r, raw: request.raw })),
+    readReply(
+      await bucketOf(request).get(latin1.encode(request.key), { r: request.r, raw: request.raw, ...zonesOf(request) }),
+    ),
   async put(request) {
     const { key, value, context, w, content_type: contentType, metadata, ttl_ms: ttlMs } = request;
     return writeReply(
@@ -78,17 +90,29 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
     return { unconditional: updated.isUnconditional };
   },
   async scan(request) {
-    const { reverse, limit, raw, keys_only: keysOnly, page_size: pageSize } = request;
+    const { reverse, limit, raw, quorum, keys_only: keysOnly, page_size: pageSize } = request;
     const [prefix, start, end] = ["prefix", "start", "end"].map((name) => latin1.encode(request[name] ?? ""));
     const items = [];
-    for await (const entry of bucketOf(request).scan({ prefix, start, end, reverse, limit, raw, keysOnly, pageSize })) {
+    for await (const entry of bucketOf(request).scan({
+      prefix,
+      start,
+      end,
+      reverse,
+      limit,
+      raw,
+      keysOnly,
+      pageSize,
+      quorum,
+    })) {
       items.push({ key: keyReply(entry.key), ...readReply(entry) });
     }
     return { items };
   },
   async update(request) {
     const insert = (set?: string) => union(set ? [set, request.add] : [request.add]);
-    return writeReply(await bucketOf(request).update(latin1.encode(request.key), insert, { merge: union }));
+    return writeReply(
+      await bucketOf(request).update(latin1.encode(request.key), insert, { merge: union, ...zonesOf(request) }),
+    );
   },
   async keys(request) {
     const keys = [];
@@ -97,14 +121,14 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
     return { keys };
   },
   batch_get: async (request) =>
-    batchReply(await bucketOf(request).batchGet(request.keys.map(latin1.encode)), readReply),
+    batchReply(await bucketOf(request).batchGet(request.keys.map(latin1.encode), zonesOf(request)), readReply),
   async batch_put(request) {
     const items = request.items.map((item: Request) => ({
       ...item,
       key: latin1.encode(item.key),
       omitValue: item.omit_value,
     }));
-    return batchReply(await bucketOf(request).batchPut(items), writeReply);
+    return batchReply(await bucketOf(request).batchPut(items, zonesOf(request.items[0] ?? {})), writeReply);
   },
   async batch_apply(request) {
     const items = request.items.map((item: Request) => ({
@@ -113,7 +137,7 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
       requestId: item.request_id && latin1.encode(item.request_id),
       omitValue: item.omit_value,
     }));
-    return batchReply(await bucketOf(request).batchApply(items), applyReply);
+    return batchReply(await bucketOf(request).batchApply(items, zonesOf(request.items[0] ?? {})), applyReply);
   },
   async watch(request) {
     watches.set(request.watch, (await bucketOf(request).watch({ prefix: request.prefix }))[Symbol.asyncIterator]());
@@ -138,9 +162,13 @@ function bucketOf({ client, session, bucket }: Request) {
   return sessions.get(name)!.bucket(bucket, latin1);
 }
 
-function orderOf({ condition, require_first_primary: requireFirstPrimary }: Request) {
+function orderOf({ condition, require_first_primary: requireFirstPrimary, ...rest }: Request) {
   const conditions = { "if-absent": "absent", "if-present": "present", "if-context": "unchanged" } as const;
-  return { onlyIf: conditions[condition as keyof typeof conditions], requireFirstPrimary };
+  return { onlyIf: conditions[condition as keyof typeof conditions], requireFirstPrimary, ...zonesOf(rest) };
+}
+
+function zonesOf({ quorum, write_zones: writeZones }: Request) {
+  return { quorum, writeZones };
 }
 
 function union(sets: string[]): string {
@@ -154,15 +182,21 @@ function keyReply(key: Key): string {
 function readReply(read: Read<string>) {
   const versions = read.kind === "siblings" ? read.siblings : read.kind === "value" ? [read] : [];
   const values = versions.map(({ value }) => value);
-  return { values, context: read.context, content_type: versions[0]?.contentType, metadata: versions[0]?.metadata };
+  return {
+    values,
+    zones: read.zones,
+    context: read.context,
+    content_type: versions[0]?.contentType,
+    metadata: versions[0]?.metadata,
+  };
 }
 
-function writeReply({ context, siblings, merged }: Written & { merged?: object }) {
-  return { context, siblings, merged: merged !== undefined };
+function writeReply({ context, siblings, merged, zones }: Written & { merged?: object }) {
+  return { context, siblings, zones, merged: merged !== undefined };
 }
 
-function applyReply({ view, isReplayed }: grpc.Applied<string>) {
-  return { view: view ?? "", replayed: isReplayed };
+function applyReply({ view, isReplayed, zones }: grpc.Applied<string>) {
+  return { view: view ?? "", replayed: isReplayed, zones };
 }
 
 function batchReply<T>(results: BatchResult<T>[], reply: (result: T) => object) {

@@ -66,6 +66,9 @@ type request struct {
 	Separator                                                 string `json:"collection_separator"`
 	RequireFirstPrimary                                       bool   `json:"require_first_primary"`
 	OmitValue                                                 bool   `json:"omit_value"`
+	Zone, Quorum                                              string
+	WriteZones                                                *uint32 `json:"write_zones"`
+	ReplicasPerZone                                           *uint32 `json:"replicas_per_zone"`
 }
 
 type reply map[string]any
@@ -113,7 +116,10 @@ func serve(r request) reply {
 	client := stored.(*rejoin.Client)
 	switch {
 	case r.Op == "create_bucket":
-		properties := &rejoinpb.Properties{N: r.N, Type: r.Type, CollectionSeparator: r.Separator}
+		properties := &rejoinpb.Properties{
+			N: r.N, Type: r.Type, CollectionSeparator: r.Separator,
+			ReplicasPerZone: r.ReplicasPerZone, Quorum: quorumOf(r), WriteZones: r.WriteZones,
+		}
 		if r.Exact {
 			properties.Exact = &r.Exact
 		}
@@ -139,7 +145,7 @@ func serve(r request) reply {
 }
 
 func connect(r request) error {
-	config := rejoin.Config{Nodes: r.Nodes, Token: r.Token, Timeout: r.TimeoutMs * time.Millisecond}
+	config := rejoin.Config{Nodes: r.Nodes, Token: r.Token, Zone: r.Zone, Timeout: r.TimeoutMs * time.Millisecond}
 	config.DisablePipelining = r.Pipelining != nil && !*r.Pipelining
 	if r.CAFile != "" {
 		pem, err := os.ReadFile(r.CAFile)
@@ -187,7 +193,11 @@ func serveInBucket(bucket *rejoin.Bucket, r request) reply {
 		return ofWritten(bucket.Delete(ctx, string(r.Key), writeOptions(r)...))
 	case "update":
 		add := func(value []byte) ([]byte, error) { return union([][]byte{value, []byte(r.Add)}) }
-		return ofWritten(bucket.Update(ctx, string(r.Key), add, union))
+		options := rejoin.UpdateOptions{Quorum: quorumOf(r)}
+		if r.WriteZones != nil {
+			options.WriteZones = *r.WriteZones
+		}
+		return ofWritten(bucket.UpdateWith(ctx, string(r.Key), add, union, options))
 	case "keys":
 		keys := []latin1{}
 		for key, err := range bucket.Keys(ctx, string(r.Prefix), optional(r.PageSize, rejoin.WithPageSize)...) {
@@ -202,7 +212,7 @@ func serveInBucket(bucket *rejoin.Bucket, r request) reply {
 		for _, key := range r.Keys {
 			keys = append(keys, string(key))
 		}
-		for _, result := range bucket.BatchGet(ctx, keys) {
+		for _, result := range bucket.BatchGetWith(ctx, keys, getOptions(r)...) {
 			results = append(results, ofRead(result.Answer, result.Err))
 		}
 		return reply{"results": results}
@@ -239,8 +249,12 @@ func optional[T, Option any](value *T, option func(T) Option) []Option {
 	return []Option{option(*value)}
 }
 
+func quorumOf(r request) rejoinpb.Quorum {
+	return rejoinpb.Quorum(rejoinpb.Quorum_value["QUORUM_"+strings.ToUpper(r.Quorum)])
+}
+
 func getOptions(r request) []rejoin.GetOption {
-	options := optional(r.R, rejoin.WithR)
+	options := append(optional(r.R, rejoin.WithR), rejoin.WithReadQuorum(quorumOf(r)))
 	if r.Raw {
 		options = append(options, rejoin.WithRaw())
 	}
@@ -249,6 +263,8 @@ func getOptions(r request) []rejoin.GetOption {
 
 func writeOptions(r request) []rejoin.WriteOption {
 	options := append(optional(r.W, rejoin.WithW), rejoin.WithContentType(r.ContentType), rejoin.WithMetadata(r.Metadata))
+	options = append(options, rejoin.WithWriteQuorum(quorumOf(r)))
+	options = append(options, optional(r.WriteZones, rejoin.WithWriteZones)...)
 	if r.Context != nil {
 		options = append(options, rejoin.WithCausalContext([]byte(*r.Context)))
 	}
@@ -290,7 +306,7 @@ func ofRead(read rejoin.Read, err error) reply {
 	for _, value := range read.Values {
 		values = append(values, latin1(value.Data))
 	}
-	answer := reply{"values": values, "context": latin1(read.Context)}
+	answer := reply{"values": values, "context": latin1(read.Context), "zones": read.Zones}
 	if len(values) > 0 {
 		answer["content_type"], answer["metadata"] = read.Values[0].ContentType, read.Values[0].Metadata
 	}
@@ -298,12 +314,12 @@ func ofRead(read rejoin.Read, err error) reply {
 }
 
 func ofWritten(written rejoin.Written, err error) reply {
-	answer := reply{"context": latin1(written.Context), "siblings": written.Siblings, "merged": written.Merged != nil}
+	answer := reply{"context": latin1(written.Context), "siblings": written.Siblings, "merged": written.Merged != nil, "zones": written.Zones}
 	return outcome(answer, err)
 }
 
 func ofApplied(applied rejoin.Applied, err error) reply {
-	return outcome(reply{"view": latin1(applied.View), "replayed": applied.IsReplayed}, err)
+	return outcome(reply{"view": latin1(applied.View), "replayed": applied.IsReplayed, "zones": applied.Zones}, err)
 }
 
 func outcome(answer reply, err error) reply {

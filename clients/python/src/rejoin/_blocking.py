@@ -17,7 +17,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from rejoin import aio
 from rejoin._types import Handle
-from rejoin._values import Change, Entry, Resync, Written
+from rejoin._values import Change, Entry, Quorum, Resync, Written
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -135,6 +135,8 @@ class Bucket(_Wrapper[aio.Bucket]):
         merge: Callable[[list[bytes]], bytes] | None = None,
         ttl: timedelta | None = None,
         strict: bool = False,
+        quorum: Quorum | None = None,
+        write_zones: int | None = None,
         require_first_primary: bool = False,
         timeout: float | None = None,
     ) -> Written:
@@ -146,6 +148,8 @@ class Bucket(_Wrapper[aio.Bucket]):
                 merge=None if merge is None else lambda values: asyncio.to_thread(merge, values),
                 ttl=ttl,
                 strict=strict,
+                quorum=quorum,
+                write_zones=write_zones,
                 require_first_primary=require_first_primary,
                 timeout=timeout,
             )

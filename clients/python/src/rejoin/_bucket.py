@@ -22,6 +22,7 @@ from rejoin._contexts import Contexts
 from rejoin._descriptions import Descriptions
 from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnknownOutcomeError
 from rejoin._node import Node
+from rejoin._routing import Route
 from rejoin._values import (
     ACKS,
     CONDITIONS,
@@ -32,10 +33,12 @@ from rejoin._values import (
     Entry,
     Item,
     Operation,
+    Quorum,
     Read,
     Written,
     as_bytes,
     as_document,
+    as_quorum,
     as_ttl_ms,
     kept_attributes,
 )
@@ -70,15 +73,16 @@ class Bucket:
         *,
         r: int | None = None,
         pr: int | None = None,
+        quorum: Quorum | None = None,
         raw: bool = False,
         timeout: float | None = None,
     ) -> Read:
         """The value of a key, or its siblings, with the context for a put that follows.
 
         `r` and `pr` override the bucket's quorums. In a bucket that has a type the value is a view, unless `raw` asks
-        for the stored state.
+        for the stored state. With `quorum="local"`, only the replicas in the zone of the queried node count.
         """
-        request = kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), r=r, pr=pr, raw=raw)
+        request = kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), r=r, pr=pr, raw=raw, quorum=as_quorum(quorum))
         return Read._of(await self._get(request, timeout))
 
     async def _get(self, request: kv_pb2.GetRequest, timeout: float | None) -> kv_pb2.GetResponse:
@@ -104,6 +108,8 @@ class Bucket:
         w: int | None = None,
         pw: int | None = None,
         ack: Ack | None = None,
+        quorum: Quorum | None = None,
+        write_zones: int | None = None,
         require_first_primary: bool = False,
         omit_value: bool = False,
         timeout: float | None = None,
@@ -113,12 +119,22 @@ class Bucket:
         In a session, the default context is the key's latest, and a bucket that has a type is refused with
         `BUCKET_IS_TYPED`. `ttl`, `w`, `pw` and `ack` override the bucket's properties. `omit_value` leaves `merged`
         out of the result, which keeps the reply small when a small update is merged into a large value.
+        `quorum` is as in `get`, and `write_zones` is the number of zones that must acknowledge.
 
         A `condition` that does not hold is refused with `CONDITION_FAILED`. Of concurrent conditional writes one wins
         while the key's primaries are up; during a failure several may, as siblings. `require_first_primary` fails with
         `FIRST_PRIMARY_UNREACHABLE` instead of letting another node coordinate.
         """
-        item = Item(key, value, context=context, content_type=content_type, metadata=metadata or {}, ttl=ttl)
+        item = Item(
+            key,
+            value,
+            context=context,
+            content_type=content_type,
+            metadata=metadata or {},
+            ttl=ttl,
+            quorum=quorum,
+            write_zones=write_zones,
+        )
         request = self._put_request(item)
         request.MergeFrom(kv_pb2.PutRequest(condition=CONDITIONS[condition], w=w, pw=pw, ack=ACKS[ack]))
         request.require_first_primary = require_first_primary
@@ -145,6 +161,8 @@ class Bucket:
         w: int | None = None,
         pw: int | None = None,
         ack: Ack | None = None,
+        quorum: Quorum | None = None,
+        write_zones: int | None = None,
         require_first_primary: bool = False,
         timeout: float | None = None,
     ) -> Written:
@@ -155,6 +173,7 @@ class Bucket:
         key = as_bytes(key)
         context = self._context(key, context)
         request = kv_pb2.DeleteRequest(bucket=self.name, key=key, context=context, w=w, pw=pw, ack=ACKS[ack])
+        request.MergeFrom(kv_pb2.DeleteRequest(quorum=as_quorum(quorum), write_zones=write_zones))
         request.condition = CONDITIONS[condition]
         request.require_first_primary = require_first_primary
 
@@ -163,7 +182,7 @@ class Bucket:
 
         reply = await self._call(Effect.WRITE, send, key, self._deadline(timeout))
         self._on_reply(key, reply)
-        return Written(reply.context, reply.siblings, reply.dot)
+        return Written(reply.context, reply.siblings, reply.dot, zones=tuple(reply.zones))
 
     async def apply(
         self, key: str | bytes, operation: Mapping[str, Any] | str | bytes, **options: Unpack[ApplyOptions]
@@ -189,6 +208,8 @@ class Bucket:
             w=options.get("w"),
             pw=options.get("pw"),
             ack=ACKS[options.get("ack")],
+            quorum=as_quorum(options.get("quorum")),
+            write_zones=options.get("write_zones"),
             ttl_ms=as_ttl_ms(options.get("ttl")),
             require_first_primary=options.get("require_first_primary", False),
             omit_value=options.get("omit_value", False),
@@ -198,7 +219,8 @@ class Bucket:
         self._cluster.on_ring_hash(reply.ring_hash)
         if reply.context and not request.omit_value:
             self._contexts.put(self.name, request.key, reply.context)
-        return Applied(reply.view.value if reply.HasField("view") else None, reply.context, reply.replayed)
+        view = reply.view.value if reply.HasField("view") else None
+        return Applied(view, reply.context, reply.replayed, tuple(reply.zones))
 
     async def _apply(self, request: kv_pb2.ApplyRequest, deadline: float) -> kv_pb2.ApplyResponse:
         # Where a retry is safe, a node that hangs must leave time for it.
@@ -234,6 +256,8 @@ class Bucket:
         merge: Callable[[list[bytes]], bytes | Awaitable[bytes]] | None = None,
         ttl: timedelta | None = None,
         strict: bool = False,
+        quorum: Quorum | None = None,
+        write_zones: int | None = None,
         require_first_primary: bool = False,
         timeout: float | None = None,
     ) -> Written:
@@ -254,9 +278,10 @@ class Bucket:
             raise TypeError("`change` and `merge` must be functions")
         ttl_ms = as_ttl_ms(ttl)
         deadline = self._deadline(timeout)
+        get = kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), quorum=as_quorum(quorum))
         for conflicts in itertools.count():
             is_last = not strict and conflicts >= UPDATE_CONDITIONAL_PUTS_MIN and time.monotonic() >= deadline
-            reply = await self._get(kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key)), timeout)
+            reply = await self._get(get, timeout)
             if reply.is_view or await self._descriptions.is_typed(self.name, self._deadline(timeout)):
                 raise self._typed_refusal()
             read = Read._of(reply)
@@ -264,7 +289,8 @@ class Bucket:
                 current: bytes | None = await _result_of("merge", merge([value.data for value in read.values]))
             else:
                 current = read.value
-            request = self._put_request(Item(key, await _result_of("change", change(current)), context=read.context))
+            new: str | bytes = await _result_of("change", change(current))
+            request = self._put_request(Item(key, new, context=read.context, quorum=quorum, write_zones=write_zones))
             request.MergeFrom(kept_attributes(reply.values))
             if ttl_ms is not None:
                 request.ttl_ms = ttl_ms
@@ -294,6 +320,7 @@ class Bucket:
         page_size: int | None = None,
         r: int | None = None,
         pr: int | None = None,
+        quorum: Quorum | None = None,
         timeout: float | None = None,
     ) -> AsyncIterator[Entry]:
         """The keys with this prefix in byte order, each with what a get would return. Not a snapshot.
@@ -314,6 +341,7 @@ class Bucket:
             page_size=SCAN_PAGE_SIZE if page_size is None else page_size,
             r=r,
             pr=pr,
+            quorum=as_quorum(quorum),
         )
 
         async def send(node: Node, timeout: float) -> kv_pb2.ScanResponse:
@@ -350,7 +378,9 @@ class Bucket:
                 return
             request.page_token = page.next_page_token
 
-    async def batch_get(self, keys: Iterable[str | bytes], *, timeout: float | None = None) -> list[Read | RejoinError]:
+    async def batch_get(
+        self, keys: Iterable[str | bytes], *, quorum: Quorum | None = None, timeout: float | None = None
+    ) -> list[Read | RejoinError]:
         """Many gets over one stream: a result or an error for each key, in order. `timeout` is per 256 keys."""
 
         async def stream(
@@ -363,7 +393,7 @@ class Bucket:
                 else:
                     yield reply.index, Failure.of_item(reply.error)
 
-        requests = [kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key)) for key in keys]
+        requests = [kv_pb2.GetRequest(bucket=self.name, key=as_bytes(key), quorum=as_quorum(quorum)) for key in keys]
         return await _batch.run(self._cluster, Effect.READ, stream, requests, timeout)
 
     async def batch_put(self, items: Iterable[Item], *, timeout: float | None = None) -> list[Written | RejoinError]:
@@ -406,7 +436,13 @@ class Bucket:
 
         requests = []
         for item in operations:
-            options = ApplyOptions(request_id=item.request_id, ttl=item.ttl, omit_value=item.omit_value)
+            options = ApplyOptions(
+                request_id=item.request_id,
+                ttl=item.ttl,
+                omit_value=item.omit_value,
+                quorum=item.quorum,
+                write_zones=item.write_zones,
+            )
             requests.append(self._apply_request(item.key, item.operation, options))
         results = await _batch.run(self._cluster, Effect.WRITE, stream, requests, timeout)
         for index, result in enumerate(results):
@@ -427,7 +463,8 @@ class Bucket:
 
     async def _call(self, effect: Effect, send: Send[_T], key: bytes, deadline: float) -> _T:
         """Sends a request to the key's owners by rank, so an ordered write goes straight to the first primary."""
-        route = self.name, (await self._descriptions.get(self.name, deadline)).placed_as(key)
+        description = await self._descriptions.get(self.name, deadline)
+        route = Route(self.name, description.placed_as(key), description.is_per_zone)
         return await self._cluster.call(effect, send, deadline - time.monotonic(), route)
 
     def _typed_refusal(self) -> RefusedError:
@@ -448,6 +485,8 @@ class Bucket:
             metadata=item.metadata,
             ttl_ms=as_ttl_ms(item.ttl),
             omit_value=item.omit_value,
+            quorum=as_quorum(item.quorum),
+            write_zones=item.write_zones,
         )
 
     def _on_reply(self, key: bytes, reply: kv_pb2.GetResponse | kv_pb2.PutResponse | kv_pb2.DeleteResponse) -> None:

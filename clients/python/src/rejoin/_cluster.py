@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import hashlib
 import logging
 import random
 import time
@@ -22,6 +21,7 @@ from rejoin import _fork
 from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnavailableError, may_try_another_node
 from rejoin._liveness import Liveness
 from rejoin._node import Node
+from rejoin._routing import Route, Routing
 from rejoin.v1 import cluster_pb2
 
 ATTEMPTS_MAX = 16
@@ -46,16 +46,11 @@ def backoff(attempt: int) -> float:
     return min(BACKOFF_S * (1 << min(attempt, 16)), BACKOFF_S_MAX) * random.uniform(0.5, 1)
 
 
-def partition_of(bucket: str, key: bytes, partitions: int) -> int:
-    digest = hashlib.md5(bucket.encode() + b"\0" + key, usedforsecurity=False).digest()
-    return int.from_bytes(digest[:8]) * partitions >> 64
-
-
 class Cluster:
     """The nodes of one client."""
 
     def __init__(
-        self, seeds: Sequence[str], addresses: Mapping[str, str], dial: Callable[[str], Node], timeout: float
+        self, seeds: Sequence[str], addresses: Mapping[str, str], dial: Callable[[str], Node], timeout: float, zone: str
     ) -> None:
         self.timeout = timeout
         self.members: dict[str, Node] = {}
@@ -65,6 +60,8 @@ class Cluster:
         self._seeds = seeds
         self._nodes = {address: dial(address) for address in seeds}
         self._ring = cluster_pb2.RingResponse()
+        self._zone = zone
+        self._routing = Routing(self._ring, zone)
         self._stale = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
         self._generation = _fork.generation()
@@ -114,18 +111,13 @@ class Cluster:
         members = self._ring.members
         return [self.members[member.node] for member in members if member.address or member.node in self._addresses]
 
-    def candidates(self, route: tuple[str, bytes] | None) -> list[Node]:
-        """All nodes in the order in which they are tried: a key's owners by rank, other members, seeds."""
-        nodes = random.sample(list(self.members.values()), len(self.members))
-        if route is not None and self._ring.partitions:
-            owners = self._ring.partitions[partition_of(*route, len(self._ring.partitions))].nodes
-            nodes = [self.members[name] for name in owners if name in self.members] + nodes
+    def candidates(self, route: Route | None) -> list[Node]:
+        """The nodes in the order in which they are tried: members, seeds, and last those that failed lately."""
+        nodes = [self.members[name] for name in self._routing.order(route) if name in self.members]
         nodes += [self._nodes[address] for address in self._seeds]
         return sorted(dict.fromkeys(nodes), key=Node.is_avoided)
 
-    async def call(
-        self, effect: Effect, send: Send[T], timeout: float | None = None, route: tuple[str, bytes] | None = None
-    ) -> T:
+    async def call(self, effect: Effect, send: Send[T], timeout: float | None = None, route: Route | None = None) -> T:
         """Tries nodes until one succeeds, an error forbids another attempt, or attempts or time are used up."""
         if self.is_closed:
             raise RuntimeError("the client is closed")
@@ -202,6 +194,7 @@ class Cluster:
             return node, ring
 
         asked, self._ring = await self.call(Effect.READ, send)
+        self._routing = Routing(self._ring, self._zone)
         # The node that answered stands in for members whose address it does not know.
         self.members = {
             member.node: self._node(self._addresses.get(member.node) or member.address or asked.address)

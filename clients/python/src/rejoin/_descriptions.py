@@ -1,6 +1,6 @@
 """What a client remembers of each bucket's description: how its keys are placed, and whether it has a type.
 
-These properties are fixed when a bucket is created, but a bucket can be removed and created again.
+A description gets stale when its bucket moves to per-zone replicas, or is removed and created again.
 
 Invariant: a missing or stale description never fails a request. It is only sent to a node that has to forward it.
 """
@@ -16,7 +16,7 @@ from rejoin._node import Node
 from rejoin.v1 import buckets_pb2
 
 BUCKETS_MAX = 256
-# How long requests may be misrouted after a bucket was created again with another separator.
+# How long requests may be misrouted after the placement of a bucket has changed.
 LIFETIME_S = 60.0
 # How long a client does without a new description after no node gave one in time, so that not every request waits.
 RETRY_AFTER_S = 5.0
@@ -29,6 +29,7 @@ class Description:
     separator: bytes = b""
     is_typed: bool = False
     is_exact: bool = False
+    is_per_zone: bool = False
 
     def placed_as(self, key: bytes) -> bytes:
         """The part of a key by which the ring places it."""
@@ -54,7 +55,9 @@ class Descriptions:
 
         try:
             found = (await self._cluster.call(Effect.READ, send, (deadline - time.monotonic()) / 4)).bucket.properties
-            description = Description(found.collection_separator.encode(), bool(found.type), found.exact)
+            description = Description(
+                found.collection_separator.encode(), bool(found.type), found.exact, found.replicas_per_zone > 0
+            )
         except UnavailableError:
             old, _ = self._known.get(bucket, (Description(), 0.0))
             self._remember(bucket, old, RETRY_AFTER_S)

@@ -14,7 +14,7 @@ from typing import Any, Generic, TypeVar, Unpack
 
 from rejoin._bucket import Bucket
 from rejoin._errors import RefusedError
-from rejoin._values import ApplyOptions
+from rejoin._values import ApplyOptions, Quorum
 
 View = TypeVar("View")
 
@@ -25,9 +25,11 @@ class Handle(Generic[View]):
     def __init__(self, bucket: Bucket) -> None:
         self.bucket = bucket
 
-    async def get(self, key: str | bytes, *, r: int | None = None, timeout: float | None = None) -> View:
+    async def get(
+        self, key: str | bytes, *, r: int | None = None, quorum: Quorum | None = None, timeout: float | None = None
+    ) -> View:
         """The view of a key. A missing key reads as zero, empty or None."""
-        read = await self.bucket.get(key, r=r, timeout=timeout)
+        read = await self.bucket.get(key, r=r, quorum=quorum, timeout=timeout)
         if not read.values:
             return self._missing()
         cause = "it has no type, or its plugin is not running"

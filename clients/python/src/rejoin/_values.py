@@ -14,8 +14,10 @@ from rejoin.v1 import kv_pb2, plugins_pb2
 
 Ack = Literal["buffered", "durable"]
 Condition = Literal["if-absent", "if-context", "if-present"]
+Quorum = Literal["global", "local"]
 
 ACKS = {None: kv_pb2.ACK_UNSPECIFIED, "buffered": kv_pb2.ACK_BUFFERED, "durable": kv_pb2.ACK_DURABLE}
+_QUORUMS = {None: kv_pb2.QUORUM_UNSPECIFIED, "global": kv_pb2.QUORUM_GLOBAL, "local": kv_pb2.QUORUM_LOCAL}
 CONDITIONS = {
     None: kv_pb2.CONDITION_UNSPECIFIED,
     "if-absent": kv_pb2.CONDITION_IF_ABSENT,
@@ -38,6 +40,12 @@ def as_document(document: Mapping[str, Any] | str | bytes) -> bytes:
     if isinstance(document, Mapping):
         return json.dumps(dict(document), separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode()
     return as_bytes(document)
+
+
+def as_quorum(quorum: Quorum | None) -> kv_pb2.Quorum.ValueType:
+    if quorum not in _QUORUMS:
+        raise ValueError(f"the quorum must be 'global' or 'local', not {quorum!r}")
+    return _QUORUMS[quorum]
 
 
 def as_ttl_ms(ttl: timedelta | None) -> int | None:
@@ -97,6 +105,8 @@ class Read:
     """Why siblings were not merged."""
     is_view: bool = False
     """Whether the value is the view of a data type, which cannot be put back."""
+    zones: tuple[str, ...] = field(default=(), compare=False)
+    """The zones of the replicas that answered. Empty in a scan."""
 
     @property
     def value(self) -> bytes | None:
@@ -108,7 +118,9 @@ class Read:
     @classmethod
     def _of(cls, reply: kv_pb2.GetResponse | kv_pb2.ScanItem) -> Read:
         is_merged = reply.resolved.resolution == kv_pb2.RESOLUTION_MERGED
-        return cls(tuple(map(Value._of, reply.values)), reply.context, is_merged, reply.resolved.reason, reply.is_view)
+        zones = tuple(reply.zones) if isinstance(reply, kv_pb2.GetResponse) else ()
+        values = tuple(map(Value._of, reply.values))
+        return cls(values, reply.context, is_merged, reply.resolved.reason, reply.is_view, zones)
 
 
 @dataclass(frozen=True)
@@ -135,6 +147,8 @@ class ApplyOptions(TypedDict, total=False):
     w: int | None
     pw: int | None
     ack: Ack | None
+    quorum: Quorum | None
+    write_zones: int | None
     require_first_primary: bool
     omit_value: bool
     """Leave the view out of the answer. Its context then covers nothing, and a session keeps the one that it had."""
@@ -151,6 +165,8 @@ class Applied:
     """For a delete of what the view shows."""
     is_replayed: bool
     """Whether the request id was known, so that nothing new was written."""
+    zones: tuple[str, ...] = field(default=(), compare=False)
+    """The zones of the replicas that acknowledged."""
 
 
 @dataclass(frozen=True)
@@ -168,11 +184,13 @@ class Written:
     warnings: tuple[str, ...] = ()
     is_unconditional: bool = False
     """Whether an update met conflicts until its deadline, and then put without a condition."""
+    zones: tuple[str, ...] = field(default=(), compare=False)
+    """The zones of the replicas that acknowledged."""
 
     @classmethod
     def _of(cls, reply: kv_pb2.PutResponse) -> Written:
         merged = Value._of(reply.merged) if reply.HasField("merged") else None
-        return cls(reply.context, reply.siblings, reply.dot, merged, tuple(reply.warnings))
+        return cls(reply.context, reply.siblings, reply.dot, merged, tuple(reply.warnings), zones=tuple(reply.zones))
 
 
 @dataclass(frozen=True)
@@ -187,6 +205,8 @@ class Item:
     metadata: Mapping[str, str] = field(default_factory=dict)
     ttl: timedelta | None = None
     omit_value: bool = False
+    quorum: Quorum | None = None
+    write_zones: int | None = None
 
 
 @dataclass(frozen=True)
@@ -199,6 +219,8 @@ class Operation:
     request_id: str | bytes | None = None
     ttl: timedelta | None = None
     omit_value: bool = False
+    quorum: Quorum | None = None
+    write_zones: int | None = None
 
 
 @dataclass(frozen=True)

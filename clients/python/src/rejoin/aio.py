@@ -9,6 +9,7 @@ Invariant: a write is sent a second time only if it is certain that it cannot ta
 from __future__ import annotations
 
 import hashlib
+import os
 import random
 import re
 from collections.abc import Iterable, Mapping
@@ -23,7 +24,7 @@ from rejoin._descriptions import Descriptions
 from rejoin._errors import Effect, RefusedError, UnavailableError
 from rejoin._node import Node
 from rejoin._types import Cart, Counter, Extreme, Map, Set
-from rejoin._values import ACKS, Ack, Plugin, as_document, as_ttl_ms
+from rejoin._values import ACKS, Ack, Plugin, Quorum, as_document, as_quorum, as_ttl_ms
 from rejoin._watch import Watch
 from rejoin.v1 import buckets_pb2, plugins_pb2
 
@@ -43,6 +44,7 @@ async def connect(
     addresses: Mapping[str, str] | None = None,
     plain_text: Literal["private-network"] | None = None,
     pipelining: bool = True,
+    zone: str | None = None,
 ) -> Client:
     """Learns the cluster's members from the first of these nodes that answers.
 
@@ -54,6 +56,7 @@ async def connect(
         addresses: Addresses by node name, in place of those that the nodes advertise.
         plain_text: Allows sending the token without TLS to other addresses than loopback.
         pipelining: Lets concurrent requests to a node share a stream, which takes less CPU.
+        zone: Nodes of this zone are tried first. The default is `$REJOIN_ZONE`; an empty string is no zone.
     """
     urls = [url.strip() for url in (nodes.split(",") if isinstance(nodes, str) else nodes)]
     if not urls or not all(urls):
@@ -64,7 +67,8 @@ async def connect(
     security = Security(tls, credentials, token and token.strip(), plain_text == "private-network")
     seeds = [_address(url, tls) for url in random.sample(urls, len(urls))]
     addresses = {name: _address(url, tls) for name, url in (addresses or {}).items()}
-    cluster = Cluster(seeds, addresses, lambda address: Node(address, security, pipelining), timeout)
+    zone = os.environ.get("REJOIN_ZONE", "") if zone is None else zone
+    cluster = Cluster(seeds, addresses, lambda address: Node(address, security, pipelining), timeout, zone)
     try:
         await cluster.start()
     except BaseException:
@@ -151,6 +155,9 @@ class Client:
         pw: int | None = None,
         dw: int | None = None,
         ack: Ack | None = None,
+        replicas_per_zone: int | None = None,
+        quorum: Quorum | None = None,
+        write_zones: int | None = None,
         properties: buckets_pb2.Properties | None = None,
         exist_ok: bool = False,
         timeout: float | None = None,
@@ -180,6 +187,9 @@ class Client:
             pw=pw,
             dw=dw,
             ack=ACKS[ack],
+            replicas_per_zone=replicas_per_zone,
+            quorum=as_quorum(quorum),
+            write_zones=write_zones,
         )
         merged = request.properties
         merged.MergeFrom(named)

@@ -134,6 +134,9 @@ class Properties(_message.Message):
     TYPE_FIELD_NUMBER: _builtins.int
     EXACT_FIELD_NUMBER: _builtins.int
     COLLECTION_SEPARATOR_FIELD_NUMBER: _builtins.int
+    REPLICAS_PER_ZONE_FIELD_NUMBER: _builtins.int
+    QUORUM_FIELD_NUMBER: _builtins.int
+    WRITE_ZONES_FIELD_NUMBER: _builtins.int
     n: _builtins.int
     """Replicas of each key; default 3."""
     r: _builtins.int
@@ -192,6 +195,14 @@ class Properties(_message.Message):
     zero byte and the placed part; its partition follows from the token as in any other bucket. With `/`, the keys `anna` and
     `anna/7` of the bucket `feed` both have the token 4078a997374d43f06a85ebacaa41145d. A request to any other node succeeds too.
     """
+    replicas_per_zone: _builtins.int
+    """Replicas of each key in every zone, nine in all at most; 0 or none: `n` in the whole cluster. When it is set, `n` reports the
+    same number. Every member needs a zone. See docs/zones.md.
+    """
+    quorum: _kv_pb2.Quorum.ValueType
+    """Default: global."""
+    write_zones: _builtins.int
+    """How many zones must acknowledge a write, besides W; 0 or none: any. With 2, a write survives the loss of any one zone."""
     @_builtins.property
     def resolver(self) -> Global___Binding: ...
     @_builtins.property
@@ -231,10 +242,13 @@ class Properties(_message.Message):
         type: _builtins.str = ...,
         exact: _builtins.bool | None = ...,
         collection_separator: _builtins.str = ...,
+        replicas_per_zone: _builtins.int | None = ...,
+        quorum: _kv_pb2.Quorum.ValueType = ...,
+        write_zones: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_dw", b"_dw", "_exact", b"_exact", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "ancestors", b"ancestors", "dw", b"dw", "exact", b"exact", "merge_on_put", b"merge_on_put", "n", b"n", "pr", b"pr", "pw", b"pw", "r", b"r", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "validator", b"validator", "validator_limits", b"validator_limits", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_dw", b"_dw", "_exact", b"_exact", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_zones", b"_write_zones", "ancestors", b"ancestors", "dw", b"dw", "exact", b"exact", "merge_on_put", b"merge_on_put", "n", b"n", "pr", b"pr", "pw", b"pw", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "validator", b"validator", "validator_limits", b"validator_limits", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_dw", b"_dw", "_exact", b"_exact", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "ack", b"ack", "ancestors", b"ancestors", "collection_separator", b"collection_separator", "dw", b"dw", "exact", b"exact", "merge_on_put", b"merge_on_put", "n", b"n", "policy", b"policy", "pr", b"pr", "pw", b"pw", "r", b"r", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "type", b"type", "validator", b"validator", "validator_limits", b"validator_limits", "validator_mode", b"validator_mode", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors", "_dw", b"_dw", "_exact", b"_exact", "_merge_on_put", b"_merge_on_put", "_n", b"_n", "_pr", b"_pr", "_pw", b"_pw", "_r", b"_r", "_replicas_per_zone", b"_replicas_per_zone", "_retain_bytes", b"_retain_bytes", "_retain_merges", b"_retain_merges", "_retain_ms", b"_retain_ms", "_ttl_ms", b"_ttl_ms", "_value_bytes_max", b"_value_bytes_max", "_value_bytes_warn", b"_value_bytes_warn", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "ancestors", b"ancestors", "collection_separator", b"collection_separator", "dw", b"dw", "exact", b"exact", "merge_on_put", b"merge_on_put", "n", b"n", "policy", b"policy", "pr", b"pr", "pw", b"pw", "quorum", b"quorum", "r", b"r", "replicas_per_zone", b"replicas_per_zone", "resolver", b"resolver", "resolver_limits", b"resolver_limits", "retain_bytes", b"retain_bytes", "retain_merges", b"retain_merges", "retain_ms", b"retain_ms", "ttl_ms", b"ttl_ms", "type", b"type", "validator", b"validator", "validator_limits", b"validator_limits", "validator_mode", b"validator_mode", "value_bytes_max", b"value_bytes_max", "value_bytes_warn", b"value_bytes_warn", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ancestors: _TypeAlias = _typing.Literal["ancestors"]  # noqa: Y015
     _WhichOneofArgType__ancestors: _TypeAlias = _typing.Literal["_ancestors", b"_ancestors"]  # noqa: Y015
@@ -252,6 +266,8 @@ class Properties(_message.Message):
     _WhichOneofArgType__pw: _TypeAlias = _typing.Literal["_pw", b"_pw"]  # noqa: Y015
     _WhichOneofReturnType__r: _TypeAlias = _typing.Literal["r"]  # noqa: Y015
     _WhichOneofArgType__r: _TypeAlias = _typing.Literal["_r", b"_r"]  # noqa: Y015
+    _WhichOneofReturnType__replicas_per_zone: _TypeAlias = _typing.Literal["replicas_per_zone"]  # noqa: Y015
+    _WhichOneofArgType__replicas_per_zone: _TypeAlias = _typing.Literal["_replicas_per_zone", b"_replicas_per_zone"]  # noqa: Y015
     _WhichOneofReturnType__retain_bytes: _TypeAlias = _typing.Literal["retain_bytes"]  # noqa: Y015
     _WhichOneofArgType__retain_bytes: _TypeAlias = _typing.Literal["_retain_bytes", b"_retain_bytes"]  # noqa: Y015
     _WhichOneofReturnType__retain_merges: _TypeAlias = _typing.Literal["retain_merges"]  # noqa: Y015
@@ -266,6 +282,8 @@ class Properties(_message.Message):
     _WhichOneofArgType__value_bytes_warn: _TypeAlias = _typing.Literal["_value_bytes_warn", b"_value_bytes_warn"]  # noqa: Y015
     _WhichOneofReturnType__w: _TypeAlias = _typing.Literal["w"]  # noqa: Y015
     _WhichOneofArgType__w: _TypeAlias = _typing.Literal["_w", b"_w"]  # noqa: Y015
+    _WhichOneofReturnType__write_zones: _TypeAlias = _typing.Literal["write_zones"]  # noqa: Y015
+    _WhichOneofArgType__write_zones: _TypeAlias = _typing.Literal["_write_zones", b"_write_zones"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__ancestors) -> _WhichOneofReturnType__ancestors | None: ...
     @_typing.overload
@@ -283,6 +301,8 @@ class Properties(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__r) -> _WhichOneofReturnType__r | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__replicas_per_zone) -> _WhichOneofReturnType__replicas_per_zone | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__retain_bytes) -> _WhichOneofReturnType__retain_bytes | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__retain_merges) -> _WhichOneofReturnType__retain_merges | None: ...
@@ -296,6 +316,8 @@ class Properties(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__value_bytes_warn) -> _WhichOneofReturnType__value_bytes_warn | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__w) -> _WhichOneofReturnType__w | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__write_zones) -> _WhichOneofReturnType__write_zones | None: ...
 
 Global___Properties: _TypeAlias = Properties  # noqa: Y015
 

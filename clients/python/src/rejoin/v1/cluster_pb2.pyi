@@ -501,6 +501,7 @@ class Owners(_message.Message):
 
     NODES_FIELD_NUMBER: _builtins.int
     FUTURE_FIELD_NUMBER: _builtins.int
+    ZONE_NODES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """By rank. The first n of them are the primaries of a bucket with n replicas."""
@@ -509,15 +510,22 @@ class Owners(_message.Message):
     def future(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """What `nodes` will be once the partition has moved; empty unless it waits for a membership change."""
 
+    @_builtins.property
+    def zone_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The owners for buckets with `replicas_per_zone`, at most 9, by rank and with the zones interleaved. The primaries of a bucket
+        with k replicas per zone are the first k of each zone. Empty unless every member has a zone.
+        """
+
     def __init__(
         self,
         *,
         nodes: _abc.Iterable[_builtins.str] | None = ...,
         future: _abc.Iterable[_builtins.str] | None = ...,
+        zone_nodes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["future", b"future", "nodes", b"nodes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["future", b"future", "nodes", b"nodes", "zone_nodes", b"zone_nodes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -553,8 +561,11 @@ class PreferenceListResponse(_message.Message):
     NODES_FIELD_NUMBER: _builtins.int
     N_FIELD_NUMBER: _builtins.int
     PENDING_FIELD_NUMBER: _builtins.int
+    REPLICAS_PER_ZONE_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     n: _builtins.int
+    replicas_per_zone: _builtins.int
+    """As in the bucket's properties. If it is not 0, `n` counts the primaries of all zones."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The first `n` keep the copies."""
@@ -570,10 +581,11 @@ class PreferenceListResponse(_message.Message):
         nodes: _abc.Iterable[_builtins.str] | None = ...,
         n: _builtins.int = ...,
         pending: _abc.Iterable[_builtins.str] | None = ...,
+        replicas_per_zone: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["n", b"n", "nodes", b"nodes", "partition", b"partition", "pending", b"pending"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["n", b"n", "nodes", b"nodes", "partition", b"partition", "pending", b"pending", "replicas_per_zone", b"replicas_per_zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1554,6 +1566,7 @@ class ReplicaView(_message.Message):
     RETAINED_FIELD_NUMBER: _builtins.int
     HINTS_FIELD_NUMBER: _builtins.int
     SEAT_FIELD_NUMBER: _builtins.int
+    ZONE_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     role: Global___ReplicaRole.ValueType
     unreached: _builtins.str
@@ -1572,6 +1585,8 @@ class ReplicaView(_message.Message):
     def seat(self, value: Global___Seat.ValueType) -> None:
         """Deprecated: use `role`."""
 
+    zone: _builtins.str
+    """Empty: the node has none."""
     @_builtins.property
     def siblings(self) -> _containers.RepeatedCompositeFieldContainer[_kv_pb2.Sibling]: ...
     @_builtins.property
@@ -1593,10 +1608,11 @@ class ReplicaView(_message.Message):
         retained: _abc.Iterable[Global___RetainedMerge] | None = ...,
         hints: _abc.Iterable[Global___HintView] | None = ...,
         seat: Global___Seat.ValueType = ...,
+        zone: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["actor", b"actor", "actors", b"actors", "hints", b"hints", "node", b"node", "object_hash", b"object_hash", "retained", b"retained", "role", b"role", "seat", b"seat", "siblings", b"siblings", "unreached", b"unreached"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["actor", b"actor", "actors", b"actors", "hints", b"hints", "node", b"node", "object_hash", b"object_hash", "retained", b"retained", "role", b"role", "seat", b"seat", "siblings", b"siblings", "unreached", b"unreached", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

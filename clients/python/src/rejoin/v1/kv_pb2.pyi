@@ -31,6 +31,30 @@ else:
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class _Quorum:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _QuorumEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Quorum.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    QUORUM_UNSPECIFIED: _Quorum.ValueType  # 0
+    """In a request: as the bucket says. In a bucket: global."""
+    QUORUM_GLOBAL: _Quorum.ValueType  # 1
+    """The replicas of all zones."""
+    QUORUM_LOCAL: _Quorum.ValueType  # 2
+    """The replicas in the zone of the queried node; other zones are written in the background. Needs `replicas_per_zone`."""
+
+class Quorum(_Quorum, metaclass=_QuorumEnumTypeWrapper):
+    """Which replicas count towards R and W. See docs/zones.md."""
+
+QUORUM_UNSPECIFIED: Quorum.ValueType  # 0
+"""In a request: as the bucket says. In a bucket: global."""
+QUORUM_GLOBAL: Quorum.ValueType  # 1
+"""The replicas of all zones."""
+QUORUM_LOCAL: Quorum.ValueType  # 2
+"""The replicas in the zone of the queried node; other zones are written in the background. Needs `replicas_per_zone`."""
+Global___Quorum: _TypeAlias = Quorum  # noqa: Y015
+
 class _Resolution:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -134,6 +158,7 @@ class GetRequest(_message.Message):
     WITH_SIBLINGS_FIELD_NUMBER: _builtins.int
     PR_FIELD_NUMBER: _builtins.int
     RAW_FIELD_NUMBER: _builtins.int
+    QUORUM_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     """1 to 4096 bytes."""
@@ -145,6 +170,8 @@ class GetRequest(_message.Message):
     """How many of the answers must come from the key's N primaries, in place of the bucket's PR."""
     raw: _builtins.bool
     """In a bucket that has a type: return the stored state instead of its view."""
+    quorum: Global___Quorum.ValueType
+    """In place of the bucket's."""
     def __init__(
         self,
         *,
@@ -154,10 +181,11 @@ class GetRequest(_message.Message):
         with_siblings: _builtins.bool = ...,
         pr: _builtins.int | None = ...,
         raw: _builtins.bool = ...,
+        quorum: Global___Quorum.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_pr", b"_pr", "_r", b"_r", "pr", b"pr", "r", b"r"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_pr", b"_pr", "_r", b"_r", "bucket", b"bucket", "key", b"key", "pr", b"pr", "r", b"r", "raw", b"raw", "with_siblings", b"with_siblings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_pr", b"_pr", "_r", b"_r", "bucket", b"bucket", "key", b"key", "pr", b"pr", "quorum", b"quorum", "r", b"r", "raw", b"raw", "with_siblings", b"with_siblings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__pr: _TypeAlias = _typing.Literal["pr"]  # noqa: Y015
     _WhichOneofArgType__pr: _TypeAlias = _typing.Literal["_pr", b"_pr"]  # noqa: Y015
@@ -304,6 +332,7 @@ class GetResponse(_message.Message):
     RING_HASH_FIELD_NUMBER: _builtins.int
     ANCESTOR_FIELD_NUMBER: _builtins.int
     IS_VIEW_FIELD_NUMBER: _builtins.int
+    ZONES_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     """For the put or delete that follows. Opaque. Never empty, even if nothing was found."""
     replicas_answered: _builtins.int
@@ -325,6 +354,10 @@ class GetResponse(_message.Message):
     def siblings(self) -> _containers.RepeatedCompositeFieldContainer[Global___Sibling]:
         """Only if asked for."""
 
+    @_builtins.property
+    def zones(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The zones of the replicas that answered; empty in a cluster without zones."""
+
     def __init__(
         self,
         *,
@@ -337,10 +370,11 @@ class GetResponse(_message.Message):
         ring_hash: _builtins.int = ...,
         ancestor: _builtins.bytes | None = ...,
         is_view: _builtins.bool = ...,
+        zones: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "resolved", b"resolved"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "context", b"context", "is_view", b"is_view", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "values", b"values"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor", "ancestor", b"ancestor", "context", b"context", "is_view", b"is_view", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "values", b"values", "zones", b"zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ancestor: _TypeAlias = _typing.Literal["ancestor"]  # noqa: Y015
     _WhichOneofArgType__ancestor: _TypeAlias = _typing.Literal["_ancestor", b"_ancestor"]  # noqa: Y015
@@ -388,6 +422,8 @@ class PutRequest(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     REQUIRE_FIRST_PRIMARY_FIELD_NUMBER: _builtins.int
     OMIT_VALUE_FIELD_NUMBER: _builtins.int
+    QUORUM_FIELD_NUMBER: _builtins.int
+    WRITE_ZONES_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     value: _builtins.bytes
@@ -422,6 +458,10 @@ class PutRequest(_message.Message):
     """Fail with UNAVAILABLE (`FIRST_PRIMARY_UNREACHABLE`, `not-stored`) unless the key's first primary coordinates the write."""
     omit_value: _builtins.bool
     """Leave `merged` out of the response, here and in a preview. The context is the same either way. Nodes before 0.2.0 ignore it."""
+    quorum: Global___Quorum.ValueType
+    """In place of the bucket's."""
+    write_zones: _builtins.int
+    """How many zones must acknowledge, in place of the bucket's `write_zones`; 0: any."""
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
@@ -443,10 +483,12 @@ class PutRequest(_message.Message):
         request_id: _builtins.bytes = ...,
         require_first_primary: _builtins.bool = ...,
         omit_value: _builtins.bool = ...,
+        quorum: Global___Quorum.ValueType = ...,
+        write_zones: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "content_type", b"content_type", "context", b"context", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "key", b"key", "metadata", b"metadata", "omit_value", b"omit_value", "pw", b"pw", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "value", b"value", "w", b"w"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_expires_at_ms", b"_expires_at_ms", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "content_type", b"content_type", "context", b"context", "dw", b"dw", "expires_at_ms", b"expires_at_ms", "key", b"key", "metadata", b"metadata", "omit_value", b"omit_value", "pw", b"pw", "quorum", b"quorum", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "value", b"value", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
@@ -458,6 +500,8 @@ class PutRequest(_message.Message):
     _WhichOneofArgType__ttl_ms: _TypeAlias = _typing.Literal["_ttl_ms", b"_ttl_ms"]  # noqa: Y015
     _WhichOneofReturnType__w: _TypeAlias = _typing.Literal["w"]  # noqa: Y015
     _WhichOneofArgType__w: _TypeAlias = _typing.Literal["_w", b"_w"]  # noqa: Y015
+    _WhichOneofReturnType__write_zones: _TypeAlias = _typing.Literal["write_zones"]  # noqa: Y015
+    _WhichOneofArgType__write_zones: _TypeAlias = _typing.Literal["_write_zones", b"_write_zones"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__dw) -> _WhichOneofReturnType__dw | None: ...
     @_typing.overload
@@ -468,6 +512,8 @@ class PutRequest(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__ttl_ms) -> _WhichOneofReturnType__ttl_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__w) -> _WhichOneofReturnType__w | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__write_zones) -> _WhichOneofReturnType__write_zones | None: ...
 
 Global___PutRequest: _TypeAlias = PutRequest  # noqa: Y015
 
@@ -487,6 +533,7 @@ class PutResponse(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     DURABLE_ANSWERED_FIELD_NUMBER: _builtins.int
     REPLAYED_FIELD_NUMBER: _builtins.int
+    ZONES_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     """Covers this write and what the client had seen, never siblings that it has not seen: a put or delete that
     passes it leaves them. Never empty, even if it covers nothing. See `siblings`.
@@ -518,6 +565,10 @@ class PutResponse(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """For people: the write is stored, but its value exceeds the bucket's warning size or the key has many siblings."""
 
+    @_builtins.property
+    def zones(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """As in GetResponse."""
+
     def __init__(
         self,
         *,
@@ -533,10 +584,11 @@ class PutResponse(_message.Message):
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         durable_answered: _builtins.int = ...,
         replayed: _builtins.bool = ...,
+        zones: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["merged", b"merged", "resolved", b"resolved"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "merged", b"merged", "primaries_answered", b"primaries_answered", "replayed", b"replayed", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "merged", b"merged", "primaries_answered", b"primaries_answered", "replayed", b"replayed", "replicas_answered", b"replicas_answered", "resolved", b"resolved", "ring_hash", b"ring_hash", "siblings", b"siblings", "warnings", b"warnings", "zones", b"zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -557,6 +609,8 @@ class ApplyRequest(_message.Message):
     TTL_MS_FIELD_NUMBER: _builtins.int
     REQUIRE_FIRST_PRIMARY_FIELD_NUMBER: _builtins.int
     OMIT_VALUE_FIELD_NUMBER: _builtins.int
+    QUORUM_FIELD_NUMBER: _builtins.int
+    WRITE_ZONES_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     operation: _builtins.bytes
@@ -576,6 +630,9 @@ class ApplyRequest(_message.Message):
     """As in PutRequest."""
     omit_value: _builtins.bool
     """Leave `view` out of the response. Its context then covers nothing, because the caller has seen nothing."""
+    quorum: Global___Quorum.ValueType
+    """These two as in PutRequest."""
+    write_zones: _builtins.int
     def __init__(
         self,
         *,
@@ -590,10 +647,12 @@ class ApplyRequest(_message.Message):
         ttl_ms: _builtins.int | None = ...,
         require_first_primary: _builtins.bool = ...,
         omit_value: _builtins.bool = ...,
+        quorum: Global___Quorum.ValueType = ...,
+        write_zones: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "dw", b"dw", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "dw", b"dw", "pw", b"pw", "ttl_ms", b"ttl_ms", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "dw", b"dw", "key", b"key", "omit_value", b"omit_value", "operation", b"operation", "pw", b"pw", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "w", b"w"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_ttl_ms", b"_ttl_ms", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "dw", b"dw", "key", b"key", "omit_value", b"omit_value", "operation", b"operation", "pw", b"pw", "quorum", b"quorum", "request_id", b"request_id", "require_first_primary", b"require_first_primary", "ttl_ms", b"ttl_ms", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
@@ -603,6 +662,8 @@ class ApplyRequest(_message.Message):
     _WhichOneofArgType__ttl_ms: _TypeAlias = _typing.Literal["_ttl_ms", b"_ttl_ms"]  # noqa: Y015
     _WhichOneofReturnType__w: _TypeAlias = _typing.Literal["w"]  # noqa: Y015
     _WhichOneofArgType__w: _TypeAlias = _typing.Literal["_w", b"_w"]  # noqa: Y015
+    _WhichOneofReturnType__write_zones: _TypeAlias = _typing.Literal["write_zones"]  # noqa: Y015
+    _WhichOneofArgType__write_zones: _TypeAlias = _typing.Literal["_write_zones", b"_write_zones"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__dw) -> _WhichOneofReturnType__dw | None: ...
     @_typing.overload
@@ -611,6 +672,8 @@ class ApplyRequest(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__ttl_ms) -> _WhichOneofReturnType__ttl_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__w) -> _WhichOneofReturnType__w | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__write_zones) -> _WhichOneofReturnType__write_zones | None: ...
 
 Global___ApplyRequest: _TypeAlias = ApplyRequest  # noqa: Y015
 
@@ -628,6 +691,7 @@ class ApplyResponse(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     RING_HASH_FIELD_NUMBER: _builtins.int
     DURABLE_ANSWERED_FIELD_NUMBER: _builtins.int
+    ZONES_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     """For a delete of what the view shows. Without a view, it covers nothing."""
     replayed: _builtins.bool
@@ -647,6 +711,10 @@ class ApplyResponse(_message.Message):
 
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def zones(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """As in GetResponse."""
+
     def __init__(
         self,
         *,
@@ -660,10 +728,11 @@ class ApplyResponse(_message.Message):
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         ring_hash: _builtins.int = ...,
         durable_answered: _builtins.int = ...,
+        zones: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["view", b"view"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "primaries_answered", b"primaries_answered", "replayed", b"replayed", "replicas_answered", b"replicas_answered", "ring_hash", b"ring_hash", "view", b"view", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "primaries_answered", b"primaries_answered", "replayed", b"replayed", "replicas_answered", b"replicas_answered", "ring_hash", b"ring_hash", "view", b"view", "warnings", b"warnings", "zones", b"zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -724,6 +793,8 @@ class DeleteRequest(_message.Message):
     DW_FIELD_NUMBER: _builtins.int
     CONDITION_FIELD_NUMBER: _builtins.int
     REQUIRE_FIRST_PRIMARY_FIELD_NUMBER: _builtins.int
+    QUORUM_FIELD_NUMBER: _builtins.int
+    WRITE_ZONES_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.bytes
     context: _builtins.bytes
@@ -737,6 +808,9 @@ class DeleteRequest(_message.Message):
     """CONDITION_IF_CONTEXT or CONDITION_IF_PRESENT. Nodes before 0.2.0 ignore it, and delete what the context covers."""
     require_first_primary: _builtins.bool
     """As in PutRequest."""
+    quorum: Global___Quorum.ValueType
+    """These two as in PutRequest."""
+    write_zones: _builtins.int
     def __init__(
         self,
         *,
@@ -749,10 +823,12 @@ class DeleteRequest(_message.Message):
         dw: _builtins.int | None = ...,
         condition: Global___Condition.ValueType = ...,
         require_first_primary: _builtins.bool = ...,
+        quorum: Global___Quorum.ValueType = ...,
+        write_zones: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_w", b"_w", "dw", b"dw", "pw", b"pw", "w", b"w"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_w", b"_w", "_write_zones", b"_write_zones", "dw", b"dw", "pw", b"pw", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_w", b"_w", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "context", b"context", "dw", b"dw", "key", b"key", "pw", b"pw", "require_first_primary", b"require_first_primary", "w", b"w"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dw", b"_dw", "_pw", b"_pw", "_w", b"_w", "_write_zones", b"_write_zones", "ack", b"ack", "bucket", b"bucket", "condition", b"condition", "context", b"context", "dw", b"dw", "key", b"key", "pw", b"pw", "quorum", b"quorum", "require_first_primary", b"require_first_primary", "w", b"w", "write_zones", b"write_zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__dw: _TypeAlias = _typing.Literal["dw"]  # noqa: Y015
     _WhichOneofArgType__dw: _TypeAlias = _typing.Literal["_dw", b"_dw"]  # noqa: Y015
@@ -760,12 +836,16 @@ class DeleteRequest(_message.Message):
     _WhichOneofArgType__pw: _TypeAlias = _typing.Literal["_pw", b"_pw"]  # noqa: Y015
     _WhichOneofReturnType__w: _TypeAlias = _typing.Literal["w"]  # noqa: Y015
     _WhichOneofArgType__w: _TypeAlias = _typing.Literal["_w", b"_w"]  # noqa: Y015
+    _WhichOneofReturnType__write_zones: _TypeAlias = _typing.Literal["write_zones"]  # noqa: Y015
+    _WhichOneofArgType__write_zones: _TypeAlias = _typing.Literal["_write_zones", b"_write_zones"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__dw) -> _WhichOneofReturnType__dw | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__pw) -> _WhichOneofReturnType__pw | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__w) -> _WhichOneofReturnType__w | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__write_zones) -> _WhichOneofReturnType__write_zones | None: ...
 
 Global___DeleteRequest: _TypeAlias = DeleteRequest  # noqa: Y015
 
@@ -781,6 +861,7 @@ class DeleteResponse(_message.Message):
     DOT_FIELD_NUMBER: _builtins.int
     RING_HASH_FIELD_NUMBER: _builtins.int
     DURABLE_ANSWERED_FIELD_NUMBER: _builtins.int
+    ZONES_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
     siblings: _builtins.int
     """Live versions that remain: writes that the context did not cover."""
@@ -792,6 +873,10 @@ class DeleteResponse(_message.Message):
     """As in GetResponse."""
     durable_answered: _builtins.int
     """As in PutResponse."""
+    @_builtins.property
+    def zones(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """As in GetResponse."""
+
     def __init__(
         self,
         *,
@@ -803,10 +888,11 @@ class DeleteResponse(_message.Message):
         dot: _builtins.str = ...,
         ring_hash: _builtins.int = ...,
         durable_answered: _builtins.int = ...,
+        zones: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "ring_hash", b"ring_hash", "siblings", b"siblings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "coordinator", b"coordinator", "dot", b"dot", "durable_answered", b"durable_answered", "primaries_answered", b"primaries_answered", "replicas_answered", b"replicas_answered", "ring_hash", b"ring_hash", "siblings", b"siblings", "zones", b"zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -886,6 +972,7 @@ class ScanRequest(_message.Message):
     RAW_FIELD_NUMBER: _builtins.int
     R_FIELD_NUMBER: _builtins.int
     PR_FIELD_NUMBER: _builtins.int
+    QUORUM_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     prefix: _builtins.bytes
     """Only keys that begin with it. It may be combined with the bounds."""
@@ -905,6 +992,8 @@ class ScanRequest(_message.Message):
     """These three as in GetRequest."""
     r: _builtins.int
     pr: _builtins.int
+    quorum: Global___Quorum.ValueType
+    """As in GetRequest."""
     def __init__(
         self,
         *,
@@ -919,10 +1008,11 @@ class ScanRequest(_message.Message):
         raw: _builtins.bool = ...,
         r: _builtins.int | None = ...,
         pr: _builtins.int | None = ...,
+        quorum: Global___Quorum.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "_pr", b"_pr", "_r", b"_r", "page_size", b"page_size", "pr", b"pr", "r", b"r"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "_pr", b"_pr", "_r", b"_r", "bucket", b"bucket", "descending", b"descending", "end", b"end", "keys_only", b"keys_only", "page_size", b"page_size", "page_token", b"page_token", "pr", b"pr", "prefix", b"prefix", "r", b"r", "raw", b"raw", "start", b"start"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_page_size", b"_page_size", "_pr", b"_pr", "_r", b"_r", "bucket", b"bucket", "descending", b"descending", "end", b"end", "keys_only", b"keys_only", "page_size", b"page_size", "page_token", b"page_token", "pr", b"pr", "prefix", b"prefix", "quorum", b"quorum", "r", b"r", "raw", b"raw", "start", b"start"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__page_size: _TypeAlias = _typing.Literal["page_size"]  # noqa: Y015
     _WhichOneofArgType__page_size: _TypeAlias = _typing.Literal["_page_size", b"_page_size"]  # noqa: Y015

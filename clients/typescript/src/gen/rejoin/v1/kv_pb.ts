@@ -19,7 +19,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file rejoin/v1/kv.proto.
  */
 export const file_rejoin_v1_kv: GenFile = /*@__PURE__*/
-  fileDesc("ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSJ7CgpHZXRSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDgoBchgDIAEoDUgAiAEBEhUKDXdpdGhfc2libGluZ3MYBCABKAgSDwoCcHIYBSABKA1IAYgBARILCgNyYXcYBiABKAhCBAoCX3JCBQoDX3ByItQBCgVWYWx1ZRINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSMAoIbWV0YWRhdGEYAyADKAsyHi5yZWpvaW4udjEuVmFsdWUuTWV0YWRhdGFFbnRyeRIVCg13cml0dGVuX2F0X21zGAQgASgEEhoKDWV4cGlyZXNfYXRfbXMYBSABKARIAIgBARovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCEAoOX2V4cGlyZXNfYXRfbXMiXQoHU2libGluZxILCgNkb3QYASABKAkSHwoFdmFsdWUYAiABKAsyEC5yZWpvaW4udjEuVmFsdWUSEQoJdG9tYnN0b25lGAMgASgIEhEKCW1lcmdlZF9ieRgEIAEoCSJjCghSZXNvbHZlZBIpCgpyZXNvbHV0aW9uGAEgASgOMhUucmVqb2luLnYxLlJlc29sdXRpb24SDgoGcGx1Z2luGAIgASgJEgwKBGZ1ZWwYAyABKAQSDgoGcmVhc29uGAQgASgJIowCCgtHZXRSZXNwb25zZRIgCgZ2YWx1ZXMYASADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgCIAEoDBIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIkCghzaWJsaW5ncxgEIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAUgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgGIAEoDRIRCglyaW5nX2hhc2gYFCABKAYSFQoIYW5jZXN0b3IYFSABKAxIAIgBARIPCgdpc192aWV3GBYgASgIQgsKCV9hbmNlc3RvciLoAwoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEjUKCG1ldGFkYXRhGAYgAygLMiMucmVqb2luLnYxLlB1dFJlcXVlc3QuTWV0YWRhdGFFbnRyeRIOCgF3GAcgASgNSACIAQESGwoDYWNrGAggASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgJIAEoDUgBiAEBEhMKBnR0bF9tcxgKIAEoBEgCiAEBEicKCWNvbmRpdGlvbhgLIAEoDjIULnJlam9pbi52MS5Db25kaXRpb24SDwoCZHcYFCABKA1IA4gBARIaCg1leHBpcmVzX2F0X21zGBUgASgESASIAQESEgoKcmVxdWVzdF9pZBgWIAEoDBIdChVyZXF1aXJlX2ZpcnN0X3ByaW1hcnkYFyABKAgSEgoKb21pdF92YWx1ZRgYIAEoCBovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCBAoCX3dCBQoDX3B3QgkKB190dGxfbXNCBQoDX2R3QhAKDl9leHBpcmVzX2F0X21zIqMCCgtQdXRSZXNwb25zZRIPCgdjb250ZXh0GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEiUKCHJlc29sdmVkGAMgASgLMhMucmVqb2luLnYxLlJlc29sdmVkEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAQgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgFIAEoDRITCgtjb29yZGluYXRvchgGIAEoCRILCgNkb3QYByABKAkSIAoGbWVyZ2VkGAggASgLMhAucmVqb2luLnYxLlZhbHVlEhEKCXJpbmdfaGFzaBgUIAEoBhIQCgh3YXJuaW5ncxgJIAMoCRIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNEhAKCHJlcGxheWVkGBYgASgIIogCCgxBcHBseVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIRCglvcGVyYXRpb24YAyABKAwSEgoKcmVxdWVzdF9pZBgEIAEoDBIOCgF3GAUgASgNSACIAQESGwoDYWNrGAYgASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgHIAEoDUgBiAEBEg8KAmR3GAggASgNSAKIAQESEwoGdHRsX21zGAkgASgESAOIAQESHQoVcmVxdWlyZV9maXJzdF9wcmltYXJ5GAogASgIEhIKCm9taXRfdmFsdWUYCyABKAhCBAoCX3dCBQoDX3B3QgUKA19kd0IJCgdfdHRsX21zIuoBCg1BcHBseVJlc3BvbnNlEh4KBHZpZXcYASABKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgCIAEoDBIQCghyZXBsYXllZBgDIAEoCBIZChFyZXBsaWNhc19hbnN3ZXJlZBgEIAEoDRIaChJwcmltYXJpZXNfYW5zd2VyZWQYBSABKA0SEwoLY29vcmRpbmF0b3IYBiABKAkSCwoDZG90GAcgASgJEhAKCHdhcm5pbmdzGAkgAygJEhEKCXJpbmdfaGFzaBgUIAEoBhIYChBkdXJhYmxlX2Fuc3dlcmVkGBUgASgNIpUBCg9QcmV2aWV3UmVzcG9uc2USFQoNaXNfY29uY3VycmVudBgBIAEoCBIQCghzaWJsaW5ncxgCIAEoDRIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIgCgZtZXJnZWQYBCABKAsyEC5yZWpvaW4udjEuVmFsdWUSEAoId2FybmluZ3MYBSADKAki6AEKDURlbGV0ZVJlcXVlc3QSDgoGYnVja2V0GAEgASgJEgsKA2tleRgCIAEoDBIPCgdjb250ZXh0GAMgASgMEg4KAXcYBCABKA1IAIgBARIbCgNhY2sYBSABKA4yDi5yZWpvaW4udjEuQWNrEg8KAnB3GAYgASgNSAGIAQESDwoCZHcYFCABKA1IAogBARInCgljb25kaXRpb24YFSABKA4yFC5yZWpvaW4udjEuQ29uZGl0aW9uEh0KFXJlcXVpcmVfZmlyc3RfcHJpbWFyeRgWIAEoCEIECgJfd0IFCgNfcHdCBQoDX2R3IrkBCg5EZWxldGVSZXNwb25zZRIPCgdjb250ZXh0GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAMgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgEIAEoDRITCgtjb29yZGluYXRvchgFIAEoCRILCgNkb3QYBiABKAkSEQoJcmluZ19oYXNoGBQgASgGEhgKEGR1cmFibGVfYW5zd2VyZWQYFSABKA0iawoPTGlzdEtleXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSFgoJcGFnZV9zaXplGAMgASgNSACIAQESEgoKcGFnZV90b2tlbhgEIAEoDEIMCgpfcGFnZV9zaXplIjkKEExpc3RLZXlzUmVzcG9uc2USDAoEa2V5cxgBIAMoDBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAwi5QEKC1NjYW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSDQoFc3RhcnQYAyABKAwSCwoDZW5kGAQgASgMEhIKCmRlc2NlbmRpbmcYBSABKAgSFgoJcGFnZV9zaXplGAYgASgNSACIAQESEgoKcGFnZV90b2tlbhgHIAEoDBIRCglrZXlzX29ubHkYCCABKAgSCwoDcmF3GAkgASgIEg4KAXIYCiABKA1IAYgBARIPCgJwchgLIAEoDUgCiAEBQgwKCl9wYWdlX3NpemVCBAoCX3JCBQoDX3ByIl4KDFNjYW5SZXNwb25zZRIiCgVpdGVtcxgBIAMoCzITLnJlam9pbi52MS5TY2FuSXRlbRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAwSEQoJcmluZ19oYXNoGBQgASgGIoIBCghTY2FuSXRlbRILCgNrZXkYASABKAwSIAoGdmFsdWVzGAIgAygLMhAucmVqb2luLnYxLlZhbHVlEg8KB2NvbnRleHQYAyABKAwSJQoIcmVzb2x2ZWQYBCABKAsyEy5yZWpvaW4udjEuUmVzb2x2ZWQSDwoHaXNfdmlldxgFIAEoCCKDAQoSQmF0Y2hBcHBseVJlc3BvbnNlEg0KBWluZGV4GAEgASgEEiwKCHJlc3BvbnNlGAIgASgLMhgucmVqb2luLnYxLkFwcGx5UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIAEIJCgdvdXRjb21lIn8KEEJhdGNoR2V0UmVzcG9uc2USDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuR2V0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIAEIJCgdvdXRjb21lIn8KEEJhdGNoUHV0UmVzcG9uc2USDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuUHV0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIAEIJCgdvdXRjb21lIoABCg1CYXRjaEdldFJlcGx5Eg0KBWluZGV4GAEgASgEEioKCHJlc3BvbnNlGAIgASgLMhYucmVqb2luLnYxLkdldFJlc3BvbnNlSAASJQoFZXJyb3IYAyABKAsyFC5yZWpvaW4udjEuSXRlbUVycm9ySAA6AhgBQgkKB291dGNvbWUigAEKDUJhdGNoUHV0UmVwbHkSDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuUHV0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIADoCGAFCCQoHb3V0Y29tZSJLCglJdGVtRXJyb3ISDAoEY29kZRgBIAEoBRIPCgdtZXNzYWdlGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIPCgdvdXRjb21lGAQgASgJIkAKDFdhdGNoUmVxdWVzdBIOCgZidWNrZXQYASABKAkSEAoIcG9zaXRpb24YAiABKAwSDgoGcHJlZml4GAMgASgMIp0BCg1XYXRjaFJlc3BvbnNlEhAKCHBvc2l0aW9uGAEgASgMEiUKB3JlYWNoZWQYAiABKAsyEi5yZWpvaW4udjEuUmVhY2hlZEgAEiUKB2NoYW5nZWQYAyABKAsyEi5yZWpvaW4udjEuQ2hhbmdlZEgAEiMKBnJlc3luYxgEIAEoCzIRLnJlam9pbi52MS5SZXN5bmNIAEIHCgVldmVudCIJCgdSZWFjaGVkInUKB0NoYW5nZWQSCwoDa2V5GAEgASgMEgwKBGRvdHMYAiADKAkSEAoIc3RhbmRpbmcYAyABKA0SDwoHaXNfbGl2ZRgEIAEoCBIaCg1saXZlX3VudGlsX21zGAUgASgESACIAQFCEAoOX2xpdmVfdW50aWxfbXMiCAoGUmVzeW5jKm8KClJlc29sdXRpb24SGgoWUkVTT0xVVElPTl9VTlNQRUNJRklFRBAAEhUKEVJFU09MVVRJT05fU0lOR0xFEAESFQoRUkVTT0xVVElPTl9NRVJHRUQQAhIXChNSRVNPTFVUSU9OX1NJQkxJTkdTEAMqPQoDQWNrEhMKD0FDS19VTlNQRUNJRklFRBAAEhAKDEFDS19CVUZGRVJFRBABEg8KC0FDS19EVVJBQkxFEAIqcwoJQ29uZGl0aW9uEhkKFUNPTkRJVElPTl9VTlNQRUNJRklFRBAAEhcKE0NPTkRJVElPTl9JRl9BQlNFTlQQARIYChRDT05ESVRJT05fSUZfQ09OVEVYVBACEhgKFENPTkRJVElPTl9JRl9QUkVTRU5UEAMykgYKAkt2EjwKA0dldBIVLnJlam9pbi52MS5HZXRSZXF1ZXN0GhYucmVqb2luLnYxLkdldFJlc3BvbnNlIgbq4BgCGAESPAoDUHV0EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaFi5yZWpvaW4udjEuUHV0UmVzcG9uc2UiBurgGAIYAhJCCgVBcHBseRIXLnJlam9pbi52MS5BcHBseVJlcXVlc3QaGC5yZWpvaW4udjEuQXBwbHlSZXNwb25zZSIG6uAYAhgCEkcKB1ByZXZpZXcSFS5yZWpvaW4udjEuUHV0UmVxdWVzdBoaLnJlam9pbi52MS5QcmV2aWV3UmVzcG9uc2UiCergGAUyAQIYARJFCgZEZWxldGUSGC5yZWpvaW4udjEuRGVsZXRlUmVxdWVzdBoZLnJlam9pbi52MS5EZWxldGVSZXNwb25zZSIG6uAYAhgCEksKCExpc3RLZXlzEhoucmVqb2luLnYxLkxpc3RLZXlzUmVxdWVzdBobLnJlam9pbi52MS5MaXN0S2V5c1Jlc3BvbnNlIgbq4BgCGAESPwoEU2NhbhIWLnJlam9pbi52MS5TY2FuUmVxdWVzdBoXLnJlam9pbi52MS5TY2FuUmVzcG9uc2UiBurgGAIYARJKCghCYXRjaEdldBIVLnJlam9pbi52MS5HZXRSZXF1ZXN0GhsucmVqb2luLnYxLkJhdGNoR2V0UmVzcG9uc2UiBurgGAIYASgBMAESSgoIQmF0Y2hQdXQSFS5yZWpvaW4udjEuUHV0UmVxdWVzdBobLnJlam9pbi52MS5CYXRjaFB1dFJlc3BvbnNlIgbq4BgCGAIoATABElAKCkJhdGNoQXBwbHkSFy5yZWpvaW4udjEuQXBwbHlSZXF1ZXN0Gh0ucmVqb2luLnYxLkJhdGNoQXBwbHlSZXNwb25zZSIG6uAYAhgCKAEwARJECgVXYXRjaBIXLnJlam9pbi52MS5XYXRjaFJlcXVlc3QaGC5yZWpvaW4udjEuV2F0Y2hSZXNwb25zZSIG6uAYAhgBMAFiBnByb3RvMw", [file_rejoin_v1_access]);
+  fileDesc("ChJyZWpvaW4vdjEva3YucHJvdG8SCXJlam9pbi52MSKeAQoKR2V0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg4KAXIYAyABKA1IAIgBARIVCg13aXRoX3NpYmxpbmdzGAQgASgIEg8KAnByGAUgASgNSAGIAQESCwoDcmF3GAYgASgIEiEKBnF1b3J1bRgeIAEoDjIRLnJlam9pbi52MS5RdW9ydW1CBAoCX3JCBQoDX3ByItQBCgVWYWx1ZRINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSMAoIbWV0YWRhdGEYAyADKAsyHi5yZWpvaW4udjEuVmFsdWUuTWV0YWRhdGFFbnRyeRIVCg13cml0dGVuX2F0X21zGAQgASgEEhoKDWV4cGlyZXNfYXRfbXMYBSABKARIAIgBARovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCEAoOX2V4cGlyZXNfYXRfbXMiXQoHU2libGluZxILCgNkb3QYASABKAkSHwoFdmFsdWUYAiABKAsyEC5yZWpvaW4udjEuVmFsdWUSEQoJdG9tYnN0b25lGAMgASgIEhEKCW1lcmdlZF9ieRgEIAEoCSJjCghSZXNvbHZlZBIpCgpyZXNvbHV0aW9uGAEgASgOMhUucmVqb2luLnYxLlJlc29sdXRpb24SDgoGcGx1Z2luGAIgASgJEgwKBGZ1ZWwYAyABKAQSDgoGcmVhc29uGAQgASgJIpsCCgtHZXRSZXNwb25zZRIgCgZ2YWx1ZXMYASADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgCIAEoDBIlCghyZXNvbHZlZBgDIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIkCghzaWJsaW5ncxgEIAMoCzISLnJlam9pbi52MS5TaWJsaW5nEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAUgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgGIAEoDRIRCglyaW5nX2hhc2gYFCABKAYSFQoIYW5jZXN0b3IYFSABKAxIAIgBARIPCgdpc192aWV3GBYgASgIEg0KBXpvbmVzGB4gAygJQgsKCV9hbmNlc3RvciK1BAoKUHV0UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB2NvbnRleHQYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEjUKCG1ldGFkYXRhGAYgAygLMiMucmVqb2luLnYxLlB1dFJlcXVlc3QuTWV0YWRhdGFFbnRyeRIOCgF3GAcgASgNSACIAQESGwoDYWNrGAggASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgJIAEoDUgBiAEBEhMKBnR0bF9tcxgKIAEoBEgCiAEBEicKCWNvbmRpdGlvbhgLIAEoDjIULnJlam9pbi52MS5Db25kaXRpb24SDwoCZHcYFCABKA1IA4gBARIaCg1leHBpcmVzX2F0X21zGBUgASgESASIAQESEgoKcmVxdWVzdF9pZBgWIAEoDBIdChVyZXF1aXJlX2ZpcnN0X3ByaW1hcnkYFyABKAgSEgoKb21pdF92YWx1ZRgYIAEoCBIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGB8gASgNSAWIAQEaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgQKAl93QgUKA19wd0IJCgdfdHRsX21zQgUKA19kd0IQCg5fZXhwaXJlc19hdF9tc0IOCgxfd3JpdGVfem9uZXMisgIKC1B1dFJlc3BvbnNlEg8KB2NvbnRleHQYASABKAwSEAoIc2libGluZ3MYAiABKA0SJQoIcmVzb2x2ZWQYAyABKAsyEy5yZWpvaW4udjEuUmVzb2x2ZWQSGQoRcmVwbGljYXNfYW5zd2VyZWQYBCABKA0SGgoScHJpbWFyaWVzX2Fuc3dlcmVkGAUgASgNEhMKC2Nvb3JkaW5hdG9yGAYgASgJEgsKA2RvdBgHIAEoCRIgCgZtZXJnZWQYCCABKAsyEC5yZWpvaW4udjEuVmFsdWUSEQoJcmluZ19oYXNoGBQgASgGEhAKCHdhcm5pbmdzGAkgAygJEhgKEGR1cmFibGVfYW5zd2VyZWQYFSABKA0SEAoIcmVwbGF5ZWQYFiABKAgSDQoFem9uZXMYHiADKAki1QIKDEFwcGx5UmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMEhEKCW9wZXJhdGlvbhgDIAEoDBISCgpyZXF1ZXN0X2lkGAQgASgMEg4KAXcYBSABKA1IAIgBARIbCgNhY2sYBiABKA4yDi5yZWpvaW4udjEuQWNrEg8KAnB3GAcgASgNSAGIAQESDwoCZHcYCCABKA1IAogBARITCgZ0dGxfbXMYCSABKARIA4gBARIdChVyZXF1aXJlX2ZpcnN0X3ByaW1hcnkYCiABKAgSEgoKb21pdF92YWx1ZRgLIAEoCBIhCgZxdW9ydW0YHiABKA4yES5yZWpvaW4udjEuUXVvcnVtEhgKC3dyaXRlX3pvbmVzGB8gASgNSASIAQFCBAoCX3dCBQoDX3B3QgUKA19kd0IJCgdfdHRsX21zQg4KDF93cml0ZV96b25lcyL5AQoNQXBwbHlSZXNwb25zZRIeCgR2aWV3GAEgASgLMhAucmVqb2luLnYxLlZhbHVlEg8KB2NvbnRleHQYAiABKAwSEAoIcmVwbGF5ZWQYAyABKAgSGQoRcmVwbGljYXNfYW5zd2VyZWQYBCABKA0SGgoScHJpbWFyaWVzX2Fuc3dlcmVkGAUgASgNEhMKC2Nvb3JkaW5hdG9yGAYgASgJEgsKA2RvdBgHIAEoCRIQCgh3YXJuaW5ncxgJIAMoCRIRCglyaW5nX2hhc2gYFCABKAYSGAoQZHVyYWJsZV9hbnN3ZXJlZBgVIAEoDRINCgV6b25lcxgeIAMoCSKVAQoPUHJldmlld1Jlc3BvbnNlEhUKDWlzX2NvbmN1cnJlbnQYASABKAgSEAoIc2libGluZ3MYAiABKA0SJQoIcmVzb2x2ZWQYAyABKAsyEy5yZWpvaW4udjEuUmVzb2x2ZWQSIAoGbWVyZ2VkGAQgASgLMhAucmVqb2luLnYxLlZhbHVlEhAKCHdhcm5pbmdzGAUgAygJIrUCCg1EZWxldGVSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwSDwoHY29udGV4dBgDIAEoDBIOCgF3GAQgASgNSACIAQESGwoDYWNrGAUgASgOMg4ucmVqb2luLnYxLkFjaxIPCgJwdxgGIAEoDUgBiAEBEg8KAmR3GBQgASgNSAKIAQESJwoJY29uZGl0aW9uGBUgASgOMhQucmVqb2luLnYxLkNvbmRpdGlvbhIdChVyZXF1aXJlX2ZpcnN0X3ByaW1hcnkYFiABKAgSIQoGcXVvcnVtGB4gASgOMhEucmVqb2luLnYxLlF1b3J1bRIYCgt3cml0ZV96b25lcxgfIAEoDUgDiAEBQgQKAl93QgUKA19wd0IFCgNfZHdCDgoMX3dyaXRlX3pvbmVzIsgBCg5EZWxldGVSZXNwb25zZRIPCgdjb250ZXh0GAEgASgMEhAKCHNpYmxpbmdzGAIgASgNEhkKEXJlcGxpY2FzX2Fuc3dlcmVkGAMgASgNEhoKEnByaW1hcmllc19hbnN3ZXJlZBgEIAEoDRITCgtjb29yZGluYXRvchgFIAEoCRILCgNkb3QYBiABKAkSEQoJcmluZ19oYXNoGBQgASgGEhgKEGR1cmFibGVfYW5zd2VyZWQYFSABKA0SDQoFem9uZXMYHiADKAkiawoPTGlzdEtleXNSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSFgoJcGFnZV9zaXplGAMgASgNSACIAQESEgoKcGFnZV90b2tlbhgEIAEoDEIMCgpfcGFnZV9zaXplIjkKEExpc3RLZXlzUmVzcG9uc2USDAoEa2V5cxgBIAMoDBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAwiiAIKC1NjYW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIOCgZwcmVmaXgYAiABKAwSDQoFc3RhcnQYAyABKAwSCwoDZW5kGAQgASgMEhIKCmRlc2NlbmRpbmcYBSABKAgSFgoJcGFnZV9zaXplGAYgASgNSACIAQESEgoKcGFnZV90b2tlbhgHIAEoDBIRCglrZXlzX29ubHkYCCABKAgSCwoDcmF3GAkgASgIEg4KAXIYCiABKA1IAYgBARIPCgJwchgLIAEoDUgCiAEBEiEKBnF1b3J1bRgeIAEoDjIRLnJlam9pbi52MS5RdW9ydW1CDAoKX3BhZ2Vfc2l6ZUIECgJfckIFCgNfcHIiXgoMU2NhblJlc3BvbnNlEiIKBWl0ZW1zGAEgAygLMhMucmVqb2luLnYxLlNjYW5JdGVtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDBIRCglyaW5nX2hhc2gYFCABKAYiggEKCFNjYW5JdGVtEgsKA2tleRgBIAEoDBIgCgZ2YWx1ZXMYAiADKAsyEC5yZWpvaW4udjEuVmFsdWUSDwoHY29udGV4dBgDIAEoDBIlCghyZXNvbHZlZBgEIAEoCzITLnJlam9pbi52MS5SZXNvbHZlZBIPCgdpc192aWV3GAUgASgIIoMBChJCYXRjaEFwcGx5UmVzcG9uc2USDQoFaW5kZXgYASABKAQSLAoIcmVzcG9uc2UYAiABKAsyGC5yZWpvaW4udjEuQXBwbHlSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hHZXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5HZXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUifwoQQmF0Y2hQdXRSZXNwb25zZRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAQgkKB291dGNvbWUigAEKDUJhdGNoR2V0UmVwbHkSDQoFaW5kZXgYASABKAQSKgoIcmVzcG9uc2UYAiABKAsyFi5yZWpvaW4udjEuR2V0UmVzcG9uc2VIABIlCgVlcnJvchgDIAEoCzIULnJlam9pbi52MS5JdGVtRXJyb3JIADoCGAFCCQoHb3V0Y29tZSKAAQoNQmF0Y2hQdXRSZXBseRINCgVpbmRleBgBIAEoBBIqCghyZXNwb25zZRgCIAEoCzIWLnJlam9pbi52MS5QdXRSZXNwb25zZUgAEiUKBWVycm9yGAMgASgLMhQucmVqb2luLnYxLkl0ZW1FcnJvckgAOgIYAUIJCgdvdXRjb21lIksKCUl0ZW1FcnJvchIMCgRjb2RlGAEgASgFEg8KB21lc3NhZ2UYAiABKAkSDgoGcmVhc29uGAMgASgJEg8KB291dGNvbWUYBCABKAkiQAoMV2F0Y2hSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDBIOCgZwcmVmaXgYAyABKAwinQEKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAwSJQoHcmVhY2hlZBgCIAEoCzISLnJlam9pbi52MS5SZWFjaGVkSAASJQoHY2hhbmdlZBgDIAEoCzISLnJlam9pbi52MS5DaGFuZ2VkSAASIwoGcmVzeW5jGAQgASgLMhEucmVqb2luLnYxLlJlc3luY0gAQgcKBWV2ZW50IgkKB1JlYWNoZWQidQoHQ2hhbmdlZBILCgNrZXkYASABKAwSDAoEZG90cxgCIAMoCRIQCghzdGFuZGluZxgDIAEoDRIPCgdpc19saXZlGAQgASgIEhoKDWxpdmVfdW50aWxfbXMYBSABKARIAIgBAUIQCg5fbGl2ZV91bnRpbF9tcyIICgZSZXN5bmMqRQoGUXVvcnVtEhYKElFVT1JVTV9VTlNQRUNJRklFRBAAEhEKDVFVT1JVTV9HTE9CQUwQARIQCgxRVU9SVU1fTE9DQUwQAipvCgpSZXNvbHV0aW9uEhoKFlJFU09MVVRJT05fVU5TUEVDSUZJRUQQABIVChFSRVNPTFVUSU9OX1NJTkdMRRABEhUKEVJFU09MVVRJT05fTUVSR0VEEAISFwoTUkVTT0xVVElPTl9TSUJMSU5HUxADKj0KA0FjaxITCg9BQ0tfVU5TUEVDSUZJRUQQABIQCgxBQ0tfQlVGRkVSRUQQARIPCgtBQ0tfRFVSQUJMRRACKnMKCUNvbmRpdGlvbhIZChVDT05ESVRJT05fVU5TUEVDSUZJRUQQABIXChNDT05ESVRJT05fSUZfQUJTRU5UEAESGAoUQ09ORElUSU9OX0lGX0NPTlRFWFQQAhIYChRDT05ESVRJT05fSUZfUFJFU0VOVBADMpIGCgJLdhI8CgNHZXQSFS5yZWpvaW4udjEuR2V0UmVxdWVzdBoWLnJlam9pbi52MS5HZXRSZXNwb25zZSIG6uAYAhgBEjwKA1B1dBIVLnJlam9pbi52MS5QdXRSZXF1ZXN0GhYucmVqb2luLnYxLlB1dFJlc3BvbnNlIgbq4BgCGAISQgoFQXBwbHkSFy5yZWpvaW4udjEuQXBwbHlSZXF1ZXN0GhgucmVqb2luLnYxLkFwcGx5UmVzcG9uc2UiBurgGAIYAhJHCgdQcmV2aWV3EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaGi5yZWpvaW4udjEuUHJldmlld1Jlc3BvbnNlIgnq4BgFMgECGAESRQoGRGVsZXRlEhgucmVqb2luLnYxLkRlbGV0ZVJlcXVlc3QaGS5yZWpvaW4udjEuRGVsZXRlUmVzcG9uc2UiBurgGAIYAhJLCghMaXN0S2V5cxIaLnJlam9pbi52MS5MaXN0S2V5c1JlcXVlc3QaGy5yZWpvaW4udjEuTGlzdEtleXNSZXNwb25zZSIG6uAYAhgBEj8KBFNjYW4SFi5yZWpvaW4udjEuU2NhblJlcXVlc3QaFy5yZWpvaW4udjEuU2NhblJlc3BvbnNlIgbq4BgCGAESSgoIQmF0Y2hHZXQSFS5yZWpvaW4udjEuR2V0UmVxdWVzdBobLnJlam9pbi52MS5CYXRjaEdldFJlc3BvbnNlIgbq4BgCGAEoATABEkoKCEJhdGNoUHV0EhUucmVqb2luLnYxLlB1dFJlcXVlc3QaGy5yZWpvaW4udjEuQmF0Y2hQdXRSZXNwb25zZSIG6uAYAhgCKAEwARJQCgpCYXRjaEFwcGx5EhcucmVqb2luLnYxLkFwcGx5UmVxdWVzdBodLnJlam9pbi52MS5CYXRjaEFwcGx5UmVzcG9uc2UiBurgGAIYAigBMAESRAoFV2F0Y2gSFy5yZWpvaW4udjEuV2F0Y2hSZXF1ZXN0GhgucmVqb2luLnYxLldhdGNoUmVzcG9uc2UiBurgGAIYATABYgZwcm90bzM", [file_rejoin_v1_access]);
 
 /**
  * @generated from message rejoin.v1.GetRequest
@@ -64,6 +64,13 @@ export type GetRequest = Message<"rejoin.v1.GetRequest"> & {
    * @generated from field: bool raw = 6;
    */
   raw: boolean;
+
+  /**
+   * In place of the bucket's.
+   *
+   * @generated from field: rejoin.v1.Quorum quorum = 30;
+   */
+  quorum: Quorum;
 };
 
 /**
@@ -254,6 +261,13 @@ export type GetResponse = Message<"rejoin.v1.GetResponse"> & {
    * @generated from field: bool is_view = 22;
    */
   isView: boolean;
+
+  /**
+   * The zones of the replicas that answered; empty in a cluster without zones.
+   *
+   * @generated from field: repeated string zones = 30;
+   */
+  zones: string[];
 };
 
 /**
@@ -371,6 +385,20 @@ export type PutRequest = Message<"rejoin.v1.PutRequest"> & {
    * @generated from field: bool omit_value = 24;
    */
   omitValue: boolean;
+
+  /**
+   * In place of the bucket's.
+   *
+   * @generated from field: rejoin.v1.Quorum quorum = 30;
+   */
+  quorum: Quorum;
+
+  /**
+   * How many zones must acknowledge, in place of the bucket's `write_zones`; 0: any.
+   *
+   * @generated from field: optional uint32 write_zones = 31;
+   */
+  writeZones?: number | undefined;
 };
 
 /**
@@ -463,6 +491,13 @@ export type PutResponse = Message<"rejoin.v1.PutResponse"> & {
    * @generated from field: bool replayed = 22;
    */
   replayed: boolean;
+
+  /**
+   * As in GetResponse.
+   *
+   * @generated from field: repeated string zones = 30;
+   */
+  zones: string[];
 };
 
 /**
@@ -543,6 +578,18 @@ export type ApplyRequest = Message<"rejoin.v1.ApplyRequest"> & {
    * @generated from field: bool omit_value = 11;
    */
   omitValue: boolean;
+
+  /**
+   * These two as in PutRequest.
+   *
+   * @generated from field: rejoin.v1.Quorum quorum = 30;
+   */
+  quorum: Quorum;
+
+  /**
+   * @generated from field: optional uint32 write_zones = 31;
+   */
+  writeZones?: number | undefined;
 };
 
 /**
@@ -614,6 +661,13 @@ export type ApplyResponse = Message<"rejoin.v1.ApplyResponse"> & {
    * @generated from field: uint32 durable_answered = 21;
    */
   durableAnswered: number;
+
+  /**
+   * As in GetResponse.
+   *
+   * @generated from field: repeated string zones = 30;
+   */
+  zones: string[];
 };
 
 /**
@@ -726,6 +780,18 @@ export type DeleteRequest = Message<"rejoin.v1.DeleteRequest"> & {
    * @generated from field: bool require_first_primary = 22;
    */
   requireFirstPrimary: boolean;
+
+  /**
+   * These two as in PutRequest.
+   *
+   * @generated from field: rejoin.v1.Quorum quorum = 30;
+   */
+  quorum: Quorum;
+
+  /**
+   * @generated from field: optional uint32 write_zones = 31;
+   */
+  writeZones?: number | undefined;
 };
 
 /**
@@ -784,6 +850,13 @@ export type DeleteResponse = Message<"rejoin.v1.DeleteResponse"> & {
    * @generated from field: uint32 durable_answered = 21;
    */
   durableAnswered: number;
+
+  /**
+   * As in GetResponse.
+   *
+   * @generated from field: repeated string zones = 30;
+   */
+  zones: string[];
 };
 
 /**
@@ -931,6 +1004,13 @@ export type ScanRequest = Message<"rejoin.v1.ScanRequest"> & {
    * @generated from field: optional uint32 pr = 11;
    */
   pr?: number | undefined;
+
+  /**
+   * As in GetRequest.
+   *
+   * @generated from field: rejoin.v1.Quorum quorum = 30;
+   */
+  quorum: Quorum;
 };
 
 /**
@@ -1392,6 +1472,40 @@ export const ResyncSchema: GenMessage<Resync> = /*@__PURE__*/
   messageDesc(file_rejoin_v1_kv, 27);
 
 /**
+ * Which replicas count towards R and W. See docs/zones.md.
+ *
+ * @generated from enum rejoin.v1.Quorum
+ */
+export enum Quorum {
+  /**
+   * In a request: as the bucket says. In a bucket: global.
+   *
+   * @generated from enum value: QUORUM_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * The replicas of all zones.
+   *
+   * @generated from enum value: QUORUM_GLOBAL = 1;
+   */
+  GLOBAL = 1,
+
+  /**
+   * The replicas in the zone of the queried node; other zones are written in the background. Needs `replicas_per_zone`.
+   *
+   * @generated from enum value: QUORUM_LOCAL = 2;
+   */
+  LOCAL = 2,
+}
+
+/**
+ * Describes the enum rejoin.v1.Quorum.
+ */
+export const QuorumSchema: GenEnum<Quorum> = /*@__PURE__*/
+  enumDesc(file_rejoin_v1_kv, 0);
+
+/**
  * How the result was produced.
  *
  * @generated from enum rejoin.v1.Resolution
@@ -1428,7 +1542,7 @@ export enum Resolution {
  * Describes the enum rejoin.v1.Resolution.
  */
 export const ResolutionSchema: GenEnum<Resolution> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_kv, 0);
+  enumDesc(file_rejoin_v1_kv, 1);
 
 /**
  * When a replica acknowledges a write.
@@ -1462,7 +1576,7 @@ export enum Ack {
  * Describes the enum rejoin.v1.Ack.
  */
 export const AckSchema: GenEnum<Ack> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_kv, 1);
+  enumDesc(file_rejoin_v1_kv, 2);
 
 /**
  * The precondition of a put or delete. The key's first reachable primary reads R replicas, then compares and stores while the key's
@@ -1514,7 +1628,7 @@ export enum Condition {
  * Describes the enum rejoin.v1.Condition.
  */
 export const ConditionSchema: GenEnum<Condition> = /*@__PURE__*/
-  enumDesc(file_rejoin_v1_kv, 2);
+  enumDesc(file_rejoin_v1_kv, 3);
 
 /**
  * @generated from service rejoin.v1.Kv
