@@ -25,6 +25,7 @@ pub mod history;
 mod quorums;
 pub mod read_policy;
 pub mod removed;
+mod replication;
 pub mod transition;
 pub mod zones;
 

@@ -31,7 +31,7 @@ pub struct Pass {
 
 /// Whether a primary can be given a put, which cannot be taken back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Readiness {
+pub enum ProbeState {
     Ready,
     /// It was probed, and the put waits for its answer.
     Probed,
@@ -145,15 +145,15 @@ impl Forward {
     }
 
     /// Sends a put that was held back to the first primary that is ready, unless one before it is worth waiting for.
-    pub fn choose(&mut self, readiness: impl Fn(&NodeId) -> Readiness) -> ForwardStep {
+    pub fn choose(&mut self, state: impl Fn(&NodeId) -> ProbeState) -> ForwardStep {
         self.candidates
-            .retain(|node| readiness(node) != Readiness::Lost);
+            .retain(|node| state(node) != ProbeState::Lost);
         let first = self
             .candidates
             .iter()
-            .position(|node| readiness(node) != Readiness::Late);
+            .position(|node| state(node) != ProbeState::Late);
         match first {
-            Some(index) if readiness(&self.candidates[index]) == Readiness::Ready => {
+            Some(index) if state(&self.candidates[index]) == ProbeState::Ready => {
                 self.candidates.rotate_left(index)
             }
             _ if self.candidates.is_empty() => {}

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// The nodes of one partition, as the requests of one kind at one node use them.
 #[derive(Debug)]
-pub struct RequestScope {
+pub struct ReplicaScope {
     /// The nodes that are asked directly.
     pub list: Arc<PreferenceList>,
     /// For each other zone, its primaries by rank.
@@ -53,7 +53,7 @@ impl ScopeKind {
     }
 }
 
-impl RequestScope {
+impl ReplicaScope {
     /// `whole` is the partition's preference list for `kind.all`.
     pub fn new(
         placement: &Placement,

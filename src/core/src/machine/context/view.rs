@@ -6,7 +6,7 @@
 
 use crate::bucket::zones::QuorumScope;
 use crate::bucket::{BucketTable, Properties};
-use crate::coordinator::scope::{RequestScope, ScopeKind};
+use crate::coordinator::scope::{ReplicaScope, ScopeKind};
 use crate::names::{BucketName, Key, NodeId};
 use crate::repair::settings::RepairSettings;
 use crate::repair::transfer::TransferView;
@@ -25,7 +25,7 @@ pub struct ShardView {
     placement: Arc<Placement>,
     /// Filled on demand: while members change, a placement is replaced before most of its lists are needed.
     preference_lists: RefCell<BTreeMap<(PartitionId, Replicas), Arc<PreferenceList>>>,
-    scopes: RefCell<BTreeMap<(PartitionId, ScopeKind), Arc<RequestScope>>>,
+    scopes: RefCell<BTreeMap<(PartitionId, ScopeKind), Arc<ReplicaScope>>>,
     buckets: Arc<BucketTable>,
     /// The values of N among the buckets.
     replica_counts: BTreeSet<Replicas>,
@@ -127,11 +127,11 @@ impl ShardView {
         partition: PartitionId,
         properties: &Properties,
         scope: QuorumScope,
-    ) -> Arc<RequestScope> {
+    ) -> Arc<ReplicaScope> {
         let kind = ScopeKind::new(properties, scope);
         let compute = || {
             let whole = self.preference_list(partition, kind.all);
-            Arc::new(RequestScope::new(
+            Arc::new(ReplicaScope::new(
                 &self.placement,
                 partition,
                 &self.me,

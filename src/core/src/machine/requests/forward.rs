@@ -5,7 +5,7 @@
 //! Invariant: one node coordinates a put, once. The next node is tried only after a definite refusal.
 
 use super::put_plan::PutPlan;
-use crate::coordinator::forward::{Forward, ForwardStep, Pass, Readiness};
+use crate::coordinator::forward::{Forward, ForwardStep, Pass, ProbeState};
 use crate::coordinator::request::PutError;
 use crate::limits::FORWARDS_REMEMBERED_MAX;
 use crate::machine::context::ShardContext;
@@ -173,17 +173,17 @@ fn choose(
     let is_overdue = !is_ordered && waited_ms >= forward.deadline.since(since) / 2;
     forward.choose(|node| {
         if cx.peers.is_down(node) {
-            Readiness::Lost
+            ProbeState::Lost
         } else if is_ready(cx, heard, node) {
-            Readiness::Ready
+            ProbeState::Ready
         } else if is_overdue {
-            Readiness::Lost
+            ProbeState::Lost
         } else if !is_ordered
             && (waited_ms >= probe_wait_ms(cx) || cx.peers.detector.is_doubted(node))
         {
-            Readiness::Late
+            ProbeState::Late
         } else {
-            Readiness::Probed
+            ProbeState::Probed
         }
     })
 }

@@ -14,7 +14,7 @@ use crate::coordinator::put::step::{OwnersVersion, PutOrigin, PutRoute};
 use crate::coordinator::quorum::Needed;
 use crate::coordinator::quorum_tracker::QuorumTracker;
 use crate::coordinator::request::{PutError, PutRequest, Rejection};
-use crate::coordinator::scope::{RequestScope, ScopeKind};
+use crate::coordinator::scope::{ReplicaScope, ScopeKind};
 use crate::limits::SHARD_WAITING_MAX;
 use crate::machine::context::ShardContext;
 use crate::names::NodeId;
@@ -27,7 +27,7 @@ pub struct PutPlan<'a> {
     request: &'a PutRequest,
     properties: &'a Properties,
     quorum: QuorumScope,
-    scope: Arc<RequestScope>,
+    scope: Arc<ReplicaScope>,
 }
 
 impl<'a> PutPlan<'a> {
@@ -128,7 +128,7 @@ impl<'a> PutPlan<'a> {
             .write_quorum(self.properties, self.request.w, self.request.pw)
     }
 
-    pub fn into_scope(self) -> Arc<RequestScope> {
+    pub fn into_scope(self) -> Arc<ReplicaScope> {
         self.scope
     }
 
