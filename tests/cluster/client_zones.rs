@@ -2,18 +2,21 @@
 
 use crate::harness::{Harness, WAIT_MAX};
 use rejoin_client::proto::{self, Quorum};
-use rejoin_client::{Client, Error, Options, UpdateOptions, Value, WatchEvent};
+use rejoin_client::{CallRouting, Client, Error, Options, UpdateOptions, Value, WatchEvent};
 use rejoin_core::limits::pipeline::CLIENT_ALIVE_MS;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 async fn connect(harness: &Harness, zone: Option<&str>) -> Client {
     let options = Options {
-        zone: zone.map(str::to_owned),
         deadline: Duration::from_secs(10),
         ..Options::default()
     };
-    Client::with_options([harness.cluster.url(0)], options)
+    let routing = CallRouting {
+        zone: zone.map(str::to_owned),
+        ..CallRouting::default()
+    };
+    Client::with_routing([harness.cluster.url(0)], options, routing)
         .await
         .unwrap()
 }

@@ -2,7 +2,7 @@
 
 use crate::harness::{Harness, until};
 use crate::metrics::sample;
-use rejoin_client::{Bucket, Client, Error, Options, batch};
+use rejoin_client::{Bucket, CallRouting, Client, Error, Options, batch};
 use rejoin_core::limits::pipeline::{CLIENT_ALIVE_MS, PIPELINE_STREAM_BYTES_MAX};
 use rejoin_testkit::proxy::Link;
 use rejoin_wire::proto::v1 as proto;
@@ -32,10 +32,13 @@ async fn connect(harness: &Harness, pipelining: bool, url: impl Fn(usize) -> Str
             .map(|(place, name)| (name.to_owned(), url(place)))
             .collect(),
         deadline: Duration::from_secs(10),
-        pipelining,
         ..Options::default()
     };
-    Client::with_options([url(0)], options)
+    let routing = CallRouting {
+        pipelining,
+        ..CallRouting::default()
+    };
+    Client::with_routing([url(0)], options, routing)
         .await
         .unwrap()
         .bucket("notes")

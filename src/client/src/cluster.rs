@@ -38,6 +38,11 @@ pub struct Options {
     pub tls: Option<Tls>,
     /// The token sent with every request, for clusters that require authentication.
     pub token: Option<BearerToken>,
+}
+
+/// How a client's calls travel. These are not fields of [`Options`], whose literals would no longer compile.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CallRouting {
     /// Whether concurrent calls to a node share a stream, which saves CPU time on both sides. On by default.
     pub pipelining: bool,
     /// The zone whose nodes are asked first. By default `REJOIN_ZONE`, if it is set.
@@ -52,6 +57,13 @@ impl Default for Options {
             refresh_interval: Duration::from_millis(CLIENT_REFRESH_MS),
             tls: None,
             token: None,
+        }
+    }
+}
+
+impl Default for CallRouting {
+    fn default() -> Self {
+        Self {
             pipelining: true,
             zone: std::env::var("REJOIN_ZONE").ok(),
         }
@@ -103,14 +115,22 @@ impl Client {
         seeds: impl IntoIterator<Item = S>,
         options: Options,
     ) -> Result<Self, Error> {
+        Self::with_routing(seeds, options, CallRouting::default()).await
+    }
+
+    /// Like `with_options`, with the client's zone, or without pipelining.
+    pub async fn with_routing<S: AsRef<str>>(
+        seeds: impl IntoIterator<Item = S>,
+        options: Options,
+        routing: CallRouting,
+    ) -> Result<Self, Error> {
+        let CallRouting { pipelining, zone } = routing;
         let Options {
             addresses,
             deadline,
             refresh_interval,
             tls,
             token,
-            pipelining,
-            zone,
         } = options;
         let scheme = match tls {
             Some(_) => "https",

@@ -66,7 +66,7 @@ pub mod watch;
 
 pub use apply::{AppliedView, Apply, FailedApply, batch_apply};
 pub use bucket::{Bucket, Delete, Get, Put, batch};
-pub use cluster::{Client, Options, Session};
+pub use cluster::{CallRouting, Client, Options, Session};
 pub use error::Error;
 pub use listing::KeyListing;
 pub use rejoin_core::bucket::Ack;
