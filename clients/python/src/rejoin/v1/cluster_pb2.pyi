@@ -301,6 +301,7 @@ class Peer(_message.Message):
     node: _builtins.str
     address: _builtins.str
     is_connected: _builtins.bool
+    """Also true while the link rests: in a large cluster an idle connection is closed until it is needed."""
     is_suspected: _builtins.bool
     """A shard of the queried node suspects the peer or considers it down: it is waited for no longer than others are, until it has
     answered a probe.
@@ -568,7 +569,7 @@ class PreferenceListResponse(_message.Message):
     """As in the bucket's properties. If it is not 0, `n` counts the primaries of all zones."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The first `n` keep the copies."""
+        """The first `n` keep the copies. Up to 64 fallbacks follow."""
 
     @_builtins.property
     def pending(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -800,7 +801,7 @@ class NodeInfo(_message.Message):
     peer_address: _builtins.str
     client_address: _builtins.str
     is_connected: _builtins.bool
-    """Whether the queried node is connected to it."""
+    """Whether the queried node is connected to it, or their link rests."""
     partitions_first: _builtins.int
     """Partitions of which it is the first owner, and of which it is any owner up to the largest number of copies."""
     partitions_held: _builtins.int
@@ -1057,6 +1058,9 @@ class ChangeRequest(_message.Message):
     REPLACE_FIELD_NUMBER: _builtins.int
     RESIZE_FIELD_NUMBER: _builtins.int
     CANCEL_FIELD_NUMBER: _builtins.int
+    JOIN_GROUP_FIELD_NUMBER: _builtins.int
+    LEAVE_GROUP_FIELD_NUMBER: _builtins.int
+    REMOVE_GROUP_FIELD_NUMBER: _builtins.int
     COMMIT_FIELD_NUMBER: _builtins.int
     EXPECTED_VERSION_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
@@ -1083,6 +1087,16 @@ class ChangeRequest(_message.Message):
     def replace(self) -> Global___Replacement: ...
     @_builtins.property
     def resize(self) -> Global___Resize: ...
+    @_builtins.property
+    def join_group(self) -> Global___NodeGroup:
+        """As `join`, `leave` and `remove`, for several nodes or a whole zone in one change."""
+
+    @_builtins.property
+    def leave_group(self) -> Global___NodeGroup: ...
+    @_builtins.property
+    def remove_group(self) -> Global___NodeGroup:
+        """Needs `force` if the nodes hold every copy of some partition."""
+
     def __init__(
         self,
         *,
@@ -1092,15 +1106,18 @@ class ChangeRequest(_message.Message):
         replace: Global___Replacement | None = ...,
         resize: Global___Resize | None = ...,
         cancel: _builtins.bool = ...,
+        join_group: Global___NodeGroup | None = ...,
+        leave_group: Global___NodeGroup | None = ...,
+        remove_group: Global___NodeGroup | None = ...,
         commit: _builtins.bool = ...,
         expected_version: _builtins.int = ...,
         force: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["cancel", b"cancel", "join", b"join", "leave", b"leave", "remove", b"remove", "replace", b"replace", "resize", b"resize", "wish", b"wish"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["cancel", b"cancel", "join", b"join", "join_group", b"join_group", "leave", b"leave", "leave_group", b"leave_group", "remove", b"remove", "remove_group", b"remove_group", "replace", b"replace", "resize", b"resize", "wish", b"wish"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cancel", b"cancel", "commit", b"commit", "expected_version", b"expected_version", "force", b"force", "join", b"join", "leave", b"leave", "remove", b"remove", "replace", b"replace", "resize", b"resize", "wish", b"wish"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cancel", b"cancel", "commit", b"commit", "expected_version", b"expected_version", "force", b"force", "join", b"join", "join_group", b"join_group", "leave", b"leave", "leave_group", b"leave_group", "remove", b"remove", "remove_group", b"remove_group", "replace", b"replace", "resize", b"resize", "wish", b"wish"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_wish: _TypeAlias = _typing.Literal["join", "leave", "remove", "replace", "resize", "cancel"]  # noqa: Y015
+    _WhichOneofReturnType_wish: _TypeAlias = _typing.Literal["join", "leave", "remove", "replace", "resize", "cancel", "join_group", "leave_group", "remove_group"]  # noqa: Y015
     _WhichOneofArgType_wish: _TypeAlias = _typing.Literal["wish", b"wish"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_wish) -> _WhichOneofReturnType_wish | None: ...
 
@@ -1125,6 +1142,32 @@ class Nodes(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Nodes: _TypeAlias = Nodes  # noqa: Y015
+
+@_typing.final
+class NodeGroup(_message.Message):
+    """The named nodes together with those of a zone."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODES_FIELD_NUMBER: _builtins.int
+    ZONE_FIELD_NUMBER: _builtins.int
+    zone: _builtins.str
+    """For a join, the nodes of this zone that wait to join; otherwise its members. Empty: only the named nodes."""
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        nodes: _abc.Iterable[_builtins.str] | None = ...,
+        zone: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["nodes", b"nodes", "zone", b"zone"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeGroup: _TypeAlias = NodeGroup  # noqa: Y015
 
 @_typing.final
 class Replacement(_message.Message):

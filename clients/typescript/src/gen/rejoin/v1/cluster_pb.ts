@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file rejoin/v1/cluster.proto.
  */
 export const file_rejoin_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChdyZWpvaW4vdjEvY2x1c3Rlci5wcm90bxIJcmVqb2luLnYxIg8KDVN0YXR1c1JlcXVlc3Qi2QMKDlN0YXR1c1Jlc3BvbnNlEgwKBG5vZGUYASABKAkSDwoHdmVyc2lvbhgCIAEoCRIRCgl1cHRpbWVfbXMYAyABKAQSHgoFcGVlcnMYBCADKAsyDy5yZWpvaW4udjEuUGVlchIRCglyaW5nX2hhc2gYBSABKAQSFQoNbWV0YWRhdGFfaGFzaBgGIAEoBBIPCgdzdG9yYWdlGAcgASgJEhkKEWR1cmFibGVfYXZhaWxhYmxlGAggASgIEjkKCGNvdW50ZXJzGAkgAygLMicucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSEAoIZGVwYXJ0ZWQYCiABKAkSJgoJc2hvcnRhZ2VzGAsgAygLMhMucmVqb2luLnYxLlNob3J0YWdlEjMKBXVzYWdlGAwgAygLMiQucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLlVzYWdlRW50cnkaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBGkQKClVzYWdlRW50cnkSCwoDa2V5GAEgASgJEiUKBXZhbHVlGAIgASgLMhYucmVqb2luLnYxLkJ1Y2tldFVzYWdlOgI4ASJnCghTaG9ydGFnZRIOCgZidWNrZXQYASABKAkSCQoBbhgCIAEoDRISCgpwYXJ0aXRpb25zGAMgASgNEhgKEHBhcnRpdGlvbnNfdG90YWwYBCABKA0SEgoKb3duZXJzX21pbhgFIAEoDSJRCgRQZWVyEgwKBG5vZGUYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIUCgxpc19jb25uZWN0ZWQYAyABKAgSFAoMaXNfc3VzcGVjdGVkGAQgASgIIhAKDk1ldHJpY3NSZXF1ZXN0IlgKD01ldHJpY3NSZXNwb25zZRIMCgRub2RlGAEgASgJEg0KBWF0X21zGAIgASgEEigKB3NhbXBsZXMYAyADKAsyFy5yZWpvaW4udjEuTWV0cmljU2FtcGxlIo8BCgxNZXRyaWNTYW1wbGUSDAoEbmFtZRgBIAEoCRIzCgZsYWJlbHMYAiADKAsyIy5yZWpvaW4udjEuTWV0cmljU2FtcGxlLkxhYmVsc0VudHJ5Eg0KBXZhbHVlGAMgASgBGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiDQoLUmluZ1JlcXVlc3QikwEKDFJpbmdSZXNwb25zZRIiCgdtZW1iZXJzGAEgAygLMhEucmVqb2luLnYxLk1lbWJlchIlCgpwYXJ0aXRpb25zGAIgAygLMhEucmVqb2luLnYxLk93bmVycxIRCglyaW5nX2hhc2gYAyABKAQSFwoPcGFydGl0aW9uX2NvdW50GAQgASgNEgwKBG5vZGUYBSABKAkiRQoGTWVtYmVyEgwKBG5vZGUYASABKAkSDgoGd2VpZ2h0GAIgASgNEgwKBHpvbmUYAyABKAkSDwoHYWRkcmVzcxgEIAEoCSI7CgZPd25lcnMSDQoFbm9kZXMYASADKAkSDgoGZnV0dXJlGAIgAygJEhIKCnpvbmVfbm9kZXMYAyADKAkiNAoVUHJlZmVyZW5jZUxpc3RSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwicQoWUHJlZmVyZW5jZUxpc3RSZXNwb25zZRIRCglwYXJ0aXRpb24YASABKA0SDQoFbm9kZXMYAiADKAkSCQoBbhgDIAEoDRIPCgdwZW5kaW5nGAQgAygJEhkKEXJlcGxpY2FzX3Blcl96b25lGAUgASgNIjEKEkxvY2FsUmVjb3JkUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMIowBChNMb2NhbFJlY29yZFJlc3BvbnNlEiQKCHNpYmxpbmdzGAEgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSEwoLb2JqZWN0X2hhc2gYAiABKAQSDgoGYWN0b3JzGAMgASgNEioKCHJldGFpbmVkGAQgAygLMhgucmVqb2luLnYxLlJldGFpbmVkTWVyZ2UiowEKDVJldGFpbmVkTWVyZ2USCwoDZG90GAEgASgJEhEKCW1lcmdlZF9ieRgCIAEoCRIUCgxtZXJnZWRfYXRfbXMYAyABKAQSIgoGaW5wdXRzGAQgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSDQoFZXBvY2gYBSABKAQSDAoEZnVlbBgGIAEoBBIMCgRub2RlGAcgASgJEg0KBXNob3duGAggASgNIhAKDk1lbWJlcnNSZXF1ZXN0IqICCg9NZW1iZXJzUmVzcG9uc2USIgoFbm9kZXMYASADKAsyEy5yZWpvaW4udjEuTm9kZUluZm8SDwoHdmVyc2lvbhgCIAEoBBIZChFwYXJ0aXRpb25zX21vdmluZxgDIAEoDRIYChBwYXJ0aXRpb25zX3RvdGFsGAQgASgNEiMKA2xvZxgFIAMoCzIWLnJlam9pbi52MS5DaGFuZ2VFbnRyeRIrCgZwb2xpY3kYBiABKAsyGy5yZWpvaW4udjEuTWVtYmVyc2hpcFBvbGljeRIXCg9jbHVzdGVyX3ZlcnNpb24YByABKA0SFAoMdW5rbm93bl9yb3dzGAggASgNEhYKDm5vZGVzX2RyYWluaW5nGAkgAygJEgwKBG5vZGUYCiABKAki+QIKCE5vZGVJbmZvEgwKBG5vZGUYASABKAkSHQoEcm9sZRgCIAEoDjIPLnJlam9pbi52MS5Sb2xlEg4KBndlaWdodBgDIAEoDRIMCgR6b25lGAQgASgJEhQKDHBlZXJfYWRkcmVzcxgFIAEoCRIWCg5jbGllbnRfYWRkcmVzcxgGIAEoCRIUCgxpc19jb25uZWN0ZWQYByABKAgSGAoQcGFydGl0aW9uc19maXJzdBgIIAEoDRIXCg9wYXJ0aXRpb25zX2hlbGQYCSABKA0SKgoMc3VzcGVjdGVkX2J5GAogAygLMhQucmVqb2luLnYxLlN1c3BpY2lvbhIUCgxwcm90b2NvbF9taW4YCyABKA0SFAoMcHJvdG9jb2xfbWF4GAwgASgNEhAKCGRlcGFydGVkGA0gASgJEhoKEnBhcnRpdGlvbnNfYXdhaXRlZBgOIAEoDRIUCgxpc19yZWFkX29ubHkYDyABKAgSDwoHcHJvY2VzcxgQIAEoBiIwCglTdXNwaWNpb24SEAoIb2JzZXJ2ZXIYASABKAkSEQoJbWlzc2VkX21zGAIgASgEIk4KC0NoYW5nZUVudHJ5Eg8KB3ZlcnNpb24YASABKAQSFAoMaXNzdWVkX2F0X21zGAIgASgEEgoKAmJ5GAMgASgJEgwKBHdoYXQYBCABKAkiTwoQTWVtYmVyc2hpcFBvbGljeRIRCglhdXRvX2pvaW4YASABKAgSGAoQcmVwbGFjZV9hZnRlcl9tcxgCIAEoBBIOCgZwYXVzZWQYAyABKAgijAEKEFNldFBvbGljeVJlcXVlc3QSFgoJYXV0b19qb2luGAEgASgISACIAQESHQoQcmVwbGFjZV9hZnRlcl9tcxgCIAEoBEgBiAEBEhMKBnBhdXNlZBgDIAEoCEgCiAEBQgwKCl9hdXRvX2pvaW5CEwoRX3JlcGxhY2VfYWZ0ZXJfbXNCCQoHX3BhdXNlZCJyChFTZXRQb2xpY3lSZXNwb25zZRIrCgZwb2xpY3kYASABKAsyGy5yZWpvaW4udjEuTWVtYmVyc2hpcFBvbGljeRIcChByZXBsYWNlX2FmdGVyX21zGAIgASgEQgIYARISCgZwYXVzZWQYAyABKAhCAhgBIlIKBlJlc2l6ZRIMCgRub2RlGAEgASgJEhMKBndlaWdodBgCIAEoDUgAiAEBEhEKBHpvbmUYAyABKAlIAYgBAUIJCgdfd2VpZ2h0QgcKBV96b25lIvcBCg1DaGFuZ2VSZXF1ZXN0EiAKBGpvaW4YASABKAsyEC5yZWpvaW4udjEuTm9kZXNIABIPCgVsZWF2ZRgCIAEoCUgAEhAKBnJlbW92ZRgDIAEoCUgAEikKB3JlcGxhY2UYBCABKAsyFi5yZWpvaW4udjEuUmVwbGFjZW1lbnRIABIjCgZyZXNpemUYBSABKAsyES5yZWpvaW4udjEuUmVzaXplSAASEAoGY2FuY2VsGAYgASgISAASDgoGY29tbWl0GAcgASgIEhgKEGV4cGVjdGVkX3ZlcnNpb24YCCABKAQSDQoFZm9yY2UYCSABKAhCBgoEd2lzaCIWCgVOb2RlcxINCgVub2RlcxgBIAMoCSIoCgtSZXBsYWNlbWVudBIMCgRnb25lGAEgASgJEgsKA25ldxgCIAEoCSKTAQoOQ2hhbmdlUmVzcG9uc2USDwoHdmVyc2lvbhgBIAEoBBIMCgR3aGF0GAIgASgJEiAKBnNoYXJlcxgDIAMoCzIQLnJlam9pbi52MS5TaGFyZRIUCgxjb3BpZXNfbW92ZWQYBCABKA0SFAoMY29waWVzX3RvdGFsGAUgASgNEhQKDGlzX2NvbW1pdHRlZBgGIAEoCCJECgVTaGFyZRIMCgRub2RlGAEgASgJEg4KBmJlZm9yZRgCIAEoDRINCgVhZnRlchgDIAEoDRIOCgZnYWluZWQYBCABKA0iIQoSQW50aUVudHJvcHlSZXF1ZXN0EgsKA25vdxgBIAEoCCK6AQoTQW50aUVudHJvcHlSZXNwb25zZRIXCg9yb3VuZHNfZmluaXNoZWQYASABKAQSFgoOZmluaXNoZWRfYXRfbXMYAiABKAQSFQoNa2V5c19yZXBhaXJlZBgDIAEoBBIRCglleGNoYW5nZXMYBCABKAQSGAoQZXhjaGFuZ2VzX2ZhaWxlZBgFIAEoBBIWCg5pc19pbl9wcm9ncmVzcxgGIAEoCBIWCg5leGNoYW5nZXNfbGVmdBgHIAEoBCIOCgxIaW50c1JlcXVlc3QiNgoNSGludHNSZXNwb25zZRIlCgVob21lcxgBIAMoCzIWLnJlam9pbi52MS5IaW50c09mSG9tZSJNCgtIaW50c09mSG9tZRIMCgRob21lGAEgASgJEg0KBWNvdW50GAIgASgEEg0KBWJ5dGVzGAMgASgEEhIKCndhaXRpbmdfbXMYBCABKAQiEgoQVHJhbnNmZXJzUmVxdWVzdCI7ChFUcmFuc2ZlcnNSZXNwb25zZRImCgl0cmFuc2ZlcnMYASADKAsyEy5yZWpvaW4udjEuVHJhbnNmZXIitgEKCFRyYW5zZmVyEhEKCXBhcnRpdGlvbhgBIAEoDRInCgVzdGFnZRgCIAEoDjIYLnJlam9pbi52MS5UcmFuc2ZlclN0YWdlEhIKCmtleXNfbW92ZWQYAyABKAQSGAoQY29tcGFyaXNvbnNfZG9uZRgEIAEoBBIYChBjb21wYXJpc29uc19sZWZ0GAUgASgEEhAKCGZhaWx1cmVzGAYgASgEEhQKDGxhc3RfZmFpbHVyZRgHIAEoCSIaCgtSZWFwUmVxdWVzdBILCgNub3cYASABKAgioAEKDFJlYXBSZXNwb25zZRIWCg53YWxrc19maW5pc2hlZBgBIAEoBBISCgppc193YWxraW5nGAIgASgIEg8KB3BlbmRpbmcYAyABKAQSDwoHZ3JhbnRlZBgEIAEoBBIPCgdyZWZ1c2VkGAUgASgEEhkKEXRvbWJzdG9uZXNfcmVhcGVkGAYgASgEEhYKDmFjdG9yc19yZXRpcmVkGAcgASgEIi0KDkV4cGxhaW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwitQEKD0V4cGxhaW5SZXNwb25zZRIMCgRub2RlGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoDRIJCgFuGAMgASgNEigKCHJlcGxpY2FzGAQgAygLMhYucmVqb2luLnYxLlJlcGxpY2FWaWV3EiYKBmFuc3dlchgFIAEoCzIWLnJlam9pbi52MS5HZXRSZXNwb25zZRISCgp1bmFuc3dlcmVkGAYgASgJEhAKCGlzX2VxdWFsGAcgASgIIq8CCgtSZXBsaWNhVmlldxIMCgRub2RlGAEgASgJEiQKBHJvbGUYAiABKA4yFi5yZWpvaW4udjEuUmVwbGljYVJvbGUSEQoJdW5yZWFjaGVkGAMgASgJEiQKCHNpYmxpbmdzGAQgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSEwoLb2JqZWN0X2hhc2gYBSABKAQSDgoGYWN0b3JzGAYgASgNEg0KBWFjdG9yGAcgASgJEioKCHJldGFpbmVkGAggAygLMhgucmVqb2luLnYxLlJldGFpbmVkTWVyZ2USIgoFaGludHMYCSADKAsyEy5yZWpvaW4udjEuSGludFZpZXcSIQoEc2VhdBgKIAEoDjIPLnJlam9pbi52MS5TZWF0QgIYARIMCgR6b25lGAsgASgJIj4KCEhpbnRWaWV3EgwKBGhvbWUYASABKAkSJAoIc2libGluZ3MYAiADKAsyEi5yZWpvaW4udjEuU2libGluZyIbCgxTY3J1YlJlcXVlc3QSCwoDbm93GAEgASgIImsKDVNjcnViUmVzcG9uc2USFgoOd2Fsa3NfZmluaXNoZWQYASABKAQSEgoKaXNfd2Fsa2luZxgCIAEoCBINCgVpdGVtcxgDIAEoBBIPCgdjb3JydXB0GAQgASgEEg4KBmZhaWxlZBgFIAEoCSqLAQoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9NRU1CRVIQARIQCgxST0xFX0pPSU5JTkcQAhIQCgxST0xFX0xFQVZJTkcQAxIWChJST0xFX1dBTlRTX1RPX0pPSU4QBBINCglST0xFX1BBU1QQBRIRCg1ST0xFX0RSQUlOSU5HEAYqoQEKDVRyYW5zZmVyU3RhZ2USHgoaVFJBTlNGRVJfU1RBR0VfVU5TUEVDSUZJRUQQABIaChZUUkFOU0ZFUl9TVEFHRV9DT1BZSU5HEAESGQoVVFJBTlNGRVJfU1RBR0VfQ09QSUVEEAISHAoYVFJBTlNGRVJfU1RBR0VfUkVMRUFTSU5HEAMSGwoXVFJBTlNGRVJfU1RBR0VfUkVMRUFTRUQQBCp6CgtSZXBsaWNhUm9sZRIcChhSRVBMSUNBX1JPTEVfVU5TUEVDSUZJRUQQABIYChRSRVBMSUNBX1JPTEVfUFJJTUFSWRABEhkKFVJFUExJQ0FfUk9MRV9GQUxMQkFDSxACEhgKFFJFUExJQ0FfUk9MRV9QRU5ESU5HEAMqVwoEU2VhdBIUChBTRUFUX1VOU1BFQ0lGSUVEEAASEAoMU0VBVF9QUklNQVJZEAESEQoNU0VBVF9GQUxMQkFDSxACEhAKDFNFQVRfUEVORElORxADGgIYATK0CAoHQ2x1c3RlchJFCgZTdGF0dXMSGC5yZWpvaW4udjEuU3RhdHVzUmVxdWVzdBoZLnJlam9pbi52MS5TdGF0dXNSZXNwb25zZSIG6uAYAggBEkgKB01ldHJpY3MSGS5yZWpvaW4udjEuTWV0cmljc1JlcXVlc3QaGi5yZWpvaW4udjEuTWV0cmljc1Jlc3BvbnNlIgbq4BgCCAESPwoEUmluZxIWLnJlam9pbi52MS5SaW5nUmVxdWVzdBoXLnJlam9pbi52MS5SaW5nUmVzcG9uc2UiBurgGAIIARJdCg5QcmVmZXJlbmNlTGlzdBIgLnJlam9pbi52MS5QcmVmZXJlbmNlTGlzdFJlcXVlc3QaIS5yZWpvaW4udjEuUHJlZmVyZW5jZUxpc3RSZXNwb25zZSIG6uAYAhABEkgKB01lbWJlcnMSGS5yZWpvaW4udjEuTWVtYmVyc1JlcXVlc3QaGi5yZWpvaW4udjEuTWVtYmVyc1Jlc3BvbnNlIgbq4BgCCAESRwoGQ2hhbmdlEhgucmVqb2luLnYxLkNoYW5nZVJlcXVlc3QaGS5yZWpvaW4udjEuQ2hhbmdlUmVzcG9uc2UiCOrgGAQ4ASgBElAKCVNldFBvbGljeRIbLnJlam9pbi52MS5TZXRQb2xpY3lSZXF1ZXN0GhwucmVqb2luLnYxLlNldFBvbGljeVJlc3BvbnNlIgjq4BgEOAEoARJUCgtMb2NhbFJlY29yZBIdLnJlam9pbi52MS5Mb2NhbFJlY29yZFJlcXVlc3QaHi5yZWpvaW4udjEuTG9jYWxSZWNvcmRSZXNwb25zZSIG6uAYAhgBElYKC0FudGlFbnRyb3B5Eh0ucmVqb2luLnYxLkFudGlFbnRyb3B5UmVxdWVzdBoeLnJlam9pbi52MS5BbnRpRW50cm9weVJlc3BvbnNlIgjq4BgEOAEoARJCCgVIaW50cxIXLnJlam9pbi52MS5IaW50c1JlcXVlc3QaGC5yZWpvaW4udjEuSGludHNSZXNwb25zZSIG6uAYAigBEk4KCVRyYW5zZmVycxIbLnJlam9pbi52MS5UcmFuc2ZlcnNSZXF1ZXN0GhwucmVqb2luLnYxLlRyYW5zZmVyc1Jlc3BvbnNlIgbq4BgCKAESQQoEUmVhcBIWLnJlam9pbi52MS5SZWFwUmVxdWVzdBoXLnJlam9pbi52MS5SZWFwUmVzcG9uc2UiCOrgGAQ4ASgBEkgKB0V4cGxhaW4SGS5yZWpvaW4udjEuRXhwbGFpblJlcXVlc3QaGi5yZWpvaW4udjEuRXhwbGFpblJlc3BvbnNlIgbq4BgCGAESRAoFU2NydWISFy5yZWpvaW4udjEuU2NydWJSZXF1ZXN0GhgucmVqb2luLnYxLlNjcnViUmVzcG9uc2UiCOrgGAQ4ASgBYgZwcm90bzM", [file_rejoin_v1_access, file_rejoin_v1_buckets, file_rejoin_v1_kv]);
+  fileDesc("ChdyZWpvaW4vdjEvY2x1c3Rlci5wcm90bxIJcmVqb2luLnYxIg8KDVN0YXR1c1JlcXVlc3Qi2QMKDlN0YXR1c1Jlc3BvbnNlEgwKBG5vZGUYASABKAkSDwoHdmVyc2lvbhgCIAEoCRIRCgl1cHRpbWVfbXMYAyABKAQSHgoFcGVlcnMYBCADKAsyDy5yZWpvaW4udjEuUGVlchIRCglyaW5nX2hhc2gYBSABKAQSFQoNbWV0YWRhdGFfaGFzaBgGIAEoBBIPCgdzdG9yYWdlGAcgASgJEhkKEWR1cmFibGVfYXZhaWxhYmxlGAggASgIEjkKCGNvdW50ZXJzGAkgAygLMicucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLkNvdW50ZXJzRW50cnkSEAoIZGVwYXJ0ZWQYCiABKAkSJgoJc2hvcnRhZ2VzGAsgAygLMhMucmVqb2luLnYxLlNob3J0YWdlEjMKBXVzYWdlGAwgAygLMiQucmVqb2luLnYxLlN0YXR1c1Jlc3BvbnNlLlVzYWdlRW50cnkaLwoNQ291bnRlcnNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBGkQKClVzYWdlRW50cnkSCwoDa2V5GAEgASgJEiUKBXZhbHVlGAIgASgLMhYucmVqb2luLnYxLkJ1Y2tldFVzYWdlOgI4ASJnCghTaG9ydGFnZRIOCgZidWNrZXQYASABKAkSCQoBbhgCIAEoDRISCgpwYXJ0aXRpb25zGAMgASgNEhgKEHBhcnRpdGlvbnNfdG90YWwYBCABKA0SEgoKb3duZXJzX21pbhgFIAEoDSJRCgRQZWVyEgwKBG5vZGUYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIUCgxpc19jb25uZWN0ZWQYAyABKAgSFAoMaXNfc3VzcGVjdGVkGAQgASgIIhAKDk1ldHJpY3NSZXF1ZXN0IlgKD01ldHJpY3NSZXNwb25zZRIMCgRub2RlGAEgASgJEg0KBWF0X21zGAIgASgEEigKB3NhbXBsZXMYAyADKAsyFy5yZWpvaW4udjEuTWV0cmljU2FtcGxlIo8BCgxNZXRyaWNTYW1wbGUSDAoEbmFtZRgBIAEoCRIzCgZsYWJlbHMYAiADKAsyIy5yZWpvaW4udjEuTWV0cmljU2FtcGxlLkxhYmVsc0VudHJ5Eg0KBXZhbHVlGAMgASgBGi0KC0xhYmVsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiDQoLUmluZ1JlcXVlc3QikwEKDFJpbmdSZXNwb25zZRIiCgdtZW1iZXJzGAEgAygLMhEucmVqb2luLnYxLk1lbWJlchIlCgpwYXJ0aXRpb25zGAIgAygLMhEucmVqb2luLnYxLk93bmVycxIRCglyaW5nX2hhc2gYAyABKAQSFwoPcGFydGl0aW9uX2NvdW50GAQgASgNEgwKBG5vZGUYBSABKAkiRQoGTWVtYmVyEgwKBG5vZGUYASABKAkSDgoGd2VpZ2h0GAIgASgNEgwKBHpvbmUYAyABKAkSDwoHYWRkcmVzcxgEIAEoCSI7CgZPd25lcnMSDQoFbm9kZXMYASADKAkSDgoGZnV0dXJlGAIgAygJEhIKCnpvbmVfbm9kZXMYAyADKAkiNAoVUHJlZmVyZW5jZUxpc3RSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwicQoWUHJlZmVyZW5jZUxpc3RSZXNwb25zZRIRCglwYXJ0aXRpb24YASABKA0SDQoFbm9kZXMYAiADKAkSCQoBbhgDIAEoDRIPCgdwZW5kaW5nGAQgAygJEhkKEXJlcGxpY2FzX3Blcl96b25lGAUgASgNIjEKEkxvY2FsUmVjb3JkUmVxdWVzdBIOCgZidWNrZXQYASABKAkSCwoDa2V5GAIgASgMIowBChNMb2NhbFJlY29yZFJlc3BvbnNlEiQKCHNpYmxpbmdzGAEgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSEwoLb2JqZWN0X2hhc2gYAiABKAQSDgoGYWN0b3JzGAMgASgNEioKCHJldGFpbmVkGAQgAygLMhgucmVqb2luLnYxLlJldGFpbmVkTWVyZ2UiowEKDVJldGFpbmVkTWVyZ2USCwoDZG90GAEgASgJEhEKCW1lcmdlZF9ieRgCIAEoCRIUCgxtZXJnZWRfYXRfbXMYAyABKAQSIgoGaW5wdXRzGAQgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSDQoFZXBvY2gYBSABKAQSDAoEZnVlbBgGIAEoBBIMCgRub2RlGAcgASgJEg0KBXNob3duGAggASgNIhAKDk1lbWJlcnNSZXF1ZXN0IqICCg9NZW1iZXJzUmVzcG9uc2USIgoFbm9kZXMYASADKAsyEy5yZWpvaW4udjEuTm9kZUluZm8SDwoHdmVyc2lvbhgCIAEoBBIZChFwYXJ0aXRpb25zX21vdmluZxgDIAEoDRIYChBwYXJ0aXRpb25zX3RvdGFsGAQgASgNEiMKA2xvZxgFIAMoCzIWLnJlam9pbi52MS5DaGFuZ2VFbnRyeRIrCgZwb2xpY3kYBiABKAsyGy5yZWpvaW4udjEuTWVtYmVyc2hpcFBvbGljeRIXCg9jbHVzdGVyX3ZlcnNpb24YByABKA0SFAoMdW5rbm93bl9yb3dzGAggASgNEhYKDm5vZGVzX2RyYWluaW5nGAkgAygJEgwKBG5vZGUYCiABKAki+QIKCE5vZGVJbmZvEgwKBG5vZGUYASABKAkSHQoEcm9sZRgCIAEoDjIPLnJlam9pbi52MS5Sb2xlEg4KBndlaWdodBgDIAEoDRIMCgR6b25lGAQgASgJEhQKDHBlZXJfYWRkcmVzcxgFIAEoCRIWCg5jbGllbnRfYWRkcmVzcxgGIAEoCRIUCgxpc19jb25uZWN0ZWQYByABKAgSGAoQcGFydGl0aW9uc19maXJzdBgIIAEoDRIXCg9wYXJ0aXRpb25zX2hlbGQYCSABKA0SKgoMc3VzcGVjdGVkX2J5GAogAygLMhQucmVqb2luLnYxLlN1c3BpY2lvbhIUCgxwcm90b2NvbF9taW4YCyABKA0SFAoMcHJvdG9jb2xfbWF4GAwgASgNEhAKCGRlcGFydGVkGA0gASgJEhoKEnBhcnRpdGlvbnNfYXdhaXRlZBgOIAEoDRIUCgxpc19yZWFkX29ubHkYDyABKAgSDwoHcHJvY2VzcxgQIAEoBiIwCglTdXNwaWNpb24SEAoIb2JzZXJ2ZXIYASABKAkSEQoJbWlzc2VkX21zGAIgASgEIk4KC0NoYW5nZUVudHJ5Eg8KB3ZlcnNpb24YASABKAQSFAoMaXNzdWVkX2F0X21zGAIgASgEEgoKAmJ5GAMgASgJEgwKBHdoYXQYBCABKAkiTwoQTWVtYmVyc2hpcFBvbGljeRIRCglhdXRvX2pvaW4YASABKAgSGAoQcmVwbGFjZV9hZnRlcl9tcxgCIAEoBBIOCgZwYXVzZWQYAyABKAgijAEKEFNldFBvbGljeVJlcXVlc3QSFgoJYXV0b19qb2luGAEgASgISACIAQESHQoQcmVwbGFjZV9hZnRlcl9tcxgCIAEoBEgBiAEBEhMKBnBhdXNlZBgDIAEoCEgCiAEBQgwKCl9hdXRvX2pvaW5CEwoRX3JlcGxhY2VfYWZ0ZXJfbXNCCQoHX3BhdXNlZCJyChFTZXRQb2xpY3lSZXNwb25zZRIrCgZwb2xpY3kYASABKAsyGy5yZWpvaW4udjEuTWVtYmVyc2hpcFBvbGljeRIcChByZXBsYWNlX2FmdGVyX21zGAIgASgEQgIYARISCgZwYXVzZWQYAyABKAhCAhgBIlIKBlJlc2l6ZRIMCgRub2RlGAEgASgJEhMKBndlaWdodBgCIAEoDUgAiAEBEhEKBHpvbmUYAyABKAlIAYgBAUIJCgdfd2VpZ2h0QgcKBV96b25lIv4CCg1DaGFuZ2VSZXF1ZXN0EiAKBGpvaW4YASABKAsyEC5yZWpvaW4udjEuTm9kZXNIABIPCgVsZWF2ZRgCIAEoCUgAEhAKBnJlbW92ZRgDIAEoCUgAEikKB3JlcGxhY2UYBCABKAsyFi5yZWpvaW4udjEuUmVwbGFjZW1lbnRIABIjCgZyZXNpemUYBSABKAsyES5yZWpvaW4udjEuUmVzaXplSAASEAoGY2FuY2VsGAYgASgISAASKgoKam9pbl9ncm91cBgKIAEoCzIULnJlam9pbi52MS5Ob2RlR3JvdXBIABIrCgtsZWF2ZV9ncm91cBgLIAEoCzIULnJlam9pbi52MS5Ob2RlR3JvdXBIABIsCgxyZW1vdmVfZ3JvdXAYDCABKAsyFC5yZWpvaW4udjEuTm9kZUdyb3VwSAASDgoGY29tbWl0GAcgASgIEhgKEGV4cGVjdGVkX3ZlcnNpb24YCCABKAQSDQoFZm9yY2UYCSABKAhCBgoEd2lzaCIWCgVOb2RlcxINCgVub2RlcxgBIAMoCSIoCglOb2RlR3JvdXASDQoFbm9kZXMYASADKAkSDAoEem9uZRgCIAEoCSIoCgtSZXBsYWNlbWVudBIMCgRnb25lGAEgASgJEgsKA25ldxgCIAEoCSKTAQoOQ2hhbmdlUmVzcG9uc2USDwoHdmVyc2lvbhgBIAEoBBIMCgR3aGF0GAIgASgJEiAKBnNoYXJlcxgDIAMoCzIQLnJlam9pbi52MS5TaGFyZRIUCgxjb3BpZXNfbW92ZWQYBCABKA0SFAoMY29waWVzX3RvdGFsGAUgASgNEhQKDGlzX2NvbW1pdHRlZBgGIAEoCCJECgVTaGFyZRIMCgRub2RlGAEgASgJEg4KBmJlZm9yZRgCIAEoDRINCgVhZnRlchgDIAEoDRIOCgZnYWluZWQYBCABKA0iIQoSQW50aUVudHJvcHlSZXF1ZXN0EgsKA25vdxgBIAEoCCK6AQoTQW50aUVudHJvcHlSZXNwb25zZRIXCg9yb3VuZHNfZmluaXNoZWQYASABKAQSFgoOZmluaXNoZWRfYXRfbXMYAiABKAQSFQoNa2V5c19yZXBhaXJlZBgDIAEoBBIRCglleGNoYW5nZXMYBCABKAQSGAoQZXhjaGFuZ2VzX2ZhaWxlZBgFIAEoBBIWCg5pc19pbl9wcm9ncmVzcxgGIAEoCBIWCg5leGNoYW5nZXNfbGVmdBgHIAEoBCIOCgxIaW50c1JlcXVlc3QiNgoNSGludHNSZXNwb25zZRIlCgVob21lcxgBIAMoCzIWLnJlam9pbi52MS5IaW50c09mSG9tZSJNCgtIaW50c09mSG9tZRIMCgRob21lGAEgASgJEg0KBWNvdW50GAIgASgEEg0KBWJ5dGVzGAMgASgEEhIKCndhaXRpbmdfbXMYBCABKAQiEgoQVHJhbnNmZXJzUmVxdWVzdCI7ChFUcmFuc2ZlcnNSZXNwb25zZRImCgl0cmFuc2ZlcnMYASADKAsyEy5yZWpvaW4udjEuVHJhbnNmZXIitgEKCFRyYW5zZmVyEhEKCXBhcnRpdGlvbhgBIAEoDRInCgVzdGFnZRgCIAEoDjIYLnJlam9pbi52MS5UcmFuc2ZlclN0YWdlEhIKCmtleXNfbW92ZWQYAyABKAQSGAoQY29tcGFyaXNvbnNfZG9uZRgEIAEoBBIYChBjb21wYXJpc29uc19sZWZ0GAUgASgEEhAKCGZhaWx1cmVzGAYgASgEEhQKDGxhc3RfZmFpbHVyZRgHIAEoCSIaCgtSZWFwUmVxdWVzdBILCgNub3cYASABKAgioAEKDFJlYXBSZXNwb25zZRIWCg53YWxrc19maW5pc2hlZBgBIAEoBBISCgppc193YWxraW5nGAIgASgIEg8KB3BlbmRpbmcYAyABKAQSDwoHZ3JhbnRlZBgEIAEoBBIPCgdyZWZ1c2VkGAUgASgEEhkKEXRvbWJzdG9uZXNfcmVhcGVkGAYgASgEEhYKDmFjdG9yc19yZXRpcmVkGAcgASgEIi0KDkV4cGxhaW5SZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoCRILCgNrZXkYAiABKAwitQEKD0V4cGxhaW5SZXNwb25zZRIMCgRub2RlGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoDRIJCgFuGAMgASgNEigKCHJlcGxpY2FzGAQgAygLMhYucmVqb2luLnYxLlJlcGxpY2FWaWV3EiYKBmFuc3dlchgFIAEoCzIWLnJlam9pbi52MS5HZXRSZXNwb25zZRISCgp1bmFuc3dlcmVkGAYgASgJEhAKCGlzX2VxdWFsGAcgASgIIq8CCgtSZXBsaWNhVmlldxIMCgRub2RlGAEgASgJEiQKBHJvbGUYAiABKA4yFi5yZWpvaW4udjEuUmVwbGljYVJvbGUSEQoJdW5yZWFjaGVkGAMgASgJEiQKCHNpYmxpbmdzGAQgAygLMhIucmVqb2luLnYxLlNpYmxpbmcSEwoLb2JqZWN0X2hhc2gYBSABKAQSDgoGYWN0b3JzGAYgASgNEg0KBWFjdG9yGAcgASgJEioKCHJldGFpbmVkGAggAygLMhgucmVqb2luLnYxLlJldGFpbmVkTWVyZ2USIgoFaGludHMYCSADKAsyEy5yZWpvaW4udjEuSGludFZpZXcSIQoEc2VhdBgKIAEoDjIPLnJlam9pbi52MS5TZWF0QgIYARIMCgR6b25lGAsgASgJIj4KCEhpbnRWaWV3EgwKBGhvbWUYASABKAkSJAoIc2libGluZ3MYAiADKAsyEi5yZWpvaW4udjEuU2libGluZyIbCgxTY3J1YlJlcXVlc3QSCwoDbm93GAEgASgIImsKDVNjcnViUmVzcG9uc2USFgoOd2Fsa3NfZmluaXNoZWQYASABKAQSEgoKaXNfd2Fsa2luZxgCIAEoCBINCgVpdGVtcxgDIAEoBBIPCgdjb3JydXB0GAQgASgEEg4KBmZhaWxlZBgFIAEoCSqLAQoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9NRU1CRVIQARIQCgxST0xFX0pPSU5JTkcQAhIQCgxST0xFX0xFQVZJTkcQAxIWChJST0xFX1dBTlRTX1RPX0pPSU4QBBINCglST0xFX1BBU1QQBRIRCg1ST0xFX0RSQUlOSU5HEAYqoQEKDVRyYW5zZmVyU3RhZ2USHgoaVFJBTlNGRVJfU1RBR0VfVU5TUEVDSUZJRUQQABIaChZUUkFOU0ZFUl9TVEFHRV9DT1BZSU5HEAESGQoVVFJBTlNGRVJfU1RBR0VfQ09QSUVEEAISHAoYVFJBTlNGRVJfU1RBR0VfUkVMRUFTSU5HEAMSGwoXVFJBTlNGRVJfU1RBR0VfUkVMRUFTRUQQBCp6CgtSZXBsaWNhUm9sZRIcChhSRVBMSUNBX1JPTEVfVU5TUEVDSUZJRUQQABIYChRSRVBMSUNBX1JPTEVfUFJJTUFSWRABEhkKFVJFUExJQ0FfUk9MRV9GQUxMQkFDSxACEhgKFFJFUExJQ0FfUk9MRV9QRU5ESU5HEAMqVwoEU2VhdBIUChBTRUFUX1VOU1BFQ0lGSUVEEAASEAoMU0VBVF9QUklNQVJZEAESEQoNU0VBVF9GQUxMQkFDSxACEhAKDFNFQVRfUEVORElORxADGgIYATK0CAoHQ2x1c3RlchJFCgZTdGF0dXMSGC5yZWpvaW4udjEuU3RhdHVzUmVxdWVzdBoZLnJlam9pbi52MS5TdGF0dXNSZXNwb25zZSIG6uAYAggBEkgKB01ldHJpY3MSGS5yZWpvaW4udjEuTWV0cmljc1JlcXVlc3QaGi5yZWpvaW4udjEuTWV0cmljc1Jlc3BvbnNlIgbq4BgCCAESPwoEUmluZxIWLnJlam9pbi52MS5SaW5nUmVxdWVzdBoXLnJlam9pbi52MS5SaW5nUmVzcG9uc2UiBurgGAIIARJdCg5QcmVmZXJlbmNlTGlzdBIgLnJlam9pbi52MS5QcmVmZXJlbmNlTGlzdFJlcXVlc3QaIS5yZWpvaW4udjEuUHJlZmVyZW5jZUxpc3RSZXNwb25zZSIG6uAYAhABEkgKB01lbWJlcnMSGS5yZWpvaW4udjEuTWVtYmVyc1JlcXVlc3QaGi5yZWpvaW4udjEuTWVtYmVyc1Jlc3BvbnNlIgbq4BgCCAESRwoGQ2hhbmdlEhgucmVqb2luLnYxLkNoYW5nZVJlcXVlc3QaGS5yZWpvaW4udjEuQ2hhbmdlUmVzcG9uc2UiCOrgGAQ4ASgBElAKCVNldFBvbGljeRIbLnJlam9pbi52MS5TZXRQb2xpY3lSZXF1ZXN0GhwucmVqb2luLnYxLlNldFBvbGljeVJlc3BvbnNlIgjq4BgEOAEoARJUCgtMb2NhbFJlY29yZBIdLnJlam9pbi52MS5Mb2NhbFJlY29yZFJlcXVlc3QaHi5yZWpvaW4udjEuTG9jYWxSZWNvcmRSZXNwb25zZSIG6uAYAhgBElYKC0FudGlFbnRyb3B5Eh0ucmVqb2luLnYxLkFudGlFbnRyb3B5UmVxdWVzdBoeLnJlam9pbi52MS5BbnRpRW50cm9weVJlc3BvbnNlIgjq4BgEOAEoARJCCgVIaW50cxIXLnJlam9pbi52MS5IaW50c1JlcXVlc3QaGC5yZWpvaW4udjEuSGludHNSZXNwb25zZSIG6uAYAigBEk4KCVRyYW5zZmVycxIbLnJlam9pbi52MS5UcmFuc2ZlcnNSZXF1ZXN0GhwucmVqb2luLnYxLlRyYW5zZmVyc1Jlc3BvbnNlIgbq4BgCKAESQQoEUmVhcBIWLnJlam9pbi52MS5SZWFwUmVxdWVzdBoXLnJlam9pbi52MS5SZWFwUmVzcG9uc2UiCOrgGAQ4ASgBEkgKB0V4cGxhaW4SGS5yZWpvaW4udjEuRXhwbGFpblJlcXVlc3QaGi5yZWpvaW4udjEuRXhwbGFpblJlc3BvbnNlIgbq4BgCGAESRAoFU2NydWISFy5yZWpvaW4udjEuU2NydWJSZXF1ZXN0GhgucmVqb2luLnYxLlNjcnViUmVzcG9uc2UiCOrgGAQ4ASgBYgZwcm90bzM", [file_rejoin_v1_access, file_rejoin_v1_buckets, file_rejoin_v1_kv]);
 
 /**
  * @generated from message rejoin.v1.StatusRequest
@@ -173,6 +173,8 @@ export type Peer = Message<"rejoin.v1.Peer"> & {
   address: string;
 
   /**
+   * Also true while the link rests: in a large cluster an idle connection is closed until it is needed.
+   *
    * @generated from field: bool is_connected = 3;
    */
   isConnected: boolean;
@@ -423,7 +425,7 @@ export type PreferenceListResponse = Message<"rejoin.v1.PreferenceListResponse">
   partition: number;
 
   /**
-   * The first `n` keep the copies.
+   * The first `n` keep the copies. Up to 64 fallbacks follow.
    *
    * @generated from field: repeated string nodes = 2;
    */
@@ -707,7 +709,7 @@ export type NodeInfo = Message<"rejoin.v1.NodeInfo"> & {
   clientAddress: string;
 
   /**
-   * Whether the queried node is connected to it.
+   * Whether the queried node is connected to it, or their link rests.
    *
    * @generated from field: bool is_connected = 7;
    */
@@ -1018,6 +1020,28 @@ export type ChangeRequest = Message<"rejoin.v1.ChangeRequest"> & {
      */
     value: boolean;
     case: "cancel";
+  } | {
+    /**
+     * As `join`, `leave` and `remove`, for several nodes or a whole zone in one change.
+     *
+     * @generated from field: rejoin.v1.NodeGroup join_group = 10;
+     */
+    value: NodeGroup;
+    case: "joinGroup";
+  } | {
+    /**
+     * @generated from field: rejoin.v1.NodeGroup leave_group = 11;
+     */
+    value: NodeGroup;
+    case: "leaveGroup";
+  } | {
+    /**
+     * Needs `force` if the nodes hold every copy of some partition.
+     *
+     * @generated from field: rejoin.v1.NodeGroup remove_group = 12;
+     */
+    value: NodeGroup;
+    case: "removeGroup";
   } | { case: undefined; value?: undefined };
 
   /**
@@ -1069,6 +1093,32 @@ export const NodesSchema: GenMessage<Nodes> = /*@__PURE__*/
   messageDesc(file_rejoin_v1_cluster, 26);
 
 /**
+ * The named nodes together with those of a zone.
+ *
+ * @generated from message rejoin.v1.NodeGroup
+ */
+export type NodeGroup = Message<"rejoin.v1.NodeGroup"> & {
+  /**
+   * @generated from field: repeated string nodes = 1;
+   */
+  nodes: string[];
+
+  /**
+   * For a join, the nodes of this zone that wait to join; otherwise its members. Empty: only the named nodes.
+   *
+   * @generated from field: string zone = 2;
+   */
+  zone: string;
+};
+
+/**
+ * Describes the message rejoin.v1.NodeGroup.
+ * Use `create(NodeGroupSchema)` to create a new message.
+ */
+export const NodeGroupSchema: GenMessage<NodeGroup> = /*@__PURE__*/
+  messageDesc(file_rejoin_v1_cluster, 27);
+
+/**
  * @generated from message rejoin.v1.Replacement
  */
 export type Replacement = Message<"rejoin.v1.Replacement"> & {
@@ -1090,7 +1140,7 @@ export type Replacement = Message<"rejoin.v1.Replacement"> & {
  * Use `create(ReplacementSchema)` to create a new message.
  */
 export const ReplacementSchema: GenMessage<Replacement> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 27);
+  messageDesc(file_rejoin_v1_cluster, 28);
 
 /**
  * @generated from message rejoin.v1.ChangeResponse
@@ -1136,7 +1186,7 @@ export type ChangeResponse = Message<"rejoin.v1.ChangeResponse"> & {
  * Use `create(ChangeResponseSchema)` to create a new message.
  */
 export const ChangeResponseSchema: GenMessage<ChangeResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 28);
+  messageDesc(file_rejoin_v1_cluster, 29);
 
 /**
  * Copies of partitions on one node.
@@ -1172,7 +1222,7 @@ export type Share = Message<"rejoin.v1.Share"> & {
  * Use `create(ShareSchema)` to create a new message.
  */
 export const ShareSchema: GenMessage<Share> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 29);
+  messageDesc(file_rejoin_v1_cluster, 30);
 
 /**
  * @generated from message rejoin.v1.AntiEntropyRequest
@@ -1191,7 +1241,7 @@ export type AntiEntropyRequest = Message<"rejoin.v1.AntiEntropyRequest"> & {
  * Use `create(AntiEntropyRequestSchema)` to create a new message.
  */
 export const AntiEntropyRequestSchema: GenMessage<AntiEntropyRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 30);
+  messageDesc(file_rejoin_v1_cluster, 31);
 
 /**
  * @generated from message rejoin.v1.AntiEntropyResponse
@@ -1246,7 +1296,7 @@ export type AntiEntropyResponse = Message<"rejoin.v1.AntiEntropyResponse"> & {
  * Use `create(AntiEntropyResponseSchema)` to create a new message.
  */
 export const AntiEntropyResponseSchema: GenMessage<AntiEntropyResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 31);
+  messageDesc(file_rejoin_v1_cluster, 32);
 
 /**
  * @generated from message rejoin.v1.HintsRequest
@@ -1259,7 +1309,7 @@ export type HintsRequest = Message<"rejoin.v1.HintsRequest"> & {
  * Use `create(HintsRequestSchema)` to create a new message.
  */
 export const HintsRequestSchema: GenMessage<HintsRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 32);
+  messageDesc(file_rejoin_v1_cluster, 33);
 
 /**
  * @generated from message rejoin.v1.HintsResponse
@@ -1278,7 +1328,7 @@ export type HintsResponse = Message<"rejoin.v1.HintsResponse"> & {
  * Use `create(HintsResponseSchema)` to create a new message.
  */
 export const HintsResponseSchema: GenMessage<HintsResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 33);
+  messageDesc(file_rejoin_v1_cluster, 34);
 
 /**
  * @generated from message rejoin.v1.HintsOfHome
@@ -1314,7 +1364,7 @@ export type HintsOfHome = Message<"rejoin.v1.HintsOfHome"> & {
  * Use `create(HintsOfHomeSchema)` to create a new message.
  */
 export const HintsOfHomeSchema: GenMessage<HintsOfHome> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 34);
+  messageDesc(file_rejoin_v1_cluster, 35);
 
 /**
  * @generated from message rejoin.v1.TransfersRequest
@@ -1327,7 +1377,7 @@ export type TransfersRequest = Message<"rejoin.v1.TransfersRequest"> & {
  * Use `create(TransfersRequestSchema)` to create a new message.
  */
 export const TransfersRequestSchema: GenMessage<TransfersRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 35);
+  messageDesc(file_rejoin_v1_cluster, 36);
 
 /**
  * @generated from message rejoin.v1.TransfersResponse
@@ -1346,7 +1396,7 @@ export type TransfersResponse = Message<"rejoin.v1.TransfersResponse"> & {
  * Use `create(TransfersResponseSchema)` to create a new message.
  */
 export const TransfersResponseSchema: GenMessage<TransfersResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 36);
+  messageDesc(file_rejoin_v1_cluster, 37);
 
 /**
  * @generated from message rejoin.v1.Transfer
@@ -1399,7 +1449,7 @@ export type Transfer = Message<"rejoin.v1.Transfer"> & {
  * Use `create(TransferSchema)` to create a new message.
  */
 export const TransferSchema: GenMessage<Transfer> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 37);
+  messageDesc(file_rejoin_v1_cluster, 38);
 
 /**
  * @generated from message rejoin.v1.ReapRequest
@@ -1418,7 +1468,7 @@ export type ReapRequest = Message<"rejoin.v1.ReapRequest"> & {
  * Use `create(ReapRequestSchema)` to create a new message.
  */
 export const ReapRequestSchema: GenMessage<ReapRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 38);
+  messageDesc(file_rejoin_v1_cluster, 39);
 
 /**
  * @generated from message rejoin.v1.ReapResponse
@@ -1475,7 +1525,7 @@ export type ReapResponse = Message<"rejoin.v1.ReapResponse"> & {
  * Use `create(ReapResponseSchema)` to create a new message.
  */
 export const ReapResponseSchema: GenMessage<ReapResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 39);
+  messageDesc(file_rejoin_v1_cluster, 40);
 
 /**
  * @generated from message rejoin.v1.ExplainRequest
@@ -1497,7 +1547,7 @@ export type ExplainRequest = Message<"rejoin.v1.ExplainRequest"> & {
  * Use `create(ExplainRequestSchema)` to create a new message.
  */
 export const ExplainRequestSchema: GenMessage<ExplainRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 40);
+  messageDesc(file_rejoin_v1_cluster, 41);
 
 /**
  * @generated from message rejoin.v1.ExplainResponse
@@ -1554,7 +1604,7 @@ export type ExplainResponse = Message<"rejoin.v1.ExplainResponse"> & {
  * Use `create(ExplainResponseSchema)` to create a new message.
  */
 export const ExplainResponseSchema: GenMessage<ExplainResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 41);
+  messageDesc(file_rejoin_v1_cluster, 42);
 
 /**
  * @generated from message rejoin.v1.ReplicaView
@@ -1632,7 +1682,7 @@ export type ReplicaView = Message<"rejoin.v1.ReplicaView"> & {
  * Use `create(ReplicaViewSchema)` to create a new message.
  */
 export const ReplicaViewSchema: GenMessage<ReplicaView> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 42);
+  messageDesc(file_rejoin_v1_cluster, 43);
 
 /**
  * A hint for the key, kept for another node.
@@ -1656,7 +1706,7 @@ export type HintView = Message<"rejoin.v1.HintView"> & {
  * Use `create(HintViewSchema)` to create a new message.
  */
 export const HintViewSchema: GenMessage<HintView> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 43);
+  messageDesc(file_rejoin_v1_cluster, 44);
 
 /**
  * @generated from message rejoin.v1.ScrubRequest
@@ -1675,7 +1725,7 @@ export type ScrubRequest = Message<"rejoin.v1.ScrubRequest"> & {
  * Use `create(ScrubRequestSchema)` to create a new message.
  */
 export const ScrubRequestSchema: GenMessage<ScrubRequest> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 44);
+  messageDesc(file_rejoin_v1_cluster, 45);
 
 /**
  * @generated from message rejoin.v1.ScrubResponse
@@ -1718,7 +1768,7 @@ export type ScrubResponse = Message<"rejoin.v1.ScrubResponse"> & {
  * Use `create(ScrubResponseSchema)` to create a new message.
  */
 export const ScrubResponseSchema: GenMessage<ScrubResponse> = /*@__PURE__*/
-  messageDesc(file_rejoin_v1_cluster, 45);
+  messageDesc(file_rejoin_v1_cluster, 46);
 
 /**
  * @generated from enum rejoin.v1.Role
