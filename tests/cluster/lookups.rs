@@ -94,10 +94,15 @@ async fn only_a_node_that_has_heard_from_another_says_that_there_is_no_such_buck
         assert_ne!(code, Code::NotFound, "{path}");
     }
     harness.kill(3).await;
-    harness.restart(2).await;
-    for (path, code, reason) in said(&harness, 2).await {
-        let found = (code, reason.as_str());
-        assert_eq!(found, (Code::Unavailable, "NO_NEWS"), "{path}");
+    std::fs::remove_dir_all(harness.cluster.folder(1)).expect("the folder was there");
+    // The wiped node does not know which versions the others speak either.
+    for place in [2, 1] {
+        harness.restart(place).await;
+        for (path, code, reason) in said(&harness, place).await {
+            let found = (code, reason.as_str());
+            assert_eq!(found, (Code::Unavailable, "NO_NEWS"), "{path} at {place}");
+        }
+        harness.kill(place).await;
     }
     harness.end().await;
 }

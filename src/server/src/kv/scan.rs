@@ -94,8 +94,7 @@ async fn read(
     request: ScanRequest,
     deadline: Deadline,
 ) -> Result<ScannedPage, Status> {
-    let able = node.snapshot().require("scanning", SCANS_SINCE);
-    able.map_err(status::of_too_early)?;
+    lookup::require_version(node, &request.bucket, "scanning", SCANS_SINCE)?;
     let page = node.shards.scan(request, deadline.left_ms()).await;
     Ok(*page.map_err(|error| lookup::of_get(node, error))?)
 }

@@ -85,7 +85,7 @@ async fn store(
         let error = "this node keeps its data in memory, or does not run on Linux, and cannot acknowledge durably; ask for `buffered`, and for no dw";
         return Err(status::invalid(Reason::NotDurable, error));
     }
-    lookup::check_zone_terms(node, request.zones)?;
+    lookup::check_zone_terms(node, request.key.bucket(), request.zones)?;
     if request.terms.is_ordered() && node.snapshot().cluster_version() < ORDERED_WRITES_SINCE {
         request = without_order(node, request, deadline).await?;
     }
@@ -106,9 +106,7 @@ async fn without_order(
         _ => None,
     };
     if let Some(what) = needs_order {
-        node.snapshot()
-            .require(what, ORDERED_WRITES_SINCE)
-            .map_err(status::of_too_early)?;
+        lookup::require_version(node, request.key.bucket(), what, ORDERED_WRITES_SINCE)?;
         request.terms = terms; // The last node has just been upgraded.
     } else if let Some(condition) = terms.condition {
         request.context = condition::check(node, &request, condition, deadline).await?;

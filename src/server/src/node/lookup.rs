@@ -249,11 +249,26 @@ pub fn check_version(node: &Node, properties: &Properties) -> Result<(), Status>
 }
 
 /// A coordinator of an earlier release would ignore these options of a request, and acknowledge less than was asked for.
-pub fn check_zone_terms(node: &Node, terms: ZoneTerms) -> Result<(), Status> {
+pub fn check_zone_terms(node: &Node, bucket: &BucketName, terms: ZoneTerms) -> Result<(), Status> {
     if terms.quorum != Some(QuorumScope::Local) && terms.write_zones.unwrap_or(0) == 0 {
         return Ok(());
     }
-    node.snapshot()
-        .require("a write with zone options", ZONES_SINCE)
-        .map_err(status::of_too_early)
+    require_version(node, bucket, "a write with zone options", ZONES_SINCE)
+}
+
+/// Checks the cluster version for a request to a bucket. A node with an empty disk knows neither the bucket nor the versions of
+/// the members, and must send the client elsewhere instead of asking for an upgrade.
+pub fn require_version(
+    node: &Node,
+    bucket: &BucketName,
+    what: &'static str,
+    needed: u32,
+) -> Result<(), Status> {
+    let snapshot = node.snapshot();
+    snapshot
+        .require(what, needed)
+        .map_err(|error| match snapshot.catalog.bucket(&bucket.of(0)) {
+            Some(_) => status::of_too_early(error),
+            None => unknown(node, bucket),
+        })
 }
