@@ -3,7 +3,7 @@
 use super::bytes_of::{self, facts, node, partitions};
 use bytes::Bytes;
 use rejoin_core::membership::difference;
-use rejoin_core::membership::gossip::{FailureReport, Gossip, Reply, Round};
+use rejoin_core::membership::gossip::{FailureReport, Gossip, GossipRound, Reply};
 use rejoin_core::membership::node::MembershipNode;
 use rejoin_core::membership::plan::Wish;
 use rejoin_core::membership::snapshot::{MembershipEffect, NodeIdentity, PartitionStage};
@@ -77,7 +77,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
             hash: 5,
             reply: Reply::Difference,
         },
-        Gossip::Round(Round {
+        Gossip::Round(GossipRound {
             hash: 5,
             holders: Bytes::from_static(&[1, 0, 1]),
             reports: vec![FailureReport {
@@ -86,7 +86,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
                 age_ms: 2,
                 suspects: vec![(node("c"), 5_000)],
             }],
-            ..Round::default()
+            ..GossipRound::default()
         }),
         Gossip::Pull { hash: 5, summary },
         Gossip::Pulled {

@@ -4,7 +4,7 @@
 
 use super::gossip::{Gossip, Reply};
 use super::heard::Heard;
-use super::memo::Memo;
+use super::memo::MembershipMemo;
 use super::node_set::NodeSet;
 use super::overlay::{OVERLAY_SINCE, Overlay, Shape};
 use super::plan::{ChangePlan, PlanError, Requester, Wish, plan};
@@ -36,7 +36,7 @@ pub struct MembershipContext {
     holders: NodeSet,
     /// The latest earlier hashes of the catalog, and when each was replaced.
     earlier: VecDeque<(u64, Millis)>,
-    memo: Arc<dyn Memo>,
+    memo: Arc<dyn MembershipMemo>,
     rng: u64,
     /// The last change under which this node took part with the disk that it has.
     member_under: Option<u64>,
@@ -50,7 +50,7 @@ impl MembershipContext {
         (journal, catalog): (CatalogJournal, Catalog),
         seed: u64,
         now: Now,
-        memo: Arc<dyn Memo>,
+        memo: Arc<dyn MembershipMemo>,
     ) -> Self {
         let placement = Arc::new(placement_of(&catalog, &identity, None, &*memo));
         let member_under = catalog
@@ -128,7 +128,7 @@ impl MembershipContext {
                 .any(|(earlier, at)| *earlier == hash && is_recent(*at))
     }
 
-    pub fn memo(&self) -> &dyn Memo {
+    pub fn memo(&self) -> &dyn MembershipMemo {
         &*self.memo
     }
 

@@ -6,7 +6,7 @@
 //!
 //! Invariant: the answer holds only rows of the sender's catalog, so merging it is as safe as merging the whole.
 
-use super::memo::Memo;
+use super::memo::MembershipMemo;
 use super::snapshot::Snapshot;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::gossip::LISTED_ROWS_MAX;
@@ -151,7 +151,11 @@ pub fn answer(snapshot: &Snapshot, summary: Bytes) -> Result<Bytes, DecodeError>
 
 impl Difference {
     /// Decodes an answer, and rebuilds the rows that came in short forms.
-    pub fn decode(bytes: Bytes, snapshot: &Snapshot, memo: &dyn Memo) -> Result<Self, DecodeError> {
+    pub fn decode(
+        bytes: Bytes,
+        snapshot: &Snapshot,
+        memo: &dyn MembershipMemo,
+    ) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let groups = reader.number()?;
         if groups != 0 {

@@ -5,7 +5,7 @@
 use super::context::MembershipContext;
 use super::gossip::FailureReport;
 use super::opinions::{Opinions, Suspicion};
-use super::watch::Watch;
+use super::watch::NeighbourWatch;
 use crate::limits::DRAINING_SILENCE_MS;
 use crate::limits::gossip::LEAVERS_WATCHED_MAX;
 use crate::names::{Millis, NodeId};
@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Default)]
 pub struct Failures {
     opinions: Opinions,
-    watch: Watch,
+    watch: NeighbourWatch,
     /// The peers that this node's shards cannot reach, and for how many milliseconds.
     suspects: BTreeMap<NodeId, u64>,
 }
@@ -51,7 +51,7 @@ impl Failures {
         self.watch.on_standstill(late_ms, now);
     }
 
-    pub fn watch(&self) -> &Watch {
+    pub fn watch(&self) -> &NeighbourWatch {
         &self.watch
     }
 

@@ -40,7 +40,7 @@ pub enum Gossip {
         reply: Reply,
     },
     /// Takes the place of a digest from `OVERLAY_SINCE` on: a receiver with another catalog pulls.
-    Round(Round),
+    Round(GossipRound),
     /// Asks for the rows that the sender lacks, by a summary of its catalog (`difference`).
     Pull { hash: u64, summary: Bytes },
     /// Answers a pull.
@@ -62,7 +62,7 @@ pub enum Gossip {
 
 /// The hash of the sender's catalog, and what travels with it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Round {
+pub struct GossipRound {
     pub hash: u64,
     /// The nodes that the sender cannot reach. In a sparse overlay they are named only in a poll and its answer.
     pub suspects: Vec<Suspicion>,
@@ -207,7 +207,7 @@ impl Gossip {
                 let rows = reader.bytes("a catalog", ROWS_BYTES_MAX)?;
                 Self::Rows { rows, hash, reply }
             }
-            b'o' => Self::Round(Round::decode(&mut reader)?),
+            b'o' => Self::Round(GossipRound::decode(&mut reader)?),
             b'p' => Self::Pull {
                 hash: reader.fixed()?,
                 summary: reader.bytes("a summary", CATALOG_BYTES_MAX)?,
@@ -241,7 +241,7 @@ impl Gossip {
     }
 }
 
-impl Round {
+impl GossipRound {
     fn encode(&self, writer: &mut Writer) {
         writer.fixed(self.hash);
         writer.byte(u8::from(self.is_answer));

@@ -7,7 +7,7 @@ use crate::metadata::catalog::Catalog;
 use crate::ring::placement::Placement;
 
 /// Returns the result of `compute`, or of an earlier call with the same key.
-pub trait Memo: std::fmt::Debug + Send + Sync {
+pub trait MembershipMemo: std::fmt::Debug + Send + Sync {
     fn placement(&self, key: u64, compute: &dyn Fn() -> Placement) -> Placement;
 
     fn rows(&self, key: u64, compute: &dyn Fn() -> DecodedRows) -> DecodedRows;
@@ -20,7 +20,7 @@ pub type DecodedRows = Result<Catalog, DecodeError>;
 #[derive(Debug)]
 pub struct NoMemo;
 
-impl Memo for NoMemo {
+impl MembershipMemo for NoMemo {
     fn placement(&self, _key: u64, compute: &dyn Fn() -> Placement) -> Placement {
         compute()
     }

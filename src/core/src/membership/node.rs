@@ -9,16 +9,16 @@ use super::context::MembershipContext;
 use super::departures::Departures;
 use super::difference::{self, Difference};
 use super::failures::Failures;
-use super::gossip::{Gossip, Reply, Round};
+use super::gossip::{Gossip, GossipRound, Reply};
 use super::joining::Joining;
-use super::memo::{Memo, NoMemo};
+use super::memo::{MembershipMemo, NoMemo};
 use super::opinions::Suspicion;
 use super::plan::{ChangePlan, PlanError, Requester, Wish};
 use super::policy::{PolicyView, decide};
 use super::progress::{BucketReport, Progress};
 use super::proposals::Proposals;
 use super::pulls::Pulls;
-use super::rounds::{GossipRounds, Purpose};
+use super::rounds::{GossipRounds, RoundPurpose};
 use super::snapshot::{
     CommitError, MembershipEffect, NodeIdentity, PartitionStage, ProposalId, Snapshot,
 };
@@ -72,7 +72,7 @@ impl MembershipNode {
         stored: (CatalogJournal, Catalog),
         seed: u64,
         now: Now,
-        memo: Arc<dyn Memo>,
+        memo: Arc<dyn MembershipMemo>,
     ) -> Self {
         Self {
             cx: MembershipContext::new(identity, stored, seed, now, memo),
@@ -253,7 +253,7 @@ impl MembershipNode {
     pub fn on_met(&mut self, now: Now, node: NodeId, effects: &mut Vec<MembershipEffect>) {
         self.cx.set_time(now);
         if self.has_cluster() && self.knows(&node) {
-            self.send_hash(&node, Purpose::Ask, effects);
+            self.send_hash(&node, RoundPurpose::Ask, effects);
         }
     }
 
@@ -348,7 +348,12 @@ impl MembershipNode {
         self.joining.knows(&self.cx, node)
     }
 
-    fn send_hash(&mut self, to: &NodeId, purpose: Purpose, effects: &mut Vec<MembershipEffect>) {
+    fn send_hash(
+        &mut self,
+        to: &NodeId,
+        purpose: RoundPurpose,
+        effects: &mut Vec<MembershipEffect>,
+    ) {
         self.rounds
             .send(&self.cx, &self.failures, to, purpose, effects);
     }
@@ -378,17 +383,17 @@ impl MembershipNode {
 
     fn answer_digest(&mut self, to: NodeId, theirs: u64, effects: &mut Vec<MembershipEffect>) {
         if theirs == self.snapshot().hash {
-            self.send_hash(&to, Purpose::Tell, effects);
+            self.send_hash(&to, RoundPurpose::Tell, effects);
         } else {
             self.send_catalog(to, Reply::Rows, effects);
         }
     }
 
-    fn on_round(&mut self, from: NodeId, round: Round, effects: &mut Vec<MembershipEffect>) {
+    fn on_round(&mut self, from: NodeId, round: GossipRound, effects: &mut Vec<MembershipEffect>) {
         let purpose = if round.suspects.is_empty() {
-            Purpose::Tell
+            RoundPurpose::Tell
         } else {
-            Purpose::Vote
+            RoundPurpose::Vote
         };
         self.on_hash(&from, round.hash, round.suspects, effects);
         if self.cx.is_sparse() && self.knows(&from) {
@@ -420,7 +425,7 @@ impl MembershipNode {
                 gossip: Gossip::Agreed { request_id },
             });
         } else if self.cx.is_sparse() && self.cx.pulls_with(&from) {
-            self.send_hash(&from, Purpose::Tell, effects);
+            self.send_hash(&from, RoundPurpose::Tell, effects);
             self.pulls.on_hash(&self.cx, &from, theirs, effects);
         } else {
             // The proposal has a deadline, and this takes the fewest round trips.
@@ -475,7 +480,7 @@ impl MembershipNode {
         }
         self.pulls.on_answer(&self.cx, &from);
         if self.snapshot().hash != hash {
-            self.send_hash(&from, Purpose::Tell, effects);
+            self.send_hash(&from, RoundPurpose::Tell, effects);
         }
     }
 
@@ -498,7 +503,7 @@ impl MembershipNode {
             Reply::Difference if !is_equal => self.send_catalog(from, Reply::Rows, effects),
             Reply::Rows if !is_equal => self.send_catalog(from, Reply::Hash, effects),
             Reply::Difference | Reply::Rows | Reply::Hash => {
-                self.send_hash(&from, Purpose::Tell, effects);
+                self.send_hash(&from, RoundPurpose::Tell, effects);
                 self.pulls.on_hash(&self.cx, &from, theirs, effects);
             }
         }

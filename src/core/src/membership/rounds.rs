@@ -7,7 +7,7 @@
 use super::context::MembershipContext;
 use super::departures::is_draining;
 use super::failures::Failures;
-use super::gossip::{Gossip, Round};
+use super::gossip::{Gossip, GossipRound};
 use super::opinions::Suspicion;
 use super::snapshot::MembershipEffect;
 use crate::limits::gossip::{HOLDERS_FANOUT, NEIGHBOUR_SILENCE_MS, POLL_INTERVAL_MS};
@@ -38,7 +38,7 @@ struct Told {
 
 /// Why a node sends its hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub enum RoundPurpose {
     Ask,
     Tell,
     /// Asks whom the receiver misses. Outside a sparse overlay, every message says that.
@@ -86,11 +86,17 @@ impl GossipRounds {
         }
         if !failures.own_opinion(cx).is_empty() || is_draining(cx) {
             for to in cx.neighbours() {
-                self.send(cx, failures, to, Purpose::Tell, effects);
+                self.send(cx, failures, to, RoundPurpose::Tell, effects);
             }
         }
         let index = cx.roll_below(cx.neighbours().len());
-        self.send(cx, failures, &cx.neighbours()[index], Purpose::Ask, effects);
+        self.send(
+            cx,
+            failures,
+            &cx.neighbours()[index],
+            RoundPurpose::Ask,
+            effects,
+        );
     }
 
     /// Tells all neighbours of a new catalog, and a few of them of further nodes that have it.
@@ -116,7 +122,7 @@ impl GossipRounds {
                 || cx.holders().is_full()
                 || self.told(to).hash != cx.snapshot().hash
             {
-                self.send(cx, failures, to, Purpose::Tell, effects);
+                self.send(cx, failures, to, RoundPurpose::Tell, effects);
             }
         }
     }
@@ -136,7 +142,7 @@ impl GossipRounds {
         self.poll_from = now.after(POLL_INTERVAL_MS);
         for to in cx.waiting() {
             if !cx.heard().is_recent(to, now.after(OPINION_LIFE_MS / 2)) {
-                self.send(cx, failures, to, Purpose::Ask, effects);
+                self.send(cx, failures, to, RoundPurpose::Ask, effects);
             }
         }
         if failures.needs_votes(cx) {
@@ -147,7 +153,7 @@ impl GossipRounds {
                 .iter()
                 .filter(|node| *node != cx.me())
             {
-                self.send(cx, failures, to, Purpose::Poll, effects);
+                self.send(cx, failures, to, RoundPurpose::Poll, effects);
             }
         }
     }
@@ -158,22 +164,23 @@ impl GossipRounds {
         cx: &MembershipContext,
         failures: &Failures,
         to: &NodeId,
-        purpose: Purpose,
+        purpose: RoundPurpose,
         effects: &mut Vec<MembershipEffect>,
     ) {
         let hash = cx.snapshot().hash;
-        let is_answer = matches!(purpose, Purpose::Tell | Purpose::Vote);
-        let has_opinion = !cx.is_sparse() || matches!(purpose, Purpose::Poll | Purpose::Vote);
+        let is_answer = matches!(purpose, RoundPurpose::Tell | RoundPurpose::Vote);
+        let has_opinion =
+            !cx.is_sparse() || matches!(purpose, RoundPurpose::Poll | RoundPurpose::Vote);
         let suspects: Vec<Suspicion> = if has_opinion {
             failures.own_opinion(cx)
         } else {
             Vec::new()
         };
-        let mut round = Round {
+        let mut round = GossipRound {
             hash,
             suspects,
             is_answer,
-            ..Round::default()
+            ..GossipRound::default()
         };
         if cx.is_sparse() && cx.neighbours().contains(to) {
             let told = self.told.entry(to.clone()).or_default();
@@ -230,11 +237,11 @@ impl GossipRounds {
         }
         for to in &asked {
             failures.on_asked(to, now);
-            self.send(cx, failures, to, Purpose::Ask, effects);
+            self.send(cx, failures, to, RoundPurpose::Ask, effects);
         }
         for to in cx.neighbours() {
             if self.told(to).reports < failures.watch().sequence() {
-                self.send(cx, failures, to, Purpose::Tell, effects);
+                self.send(cx, failures, to, RoundPurpose::Tell, effects);
             }
         }
         // With so few neighbours left, the overlay may have fallen apart where the network has not.
@@ -243,7 +250,7 @@ impl GossipRounds {
             let index = cx.roll_below(nodes);
             let to = &cx.snapshot().placement.nodes()[index];
             if to != cx.me() && !cx.neighbours().contains(to) {
-                self.send(cx, failures, to, Purpose::Ask, effects);
+                self.send(cx, failures, to, RoundPurpose::Ask, effects);
             }
         }
     }

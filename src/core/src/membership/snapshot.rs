@@ -3,7 +3,7 @@
 //! Invariant: a placement follows from its catalog alone.
 
 use super::gossip::Gossip;
-use super::memo::Memo;
+use super::memo::MembershipMemo;
 use super::plan::{ChangePlan, PlanError};
 use crate::bucket::{Binding, BucketTable, Policy, Properties};
 use crate::metadata::catalog::groups::{CHANGE_GROUP, PROGRESS_GROUP};
@@ -251,7 +251,7 @@ pub(super) fn placement_of(
     catalog: &Catalog,
     identity: &NodeIdentity,
     last: Option<&Snapshot>,
-    memo: &dyn Memo,
+    memo: &dyn MembershipMemo,
 ) -> Placement {
     let Some(change) = catalog.change() else {
         return Placement::alone(identity.partitions, identity.me.clone());

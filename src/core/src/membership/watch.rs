@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Unanswered rounds, and each observer's latest report.
 #[derive(Debug, Default)]
-pub struct Watch {
+pub struct NeighbourWatch {
     /// When each silent node was first asked.
     unanswered: BTreeMap<NodeId, Millis>,
     reports: BTreeMap<NodeId, KeptReport>,
@@ -30,7 +30,7 @@ struct KeptReport {
     sequence: u64,
 }
 
-impl Watch {
+impl NeighbourWatch {
     pub fn on_asked(&mut self, node: &NodeId, now: Millis) {
         self.unanswered.entry(node.clone()).or_insert(now);
     }

@@ -8,7 +8,7 @@ use crate::gossip_network::{GossipNetwork, Sent};
 use bytes::Bytes;
 use rand::Rng;
 use rejoin_core::membership::gossip::Gossip;
-use rejoin_core::membership::memo::{DecodedRows, Memo};
+use rejoin_core::membership::memo::{DecodedRows, MembershipMemo};
 use rejoin_core::membership::node::MembershipNode;
 use rejoin_core::membership::snapshot::{MembershipEffect, NodeIdentity, PartitionStage, Snapshot};
 use rejoin_core::metadata::catalog::Catalog;
@@ -56,7 +56,7 @@ struct SharedResults {
     rows: Mutex<BTreeMap<u64, DecodedRows>>,
 }
 
-impl Memo for SharedResults {
+impl MembershipMemo for SharedResults {
     fn placement(&self, key: u64, compute: &dyn Fn() -> Placement) -> Placement {
         self.placements
             .lock()
