@@ -98,15 +98,23 @@ async fn a_batch_whose_waiting_replies_fill_the_budget_goes_on() {
     let mut kv = node.connection.kv();
     let replies = kv.batch_get(ReceiverStream::new(receiver)).await;
     let mut replies = replies.expect("a stream").into_inner();
-    let get = |key| requests.try_send(getting("files", key)).expect("room");
+    // With siblings each reply has the value twice, and together they would pass the limit at which reads are refused.
+    let get = |key| {
+        let request = proto::GetRequest {
+            with_siblings: false,
+            ..getting("files", key)
+        };
+        requests.try_send(request).expect("room");
+    };
     get("absent");
     replies.message().await.expect("a small reply");
     let count = 2 * UNREAD_BYTES / VALUE_BYTES_MAX;
     (0..count).for_each(|_| get("large"));
     for _ in 0..count {
         let reply = replies.message().await.expect("the batch goes on");
-        let Some(Got::Response(response)) = reply.expect("a reply").outcome else {
-            panic!("a get failed");
+        let outcome = reply.expect("a reply").outcome;
+        let Some(Got::Response(response)) = outcome else {
+            panic!("a get failed: {outcome:?}");
         };
         assert!(texts(&response) == [large.as_str()]);
     }

@@ -260,7 +260,7 @@ fn bombs() -> Vec<(&'static str, Bytes)> {
         ("many loops over many locals", bomb(&loops(5_000, 5_000))),
         (
             "loops within the limits, many functions",
-            bomb(&loops(2_900, 900).repeat(14)),
+            bomb(&loops(2_900, 900).repeat(56)),
         ),
         ("deep blocks and one table", bomb(&nested(20_000))),
         ("wide tables", bomb(&tables)),

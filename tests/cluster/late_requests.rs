@@ -160,40 +160,48 @@ async fn a_put_forwarded_to_a_stopped_node_does_not_appear_when_it_resumes() {
     harness.all_agree().await;
     let names: Vec<&str> = harness.cluster.names().collect();
     let mut forwarded = Vec::new();
-    for number in 0..64 {
+    for number in 0..256 {
         let key = format!("k{number}");
         let list = nodes[0].preference("notes", &key).await;
         if !list.nodes[..3].iter().any(|primary| primary == names[0]) {
             forwarded.push(key);
         }
     }
-    forwarded.truncate(4);
 
     // The node that a context names is tried first.
     let mut context = Context::default();
     context.fastest = Some(NodeId::new(names[STOPPED]).expect("a name"));
-    harness.pause(STOPPED).await;
-    let puts = forwarded.iter().map(async |key| {
+    let put = async |key: &String, value: &str| {
         let encoded = decode_key("notes", key.clone().into()).expect("a key");
         let mut request = Request::new(proto::PutRequest {
             context: context.encode(&encoded),
-            ..putting("notes", key, "late")
+            ..putting("notes", key, value)
         });
         request.set_timeout(TIMEOUT);
-        let put = nodes[0].connection.kv().put(request).await;
-        put.is_err().then_some(key)
-    });
-    let failed = futures_util::future::join_all(puts).await;
-    let failed: Vec<&String> = failed.into_iter().flatten().collect();
-    assert!(!failed.is_empty(), "some went to the stopped node");
+        nodes[0].connection.kv().put(request).await
+    };
+    // Puts go only to a node that has just answered, and a busy machine can miss that moment.
+    let (early, late) = forwarded.split_first().expect("some keys");
+    let mut failed = None;
+    for key in late {
+        drop(put(early, "early").await);
+        harness.pause(STOPPED).await;
+        if put(key, "late")
+            .await
+            .is_err_and(|status| error_info(&status).1["outcome"] == "unknown")
+        {
+            failed = Some(key);
+            break;
+        }
+        harness.cluster.resume(STOPPED);
+    }
+    let key = failed.expect("a put went to the stopped node");
     // On a busy machine the first node may have read them late, which moves their deadlines.
     tokio::time::sleep(TIMEOUT).await;
     harness.cluster.resume(STOPPED);
     harness.all_connected().await;
 
-    for key in failed {
-        let found = nodes[STOPPED].get("notes", key).await;
-        assert_eq!(texts(&found), Vec::<String>::new(), "{key}");
-    }
+    let found = nodes[STOPPED].get("notes", key).await;
+    assert_eq!(texts(&found), Vec::<String>::new(), "{key}");
     harness.end().await;
 }

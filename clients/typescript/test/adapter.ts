@@ -40,17 +40,15 @@ const operations: Record<string, (request: Request) => Promise<object | void>> =
     );
   },
   create_bucket: ({ client, bucket, n, resolver, type, exact, collection_separator: collectionSeparator, ...rest }) =>
-    clients
-      .get(client)!
-      .createBucket(bucket, {
-        n,
-        resolver,
-        type,
-        exact,
-        collectionSeparator,
-        replicasPerZone: rest.replicas_per_zone,
-        ...zonesOf(rest),
-      }),
+    clients.get(client)!.createBucket(bucket, {
+      n,
+      resolver,
+      type,
+      exact,
+      collectionSeparator,
+      replicasPerZone: rest.replicas_per_zone,
+      ...zonesOf(rest),
+    }),
   push_plugin: async ({ client, file }) => clients.get(client)!.pushPlugin(await readFile(file)),
   get: async (request) =>
     readReply(

@@ -343,14 +343,15 @@ mod tests {
             },
         ];
         for ask in asks {
-            let sent = encode_ask(PartitionId(11), 3.into(), &ask);
+            let n = Replicas {
+                spread: 3,
+                per_zone: 2,
+            };
+            let sent = encode_ask(PartitionId(11), n, &ask);
             let meant = Message::Repair {
                 request_id: REQUEST_ID,
                 partition: PartitionId(11),
-                n: Replicas {
-                    spread: 3,
-                    per_zone: 2,
-                },
+                n,
                 ask: Box::new(ask),
             };
             assert_eq!(decode_ask(REQUEST_ID, sent).expect("it is good"), meant);
