@@ -5,8 +5,9 @@
 use super::context::MembershipContext;
 use super::introduction::settle_rival_disks;
 use super::snapshot::{MembershipEffect, Snapshot, placement_of};
-use crate::limits::{DEPARTURES_OF_OUTSIDER_MAX, OPINION_LIFE_MS};
+use crate::limits::OPINION_LIFE_MS;
 use crate::metadata::catalog::Catalog;
+use crate::metadata::row::Subject;
 use crate::names::NodeId;
 use std::sync::Arc;
 
@@ -73,8 +74,7 @@ pub fn rows_of_outsider(cx: &MembershipContext, from: &NodeId, incoming: Catalog
         true => incoming,
         false => {
             // With a disk of its own that has left: it brings nothing back.
-            let known = catalog.departures_of(from).count();
-            incoming.said_by(from, DEPARTURES_OF_OUTSIDER_MAX.saturating_sub(known))
+            incoming.said_by(from, catalog)
         }
     }
 }
@@ -102,8 +102,11 @@ fn yielded(
         return None;
     }
     let mut yielded = incoming.clone();
-    let is_merged = yielded.merge(catalog.said_by(me, usize::MAX)).is_ok();
-    is_merged.then_some(yielded)
+    yielded.merge(catalog.said_by(me, incoming)).ok()?;
+    // Whatever the members accept, a disk never forgets that it has departed.
+    let own = Subject::Departure(me.clone(), cx.identity().facts.disk);
+    yielded.merge(catalog.only(&[own])).ok()?;
+    Some(yielded)
 }
 
 /// Whether this node's messages would be accepted under another catalog.

@@ -71,16 +71,16 @@ impl Backfill {
                 continue;
             };
             let before = known.remove(&open.id);
+            // An earlier process's reports do not count: its copies may have gone with its disk, and a member's row may replace
+            // the one that carries them.
             let reported = before.as_ref().and_then(|before| before.reported);
-            // What it had copied in an earlier life may have gone with its disk.
-            let adopted = open.report_of(view.me).map(|_| TransitionReport::Adopted);
             self.open.insert(
                 open.id,
                 Open {
                     bucket: bucket.clone(),
                     replicas: properties.replicas(),
                     request_ids: before.map_or(request_ids, |before| before.request_ids),
-                    reported: reported.max(adopted),
+                    reported,
                     is_adopted_by_all: open.is_adopted_by(nodes),
                 },
             );

@@ -9,7 +9,7 @@ use super::mutant::Mutant;
 use super::plan::{self, Fault, Manners, Plan};
 use super::trace::Trace;
 use super::world::World;
-use super::{check_all, fresh_base, number, run, suite};
+use super::{Scenario, check, check_all, fresh_base, number, run, suite};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use rejoin_core::bucket::Properties;
@@ -18,6 +18,7 @@ use rejoin_core::coordinator::request::{PutReply, ZoneTerms};
 use rejoin_core::limits::zones::SIGN_OF_LIFE_MS;
 
 const SEEDS_DEFAULT: u64 = 600;
+const ZONED: Scenario = ("zones_are_lost", Plan::zoned);
 
 impl Plan {
     /// The plan of a seed, with two or three zones.
@@ -167,7 +168,7 @@ fn no_law_breaks_when_zones_are_lost() {
     let count = number("REJOIN_SEEDS").unwrap_or(suite::size(SEEDS_DEFAULT));
     let (base, count) = number("REJOIN_SEED").map_or((fresh_base(), count), |seed| (seed, 1));
     println!("seeds {base} and the {count} that follow");
-    check_all(base, count, ("zones_are_lost", Plan::zoned));
+    check_all(base, count, ZONED);
 }
 
 #[test]
@@ -190,4 +191,19 @@ fn read_that_trusts_the_new_replicas_of_a_zone_is_caught() {
             run::run_plan(plan, Mutant::TrustsAddedReplicas, Trace::hashed()).violations
         });
     assert!(violations.any(|violation| violation.check == Check::Missed));
+}
+
+#[test]
+fn transition_ends_although_the_report_of_a_restarted_newcomer_was_dropped() {
+    check(9_223_372_036_863_791_970, ZONED);
+}
+
+#[test]
+fn catalogs_agree_after_a_node_outside_the_cluster_has_lost_many_disks() {
+    check(9_223_372_036_863_792_270, ZONED);
+}
+
+#[test]
+fn cluster_comes_to_rest_after_giving_up_a_wiped_leaver() {
+    check(9_223_372_036_863_794_040, ZONED);
 }

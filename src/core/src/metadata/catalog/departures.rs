@@ -6,7 +6,7 @@
 //! Invariant: once a disk has departed, no merge makes it a disk of the cluster again.
 
 use super::Catalog;
-use crate::limits::DEPARTURES_MAX;
+use crate::limits::{DEPARTURES_MAX, DEPARTURES_OF_OUTSIDER_MAX};
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::row::{Edit, Fact, Row, Subject};
 use crate::names::NodeId;
@@ -69,12 +69,18 @@ impl Catalog {
         Some(departure)
     }
 
-    /// A node's rows about itself, with up to this many of its departed disks.
-    pub fn said_by(&self, node: &NodeId, disks: usize) -> Self {
-        let left = self.departures_of(node);
-        let left = left.map(|(disk, _)| Subject::Departure(node.clone(), disk));
-        let own = [Subject::Node(node.clone())];
-        let said: Vec<Subject> = left.take(disks).chain(own).collect();
+    /// The rows about itself that a node outside the cluster may add to a member's catalog. Only new disks count against the limit.
+    pub fn said_by(&self, node: &NodeId, member: &Self) -> Self {
+        let room = DEPARTURES_OF_OUTSIDER_MAX.saturating_sub(member.departures_of(node).count());
+        let (mut disks, new): (Vec<_>, Vec<_>) = self
+            .departures_of(node)
+            .map(|(disk, _)| disk)
+            .partition(|disk| member.departure(node, *disk).is_some());
+        disks.extend(new.into_iter().take(room));
+        let left = disks
+            .into_iter()
+            .map(|disk| Subject::Departure(node.clone(), disk));
+        let said: Vec<Subject> = left.chain([Subject::Node(node.clone())]).collect();
         self.only(&said)
     }
 
