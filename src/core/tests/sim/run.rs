@@ -12,7 +12,6 @@ use super::trace::Trace;
 use super::world::World;
 use rejoin_core::bucket::Ack;
 use rejoin_core::causality::object::Object;
-use rejoin_core::limits::DRAINING_SILENCE_MS;
 use rejoin_core::repair::hints::HintBacklog;
 
 /// Longer than any run takes: clients x requests x the longest timeout.
@@ -227,13 +226,6 @@ impl World {
         if self.setup.plan.faults.contains(&Fault::Forget) {
             // Reads have repaired a record that a disk forgot; the inputs of its merges come with the next comparison.
             self.run_to(self.now_ms + 2 * self.setup.plan.anti_entropy_interval_ms);
-        }
-        // A node that lost its disk while it was leaving is given up after a silence, and that is stored.
-        if self
-            .memberships()
-            .any(|node| !node.snapshot().catalog.draining_nodes().is_empty())
-        {
-            self.run_to(self.now_ms + 2 * DRAINING_SILENCE_MS);
         }
         // A cluster that still has a tombstone to reap is not at rest yet. Each key has one at most.
         for _ in 0..=self.setup.plan.keys.len() {
