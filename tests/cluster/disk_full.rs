@@ -29,8 +29,8 @@ const DISK_MIB: u64 = 160;
 const SCARCE_BYTES: u64 = (FULL_BYTES + CRITICAL_BYTES) / 2;
 /// Too little for anything.
 const SPENT_BYTES: u64 = CRITICAL_BYTES / 2;
-const WAITS: &str = "this node waits for room";
-const STARTS_OVER: &str = "starting over";
+const WAITS: &str = "this node will restart automatically";
+const STARTS_OVER: &str = ": restarting";
 const ENGINES: [StorageEngine; 2] = [StorageEngine::Sled, StorageEngine::Redb];
 
 /// A file system in memory.

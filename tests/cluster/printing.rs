@@ -180,7 +180,7 @@ async fn a_node_and_a_cluster_whose_ready_line_nobody_reads_run_until_they_are_t
     let mut lines = BufReader::new(node.stderr.take().expect("its log")).lines();
     let told = async {
         while let Some(line) = lines.next_line().await.expect("its log") {
-            if line.contains("the ready line could not be printed") {
+            if line.contains("cannot print the ready line") {
                 return true;
             }
         }

@@ -192,6 +192,9 @@ async fn streams_in_which_nothing_is_said_are_told_of_a_stop_and_hold_nothing_up
         .await
         .expect("in time");
     let log = cluster.harness.log(0);
-    assert!(!log.contains("open requests were cut off"), "{log}");
+    assert!(
+        !log.contains("at the shutdown deadline were aborted"),
+        "{log}"
+    );
     cluster.harness.end().await;
 }

@@ -88,7 +88,7 @@ async fn a_node_whose_shard_hangs_sends_no_keep_alive() {
     std::fs::write(&order, "").expect("written");
     until("the shard hangs", async || !Path::new(&order).exists()).await;
 
-    let warnings = || harness.log(0).matches("a shard does not answer").count();
+    let warnings = || harness.log(0).matches("a shard is not responding").count();
     let mut heard_after_warnings = async || {
         let wanted = warnings() + 5;
         until("the node warns", async || {

@@ -23,9 +23,9 @@ test("a_newcomer_sees_a_merged_conflict_and_resolves_one_that_the_resolver_could
   await checkPage(page, "tour");
 
   await page.getByRole("link", { name: "Open this key" }).click();
-  await see(page, "all primaries hold the same");
+  await see(page, "all primaries agree");
   assert.deepEqual(await markedLines(page.locator(".result")), ['A"bread":2,', 'B"eggs":12,']);
-  assert.match(await page.locator(".resolver").innerText(), /^shopping-cart [\d.]+\s[\d,]+ fuel$/);
+  assert.match(await page.locator(".resolver").innerText(), /^shopping-cart [\d.]+$/);
   await page.getByRole("button", { name: "ben" }).waitFor();
   await checkPage(page, "merge");
 
@@ -160,7 +160,7 @@ test("hostile_keys_and_values_are_shown_as_text_and_keep_their_bytes", async (t)
 
   await page.locator(".value", { hasText: "binary" }).getByRole("button").click();
   await press(page, "Replace 5 siblings");
-  await page.getByRole("link", { name: "See how it reads now" }).click();
+  await page.getByRole("link", { name: "View the key" }).click();
   await see(card(page, "Replicas"), "primary");
   assert.deepEqual(await cluster.get("hostile", key), [binary]);
   assert.equal(await page.locator("main :is(img, script)").count(), 0);

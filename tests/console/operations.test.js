@@ -141,7 +141,7 @@ test("a_member_that_the_browser_cannot_reach_is_named_and_a_lost_connection_too"
   await see(card(page, "n2 up"), "this browser cannot reach n2");
   await see(card(page, "n3 up"), /free of/);
   await page.getByRole("link", { name: "Overview" }).click();
-  await see(page, "The figures leave out n2");
+  await see(page, "These numbers exclude n2");
 
   await page.route("**/Cluster/Status", (route) => route.abort());
   await see(page, "The page is not up to date.");
@@ -162,7 +162,7 @@ test("a_join_shows_pending_owners_and_what_it_waits_for_and_a_failure_shows_hint
   await see(page.locator(".facts > div", { hasText: "Pending owners" }), "n4");
   await seeMeasured(page, "writes", () => cluster.put("moved", `k${Math.random()}`, "value"));
   await checkPage(page, "overview");
-  await page.getByRole("link", { name: "See what they wait for" }).click();
+  await page.getByRole("link", { name: "See progress" }).click();
   await see(page, "Transfers are paused.");
   await checkPage(page, "joining");
 

@@ -130,7 +130,7 @@ impl Membership {
             let looking = Arc::clone(&self);
             let looked = tokio::task::spawn_blocking(move || looking.nodes.look_again());
             if let Err(error) = looked.await {
-                tracing::warn!(%error, "looking at the certificates");
+                tracing::warn!(%error, "cannot check the certificates for changes");
             }
             self.refresh().await;
             let gap = Duration::from_millis(CLIENT_REFRESH_GAP_MS);
@@ -145,7 +145,7 @@ impl Membership {
         urls.sort_by_key(|url| self.nodes.is_avoided(url)); // Stable: the order is kept otherwise.
         match download(&self.nodes, urls, &self.addresses).await {
             Ok(fresh) => self.take(fresh),
-            Err(error) => tracing::debug!(%error, "the ring was not refreshed"),
+            Err(error) => tracing::debug!(%error, "cannot refresh the ring"),
         }
         self.refresh_replicas().await;
     }

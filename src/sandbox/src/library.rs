@@ -408,7 +408,7 @@ impl Library {
             .damaged
             .send_if_modified(|damaged| damaged.insert(digest))
         {
-            tracing::warn!(%digest, "the file of a plugin is damaged or gone; another node may have it");
+            tracing::warn!(%digest, "a plugin file is damaged or missing; another node may have a copy");
         }
     }
 

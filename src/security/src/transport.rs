@@ -168,7 +168,7 @@ impl Secured {
         }
         if realm == Realm::Peers && self.peers.current().is_revoked {
             tracing::error!(
-                "this node's own certificate is revoked, so no other node talks to it; make another one with `rejoin cert node`"
+                "this node's own certificate is revoked, so other nodes refuse its connections; create a new one with `rejoin cert node`"
             );
         }
     }

@@ -69,12 +69,16 @@ function showConnection() {
   const { status, problem } = cluster;
   patch(document.getElementById("session"), [
     status &&
-      h("span", { class: `state ${problem ? "bad" : "good"}` }, `${problem ? "Lost" : "Live from"} ${status.node}`),
+      h(
+        "span",
+        { class: `state ${problem ? "bad" : "good"}` },
+        `${problem ? "Cannot reach" : "Live from"} ${status.node}`,
+      ),
     session.hasToken() && button("Sign out", session.signOut, "quiet"),
   ]);
   patch(
     document.getElementById("connection"),
-    problem && notice("bad", "The page is not up to date.", `${problem.message}. The console keeps trying.`),
+    problem && notice("bad", "The page is not up to date.", `${problem.message}. Retrying.`),
   );
 }
 

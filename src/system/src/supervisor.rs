@@ -254,7 +254,7 @@ impl Supervisor {
             let why = why.unwrap_or_else(|| "it returned unexpectedly".to_owned());
             self.tell(format!("the {what} {name} ended: {why}"));
         } else if let Some(why) = why {
-            tracing::error!("the {what} {name} ended badly: {why}");
+            tracing::error!("the {what} {name} failed: {why}");
         }
     }
 

@@ -216,7 +216,7 @@ async fn run_node(
     let ready = format.render(&ReadyView::new(&listeners.bound, &node));
     // A node does not end because nobody waited for this line.
     if let Err(error) = streams::announce(&ready) {
-        tracing::warn!(%error, "the ready line could not be printed");
+        tracing::warn!(%error, "cannot print the ready line");
     }
     systemd.ready(&node).await;
     let end = end_of(&node, &folder, &mut signals).await;
@@ -262,7 +262,7 @@ impl Stop {
             }
         };
         if timeout(drain_timeout, self.clients.wait()).await.is_err() {
-            tracing::warn!("open requests were cut off");
+            tracing::warn!("requests still in progress at the shutdown deadline were aborted");
         }
         match end {
             End::Signal | End::Left => {}
@@ -271,7 +271,7 @@ impl Stop {
                     // What the other parts have applied shall be on the disk.
                     let stopped = timeout(FAILED_STOP_TIMEOUT, self.running.stop());
                     if stopped.await.is_err() {
-                        tracing::error!("the rest of the node did not stop");
+                        tracing::error!("the node's remaining tasks did not stop in time");
                     }
                 }
                 drop(timeout(PEERS_TIMEOUT, self.peers.wait()).await);
@@ -315,7 +315,7 @@ async fn end_of(node: &Node, folder: &Path, signals: &mut Signals) -> End {
         () = node.membership.has_left() => {
             let name = node.id();
             tracing::info!(
-                "{name} has left the cluster and the members have all that it held, so it ends; to bring it back, start it and `rejoin cluster join {name}` at a member"
+                "{name} has left the cluster and handed off all its data, so it is stopping; to bring it back, start it and run `rejoin cluster join {name}` on a member"
             );
             return End::Left;
         }

@@ -71,7 +71,7 @@ pub async fn wait_for_room(folder: &Path, why: &str) {
                 folder = %folder.display(),
                 free_bytes = free_bytes(folder),
                 needed_bytes = CRITICAL_BYTES,
-                "the disk is full: this node waits for room, and starts over by itself"
+                "the disk is full: free some space, and this node will restart automatically"
             );
         }
         tokio::time::sleep(Duration::from_millis(ROOM_LOOK_MS)).await;
@@ -80,7 +80,7 @@ pub async fn wait_for_room(folder: &Path, why: &str) {
 
 /// Puts a new process in the place of this one, with the same arguments. Comes back only with an error.
 pub fn restart(why: &str, at: Option<&ListenAddresses>) -> anyhow::Error {
-    tracing::info!("{why}: starting over");
+    tracing::info!("{why}: restarting");
     let mut arguments = std::env::args_os();
     let name = arguments.next();
     let Some(program) = program() else {

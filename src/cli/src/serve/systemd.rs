@@ -61,7 +61,9 @@ impl Systemd {
 async fn wait_for_answers(shards: &ShardRouter, interval: Duration) {
     let mut answers = pin!(shards.ask_all(Input::Doubted));
     while timeout(interval, &mut answers).await.is_err() {
-        tracing::warn!("a shard does not answer, so the watchdog of systemd gets no keep-alive");
+        tracing::warn!(
+            "a shard is not responding, so no keep-alive is sent to the systemd watchdog"
+        );
     }
 }
 

@@ -115,7 +115,7 @@ async fn run(channel: Known, guard: EndOnDrop) {
     };
     let handshake = timeout(Duration::from_millis(PIPELINE_READY_MS), handshake);
     let Ok(Some((limits, first, mut responses))) = handshake.await else {
-        tracing::debug!("the node or a proxy does not carry pipelined calls; they stay unary");
+        tracing::debug!("the node or a proxy does not support pipelining; using unary calls");
         return;
     };
     lock(ledger).on_ready(limits, opened_at.elapsed());

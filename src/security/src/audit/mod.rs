@@ -165,7 +165,7 @@ fn write_all(entries: &Receiver<Entry>, mut file: LogFile, counts: &Counts) {
         let count = match &written {
             Ok(()) => &counts.written,
             Err(error) => {
-                tracing::error!(%error, lines = batch.len(), "the audit log was not written");
+                tracing::error!(%error, lines = batch.len(), "cannot write to the audit log");
                 &counts.failed
             }
         };

@@ -67,7 +67,7 @@ function warnings(described) {
   const shortage = cluster.status.shortages.find((shortage) => shortage.bucket === bucket);
   return [
     cluster.isPluginFailing(described) &&
-      notice("bad", "A plugin of this bucket is failing.", "Its page has the failed calls and the log."),
+      notice("bad", "A plugin in this bucket is failing.", "Open the plugin to see its failed calls and log."),
     incident &&
       notice(
         "bad",
@@ -78,13 +78,13 @@ function warnings(described) {
       notice(
         "warn",
         "Too few owners.",
-        `${shortage.partitions} of ${shortage.partitions_total} partitions have fewer than ${shortage.n} reachable owners; the fewest is ${shortage.owners_min}.`,
+        `${shortage.partitions} of ${shortage.partitions_total} partitions have fewer than ${shortage.n} reachable owners (as few as ${shortage.owners_min}).`,
       ),
     transition &&
       notice(
         "info",
         "N, R or W is changing.",
-        `${transition.nodes_complete} of ${transition.nodes_total} nodes have copied what they lack. Until all have, reads wait for ${transition.answers} of ${transition.replicas} replicas.`,
+        `${transition.nodes_complete} of ${transition.nodes_total} nodes have copied the data they need. Until all are done, reads wait for ${transition.answers} of ${transition.replicas} replicas.`,
       ),
   ];
 }
@@ -98,7 +98,7 @@ function pluginsCard(described) {
       ["Resolver", [policyText(properties), " ", activation?.is_paused && badge("warn", "paused")]],
       resolver?.params ? ["Params", code(textOfKey(resolver.params))] : undefined,
       policy !== "POLICY_SIBLINGS" && ["Merges", merge_on_put ? "on read and on put" : "on read only"],
-      resolver && ["Fuel per call", `at most ${count(resolver.fuel)}`],
+      resolver && ["Fuel limit", `${count(resolver.fuel)} per call`],
       [
         "Validator",
         validator
@@ -130,7 +130,7 @@ function propertiesCard({ n, r, w, pr, pw, ...properties }) {
       properties.write_zones > 0 && ["Zones that acknowledge", properties.write_zones],
       pr + pw > 0 && ["PR / PW", `${pr} / ${pw}`],
       ["Acknowledged", enumText(properties.ack, "ACK_")],
-      ["Largest value", size(properties.value_bytes_max)],
+      ["Value size limit", size(properties.value_bytes_max)],
       ["Time to live", Number(properties.ttl_ms) > 0 ? duration(properties.ttl_ms) : "no expiry"],
       ["Merge log", `${plural(properties.retain_merges, "merge")} per key, for ${duration(properties.retain_ms)}`],
       ["Ancestors", properties.ancestors || "none"],
@@ -176,7 +176,7 @@ function replay(bucket) {
     async run() {
       const report = await call("Plugins/ShadowReport", { bucket, replay: true }, { timeoutMs: PLUGIN_TIMEOUT_MS });
       inform("Result of the replay", reportView(bucket, report));
-      return "The replay is done.";
+      return "Replay finished.";
     },
   });
 }
@@ -196,7 +196,7 @@ function reportView(bucket, report) {
   return [
     hint(
       pluginLink(report.shadow),
-      " beside ",
+      " compared with ",
       pluginLink(report.active),
       `: ${plural(report.calls, "call")} on ${report.nodes_reached} of ${report.nodes_total} nodes.`,
     ),

@@ -28,13 +28,13 @@ export function bucketsPage(_params, signal) {
   const content = [
     heading(
       "Buckets",
-      "A bucket holds keys, and says how they are replicated and merged.",
+      "A bucket holds keys, and defines how they are replicated and merged.",
       button("Create a bucket", create),
     ),
     live(signal, () =>
       cluster.buckets.length > 0
         ? [bucketTable(), metricGaps()]
-        : empty("No buckets", "Create one, or let the tour make one with a conflict in it.", tourLink()),
+        : empty("No buckets", "Create one, or take the tour to get one with an example conflict.", tourLink()),
     ),
   ];
   return { title: "Buckets", content };
@@ -88,7 +88,7 @@ function create() {
         h("input", { name: "bucket", required: true, autocomplete: "off" }),
         "Lower-case letters, digits, -, _ and .",
       ),
-      field("Type", select({ name: "type" }, types), "A type is changed by operations, and merges by itself."),
+      field("Type", select({ name: "type" }, types), "Typed values change by operations and merge automatically."),
       field("Resolver", select({ name: "plugin" }, choices), "For plain values: merges concurrent writes."),
       h("div", { class: "thirds" }, number("n", 3), number("r", Math.min(2, n)), number("w", Math.min(2, n))),
       hint("Each key has N replicas. A get waits for R of them, and a put for W."),
@@ -97,7 +97,7 @@ function create() {
     async run({ bucket, type, plugin, n, r, w }) {
       const properties = { n: Number(n), r: Number(r), w: Number(w), type, resolver: plugin ? { plugin } : undefined };
       await call("Buckets/Create", { bucket, properties }, { timeoutMs: PLUGIN_TIMEOUT_MS });
-      return `The bucket ${bucket} is created.`;
+      return `Created bucket ${bucket}.`;
     },
   });
 }

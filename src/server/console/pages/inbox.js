@@ -38,7 +38,7 @@ export function inboxPage(params, signal) {
   if (!bucket)
     return {
       title: "Inbox",
-      content: [title, empty("No buckets", "The tour makes a bucket, and a conflict for you to resolve.", tourLink())],
+      content: [title, empty("No buckets", "The tour creates a bucket with a conflict to resolve.", tourLink())],
     };
   if (!cluster.bucket(bucket)) return missingPage("bucket", bucket);
 
@@ -151,19 +151,19 @@ function entry([key, { siblings, since, reason, claimed_by }]) {
 }
 
 function footer({ bucket, conflicts, isListed, isCut, problem }, relist) {
-  const again = row(button("List again", relist, "quiet"));
+  const again = row(button("Refresh", relist, "quiet"));
   if (problem) return [problemNotice(problem), !problem.isDenial && again];
-  if (!isListed) return hint("Listing…");
-  if (isCut) return [hint("These are the first that were found. Resolve some, and list again."), again];
+  if (!isListed) return hint("Loading…");
+  if (isCut) return [hint("There may be more conflicts. Resolve some, then refresh."), again];
   if (conflicts.size > 0) return again;
   return [
-    hint("New conflicts appear here at once. Siblings that the resolver merges on read are not listed."),
+    hint("New conflicts appear here immediately. Siblings that the resolver merges on read are not listed."),
     hint(
-      "To make one, ",
+      "To create a conflict, ",
       link("take the tour", "tour"),
       ", or ",
       link("put a key", "keys", { bucket }),
-      " twice without a context.",
+      " twice and choose to keep both values.",
     ),
   ];
 }

@@ -37,7 +37,7 @@ export function keysPage(params, signal) {
   if (!bucket) {
     const content = [
       heading("Keys", SUMMARY),
-      empty("No buckets", "The tour makes a bucket with a merged key.", tourLink()),
+      empty("No buckets", "The tour creates a bucket with a merged key.", tourLink()),
     ];
     return { title: "Keys", content };
   }

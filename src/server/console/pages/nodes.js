@@ -51,7 +51,7 @@ export function nodesPage(_params, signal) {
   return {
     title: "Nodes",
     content: [
-      heading("Nodes", `Health is as ${cluster.status.node} sees it. Each node reports its own figures.`),
+      heading("Nodes", `Health as seen by ${cluster.status.node}. Each node reports its own metrics.`),
       region,
     ],
   };
@@ -66,12 +66,12 @@ function changeCard() {
       "p",
       {},
       log.length > 0 && [h("strong", {}, message(log.at(-1).what)), ": "],
-      `${count(moving)} of ${count(total)} partitions must still move.`,
+      `${count(moving)} of ${count(total)} partitions still have to move.`,
     ),
     h("progress", { max: total, value: total - moving, "aria-label": "Partitions in place" }),
     moving > 0 && obstacle(),
     draining.length > 0 &&
-      notice("info", "Draining:", `${names(draining)} must hand off data before the change is over.`),
+      notice("info", "Draining:", `${names(draining)} must hand off data before the change can finish.`),
   );
 }
 
@@ -82,12 +82,12 @@ function obstacle() {
   const absent = awaited.map(({ node }) => node).filter((node) => cluster.healthOf(node) !== "up");
   if (absent.length > 0) {
     const remedy = ["Start it again. If it will not come back, run ", code(`rejoin cluster remove ${absent[0]}`), "."];
-    return notice("bad", `The change waits for ${names(absent)}, which cannot be reached.`, remedy);
+    return notice("bad", `The change is waiting for ${names(absent)}, which cannot be reached.`, remedy);
   }
   return (
     awaited.length > 0 &&
     hint(
-      `It waits for ${names(awaited.map((node) => `${node.node} (${plural(node.partitions_awaited, "partition")})`))}.`,
+      `Waiting for ${names(awaited.map((node) => `${node.node} (${plural(node.partitions_awaited, "partition")})`))}.`,
     )
   );
 }
@@ -104,11 +104,11 @@ function nodeCard(info, details) {
     ],
     hasMetrics ? load(node) : withoutMetrics(node),
     facts([
-      ["Address", code(info.client_address || "not known")],
+      ["Address", code(info.client_address || "unknown")],
       ["Partitions", `${count(info.partitions_held)}, first owner of ${count(info.partitions_first)}`],
       ["Weight", info.zone ? [`${info.weight} in zone `, code(info.zone)] : info.weight],
       info.suspected_by.length > 0 && [
-        "Not reached by",
+        "Unreachable from",
         names(info.suspected_by.map((by) => `${by.observer} for ${duration(by.missed_ms)}`)),
       ],
       ...(hasMetrics ? figures(node, details) : []),
@@ -119,9 +119,9 @@ function nodeCard(info, details) {
 function withoutMetrics(node) {
   const problem = cluster.metricProblems.get(node);
   if (problem?.code === "Unreachable") {
-    return notice("plain", "No figures:", `${problem.message}. Below is what ${cluster.status.node} knows.`);
+    return notice("plain", "No metrics:", `${problem.message}. Below is what ${cluster.status.node} knows.`);
   }
-  return problem ? problemNotice(problem) : hint(`No figures. Below is what ${cluster.status.node} knows.`);
+  return problem ? problemNotice(problem) : hint(`No metrics. Below is what ${cluster.status.node} knows.`);
 }
 
 function load(node) {
@@ -140,7 +140,7 @@ function figures(node, details) {
     return reply ? describe(reply) : [count(length), problem && problemNotice(problem)];
   };
   return [
-    ["Running for", duration(1000 * gauge("uptime_seconds"))],
+    ["Uptime", duration(1000 * gauge("uptime_seconds"))],
     ["Latency, p99", latency(cluster.metrics.quantile(LATENCY, 0.99, { node }))],
     disk && ["Disk", diskView(disk)],
     ["Hints", queue(gauge("hints_pending"), details.hints, hintLines)],

@@ -34,7 +34,7 @@ const BUCKETS_MAX = 6;
 export function overviewPage(_params, signal) {
   const content = [
     live(signal, () => [
-      heading("Overview", `Rejoin ${cluster.status.version}, as ${cluster.status.node} sees the cluster.`),
+      heading("Overview", `Rejoin ${cluster.status.version}. The cluster as seen by ${cluster.status.node}.`),
       card("Health", health()),
       summary(),
       columns(bucketsCard(), card("Nodes", nodeTable())),
@@ -59,7 +59,7 @@ function summary() {
   return tiles([
     ["Nodes up", link(`${up} of ${nodes.length}`, "nodes")],
     ["Keys", link(count(total("keys")), "keys")],
-    ["Size of the data", link(size(total("bytes")), "buckets")],
+    ["Data size", link(size(total("bytes")), "buckets")],
     ["Fullest disk", disks.length > 0 ? link(`${Math.round(100 * fullest)}% used`, "nodes") : count(undefined)],
     ["Requests/s", compact(metrics.rate(REQUESTS))],
     ["Latency, p99", latency(metrics.quantile(LATENCY, 0.99))],
@@ -69,7 +69,7 @@ function summary() {
 function bucketsCard() {
   const { buckets } = cluster;
   if (buckets.length === 0) {
-    const text = "There are no buckets yet. The tour makes one, and two clients that disagree.";
+    const text = "There are no buckets yet. The tour creates one and writes conflicting values to it.";
     return empty("See a conflict and its merge", text, tourLink());
   }
   const largest = buckets.toSorted((a, b) => Number(b.usage?.bytes ?? 0) - Number(a.usage?.bytes ?? 0));
@@ -79,7 +79,7 @@ function bucketsCard() {
   return card(
     "Buckets",
     table(["Bucket", "Keys", "Size"], rows),
-    hint("Estimates that count each key once, without its replicas."),
+    hint("These are estimates and do not include replicas."),
     buckets.length > BUCKETS_MAX && link(`All ${count(buckets.length)} buckets`, "buckets"),
   );
 }
@@ -103,7 +103,7 @@ function nodeFindings() {
   };
   const lacking = status.shortages.map(({ bucket }) => bucket);
   return [
-    status.departed && notice("bad", `${status.node} has left the cluster.`, "Open the console of a member."),
+    status.departed && notice("bad", `${status.node} has left the cluster.`, "Open the console on a current member."),
     about("bad", "Down:", ({ node }) => cluster.healthOf(node) === "down"),
     about("warn", "Suspected:", ({ node }) => cluster.healthOf(node) === "suspected"),
     about("bad", "Disk nearly full:", (node) => node.is_read_only),
@@ -120,8 +120,8 @@ function nodeFindings() {
     members.partitions_moving > 0 &&
       notice(
         "info",
-        `${plural(members.partitions_moving, "partition")} must move.`,
-        link("See what they wait for", "nodes"),
+        `${plural(members.partitions_moving, "partition")} still to move.`,
+        link("See progress", "nodes"),
       ),
   ];
 }
@@ -146,8 +146,8 @@ function trafficFindings() {
   const failed = cluster.metrics.rate(REQUESTS, FAILED);
   const hints = cluster.metrics.now.sum("rejoin_hints_pending");
   return [
-    failed > 0 && notice("bad", "Requests fail:", `${compact(failed)} per second.`),
-    hints > 0 && notice("info", `${plural(hints, "hint")} to deliver.`, link("See for which nodes", "nodes")),
+    failed > 0 && notice("bad", "Requests are failing:", `${compact(failed)} per second.`),
+    hints > 0 && notice("info", `${plural(hints, "hint")} to deliver.`, link("See the nodes", "nodes")),
   ];
 }
 

@@ -6,7 +6,7 @@ import { coalesce } from "../data/schedule.js";
 import { activate, gradeBadge, shadow } from "../views/bindings.js";
 import { chart, metricGaps } from "../views/chart.js";
 import { h, patch } from "../views/dom.js";
-import { compact, count, latency, names, size, time } from "../views/format.js";
+import { compact, count, latency, names, short, size, time } from "../views/format.js";
 import { lawReport } from "../views/laws.js";
 import {
   badge,
@@ -38,7 +38,7 @@ const FAILURE_NAMES = new Map([
   [TRAP, "trapped"],
   ["R002", "out of fuel"],
   ["R003", "out of time"],
-  ["R004", "unusable answer"],
+  ["R004", "invalid output"],
 ]);
 
 export function pluginPage({ digest }, signal) {
@@ -53,7 +53,7 @@ function pluginView({ plugin, buckets, is_quarantined }) {
     button("Activate", () => activate({ plugin: digest }), "primary"),
   ];
   const about = facts([
-    ["Digest", code(digest)],
+    ["Digest", code(short(digest))],
     ["Size", size(plugin.size_bytes)],
     ["Active in", buckets.length > 0 ? h("span", { class: "row" }, buckets.map(bucketLink)) : "no bucket"],
   ]);
@@ -68,7 +68,7 @@ function pluginView({ plugin, buckets, is_quarantined }) {
           "Quarantined.",
           "Two nodes got different results from it. ",
           code("rejoin plugin release"),
-          " lifts this.",
+          " lifts the quarantine.",
         ),
     ),
     columns(
@@ -100,7 +100,7 @@ function charts(digest) {
   const outcomes = [
     calls("answered", (outcome) => !FAILURE.test(outcome)),
     calls("trapped", TRAP, "color-bad"),
-    calls("failed otherwise", (outcome) => FAILURE.test(outcome) && outcome !== TRAP, "color-1"),
+    calls("other failures", (outcome) => FAILURE.test(outcome) && outcome !== TRAP, "color-1"),
   ];
   const fuel = [{ label: "mean", points: cluster.metrics.means("rejoin_guest_run_fuel", own) }];
   return columns(card("Calls per second", chart(outcomes, compact)), card("Fuel per call", chart(fuel, compact)));
@@ -167,6 +167,6 @@ function unanswered(answers) {
   const failed = answers.filter(({ problem }) => problem);
   return (
     failed.length > 0 &&
-    hint(`Without ${names(failed.map(({ node }) => node))}: ${visible(failed[0].problem.message)}.`)
+    hint(`No data from ${names(failed.map(({ node }) => node))}: ${visible(failed[0].problem.message)}.`)
   );
 }

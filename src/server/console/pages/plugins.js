@@ -34,7 +34,7 @@ export function pluginsPage(_params, signal) {
   const content = [
     heading(
       "Plugins",
-      "Your WebAssembly: resolvers merge siblings, validators check values.",
+      "Plugins are WebAssembly modules. Resolvers merge siblings, and validators check values.",
       button("Upload a plugin", askForFile),
     ),
     live(signal, () => (cluster.plugins.length > 0 ? pluginTable() : none())),
@@ -65,7 +65,7 @@ function askForFile() {
     fields: field(
       "WebAssembly file",
       h("input", { name: "file", type: "file", accept: ".wasm", required: true }),
-      "It runs in no bucket until you activate it.",
+      "The plugin is not used until you activate it in a bucket.",
     ),
     submit: "Upload",
     busy: "Compiling and checking…",
@@ -84,7 +84,7 @@ function uploadReport({ plugin, evidence, coverage }) {
     h("a", { download: file_name, href: `data:application/json,${encodeURIComponent(json)}` }, file_name);
   return [
     lawReport(plugin),
-    coverage && hint(`The search: ${coverage}.`),
+    coverage && hint(`Search coverage: ${coverage}.`),
     evidence.length > 0 && [
       hint("Save the counterexamples for ", code("rejoin plugin replay"), ":"),
       row(evidence.map(download)),

@@ -18,7 +18,7 @@ export function signInPage({ problem }) {
     "section",
     { class: "card narrow" },
     h("h1", {}, "Sign in"),
-    hint("This cluster needs a token. An operator makes one with ", code("rejoin token new"), "."),
+    hint("This cluster requires a token. An operator can create one with ", code("rejoin token new"), "."),
     session.hasToken() && notice("warn", "Your token is no longer accepted:", message(problem.message)),
     form({
       fields: field("Token", token, "It is kept in this tab until you sign out or close the tab."),

@@ -18,23 +18,23 @@ export function tourPage() {
     heading("Tour", [
       "Three steps on this cluster, in the bucket ",
       code(BUCKET),
-      ". They need the role of an administrator.",
+      ". They require the administrator role.",
     ]),
     step({
       title: "1. Give a bucket a resolver",
-      text: "A resolver is a WebAssembly function: siblings in, one value out. This one merges shopping carts. The cluster tests its merge laws before it may run.",
+      text: "A resolver is a WebAssembly function: siblings in, one value out. This one merges shopping carts. The cluster tests its merge laws before running it.",
       submit: "Upload the resolver and create the bucket",
       busy: "Compiling and checking…",
       run: prepare,
     }),
     step({
-      title: "2. Make a conflict, and see it merged",
+      title: "2. Create a conflict and see it merged",
       text: "Anna's cart has milk. Her phone adds bread while her laptop adds eggs, and neither sees the other's write.",
       submit: "Write from both devices",
       run: mergedConflict,
     }),
     step({
-      title: "3. Make a conflict that needs a person",
+      title: "3. Create a conflict to resolve by hand",
       text: "One of Ben's devices adds a coupon, a field that the resolver does not know. It keeps both siblings instead of dropping data.",
       submit: "Write carts that cannot be merged",
       run: unresolvedConflict,

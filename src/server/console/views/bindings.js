@@ -53,19 +53,19 @@ export function activate(given) {
         "Every member first runs the plugin's samples, and all must get the same results. You can roll back afterwards.",
       ),
       choice(given, cluster.plugins),
-      paramsField("Empty keeps the current params."),
+      paramsField("Leave empty to keep the current params."),
       field(
         "Merge on put",
         select({ name: "merge_on_put" }, [
-          ["", "As it is now"],
+          ["", "Unchanged"],
           ["true", "On"],
           ["false", "Off"],
         ]),
-        "It needs a resolver of grade 2.",
+        "Requires a grade 2 resolver.",
       ),
     ],
     submit: "Activate",
-    busy: "The members compare results…",
+    busy: "Comparing results…",
     async run({ merge_on_put, ...values }) {
       const request = { ...requestOf(given, values), merge_on_put: merge_on_put ? merge_on_put === "true" : undefined };
       const reply = await call("Plugins/Activate", request, { timeoutMs: PLUGIN_TIMEOUT_MS });
@@ -78,15 +78,15 @@ export function shadow(given) {
   confirm({
     title: "Run a shadow resolver?",
     fields: [
-      hint("A shadow runs beside the bucket's resolver. Its results are compared, and neither stored nor returned."),
+      hint("A shadow runs beside the bucket's resolver. Its results are compared, but never stored or returned."),
       choice(given, resolvers()),
-      paramsField("Empty uses the params of the bucket's resolver."),
+      paramsField("Leave empty to use the current resolver's params."),
     ],
     submit: "Start the shadow",
     async run(values) {
       const request = requestOf(given, values);
       const reply = await call("Plugins/Shadow", request, { timeoutMs: PLUGIN_TIMEOUT_MS });
-      return `The shadow runs in ${request.bucket}, ${reach(reply)}.`;
+      return `The shadow is running in ${request.bucket}, ${reach(reply)}.`;
     },
   });
 }
@@ -94,7 +94,7 @@ export function shadow(given) {
 export function stopShadow(bucket) {
   confirm({
     title: "Stop the shadow?",
-    fields: hint("Its report is no longer shown."),
+    fields: hint("Its report will no longer be shown."),
     submit: "Stop the shadow",
     run: async () => `The shadow is stopped, ${reach(await call("Plugins/Shadow", { bucket }))}.`,
   });
@@ -114,7 +114,7 @@ export function rollBack(bucket, past) {
         ".",
       ),
       hint(
-        "Values that were merged on put since then stay. ",
+        "Values merged on put since then are not changed. ",
         code(`rejoin plugin unmerge ${bucket}`),
         " merges them again.",
       ),

@@ -34,7 +34,7 @@ export function chart(series, format) {
     h(
       "div",
       { "aria-hidden": "true" },
-      h("div", { class: "axis" }, top > 0 ? format(top) : "Nothing yet"),
+      h("div", { class: "axis" }, top > 0 ? format(top) : "No data yet"),
       svg(
         "svg",
         { viewBox: "0 0 100 100", preserveAspectRatio: "none" },
@@ -67,7 +67,7 @@ export function metricGaps() {
   const left = cluster.nodes
     .map(({ node }) => node)
     .filter((node) => !asked.has(node) || cluster.metricProblems.has(node));
-  return left.length > 0 && hint(`The figures leave out ${names(left)}, from which this browser gets no metrics.`);
+  return left.length > 0 && hint(`These numbers exclude ${names(left)}, whose metrics this browser cannot fetch.`);
 }
 
 /** A gap in the values is a gap in the line. A short stroke shows a point that has no neighbour. */

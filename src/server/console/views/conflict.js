@@ -64,7 +64,7 @@ export function conflictView(params, signal) {
     const now = await get().catch(() => before);
     if (compared !== shown || dotsOf(now) === dotsOf(before)) return;
     staleness.replaceChildren(
-      notice("warn", "This key has changed since you opened it.", button("Show it as it is now", load)),
+      notice("warn", "This key has changed since you opened it.", button("Reload the key", load)),
     );
   });
 
@@ -80,7 +80,7 @@ function dotsOf({ siblings }) {
 }
 
 function settled(params) {
-  return notice("good", "This key has no unresolved siblings.", link("See how it reads now", "keys", params));
+  return notice("good", "This key has no unresolved siblings.", link("View the key", "keys", params));
 }
 
 function unresolved(target, found, onResolved) {
@@ -99,7 +99,7 @@ function unresolved(target, found, onResolved) {
     { class: "stack" },
     notice("warn", "Not merged:", message(found.resolved.reason)),
     siblingsView(inResolverOrder(found.siblings), use),
-    columns(card("Try a resolver", trial(target, editor)), card("Resolve by put", put)),
+    columns(card("Try a resolver", trial(target, editor)), card("Resolve by hand", put)),
   );
 }
 

@@ -9,8 +9,8 @@ const VERSIONS_MAX = 12;
 
 /** What a get returns, and how. `params` are the bucket and the key as they stand in an address. */
 export function answerView({ answer, unanswered, replicas }, params) {
-  if (!answer) return notice("bad", "A get fails:", message(unanswered));
-  const { resolution, plugin, fuel, reason } = answer.resolved ?? {};
+  if (!answer) return notice("bad", "Reading this key fails:", message(unanswered));
+  const { resolution, plugin, reason } = answer.resolved ?? {};
   const siblings = inResolverOrder(answer.siblings);
   if (resolution === "RESOLUTION_SIBLINGS") {
     const resolve = link("Resolve it in the inbox", "inbox", params);
@@ -20,7 +20,7 @@ export function answerView({ answer, unanswered, replicas }, params) {
     const result = { value: answer.values[0], tombstone: answer.values.length === 0 };
     return [
       notice("good", "Merged on read.", "The siblings stay stored, and each get returns their merge."),
-      mergeView({ siblings, by: resolverText(plugin, fuel), result }),
+      mergeView({ siblings, by: resolverText(plugin), result }),
       answer.ancestor !== undefined && valueView("Common ancestor", { value: { value: answer.ancestor } }),
     ];
   }
@@ -69,8 +69,8 @@ export function replicasView({ partition, n, replicas, is_equal }) {
     holdings(replica),
   ]);
   const agreement = is_equal
-    ? badge("good", "all primaries hold the same")
-    : badge("warn", "the primaries differ, or not all answer");
+    ? badge("good", "all primaries agree")
+    : badge("warn", "the primaries differ, or some did not respond");
   return card(
     "Replicas",
     hint(`Partition ${partition}, N = ${n}: `, agreement),
@@ -106,5 +106,5 @@ function provenance({ node, merged_at_ms, inputs }) {
 
 function retainedView(merge, answer) {
   const result = answer?.siblings.find((sibling) => sibling.dot === merge.dot);
-  return mergeView({ siblings: inResolverOrder(merge.inputs), by: resolverText(merge.merged_by, merge.fuel), result });
+  return mergeView({ siblings: inResolverOrder(merge.inputs), by: resolverText(merge.merged_by), result });
 }

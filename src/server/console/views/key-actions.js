@@ -92,7 +92,7 @@ export function editValue(address, found, onDone) {
       if (!(await writeIfUnchanged("Kv/Put", request))) {
         seen = await call("Kv/Get", target);
         newer.replaceChildren(currentValueView(seen.values));
-        throw refusal("the key has changed since you opened it. Save again to replace what it holds now");
+        throw refusal("the key has changed since you opened it. Save again to overwrite its current value");
       }
       onDone();
       return "The value is saved.";
@@ -167,7 +167,7 @@ function writeIfUnchanged(method, request) {
 function currentValueView(values) {
   if (values.length === 0) return hint("The key has no value now.");
   if (values.length > 1) return hint(`The key has ${plural(values.length, "conflicting value")} now.`);
-  return valueView("Its value now", { value: values[0] });
+  return valueView("Current value", { value: values[0] });
 }
 
 /** @param {string} why */

@@ -1,14 +1,14 @@
 // The result of a resolver's law check: what its grade allows, and the counterexample that decided it.
 
 import { h } from "./dom.js";
-import { count, names, plural } from "./format.js";
+import { names, plural } from "./format.js";
 import { badge, code, facts, hint, message, notice } from "./widgets.js";
 
 /** By grade. */
 const STEPS = [
-  ["Deterministic", "Same siblings, same bytes. It may merge on read."],
+  ["Deterministic", "The same siblings always give the same result. Allows merging on read."],
   ["Order-independent", "The order of the siblings does not matter."],
-  ["Lawful", "Nor do groups and repetitions. It may merge on put."],
+  ["Lawful", "Grouping and repeating siblings do not matter either. Allows merging on put."],
 ];
 
 /** The parts of a finding that has a counterexample. A finding of another form is shown whole. Those that 0.1.0 stored say "mend". */
@@ -17,7 +17,7 @@ const COUNTEREXAMPLE =
 
 export function lawReport({ law_check, laws }) {
   if (!law_check) return hint("This plugin has no law check: only resolvers are graded.");
-  const { grade, cases, fuel_median, fuel_most, finding } = law_check;
+  const { grade, cases, finding } = law_check;
   const step = ([name, meaning], index) =>
     h(
       "li",
@@ -29,7 +29,7 @@ export function lawReport({ law_check, laws }) {
     h("ol", { class: "grades" }, STEPS.map(step)),
     finding && findingView(finding),
     hint(
-      `Tested, not proved, on ${plural(cases, "case")}. Fuel: median ${count(fuel_median)}, at most ${count(fuel_most)}. `,
+      `Tested, not proved, on ${plural(cases, "case")}. `,
       laws.length > 0 && message(`The author claims: ${names(laws)}.`),
     ),
   ];

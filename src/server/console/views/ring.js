@@ -43,9 +43,9 @@ export function ringView(signal) {
     const { primaries, pending } = partitions[selected] ?? { primaries: [], pending: [] };
     picture.setAttribute(
       "aria-label",
-      `The ring of ${partitions.length} partitions. The table of partitions has the same figures.`,
+      `The ring of ${partitions.length} partitions. The table of partitions has the same data.`,
     );
-    slider.setAttribute("aria-valuetext", `${selected}, kept by ${primaries.join(", ")}`);
+    slider.setAttribute("aria-valuetext", `${selected}, owned by ${primaries.join(", ")}`);
     patch(picture, draw(partitions, selected));
     patch(details, [
       facts([
@@ -54,7 +54,7 @@ export function ringView(signal) {
         pending.length > 0 && ["Pending owners", h("span", { class: "row" }, pending.map(owner))],
       ]),
       hint(
-        "The outer band is the first owner of each partition. Grey is a node that is down. Marks outside are pending owners.",
+        "The outer band shows each partition's first owner. Nodes that are down are grey. Outer marks are pending owners.",
       ),
     ]);
   }

@@ -6,7 +6,7 @@
 import { visible } from "../data/bytes.js";
 import { linesOf, sourcesIn } from "../data/lines.js";
 import { h, svg } from "./dom.js";
-import { count, plural, size, time } from "./format.js";
+import { plural, size, time } from "./format.js";
 import { badge, code, color, hint, pluginLink, row } from "./widgets.js";
 
 /** What is drawn of a key, which may have thousands of siblings of a megabyte each. */
@@ -63,8 +63,8 @@ export function mergeView({ siblings, by, result }) {
 }
 
 /** The resolver of a merge, for `mergeView`. No digest means the built-in policy. */
-export function resolverText(digest, fuel) {
-  return [digest ? pluginLink(digest) : "last write wins", Number(fuel) > 0 && h("small", {}, `${count(fuel)} fuel`)];
+export function resolverText(digest) {
+  return digest ? pluginLink(digest) : "last write wins";
 }
 
 function parse(sibling) {
@@ -96,7 +96,7 @@ function remarks({ values, isCommon, liveCount, leftOut }) {
       values.every(({ lines }) => lines.every(isCommon)) &&
       hint("The siblings have the same lines; their order or spacing may differ."),
     leftOut > 0 &&
-      hint(`Not shown: ${plural(leftOut, "more sibling")}. `, code("rejoin get --siblings"), " prints all."),
+      hint(`Not shown: ${plural(leftOut, "more sibling")}. `, code("rejoin get --siblings"), " prints them all."),
   ];
 }
 
@@ -106,7 +106,6 @@ function valueCard({ title, sibling, value, markOf, footer }) {
   const expiry = stored.expires_at_ms;
   const details = [
     Number(stored.written_at_ms) > 0 && h("span", {}, `written ${time(stored.written_at_ms)}`),
-    sibling.dot && h("span", {}, "dot ", code(sibling.dot)),
     stored.content_type && code(stored.content_type),
     Object.entries(stored.metadata ?? {})
       .sort()
@@ -124,7 +123,7 @@ function valueCard({ title, sibling, value, markOf, footer }) {
       !sibling.tombstone && h("small", {}, `${value.format}, ${size(bytes)}`),
     ),
     sibling.tombstone
-      ? h("p", { class: "lines muted" }, "A delete: no value")
+      ? h("p", { class: "lines muted" }, "Deleted: no value")
       : h("div", { class: "lines" }, lineViews(value.lines, markOf)),
     h("div", {}, h("div", { class: "value-details" }, details), footer && row(footer)),
   );

@@ -200,7 +200,7 @@ export function tourLink() {
 }
 
 export function missing(kind, name) {
-  return heading(`No such ${kind}`, [code(name), " does not exist, or you have no role for it."]);
+  return heading(`No such ${kind}`, [code(name), " does not exist, or you do not have access to it."]);
 }
 
 export function missingPage(kind, name) {

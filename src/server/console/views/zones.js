@@ -26,7 +26,7 @@ export function zonesCard() {
     card(
       "Zones",
       table(["Zone", "Nodes up", "Lag", "Hints"], rows),
-      hint("The lag is the longest that a node has been holding writes which the zone has not confirmed."),
+      hint("Lag is the longest time any node has been waiting for the zone to confirm writes."),
     )
   );
 }

@@ -84,7 +84,9 @@ impl Acceptor {
     /// Reports a rejected connection to operators.
     fn refused(&self, remote: SocketAddr, why: &Refusal) {
         match (self, why) {
-            (_, Refusal::Broken(error)) => tracing::debug!(%remote, %error, "not opened"),
+            (_, Refusal::Broken(error)) => {
+                tracing::debug!(%remote, %error, "a connection failed during setup");
+            }
             (Self::Clients(_, access), why) => {
                 access.refused_client(Some(remote), &why.to_string());
             }
@@ -186,7 +188,7 @@ impl Opening {
                         self.acceptor.refused(arrival.remote, &Refusal::Full);
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "a connection was not accepted");
+                        tracing::warn!(%error, "cannot accept a connection");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
                     }
                 },

@@ -146,9 +146,9 @@ async fn look_again_and_again(access: &Arc<Access>) {
             Ok(Look::Same) => {}
             Ok(Look::Taken) => tracing::info!("reloaded the access file"),
             Ok(Look::Broken(error)) => {
-                tracing::error!(%error, "keeping the previous access rules");
+                tracing::error!(%error, "cannot load the access file; keeping the previous access rules");
             }
-            Err(error) => tracing::error!(%error, "the access file was not read"),
+            Err(error) => tracing::error!(%error, "cannot check the access file for changes"),
         }
     }
 }

@@ -49,7 +49,7 @@ pub async fn move_records(node: Arc<Node>) {
             if has_lost(&node, &bucket)
                 && let Err(error) = move_bucket(&node, &bucket).await
             {
-                tracing::warn!(%bucket, %error, "keys written with another separator are not moved yet");
+                tracing::warn!(%bucket, %error, "cannot move the keys written with another separator; will retry");
             }
         }
     }

@@ -312,7 +312,7 @@ impl MembershipHandle {
 
     fn order(&self, order: Order) {
         if self.orders.try_send(order).is_err() {
-            tracing::debug!("the steward is busy; something was not told to it");
+            tracing::debug!("dropped a notification because the membership task is busy");
         }
     }
 

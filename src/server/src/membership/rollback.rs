@@ -234,7 +234,7 @@ impl RollbackTask {
                 store.set_redundancy(redundancy)
             });
             if let Err(error) = noting.await {
-                tracing::error!(%error, "the witness was not written");
+                tracing::error!(%error, "cannot write the witness file");
             }
         }
     }

@@ -47,11 +47,11 @@ pub enum ConnectError {
 pub fn load(config: &Config) -> Result<Transport, LoadError> {
     let Some(files) = config.transport_files()? else {
         let exposed_to = match config.plain_text {
-            Some(PlainTextMode::PrivateNetwork) => "reaches it on the network",
-            None => "is on this machine",
+            Some(PlainTextMode::PrivateNetwork) => "who can reach it over the network",
+            None => "on this machine",
         };
         tracing::warn!(
-            "this node is insecure: plain text, and whoever {exposed_to} may read and write everything"
+            "this node is insecure: it uses plain text, and anyone {exposed_to} can read and write all data"
         );
         return Ok(Transport::insecure());
     };
@@ -108,7 +108,7 @@ async fn look_when(
         let looked = blocking("a look at the certificates", move || transport.look_again());
         tokio::select! {
             looked = looked => if let Err(error) = looked {
-                tracing::error!(%error, "looking at the certificates");
+                tracing::error!(%error, "cannot check the certificates for changes");
             },
             // A hanging disk must not delay shutdown.
             _ = stopping.wait_for(|stop| *stop) => return,

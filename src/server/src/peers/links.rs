@@ -395,7 +395,7 @@ impl PeerLink {
             stream.try_send(queued).is_ok()
         });
         if sent != Some(true) {
-            tracing::trace!("gossip had nowhere to go");
+            tracing::trace!("dropped gossip that could not be sent");
         }
     }
 

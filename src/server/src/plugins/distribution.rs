@@ -113,7 +113,7 @@ impl Plugins {
     ) {
         tracing::warn!(%bucket, "{}", incident.advice(scope, bucket, plugin));
         if let Err(error) = self.membership.set_incident(plugin, scope, incident).await {
-            tracing::error!(%error, "the incident was not recorded");
+            tracing::error!(%error, "cannot record the incident");
         }
     }
 
@@ -209,7 +209,11 @@ impl Plugins {
         for digest in damaged {
             let _staging = self.staging.lock().await;
             if let Err(error) = self.fetch_here(digest).await {
-                tracing::debug!(?digest, error = format!("{error:#}"), "not mended");
+                tracing::debug!(
+                    ?digest,
+                    error = format!("{error:#}"),
+                    "cannot replace a damaged plugin"
+                );
                 all_whole = false;
             }
         }

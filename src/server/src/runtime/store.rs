@@ -121,7 +121,7 @@ impl Store {
             return Some(Watermark::Critical);
         }
         let space = Space::of(data).inspect_err(|error| {
-            tracing::warn!(%error, "the free space of the disk is unknown");
+            tracing::warn!(%error, "cannot determine the free disk space");
         });
         space.ok().map(Space::watermark)
     }
@@ -167,14 +167,14 @@ fn durability(config: &Config) -> Durability {
     if platform::HAS_DURABLE_WRITES || !config.peer.ip().is_loopback() {
         return Durability::Required;
     }
-    tracing::warn!("durable writes are promised on Linux only; this node takes buffered buckets");
+    tracing::warn!("durable writes are supported only on Linux; use buffered buckets on this node");
     Durability::Forgone
 }
 
 fn tell(history: &History) {
     match history {
-        History::Fresh => tracing::info!("a new database"),
-        History::Continued => tracing::info!("an existing database"),
+        History::Fresh => tracing::info!("created a new database"),
+        History::Continued => tracing::info!("opened an existing database"),
         History::RolledBack { reason } => tracing::error!(
             reason,
             "the database has lost acknowledged writes; the other replicas will repair it"

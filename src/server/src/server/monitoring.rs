@@ -161,14 +161,16 @@ async fn serve_connection(connection: TimedConnection, tls: Option<TlsAcceptor>,
         None => Either::Left(connection),
         Some(tls) => match tls.accept(connection).await {
             Ok(stream) => Either::Right(stream),
-            Err(error) => return tracing::debug!(%error, "a handshake for metrics failed"),
+            Err(error) => {
+                return tracing::debug!(%error, "a handshake on the metrics listener failed");
+            }
         },
     };
     let serving = http1::Builder::new()
         .max_buf_size(BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
     if let Err(error) = serving.await {
-        tracing::debug!(%error, "a connection for metrics ended");
+        tracing::debug!(%error, "a connection to the metrics listener failed");
     }
 }
 

@@ -157,7 +157,7 @@ impl Committing {
     ) {
         while let Some(releases) = self.queue.take().await {
             if let Err(error) = disk.sync().await {
-                tracing::error!(%error, "the disk cannot be synced; nothing is acknowledged any more");
+                tracing::error!(%error, "cannot sync the disk; no more writes will be acknowledged");
                 self.queue.has_failed();
                 NodeFailure::of(error).tell(&failed);
                 return;
@@ -255,7 +255,7 @@ async fn deliver(release: Release, peers: &Peers) {
         return;
     }
     if peers.send(&to, message).is_err() {
-        tracing::debug!(%to, "an acknowledgement had nowhere to go");
+        tracing::debug!(%to, "dropped an acknowledgement that could not be sent");
     }
 }
 

@@ -132,7 +132,7 @@ async fn note_watermark(
     if before.room() != found.room() {
         node.shards.tell_all(|| Input::Room(found.room())).await;
     }
-    tracing::warn!(watermark = ?found, "the disk of the data folder");
+    tracing::warn!(watermark = ?found, "free disk space crossed a watermark");
 }
 
 #[cfg(test)]

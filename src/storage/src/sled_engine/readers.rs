@@ -59,7 +59,7 @@ impl Readers {
         let Ok(result) = result.recv_timeout(Duration::from_millis(wait_ms)) else {
             if !stalled {
                 tracing::warn!(
-                    "a sync of the disk is slow; reads that depend on it fail until it ends"
+                    "a disk sync is slow; reads that depend on it will fail until it finishes"
                 );
             }
             self.lock().abandoned.push(reader.is_alive);

@@ -21,7 +21,7 @@ pub fn from_environment(signal: &str) -> MetadataMap {
                 headers.append(name, value);
             } else if !entry.trim().is_empty() {
                 let number = index + 1;
-                tracing::warn!("entry {number} of {variable} is not sent; write it as name=value");
+                tracing::warn!("ignoring entry {number} of {variable}; write it as name=value");
             }
         }
     }

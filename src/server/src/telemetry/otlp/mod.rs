@@ -117,7 +117,7 @@ impl ExportOutcomes {
             .fetch_add(is_failing.into(), Ordering::Relaxed);
         match (self.is_failing.swap(is_failing, Ordering::Relaxed), outcome) {
             (false, Err(error)) => {
-                tracing::warn!(signal, %error, "exports to `otlp.endpoint` fail, and are dropped");
+                tracing::warn!(signal, %error, "exports to `otlp.endpoint` are failing; their data is dropped");
             }
             (true, Ok(())) => tracing::info!(signal, "exports to `otlp.endpoint` work again"),
             _ => {}
