@@ -54,8 +54,8 @@ views! {
 impl Display for Explanation {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let equal = match self.is_equal {
-            true => "all primaries hold the same",
-            false => "the primaries differ, or not all answer",
+            true => "all primaries agree",
+            false => "the primaries differ, or some did not answer",
         };
         writeln!(
             f,

@@ -62,7 +62,7 @@ pub enum TlsError {
         authorities: PathBuf,
         why: webpki::Error,
     },
-    #[error("the certificate {} is revoked, so no other node would talk to this one; make another one with `rejoin cert node`", .file.display())]
+    #[error("the certificate {} is revoked, so other nodes would refuse this one; make another one with `rejoin cert node`", .file.display())]
     Revoked { file: PathBuf },
     #[error("{} cannot be used to verify certificates: {why}", .file.display())]
     Verifier {

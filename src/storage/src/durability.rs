@@ -19,7 +19,7 @@ use std::sync::OnceLock;
 pub enum NotDurable {
     /// This is not Linux.
     #[error(
-        "durable writes are promised on Linux only; on this system a node is for development, and its `peer` \
+        "durable writes are supported only on Linux; on this system a node is for development, and its `peer` \
          address must be on loopback"
     )]
     Platform,

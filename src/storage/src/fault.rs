@@ -38,7 +38,7 @@ impl Fault {
     pub fn to_storage_error(&self) -> StorageError {
         match self {
             Self::Full(text) => StorageError::Full(format!(
-                "no space is left for the data folder: {text}; free some, and the node starts over by itself"
+                "no space is left for the data folder: {text}; free some space, and the node will restart automatically"
             )),
             Self::System(text) => StorageError::Failed(format!(
                 "the disk or file system failed: {text}; check the disk and start this node again"

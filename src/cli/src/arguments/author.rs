@@ -37,7 +37,7 @@ pub struct BuildPlugin {
 
 const TOOLS: &str = "\
 Environment:
-  Each variable replaces a tool by a command of yours, split at spaces.
+  Each variable replaces a tool with your own command, split at spaces.
   REJOIN_WASM_CARGO      cargo build --target wasm32-unknown-unknown (yours chooses the target by itself)
   REJOIN_ZIG             zig, or python3 -m ziglang (C and Zig)
   REJOIN_ASC             asc (AssemblyScript)

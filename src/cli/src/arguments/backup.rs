@@ -44,7 +44,7 @@ pub struct Create {
     /// Write only what has changed since the newest backup in the folder.
     #[arg(long)]
     pub incremental: bool,
-    /// With --incremental: make a full backup every so many runs.
+    /// With --incremental: make a full backup once in this many runs.
     #[arg(long, value_name = "COUNT", default_value_t = 7, requires = "incremental", value_parser = value_parser!(u16).range(1..=i64::from(CHAIN_FILES_MAX)))]
     pub full_every: u16,
     /// Afterwards remove this cluster's backups from the folder, except for the newest COUNT and those that they are based on.

@@ -67,7 +67,7 @@ pub struct LoadArgs {
     /// Operations that a client has in flight [default: 1 for unary calls, else 64].
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..=1024))]
     pub depth: Option<u16>,
-    /// Who finds a replica of the key.
+    /// Whether the client or the server routes a request to a replica.
     #[arg(
         long,
         default_value = "server",

@@ -87,7 +87,7 @@ pub struct BucketProperties {
     /// Acknowledgements of a put that must be durable [default: all or none, depending on --ack].
     #[arg(long, value_name = "COUNT")]
     pub dw: Option<u32>,
-    /// Replicas of each key in every zone, in place of --n; nine in all at most [default: 0, off].
+    /// Replicas of each key in every zone, instead of --n; at most nine in total [default: 0, off].
     #[arg(long, value_name = "COUNT")]
     pub replicas_per_zone: Option<u32>,
     /// Which replicas count towards R and W; local needs --replicas-per-zone [default: global].

@@ -24,7 +24,7 @@ pub struct Dev {
     /// [default: the size of the cluster in the folder, or 3].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9), value_name = "COUNT")]
     pub nodes: Option<u16>,
-    /// Put new nodes into this many zones, z1, z2 and so on, in turns. Existing nodes keep their zones.
+    /// Put new nodes into this many zones, z1, z2 and so on, in rotation. Existing nodes keep their zones.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9), value_name = "COUNT", conflicts_with = "demo")]
     pub zones: Option<u16>,
 }

@@ -18,10 +18,10 @@ pub enum StorageCommand {
         #[arg(long, value_name = "ENGINE")]
         to: EngineChoice,
     },
-    /// Accept the data folder of a stopped node although it went backwards, or the restore of a whole cluster.
+    /// Accept a stopped node's rolled-back data folder, or the restore of a whole cluster.
     ///
-    /// After restoring all nodes from snapshots, run it on one of them, and start that node first: all nodes then forget how far
-    /// each other's disks had come. Writes that no disk has are lost, and keys that were deleted after a snapshot may return.
+    /// After restoring all nodes from snapshots, run it on one of them, and start that node first: all nodes then reset their
+    /// records of each other's disks. Writes that no disk has are lost, and keys that were deleted after a snapshot may return.
     /// A database that does not open is moved aside, and the node starts empty.
     #[command(example = "rejoin storage accept-rollback --data /var/lib/rejoin")]
     AcceptRollback {

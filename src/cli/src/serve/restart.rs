@@ -103,7 +103,7 @@ pub fn restart(why: &str, at: Option<&ListenAddresses>) -> anyhow::Error {
     let failed: Result<(), io::Error> = Err(error);
     match failed.context("starting over") {
         Err(error) => error,
-        Ok(()) => anyhow::anyhow!("starting over came back"),
+        Ok(()) => anyhow::anyhow!("the restart did not replace this process"),
     }
 }
 
