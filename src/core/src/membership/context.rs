@@ -2,6 +2,7 @@
 //!
 //! Invariant: a catalog is stored before it is published, and published before the others hear of it.
 
+use super::departures;
 use super::gossip::{Gossip, Reply};
 use super::heard::Heard;
 use super::memo::MembershipMemo;
@@ -391,13 +392,13 @@ impl MembershipContext {
         }
     }
 
-    /// Records the nodes that left by a completed change, and this node if others saw it leave with an earlier disk.
+    /// Records the nodes that left by a completed change, and this node if it left or is leaving with an earlier disk.
     fn note_departures(&mut self, catalog: &mut Catalog, placement: &Placement) -> bool {
         let mut is_changed = catalog.note_departures(placement);
         let (me, disk) = (self.identity.me.clone(), self.identity.facts.disk);
         if placement.nodes().contains(&me) {
             self.member_under = catalog.change().map(|change| change.version);
-            return is_changed;
+            return departures::complete_after_joining(catalog, &me, disk) || is_changed;
         }
         // The node left after it took part with this disk; a member of an overruled change has not left by any change.
         let later = |departure: &Departure| {
@@ -407,7 +408,8 @@ impl MembershipContext {
         let missed = catalog
             .departures_of(&me)
             .find(|(_, departure)| departure.is_complete && later(departure))
-            .map(|(_, departure)| departure.clone());
+            .map(|(_, departure)| departure.clone())
+            .or_else(|| departures::inherited(catalog, &me));
         if let Some(departure) = missed.filter(|_| placement.is_settled())
             && catalog.departure(&me, disk).is_none()
         {

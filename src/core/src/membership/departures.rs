@@ -4,6 +4,9 @@
 //! a new disk id: only then does tombstone collection resume, and the node may join again. A node that stays silent is given up
 //! by most of the members. A node that was removed or replaced has departed as soon as its change is over.
 //!
+//! A node that loses its disk while it leaves is not silent, so it ends that departure itself. Its new disk may have accepted
+//! writes before it heard of the change: it therefore leaves like the lost one, and completes both departures once it is empty.
+//!
 //! Invariant: a node with a departed disk is sent the member list, and nothing that it sends is accepted.
 
 use super::context::MembershipContext;
@@ -15,6 +18,7 @@ use crate::metadata::catalog::Catalog;
 use crate::metadata::departure::{Departure, DiskId};
 use crate::metadata::row::{Fact, Subject};
 use crate::names::{Millis, NodeId};
+use crate::ring::member;
 use std::collections::BTreeMap;
 
 /// The end of this node's own departure, and the departed disks that came back.
@@ -34,24 +38,23 @@ impl Departures {
         }
         let (me, disk) = (cx.me().clone(), cx.identity().facts.disk);
         let mut catalog = Catalog::clone(&cx.snapshot().catalog);
-        let Some(departure) = catalog.departure(&me, disk).cloned() else {
+        let Some(departure) = catalog.departure(&me, disk) else {
             return;
         };
         let was_draining = !departure.is_complete;
-        let is_complete = true;
-        let departure = Departure {
-            is_complete,
-            ..departure
-        };
-        catalog.note_departure(me.clone(), disk, departure);
+        let mut subjects = vec![
+            Subject::Node(me.clone()),
+            Subject::Departure(me.clone(), disk),
+        ];
+        complete(&mut catalog, &me, |open, _| open == disk);
+        // During a pause the operator may still bring an earlier disk back.
+        if !catalog.policy().paused {
+            subjects.extend(complete(&mut catalog, &me, |_, _| true));
+        }
         cx.renew_disk();
         let wants_to_join = catalog.node(&me).is_some_and(|facts| facts.wants_to_join);
         let mut facts = cx.identity().facts.clone();
         facts.wants_to_join = wants_to_join;
-        let subjects = [
-            Subject::Node(me.clone()),
-            Subject::Departure(me.clone(), disk),
-        ];
         if let Err(error) = catalog.edit(subjects[0].clone(), Fact::Node(facts), me) {
             return effects.push(MembershipEffect::Tell(format!(
                 "cannot announce that the data folder was reset: {error}"
@@ -145,6 +148,28 @@ pub fn is_draining(cx: &MembershipContext) -> bool {
     has_left(cx) && departure.is_some_and(|departure| !departure.is_complete)
 }
 
+/// The open departure of an earlier disk, which a node outside the cluster continues with its current one.
+pub fn inherited(catalog: &Catalog, me: &NodeId) -> Option<Departure> {
+    let (_, open) = catalog
+        .departures_of(me)
+        .find(|(_, departure)| !departure.is_complete)?;
+    (!catalog.policy().paused && catalog.has_room_for_departures(1)).then(|| open.clone())
+}
+
+/// Completes the departures of a member's earlier disks. Tombstones are removed again once it has joined, so those disks must not
+/// come back (law 9). Returns whether the catalog changed.
+pub fn complete_after_joining(catalog: &mut Catalog, me: &NodeId, disk: DiskId) -> bool {
+    let Some(change) = catalog.change() else {
+        return false;
+    };
+    let is_member = member::position(&change.members, me).is_some();
+    if !is_member || catalog.disk(me) != disk || catalog.departure(me, disk).is_some() {
+        return false;
+    }
+    let version = change.version;
+    !complete(catalog, me, |_, departure| departure.version < version).is_empty()
+}
+
 /// Gives up departing nodes that most members cannot reach; they will hand off nothing more.
 pub fn give_up_silent_leavers(
     cx: &mut MembershipContext,
@@ -173,20 +198,7 @@ pub fn give_up_silent_leavers(
         if 2 * count <= members {
             continue;
         }
-        let departures = catalog.departures_of(&node);
-        let open: Vec<(DiskId, Departure)> = departures
-            .filter(|(_, departure)| !departure.is_complete)
-            .map(|(disk, departure)| (disk, departure.clone()))
-            .collect();
-        for (disk, departure) in open {
-            let is_complete = true;
-            let departure = Departure {
-                is_complete,
-                ..departure
-            };
-            catalog.note_departure(node.clone(), disk, departure);
-            told.push(Subject::Departure(node.clone(), disk));
-        }
+        told.extend(complete(&mut catalog, &node, |_, _| true));
         effects.push(MembershipEffect::Warn(format!(
                 "{node} left the cluster and has not been heard of since; what it had not handed over stays with it"
             )));
@@ -195,4 +207,24 @@ pub fn give_up_silent_leavers(
         cx.adopt(catalog, effects);
         cx.tell_neighbours(&told, effects);
     }
+}
+
+/// Completes the chosen open departures of a node, and returns their subjects.
+fn complete(
+    catalog: &mut Catalog,
+    node: &NodeId,
+    is_chosen: impl Fn(DiskId, &Departure) -> bool,
+) -> Vec<Subject> {
+    let open: Vec<(DiskId, Departure)> = catalog
+        .departures_of(node)
+        .filter(|(disk, departure)| !departure.is_complete && is_chosen(*disk, departure))
+        .map(|(disk, departure)| (disk, departure.clone()))
+        .collect();
+    let mut subjects = Vec::new();
+    for (disk, mut departure) in open {
+        departure.is_complete = true;
+        catalog.note_departure(node.clone(), disk, departure);
+        subjects.push(Subject::Departure(node.clone(), disk));
+    }
+    subjects
 }

@@ -1339,3 +1339,80 @@ fn a_node_that_leaves_alive_departs_when_it_is_empty_or_when_most_members_miss_i
         }
     }
 }
+
+/// Four founders. The last has left with disk 4, still had data to hand over, and was stopped and given the empty disk 40.
+fn with_wiped_leaver(paused: bool) -> Town {
+    let mut town = Town::of(5, 4);
+    town.run(3_000);
+    town.commit(0, &Wish::Leave([node(3)].into()))
+        .expect("it may");
+    town.run(20_000);
+    let policy = MembershipPolicy {
+        auto_join: false,
+        paused,
+        ..MembershipPolicy::default()
+    };
+    town.set_policy(0, policy);
+    town.run(1_000);
+    assert!(town.placement(0).is_draining(&node(3)));
+    town.memberships.remove(&node(3));
+    town.run(1_000);
+    town.names_of_disks.insert(node(3), DiskId(40));
+    town
+}
+
+#[test]
+fn wiped_leaver_completes_the_departure_of_its_lost_disk_once_the_new_one_is_empty() {
+    // The members of the last case run the protocol of an earlier release.
+    for (is_founder, protocol) in [(true, PROTOCOL_MAX), (false, PROTOCOL_MAX), (true, 5)] {
+        let mut town = with_wiped_leaver(false);
+        if is_founder {
+            town.found(3, 4);
+        } else {
+            town.arrive(3, Some(TOKEN));
+        }
+        town.restart_speaking(&[0, 1, 2], protocol);
+        town.run(30_000);
+        // The new disk may have accepted writes before it heard of the change.
+        assert!(town.placement(0).is_draining(&node(3)));
+        assert!(town.memberships[&node(3)].has_left());
+
+        town.hand_over(3);
+        town.run(5_000);
+        town.all_agree();
+        assert!(town.placement(0).is_complete());
+        assert!(departed(&town, 0, 3, 4) && departed(&town, 0, 3, 40));
+        let join = Wish::Join(BTreeSet::from([node(3)]));
+        town.commit(0, &join).expect("its folder has started over");
+    }
+}
+
+#[test]
+fn lost_disk_of_a_leaver_is_not_given_up_during_a_pause() {
+    let mut town = with_wiped_leaver(true);
+    town.found(3, 4);
+    town.run(30_000);
+    town.hand_over(3);
+    town.run(5_000);
+    assert!(!departed(&town, 0, 3, 4));
+
+    town.set_policy(0, MembershipPolicy::default());
+    town.run(5_000);
+    town.hand_over(3);
+    town.run(5_000);
+    assert!(departed(&town, 0, 3, 4) && town.placement(0).is_complete());
+}
+
+#[test]
+fn lost_disk_of_a_leaver_departs_when_its_node_joins_with_another() {
+    // The pause keeps the new disk from continuing the departure, so it can join at once.
+    let mut town = with_wiped_leaver(true);
+    town.arrive(3, Some(TOKEN));
+    town.run(5_000);
+    let join = Wish::Join(BTreeSet::from([node(3)]));
+    town.commit(0, &join).expect("with an empty disk");
+    town.run(30_000);
+    town.all_agree();
+    assert!(town.placement(0).is_complete());
+    assert!(departed(&town, 0, 3, 4) && !departed(&town, 0, 3, 40));
+}

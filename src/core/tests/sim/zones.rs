@@ -202,3 +202,8 @@ fn transition_ends_although_the_report_of_a_restarted_newcomer_was_dropped() {
 fn catalogs_agree_after_a_node_outside_the_cluster_has_lost_many_disks() {
     check(9_223_372_036_863_792_270, ZONED);
 }
+
+#[test]
+fn cluster_comes_to_rest_after_a_leaver_was_wiped() {
+    check(9_223_372_036_863_794_040, ZONED);
+}
