@@ -122,6 +122,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn each_form_has_its_golden_bytes() {
+        let golden: [(Vec<usize>, &[u8]); 3] = [
+            (vec![3, 5], &[1, 3, 2]),
+            ((0..16).filter(|index| *index != 9).collect(), &[2, 9]),
+            (vec![0, 1, 8, 15], &[0, 0, 0, 0, 0, 0, 0, 0x81, 0x03]),
+        ];
+        for (indexes, bytes) in golden {
+            let mut set = NodeSet::new(16);
+            indexes.into_iter().for_each(|index| set.insert(index));
+            assert_eq!(set.encode(), bytes);
+            assert_eq!(NodeSet::decode(Bytes::copy_from_slice(bytes), 16), Ok(set));
+        }
+    }
+
+    #[test]
     fn sets_of_every_density_survive_the_trip() {
         for capacity in [1, 17, 64, 65, 200] {
             let mut set = NodeSet::new(capacity);

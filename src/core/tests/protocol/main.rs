@@ -13,6 +13,7 @@
 
 mod causality;
 mod collections;
+mod gossip_bytes;
 mod gossip_network;
 mod membership;
 mod memory;
