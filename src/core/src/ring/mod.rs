@@ -14,4 +14,5 @@ pub mod partition_set;
 pub mod placement;
 pub mod preference;
 pub mod replicas;
+mod switchover;
 pub mod zone_holders;

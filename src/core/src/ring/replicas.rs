@@ -4,6 +4,10 @@
 
 use crate::limits::N_MAX;
 
+/// Every holder of the whole ring, and every holder of the zones.
+pub(super) const ALL_SPREAD: Replicas = Replicas::spread(N_MAX);
+pub(super) const ALL_PER_ZONE: Replicas = Replicas::per_zone(N_MAX);
+
 /// A choice among the holders of each partition. Both numbers are set only while a bucket moves from one kind to the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Replicas {
