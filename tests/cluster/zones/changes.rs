@@ -87,7 +87,7 @@ async fn a_zone_is_added_and_another_drained_in_one_change_each() {
 }
 
 #[tokio::test]
-async fn a_backup_restores_into_every_zone_or_with_a_new_n_into_a_cluster_without_zones() {
+async fn a_backup_restores_into_every_zone_and_drops_zone_settings_only_if_asked() {
     let harness = Harness::in_zones(2, 5, 0, &[]).await;
     harness
         .edit(&format!("bucket create b {LOCAL} --write-zones 2"))
@@ -113,11 +113,20 @@ async fn a_backup_restores_into_every_zone_or_with_a_new_n_into_a_cluster_withou
     assert_eq!(node.properties("b").await, properties);
     assert_copies(&harness, 4).await;
 
+    harness.edit("bucket remove b --force").await;
+    let with_new_n = format!("{restore} --n 1");
+    harness.run(0, &with_new_n).await.expect("the restore");
+    let kept = node.properties("b").await.expect("the bucket");
+    assert_eq!((kept.replicas_per_zone(), kept.write_zones()), (1, 2));
+    assert_eq!(kept.quorum, properties.expect("the bucket").quorum);
+
     let plain = Harness::of(1).await;
-    let error = plain.run(0, &restore).await.expect_err("it has no zones");
-    assert!(error.contains("zone") && error.contains("--n"), "{error}");
+    for command in [&restore, &with_new_n] {
+        let error = plain.run(0, command).await.expect_err("it has no zones");
+        assert!(error.contains("--without-zones"), "{error}");
+    }
     plain
-        .run(0, &format!("{restore} --n 1"))
+        .run(0, &format!("{with_new_n} --without-zones"))
         .await
         .expect("the restore");
     assert_keys(&plain.node(0).await, "b").await;

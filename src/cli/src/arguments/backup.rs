@@ -86,10 +86,13 @@ pub struct VerifyArgs {
 pub struct RestoreArgs {
     /// A file or URL; a folder, for its newest backup; or `-` for standard input.
     pub location: String,
-    /// Replicas of each key in the buckets that are created; their quorums are adjusted, and their zone settings dropped
+    /// Replicas of each key in the buckets that are created, per zone where a bucket has replicas per zone; quorums are adjusted
     /// [default: as in the backup].
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u8).range(1..=i64::from(N_MAX)))]
     pub n: Option<u8>,
+    /// Create the buckets without their zone settings, as a cluster without zones needs.
+    #[arg(long)]
+    pub without_zones: bool,
 }
 
 fn node_and_address(text: &str) -> Result<(String, String), String> {

@@ -59,6 +59,7 @@ pub async fn run(arguments: RestoreArgs, server: &Server) -> anyhow::Result<()> 
         plugins_pushed: 0,
         merge_on_put_off: Vec::new(),
         n: arguments.n,
+        drops_zones: arguments.without_zones,
     };
     let outcome = restore
         .chain(tip.open()?, &verified, ProgressLine::new(format))
@@ -96,6 +97,8 @@ struct Restore {
     merge_on_put_off: Vec<MergeOnPutOff>,
     /// Replaces the N of the buckets that are created.
     n: Option<u8>,
+    /// The buckets are created without their zone settings.
+    drops_zones: bool,
 }
 
 impl Restore {
@@ -156,6 +159,9 @@ impl Restore {
     async fn buckets(&mut self, catalog: &Catalog) -> anyhow::Result<()> {
         for (name, saved) in catalog.buckets() {
             let mut properties = catalog.restricted(saved);
+            if self.drops_zones {
+                properties.zoning = Zoning::default();
+            }
             if let Some(n) = self.n {
                 set_replicas(&mut properties, n);
             }
@@ -173,8 +179,13 @@ impl Restore {
                 created = patiently(async || self.bucket(name, &properties).await).await;
             }
             let is_created = created.with_context(|| {
+                let flags = if properties.zoning == Zoning::default() {
+                    "--n"
+                } else {
+                    "--n or --without-zones"
+                };
                 format!(
-                    "creating the bucket {name}; pass --n, or create it with other properties, and restore again"
+                    "creating the bucket {name}; pass {flags}, or create it with other properties, and restore again"
                 )
             })?;
             if !is_created {
@@ -250,12 +261,11 @@ impl Restore {
     }
 }
 
-/// Gives a bucket N replicas in the whole cluster, whatever its zones. Read and write quorums that overlapped still do.
+/// Gives a bucket N replicas, in each zone if it keeps them per zone. Read and write quorums that overlapped still do.
 fn set_replicas(properties: &mut Properties, n: u8) {
     let overlap = |it: &Properties| it.r.saturating_add(it.w) > it.n;
     let overlapped = overlap(properties);
     properties.n = n;
-    properties.zoning = Zoning::default();
     let Properties { r, w, pr, pw, .. } = properties;
     for quorum in [r, w, pr, pw] {
         *quorum = n.min(*quorum);
