@@ -68,6 +68,9 @@ func (b *Bucket) Apply(ctx context.Context, key string, operation []byte, option
 	for attempt := range attemptsMax {
 		err := b.doNear(ctx, writes, key, send)
 		if err == nil {
+			if failed := checkZones(request.GetWriteZones(), reply.Zones); failed != nil {
+				return Applied{}, &UnknownApplyError{request.RequestId, failed}
+			}
 			return b.onApplied(request, reply), nil
 		}
 		if !errors.Is(err, ErrUnknownOutcome) {
@@ -113,6 +116,9 @@ func (b *Bucket) BatchApply(ctx context.Context, items []Item) []Result[Applied]
 		},
 	}.run(ctx, b.cluster, requests)
 	for position, result := range sent {
+		if failed := checkZones(requests[position].GetWriteZones(), result.Answer.Zones); result.Err == nil && failed != nil {
+			result = Result[Applied]{Err: failed}
+		}
 		if errors.Is(result.Err, ErrUnknownOutcome) {
 			result.Err = &UnknownApplyError{requests[position].RequestId, result.Err}
 		}

@@ -62,6 +62,9 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...W
 	if err != nil {
 		return Written{}, err
 	}
+	if failed := checkZones(request.GetWriteZones(), reply.Zones); failed != nil {
+		return Written{}, failed
+	}
 	return writtenOf(reply), nil
 }
 
@@ -80,6 +83,9 @@ func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption)
 	})
 	if err != nil {
 		return Written{}, err
+	}
+	if failed := checkZones(request.GetWriteZones(), reply.Zones); failed != nil {
+		return Written{}, failed
 	}
 	return Written{Context: reply.Context, Siblings: int(reply.Siblings), Dot: reply.Dot, Zones: reply.Zones}, nil
 }

@@ -2,7 +2,9 @@
 
 use crate::harness::{Harness, WAIT_MAX};
 use rejoin_client::proto::{self, Quorum};
-use rejoin_client::{CallRouting, Client, Error, Options, UpdateOptions, Value, WatchEvent};
+use rejoin_client::{
+    CallRouting, Client, Error, Options, Read, UpdateOptions, Value, WatchEvent, Written,
+};
 use rejoin_core::limits::pipeline::CLIENT_ALIVE_MS;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -65,10 +67,10 @@ async fn requests_go_to_primaries_of_the_own_zone_and_can_ask_for_other_zones() 
                     .any(|place| harness.cluster.url(place) == written)
             );
         }
-        assert_eq!(notes.get(&key).await.unwrap().zones, ["z2"]);
+        assert_eq!(notes.get(&key).with_zones().await.unwrap().zones, ["z2"]);
         assert_eq!(
-            anywhere.get(&key).await.unwrap().zones,
-            anywhere.get(&key).await.unwrap().zones
+            anywhere.get(&key).with_zones().await.unwrap().zones,
+            anywhere.get(&key).with_zones().await.unwrap().zones
         );
     }
     for node in harness.nodes().await {
@@ -85,23 +87,59 @@ async fn requests_go_to_primaries_of_the_own_zone_and_can_ask_for_other_zones() 
         }
     }
 
+    // Programs of earlier releases match these results without `..`.
+    let Written {
+        context: _,
+        siblings,
+        merged: _,
+        replicas_answered: _,
+        coordinator: _,
+        dot: _,
+        asked: _,
+    } = notes.put("new", "v").await.unwrap();
+    let Read {
+        found,
+        context: _,
+        replicas_answered: _,
+        asked: _,
+    } = notes.get("new").await.unwrap();
+    assert_eq!((siblings, found.values().len()), (1, 1));
+
     let change = |_: &[Value]| Ok::<_, Error>("v");
     for zones in [
-        notes.put("k", "v").write_zones(2).await.unwrap().zones,
         notes
             .put("k", "v")
-            .quorum(Quorum::Global)
+            .write_zones(2)
+            .with_zones()
             .await
             .unwrap()
             .zones,
-        notes.get("k").quorum(Quorum::Global).await.unwrap().zones,
+        notes
+            .put("k", "v")
+            .quorum(Quorum::Global)
+            .with_zones()
+            .await
+            .unwrap()
+            .zones,
+        notes
+            .get("k")
+            .quorum(Quorum::Global)
+            .with_zones()
+            .await
+            .unwrap()
+            .zones,
         notes
             .update_with("k", UpdateOptions::default().write_zones(2), change)
             .await
             .unwrap()
-            .written
             .zones,
-        notes.delete("k").write_zones(2).await.unwrap().zones,
+        notes
+            .delete("k")
+            .write_zones(2)
+            .with_zones()
+            .await
+            .unwrap()
+            .zones,
     ] {
         assert_eq!(zones, ["z1", "z2"]);
     }
@@ -123,7 +161,10 @@ async fn client_fails_over_when_its_zone_is_silent() {
     }
     tokio::time::sleep(Duration::from_millis(2 * CLIENT_ALIVE_MS)).await; // The fault, not a wait for a result.
     for key in keys().take(5) {
-        assert_eq!(notes.put(&key, "v").await.unwrap().zones, ["z1"]);
+        assert_eq!(
+            notes.put(&key, "v").with_zones().await.unwrap().zones,
+            ["z1"]
+        );
         assert_eq!(notes.get(&key).await.unwrap().found.values().len(), 1);
     }
     for place in harness.cluster.places_in("z2") {

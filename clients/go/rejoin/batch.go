@@ -67,7 +67,7 @@ func (b *Bucket) BatchPut(ctx context.Context, items []Item) []Result[Written] {
 	for _, item := range items {
 		requests = append(requests, b.putRequest(item))
 	}
-	return batch[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse, Written]{
+	results := batch[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse, Written]{
 		effect: writes,
 		open: func(ctx context.Context, n *node) (stream[*rejoinpb.PutRequest, *rejoinpb.BatchPutResponse], error) {
 			return n.kv.BatchPut(ctx)
@@ -80,6 +80,12 @@ func (b *Bucket) BatchPut(ctx context.Context, items []Item) []Result[Written] {
 			return writtenOf(reply.GetResponse()), true
 		},
 	}.run(ctx, b.cluster, requests)
+	for index, result := range results {
+		if failed := checkZones(requests[index].GetWriteZones(), result.Answer.Zones); result.Err == nil && failed != nil {
+			results[index] = Result[Written]{Err: failed}
+		}
+	}
+	return results
 }
 
 type sender[Request any] interface {

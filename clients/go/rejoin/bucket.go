@@ -64,6 +64,9 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, options ...W
 	if err != nil {
 		return Written{}, err
 	}
+	if failed := checkZones(request.GetWriteZones(), reply.Zones); failed != nil {
+		return Written{}, failed
+	}
 	return writtenOf(reply), nil
 }
 
@@ -82,6 +85,9 @@ func (b *Bucket) Delete(ctx context.Context, key string, options ...WriteOption)
 	})
 	if err != nil {
 		return Written{}, err
+	}
+	if failed := checkZones(request.GetWriteZones(), reply.Zones); failed != nil {
+		return Written{}, failed
 	}
 	return Written{Context: reply.Context, Siblings: int(reply.Siblings), Dot: reply.Dot, Zones: reply.Zones}, nil
 }

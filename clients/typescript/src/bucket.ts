@@ -225,7 +225,9 @@ export class Bucket<T> {
     const response = await this.#call("write", request.key, deadline, (channel, attempt) =>
       channel.kv.put(request, attempt),
     );
-    return this.#remember(request.key, storedOf(response, this.#codec));
+    const stored = this.#remember(request.key, storedOf(response, this.#codec));
+    checkZones(request, response);
+    return stored;
   }
 
   /** Deletes the versions that the context covers. Without a context: all that the coordinator holds, seen or not. */
@@ -234,7 +236,9 @@ export class Bucket<T> {
     const response = await this.#call("write", request.key, this.#nodes.deadline(options), (channel, attempt) =>
       channel.kv.delete(request, attempt),
     );
-    return this.#remember(request.key, writtenOf(response));
+    const written = this.#remember(request.key, writtenOf(response));
+    checkZones(request, response);
+    return written;
   }
 
   /**
@@ -248,6 +252,8 @@ export class Bucket<T> {
     const request = this.#applyRequest({ ...options, key, operation });
     const deadline = this.#nodes.deadline(options);
     const response = await sendOperation(request, { nodes: this.#nodes, descriptions: this.#descriptions, deadline });
+    const error = zonesError(request, response);
+    if (error) throw error.withRequestId(textOrBytes(request.requestId));
     return this.#applied(request, response);
   }
 
@@ -393,9 +399,12 @@ export class Bucket<T> {
       requests,
       send: (channel, ...rest) => channel.batchPut(...rest),
     });
-    return results.map((item, index) =>
-      item.ok ? { ok: true, result: this.#remember(requests[index]!.key, storedOf(item.result, this.#codec)) } : item,
-    );
+    return results.map((item, index) => {
+      if (!item.ok) return item;
+      const result = this.#remember(requests[index]!.key, storedOf(item.result, this.#codec));
+      const error = zonesError(requests[index]!, item.result);
+      return error ? { ok: false, error } : { ok: true, result };
+    });
   }
 
   /**
@@ -414,9 +423,11 @@ export class Bucket<T> {
     });
     return results.map((item, index) => {
       const request = requests[index]!;
-      if (item.ok) return { ok: true, result: this.#applied(request, item.result) };
-      if (!(item.error instanceof UnknownOutcomeError)) return item;
-      return { ok: false, error: item.error.withRequestId(textOrBytes(request.requestId)) };
+      const error = item.ok ? zonesError(request, item.result) : item.error;
+      if (error instanceof UnknownOutcomeError) {
+        return { ok: false, error: error.withRequestId(textOrBytes(request.requestId)) };
+      }
+      return item.ok ? { ok: true, result: this.#applied(request, item.result) } : item;
     });
   }
 
@@ -489,6 +500,20 @@ function choice<T>(option: string, choices: Record<string, T>, name: string | un
   if (!name) return undefined;
   if (Object.hasOwn(choices, name)) return choices[name];
   throw new TypeError(`${option} must be ${Object.keys(choices).join(" or ")}, not ${name}`);
+}
+
+/** The error of a write that fewer zones acknowledged than it asked for. */
+function zonesError({ writeZones = 0 }: { writeZones?: number }, { zones }: { zones: string[] }) {
+  // Any acknowledgement is from one zone, although a cluster without zones names none.
+  if (writeZones <= Math.max(zones.length, 1)) return undefined;
+  const found = `the reply names ${zones.length} of the ${writeZones} zones that must acknowledge`;
+  const message = `${found}; upgrade nodes before 0.2.0, which ignore writeZones`;
+  return new UnknownOutcomeError({ reason: "OUTCOME_UNKNOWN", message });
+}
+
+function checkZones(request: { writeZones?: number }, response: { zones: string[] }): void {
+  const error = zonesError(request, response);
+  if (error) throw error;
 }
 
 function defined<T>(name: string, result: T): T {

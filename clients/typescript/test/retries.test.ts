@@ -26,10 +26,15 @@ const hang: Behaviour = () => {};
 const refuseStream: Behaviour = (stream) => stream.close(constants.NGHTTP2_REFUSED_STREAM);
 const failAsProxy: Behaviour = (stream) => stream.respond({ ":status": 503 }, { endStream: true });
 /** Answers with a message whose fields all have their defaults. */
-const succeed: Behaviour = (stream) => {
+const succeed: Behaviour = (stream) => answer(stream, []);
+/** Answers the first item of a batch with such a message. */
+const succeedItem: Behaviour = (stream) => answer(stream, [0x12, 0]);
+
+function answer(stream: ServerHttp2Stream, message: number[]): void {
   stream.respond({ "content-type": "application/grpc" }, { waitForTrailers: true });
-  stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" })).end(Buffer.alloc(5));
-};
+  stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" }));
+  stream.end(Buffer.from([0, 0, 0, 0, message.length, ...message]));
+}
 
 /** Two servers, at which the requests meet these behaviours in turn. `served` has the server of each request. */
 async function serve(t: TestContext, ...behaviours: Behaviour[]) {
@@ -60,6 +65,20 @@ test("a proxy's 503 is no proof that a put was not stored", async (t) => {
   const { bucket, served } = await serve(t, failAsProxy, succeed);
   await assert.rejects(bucket.put("k", "v"), { name: "UnknownOutcomeError", outcome: "unknown" });
   assert.equal(served.length, 1);
+});
+
+test("a write whose reply names fewer zones than it asked for has an unknown outcome", async (t) => {
+  // The operation asks for the bucket's description first.
+  const { bucket, served } = await serve(t, succeed, succeed, succeed, succeed, succeedItem, succeedItem, succeed);
+  const unknown = { name: "UnknownOutcomeError", message: /0 of the 2 zones/ };
+  await assert.rejects(bucket.put("k", "v", { writeZones: 2 }), unknown);
+  assert.equal(served.length, 1);
+  await assert.rejects(bucket.delete("k", { writeZones: 2 }), unknown);
+  await assert.rejects(bucket.apply("k", {}, { writeZones: 2, requestId: "id" }), { ...unknown, requestId: "id" });
+  const [put] = await bucket.batchPut([{ key: "k", value: "v" }], { writeZones: 2 });
+  const [applied] = await bucket.batchApply([{ key: "k", operation: {} }], { writeZones: 2 });
+  for (const item of [put!, applied!]) assert.match(item.ok ? "stored" : item.error.message, unknown.message);
+  await bucket.put("k", "v", { writeZones: 1 });
 });
 
 test("a put that is aborted in flight has an unknown outcome", async (t) => {

@@ -7,7 +7,7 @@ use crate::bucket::{Bucket, ack_choice, ttl_ms};
 use crate::calls::{self, WriteRoute};
 use crate::error::Error;
 use crate::nodes::NodeChannel;
-use crate::retry::backoff;
+use crate::retry::{backoff, check_zones};
 use crate::value::OpaqueContext;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -222,6 +222,7 @@ async fn send(
                 if !reply.context.is_empty() && !request.omit_value {
                     bucket.remember(&key, &OpaqueContext(reply.context.clone()));
                 }
+                check_zones(request.write_zones, &reply.zones, &target.url)?;
                 return Ok((reply, target.url.to_string()));
             }
             Err(error) => error,

@@ -11,8 +11,9 @@ use crate::listing::KeyListing;
 use crate::membership::Fresh;
 use crate::nodes::NodeChannel;
 use crate::resolver::{ResolverModule, download};
+use crate::retry::check_zones;
 use crate::session_contexts::{Seen, SessionContexts, covers};
-use crate::value::{Fetched, OpaqueContext, Read, Written};
+use crate::value::{Fetched, OpaqueContext, Read, Written, Zoned};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
@@ -237,6 +238,14 @@ impl Get {
         self
     }
 
+    /// Ends the options, and adds the zones that answered to the result.
+    pub fn with_zones(self) -> RequestFuture<Zoned<Read>> {
+        Box::pin(async move {
+            let Fetched { read, zones, .. } = self.fetch().await?;
+            Ok(Zoned { reply: read, zones })
+        })
+    }
+
     pub(super) async fn fetch(self) -> Result<Fetched, Error> {
         let Self {
             bucket,
@@ -361,6 +370,46 @@ impl Put {
         self.bucket.deadline = deadline;
         self
     }
+
+    /// Ends the options, and adds the zones that acknowledged to the result.
+    pub fn with_zones(self) -> RequestFuture<Zoned<Written>> {
+        Box::pin(self.send())
+    }
+
+    async fn send(self) -> Result<Zoned<Written>, Error> {
+        let Self {
+            bucket,
+            mut asked,
+            context,
+        } = self;
+        let key = bucket.key(&asked.key)?;
+        asked.context = bucket.passed(&key, context);
+        let end = bucket.end();
+        if bucket.remembered.is_some() && bucket.is_typed(end).await {
+            return Err(bucket.typed_refusal());
+        }
+        let is_ordered =
+            asked.require_first_primary || asked.condition() != proto::Condition::Unspecified;
+        let route = bucket.route(&key, &asked.context, is_ordered, end).await;
+        let send = |line: Arc<NodeChannel>, left| line.call(&asked, left);
+        let membership = &bucket.fresh.membership;
+        let (mut reply, target) = calls::write(membership, &route, end, send).await?;
+        calls::on_written(
+            membership,
+            &key,
+            &target,
+            &reply.coordinator,
+            reply.ring_hash,
+        );
+        let zones = std::mem::take(&mut reply.zones);
+        let written = Written::of_put(reply, &target.url);
+        bucket.remember(&key, &written.context);
+        check_zones(asked.write_zones, &zones, &target.url)?;
+        Ok(Zoned {
+            reply: written,
+            zones,
+        })
+    }
 }
 
 impl IntoFuture for Put {
@@ -368,35 +417,7 @@ impl IntoFuture for Put {
     type IntoFuture = RequestFuture<Written>;
 
     fn into_future(self) -> RequestFuture<Written> {
-        Box::pin(async move {
-            let Self {
-                bucket,
-                mut asked,
-                context,
-            } = self;
-            let key = bucket.key(&asked.key)?;
-            asked.context = bucket.passed(&key, context);
-            let end = bucket.end();
-            if bucket.remembered.is_some() && bucket.is_typed(end).await {
-                return Err(bucket.typed_refusal());
-            }
-            let is_ordered =
-                asked.require_first_primary || asked.condition() != proto::Condition::Unspecified;
-            let route = bucket.route(&key, &asked.context, is_ordered, end).await;
-            let send = |line: Arc<NodeChannel>, left| line.call(&asked, left);
-            let membership = &bucket.fresh.membership;
-            let (reply, target) = calls::write(membership, &route, end, send).await?;
-            calls::on_written(
-                membership,
-                &key,
-                &target,
-                &reply.coordinator,
-                reply.ring_hash,
-            );
-            let written = Written::of_put(reply, &target.url);
-            bucket.remember(&key, &written.context);
-            Ok(written)
-        })
+        Box::pin(async move { Ok(self.send().await?.reply) })
     }
 }
 
@@ -454,6 +475,43 @@ impl Delete {
         self.bucket.deadline = deadline;
         self
     }
+
+    /// Ends the options, and adds the zones that acknowledged to the result.
+    pub fn with_zones(self) -> RequestFuture<Zoned<Written>> {
+        Box::pin(self.send())
+    }
+
+    async fn send(self) -> Result<Zoned<Written>, Error> {
+        let Self {
+            bucket,
+            mut asked,
+            context,
+        } = self;
+        let key = bucket.key(&asked.key)?;
+        asked.context = bucket.passed(&key, context);
+        let end = bucket.end();
+        let is_ordered =
+            asked.require_first_primary || asked.condition() != proto::Condition::Unspecified;
+        let route = bucket.route(&key, &asked.context, is_ordered, end).await;
+        let send = |line: Arc<NodeChannel>, left| line.call(&asked, left);
+        let membership = &bucket.fresh.membership;
+        let (mut reply, target) = calls::write(membership, &route, end, send).await?;
+        calls::on_written(
+            membership,
+            &key,
+            &target,
+            &reply.coordinator,
+            reply.ring_hash,
+        );
+        let zones = std::mem::take(&mut reply.zones);
+        let written = Written::of_delete(reply, &target.url);
+        bucket.remember(&key, &written.context);
+        check_zones(asked.write_zones, &zones, &target.url)?;
+        Ok(Zoned {
+            reply: written,
+            zones,
+        })
+    }
 }
 
 impl IntoFuture for Delete {
@@ -461,32 +519,7 @@ impl IntoFuture for Delete {
     type IntoFuture = RequestFuture<Written>;
 
     fn into_future(self) -> RequestFuture<Written> {
-        Box::pin(async move {
-            let Self {
-                bucket,
-                mut asked,
-                context,
-            } = self;
-            let key = bucket.key(&asked.key)?;
-            asked.context = bucket.passed(&key, context);
-            let end = bucket.end();
-            let is_ordered =
-                asked.require_first_primary || asked.condition() != proto::Condition::Unspecified;
-            let route = bucket.route(&key, &asked.context, is_ordered, end).await;
-            let send = |line: Arc<NodeChannel>, left| line.call(&asked, left);
-            let membership = &bucket.fresh.membership;
-            let (reply, target) = calls::write(membership, &route, end, send).await?;
-            calls::on_written(
-                membership,
-                &key,
-                &target,
-                &reply.coordinator,
-                reply.ring_hash,
-            );
-            let written = Written::of_delete(reply, &target.url);
-            bucket.remember(&key, &written.context);
-            Ok(written)
-        })
+        Box::pin(async move { Ok(self.send().await?.reply) })
     }
 }
 

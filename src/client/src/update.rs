@@ -4,7 +4,7 @@
 
 use crate::bucket::{Bucket, Put};
 use crate::error::Error;
-use crate::value::{Value, Written};
+use crate::value::{Value, Written, Zoned};
 use bytes::Bytes;
 use rejoin_core::limits::TTL_MS_MAX;
 use rejoin_wire::proto::v1 as proto;
@@ -33,6 +33,8 @@ pub struct UpdateOptions {
 #[non_exhaustive]
 pub struct UpdateResult {
     pub written: Written,
+    /// The zones of the replicas that acknowledged; empty in a cluster without zones.
+    pub zones: Vec<String>,
     /// Other writes kept coming between, and the last put had no condition. It may be a sibling of one of them.
     pub is_unconditional: bool,
 }
@@ -130,10 +132,11 @@ impl Bucket {
             if !is_unconditional {
                 put = put.condition(proto::Condition::IfContext);
             }
-            let error = match put.await {
-                Ok(written) => {
+            let error = match put.with_zones().await {
+                Ok(Zoned { reply, zones }) => {
                     return Ok(UpdateResult {
-                        written,
+                        written: reply,
+                        zones,
                         is_unconditional,
                     });
                 }

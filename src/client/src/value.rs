@@ -1,5 +1,7 @@
 //! The results of gets and puts, in plain types.
 //!
+//! Programs match and build `Read`, `Written` and `Value` exhaustively, so a new field would break them.
+//!
 //! Invariant: all information that a node returns about siblings reaches the caller.
 
 use bytes::Bytes;
@@ -40,16 +42,24 @@ pub struct Read {
     /// Covers all versions found, including tombstones.
     pub context: OpaqueContext,
     pub replicas_answered: u32,
-    /// The zones of the replicas that answered; empty in a cluster without zones.
-    pub zones: Vec<String>,
     /// The address that was asked.
     pub asked: String,
 }
 
-/// A `Read`, and what an update needs besides.
+/// A [`Read`] or a [`Written`], with the zones that answered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Zoned<T> {
+    pub reply: T,
+    /// The zones of the replicas that answered; empty in a cluster without zones.
+    pub zones: Vec<String>,
+}
+
+/// A `Read`, and the parts of the reply that it has no field for.
 #[derive(Debug)]
 pub(crate) struct Fetched {
     pub read: Read,
+    pub zones: Vec<String>,
     /// The value is the view of a data type, which cannot be put back.
     pub is_view: bool,
     /// When the last of the values expires; `None` if one never does, or there is none.
@@ -66,8 +76,6 @@ pub struct Written {
     /// The value stored instead, if a merge on put produced one.
     pub merged: Option<Value>,
     pub replicas_answered: u32,
-    /// The zones of the replicas that answered; empty in a cluster without zones.
-    pub zones: Vec<String>,
     /// The node that made the write's dot.
     pub coordinator: String,
     pub dot: String,
@@ -118,12 +126,13 @@ impl From<proto::Value> for Value {
 }
 
 impl Fetched {
-    pub fn new(reply: proto::GetResponse, asked: &str) -> Self {
+    pub fn new(mut reply: proto::GetResponse, asked: &str) -> Self {
         let times = reply.values.iter().map(|value| value.expires_at_ms);
         let times: Option<Vec<u64>> = times.collect();
         Self {
             expires_at_ms: times.and_then(|times| times.into_iter().max()),
             is_view: reply.is_view,
+            zones: std::mem::take(&mut reply.zones),
             read: Read::of(reply, asked),
         }
     }
@@ -135,7 +144,6 @@ impl Read {
             found: Found::new(reply.values, reply.resolved),
             context: OpaqueContext(reply.context),
             replicas_answered: reply.replicas_answered,
-            zones: reply.zones,
             asked: asked.to_owned(),
         }
     }
@@ -148,7 +156,6 @@ impl Written {
             siblings: reply.siblings,
             merged: reply.merged.map(Value::from),
             replicas_answered: reply.replicas_answered,
-            zones: reply.zones,
             coordinator: reply.coordinator,
             dot: reply.dot,
             asked: asked.to_owned(),
@@ -161,7 +168,6 @@ impl Written {
             siblings: reply.siblings,
             merged: None,
             replicas_answered: reply.replicas_answered,
-            zones: reply.zones,
             coordinator: reply.coordinator,
             dot: reply.dot,
             asked: asked.to_owned(),

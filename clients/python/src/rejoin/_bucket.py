@@ -20,7 +20,7 @@ from rejoin import _batch, _pipeline
 from rejoin._cluster import ATTEMPTS_MAX, Cluster, Send, backoff
 from rejoin._contexts import Contexts
 from rejoin._descriptions import Descriptions
-from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnknownOutcomeError
+from rejoin._errors import Effect, Failure, RefusedError, RejoinError, UnknownOutcomeError, zones_failure
 from rejoin._node import Node
 from rejoin._routing import Route
 from rejoin._values import (
@@ -150,6 +150,7 @@ class Bucket:
 
         reply = await self._call(Effect.WRITE, send, request.key, deadline)
         self._on_reply(request.key, reply)
+        _check_zones(request.write_zones, reply.zones)
         return Written._of(reply)
 
     async def delete(
@@ -182,6 +183,7 @@ class Bucket:
 
         reply = await self._call(Effect.WRITE, send, key, self._deadline(timeout))
         self._on_reply(key, reply)
+        _check_zones(request.write_zones, reply.zones)
         return Written(reply.context, reply.siblings, reply.dot, zones=tuple(reply.zones))
 
     async def apply(
@@ -232,7 +234,9 @@ class Bucket:
         unknown: UnknownOutcomeError | None = None
         for attempt in range(ATTEMPTS_MAX):
             try:
-                return await self._call(Effect.WRITE, send, request.key, deadline)
+                reply = await self._call(Effect.WRITE, send, request.key, deadline)
+                _check_zones(request.write_zones, reply.zones)
+                return reply
             except UnknownOutcomeError as error:
                 unknown = error
                 unknown.request_id = request.request_id
@@ -408,7 +412,8 @@ class Bucket:
             async for reply in node.kv.BatchPut(iter(requests), timeout=timeout, metadata=node.metadata):
                 if reply.HasField("response"):
                     self._on_reply(requests[reply.index].key, reply.response)
-                    yield reply.index, Written._of(reply.response)
+                    failure = zones_failure(requests[reply.index].write_zones, reply.response.zones)
+                    yield reply.index, failure or Written._of(reply.response)
                 else:
                     yield reply.index, Failure.of_item(reply.error)
 
@@ -430,7 +435,8 @@ class Bucket:
         ) -> AsyncIterator[tuple[int, Applied | Failure]]:
             async for reply in node.kv.BatchApply(iter(requests), timeout=timeout, metadata=node.metadata):
                 if reply.HasField("response"):
-                    yield reply.index, self._on_applied(requests[reply.index], reply.response)
+                    failure = zones_failure(requests[reply.index].write_zones, reply.response.zones)
+                    yield reply.index, failure or self._on_applied(requests[reply.index], reply.response)
                 else:
                     yield reply.index, Failure.of_item(reply.error)
 
@@ -492,6 +498,11 @@ class Bucket:
     def _on_reply(self, key: bytes, reply: kv_pb2.GetResponse | kv_pb2.PutResponse | kv_pb2.DeleteResponse) -> None:
         self._cluster.on_ring_hash(reply.ring_hash)
         self._contexts.put(self.name, key, reply.context)
+
+
+def _check_zones(wanted: int, zones: Sequence[str]) -> None:
+    if failure := zones_failure(wanted, zones):
+        raise failure.error(Effect.WRITE)
 
 
 async def _result_of(function: str, result: _T | Awaitable[_T]) -> _T:

@@ -8,6 +8,7 @@ Invariant: a write gets an error other than `UnknownOutcomeError` only with proo
 from __future__ import annotations
 
 import enum
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from google.protobuf.message import DecodeError
@@ -106,6 +107,15 @@ class Failure:
         else:
             is_refused = self.code in _REQUEST_AT_FAULT
         return (RefusedError if is_refused else UnavailableError)(self.message, self.reason)
+
+
+def zones_failure(wanted: int, zones: Sequence[str]) -> Failure | None:
+    """The failure of a write that fewer zones acknowledged than it asked for."""
+    # Any acknowledgement is from one zone, although a cluster without zones names none.
+    if wanted <= max(len(zones), 1):
+        return None
+    message = f"the reply names {len(zones)} of the {wanted} zones that must acknowledge"
+    return Failure(StatusCode.UNKNOWN, f"{message}; upgrade nodes before 0.2.0, which ignore write_zones")
 
 
 def call_error(code: StatusCode, message: str, details: bytes | None = None) -> AioRpcError:
