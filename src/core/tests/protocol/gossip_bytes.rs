@@ -32,11 +32,11 @@ const HASHED_SUMMARY: &str = "fec6841a797601c59adbb984e4324b6b00010401004e142a74
 const GROUPS: &str = "8004";
 
 fn bytes(golden: &str) -> Bytes {
-    hex::decode(golden.replace(' ', "")).unwrap().into()
+    hex::decode(golden.replace(' ', "")).expect("hex").into()
 }
 
 fn node(name: &str) -> NodeId {
-    NodeId::new(name).unwrap()
+    NodeId::new(name).expect("a good name")
 }
 
 fn at(ms: u64) -> Now {
@@ -57,13 +57,13 @@ fn facts() -> NodeFacts {
 
 /// The member `c` of `a`, `b` and `c`.
 fn founder() -> MembershipNode {
-    let partitions = Partitions::new(4).unwrap();
+    let partitions = Partitions::new(4).expect("in bounds");
     let members = ["a", "b", "c"].map(|name| Member::new(node(name)));
-    let change = RingChange::first(partitions, members.to_vec()).unwrap();
+    let change = RingChange::first(partitions, members.to_vec()).expect("good members");
     let mut catalog = Catalog::default();
     catalog
         .edit(Subject::Change, Fact::Change(Box::new(change)), node("a"))
-        .unwrap();
+        .expect("in bounds");
     let identity = NodeIdentity {
         me: node("c"),
         facts: facts(),
@@ -78,13 +78,17 @@ fn leaver(others: usize) -> MembershipNode {
     let mut leaver = founder();
     let effects = &mut Vec::new();
     let wish = Wish::Leave([node("c")].into());
-    let plan = leaver.commit(at(1), &wish, None, false, effects).unwrap();
+    let plan = leaver
+        .commit(at(1), &wish, None, false, effects)
+        .expect("it may leave");
     let change = plan.change.id();
     leaver.on_moved(at(2), change, PartitionId(1), PartitionStage::Copied);
     leaver.tick(at(5_000), effects);
     let row = |number| Subject::Node(node(&format!("n{number}")));
     let rows = (0..others).map(|number| (row(number), Fact::Node(facts())));
-    leaver.edit(at(5_000), rows.collect(), effects).unwrap();
+    leaver
+        .edit(at(5_000), rows.collect(), effects)
+        .expect("in bounds");
     leaver
 }
 
@@ -146,7 +150,7 @@ fn golden_pull_brings_the_next_change_its_progress_and_a_new_row() {
         panic!("the answer has no rows");
     };
     let mut merged = Catalog::clone(&behind.catalog);
-    merged.merge(*rows).unwrap();
+    merged.merge(*rows).expect("in bounds");
     assert_eq!(merged.encode(), ahead.catalog.encode());
 }
 
