@@ -78,6 +78,11 @@ impl Writer {
         self.bytes(node.as_str().as_bytes());
     }
 
+    /// What has been written so far.
+    pub fn as_slice(&self) -> &[u8] {
+        &self.buffer
+    }
+
     /// The written bytes, without spare capacity, because the caller may keep them.
     pub fn finish(self) -> Bytes {
         Bytes::from(self.buffer.into_boxed_slice())

@@ -102,7 +102,8 @@ impl Context {
 
     /// The bytes for a client of `key`, at most `CONTEXT_BYTES_MAX`.
     pub fn encode(&self, key: &Key) -> Bytes {
-        let mut writer = Writer::default();
+        let kept = self.clock.len().min(CONTEXT_ACTORS_MAX);
+        let mut writer = Writer::with_capacity(FRAME_BYTES_MAX + kept * ENTRY_BYTES_MAX);
         writer.byte(if self.omits_own_write {
             FORMAT_OMITTING
         } else {
@@ -114,17 +115,13 @@ impl Context {
             None => "",
         };
         writer.bytes(name.as_bytes());
-        let kept = self.clock.len().min(CONTEXT_ACTORS_MAX);
         writer.number(kept as u64);
         for (actor, n) in self.clock().take(kept) {
             actor.encode(&mut writer);
             writer.number(n);
         }
-        let body = writer.finish();
-        let mut sealed = Writer::with_capacity(body.len() + CHECKSUM_BYTES);
-        sealed.raw(&body);
-        sealed.fixed(checksum(&body, key));
-        sealed.finish()
+        writer.fixed(checksum(writer.as_slice(), key));
+        writer.finish()
     }
 
     /// Reads a client's context of `key`. No bytes are an absent context.

@@ -12,12 +12,14 @@ use super::version::Version;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::limits::{ACTORS_MAX, SIBLINGS_MAX};
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
 const FORMAT: u8 = 1;
+/// The decoder makes space for so many actors at once: one for each of a key's usual coordinators.
+const USUAL_ACTORS: usize = 3;
 
 /// What an object knows of one actor.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +45,14 @@ impl Entry {
         self.versions
             .truncate((self.n.saturating_sub(covered)) as usize);
     }
+
+    /// Whether `sync` would make it equal to `other`.
+    fn yields_to(&self, other: &Entry) -> bool {
+        let is_kept = |(mine, theirs)| mine == theirs;
+        other.covered() >= self.covered()
+            && (other.n > self.n
+                || other.n == self.n && self.versions.iter().zip(&other.versions).all(is_kept))
+    }
 }
 
 /// The siblings under one key. Empty: nothing was ever stored.
@@ -50,7 +60,8 @@ impl Entry {
 /// Clones share their versions until one of them changes.
 #[derive(Clone, Default)]
 pub struct Object {
-    entries: Arc<BTreeMap<Actor, Entry>>,
+    /// In the order of the actors, of which there are few.
+    entries: Arc<Vec<(Actor, Entry)>>,
     /// The bytes that `entries` was decoded from, until it changes. The values are slices of them, so they cost no memory.
     canonical: Option<Bytes>,
 }
@@ -69,9 +80,11 @@ impl Eq for Object {}
 
 impl fmt::Debug for Object {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Object")
-            .field("entries", &self.entries)
-            .finish()
+        let entries = fmt::from_fn(|f| {
+            let entries = self.entries.iter().map(|(actor, entry)| (actor, entry));
+            f.debug_map().entries(entries).finish()
+        });
+        f.debug_struct("Object").field("entries", &entries).finish()
     }
 }
 
@@ -96,17 +109,22 @@ impl Object {
     ) -> Self {
         let mut object = Self::covering(context);
         for (dot, version) in versions {
-            if let Some(entry) = object.entries_mut().get_mut(&dot.actor) {
-                entry.versions.push_back(version);
+            if let Ok(index) = search(&object.entries, dot.actor) {
+                object.entries_mut()[index].1.versions.push_back(version);
             }
         }
         object
     }
 
     /// The only way to change an object, so that its canonical bytes are never stale.
-    fn entries_mut(&mut self) -> &mut BTreeMap<Actor, Entry> {
+    fn entries_mut(&mut self) -> &mut Vec<(Actor, Entry)> {
         self.canonical = None;
         Arc::make_mut(&mut self.entries)
+    }
+
+    fn entry(&self, actor: Actor) -> Option<&Entry> {
+        let index = search(&self.entries, actor).ok()?;
+        Some(&self.entries[index].1)
     }
 
     /// Nothing was ever stored here, not even a tombstone.
@@ -119,31 +137,42 @@ impl Object {
         if self.descends(&other) {
             return;
         }
+        let yields = |(actor, mine): &(Actor, Entry)| {
+            other
+                .entry(*actor)
+                .is_some_and(|theirs| mine.yields_to(theirs))
+        };
+        if self.entries.iter().all(yields) {
+            *self = other; // It may have its canonical bytes.
+            return;
+        }
         let entries = self.entries_mut();
+        let known = entries.len();
         for (actor, entry) in other.entries.iter() {
-            match entries.get_mut(actor) {
-                Some(mine) => mine.sync(entry),
-                None => {
-                    entries.insert(*actor, entry.clone());
-                }
+            match search(&entries[..known], *actor) {
+                Ok(index) => entries[index].1.sync(entry),
+                Err(_) => entries.push((*actor, entry.clone())),
             }
         }
-        if *self == other {
-            *self = other; // It may have its canonical bytes.
-        }
+        entries.sort_by_key(|(actor, _)| *actor);
     }
 
     /// Drops the versions that `context` covers, and remembers that it covers them.
     pub fn discard(&mut self, context: &Context) {
-        self.sync(Self::covering(context));
+        if !context.is_empty() {
+            self.sync(Self::covering(context));
+        }
     }
 
     /// Adds a version as the next write of `actor`, which must have room for one (`has_room`).
     pub fn event(&mut self, actor: Actor, version: Version) -> Dot {
-        let entry = self.entries_mut().entry(actor).or_insert(Entry {
-            n: 0,
-            versions: VecDeque::new(),
+        let entries = self.entries_mut();
+        let index = search(entries, actor).unwrap_or_else(|index| {
+            let versions = VecDeque::with_capacity(1);
+            entries.insert(index, (actor, Entry { n: 0, versions }));
+            index
         });
+        let (_, entry) = &mut entries[index];
         let next = entry.n.checked_add(1);
         entry.n = next.expect("an actor that has no room is not written under");
         entry.versions.push_front(version);
@@ -156,7 +185,7 @@ impl Object {
     /// A context that covers the selected actors' versions that had expired at `wall_ms`. Only each actor's oldest versions
     /// qualify, because covering a version covers all earlier ones.
     pub fn expired(&self, wall_ms: u64, is_meant: impl Fn(Actor) -> bool) -> Context {
-        let meant = self.entries.iter().filter(|(actor, _)| is_meant(**actor));
+        let meant = self.entries.iter().filter(|(actor, _)| is_meant(*actor));
         Context::from_clock(meant.map(|(actor, entry)| {
             let oldest_first = entry.versions.iter().rev();
             let expired = oldest_first.take_while(|version| version.is_expired(wall_ms));
@@ -171,7 +200,7 @@ impl Object {
 
     /// Whether `actor` is in the clock, with however many writes.
     pub fn names(&self, actor: Actor) -> bool {
-        self.entries.contains_key(&actor)
+        self.entry(actor).is_some()
     }
 
     /// Whether there is a next count for `actor`: a forged context can name one whose count is the last there is.
@@ -181,7 +210,7 @@ impl Object {
 
     /// How many writes of `actor` are known.
     pub fn count_of(&self, actor: Actor) -> u64 {
-        self.entries.get(&actor).map_or(0, |entry| entry.n)
+        self.entry(actor).map_or(0, |entry| entry.n)
     }
 
     /// Actors in the clock.
@@ -191,7 +220,9 @@ impl Object {
 
     /// Whether the clock has an actor without a version.
     pub fn has_idle_actors(&self) -> bool {
-        self.entries.values().any(|entry| entry.versions.is_empty())
+        self.entries
+            .iter()
+            .any(|(_, entry)| entry.versions.is_empty())
     }
 
     /// Forgets the actors that have no version. Only with proof that none of their versions is left anywhere: one that came back
@@ -200,7 +231,8 @@ impl Object {
         let idle = self.entries.iter();
         let idle = idle.filter(|(_, entry)| entry.versions.is_empty());
         let idle: BTreeSet<Actor> = idle.map(|(actor, _)| *actor).collect();
-        self.entries_mut().retain(|actor, _| !idle.contains(actor));
+        self.entries_mut()
+            .retain(|(actor, _)| !idle.contains(actor));
         idle
     }
 
@@ -246,7 +278,7 @@ impl Object {
     /// Whether everything that `other` knows is known here, and nothing it holds is missing.
     pub fn descends(&self, other: &Object) -> bool {
         other.entries.iter().all(|(actor, theirs)| {
-            let mine = self.entries.get(actor);
+            let mine = self.entry(*actor);
             mine.is_some_and(|mine| mine.n >= theirs.n && mine.covered() >= theirs.covered())
         })
     }
@@ -260,7 +292,7 @@ impl Object {
             writer.number(entry.n);
             writer.number(entry.covered());
         }
-        ClockHash(xxh3_128(&writer.finish()))
+        ClockHash(xxh3_128(writer.as_slice()))
     }
 
     /// Bytes of all versions, roughly.
@@ -294,19 +326,16 @@ impl Object {
         let input = reader.rest();
         reader.format(FORMAT)?;
         let actors = reader.number_max("actors", ACTORS_MAX)?;
-        let mut entries = BTreeMap::new();
+        let mut entries = Vec::with_capacity(actors.min(USUAL_ACTORS));
         let mut siblings = 0;
         for _ in 0..actors {
             let actor = Actor::decode(reader)?;
-            if entries
-                .last_key_value()
-                .is_some_and(|(last, _)| *last >= actor)
-            {
+            if entries.last().is_some_and(|(last, _)| *last >= actor) {
                 return Err(DecodeError::Malformed("the order of actors"));
             }
             let entry = read_entry(reader, SIBLINGS_MAX - siblings)?;
             siblings += entry.versions.len();
-            entries.insert(actor, entry);
+            entries.push((actor, entry));
         }
         let object = Self {
             entries: Arc::new(entries),
@@ -348,13 +377,18 @@ impl Object {
     }
 }
 
+/// The index of an actor's entry, or where it belongs.
+fn search(entries: &[(Actor, Entry)], actor: Actor) -> Result<usize, usize> {
+    entries.binary_search_by_key(&actor, |(actor, _)| *actor)
+}
+
 fn read_entry(reader: &mut Reader, siblings_left: usize) -> Result<Entry, DecodeError> {
     let n = reader.number()?;
     let length = reader.number_max("siblings", siblings_left)?;
     if n == 0 || length as u64 > n {
         return Err(DecodeError::Malformed("an actor's count"));
     }
-    let mut versions = VecDeque::new();
+    let mut versions = VecDeque::with_capacity(length.min(1));
     for _ in 0..length {
         versions.push_back(Version::decode(reader)?);
     }

@@ -15,6 +15,8 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
 
 const FORMAT: u8 = 1;
+/// An incarnation, and an epoch at its longest.
+const HEADER_BYTES_MAX: usize = 8 + 10;
 /// The formats of a merge log entry: without provenance, as earlier releases wrote it, and with it.
 const FORMAT_PLAIN: u8 = 1;
 const FORMAT_NOTED: u8 = 2;
@@ -29,13 +31,15 @@ pub struct Record {
 
 impl Record {
     pub fn encode(&self) -> Bytes {
-        let mut writer = Writer::with_capacity(self.object.size_bytes() + 64);
+        let object = self.object.encode();
+        let header_bytes = self.header.map_or(0, |_| HEADER_BYTES_MAX);
+        let mut writer = Writer::with_capacity(2 + header_bytes + object.len());
         writer.byte(FORMAT);
         writer.byte(u8::from(self.header.is_some()));
         if let Some(actor) = self.header {
             actor.encode(&mut writer);
         }
-        self.object.write(&mut writer);
+        writer.raw(&object);
         writer.finish()
     }
 
@@ -103,7 +107,7 @@ pub fn fingerprint(version: &Version) -> u128 {
         ..version.clone()
     }
     .encode(&mut writer);
-    xxh3_128(&writer.finish())
+    xxh3_128(writer.as_slice())
 }
 
 impl MergeLogEntry {

@@ -439,8 +439,13 @@ impl<S: Storage + ?Sized> ReplicaStore<S> {
             return;
         };
         let forgotten_ms = steady_ms.saturating_sub(CLOCK_SKEW_MS_MAX);
-        let own = self.actors.incarnation();
-        object.discard(&object.expired(forgotten_ms, |actor| actor.incarnation == own));
+        if object
+            .versions()
+            .any(|(_, version)| version.is_expired(forgotten_ms))
+        {
+            let own = self.actors.incarnation();
+            object.discard(&object.expired(forgotten_ms, |actor| actor.incarnation == own));
+        }
     }
 
     /// Drops the header if another clock has dots by its actor that this replica has not seen: the record has lost writes.
