@@ -3,17 +3,21 @@
 //! A shard that wrote to an engine itself would wait for the disk: redb has one writer at a time, which syncs while it commits,
 //! and sled syncs before it reads back a page that it has written. So batches gather here, and the next sync writes them.
 //!
+//! Each change also passes through the cache of items, which is therefore never stale.
+//!
 //! Knows nothing of either engine.
 //!
 //! Invariant: what is being written stays visible here until it can be read there, and newer changes
 //! cover older ones.
 
 use crate::changes::Changes;
+use crate::item_cache::ItemCache;
 use bytes::Bytes;
 use rejoin_core::owned_bytes::ALLOCATION_BYTES;
 use rejoin_core::replica::storage::KeyOrder;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt;
 use std::iter::Peekable;
 use std::ops::Range;
@@ -28,6 +32,9 @@ pub struct Buffer {
     waiting: Changes,
     waiting_bytes: usize,
     writing: Arc<Changes>,
+    cache: ItemCache,
+    /// Grows with each change, so that a read can tell whether one has overtaken it.
+    generation: u64,
 }
 
 /// The callback by which a full buffer asks for a sync.
@@ -43,14 +50,30 @@ impl fmt::Debug for Syncer {
 }
 
 impl Buffer {
-    /// Adds the changes of a batch; says how many bytes wait.
-    pub fn add(&mut self, changes: Changes) -> usize {
-        for (key, value) in changes {
-            self.waiting_bytes += bytes_of(&key, value.as_ref());
-            if let Some(before) = self.waiting.insert(key.clone(), value) {
-                self.waiting_bytes -= bytes_of(&key, before.as_ref());
+    /// A buffer whose cache takes so many bytes.
+    pub fn new(cache_bytes: usize) -> Self {
+        Self {
+            cache: ItemCache::new(cache_bytes),
+            ..Self::default()
+        }
+    }
+
+    /// Adds a change; `None` deletes.
+    pub fn put(&mut self, key: Bytes, value: Option<Bytes>) {
+        self.generation += 1;
+        self.cache.set(&key, value.as_ref());
+        self.waiting_bytes += bytes_of(&key, value.as_ref().map(Bytes::len));
+        match self.waiting.entry(key) {
+            Entry::Vacant(entry) => drop(entry.insert(value)),
+            Entry::Occupied(mut entry) => {
+                let before = entry.insert(value);
+                self.waiting_bytes -= bytes_of(entry.key(), before.as_ref().map(Bytes::len));
             }
         }
+    }
+
+    /// The memory of the changes that wait.
+    pub fn waiting_bytes(&self) -> usize {
         self.waiting_bytes
     }
 
@@ -65,15 +88,37 @@ impl Buffer {
         Some(Arc::clone(&self.writing))
     }
 
-    /// What was being written is in the file.
-    pub fn written(&mut self) {
-        self.writing = Arc::default();
+    /// What was being written is in the file. It is returned, so that the caller can free it without a lock.
+    pub fn written(&mut self) -> Arc<Changes> {
+        std::mem::take(&mut self.writing)
     }
 
     /// The newest change of a key; outer `None`: the file knows.
     pub fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
         let newest = self.waiting.get(key).or_else(|| self.writing.get(key));
         newest.cloned()
+    }
+
+    /// As `get`, but the cache may answer for the file.
+    pub fn get_cached(&mut self, key: &[u8]) -> Option<Option<Bytes>> {
+        self.cache.get(key).map(Some).or_else(|| self.get(key))
+    }
+
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// Caches a value from the file, unless something has changed since the generation at which the read began.
+    pub fn remember(&mut self, key: &[u8], value: &Bytes, generation: u64) {
+        if generation == self.generation {
+            self.cache.set(key, Some(value));
+        }
+    }
+
+    /// The file's item is no longer what the cache may have: it was written directly, or is corrupt and must be repaired.
+    pub fn forget(&mut self, key: &[u8]) {
+        self.generation += 1;
+        self.cache.set(key, None);
     }
 
     /// The newest changes of a range in this order, up to those that put `puts_max` items.
@@ -95,6 +140,12 @@ impl Buffer {
             entries.push(entry);
         }
         entries
+    }
+}
+
+impl AsMut<Self> for Buffer {
+    fn as_mut(&mut self) -> &mut Self {
+        self
     }
 }
 
@@ -145,8 +196,8 @@ fn within<'a>(
 }
 
 /// What an entry takes in memory; small ones weigh little beside what holds them.
-pub fn bytes_of(key: &Bytes, value: Option<&Bytes>) -> usize {
-    let value = value.map_or(0, |value| value.len() + ALLOCATION_BYTES);
+pub fn bytes_of(key: &Bytes, value_bytes: Option<usize>) -> usize {
+    let value = value_bytes.map_or(0, |bytes| bytes + ALLOCATION_BYTES);
     size_of::<BufferedWrite>() + key.len() + ALLOCATION_BYTES + value
 }
 
@@ -161,13 +212,20 @@ mod tests {
         proptest::collection::btree_map(key, value, 0..8)
     }
 
+    fn add(buffer: &mut Buffer, changes: Changes) -> usize {
+        for (key, value) in changes {
+            buffer.put(key, value);
+        }
+        buffer.waiting_bytes()
+    }
+
     proptest! {
         #[test]
         fn newer_changes_cover_older_ones(older in changes(), newer in changes(), puts_max in 0..10usize) {
             let mut buffer = Buffer::default();
-            buffer.add(older.clone());
+            add(&mut buffer, older.clone());
             buffer.begin_writing();
-            buffer.add(newer.clone());
+            add(&mut buffer, newer.clone());
             let mut both = older;
             both.extend(newer);
             for key in 0..12u8 {
@@ -183,8 +241,8 @@ mod tests {
         #[test]
         fn the_bytes_that_wait_are_counted(batches in proptest::collection::vec(changes(), 0..5)) {
             let mut buffer = Buffer::default();
-            let told: Vec<usize> = batches.into_iter().map(|batch| buffer.add(batch)).collect();
-            let bytes: usize = buffer.waiting.iter().map(|(k, v)| bytes_of(k, v.as_ref())).sum();
+            let told: Vec<usize> = batches.into_iter().map(|batch| add(&mut buffer, batch)).collect();
+            let bytes: usize = buffer.waiting.iter().map(|(k, v)| bytes_of(k, v.as_ref().map(Bytes::len))).sum();
             prop_assert_eq!(told.last().copied().unwrap_or(0), bytes);
         }
     }

@@ -13,8 +13,6 @@ pub struct Health {
     pub corrupt_items: u64,
     /// Syncs that succeeded.
     pub syncs: u64,
-    /// Batches applied.
-    pub batches: u64,
     /// Times that the engine put data beside its log; zero by construction, see `sled_engine`.
     pub stray_blobs: u64,
 }
@@ -24,7 +22,6 @@ pub struct Health {
 pub struct EngineCounters {
     corrupt_items: AtomicU64,
     syncs: AtomicU64,
-    batches: AtomicU64,
     stray_blobs: AtomicU64,
 }
 
@@ -39,11 +36,6 @@ impl EngineCounters {
         self.syncs.fetch_add(1, Relaxed);
     }
 
-    /// One more batch.
-    pub fn applied(&self) {
-        self.batches.fetch_add(1, Relaxed);
-    }
-
     /// Files that the engine put beside its log.
     pub fn stray_blobs(&self, files: u64) {
         self.stray_blobs.fetch_add(files, Relaxed);
@@ -54,7 +46,6 @@ impl EngineCounters {
         Health {
             corrupt_items: self.corrupt_items.load(Relaxed),
             syncs: self.syncs.load(Relaxed),
-            batches: self.batches.load(Relaxed),
             stray_blobs: self.stray_blobs.load(Relaxed),
         }
     }

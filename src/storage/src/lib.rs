@@ -16,6 +16,8 @@ pub mod envelope;
 mod fault;
 pub mod folder;
 pub mod health;
+mod item_cache;
+mod lanes;
 pub mod marker;
 pub mod memory;
 pub mod open;

@@ -79,7 +79,6 @@ impl Storage for MemoryStorage {
                 Mutation::Delete { key } => drop(items.remove(&key[..])),
             }
         }
-        self.counters.applied();
         Ok(())
     }
 

@@ -77,6 +77,23 @@ mod tests {
     }
 
     #[test]
+    fn a_cached_item_does_not_hide_the_damage_that_a_scrub_has_found() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let opened = SledStorage::open(folder.path(), options()).expect("it opens");
+        let mut shard = opened.storage.for_shard();
+        let mut batch = Batch::default();
+        batch.put(Bytes::from(KEY), Bytes::from("sound"));
+        shard.apply(batch).expect("it applies");
+        assert_eq!(shard.get(KEY), Ok(Some(Bytes::from("sound"))));
+        shard.write_raw(KEY, GARBAGE);
+        assert_eq!(shard.get(KEY), Ok(Some(Bytes::from("sound"))));
+
+        let scrubbed = opened.storage.scrub(Bytes::new()..Bytes::from("z"), 10);
+        assert_eq!(scrubbed.expect("it scrubs").corrupt, [KEY]);
+        assert!(matches!(shard.get(KEY), Err(StorageError::Corrupt(_))));
+    }
+
+    #[test]
     fn redb_does_not_report_an_item_whose_repair_waits_for_a_sync() {
         let folder = tempfile::tempdir().expect("a folder");
         let open = || RedbStorage::open(folder.path(), options()).expect("it opens");

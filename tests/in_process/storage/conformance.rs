@@ -20,6 +20,7 @@ use std::path::Path;
 fn buffered() -> EngineOptions {
     EngineOptions {
         durability: Durability::Forgone,
+        shards: 2,
         ..EngineOptions::default()
     }
 }
@@ -39,6 +40,11 @@ fn sled_of_a_shard(folder: &Path) -> SledStorage {
 fn redb(folder: &Path) -> RedbStorage {
     let opened = RedbStorage::open(folder, buffered());
     opened.expect("the folder is free").storage
+}
+
+/// As a shard has it: reads use the cache of items.
+fn redb_of_a_shard(folder: &Path) -> RedbStorage {
+    redb(folder).for_shard()
 }
 
 /// Runs the claim on every engine.
@@ -141,6 +147,47 @@ fn a_range_is_read_from_either_end_through_the_buffer_up_to_a_limit() {
 }
 
 #[test]
+fn records_of_several_shards_are_scanned_in_order_from_either_end() {
+    on_every_engine(|storage| {
+        let key = |number: u8| Bytes::from(vec![b'o', 0, number / 2, number]);
+        for number in 0..8 {
+            put(storage, &[(&key(number), &[number])]);
+        }
+        let numbers = |from: u8, to: u8, order: KeyOrder| -> Vec<u8> {
+            let items = storage.scan_from(key(from)..key(to), order, ReadLimit::of_items(5));
+            let items = items.expect("scans");
+            items.iter().map(|(_, value)| value[0]).collect()
+        };
+        assert_eq!(numbers(0, 8, KeyOrder::Ascending), [0, 1, 2, 3, 4]);
+        assert_eq!(numbers(0, 8, KeyOrder::Descending), [7, 6, 5, 4, 3]);
+        assert_eq!(numbers(2, 3, KeyOrder::Ascending), [2]);
+    });
+}
+
+#[test]
+fn a_shard_reads_what_another_handle_wrote_after_its_last_read() {
+    fn check(mut writer: impl Storage, shard: &impl Storage) {
+        let long = vec![7; 20_000];
+        for value in [&b"first"[..], b"second", &long, b"third"] {
+            put(&mut writer, &[(b"key", value)]);
+            writer.sync().expect("syncs");
+            assert_eq!(shard.get(b"key").expect("reads").as_deref(), Some(value));
+        }
+        delete(&mut writer, b"key");
+        writer.sync().expect("syncs");
+        assert_eq!(shard.get(b"key"), Ok(None));
+    }
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let direct = sled(&folder.path().join("direct"));
+    check(direct.clone(), &direct.for_shard());
+    let buffered = sled(&folder.path().join("buffered"));
+    buffered.when_full(|| {});
+    check(buffered.clone(), &buffered.for_shard());
+    let redb = redb(&folder.path().join("redb"));
+    check(redb.clone(), &redb.for_shard());
+}
+
+#[test]
 fn keys_may_be_prefixes_of_each_other_and_empty() {
     on_every_engine(|storage| {
         put(
@@ -213,13 +260,18 @@ fn the_longest_keys_and_large_values_come_back() {
 #[derive(Debug, Clone)]
 enum Step {
     Apply(Vec<(Vec<u8>, Option<usize>)>),
+    Get(Vec<u8>),
     Scan(Vec<u8>, Vec<u8>, usize),
     Sync,
     Reopen,
 }
 
+/// Keys of no partition, and records of three partitions, which belong to both shards.
 fn key() -> impl Strategy<Value = Vec<u8>> {
-    proptest::collection::vec(0..4u8, 0..4)
+    prop_oneof![
+        proptest::collection::vec(0..4u8, 0..4),
+        (0..3u8, 0..4u8).prop_map(|(partition, name)| vec![b'o', 0, partition, name]),
+    ]
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -228,6 +280,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         8 => proptest::collection::vec(change, 1..6).prop_map(Step::Apply),
         4 => (key(), key(), 0..20usize).prop_map(|(from, to, max)| Step::Scan(from, to, max)),
+        4 => key().prop_map(Step::Get),
         1 => Just(Step::Sync),
         1 => Just(Step::Reopen),
     ]
@@ -277,6 +330,7 @@ fn check<S: Storage>(steps: &[Step], mut storage: S, reopen: impl Fn(S) -> S) {
             Step::Apply(changes) => storage.apply(batch(changes, &mut model)).expect("applies"),
             Step::Sync => storage.sync().expect("syncs"),
             Step::Reopen => storage = reopen(storage),
+            Step::Get(key) => assert_eq!(storage.get(key), Ok(model.get(&key[..]).cloned())),
             Step::Scan(from, to, max) => {
                 let range = Bytes::copy_from_slice(from)..Bytes::copy_from_slice(to);
                 let found = storage.scan(range, *max).expect("scans");
@@ -287,7 +341,7 @@ fn check<S: Storage>(steps: &[Step], mut storage: S, reopen: impl Fn(S) -> S) {
     for (key, value) in &model {
         assert_eq!(storage.get(key).expect("reads").as_ref(), Some(value));
     }
-    let all = storage.scan(Bytes::new()..Bytes::from_static(&[9]), usize::MAX);
+    let all = storage.scan(Bytes::new()..Bytes::from_static(&[0xff]), usize::MAX);
     assert_eq!(all.expect("scans"), model.into_iter().collect::<Vec<_>>());
 }
 
@@ -314,6 +368,15 @@ proptest! {
         check(&steps, sled_of_a_shard(folder.path()), |storage| {
             drop(storage);
             sled_of_a_shard(folder.path())
+        });
+    }
+
+    #[test]
+    fn redb_with_its_cache_is_a_map_over_reopenings(steps in proptest::collection::vec(step(), 1..40)) {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        check(&steps, redb_of_a_shard(folder.path()), |storage| {
+            drop(storage);
+            redb_of_a_shard(folder.path())
         });
     }
 

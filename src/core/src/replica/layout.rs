@@ -54,6 +54,20 @@ fn place(kind: u8, partition: PartitionId, bucket: &BucketName, room: usize) -> 
     place
 }
 
+/// The partition of a record's storage key, and the prefix that says so: all keys with that prefix are of this partition.
+pub fn partition_prefix(stored: &[u8]) -> Option<(PartitionId, &[u8])> {
+    let start = match *stored {
+        [KIND_OBJECT | KIND_RETAINED, ..] => 1,
+        [KIND_HINT, home_bytes, ..] => 2 + usize::from(home_bytes),
+        _ => return None,
+    };
+    let prefix = stored.get(..start + 2)?;
+    Some((
+        PartitionId(u16::from_be_bytes(*prefix.last_chunk()?)),
+        prefix,
+    ))
+}
+
 /// Where the object of a key is stored.
 pub fn object_key(partition: PartitionId, key: &Key) -> Bytes {
     let mut place = place(KIND_OBJECT, partition, key.bucket(), key.bytes().len());
@@ -294,6 +308,22 @@ mod tests {
             let next = PartitionId(partition.0.wrapping_add(1));
             prop_assert!(!hint_range(&home, next).contains(&place));
             prop_assert_eq!(decode_hint_key(&place), Ok((home, partition, key)));
+        }
+
+        #[test]
+        fn every_kind_of_record_names_its_partition(home in "[a-z]{1,5}", partition: u16) {
+            let home = NodeId::new(&home).expect("a good name");
+            let (partition, key) = (PartitionId(partition), key(vec![7]));
+            for stored in [
+                object_key(partition, &key),
+                hint_key(&home, partition, &key),
+                retained_range(partition, &key).start,
+            ] {
+                let (found, prefix) = partition_prefix(&stored).expect("a record's key");
+                prop_assert_eq!(found, partition);
+                prop_assert_eq!(partition_prefix(prefix), Some((partition, prefix)));
+                prop_assert_eq!(partition_prefix(&prefix[..prefix.len() - 1]), None);
+            }
         }
     }
 

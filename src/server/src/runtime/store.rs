@@ -68,11 +68,12 @@ impl Store {
         }
     }
 
-    /// A handle whose reads do not wait for a slow sync.
+    /// A handle whose reads use the cache of items, and do not wait for a slow sync.
     pub fn for_shard(&self) -> Self {
         match self {
             Self::Sled(sled) => Self::Sled(sled.for_shard()),
-            Self::Redb(_) | Self::Memory(_) => self.clone(),
+            Self::Redb(redb) => Self::Redb(redb.for_shard()),
+            Self::Memory(_) => self.clone(),
         }
     }
 
@@ -153,6 +154,7 @@ impl Store {
 fn options(config: &Config) -> EngineOptions {
     EngineOptions {
         cache_bytes: config.cache_bytes as u64,
+        shards: config.shards(),
         durability: durability(config),
         on_loss: match config.quarantine {
             true => OnLoss::Quarantine,

@@ -18,6 +18,7 @@ use redb::{ReadableDatabase, TableDefinition};
 use rejoin_core::replica::storage::KeyOrder;
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
 /// Items, each in its envelope.
 const ITEMS: TableDefinition<'static, &'static [u8], &'static [u8]> = TableDefinition::new("items");
@@ -50,7 +51,7 @@ impl Database for RedbFile {
     fn start(folder: &Path, options: &EngineOptions) -> Result<Self, redb::Error> {
         fs::create_dir_all(folder)?;
         let mut builder = redb::Database::builder();
-        builder.set_cache_size(usize::try_from(options.cache_bytes).unwrap_or(usize::MAX));
+        builder.set_cache_size(usize::try_from(options.page_cache_bytes()).unwrap_or(usize::MAX));
         builder.set_check_integrity_on_open(true);
         let database = builder.create(folder.join("db"))?;
         let transaction = database.begin_write()?;
@@ -81,14 +82,14 @@ impl RedbFile {
     }
 
     /// Makes the changes, all or none, and syncs. `number` counts the syncs, for the witness.
-    pub fn write(&self, changes: &Changes, number: u64) -> Result<(), redb::Error> {
+    pub fn write(&self, lanes: &[Arc<Changes>], number: u64) -> Result<(), redb::Error> {
         let transaction = self.database.begin_write()?;
         transaction
             .open_table(NOTES)?
             .insert(SYNCS_NOTE, &seal_syncs(number)[..])?;
         {
             let mut table = transaction.open_table(ITEMS)?;
-            for (key, value) in changes {
+            for (key, value) in lanes.iter().flat_map(|changes| changes.iter()) {
                 match value {
                     Some(value) => {
                         table.insert(&key[..], &envelope::seal(key, &[value])[..])?;

@@ -12,12 +12,13 @@
 mod file;
 
 use crate::buffer::{self, Buffer, Layered, Syncer};
-use crate::changes::last_changes;
+use crate::changes::{Changes, last_changes};
 use crate::engine_guard::{EngineGuard, corrupt};
 use crate::envelope;
 use crate::fault::Fault;
 use crate::folder::FolderError;
 use crate::health::{EngineCounters, Health};
+use crate::lanes::{Lanes, Share, Total};
 use crate::open::{self, EngineOptions, OpenError, Opened};
 use crate::scrub::Scrubbed;
 use crate::witness::Redundancy;
@@ -27,24 +28,32 @@ use rejoin_core::limits::{STORAGE_BUFFER_BYTES, STORAGE_BUFFER_BYTES_MAX};
 use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// A handle to an open database; cheap to clone.
 #[derive(Debug, Clone)]
 pub struct RedbStorage {
     engine: Arc<Engine>,
+    is_for_shard: bool,
 }
 
 #[derive(Debug)]
 struct Engine {
     file: RedbFile,
-    /// Held to look or to add, never while the disk works.
-    buffer: RwLock<Buffer>,
+    lanes: Lanes<Lane>,
+    waiting_bytes: Total,
     /// Held by who writes to the file; nobody awaits under it.
     turn: Mutex<()>,
     syncer: Syncer,
     counters: EngineCounters,
     engine_guard: EngineGuard,
+}
+
+/// One shard's part of the buffer.
+#[derive(Debug)]
+struct Lane {
+    buffer: Buffer,
+    waiting_bytes: Share,
 }
 
 impl RedbStorage {
@@ -53,9 +62,14 @@ impl RedbStorage {
     /// [`History`]: crate::open::History
     pub fn open(folder: &Path, options: EngineOptions) -> Result<Opened<Self>, OpenError> {
         let settled = open::open::<RedbFile>(folder, &options)?;
+        let lane = || Lane {
+            buffer: Buffer::new(options.item_cache_bytes() / options.shards.max(1)),
+            waiting_bytes: Share::default(),
+        };
         let engine = Engine {
             file: settled.database,
-            buffer: RwLock::default(),
+            lanes: Lanes::new(options.shards, lane),
+            waiting_bytes: Total::default(),
             turn: Mutex::default(),
             syncer: Syncer::default(),
             counters: EngineCounters::default(),
@@ -64,6 +78,7 @@ impl RedbStorage {
         Ok(Opened {
             storage: Self {
                 engine: Arc::new(engine),
+                is_for_shard: false,
             },
             history: settled.history,
         })
@@ -72,6 +87,14 @@ impl RedbStorage {
     /// Whom a full buffer asks for a sync, instead of writing on the thread of whoever filled it. The first one counts.
     pub fn when_full(&self, ask: impl Fn() + Send + Sync + 'static) {
         drop(self.engine.syncer.0.set(Box::new(ask)));
+    }
+
+    /// A handle whose reads use the cache of items.
+    pub fn for_shard(&self) -> Self {
+        Self {
+            engine: Arc::clone(&self.engine),
+            is_for_shard: true,
+        }
     }
 
     /// What this engine has counted.
@@ -152,14 +175,17 @@ impl RedbStorage {
 
 impl Storage for RedbStorage {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        if let Some(newest) = self.engine.buffered().get(key) {
-            return Ok(newest);
-        }
         let engine = &self.engine;
-        let Some(stored) = engine.engine_guard.call(|| engine.file.view()?.get(key))? else {
-            return Ok(None);
-        };
-        engine.believe(key, &stored).map(Some)
+        let mut lane = engine.lanes.lock_key(key);
+        if !self.is_for_shard {
+            let newest = lane.buffer.get(key);
+            drop(lane);
+            return newest.map_or_else(|| engine.get(key), Ok);
+        }
+        match lane.buffer.get_cached(key) {
+            Some(newest) => Ok(newest),
+            None => engine.lanes.read_through(lane, key, || engine.get(key)),
+        }
     }
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
@@ -176,15 +202,10 @@ impl Storage for RedbStorage {
             return Ok(Vec::new());
         }
         let engine = &self.engine;
-        // Both are looked at under one lock: what leaves the buffer is in the file by then.
-        let (buffered, file) = {
-            let buffer = engine.buffered();
-            let file = || engine.file.view()?.range(&range.start[..]..&range.end[..]);
-            (
-                buffer.range(&range, order, limit.items),
-                engine.engine_guard.call(file)?,
-            )
-        };
+        // The buffer is read first: what leaves it is in the file by then.
+        let buffered = engine.lanes.range(&range, order, limit.items, |_| {});
+        let file = || engine.file.view()?.range(&range.start[..]..&range.end[..]);
+        let file = engine.engine_guard.call(file)?;
         let mut failed = None;
         let stored = Stored {
             engine,
@@ -200,8 +221,7 @@ impl Storage for RedbStorage {
 
     fn apply(&mut self, batch: Batch) -> Result<(), StorageError> {
         self.engine.engine_guard.check()?;
-        let waiting = self.engine.buffered_mut().add(last_changes(batch));
-        self.engine.counters.applied();
+        let waiting = self.engine.buffer(last_changes(batch));
         match self.engine.syncer.0.get() {
             _ if waiting <= STORAGE_BUFFER_BYTES => Ok(()),
             Some(ask) if waiting <= STORAGE_BUFFER_BYTES_MAX => {
@@ -220,27 +240,60 @@ impl Storage for RedbStorage {
 }
 
 impl Engine {
-    fn buffered(&self) -> RwLockReadGuard<'_, Buffer> {
-        self.buffer.read().unwrap_or_else(PoisonError::into_inner)
+    /// What the file has under a key.
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        let stored = self.engine_guard.call(|| self.file.view()?.get(key))?;
+        stored.map(|stored| self.believe(key, &stored)).transpose()
     }
 
-    fn buffered_mut(&self) -> RwLockWriteGuard<'_, Buffer> {
-        self.buffer.write().unwrap_or_else(PoisonError::into_inner)
+    /// Adds a batch so that no write can take a part of it, and returns the bytes that wait.
+    fn buffer(&self, changes: Vec<buffer::BufferedWrite>) -> usize {
+        let waiting = |lane: &mut Lane| {
+            let own = lane.buffer.waiting_bytes();
+            lane.waiting_bytes.sum(&self.waiting_bytes, own)
+        };
+        if let Some(index) = self.lanes.common_index(changes.iter().map(|(key, _)| key)) {
+            let mut lane = self.lanes.lock(index);
+            for (key, value) in changes {
+                lane.buffer.put(key, value);
+            }
+            return waiting(&mut lane);
+        }
+        let mut lanes: Vec<_> = self.lanes.lock_each().collect();
+        for (key, value) in changes {
+            lanes[self.lanes.index(&key)].buffer.put(key, value);
+        }
+        let sums = lanes.iter_mut().map(|lane| waiting(lane));
+        sums.max().unwrap_or_default()
+    }
+
+    /// Takes what waits in all lanes at one moment.
+    fn begin_writing(&self) -> Vec<Arc<Changes>> {
+        let mut lanes: Vec<_> = self.lanes.lock_each().collect();
+        self.waiting_bytes.reset();
+        let taken = lanes.iter_mut().filter_map(|lane| {
+            lane.waiting_bytes = Share::default();
+            lane.buffer.begin_writing()
+        });
+        taken.collect()
     }
 
     /// Brings what waits into the file, synced.
     fn write(&self) -> Result<(), StorageError> {
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         self.engine_guard.check()?;
-        let Some(changes) = self.buffered_mut().begin_writing() else {
+        let changes = self.begin_writing();
+        if changes.is_empty() {
             return Ok(()); // Every write before was synced.
-        };
+        }
         let witness = self.engine_guard.witness();
         let number = witness.syncs() + 1;
         self.engine_guard
             .call(|| self.file.write(&changes, number))?;
         witness.advance(number);
-        self.buffered_mut().written();
+        for mut lane in self.lanes.lock_each() {
+            lane.buffer.written(); // `changes` still holds them, so they are freed without a lock.
+        }
         Ok(())
     }
 
@@ -249,9 +302,17 @@ impl Engine {
             Ok(value) => Ok(stored.slice_ref(value)),
             Err(error) => {
                 self.counters.corrupt_item();
+                // The cache must not hide the damage from the read that leads to its repair.
+                self.lanes.lock_key(key).buffer.forget(key);
                 Err(corrupt(key, &error.to_string()))
             }
         }
+    }
+}
+
+impl AsMut<Buffer> for Lane {
+    fn as_mut(&mut self) -> &mut Buffer {
+        &mut self.buffer
     }
 }
 

@@ -13,12 +13,13 @@
 //! and no chunk that nothing refers to.
 
 use super::extent::{CHUNK_BYTES, Extent};
+use super::queue::{Change, Value};
 use super::stored::Stored;
-use crate::changes::Changes;
 use crate::envelope;
 use bytes::Bytes;
 use rejoin_core::codec::{DecodeError, Reader, Writer};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use sled::IVec;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// The trees that a batch touches.
 #[derive(Debug, Clone)]
@@ -33,6 +34,8 @@ pub struct Trees {
 pub struct Identities {
     runs: AtomicU64,
     entries: AtomicU64,
+    /// Some key may refer to a run. Until then no write needs to read what it replaces.
+    has_long_values: AtomicBool,
 }
 
 /// Why a journal cannot be redone: the database is not whole.
@@ -52,7 +55,7 @@ pub enum RecoveryError {
 #[derive(Debug, Default)]
 struct Plan {
     /// What will stand under each key.
-    heads: Vec<(Bytes, Option<Bytes>)>,
+    heads: Vec<(Bytes, Option<IVec>)>,
     /// Runs that the new heads refer to, and their values.
     fresh: Vec<(Extent, Bytes)>,
     /// Runs that nothing will refer to.
@@ -65,6 +68,7 @@ impl Identities {
         Ok(Self {
             runs: super::extent::next_id(&trees.chunks)?.into(),
             entries: AtomicU64::new(0), // Recovery leaves the journal empty.
+            has_long_values: trees.chunks.first()?.is_some().into(),
         })
     }
 
@@ -81,10 +85,10 @@ impl Identities {
 }
 
 /// Applies the changes. The caller keeps other writers away from these keys until it returns.
-pub fn apply(trees: &Trees, identities: &Identities, changes: Changes) -> sled::Result<()> {
+pub fn apply(trees: &Trees, identities: &Identities, changes: &[Change]) -> sled::Result<()> {
     let plan = Plan::new(trees, identities, changes)?;
     if let ([(key, head)], [], []) = (&plan.heads[..], &plan.fresh[..], &plan.stale[..]) {
-        return set_head(trees, key, head.as_deref());
+        return set_head(trees, key, head.as_ref());
     }
     if plan.heads.is_empty() {
         return Ok(());
@@ -102,28 +106,36 @@ pub fn recover(trees: &Trees) -> Result<(), RecoveryError> {
 }
 
 impl Plan {
-    fn new(trees: &Trees, identities: &Identities, changes: Changes) -> sled::Result<Self> {
+    fn new(trees: &Trees, identities: &Identities, changes: &[Change]) -> sled::Result<Self> {
         let mut plan = Self::default();
-        for (key, value) in changes {
-            plan.stale.extend(run_under(trees, &key)?);
-            let head = value.map(|value| plan.head(identities, &key, value));
-            plan.heads.push((key, head));
+        for Change { key, value, .. } in changes {
+            // Whoever stored a run under this key has set the flag before it let go of the key.
+            if identities.has_long_values.load(Relaxed) {
+                plan.stale.extend(run_under(trees, key)?);
+            }
+            let head = value
+                .as_ref()
+                .map(|value| plan.head(identities, key, value));
+            plan.heads.push((key.clone(), head));
         }
         Ok(plan)
     }
 
-    fn head(&mut self, identities: &Identities, key: &[u8], value: Bytes) -> Bytes {
-        if value.len() <= CHUNK_BYTES {
-            return Stored::Inline(&value).seal(key).into();
+    fn head(&mut self, identities: &Identities, key: &[u8], value: &Value) -> IVec {
+        match value {
+            Value::Inline(sealed) => sealed.clone(),
+            Value::Long(value) => {
+                identities.has_long_values.store(true, Relaxed);
+                let run = identities.run(value);
+                self.fresh.push((run, value.clone()));
+                Stored::Run(run).seal(key).into()
+            }
         }
-        let run = identities.run(&value);
-        self.fresh.push((run, value));
-        Stored::Run(run).seal(key).into()
     }
 
     fn redo(&self, trees: &Trees) -> sled::Result<()> {
         for (key, head) in &self.heads {
-            set_head(trees, key, head.as_deref())?;
+            set_head(trees, key, head.as_ref())?;
         }
         self.stale
             .iter()
@@ -149,7 +161,8 @@ impl Plan {
             let key = reader.bytes("a key", usize::MAX)?;
             let is_put = reader.byte()? == 1;
             let head = reader.bytes("a head", usize::MAX)?;
-            plan.heads.push((key, is_put.then_some(head)));
+            plan.heads
+                .push((key, is_put.then(|| IVec::from(&head[..]))));
         }
         plan.stale = decode_runs(&mut reader)?;
         reader.finish()?;
@@ -259,7 +272,7 @@ fn recover_entry(trees: &Trees, key: &[u8], content: &[u8]) -> Result<(), Recove
     Ok(finish(trees, key, long)?)
 }
 
-fn set_head(trees: &Trees, key: &[u8], head: Option<&[u8]>) -> sled::Result<()> {
+fn set_head(trees: &Trees, key: &[u8], head: Option<&IVec>) -> sled::Result<()> {
     match head {
         Some(head) => trees.items.insert(key, head).map(drop),
         None => trees.items.remove(key).map(drop),
@@ -352,6 +365,17 @@ mod tests {
         let length = db.metadata().expect("is there").len();
         db.set_len(cut).expect("cuts");
         db.set_len(length).expect("and fills with zeroes");
+    }
+
+    #[test]
+    fn a_run_of_an_earlier_session_is_removed_when_a_short_value_replaces_it() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        for round in [1, 3] {
+            let Opened { mut storage, .. } = open(folder.path());
+            storage.apply(batch(round)).expect("applies");
+            assert_eq!(whole(&storage), Some(round));
+            storage.sync().expect("syncs");
+        }
     }
 
     /// A first session has no snapshot, and its log lies in the file in order: cutting the file at any

@@ -20,6 +20,7 @@ mod log_check;
 mod log_format;
 mod pending;
 pub(crate) mod probe;
+mod queue;
 mod readers;
 mod segment_gc;
 mod startup;
@@ -28,7 +29,7 @@ mod stripes;
 mod sync_counter;
 
 use crate::buffer::{BufferedWrite, Syncer};
-use crate::changes::{Changes, last_changes};
+use crate::changes::last_changes;
 use crate::engine_guard::{EngineGuard, corrupt};
 use crate::fault::Fault;
 use crate::folder::FolderError;
@@ -38,7 +39,8 @@ use crate::scrub::Scrubbed;
 use crate::witness::Redundancy;
 use backward::Backward;
 use bytes::Bytes;
-use pending::Pending;
+use pending::{Pending, SYNC_WEIGHT};
+use queue::Change;
 use readers::Readers;
 use rejoin_core::limits::STORAGE_BUFFER_BYTES_MAX;
 use rejoin_core::replica::storage::{Batch, Item, KeyOrder, ReadLimit, Storage, StorageError};
@@ -46,7 +48,7 @@ use startup::Started;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use stored::Stored;
 use stripes::Stripes;
@@ -54,8 +56,6 @@ use sync_counter::SyncCounter;
 
 /// Times that a read starts over because its value was replaced under it.
 const READ_ATTEMPTS: usize = 100;
-/// The weight of waiting batches at which a sync is asked for: about a thousand small writes, which delay a durable one little.
-const SYNC_WEIGHT: usize = 4 * 1024 * 1024;
 /// Above this weight, writers are slowed down until the running sync ends. They fill the buffer faster than sled empties it, so
 /// each sync would otherwise take longer than the one before.
 const BEHIND_WEIGHT: usize = 4 * SYNC_WEIGHT;
@@ -76,8 +76,7 @@ struct Engine {
     started: Started,
     stripes: Stripes,
     syncs: SyncCounter,
-    /// Held to look or to add, never while the disk works.
-    pending: RwLock<Pending>,
+    pending: Pending,
     /// Held for a whole sync.
     turn: Mutex<()>,
     syncer: Syncer,
@@ -97,7 +96,7 @@ impl SledStorage {
             started: settled.database,
             stripes: Stripes::default(),
             syncs: SyncCounter::new(settled.engine_guard.witness().syncs()),
-            pending: RwLock::default(),
+            pending: Pending::new(options.shards, options.item_cache_bytes()),
             turn: Mutex::default(),
             syncer: Syncer::default(),
             readers: Readers::default(),
@@ -119,7 +118,7 @@ impl SledStorage {
         drop(self.engine.syncer.0.set(Box::new(ask)));
     }
 
-    /// A handle whose reads fail rather than wait for a slow sync.
+    /// A handle whose reads use the cache of items, and fail rather than wait for a slow sync.
     pub fn for_shard(&self) -> Self {
         Self {
             engine: Arc::clone(&self.engine),
@@ -202,18 +201,25 @@ impl SledStorage {
 
 impl Storage for SledStorage {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        let pending = self.engine.pending();
-        if let Some(newest) = pending.buffer().get(key) {
+        let lanes = self.engine.pending.lanes();
+        let mut lane = lanes.lock_key(key);
+        if !self.is_for_shard {
+            let newest = lane.as_mut().get(key);
+            drop(lane);
+            return newest.map_or_else(|| self.engine.get(key), Ok);
+        }
+        if let Some(newest) = lane.as_mut().get_cached(key) {
             return Ok(newest);
         }
-        let is_guarded = self.is_for_shard && pending.may_block_reads();
-        drop(pending);
-        if !is_guarded {
-            return self.engine.get(key);
-        }
-        let engine = Arc::clone(&self.engine);
-        let key = key.to_vec();
-        self.engine.readers.run(move || engine.get(&key))
+        let is_guarded = lane.may_block_reads();
+        lanes.read_through(lane, key, || {
+            if !is_guarded {
+                return self.engine.get(key);
+            }
+            let engine = Arc::clone(&self.engine);
+            let key = key.to_vec();
+            self.engine.readers.run(move || engine.get(&key))
+        })
     }
 
     fn scan(&self, range: Range<Bytes>, items_max: usize) -> Result<Vec<Item>, StorageError> {
@@ -230,10 +236,11 @@ impl Storage for SledStorage {
             return Ok(Vec::new());
         }
         // The buffer is read first: what leaves it is in sled by then.
-        let pending = self.engine.pending();
-        let buffered = pending.buffer().range(&range, order, limit.items);
-        let is_guarded = self.is_for_shard && pending.may_block_reads();
-        drop(pending);
+        let mut is_guarded = false;
+        let lanes = self.engine.pending.lanes();
+        let buffered = lanes.range(&range, order, limit.items, |lane| {
+            is_guarded |= self.is_for_shard && lane.may_block_reads();
+        });
         if !is_guarded {
             return self.engine.scan(range, order, buffered, limit);
         }
@@ -253,14 +260,6 @@ impl Storage for SledStorage {
 }
 
 impl Engine {
-    fn pending(&self) -> RwLockReadGuard<'_, Pending> {
-        self.pending.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn pending_mut(&self) -> RwLockWriteGuard<'_, Pending> {
-        self.pending.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// What sled has under a key.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         for _ in 0..READ_ATTEMPTS {
@@ -268,7 +267,7 @@ impl Engine {
                 return Ok(None);
             };
             if let Some(read) = self.value(key, &stored)? {
-                return read.map(Some).inspect_err(|_| self.counters.corrupt_item());
+                return read.map(Some).inspect_err(|_| self.on_corrupt(key));
             }
         }
         Err(StorageError::Failed(format!(
@@ -329,7 +328,7 @@ impl Engine {
                 continue;
             }
             let value = match self.value(&key, &stored)? {
-                Some(read) => read.map(Some).inspect_err(|_| self.counters.corrupt_item()),
+                Some(read) => read.map(Some).inspect_err(|_| self.on_corrupt(&key)),
                 None => self.get(&key),
             };
             match value {
@@ -344,31 +343,38 @@ impl Engine {
         Ok(items)
     }
 
-    fn apply(&self, batch: Batch) -> Result<(), StorageError> {
-        self.engine_guard.check()?;
-        let changes = last_changes(batch);
-        match self.syncer.0.get() {
-            Some(ask_for_sync) => self.buffer(changes, ask_for_sync)?,
-            None => self.write(changes)?,
-        }
-        self.counters.applied();
-        Ok(())
+    /// The cache must not hide the damage from the read that leads to its repair.
+    fn on_corrupt(&self, key: &[u8]) {
+        self.counters.corrupt_item();
+        self.pending.lanes().lock_key(key).as_mut().forget(key);
     }
 
-    fn buffer(&self, changes: Changes, ask_for_sync: impl Fn()) -> Result<(), StorageError> {
-        let added = pending::weight(&changes);
-        let mut pending = self.pending_mut();
-        pending.add(changes);
-        let (bytes, weight) = (pending.bytes(), pending.weight());
-        let is_behind = pending.is_syncing() && weight > BEHIND_WEIGHT;
-        drop(pending);
-        if bytes > STORAGE_BUFFER_BYTES_MAX {
+    fn apply(&self, batch: Batch) -> Result<(), StorageError> {
+        self.engine_guard.check()?;
+        let changes = last_changes(batch).into_iter();
+        let changes: Vec<_> = changes
+            .map(|(key, value)| Change::new(key, value))
+            .collect();
+        if let Some(ask_for_sync) = self.syncer.0.get() {
+            return self.buffer(changes, ask_for_sync);
+        }
+        let written = self.write(&changes);
+        for Change { key, .. } in &changes {
+            self.pending.lanes().lock_key(key).as_mut().forget(key);
+        }
+        written
+    }
+
+    fn buffer(&self, changes: Vec<Change>, ask_for_sync: impl Fn()) -> Result<(), StorageError> {
+        let added = queue::weight(changes.len(), queue::bytes(&changes));
+        let backlog = self.pending.add(changes);
+        if backlog.bytes > STORAGE_BUFFER_BYTES_MAX {
             return self.sync();
         }
-        if weight > SYNC_WEIGHT {
+        if backlog.needs_sync {
             ask_for_sync();
         }
-        if is_behind {
+        if backlog.is_syncing && backlog.weight > BEHIND_WEIGHT {
             let delay = Duration::from_secs_f64(added as f64 / BEHIND_WEIGHT_PER_SECOND);
             std::thread::sleep(delay.min(BEHIND_DELAY_MAX));
         }
@@ -376,10 +382,9 @@ impl Engine {
     }
 
     /// Hands one batch to sled.
-    fn write(&self, changes: Changes) -> Result<(), StorageError> {
-        let _held = self.stripes.hold(changes.keys());
+    fn write(&self, changes: &[Change]) -> Result<(), StorageError> {
+        let _held = self.stripes.hold(changes.iter().map(|change| &change.key));
         let count = changes.len();
-        let bytes = changes.values().flatten().map(Bytes::len).sum();
         self.call(|engine| {
             let Started {
                 trees,
@@ -391,7 +396,7 @@ impl Engine {
             engine.syncs.on_write();
             tidy.after(count)
         })?;
-        garbage::after(count, bytes);
+        garbage::after(count, queue::bytes(changes));
         self.batches_written.fetch_add(1, Relaxed);
         Ok(())
     }
@@ -400,12 +405,11 @@ impl Engine {
     fn sync(&self) -> Result<(), StorageError> {
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         self.engine_guard.check()?;
-        let batches = self.pending_mut().begin_sync();
-        batches
-            .into_iter()
-            .try_for_each(|batch| self.write(batch))?;
+        for queue in self.pending.begin_sync() {
+            queue.batches().try_for_each(|batch| self.write(batch))?;
+        }
         let number = self.call(|engine| engine.syncs.flush(&engine.started.db))?;
-        self.pending_mut().end_sync();
+        self.pending.end_sync();
         garbage::collect();
         match database::sync_blobs(&self.engine_guard.engine()) {
             Ok(0) => {}
@@ -424,7 +428,7 @@ impl Engine {
         stored: &sled::IVec,
     ) -> Result<Option<Result<Bytes, StorageError>>, StorageError> {
         let run = match Stored::open(key, stored) {
-            Ok(Stored::Inline(value)) => return Ok(Some(Ok(Bytes::copy_from_slice(value)))),
+            Ok(Stored::Inline(_)) => return Ok(Some(Ok(stored::inline_value(stored.clone())))),
             Ok(Stored::Run(run)) => run,
             Err(error) => return Ok(Some(Err(corrupt(key, &error.to_string())))),
         };
@@ -446,7 +450,7 @@ impl Engine {
 impl Drop for Engine {
     /// Writes what waits, as sled does with its own buffers. A caller that needs to know whether it worked has synced.
     fn drop(&mut self) {
-        if self.pending().bytes() > 0
+        if !self.pending.is_empty()
             && let Err(error) = self.sync()
         {
             tracing::error!(%error, "the last writes did not reach the disk");

@@ -1,102 +1,148 @@
 //! The batches that wait in memory for the next sync to hand them to sled.
 //!
-//! Knows nothing of sled itself, and does not decide when to sync.
+//! Each shard's batches wait in its own lane. A batch that is not of one shard, such as the ledger's, is a barrier: it waits in
+//! the first lane, behind all that was applied before it and ahead of all that follows.
 //!
-//! Invariant: batches reach sled in the order in which they were applied, so a crash keeps a prefix of them. They stay readable
-//! here until their sync has ended.
+//! Does not call sled, and does not decide when to sync.
+//!
+//! Invariant: the batches of a shard reach sled in the order in which they were applied, so a crash keeps a prefix of them. They
+//! stay readable here until their sync has ended.
 
-use crate::buffer::{Buffer, bytes_of};
-use crate::changes::Changes;
+use super::queue::{Change, Queue};
+use crate::buffer::Buffer;
+use crate::lanes::{Lanes, Share, Total};
 use std::time::{Duration, Instant};
 
-/// What a change costs sled beside its own bytes: a page of the tree.
-const PAGE_BYTES: usize = 4 * 1024;
-/// A value of this size replaces the one that waits under its key. Joining their batches costs less than writing both.
-const LARGE_VALUE_BYTES: usize = 256 * 1024;
+/// The weight of waiting batches at which a sync is asked for: about a thousand small writes, which delay a durable one little.
+pub const SYNC_WEIGHT: usize = 4 * 1024 * 1024;
 /// A sync of a fast disk ends within this time.
 const QUICK_SYNC: Duration = Duration::from_millis(10);
 /// A sync of this weight changes too few pages to fill sled's cache.
 const LIGHT_SYNC_WEIGHT: usize = 512 * 1024;
 
 /// The batches that are not synced.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Pending {
+    lanes: Lanes<Lane>,
+    bytes: Total,
+    weight: Total,
+}
+
+/// One shard's part.
+#[derive(Debug, Default)]
+pub struct Lane {
     buffer: Buffer,
-    batches: Vec<Changes>,
-    bytes: usize,
-    weight: usize,
-    /// When the running sync began, and its weight.
+    queue: Queue,
+    bytes: Share,
+    weight: Share,
+    has_asked_for_sync: bool,
+    /// When the running sync began, and its weight over all lanes.
     sync: Option<(Instant, usize)>,
     last_sync: Duration,
 }
 
+/// What waits for the next sync in all lanes, as one lane knows it.
+#[derive(Debug, Clone, Copy)]
+pub struct Backlog {
+    pub bytes: usize,
+    pub weight: usize,
+    pub is_syncing: bool,
+    /// The caller must ask for a sync. Each lane says so once for a sync.
+    pub needs_sync: bool,
+}
+
 impl Pending {
-    /// The newest change of each key.
-    pub fn buffer(&self) -> &Buffer {
-        &self.buffer
-    }
-
-    /// The memory of the batches that wait for the next sync.
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// The weight of all that was added since the last sync began.
-    pub fn weight(&self) -> usize {
-        self.weight
-    }
-
-    pub fn is_syncing(&self) -> bool {
-        self.sync.is_some()
-    }
-
-    pub fn add(&mut self, changes: Changes) {
-        self.weight += weight(&changes);
-        self.buffer.add(changes.clone());
-        let joined_from = changes
-            .iter()
-            .filter(|(_, value)| {
-                value
-                    .as_ref()
-                    .is_some_and(|value| value.len() >= LARGE_VALUE_BYTES)
-            })
-            .filter_map(|(key, _)| {
-                self.batches
-                    .iter()
-                    .rposition(|batch| batch.contains_key(key))
-            })
-            .min();
-        // The batches in between are joined as well, which keeps the order.
-        let mut joined = Changes::new();
-        for batch in self
-            .batches
-            .drain(joined_from.unwrap_or(self.batches.len())..)
-        {
-            self.bytes -= bytes(&batch);
-            joined.extend(batch);
-        }
-        joined.extend(changes);
-        self.bytes += bytes(&joined);
-        self.batches.push(joined);
-    }
-
-    /// Takes the batches for a sync that begins now.
-    pub fn begin_sync(&mut self) -> Vec<Changes> {
-        if self.buffer.begin_writing().is_some() {
-            self.sync = Some((Instant::now(), self.weight));
-        }
-        self.bytes = 0;
-        self.weight = 0;
-        std::mem::take(&mut self.batches)
-    }
-
-    pub fn end_sync(&mut self) {
-        self.buffer.written();
-        if let Some((began, _)) = self.sync.take() {
-            self.last_sync = began.elapsed();
+    /// So many lanes, which share `cache_bytes` for their items.
+    pub fn new(lanes: usize, cache_bytes: usize) -> Self {
+        let lane = || Lane {
+            buffer: Buffer::new(cache_bytes / lanes.max(1)),
+            ..Lane::default()
+        };
+        Self {
+            lanes: Lanes::new(lanes, lane),
+            bytes: Total::default(),
+            weight: Total::default(),
         }
     }
 
+    pub fn lanes(&self) -> &Lanes<Lane> {
+        &self.lanes
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.lanes.lock_each().all(|lane| lane.queue.weight() == 0)
+    }
+
+    pub fn add(&self, batch: Vec<Change>) -> Backlog {
+        let keys = batch.iter().map(|change| &change.key);
+        let Some(index) = self.lanes.common_index(keys) else {
+            return self.add_barrier(batch);
+        };
+        let mut lane = self.lanes.lock(index);
+        for change in &batch {
+            lane.buffer.put(change.key.clone(), change.content());
+        }
+        lane.queue.push(batch);
+        self.backlog(&mut lane)
+    }
+
+    /// Takes the batches for a sync that begins now. The queues must be written in this order.
+    pub fn begin_sync(&self) -> Vec<Queue> {
+        let mut lanes: Vec<_> = self.lanes.lock_each().collect();
+        let weight: usize = lanes.iter().map(|lane| lane.queue.weight()).sum();
+        let sync = (weight > 0).then(|| (Instant::now(), weight));
+        self.bytes.reset();
+        self.weight.reset();
+        let taken: Vec<_> = lanes.iter_mut().map(|lane| lane.begin_sync(sync)).collect();
+        drop(lanes);
+        let combined = |(mut queue, newest_weight): (Queue, usize)| {
+            queue.combine_if_cheaper(newest_weight);
+            queue
+        };
+        taken.into_iter().map(combined).collect()
+    }
+
+    pub fn end_sync(&self) {
+        for mut lane in self.lanes.lock_each() {
+            let written = lane.buffer.written();
+            if let Some((began, _)) = lane.sync.take() {
+                lane.last_sync = began.elapsed();
+            }
+            // The shard must not wait while all of that is freed.
+            drop(lane);
+            drop(written);
+        }
+    }
+
+    fn add_barrier(&self, batch: Vec<Change>) -> Backlog {
+        let mut lanes: Vec<_> = self.lanes.lock_each().collect();
+        for change in &batch {
+            let buffer = &mut lanes[self.lanes.index(&change.key)].buffer;
+            buffer.put(change.key.clone(), change.content());
+        }
+        let (first, others) = lanes.split_first_mut().expect("there is a lane");
+        for lane in others {
+            first.queue.append(std::mem::take(&mut lane.queue));
+            lane.bytes.sum(&self.bytes, 0);
+            lane.weight.sum(&self.weight, 0);
+        }
+        first.queue.push(batch);
+        self.backlog(first)
+    }
+
+    fn backlog(&self, lane: &mut Lane) -> Backlog {
+        let weight = lane.weight.sum(&self.weight, lane.queue.weight());
+        Backlog {
+            bytes: lane.bytes.sum(&self.bytes, lane.queue.bytes()),
+            weight,
+            is_syncing: lane.sync.is_some(),
+            needs_sync: weight > SYNC_WEIGHT
+                && !std::mem::replace(&mut lane.has_asked_for_sync, true),
+        }
+    }
+}
+
+impl Lane {
     /// Whether a read of sled must be protected from waiting for the running sync.
     ///
     /// The start of a light sync on a fast disk is exempt. Its few pages are almost certainly still cached, and a node under a
@@ -106,18 +152,26 @@ impl Pending {
             weight > LIGHT_SYNC_WEIGHT || self.last_sync.max(began.elapsed()) > QUICK_SYNC
         })
     }
+
+    /// The queue, and the weight of the newest change of each key.
+    fn begin_sync(&mut self, sync: Option<(Instant, usize)>) -> (Queue, usize) {
+        let bytes = self.buffer.waiting_bytes();
+        let changes = self.buffer.begin_writing().map_or(0, |newest| newest.len());
+        self.sync = sync;
+        self.bytes = Share::default();
+        self.weight = Share::default();
+        self.has_asked_for_sync = false;
+        (
+            std::mem::take(&mut self.queue),
+            super::queue::weight(changes, bytes),
+        )
+    }
 }
 
-/// The work that a batch is for sled, in bytes.
-pub fn weight(changes: &Changes) -> usize {
-    bytes(changes) + changes.len() * PAGE_BYTES
-}
-
-fn bytes(changes: &Changes) -> usize {
-    changes
-        .iter()
-        .map(|(key, value)| bytes_of(key, value.as_ref()))
-        .sum()
+impl AsMut<Buffer> for Lane {
+    fn as_mut(&mut self) -> &mut Buffer {
+        &mut self.buffer
+    }
 }
 
 #[cfg(test)]
@@ -125,25 +179,55 @@ mod tests {
     use super::*;
     use bytes::Bytes;
 
-    fn batch(key: &'static str, bytes: usize) -> Changes {
-        Changes::from([(Bytes::from(key), Some(vec![0; bytes].into()))])
+    /// A batch that puts the record with this name into each partition.
+    fn batch(partitions: &[u8], name: u8, bytes: usize) -> Vec<Change> {
+        let put = |&partition: &u8| {
+            let key = Bytes::from(vec![b'o', 0, partition, name]);
+            Change::new(key, Some(vec![0; bytes].into()))
+        };
+        partitions.iter().map(put).collect()
+    }
+
+    fn names(queues: &[Queue]) -> Vec<u8> {
+        let batches = queues.iter().flat_map(Queue::batches);
+        batches.map(|batch| batch[0].key[3]).collect()
     }
 
     #[test]
-    fn a_large_value_is_written_once_and_no_batch_overtakes_another() {
-        let mut pending = Pending::default();
-        pending.add(batch("first", 1));
-        pending.add(batch("large", LARGE_VALUE_BYTES));
-        pending.add(batch("between", 1));
-        pending.add(batch("large", LARGE_VALUE_BYTES + 1));
-        pending.add(batch("first", 2));
-        assert!(pending.bytes() < 2 * LARGE_VALUE_BYTES);
+    fn no_batch_passes_one_that_is_not_of_one_shard() {
+        let ledger = || vec![Change::new(Bytes::from("m/-B"), Some(Bytes::new()))];
+        for barrier in [ledger(), batch(&[0, 1], b'B', 1)] {
+            let pending = Pending::new(2, 0);
+            pending.add(batch(&[1], b'a', 1));
+            pending.add(batch(&[3], b'b', 1));
+            pending.add(barrier);
+            pending.add(batch(&[0], b'c', 1));
+            pending.add(batch(&[1], b'd', 1));
+            assert_eq!(names(&pending.begin_sync()), b"abBcd");
+        }
+    }
 
-        let mut joined = batch("between", 1);
-        joined.extend(batch("large", LARGE_VALUE_BYTES + 1));
-        assert!(pending.begin_sync() == [batch("first", 1), joined, batch("first", 2)]);
-        assert!(pending.buffer().get(b"between").is_some());
+    #[test]
+    fn a_change_stays_readable_until_its_sync_has_ended() {
+        let pending = Pending::new(2, 0);
+        pending.add(batch(&[0, 1], b'a', 1));
+        let key = [b'o', 0, 1, b'a'];
+        let is_readable = || pending.lanes.lock_key(&key).buffer.get(&key).is_some();
+        pending.begin_sync();
+        assert!(is_readable());
         pending.end_sync();
-        assert!(pending.buffer().get(b"between").is_none());
+        assert!(!is_readable());
+    }
+
+    #[test]
+    fn lanes_that_are_full_together_ask_once_for_each_sync() {
+        let pending = Pending::new(2, 0);
+        for _ in 0..2 {
+            assert!(!pending.add(batch(&[0], 1, SYNC_WEIGHT * 2 / 3)).needs_sync);
+            assert!(pending.add(batch(&[1], 1, SYNC_WEIGHT * 2 / 3)).needs_sync);
+            assert!(!pending.add(batch(&[1], 2, 1)).needs_sync);
+            pending.begin_sync();
+            pending.end_sync();
+        }
     }
 }

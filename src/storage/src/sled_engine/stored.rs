@@ -6,7 +6,7 @@
 
 use super::extent::{CHUNK_BYTES, Extent};
 use crate::envelope::{self, EnvelopeError};
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use rejoin_core::codec::{DecodeError, Reader, Writer};
 
 const INLINE: u8 = 0;
@@ -57,6 +57,13 @@ impl<'a> Stored<'a> {
             }
         }
     }
+}
+
+/// The value of an item that is known to be inline and sound. It shares sled's bytes.
+pub fn inline_value(stored: sled::IVec) -> Bytes {
+    let mut value = Bytes::from_owner(stored);
+    value.advance(envelope::OVERHEAD_BYTES + size_of_val(&INLINE));
+    value
 }
 
 #[cfg(test)]
