@@ -23,6 +23,7 @@ pub mod laws;
 pub mod library;
 pub mod local;
 mod plugin_store;
+mod recycling;
 pub mod sample_run;
 pub mod stubbing;
 mod turns;

@@ -5,7 +5,8 @@
 //!
 //! Invariant: ends by itself, since CPU time and memory are bounded and stdin ends with the parent.
 
-use crate::engine::tunables;
+use crate::engine::{Allocation, tunables};
+use crate::recycling;
 use rejoin_core::limits::PLUGIN_BYTES_MAX;
 use rejoin_system::platform;
 use rustix::process::{Resource, Rlimit, setrlimit};
@@ -83,10 +84,16 @@ fn read() -> Result<Vec<u8>, String> {
     }
 }
 
+/// The native code, followed by one byte from which `artefact::load` learns its allocator.
 fn compile(component: &[u8]) -> Result<Vec<u8>, String> {
-    let engine = wasmtime::Engine::new(&tunables()).map_err(|error| format!("{error:#}"))?;
+    let copy_fuel = recycling::copy_fuel(component);
+    let config = tunables(Allocation::for_copy_fuel(copy_fuel));
+    let engine = wasmtime::Engine::new(&config).map_err(|error| format!("{error:#}"))?;
     let artefact = engine.precompile_component(component);
-    artefact.map_err(|error| format!("{error:#}"))
+    let mut artefact = artefact.map_err(|error| format!("{error:#}"))?;
+    artefact.reserve_exact(1);
+    artefact.push(copy_fuel);
+    Ok(artefact)
 }
 
 #[expect(

@@ -30,12 +30,11 @@ use bytes::Bytes;
 use rejoin_core::causality::ancestry::common_ancestor;
 use rejoin_core::names::Digest;
 use std::borrow::Cow;
-use wasmtime::component::Component;
 use wit_types::{
     DescriptionTaken, RefusalTaken, ResolutionTaken, ResolveGiven, SiblingGiven, ValidateGiven,
 };
 
-use crate::engine::{GuestEngine, Slot, TICK_MS};
+use crate::engine::{CompiledComponent, GuestEngine, Slot, TICK_MS};
 use crate::instrument::TRACE_FUNCTION;
 use crate::upload_error::UploadError;
 use host::{Budget, Host, Phase};
@@ -80,9 +79,9 @@ struct Ran<R> {
 pub(super) fn introduce(
     engine: &GuestEngine,
     digest: Digest,
-    component: &Component,
+    compiled: &CompiledComponent,
 ) -> Result<(Plugin, Description), UploadError> {
-    let mut plugin = Plugin::link(engine, digest, component)?;
+    let mut plugin = Plugin::link(digest, compiled)?;
     // Admission is rare, and a first call has to fault everything in: it gets more time.
     let description = Caller {
         engine,
@@ -334,7 +333,7 @@ impl Caller<'_> {
         let _slot = self.inline.is_none().then(|| self.engine.slot());
         let started = Instant::now();
         let host = Host::new(budget.memory_bytes, budget.log_lines);
-        let mut store = Store::new(self.engine.wasmtime(), host);
+        let mut store = Store::new(self.plugin.pre.engine(), host);
         store.limiter(|host| host);
         store.set_hostcall_fuel(budget.output_bytes);
         store.set_max_component_handles(GUEST_HANDLES_MAX);
@@ -385,7 +384,7 @@ impl Caller<'_> {
         pauses: &mut u32,
     ) -> wasmtime::Result<Instance> {
         store.fuel_async_yield_interval(Some(GUEST_SLICE_FUEL))?;
-        refuel(store, fuel)?;
+        refuel(store, fuel + self.plugin.copy_fuel)?;
         in_slices(self.plugin.pre.instantiate_async(store), pauses)
     }
 }
